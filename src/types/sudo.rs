@@ -16,6 +16,7 @@ const PATHS: &[&str] = &[
     "sys/config/ui/headers",
     "sys/config/ui/headers/+",
     "sys/hold",
+    "sys/hold/update",
     "sys/leases",
     "sys/leases/lookup/*",
     "sys/leases/revoke-force/*",
