@@ -164,7 +164,9 @@ static ENDPOINTS: &[Endpoint] = &[
         &[Read],
         "Returns the mounts and namespaces that a secondary does not get.",
         SyncHandler(|api, call, txn| api.replication.read_dynamic_filter(call, txn)),
-    ),
+    )
+    // Secondaries may call only endpoints of this scope.
+    .writes(WriteScope::Shared),
     Endpoint::new(
         "replication/performance/secondary/dynamic-filter/:id",
         &[Read],
