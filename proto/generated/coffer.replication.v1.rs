@@ -36,12 +36,21 @@ pub mod from_secondary {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct ComparePages {
-        /// Concatenated page hashes of 32 bytes each.
+        /// Concatenated sums of all pages, 32 bytes each. With a `round`: 16 hashes of 16 bytes for each range.
         #[prost(bytes = "bytes", tag = "1")]
         pub sums: ::prost::bytes::Bytes,
         /// Scope of the rows; 0 for shared ones. Only DR secondaries compare others.
         #[prost(uint32, tag = "2")]
         pub scope: u32,
+        /// Number of the request, from 1, if ranges are compared.
+        #[prost(uint32, tag = "3")]
+        pub round: u32,
+        /// The first page of each range.
+        #[prost(uint32, repeated, tag = "4")]
+        pub ranges: ::prost::alloc::vec::Vec<u32>,
+        /// Number of pages that one hash covers.
+        #[prost(uint32, tag = "5")]
+        pub part_pages: u32,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct FetchPages {
@@ -106,6 +115,9 @@ pub mod from_primary {
         /// For DR secondaries: the encoded `coffer.machine.v1.DrState` of the snapshot.
         #[prost(bytes = "bytes", tag = "5")]
         pub state: ::prost::bytes::Bytes,
+        /// Whether the primary compares ranges of pages. Older nodes send false.
+        #[prost(bool, tag = "6")]
+        pub compares_ranges: bool,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Records {
@@ -134,8 +146,12 @@ pub mod from_primary {
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Differing {
+        /// For ranges: the first page of each part that differs.
         #[prost(uint32, repeated, tag = "1")]
         pub pages: ::prost::alloc::vec::Vec<u32>,
+        /// The round of the request.
+        #[prost(uint32, tag = "2")]
+        pub round: u32,
     }
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Rows {

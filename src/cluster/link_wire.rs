@@ -15,6 +15,7 @@ use coffer_core::replication::history::HistoryResponse;
 use coffer_core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_engine::Operation;
 use coffer_replication::link::{FilteredRecords, FromPrimary, FromSecondary};
+use coffer_replication::page_hashes::{Differences, FAN_OUT, PageHashes, PartHash};
 use coffer_replication::{AuditReport, AuditTrial};
 use coffer_state_machine::{DrState, HistoryRange, Op, PAGES, PageId, PageSum, decode_dr_state, encode_dr_state};
 use coffer_types::{Generation, HistoryHash, Position, RowKey, Scope, Secret, SetId, Timestamp, Ttl, WalIndex};
@@ -65,6 +66,33 @@ fn pages(pages: Vec<PageId>) -> Vec<u32> {
     pages.into_iter().map(|page| page.0.into()).collect()
 }
 
+fn page_hashes(hashes: PageHashes) -> from_secondary::ComparePages {
+    match hashes {
+        PageHashes::All(sums) => from_secondary::ComparePages { sums: sums.iter().flat_map(|sum| sum.0).collect(), ..Default::default() },
+        PageHashes::Ranges { round, part_pages, ranges } => from_secondary::ComparePages {
+            sums: ranges.iter().flat_map(|(_, hashes)| hashes.as_flattened()).copied().collect(),
+            round,
+            ranges: ranges.iter().map(|(first, _)| first.0.into()).collect(),
+            part_pages: u32::try_from(part_pages).unwrap_or(u32::MAX),
+            ..Default::default()
+        },
+    }
+}
+
+fn read_page_hashes(compare: from_secondary::ComparePages) -> Result<PageHashes, WireError> {
+    let from_secondary::ComparePages { sums, round, ranges, part_pages, .. } = compare;
+    let expected = if round == 0 { PAGES * size_of::<PageSum>() } else { ranges.len() * size_of::<[PartHash; FAN_OUT]>() };
+    if sums.len() != expected {
+        return Err(WireError("the number of checksums and pages differs"));
+    }
+    if round == 0 {
+        return Ok(PageHashes::All(sums.as_chunks().0.iter().copied().map(PageSum).collect()));
+    }
+    let hashes: &[PartHash] = sums.as_chunks().0;
+    let ranges = read_pages(ranges)?.into_iter().zip(hashes.as_chunks().0.iter().copied()).collect();
+    Ok(PageHashes::Ranges { round, part_pages: part_pages as usize, ranges })
+}
+
 fn read_write(wire::Write { path, value }: wire::Write) -> Op {
     let key = RowKey::shared(path);
     match value {
@@ -86,9 +114,8 @@ pub(super) fn from_secondary(message: FromSecondary) -> wire::FromSecondary {
             })
         }
         FromSecondary::Ack { upto } => ToPrimary::Ack(from_secondary::Ack { upto: position(upto) }),
-        FromSecondary::ComparePages { scope, pages } => {
-            let sums: Vec<u8> = pages.iter().flat_map(|sum| sum.0).collect();
-            ToPrimary::ComparePages(from_secondary::ComparePages { sums: sums.into(), scope: write_scope(scope) })
+        FromSecondary::ComparePages { scope, hashes } => {
+            ToPrimary::ComparePages(from_secondary::ComparePages { scope: write_scope(scope), ..page_hashes(hashes) })
         }
         FromSecondary::FetchPages { scope, pages: requested } => {
             ToPrimary::FetchPages(from_secondary::FetchPages { pages: pages(requested), scope: write_scope(scope) })
@@ -112,11 +139,7 @@ pub(super) fn read_from_secondary(message: wire::FromSecondary) -> Result<FromSe
         },
         ToPrimary::Ack(ack) => FromSecondary::Ack { upto: read_position(ack.upto)? },
         ToPrimary::ComparePages(compare) => {
-            let (sums, rest) = compare.sums.as_chunks::<32>();
-            if sums.len() != PAGES || !rest.is_empty() {
-                return Err(WireError("the number of checksums and pages differs"));
-            }
-            FromSecondary::ComparePages { scope: read_scope(compare.scope)?, pages: sums.iter().map(|sum| PageSum(*sum)).collect() }
+            FromSecondary::ComparePages { scope: read_scope(compare.scope)?, hashes: read_page_hashes(compare)? }
         }
         ToPrimary::FetchPages(fetch) => FromSecondary::FetchPages { scope: read_scope(fetch.scope)?, pages: read_pages(fetch.pages)? },
         ToPrimary::Heartbeat(heartbeat) => FromSecondary::Heartbeat {
@@ -133,13 +156,16 @@ pub(super) fn from_primary(message: FromPrimary) -> wire::FromPrimary {
         FromPrimary::Streaming { generation, position: at } => {
             ToSecondary::Streaming(from_primary::Streaming { generation: generation.0, position: position(at) })
         }
-        FromPrimary::Resync { why, generation, snapshot, promotions, state } => ToSecondary::Resync(from_primary::Resync {
-            why,
-            generation: generation.0,
-            snapshot: position(snapshot),
-            promotions,
-            state: state.as_deref().map(encode_dr_state).unwrap_or_default(),
-        }),
+        FromPrimary::Resync { why, generation, snapshot, promotions, state, compares_ranges } => {
+            ToSecondary::Resync(from_primary::Resync {
+                why,
+                generation: generation.0,
+                snapshot: position(snapshot),
+                promotions,
+                compares_ranges,
+                state: state.as_deref().map(encode_dr_state).unwrap_or_default(),
+            })
+        }
         FromPrimary::Records { generation, after, records } => {
             ToSecondary::Records(from_primary::Records { generation: generation.0, after: position(after), records })
         }
@@ -153,7 +179,9 @@ pub(super) fn from_primary(message: FromPrimary) -> wire::FromPrimary {
                 writes: ops.into_iter().map(write).collect(),
             })
         }
-        FromPrimary::Differing { pages: differing } => ToSecondary::Differing(from_primary::Differing { pages: pages(differing) }),
+        FromPrimary::Differing(Differences { round, pages: differing }) => {
+            ToSecondary::Differing(from_primary::Differing { round, pages: pages(differing) })
+        }
         FromPrimary::Rows { page, rows, is_last } => ToSecondary::Rows(from_primary::Rows {
             page: page.0.into(),
             rows: rows.into_iter().map(|(path, value)| wire::Row { path, value }).collect(),
@@ -197,6 +225,7 @@ pub(super) fn read_from_primary(message: wire::FromPrimary) -> Result<FromPrimar
             snapshot: read_position(resync.snapshot)?,
             promotions: resync.promotions,
             state: read_state(&resync.state)?,
+            compares_ranges: resync.compares_ranges,
         },
         ToSecondary::Records(records) => FromPrimary::Records {
             generation: Generation(records.generation),
@@ -212,7 +241,9 @@ pub(super) fn read_from_primary(message: wire::FromPrimary) -> Result<FromPrimar
                 ops: filtered.writes.into_iter().map(read_write).collect(),
             },
         },
-        ToSecondary::Differing(differing) => FromPrimary::Differing { pages: read_pages(differing.pages)? },
+        ToSecondary::Differing(differing) => {
+            FromPrimary::Differing(Differences { round: differing.round, pages: read_pages(differing.pages)? })
+        }
         ToSecondary::Rows(rows) => FromPrimary::Rows {
             page: read_page(rows.page)?,
             rows: rows.rows.into_iter().map(|row| (row.path, row.value)).collect(),
@@ -397,7 +428,8 @@ mod tests {
     fn invalid_messages_are_errors() {
         assert!(read_from_primary(wire::FromPrimary { kind: None }).is_err());
         assert!(read_from_secondary(wire::FromSecondary { kind: None }).is_err());
-        let short = from_secondary::ComparePages { sums: Bytes::from_static(&[0; 31]), scope: 0 };
+        let short = from_secondary::ComparePages { sums: Bytes::from_static(&[0; 31]), ..Default::default() };
+        assert!(read_page_hashes(from_secondary::ComparePages { round: 1, ranges: vec![0], ..short.clone() }).is_err());
         assert!(read_from_secondary(wire::FromSecondary { kind: Some(ToPrimary::ComparePages(short)) }).is_err());
         let ack = from_secondary::Ack { upto: Some(wire::Position { wal: 1, history: Bytes::from_static(b"short") }) };
         assert!(read_from_secondary(wire::FromSecondary { kind: Some(ToPrimary::Ack(ack)) }).is_err());

@@ -212,9 +212,9 @@ impl Applier {
     fn receive(&mut self, message: FromPrimary, out: &mut Vec<ApplyAction>) {
         match message {
             FromPrimary::Streaming { .. } => self.state = State::Streaming(VecDeque::new()),
-            FromPrimary::Resync { generation, snapshot, state, .. } => {
+            FromPrimary::Resync { generation, snapshot, state, compares_ranges, .. } => {
                 self.state = State::Greeting;
-                self.snapshot = Some(SyncTarget { position: snapshot, set: self.set.clone(), generation, state });
+                self.snapshot = Some(SyncTarget { position: snapshot, set: self.set.clone(), generation, state, compares_ranges });
                 self.compare(out);
             }
             FromPrimary::Records { generation, after, records } => {
@@ -230,7 +230,7 @@ impl Applier {
                     queue.push_back(Frame { generation, after, content: FrameContent::Filtered(ops, upto, at), bytes });
                 }
             }
-            FromPrimary::Differing { pages } => self.resync(out, |resync, needs| resync.differing(pages, needs)),
+            FromPrimary::Differing(differences) => self.resync(out, |resync, needs| resync.compared(differences, needs)),
             FromPrimary::Rows { page, rows, is_last } => {
                 if let State::Resyncing(_, waiting) = &mut self.state {
                     waiting.push_back(Rows { page, rows, is_last });
@@ -363,6 +363,7 @@ impl Applier {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::page_hashes::{Differences, PageHashes};
 
     const GENERATION: Generation = Generation(2);
 
@@ -444,14 +445,21 @@ mod tests {
     fn a_comparison_ends_in_a_new_greeting_from_the_snapshot() {
         let mut applier = Applier::default();
         let snapshot = Position::default().then(b"x");
-        let resync = FromPrimary::Resync { why: String::new(), generation: GENERATION, snapshot, promotions: Bytes::new(), state: None };
+        let resync = FromPrimary::Resync {
+            why: String::new(),
+            generation: GENERATION,
+            snapshot,
+            promotions: Bytes::new(),
+            state: None,
+            compares_ranges: false,
+        };
         assert_eq!(step(&mut applier, ApplyEvent::Said(resync)), [ApplyAction::ReadOwnSums(Scope::Shared)]);
         assert_eq!(applier.phase(), Phase::Comparing);
-        let compare = ApplyAction::Send(FromSecondary::ComparePages { scope: Scope::Shared, pages: Vec::new() });
+        let compare = ApplyAction::Send(FromSecondary::ComparePages { scope: Scope::Shared, hashes: PageHashes::All(Vec::new()) });
         assert_eq!(step(&mut applier, ApplyEvent::OwnSums(Vec::new())), [compare]);
         let pages = vec![PageId(7)];
         let fetch = ApplyAction::Send(FromSecondary::FetchPages { scope: Scope::Shared, pages: pages.clone() });
-        assert_eq!(step(&mut applier, ApplyEvent::Said(FromPrimary::Differing { pages })), [fetch]);
+        assert_eq!(step(&mut applier, ApplyEvent::Said(FromPrimary::Differing(Differences { round: 0, pages }))), [fetch]);
         let rows = FromPrimary::Rows { page: PageId(7), rows: vec![("a".to_owned(), Bytes::new())], is_last: true };
         assert_eq!(step(&mut applier, ApplyEvent::Said(rows)), [ApplyAction::ReadOwnRows(Scope::Shared, PageId(7))]);
         let own = vec![(Arc::from("b"), Bytes::new())];
@@ -467,8 +475,14 @@ mod tests {
         let mut applier = streaming();
         let (first, one) = records(Position::default(), &[1]);
         step(&mut applier, ApplyEvent::Said(first));
-        let resync =
-            FromPrimary::Resync { why: String::new(), generation: GENERATION, snapshot: one, promotions: Bytes::new(), state: None };
+        let resync = FromPrimary::Resync {
+            why: String::new(),
+            generation: GENERATION,
+            snapshot: one,
+            promotions: Bytes::new(),
+            state: None,
+            compares_ranges: false,
+        };
         assert_eq!(step(&mut applier, ApplyEvent::Said(resync)), []);
         let ack = ApplyAction::Send(FromSecondary::Ack { upto: one });
         assert_eq!(step(&mut applier, ApplyEvent::Committed(one)), [ack, ApplyAction::ReadOwnSums(Scope::Shared)]);

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 
 use super::audit::{AuditReport, AuditTrial};
-use coffer_state_machine::{DrState, Op, PageId, PageSum};
+use super::page_hashes::{Differences, PageHashes};
+use coffer_state_machine::{DrState, Op, PageId};
 use coffer_types::{Generation, Position, Scope, Timestamp};
 
 /// A message from the secondary.
@@ -39,8 +40,8 @@ pub enum FromSecondary {
     ComparePages {
         /// The scope of the pages. Only DR secondaries compare others than shared rows.
         scope: Scope,
-        /// The secondary's page hashes, in order: `state_machine::PAGES` of them.
-        pages: Vec<PageSum>,
+        /// The secondary's hashes.
+        hashes: PageHashes,
     },
     /// Anti-entropy: requests the rows of some pages.
     FetchPages {
@@ -97,6 +98,8 @@ pub enum FromPrimary {
         promotions: Bytes,
         /// Of a DR primary: its state besides rows at the snapshot.
         state: Option<Box<DrState>>,
+        /// Whether the primary's version compares [`PageHashes::Ranges`].
+        compares_ranges: bool,
     },
     /// Complete records, in order.
     Records {
@@ -115,10 +118,7 @@ pub enum FromPrimary {
         records: FilteredRecords,
     },
     /// Anti-entropy: the pages that differ.
-    Differing {
-        /// The pages.
-        pages: Vec<PageId>,
-    },
+    Differing(Differences),
     /// Anti-entropy: rows of one page in the read view. A page may take several messages.
     Rows {
         /// The page.
@@ -162,7 +162,7 @@ impl FromPrimary {
             | Self::Records { generation, .. }
             | Self::Filtered { generation, .. }
             | Self::Heartbeat { generation, .. } => Some(*generation),
-            Self::Differing { .. } | Self::Rows { .. } => None,
+            Self::Differing(_) | Self::Rows { .. } => None,
         }
     }
 }

@@ -38,6 +38,7 @@ pub mod filter;
 mod follower;
 mod freshness;
 pub mod metrics;
+pub mod page_hashes;
 pub mod resync;
 mod retention;
 mod rows;

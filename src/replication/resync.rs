@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::link::FromSecondary;
+use super::page_hashes::{Differences, PageHashes, RangeSearch, SearchStep};
 use coffer_state_machine::{Command, DrCommand, DrState, Op, PageId, PageSum};
 use coffer_types::limits::{BATCH_OPS_MAX, FRAME_BYTES_MAX};
 use coffer_types::{Generation, Position, RowKey, Scope, SetId, Timestamp};
@@ -59,6 +60,8 @@ pub struct SyncTarget {
     pub generation: Generation,
     /// Of a DR primary: its state besides rows.
     pub state: Option<Box<DrState>>,
+    /// Whether the primary's version compares ranges of pages.
+    pub compares_ranges: bool,
 }
 
 impl SyncTarget {
@@ -68,7 +71,7 @@ impl SyncTarget {
 
     /// The command that repairs rows. The last one sets the position.
     fn repair(&self, ops: Vec<Op>, is_last: bool) -> Command {
-        let Self { position, set, generation, state } = self.clone();
+        let Self { position, set, generation, state, .. } = self.clone();
         match state {
             None => Command::Repair { ops, done: is_last.then_some(position), at: Timestamp(0), set, generation },
             Some(state) => Command::Dr(DrCommand::Repair { ops, done: is_last.then_some(*state), set, generation }),
@@ -88,6 +91,7 @@ pub struct Resync {
     /// The scope that is compared now, and those that follow.
     scope: Scope,
     next_scopes: VecDeque<Scope>,
+    search: RangeSearch,
     /// Pages that are fetched before all others, and so proposed together.
     first: Arc<[PageId]>,
     to_fetch: VecDeque<PageId>,
@@ -112,6 +116,7 @@ impl Resync {
             target,
             scope: Scope::Shared,
             next_scopes,
+            search: RangeSearch::default(),
             first,
             to_fetch: VecDeque::new(),
             asked: VecDeque::new(),
@@ -146,11 +151,22 @@ impl Resync {
 
     /// Handles this cluster's page hashes.
     pub fn own_sums(&mut self, pages: Vec<PageSum>, out: &mut Vec<ResyncAction>) {
-        out.push(ResyncAction::Send(FromSecondary::ComparePages { scope: self.scope, pages }));
+        let hashes = if self.target.compares_ranges { self.search.begin(pages) } else { PageHashes::All(pages) };
+        out.push(ResyncAction::Send(FromSecondary::ComparePages { scope: self.scope, hashes }));
     }
 
-    /// Handles the list of pages that differ.
-    pub fn differing(&mut self, mut pages: Vec<PageId>, out: &mut Vec<ResyncAction>) {
+    /// Handles the primary's response to page hashes.
+    pub fn compared(&mut self, differences: Differences, out: &mut Vec<ResyncAction>) {
+        let step = if self.target.compares_ranges { self.search.step(differences) } else { Some(SearchStep::Done(differences.pages)) };
+        match step {
+            Some(SearchStep::Send(hashes)) => out.push(ResyncAction::Send(FromSecondary::ComparePages { scope: self.scope, hashes })),
+            Some(SearchStep::Done(pages)) => self.differing(pages, out),
+            None => {}
+        }
+    }
+
+    /// Begins to fetch the pages that differ.
+    fn differing(&mut self, mut pages: Vec<PageId>, out: &mut Vec<ResyncAction>) {
         self.is_compared = true;
         if self.scope == Scope::Shared {
             pages.sort_by_key(|page| !self.first.contains(page));
@@ -279,7 +295,7 @@ mod tests {
     type Rows = BTreeMap<String, Bytes>;
 
     fn target() -> SyncTarget {
-        SyncTarget { position: Position::default(), set: SetId::new("set"), generation: Generation(1), state: None }
+        SyncTarget { position: Position::default(), set: SetId::new("set"), generation: Generation(1), state: None, compares_ranges: false }
     }
 
     fn sums(rows: &Rows) -> BTreeMap<PageId, PageSum> {

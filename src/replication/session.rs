@@ -17,6 +17,7 @@ use super::audit::{AuditReport, AuditTrial, AuditTrialRequest, PendingAuditTrial
 use super::filter::{self, RowFilter};
 use super::link::{Duplex, FilteredRecords, FromPrimary, FromSecondary};
 use super::metrics;
+use super::page_hashes::{Differences, PageHashes};
 use super::retention::Pin;
 use super::shipper::{ShipAction, ShipEvent, Shipper};
 use super::{Shared, StreamDeps, rows};
@@ -54,7 +55,9 @@ pub(super) struct Session<'s> {
     /// Selects the rows that the secondary gets; `None` if it gets all.
     filter: Option<Arc<dyn RowFilter>>,
     /// A comparison that reads all rows, in the background.
-    comparison: Option<JoinHandle<Result<Vec<PageId>, String>>>,
+    comparison: Option<JoinHandle<Result<(Differences, Vec<PageSum>), String>>>,
+    /// Page sums of the rows in the read view that the filter selects, for the following rounds of the comparison.
+    filtered_sums: Option<Vec<PageSum>>,
     audit_trials: broadcast::Receiver<AuditTrialRequest>,
     pending_trials: PendingAuditTrials,
 }
@@ -77,6 +80,7 @@ impl<'s> Session<'s> {
             fence: None,
             filter,
             comparison: None,
+            filtered_sums: None,
             audit_trials: shared.audit_trials.subscribe(),
             pending_trials: PendingAuditTrials::default(),
         }
@@ -102,49 +106,52 @@ impl<'s> Session<'s> {
                 return why;
             }
             let event = tokio::select! {
-                () = stop.cancelled() => return "this node no longer serves secondaries, or this one was revoked".to_owned(),
-                sent = send_next(&out, &mut self.outbox) => match sent {
-                    SendOutcome::Gone => return "lost the link".to_owned(),
-                    SendOutcome::More => continue,
-                    SendOutcome::Last => ShipEvent::Drained,
-                },
-                message = incoming.next(), if self.outbox.len() < OUTBOX_MAX => match message {
-                    None => return "the secondary closed the link".to_owned(),
-                    Some(Err(error)) => return error.to_string(),
-                    Some(Ok(message)) => {
-                        last_message_at = Instant::now();
-                        self.note(&message);
-                        if self.filter.is_some() && matches!(message, FromSecondary::Hello { has_filters: false, .. }) {
-                            return "the secondary has a paths filter, which its version does not support: upgrade the secondary".to_owned();
-                        }
-                        ShipEvent::Said(message)
-                    }
-                },
-                Some(compared) = OptionFuture::from(self.comparison.as_mut()) => {
-                    self.comparison = None;
-                    match compared {
-                        Ok(Ok(pages)) => ShipEvent::Differing(pages),
-                        Ok(Err(why)) => return why,
-                        Err(error) => return error.to_string(),
-                    }
-                }
-                Ok(request) = self.audit_trials.recv() => {
-                    let trial = self.pending_trials.register(request);
-                    let beat = self.heartbeat(Timestamp(0), Some(trial));
-                    self.outbox.push_back(beat);
-                    continue;
-                }
-                moved = self.grown.changed() => match moved {
-                    Ok(()) => ShipEvent::Grew(*self.grown.borrow_and_update()),
-                    Err(_) => return "this node stops".to_owned(),
-                },
-                _ = tick.tick() => {
-                    if last_message_at.elapsed() > SILENCE_MAX {
-                        return "received nothing from the secondary for too long".to_owned();
-                    }
-                    ShipEvent::Tick
-                }
-            };
+                            () = stop.cancelled() => return "this node no longer serves secondaries, or this one was revoked".to_owned(),
+                            sent = send_next(&out, &mut self.outbox) => match sent {
+                                SendOutcome::Gone => return "lost the link".to_owned(),
+                                SendOutcome::More => continue,
+                                SendOutcome::Last => ShipEvent::Drained,
+                            },
+                            message = incoming.next(), if self.outbox.len() < OUTBOX_MAX => match message {
+                                None => return "the secondary closed the link".to_owned(),
+                                Some(Err(error)) => return error.to_string(),
+                                Some(Ok(message)) => {
+                                    last_message_at = Instant::now();
+                                    self.note(&message);
+                                    if self.filter.is_some() && matches!(message, FromSecondary::Hello { has_filters: false, .. }) {
+                                        return "the secondary has a paths filter, which its version does not support: upgrade the secondary".to_owned();
+                                    }
+                                    ShipEvent::Said(message)
+                                }
+                            },
+                            Some(compared) = OptionFuture::from(self.comparison.as_mut()) => {
+                                self.comparison = None;
+                                match compared {
+                                    Ok(Ok((differences, sums))) => {
+            self.filtered_sums = Some(sums);
+            ShipEvent::Differing(differences)
+            }
+                                    Ok(Err(why)) => return why,
+                                    Err(error) => return error.to_string(),
+                                }
+                            }
+                            Ok(request) = self.audit_trials.recv() => {
+                                let trial = self.pending_trials.register(request);
+                                let beat = self.heartbeat(Timestamp(0), Some(trial));
+                                self.outbox.push_back(beat);
+                                continue;
+                            }
+                            moved = self.grown.changed() => match moved {
+                                Ok(()) => ShipEvent::Grew(*self.grown.borrow_and_update()),
+                                Err(_) => return "this node stops".to_owned(),
+                            },
+                            _ = tick.tick() => {
+                                if last_message_at.elapsed() > SILENCE_MAX {
+                                    return "received nothing from the secondary for too long".to_owned();
+                                }
+                                ShipEvent::Tick
+                            }
+                        };
             if let Err(error) = self.take(event) {
                 return self.unreadable(&error);
             }
@@ -166,7 +173,8 @@ impl<'s> Session<'s> {
                 let follows = match action {
                     ShipAction::Send(mut message) => {
                         failpoint!("shipper-send.before");
-                        if let FromPrimary::Resync { promotions, state, .. } = &mut message {
+                        if let FromPrimary::Resync { promotions, state, compares_ranges, .. } = &mut message {
+                            *compares_ranges = true;
                             *promotions = self.parts().primary.promotions();
                             let reader = self.snapshot.as_ref().map(|(reader, _)| reader).filter(|_| self.parts().log == WalLog::Dr);
                             *state = reader.map(|reader| Box::new(rows::state_of(reader.as_ref())));
@@ -192,7 +200,7 @@ impl<'s> Session<'s> {
                     }),
                     ShipAction::TakeSnapshot => Some(ShipEvent::Snapshot(self.take_snapshot())),
                     ShipAction::DropSnapshot => {
-                        self.comparison = None;
+                        (self.comparison, self.filtered_sums) = (None, None);
                         if let Some((_, pin)) = self.snapshot.take() {
                             let records = self.behind(pin.after());
                             self.surplus = Some((pin, records));
@@ -266,16 +274,17 @@ impl<'s> Session<'s> {
     }
 
     /// Returns the pages that differ; `None` if the comparison continues in the background.
-    fn compare(&mut self, scope: Scope, theirs: Vec<PageSum>) -> Option<Vec<PageId>> {
-        let Some((reader, _)) = &self.snapshot else { return Some(Vec::new()) };
-        let (reader, secondary) = (reader.clone(), self.id.clone());
-        match self.filter.clone() {
-            None => Some(differing(&secondary, &reader.pages(scope), &theirs)),
-            Some(filter) => {
+    fn compare(&mut self, scope: Scope, theirs: PageHashes) -> Option<Differences> {
+        let Some((reader, _)) = &self.snapshot else { return Some(theirs.compare(&[])) };
+        let reader = reader.clone();
+        match (self.filter.clone(), &self.filtered_sums) {
+            (None, _) => Some(differing(&reader.pages(scope), &theirs)),
+            (Some(_), Some(sums)) => Some(differing(sums, &theirs)),
+            (Some(filter), None) => {
                 let sums = run_blocking(move || filter::page_sums(&reader, filter.as_ref()));
                 self.comparison = Some(tokio::spawn(async move {
                     let ours = sums.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-                    Ok(differing(&secondary, &ours, &theirs))
+                    Ok((differing(&ours, &theirs), ours))
                 }));
                 None
             }
@@ -432,12 +441,11 @@ impl<'s> Session<'s> {
     }
 }
 
-fn differing(secondary: &str, ours: &[PageSum], theirs: &[PageSum]) -> Vec<PageId> {
+fn differing(ours: &[PageSum], theirs: &PageHashes) -> Differences {
     let begun = Instant::now();
-    let pages: Vec<PageId> = (0..=u16::MAX).zip(ours.iter().zip(theirs)).filter(|(_, (a, b))| a != b).map(|(n, _)| PageId(n)).collect();
+    let differences = theirs.compare(ours);
     ::metrics::histogram!(metrics::MERKLE_DIFF).record(begun.elapsed().as_secs_f64() * 1000.0);
-    tracing::info!(secondary, pages = pages.len(), "compared pages with a secondary");
-    pages
+    differences
 }
 
 enum SendOutcome {

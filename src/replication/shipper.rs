@@ -11,7 +11,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::link::{FilteredRecords, FromPrimary, FromSecondary};
-use coffer_state_machine::{PageId, PageSum, WalLog};
+use super::page_hashes::{Differences, PageHashes};
+use coffer_state_machine::{PageId, WalLog};
 use coffer_types::limits::FRAME_BYTES_MAX;
 use coffer_types::{Generation, Position, Scope, Timestamp, WalIndex};
 
@@ -25,7 +26,7 @@ pub enum ShipEvent {
     /// Result of [`ShipAction::TakeSnapshot`]: the position of the read view.
     Snapshot(Position),
     /// Result of [`ShipAction::Compare`]: the pages that differ.
-    Differing(Vec<PageId>),
+    Differing(Differences),
     /// Result of [`ShipAction::ReadRecords`]; `None` if the kept records no longer reach back to the position.
     Read(Option<Vec<Bytes>>),
     /// Result of [`ShipAction::ReadRecords`] for a filtered secondary; or the reason why it must compare its rows.
@@ -48,7 +49,7 @@ pub enum ShipAction {
     /// Release the read view.
     DropSnapshot,
     /// Compare these page hashes with those of the read view.
-    Compare(Scope, Vec<PageSum>),
+    Compare(Scope, PageHashes),
     /// Send the read view's rows of a page, in parts.
     SendPage(Scope, PageId),
     /// Read the records after a position.
@@ -132,10 +133,13 @@ impl Shipper {
                 if let State::Snapshotting { why } = self.state {
                     self.state = State::Resyncing { to_send: VecDeque::new() };
                     let (why, generation) = (why.to_owned(), self.generation);
-                    self.send(FromPrimary::Resync { why, generation, snapshot, promotions: Bytes::new(), state: None }, out);
+                    self.send(
+                        FromPrimary::Resync { why, generation, snapshot, promotions: Bytes::new(), state: None, compares_ranges: false },
+                        out,
+                    );
                 }
             }
-            ShipEvent::Differing(pages) => self.send(FromPrimary::Differing { pages }, out),
+            ShipEvent::Differing(differences) => self.send(FromPrimary::Differing(differences), out),
             ShipEvent::Read(records) => self.read(records, out),
             ShipEvent::ReadFiltered(records) => self.read_filtered(records, out),
             ShipEvent::Grew(upto) => self.grown = upto,
@@ -165,9 +169,9 @@ impl Shipper {
             }
             FromSecondary::Ack { upto } => out.push(ShipAction::Acked(upto)),
             FromSecondary::Heartbeat { sent, .. } => out.push(ShipAction::Beat { echo: sent }),
-            FromSecondary::ComparePages { scope, pages } => match self.state {
-                State::Resyncing { .. } if pages.len() == coffer_state_machine::PAGES && self.may_read(scope) => {
-                    out.push(ShipAction::Compare(scope, pages));
+            FromSecondary::ComparePages { scope, hashes } => match self.state {
+                State::Resyncing { .. } if hashes.is_valid() && self.may_read(scope) => {
+                    out.push(ShipAction::Compare(scope, hashes));
                 }
                 _ => self.close("unexpected pages to compare", out),
             },
@@ -405,10 +409,10 @@ mod tests {
         let resync = step(&mut shipper, ShipEvent::Snapshot(Position::default()));
         assert!(matches!(&resync[0], ShipAction::Send(FromPrimary::Resync { .. })));
         step(&mut shipper, ShipEvent::Drained);
-        let sums = vec![PageSum::default(); coffer_state_machine::PAGES];
-        let compare = FromSecondary::ComparePages { scope: Scope::Shared, pages: sums.clone() };
+        let sums = PageHashes::All(vec![Default::default(); coffer_state_machine::PAGES]);
+        let compare = FromSecondary::ComparePages { scope: Scope::Shared, hashes: sums.clone() };
         assert_eq!(step(&mut shipper, ShipEvent::Said(compare)), [ShipAction::Compare(Scope::Shared, sums)]);
-        step(&mut shipper, ShipEvent::Differing(vec![PageId(1), PageId(2)]));
+        step(&mut shipper, ShipEvent::Differing(Differences { round: 0, pages: vec![PageId(1), PageId(2)] }));
         let fetch = FromSecondary::FetchPages { scope: Scope::Shared, pages: vec![PageId(1), PageId(2)] };
         assert_eq!(step(&mut shipper, ShipEvent::Said(fetch.clone())), []);
         assert_eq!(step(&mut shipper, ShipEvent::Drained), [ShipAction::SendPage(Scope::Shared, PageId(1))]);

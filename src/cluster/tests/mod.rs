@@ -28,6 +28,7 @@ use coffer_engine::Operation;
 use coffer_raft::Member;
 use coffer_raft::transport::{RaftRpc, Transport, TransportError};
 use coffer_replication::link::{FilteredRecords, FromPrimary, FromSecondary, Link, LinkError};
+use coffer_replication::page_hashes::{Differences, PageHashes};
 use coffer_replication::{AuditReport, AuditTrial};
 use coffer_state_machine::{HISTORY_PROBES_MAX, Op, PAGES, PageId, PageSum};
 use coffer_types::{Clock, Generation, HistoryHash, NodeId, Position, RowKey, Scope, SetId, SystemClock, Timestamp, WalIndex};
@@ -312,7 +313,18 @@ async fn all_messages_of_a_link_arrive_unchanged() {
             has_filters: true,
         },
         FromSecondary::Ack { upto: at(2) },
-        FromSecondary::ComparePages { scope: Scope::Shared, pages: (0..PAGES).map(|n| PageSum([n.to_le_bytes()[0]; 32])).collect() },
+        FromSecondary::ComparePages {
+            scope: Scope::Shared,
+            hashes: PageHashes::All((0..PAGES).map(|n| PageSum([n.to_le_bytes()[0]; 32])).collect()),
+        },
+        FromSecondary::ComparePages {
+            scope: Scope::Local,
+            hashes: PageHashes::Ranges {
+                round: 2,
+                part_pages: 256,
+                ranges: vec![(PageId(0), [[1; 16]; 16]), (PageId(4096), [[2; 16]; 16])],
+            },
+        },
         FromSecondary::FetchPages { scope: Scope::Local, pages: vec![PageId(0), PageId(65535)] },
         FromSecondary::Heartbeat { sent: Timestamp(9), audit: None, diverged_writes: 3, features: vec!["namespaces".into()] },
         FromSecondary::Heartbeat {
@@ -338,6 +350,7 @@ async fn all_messages_of_a_link_arrive_unchanged() {
             snapshot: at(4),
             promotions: Bytes::from_static(b"[]"),
             state: Some(Box::default()),
+            compares_ranges: true,
         },
         FromPrimary::Records { generation, after: at(5), records: vec![Bytes::from_static(b"\0\xff"), Bytes::from(vec![1; 1_000_000])] },
         FromPrimary::Filtered {
@@ -353,7 +366,7 @@ async fn all_messages_of_a_link_arrive_unchanged() {
                 ],
             },
         },
-        FromPrimary::Differing { pages: vec![PageId(7)] },
+        FromPrimary::Differing(Differences { round: 2, pages: vec![PageId(7)] }),
         FromPrimary::Rows { page: PageId(7), rows: vec![("a/b".to_owned(), Bytes::from_static(b"c"))], is_last: true },
         FromPrimary::Heartbeat {
             now: Timestamp(1),

@@ -12,7 +12,7 @@ use crate::filter::{self, RowFilter};
 use crate::link::{FromPrimary, FromSecondary};
 use crate::rows::{copied_rows, rows_to_copy, state_of};
 use crate::shipper::{ShipAction, ShipEvent, Shipper};
-use coffer_state_machine::{Command, PageId, ReplicationRole, WalLog};
+use coffer_state_machine::{Command, ReplicationRole, WalLog};
 use coffer_storage::{MemStore, ReadView, StateStore};
 use coffer_types::{Scope, Timestamp};
 
@@ -70,15 +70,14 @@ impl World {
                         line.snapshot = Some(reader);
                     }
                     ShipAction::DropSnapshot => line.snapshot = None,
-                    ShipAction::Compare(scope, sums) => {
+                    ShipAction::Compare(scope, hashes) => {
                         let snapshot = line.snapshot.as_ref().unwrap();
                         let ours = if scope == Scope::Shared {
                             filters::sums(snapshot, line.filter.as_ref())
                         } else {
                             snapshot.pages(scope).to_vec()
                         };
-                        let differing = (0..=u16::MAX).zip(ours.iter().zip(&sums)).filter(|(_, (a, b))| a != b).map(|(n, _)| PageId(n));
-                        events.push_back(ShipEvent::Differing(differing.collect()));
+                        events.push_back(ShipEvent::Differing(hashes.compare(&ours)));
                     }
                     ShipAction::SendPage(scope, page) => {
                         let rows = rows_to_copy(line.snapshot.as_ref().unwrap().as_ref(), scope, page).unwrap();
