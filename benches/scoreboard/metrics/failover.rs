@@ -30,6 +30,7 @@ const PAUSE: Duration = Duration::from_millis(3);
 /// Pause after the restart of a killed node.
 const REST: Duration = Duration::from_secs(2);
 
+pub(super) const OUTAGE: &str = "ms";
 const KILLED: &str = "kill -9 of the active node";
 const LOADED: &str = "64 clients without pause";
 
@@ -62,7 +63,7 @@ fn lines(rounds: &Rounds) -> Vec<TableRow> {
         match quantile(&counts, share) {
             Some(us) => Measurement::Value(us / 1000.0),
             // Contains the reason for a missing number.
-            None => rounds.reading(system, KILLED, "ms"),
+            None => rounds.reading(system, KILLED, OUTAGE),
         }
     };
     let kills = rounds.counting(System::Coffer, KILLED).count();
@@ -98,7 +99,7 @@ fn turn(stage: &BenchContext, system: System) -> anyhow::Result<Vec<CaseRun>> {
 }
 
 /// Kills the active node, and retries a write at the other nodes until one accepts it.
-fn kill(cluster: &mut dyn Cluster) -> anyhow::Result<CaseRun> {
+pub(super) fn kill(cluster: &mut dyn Cluster) -> anyhow::Result<CaseRun> {
     let (killed_index, targets) = (cluster.active_index()?, cluster.targets());
     let (done, stop) = (channel(), Arc::new(AtomicBool::new(false)));
     let targets_left = targets.into_iter().enumerate().filter(|(node, _)| *node != killed_index);
@@ -112,7 +113,7 @@ fn kill(cluster: &mut dyn Cluster) -> anyhow::Result<CaseRun> {
     stop.store(true, Ordering::Relaxed);
     let took = accepted.context("no node took a write after the active one was killed")? - killed;
     let mut turn = CaseRun { system: cluster.system().name().into(), case: KILLED.into(), ..CaseRun::default() };
-    turn.values.insert("ms".into(), took.as_secs_f64() * 1000.0);
+    turn.values.insert(OUTAGE.into(), took.as_secs_f64() * 1000.0);
     turn.latencies_us = vec![(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), 1)];
     Ok(turn)
 }

@@ -16,6 +16,7 @@ mod kv_write;
 mod lag;
 mod listing;
 mod logins;
+mod namespaces;
 mod outage;
 mod restart;
 mod shipping;
@@ -54,5 +55,6 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(certificates::Certificates),
         Box::new(dr::DisasterRecovery),
         Box::new(edge::Edge),
+        Box::new(namespaces::Namespaces),
     ]
 }

@@ -29,6 +29,8 @@ const TOKEN: &str = r#"{"policies":["bench"],"ttl":"24h"}"#;
 
 const CASE: &str = "all nodes killed and started";
 const CHECKPOINTS: &str = "checkpoints while leases are made";
+pub(super) const READY: &str = "ready s";
+pub(super) const RESIDENT: &str = "resident MiB a node";
 const P99_WITH: &str = "p99 us with";
 const P99_WITHOUT: &str = "p99 us without";
 
@@ -52,8 +54,8 @@ impl Metric for Restart {
         let p99 = |which: &str| rounds.reading(System::Coffer, CHECKPOINTS, which).value();
         let times = Measurement::from(p99(P99_WITH).zip(p99(P99_WITHOUT)).map(|(with, without)| with / without));
         let lines = vec![
-            line("ready s", "s to the first write").bar("gate", 2.0).bar_times("moonshot", 10.0, "openbao"),
-            line("resident MiB a node", "MiB resident a node"),
+            line(READY, "s to the first write").bar("gate", 2.0).bar_times("moonshot", 10.0, "openbao"),
+            line(RESIDENT, "MiB resident a node"),
             taken("mean ms", "ms, mean"),
             taken("mean ms before", "ms, mean while secrets were written before"),
             taken("longest ms", "ms, longest of a turn").bar("moonshot", 100.0),
@@ -79,7 +81,9 @@ fn turn(stage: &BenchContext, system: System, count: u32) -> anyhow::Result<Vec<
     stage.show_progress(&format!("{}: {count} leases", system.name()));
     let (mut turns, leases) = leases(stage, cluster.as_ref(), count)?;
     for _ in 0..if stage.settings.quick { 1 } else { RESTARTS } {
-        turns.push(restart(stage, cluster.as_mut(), leases)?);
+        let mut turn = restart(stage, cluster.as_mut())?;
+        turn.values.insert("leases".into(), leases as f64);
+        turns.push(turn);
     }
     Ok(turns)
 }
@@ -137,7 +141,8 @@ fn plan(stage: &BenchContext, cluster: &dyn Cluster, work: Work, keys: u32) -> a
     })
 }
 
-fn restart(stage: &BenchContext, cluster: &mut dyn Cluster, leases: u64) -> anyhow::Result<CaseRun> {
+/// Kills and starts all nodes, and measures the time to the first write.
+pub(super) fn restart(stage: &BenchContext, cluster: &mut dyn Cluster) -> anyhow::Result<CaseRun> {
     stage.show_progress(&format!("{}: {CASE}", cluster.system().name()));
     cluster.kill();
     let begun = Instant::now();
@@ -152,8 +157,6 @@ fn restart(stage: &BenchContext, cluster: &mut dyn Cluster, leases: u64) -> anyh
     let resident: Vec<f64> = cluster.pids().into_iter().filter_map(resident_mib).collect();
     let mut turn = CaseRun { system: cluster.system().name().into(), case: CASE.into(), ..CaseRun::default() };
     let mean = resident.iter().sum::<f64>() / resident.len().max(1) as f64;
-    for (name, value) in [("ready s", ready.as_secs_f64()), ("resident MiB a node", mean), ("leases", leases as f64)] {
-        turn.values.insert(name.into(), value);
-    }
+    turn.values.extend([(READY.into(), ready.as_secs_f64()), (RESIDENT.into(), mean)]);
     Ok(turn)
 }
