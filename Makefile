@@ -87,8 +87,9 @@ clients: setup ## Run the test suites of third-party client libraries against th
 cold-build: setup ## Measure a build from scratch, and list its slowest steps
 	@deploy/build.sh --cold
 
-docs: setup ## Write docs/reference, and the list of engines in README.md, from the source code
+docs: setup ## Write docs/reference, the list of engines in README.md, and the results in docs/performance.md
 	DOCS_WRITE=1 cargo test --quiet --lib reference_pages
+	DOCS_WRITE=1 cargo test --quiet --test tidy performance_page
 
 proto: ## Generate Rust code from proto/*.proto
 	cd proto && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)-tools cargo run --quiet --locked

@@ -1,6 +1,7 @@
 //! House rules for the code: dependencies between layers, file headers and sizes, documentation links, planted bugs.
 
 mod core_folders;
+mod performance_page;
 #[path = "../../proto/sum.rs"]
 mod sum;
 
