@@ -35,6 +35,7 @@ struct Settings {
 #[derive(Deserialize)]
 struct Metric {
     number: u8,
+    name: String,
     title: String,
     lines: Vec<Row>,
 }
@@ -63,28 +64,30 @@ fn number(value: Option<&Value>) -> String {
     format!("{value:.*}", decimals as usize)
 }
 
-fn thresholds(row: &Row, name: &str) -> String {
+fn gates(row: &Row) -> String {
     let text = |bar: &Threshold| match bar.passed {
         Some(true) => bar.text.clone(),
         Some(false) => format!("**not met:** {}", bar.text),
         None => format!("not measured: {}", bar.text),
     };
-    row.bars.iter().filter(|bar| bar.name == name).map(text).collect::<Vec<_>>().join("; ")
+    row.bars.iter().filter(|bar| bar.name == "gate").map(text).collect::<Vec<_>>().join("; ")
 }
 
 fn section(file: &str, run: &Run, metric: &Metric) -> String {
     let Run { commit, machine: Machine { cpu, cores }, settings: Settings { quick, rounds, seconds }, .. } = run;
     let length = if *quick { "--quick".to_owned() } else { format!("--rounds {rounds}") };
+    let (initial, rest) = metric.title.split_at(1);
     let mut text = format!(
-        "\n### {0}. {1}\n\n`make bench ARGS=\"--only {0} {length} --seconds {seconds}\"`, {cores} cores of {cpu}, \
-         commit [{2}](../{RESULTS}/{file})\n\n| Case | Unit | Coffer | OpenBao | etcd | Gate | Goal |\n| --- | --- | --: | --: | --: | --- | --- |\n",
-        metric.number,
-        metric.title,
+        "\n### {}{}\n\n`make bench ARGS=\"--only {} {length} --seconds {seconds}\"`, {cores} cores of {cpu}, \
+         commit [{}](../{RESULTS}/{file})\n\n| Case | Unit | Coffer | OpenBao | etcd | Gate |\n| --- | --- | --: | --: | --: | --- |\n",
+        initial.to_uppercase(),
+        rest,
+        metric.name,
         commit.get(..7).unwrap_or(commit),
     );
     for row in metric.lines.iter().filter(|row| !row.bars.is_empty() && row.coffer.is_number()) {
         let values = [Some(&row.coffer), row.peers.get("openbao"), row.peers.get("etcd")].map(number).join(" | ");
-        text += &format!("| {} | {} | {values} | {} | {} |\n", row.case, row.unit, thresholds(row, "gate"), thresholds(row, "moonshot"));
+        text += &format!("| {} | {} | {values} | {} |\n", row.case, row.unit, gates(row));
     }
     text
 }
@@ -99,7 +102,7 @@ fn the_performance_page_has_the_newest_results() {
     for file in &files {
         let run: Run = serde_json::from_slice(&fs::read(format!("{RESULTS}/{file}")).expect("a result can be read")).expect(file);
         let measured = run.metrics.iter().filter(|metric| !metric.lines.is_empty());
-        sections.extend(measured.map(|metric| (metric.number, section(file, &run, metric))));
+        sections.extend(measured.map(|metric| ((metric.number, metric.name.clone()), section(file, &run, metric))));
     }
     let page = fs::read_to_string(PAGE).expect("the page can be read");
     let (before, rest) = page.split_once(BEGIN).expect("the page marks where its results begin");
