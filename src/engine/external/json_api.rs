@@ -66,7 +66,7 @@ pub async fn post(
 }
 
 /// Returns code and message of an error response on one line. Each service has its own fields, and AWS returns XML for some errors.
-fn error_text(body: &[u8]) -> String {
+pub(super) fn error_text(body: &[u8]) -> String {
     let response: Value = serde_json::from_slice(body).unwrap_or_else(|_| {
         let xml = String::from_utf8_lossy(body);
         let texts = [xml::texts(&xml, "Code"), xml::texts(&xml, "Message")].concat();
@@ -81,6 +81,7 @@ fn error_text(body: &[u8]) -> String {
         &nested["status"],
         &nested["code"],
         &nested["message"],
+        &nested["reason"],
         nested,
         &response["error_description"],
     ];

@@ -7,6 +7,7 @@ mod http;
 pub mod json_api;
 pub mod ldap;
 pub mod oauth;
+pub mod rest;
 #[cfg(any(test, feature = "sim", feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod testing;

@@ -9,19 +9,29 @@ use url::form_urlencoded;
 use super::json_api::post;
 use super::{Connector, ExternalError, TlsTrust};
 use coffer_crypto::jws::{Algorithm, SigningKey};
-use coffer_types::{Secret, Timestamp, object, pem};
+use coffer_types::{Secret, Timestamp, Ttl, object, pem};
 
 /// Lifetime of a signed assertion in seconds.
 const ASSERTION_TTL: u64 = 60 * 60;
 /// Scope for all APIs of Google Cloud. The IAM roles of the service account limit what it can do.
-const GOOGLE_SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
+pub const GOOGLE_SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 
-async fn token(outside: &dyn Connector, url: &str, form: &[(&str, &str)]) -> Result<Secret<String>, ExternalError> {
+/// Access token with its lifetime.
+#[derive(Debug)]
+pub struct AccessToken {
+    /// Value for the `Authorization` header.
+    pub token: Secret<String>,
+    /// Lifetime; zero if the provider reports none.
+    pub ttl: Ttl,
+}
+
+async fn token(outside: &dyn Connector, url: &str, form: &[(&str, &str)]) -> Result<AccessToken, ExternalError> {
     let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
     let headers = vec![(header::CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"))];
     let response = post(outside, url.to_owned(), headers, body.into(), &TlsTrust::default()).await?;
     let token = response["access_token"].as_str().map(|token| Secret::new(token.to_owned()));
-    token.ok_or_else(|| ExternalError(format!("the response of {url} has no access_token")))
+    let token = token.ok_or_else(|| ExternalError(format!("the response of {url} has no access_token")))?;
+    Ok(AccessToken { token, ttl: response["expires_in"].as_u64().and_then(Ttl::of).unwrap_or_default() })
 }
 
 /// Application with a client secret.
@@ -49,7 +59,7 @@ impl ClientCredentials<'_> {
             ("client_secret", self.client_secret.expose()),
             ("scope", self.scope),
         ];
-        token(outside, self.token_url, &form).await
+        Ok(token(outside, self.token_url, &form).await?.token)
     }
 }
 
@@ -99,9 +109,17 @@ impl ServiceAccount {
     /// # Errors
     /// If Google is unreachable or rejects the key.
     pub async fn token(&self, outside: &dyn Connector, now: Timestamp) -> Result<Secret<String>, ExternalError> {
+        Ok(self.scoped_token(outside, now, GOOGLE_SCOPE).await?.token)
+    }
+
+    /// Requests an access token for `scope`: one or more scopes, separated by spaces.
+    ///
+    /// # Errors
+    /// If Google is unreachable, or rejects the key or a scope.
+    pub async fn scoped_token(&self, outside: &dyn Connector, now: Timestamp, scope: &str) -> Result<AccessToken, ExternalError> {
         let now = now.secs();
         let claims = json!({
-            "iss": self.client_email, "scope": GOOGLE_SCOPE, "aud": self.token_uri, "iat": now, "exp": now + ASSERTION_TTL,
+            "iss": self.client_email, "scope": scope, "aud": self.token_uri, "iat": now, "exp": now + ASSERTION_TTL,
         });
         let signed = self.key().and_then(|key| key.sign(&self.private_key_id, &object(claims)).ok());
         let signed = signed.ok_or_else(|| ExternalError::new("the private key in the credentials is invalid"))?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::service::service_fn;
-use hyper::{Request, Response, header};
+use hyper::{HeaderMap, Request, Response, header};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 
@@ -20,6 +20,8 @@ pub struct RecordedRequest {
     pub path: String,
     /// Value of the `Authorization` header, or empty.
     pub authorization: String,
+    /// All headers.
+    pub headers: HeaderMap,
     /// Complete body.
     pub body: String,
 }
@@ -35,10 +37,10 @@ pub fn serve(outside: &TestOutside, host: &str, port: u16, answer: impl Fn(&Reco
                 async move {
                     let head = |name| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
                     let (method, path) = (request.method().to_string(), request.uri().to_string());
-                    let authorization = head(header::AUTHORIZATION);
+                    let (authorization, headers) = (head(header::AUTHORIZATION), request.headers().clone());
                     let body = request.into_body().collect().await.unwrap().to_bytes();
                     let body = String::from_utf8(body.to_vec()).unwrap();
-                    let (status, said) = answer(&RecordedRequest { method, path, authorization, body });
+                    let (status, said) = answer(&RecordedRequest { method, path, authorization, headers, body });
                     let said = if let Value::String(text) = said { text } else { said.to_string() };
                     Ok::<_, Infallible>(Response::builder().status(status).body(Full::new(Bytes::from(said))).unwrap())
                 }
