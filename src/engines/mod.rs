@@ -16,6 +16,8 @@ mod pki;
 mod rabbitmq;
 mod ssh;
 #[cfg(test)]
+mod test_backup;
+#[cfg(test)]
 mod test_servers;
 mod totp;
 mod transit;

@@ -5,6 +5,7 @@
 
 mod credentials;
 mod role;
+mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -28,7 +29,11 @@ use coffer_engine::{
 use coffer_types::Timestamp;
 
 /// Engine type `consul`.
-pub static KIND: EngineKind = EngineKind::new("consul", MountClass::Secret, |mount| open(Consul { outside: mount.outside }, ENDPOINTS));
+pub static KIND: EngineKind = EngineKind {
+    take_in: Some(take_in::take_in),
+    take_in_lease: Some(take_in::take_in_lease),
+    ..EngineKind::new("consul", MountClass::Secret, |mount| open(Consul { outside: mount.outside }, ENDPOINTS))
+};
 
 const ADDRESS: &[Field] = &[
     Field::new("address", Text, "Address of Consul's HTTP API: HOST:8500. Required."),

@@ -6,6 +6,7 @@ use http::{HeaderName, HeaderValue, Method};
 use serde_json::{Value, json};
 
 use super::KIND;
+use crate::test_backup::{move_in, moved_lease};
 use crate::test_servers::consul::{Consul, ROOT};
 use coffer_engine::Operation::{Delete, Read, Update};
 use coffer_engine::external::{ExternalRequest, TlsTrust, call};
@@ -109,4 +110,28 @@ async fn invalid_settings_are_rejected() {
     assert!(refused(&mut harness, "creds/app", Value::Null).await.contains("write config/access first"));
     harness.call(Update, "config/access", json!({ "address": "a:8501", "scheme": "https", "token": "t" })).await.unwrap();
     assert_eq!(harness.data(Read, "config/access", Value::Null).await, json!({ "address": "a:8501", "scheme": "https" }));
+}
+
+#[tokio::test]
+async fn a_moved_mount_issues_and_revokes_tokens() {
+    let Some((mut harness, _server)) = mounted().await else { return };
+    harness.call(Update, "config/access", json!({ "address": "consul.example:8500", "token": "replaced" })).await.unwrap();
+    let rows = json!({
+        "config/access": { "address": "consul.example:8500", "scheme": "http", "token": ROOT, "ca_cert": "", "client_key": "" },
+        "policy/app": {
+            "policy": "", "policies": ["read-shop"], "consul_roles": null, "service_identities": ["web:dc1,dc2"], "node_identities": null,
+            "lease": 600_000_000_000_i64, "max_ttl": 0, "token_type": "client", "local": false, "consul_namespace": "", "partition": "",
+        },
+        "policy/legacy": { "policy": "key \"\" { policy = \"read\" }", "token_type": "client" },
+    });
+    let notes = move_in(&mut harness, &KIND, rows);
+    assert!(matches!(&notes[..], [note] if note.starts_with("test/roles/legacy: ") && note.contains("before 1.4")), "{notes:?}");
+    let (token, lease) = leased(&mut harness, "app").await;
+    let (_, created) = consul(&harness, &token, Method::GET, "acl/token/self", Value::Null).await;
+    assert_eq!((lease.ttl, &created["ServiceIdentities"][0]["Datacenters"]), (Ttl(600), &json!(["dc1", "dc2"])));
+
+    let lease = |version: &str| moved_lease(&KIND, "token", json!({ "token": created["AccessorID"], "role": "app", "version": version }));
+    assert_eq!(lease(""), None);
+    harness.revoke(&lease("token").unwrap()).await.unwrap();
+    assert_eq!(consul(&harness, &token, Method::GET, "acl/token/self", Value::Null).await.0, 403);
 }

@@ -16,7 +16,7 @@ const LEASE_CONFIG: &str = "config/lease";
 /// Names must be unique: a token is found by its name.
 const NAME_TEMPLATE: &str = r#"{{ printf "vault-%s-%s-%s" (.RoleName | truncate 18) (.DisplayName | truncate 18) (random 20) }}"#;
 /// Longest name of a token in old versions of Nomad, in characters.
-const NAME_MAX: usize = 64;
+pub(super) const NAME_MAX: usize = 64;
 
 /// TTLs of leases. Zero: the mount's default.
 #[derive(Default, Serialize, Deserialize)]
@@ -55,14 +55,14 @@ pub(super) fn create(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
     Ok(Reply::from(Body::Leased(Map::new(), lease)).completed_by_task(object(token)))
 }
 
-/// Deletes the tokens with a name.
-async fn delete_tokens(engine: &Nomad, name: &str, storage: &mut Storage<'_>) -> Result<(), EngineError> {
-    let filter = format!("Name == {}", json!(name));
+/// Deletes the tokens whose `field` has a value.
+async fn delete_tokens(engine: &Nomad, (field, value): (&str, &str), storage: &mut Storage<'_>) -> Result<(), EngineError> {
+    let filter = format!("{field} == {}", json!(value));
     let path = format!("tokens?filter={}", utf8_percent_encode(&filter, NON_ALPHANUMERIC));
     let tokens = engine.call(Method::GET, &path, &Value::Null, storage).await?;
     let tokens = tokens.as_array().ok_or_else(|| EngineError::Unavailable("Nomad returned no list of tokens".to_owned()))?;
-    // The name is compared again: a server that ignores the filter returns all tokens.
-    for accessor in tokens.iter().filter(|token| token["Name"] == name).filter_map(|token| token["AccessorID"].as_str()) {
+    // The value is compared again: a server that ignores the filter returns all tokens.
+    for accessor in tokens.iter().filter(|token| token[field] == value).filter_map(|token| token["AccessorID"].as_str()) {
         engine.call(Method::DELETE, &format!("token/{accessor}"), &Value::Null, storage).await?;
     }
     Ok(())
@@ -75,13 +75,16 @@ pub(super) async fn create_token(
     storage: &mut Storage<'_>,
 ) -> Result<Map<String, Value>, EngineError> {
     // An earlier attempt may have created a token that no client received.
-    delete_tokens(engine, task.0.get("Name").and_then(Value::as_str).unwrap_or_default(), storage).await?;
+    delete_tokens(engine, ("Name", task.0.get("Name").and_then(Value::as_str).unwrap_or_default()), storage).await?;
     let token = engine.call(Method::POST, "token", &Value::Object(task.0.clone()), storage).await?;
     Ok(object(json!({ "secret_id": token["SecretID"], "accessor_id": token["AccessorID"] })))
 }
 
 /// Lease revocation: deletes the token. A missing token is no error.
 pub(super) async fn revoke(engine: &Nomad, lease: &LeaseSpec, storage: &mut Storage<'_>) -> Result<(), EngineError> {
-    let name = lease.internal.get("name").and_then(Value::as_str);
-    delete_tokens(engine, name.ok_or_else(|| EngineError::Internal("lease data has no name".to_owned()))?, storage).await
+    // Leases from Vault have the accessor instead of the name.
+    let key = [("Name", "name"), ("AccessorID", "accessor_id")]
+        .into_iter()
+        .find_map(|(field, stored)| Some((field, lease.internal.get(stored)?.as_str()?)));
+    delete_tokens(engine, key.ok_or_else(|| EngineError::Internal("lease data has no name".to_owned()))?, storage).await
 }

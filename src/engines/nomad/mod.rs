@@ -5,6 +5,7 @@
 
 mod credentials;
 mod role;
+mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +21,7 @@ use coffer_engine::FieldType::{Duration, Flag, List as Texts, Text};
 use coffer_engine::Handler::SyncHandler;
 use coffer_engine::Operation::{Delete, List, Read, Update};
 use coffer_engine::external::Connector;
+use coffer_engine::move_in::same_lease_data;
 use coffer_engine::toolkit::{ApiAccess, FromRequest, StoredObject};
 use coffer_engine::{
     Call, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, MountClass, PeriodicContext, Reply, Storage,
@@ -28,7 +30,11 @@ use coffer_engine::{
 use coffer_types::Timestamp;
 
 /// Engine type `nomad`.
-pub static KIND: EngineKind = EngineKind::new("nomad", MountClass::Secret, |mount| open(Nomad { outside: mount.outside }, ENDPOINTS));
+pub static KIND: EngineKind = EngineKind {
+    take_in: Some(take_in::take_in),
+    take_in_lease: Some(|_, data| same_lease_data(data, "accessor_id")),
+    ..EngineKind::new("nomad", MountClass::Secret, |mount| open(Nomad { outside: mount.outside }, ENDPOINTS))
+};
 
 const ADDRESS: &[Field] = &[Field::new("address", Text, "URL of Nomad's HTTP API: https://HOST:4646. Required.")];
 const LEASE: &[Field] = &[

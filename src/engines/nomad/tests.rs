@@ -6,6 +6,7 @@ use http::{HeaderName, HeaderValue, Method};
 use serde_json::{Value, json};
 
 use super::KIND;
+use crate::test_backup::{move_in, moved_lease};
 use crate::test_servers::nomad::Nomad;
 use coffer_engine::Operation::{Delete, List, Read, Update};
 use coffer_engine::external::{ExternalRequest, TlsTrust, call};
@@ -103,4 +104,21 @@ async fn invalid_settings_are_rejected() {
         (role, json!({ "keys": ["app"] }))
     );
     assert!(refused(&mut harness, "creds/app", Value::Null).await.contains("write config/access first"));
+}
+
+#[tokio::test]
+async fn a_moved_mount_issues_and_revokes_tokens() {
+    let Some((mut harness, _server)) = mounted().await else { return };
+    harness.call(Delete, "config/access", Value::Null).await.unwrap();
+    let rows = json!({
+        "config/access": { "address": "http://nomad.example:4646", "token": ROOT, "max_token_name_length": 256, "ca_cert": "" },
+        "config/lease": { "TTL": 600_000_000_000_i64, "MaxTTL": 0 },
+        "role/app": { "policies": ["reader"], "type": "client", "global": false },
+    });
+    assert_eq!(move_in(&mut harness, &KIND, rows), [""; 0]);
+    let (token, lease) = leased(&mut harness, "app").await;
+    let status = async |harness: &Harness| nomad(harness, token["secret_id"].as_str().unwrap(), Method::GET, "jobs", Value::Null).await.0;
+    assert_eq!((lease.ttl, status(&harness).await), (Ttl(600), 200));
+    harness.revoke(&moved_lease(&KIND, "token", json!({ "accessor_id": token["accessor_id"] })).unwrap()).await.unwrap();
+    assert_eq!(nomad(&harness, ROOT, Method::GET, "acl/tokens", Value::Null).await.1.as_array().unwrap().len(), 1);
 }
