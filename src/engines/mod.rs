@@ -2,6 +2,7 @@
 //! [`EngineKind`]s of all modules in [`ALL`]. Code that several engines need is in `engine::toolkit`.
 
 mod aws;
+mod azure;
 mod consul;
 mod cubbyhole;
 mod database;

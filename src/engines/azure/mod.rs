@@ -1,0 +1,110 @@
+//! Secrets engine `azure`: service principals of Microsoft Entra, and passwords of existing applications, that end with their lease.
+//!
+//! Rows of a mount: `config` and `roles/NAME`. All are shared. Each cluster creates credentials for its own leases.
+//! Azure generates ids and passwords. So a handler generates a unique name, by which tasks and revocations find what was created.
+//!
+//! Not here: logins with managed identities (`auth::azure`).
+
+mod application;
+mod client;
+mod config;
+mod credentials;
+mod endpoints;
+mod page;
+mod principal;
+mod rights;
+mod role;
+mod rotation;
+mod take_in;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use client::Client;
+use config::Config;
+use credentials::Credential;
+use principal::Principal;
+
+use coffer_engine::external::Connector;
+use coffer_engine::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
+use coffer_types::Timestamp;
+
+/// Interval between two checks for a rotation to complete.
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// Engine type `azure`.
+pub static KIND: EngineKind = EngineKind {
+    page: Some(&page::PAGE),
+    interval: Some(INTERVAL),
+    take_in: Some(take_in::take_in),
+    take_in_lease: Some(take_in::take_in_lease),
+    ..EngineKind::new("azure", MountClass::Secret, |mount| open(Azure { outside: mount.outside }, endpoints::ENDPOINTS))
+};
+
+struct Azure {
+    outside: Arc<dyn Connector>,
+}
+
+impl Azure {
+    fn client(&self, storage: &mut Storage<'_>) -> Result<Client<'_>, EngineError> {
+        Ok(Client::new(self.outside.as_ref(), Config::required(storage)?))
+    }
+}
+
+/// External task: a change in Azure.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum AzureTask {
+    /// Creates the credentials of a lease.
+    Issue { credential: Credential, password_name: String, until_ms: u64 },
+    /// Creates or updates the service principal of a role with `persist_app`.
+    Persist { role: String },
+    /// Deletes the service principal of a deleted role.
+    Delete { principal: Principal },
+    /// Adds a password to Coffer's application.
+    AddRootPassword { name: String },
+    /// Removes the passwords that the password `key_id` has replaced.
+    RemoveRootPasswords { key_id: String, replaced: Vec<String> },
+}
+
+#[async_trait]
+impl Engine for Azure {
+    fn has_case_insensitive_names(&self) -> bool {
+        true
+    }
+
+    async fn run_external_task(
+        &self,
+        task: &ExternalTask,
+        now: Timestamp,
+        storage: &mut Storage<'_>,
+    ) -> Result<Map<String, Value>, EngineError> {
+        let client = self.client(storage).map_err(EngineError::into_retryable)?;
+        match task.parse()? {
+            AzureTask::Issue { credential, password_name, until_ms } => {
+                return credentials::issue(&client, &credential, &password_name, Timestamp(until_ms)).await;
+            }
+            AzureTask::Persist { role } => role::persist(&client, &role, storage).await?,
+            AzureTask::Delete { principal } => {
+                principal.delete(&client).await.map_err(|error| EngineError::from(error).into_retryable())?;
+            }
+            AzureTask::AddRootPassword { name } => rotation::add_password(&client, &name, now, storage).await?,
+            AzureTask::RemoveRootPasswords { key_id, replaced } => rotation::remove_passwords(&client, &key_id, &replaced).await?,
+        }
+        Ok(Map::new())
+    }
+
+    async fn revoke(&self, lease: &LeaseSpec, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
+        credentials::revoke(&self.client(storage)?, &lease.parse_internal()?, due.now).await
+    }
+
+    fn next_external_task(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<ExternalTask>, EngineError> {
+        rotation::complete(due, storage)
+    }
+}
