@@ -35,9 +35,6 @@ hvac() {
   openssl x509 -in "$client-cert.pem" -signkey "$client-key.pem" -days 30 -out "$client-new.pem" && mv "$client-new.pem" "$client-cert.pem"
 
   local excluded=(
-    # Engines that Coffer doesn't have.
-    api/secrets_engines/test_azure.py
-    api/secrets_engines/test_gcp.py
     # Needs TLS 1.1.
     api/auth_methods/test_ldap.py::TestLdap::test_configure_6_update_config_with_non_defaults
     # Coffer returns 400 for an unknown issuer, not 500, which clients retry.

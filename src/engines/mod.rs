@@ -9,6 +9,7 @@ mod database;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod example;
+mod gcp;
 mod kubernetes;
 mod kv;
 mod ldap;

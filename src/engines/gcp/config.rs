@@ -1,0 +1,92 @@
+//! `config`: the key of Coffer's service account, and the TTLs of leases. `config/rotate-root`: replaces that key.
+
+use http::Method;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::client::{Client, REPLICATION_DELAY, SigningKey, account_name};
+use super::{Gcp, GcpTask, cleanup};
+use coffer_engine::external::oauth::ServiceAccount;
+use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_types::{Ttl, fields_of, object};
+
+pub(super) const ROW: &str = "config";
+
+/// Stored configuration.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Config {
+    key: Option<SigningKey>,
+    pub(super) ttl: Ttl,
+    pub(super) max_ttl: Ttl,
+}
+
+impl Config {
+    pub(super) fn load(storage: &mut Storage<'_>) -> Result<Self, EngineError> {
+        Ok(storage.get_json(ROW)?.unwrap_or_default())
+    }
+
+    /// Loads the key that Coffer logs in with.
+    pub(super) fn root_key(storage: &mut Storage<'_>) -> Result<SigningKey, EngineError> {
+        Self::load(storage)?.key.ok_or_else(|| EngineError::invalid("there are no credentials: write them to config"))
+    }
+}
+
+/// Returns the resource name of the service account of a key file.
+fn account_of(file: &ServiceAccount) -> String {
+    account_name(if file.project_id.is_empty() { "-" } else { &file.project_id }, &file.client_email)
+}
+
+fn parse_key(text: &str) -> Result<SigningKey, EngineError> {
+    let file = ServiceAccount::parse(text).map_err(|reason| EngineError::invalid(format!("invalid credentials JSON file: {reason}")))?;
+    Ok(SigningKey { name: format!("{}/keys/{}", account_of(&file), file.private_key_id), file, created_ms: 0 })
+}
+
+/// `GET config`.
+pub(super) fn read(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
+    let Some(Config { key, ttl, max_ttl }) = storage.get_json(ROW)? else { return Ok(Reply::not_found()) };
+    Ok(Reply::json(json!({ "ttl": ttl, "max_ttl": max_ttl, "client_email": key.map(|key| key.file.client_email).unwrap_or_default() })))
+}
+
+/// `POST config`. Omitted fields keep their values. Does not call Google.
+pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
+    let (mut config, data) = (Config::load(storage)?, call.data());
+    if let Some(text) = data.text("credentials")? {
+        config.key = if text.trim().is_empty() { None } else { Some(parse_key(&text)?) };
+    }
+    config.ttl = data.ttl("ttl")?.unwrap_or(config.ttl);
+    config.max_ttl = data.ttl("max_ttl")?.unwrap_or(config.max_ttl);
+    storage.put_json(ROW, &config);
+    Ok(Reply::empty())
+}
+
+/// `POST config/rotate-root`. Logs in first: with wrong credentials, no task must be stored that would rotate later.
+pub(super) async fn rotate(engine: &Gcp, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
+    let client = engine.client(call.now, storage)?;
+    client.iam(Method::GET, &client.key.name, &Value::Null).await?;
+    Ok(Reply::data(Map::new()).completed_by_task(fields_of(&GcpTask::RotateRoot { key_name: client.key.name })))
+}
+
+/// External task: replaces the key `key_name`. It stays valid for a minute, for other clusters.
+pub(super) async fn replace_key(
+    client: &Client<'_>,
+    key_name: String,
+    storage: &mut Storage<'_>,
+) -> Result<Map<String, Value>, EngineError> {
+    if client.key.name != key_name {
+        return Err(EngineError::invalid("the credentials have changed during the rotation"));
+    }
+    let key = client.create_signing_key(&account_of(&client.key.file)).await?;
+    let (key_id, config) = (key.file.private_key_id.clone(), Config::load(storage)?);
+    storage.put_json(ROW, &Config { key: Some(key), ..config });
+    cleanup::schedule(storage, client.now.plus(REPLICATION_DELAY), &key_id, &GcpTask::DeleteRootKey { key_name });
+    Ok(object(json!({ "private_key_id": key_id })))
+}
+
+/// External task: deletes a former key, unless an operator has configured it again.
+pub(super) async fn delete_key(client: &Client<'_>, key_name: &str) -> Result<(), EngineError> {
+    if client.key.name != key_name {
+        client.delete(key_name).await.map_err(|error| EngineError::from(error).into_retryable())?;
+    }
+    Ok(())
+}

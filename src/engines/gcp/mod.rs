@@ -1,0 +1,119 @@
+//! Secrets engine `gcp`: access tokens and keys of Google Cloud's service accounts.
+//!
+//! | Row | Content |
+//! | --- | --- |
+//! | `config` | Coffer's own key, and TTLs |
+//! | `roleset/NAME`, `static-account/NAME` | service account with its bindings, and the key that signs requests for tokens |
+//! | `impersonated-account/NAME` | service account that Coffer impersonates |
+//! | `cleanup/TIME-ID` | replaced account or key, until it is removed in Google Cloud |
+//! | `leased-key/ID` | name that Google has generated for the key of a lease; stays in its cluster |
+//!
+//! Not here: logins of service accounts (`auth::gcp`).
+
+mod account;
+mod bindings;
+mod cleanup;
+mod client;
+mod config;
+mod credentials;
+mod endpoints;
+mod impersonation;
+mod page;
+mod policy;
+mod provision;
+mod resource;
+mod take_in;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use account::Account;
+use client::Client;
+use config::Config;
+use credentials::KeyRequest;
+
+use coffer_engine::external::Connector;
+use coffer_engine::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
+use coffer_types::Timestamp;
+
+/// Interval between two checks for replaced accounts and keys.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// Engine type `gcp`.
+pub static KIND: EngineKind = EngineKind {
+    page: Some(&page::PAGE),
+    local: &[credentials::LEASED_KEYS],
+    api_path: |_, row| if row.starts_with(cleanup::QUEUE) { config::ROW } else { row }.to_owned(),
+    interval: Some(INTERVAL),
+    take_in: Some(take_in::take_in),
+    take_in_lease: Some(take_in::take_in_lease),
+    ..EngineKind::new("gcp", MountClass::Secret, |mount| open(Gcp { outside: mount.outside }, endpoints::ENDPOINTS))
+};
+
+struct Gcp {
+    outside: Arc<dyn Connector>,
+}
+
+impl Gcp {
+    fn client(&self, now: Timestamp, storage: &mut Storage<'_>) -> Result<Client<'_>, EngineError> {
+        Ok(Client::new(self.outside.as_ref(), Config::root_key(storage)?, now))
+    }
+}
+
+/// External task: a change in Google Cloud.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum GcpTask {
+    /// Creates what `account` needs, and stores it in `row`, if that still has the version `replaces`.
+    Provision { row: String, account: Account, replaces: Option<String> },
+    /// Removes what `account` has in Google Cloud, except what the account in `row` needs.
+    Remove { row: String, account: Account },
+    /// Creates the key of a lease.
+    CreateKey(KeyRequest),
+    /// Replaces Coffer's own key, if it still has this name.
+    RotateRoot { key_name: String },
+    /// Deletes a former key of Coffer.
+    DeleteRootKey { key_name: String },
+}
+
+#[async_trait]
+impl Engine for Gcp {
+    async fn run_external_task(
+        &self,
+        task: &ExternalTask,
+        now: Timestamp,
+        storage: &mut Storage<'_>,
+    ) -> Result<Map<String, Value>, EngineError> {
+        let client = self.client(now, storage).map_err(EngineError::into_retryable)?;
+        match task.parse()? {
+            GcpTask::Provision { row, account, replaces } => provision::provision(&client, &row, account, replaces, storage).await?,
+            GcpTask::Remove { row, account } => provision::remove(&client, &row, &account, storage).await?,
+            GcpTask::CreateKey(request) => return credentials::create_key(&client, &request, storage).await,
+            GcpTask::RotateRoot { key_name } => return config::replace_key(&client, key_name, storage).await,
+            GcpTask::DeleteRootKey { key_name } => config::delete_key(&client, &key_name).await?,
+        }
+        Ok(Map::new())
+    }
+
+    async fn renew(&self, lease: &LeaseSpec, _: Timestamp, storage: &mut Storage<'_>) -> Result<(), EngineError> {
+        credentials::renew(&lease.parse_internal()?, storage)
+    }
+
+    async fn revoke(&self, lease: &LeaseSpec, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
+        // Access tokens of old versions of Vault have leases, but expire by themselves.
+        if lease.internal.is_empty() {
+            return Ok(());
+        }
+        credentials::revoke(&self.client(due.now, storage)?, &lease.parse_internal()?, storage).await
+    }
+
+    fn next_external_task(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<ExternalTask>, EngineError> {
+        cleanup::take_next_due(due, storage)
+    }
+}
