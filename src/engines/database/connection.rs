@@ -3,14 +3,15 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::plugin::DatabaseError;
 use super::{Database, connection_url, name, password, plugin, statement};
 use coffer_engine::toolkit::StoredObject;
 use coffer_engine::toolkit::username_template::{self, UsernameContext};
 use coffer_engine::{Call, EngineError, FieldData, Reply, Storage};
-use coffer_types::object;
+use coffer_types::{Secret, object};
 
 /// Fields that are never returned.
-const SECRETS: [&str; 3] = ["password", "private_key", "tls_certificate_key"];
+const SECRETS: [&str; 6] = ["password", "private_key", "tls_certificate_key", "client_key", "pem_bundle", "pem_json"];
 
 /// Stored configuration of a connection.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -38,6 +39,23 @@ impl ConnectionConfig {
     /// Returns a text field of the plugin, or an empty text.
     pub(super) fn text(&self, field: &str) -> &str {
         self.details.get(field).and_then(Value::as_str).unwrap_or_default()
+    }
+
+    /// Returns a text field of the plugin that must not be empty.
+    pub(super) fn required_text(&self, field: &str) -> Result<String, DatabaseError> {
+        let value = self.details().text(field)?.filter(|value| !value.is_empty());
+        value.ok_or_else(|| DatabaseError::Settings(format!("{field} cannot be empty")))
+    }
+
+    /// Returns the field `port`.
+    pub(super) fn port(&self, default: u16) -> Result<u16, DatabaseError> {
+        let port = u16::try_from(self.details().integer("port")?.unwrap_or(default.into())).ok().filter(|port| *port > 0);
+        port.ok_or_else(|| DatabaseError::Settings("port must be from 1 to 65535".to_owned()))
+    }
+
+    /// Returns the password, and during a rotation the next one too.
+    pub(super) fn passwords(&self) -> Result<Vec<Secret<String>>, DatabaseError> {
+        Ok([Some(self.required_text("password")?), self.next_password.clone()].into_iter().flatten().map(Secret::new).collect())
     }
 
     /// Returns whether Coffer has no user in the database: each static role logs in as itself.

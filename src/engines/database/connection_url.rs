@@ -16,7 +16,8 @@ pub(super) fn password(url: &str) -> Option<Range<usize>> {
         in_user(start, start + authority.rfind('@')?)
     });
     let as_parameter = || {
-        let name = url.find("password=").or_else(|| url.find("password ="))?;
+        let lower = url.to_ascii_lowercase();
+        let name = ["password=", "password =", "pwd=", "pwd ="].iter().find_map(|name| lower.find(name))?;
         Some(name + url[name..].find('=')? + 1..url.len())
     };
     let as_go_has_it = || if url.contains("://") { None } else { in_user(0, url[..url.rfind('/')?].rfind('@')?) };
@@ -64,6 +65,8 @@ mod tests {
             ("host=db password={{password}}", "host=db password={{password}}"),
             ("{{username}}:{{password}}@tcp(db:3306)/", "{{username}}:{{password}}@tcp(db:3306)/"),
             ("me:p@ss/word@tcp(db:3306)/shop?tls=true", "me:*****@tcp(db:3306)/shop?tls=true"),
+            ("Server=db;Password=secret;UID=me", "Server=db;Password=*****"),
+            ("Server=db;PWD=secret", "Server=db;PWD=*****"),
             ("me@tcp(db:3306)/", "me@tcp(db:3306)/"),
         ] {
             assert_eq!(without_password(url), output);

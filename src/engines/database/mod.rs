@@ -4,14 +4,17 @@
 //! A secondary creates users itself, for its own leases. Only the primary rotates stored passwords.
 //!
 //! Handlers only query databases. Changes there are external tasks ([`DatabaseTask`]), which run once they are stored.
-//! Not here: the statements for each product (`postgres`, `mysql`, `redis`, `mongodb`).
+//! Not here: the statements for each product, which are in its folder.
 
+mod cassandra;
 mod connection;
 mod connection_url;
 mod credentials;
+mod elasticsearch;
 mod endpoints;
 mod fields;
 mod mongodb;
+mod mssql;
 mod mysql;
 mod open_plugins;
 mod page;

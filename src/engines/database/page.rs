@@ -20,7 +20,7 @@ const CREATE_ROLE: &[TaskCall] = &[TaskCall::new(Update, "roles/{name}")];
 
 pub(super) static PAGE: TaskPage = TaskPage {
     title: "Databases",
-    about: "Database users on demand, and password rotation, for PostgreSQL, MySQL, Redis and MongoDB.",
+    about: "Database users on demand, and password rotation, for PostgreSQL, MySQL, SQL Server, Redis, MongoDB, Cassandra and Elasticsearch.",
     start: Some(Start { path: "config", field: "", task: "connect", others: &[], blocks: &[] }),
     tabs: &[
         Tab {
@@ -57,7 +57,7 @@ pub(super) static PAGE: TaskPage = TaskPage {
     tasks: &[
         Task {
             about: "Which database do you want to connect?",
-            choices: &["postgresql", "mysql", "redis", "mongodb"],
+            choices: &["postgresql", "mysql", "mssql", "redis", "mongodb", "cassandra", "elasticsearch"],
             ..Task::new("connect", "Connect a database", "", &[])
         },
         Task {
@@ -161,8 +161,75 @@ pub(super) static PAGE: TaskPage = TaskPage {
             )
         },
         Task {
+            about: "For logins of the server.",
+            inputs: &[
+                TaskInput::NAME.help("Name of this connection, for example billing."),
+                HOST,
+                TaskInput::new("port", "Port", Number).value("1433").required(),
+                USERNAME,
+                PASSWORD,
+                TaskInput::new("encrypt", "TLS", Choice(&[("true", "verify the certificate"), ("disable", "off")])),
+            ],
+            ..Task::new(
+                "mssql",
+                "SQL Server",
+                "Connect",
+                &[TaskCall {
+                    extra: &[
+                        ("plugin_name", "mssql-database-plugin"),
+                        ("connection_url", "sqlserver://{{username}}:{{password}}@{host}:{port}?encrypt={encrypt}"),
+                        ("allowed_roles", "*"),
+                    ],
+                    ..TaskCall::new(Update, "config/{name}")
+                }],
+            )
+        },
+        Task {
+            about: "Coffer connects to the first node that responds.",
+            inputs: &[
+                TaskInput::NAME.help("Name of this connection, for example events."),
+                TaskInput::new("hosts", "Nodes", Line).required().help("HOST or HOST:PORT, separated by commas."),
+                USERNAME,
+                PASSWORD,
+                TaskInput::new("tls", "TLS", Choice(&[("true", "verify the certificate"), ("false", "off")])),
+            ],
+            ..Task::new(
+                "cassandra",
+                "Cassandra",
+                "Connect",
+                &[TaskCall {
+                    extra: &[
+                        ("plugin_name", "cassandra-database-plugin"),
+                        ("allowed_roles", "*"),
+                    ],
+                    ..TaskCall::new(Update, "config/{name}")
+                }],
+            )
+        },
+        Task {
+            about: "For users of the native realm.",
+            inputs: &[
+                TaskInput::NAME.help("Name of this connection, for example search."),
+                TaskInput::new("url", "URL", Line).required().help("For example https://search.example.com:9200."),
+                USERNAME,
+                PASSWORD,
+            ],
+            ..Task::new(
+                "elasticsearch",
+                "Elasticsearch",
+                "Connect",
+                &[TaskCall {
+                    extra: &[
+                        ("plugin_name", "elasticsearch-database-plugin"),
+                        ("allowed_roles", "*"),
+                    ],
+                    ..TaskCall::new(Update, "config/{name}")
+                }],
+            )
+        },
+        Task {
             about: "For which database is the role?",
-            choices: &["postgresql-role", "mysql-role", "redis-role", "mongodb-role"],
+            choices: &["postgresql-role", "mysql-role", "mssql-role", "redis-role", "mongodb-role", "cassandra-role", "elasticsearch-role"],
             ..Task::new("role", "Create a role", "", &[])
         },
         Task {
@@ -222,6 +289,48 @@ pub(super) static PAGE: TaskPage = TaskPage {
                 MAX_TTL,
             ],
             ..Task::new("mongodb-role", "MongoDB role", "Create", CREATE_ROLE)
+        },
+        Task {
+            about: "Users who may read the default database, unless you change the SQL.",
+            inputs: &[
+                TaskInput::NAME,
+                CONNECTION,
+                TaskInput::new("creation_statements", "SQL that creates the user", Statements)
+                    .required()
+                    .help(SQL_HELP)
+                    .value("CREATE LOGIN [{{name}}] WITH PASSWORD = '{{password}}';\nCREATE USER [{{name}}] FOR LOGIN [{{name}}];\nGRANT SELECT ON SCHEMA::dbo TO [{{name}}];"),
+                TTL,
+                MAX_TTL,
+            ],
+            ..Task::new("mssql-role", "SQL Server role", "Create", CREATE_ROLE)
+        },
+        Task {
+            about: "Users who may read all keyspaces, unless you change the CQL.",
+            inputs: &[
+                TaskInput::NAME,
+                CONNECTION,
+                TaskInput::new("creation_statements", "CQL that creates the user", Statements)
+                    .required()
+                    .help("Runs for each new user. {{username}} and {{password}} are filled in.")
+                    .value("CREATE USER '{{username}}' WITH PASSWORD '{{password}}' NOSUPERUSER;\nGRANT SELECT ON ALL KEYSPACES TO '{{username}}';"),
+                TTL,
+                MAX_TTL,
+            ],
+            ..Task::new("cassandra-role", "Cassandra role", "Create", CREATE_ROLE)
+        },
+        Task {
+            about: "Users who may read all indices, unless you change the roles.",
+            inputs: &[
+                TaskInput::NAME,
+                CONNECTION,
+                TaskInput::new("creation_statements", "Roles", Statements)
+                    .required()
+                    .help("JSON with elasticsearch_roles, or with an elasticsearch_role_definition.")
+                    .value("{\"elasticsearch_roles\": [\"viewer\"]}"),
+                TTL,
+                MAX_TTL,
+            ],
+            ..Task::new("elasticsearch-role", "Elasticsearch role", "Create", CREATE_ROLE)
         },
         Task {
             results: &[("username", "Username"), ("password", "Password"), ("lease_expires", "Expires"), ("lease_id", "Lease")],

@@ -1,5 +1,6 @@
 //! Interface to a database product. A new product needs a folder and an entry in [`ALL`].
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::connection::ConnectionConfig;
-use super::{mongodb, mysql, postgres, redis};
+use super::{cassandra, elasticsearch, mongodb, mssql, mysql, postgres, redis};
 use coffer_engine::external::Connector;
 use coffer_engine::{EngineError, FieldData, FieldError};
 use coffer_types::{Secret, Timestamp};
@@ -30,7 +31,15 @@ pub(super) struct Product {
     pub(super) open: fn(&ConnectionConfig, Arc<dyn Connector>) -> Result<Arc<dyn Plugin>, DatabaseError>,
 }
 
-static ALL: &[&[Product]] = &[&postgres::PRODUCTS, &mysql::PRODUCTS, &redis::PRODUCTS, &mongodb::PRODUCTS];
+static ALL: &[&[Product]] = &[
+    &postgres::PRODUCTS,
+    &mysql::PRODUCTS,
+    &redis::PRODUCTS,
+    &mongodb::PRODUCTS,
+    &mssql::PRODUCTS,
+    &cassandra::PRODUCTS,
+    &elasticsearch::PRODUCTS,
+];
 
 /// Names of all products.
 pub(super) fn names() -> Vec<&'static str> {
@@ -93,6 +102,11 @@ impl From<FieldError> for DatabaseError {
     fn from(error: FieldError) -> Self {
         Self::Settings(error.to_string())
     }
+}
+
+/// Creates the error of a connection that has failed.
+pub(super) fn broken(error: impl Display) -> DatabaseError {
+    DatabaseError::Unreachable(error.to_string())
 }
 
 /// Reads a client certificate and its key: one PEM text with both, or two.

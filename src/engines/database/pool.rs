@@ -1,6 +1,6 @@
 //! Connection pool for one database: reuses idle connections and closes them when they are not needed.
 //!
-//! Not here: the protocols (`postgres`, `mysql`, `redis`, `mongodb`).
+//! Not here: the protocols, which are in the folders of the products.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};

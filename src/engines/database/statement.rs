@@ -41,6 +41,24 @@ pub(super) fn expand(text: &str) -> Vec<String> {
     json_list(&text).unwrap_or_else(|| vec![text.into_owned()])
 }
 
+/// Returns the statements of texts one by one: splits them at semicolons outside of quotes.
+pub(super) fn split(texts: &[String]) -> Vec<String> {
+    let mut statements = Vec::new();
+    for text in texts.iter().flat_map(|text| expand(text)) {
+        let mut quote = None;
+        let is_end = |c: char| {
+            match quote {
+                None if c == '\'' || c == '"' => quote = Some(c),
+                Some(open) if open == c => quote = None,
+                _ => {}
+            }
+            c == ';' && quote.is_none()
+        };
+        statements.extend(text.split(is_end).map(str::trim).filter(|one| !one.is_empty()).map(str::to_owned));
+    }
+    statements
+}
+
 /// Returns an operator's statements, or the default.
 pub(super) fn or_default(statements: &[String], usual: &str) -> Vec<String> {
     if statements.is_empty() { vec![usual.to_owned()] } else { statements.to_vec() }
@@ -107,6 +125,11 @@ mod tests {
         assert_eq!(read(&data(json!(["a,b", "", "c"])), "s").unwrap(), Some(vec!["a,b".to_owned(), "c".to_owned()]));
         assert_eq!(read(&data(json!(null)), "s").unwrap(), None);
         assert!(read(&data(json!([1])), "s").is_err() && read(&data(json!("[CREATE")), "s").is_err());
+    }
+
+    #[test]
+    fn a_semicolon_in_quotes_ends_no_statement() {
+        assert_eq!(split(&[r#"A 'x;''"'; B "y;";;"#.to_owned(), r#"["C; D"]"#.to_owned()]), [r#"A 'x;''"'"#, r#"B "y;""#, "C", "D"]);
     }
 
     #[test]

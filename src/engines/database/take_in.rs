@@ -19,6 +19,9 @@ const STATEMENTS: [(&str, &str); 4] = [
     ("rollback", "rollback_statements"),
     ("renewal", "renew_statements"),
 ];
+/// Settings of Elasticsearch that name files of the old server, and their names in the report. The connection is carried without them.
+const FILES: [(&str, &str); 3] =
+    [("ca_cert", "ca_cert as a file"), ("client_cert", "client_cert as a file"), ("client_key", "client_key as a file")];
 /// Types of credentials by their number.
 const CREDENTIAL_TYPES: [&str; 3] = ["password", "rsa_private_key", "client_certificate"];
 /// Type of rows with an unfinished rotation.
@@ -66,6 +69,9 @@ pub(super) fn take_in(import: &mut MountImport<'_>) -> Result<(), BackupError> {
         let details = stored.remove("connection_details");
         if let Some(Value::Object(details)) = details {
             stored.extend(details);
+        }
+        if stored.get("plugin_name").is_some_and(|name| name == "elasticsearch-database-plugin") {
+            rename(stored, &FILES);
         }
         rename(stored, &[("root_credentials_rotate_statements", "root_rotation_statements")]);
         stored.insert("verify_connection".to_owned(), false.into());

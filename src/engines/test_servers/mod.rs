@@ -42,7 +42,7 @@ fn folder() -> TempDir {
 }
 
 /// Returns a program of that name, in one of these folders or the usual ones.
-fn find(program: &str, folders: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {
+pub fn find(program: &str, folders: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {
     let usual = ["/usr/sbin", "/usr/bin", "/usr/local/bin"].map(PathBuf::from);
     let in_path = std::env::var_os("PATH").map(|path| std::env::split_paths(&path).collect::<Vec<_>>()).unwrap_or_default();
     folders.into_iter().chain(in_path).chain(usual).map(|folder| folder.join(program)).find(|path| path.exists())

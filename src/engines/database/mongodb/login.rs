@@ -6,8 +6,8 @@ use rsasl::config::SASLConfig;
 use rsasl::mechname::Mechname;
 use rsasl::prelude::{SASLClient, State};
 
-use super::super::plugin::DatabaseError;
-use super::session::{Session, broken};
+use super::super::plugin::{DatabaseError, broken};
+use super::session::Session;
 use super::settings::Settings;
 
 const SCRAM: &str = "SCRAM-SHA-256";

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use bson::{Document, doc};
 use serde::Deserialize;
 
-use super::plugin::{DatabaseError, NewUser, Plugin, Product, with_timeout};
+use super::plugin::{DatabaseError, NewUser, Plugin, Product, broken, with_timeout};
 use super::pool::{Limits, Pool};
 use super::statement;
 use coffer_types::{Timestamp, explain_json_error};
@@ -90,7 +90,7 @@ impl MongoDb {
         }
         let query = doc! { "usersInfo": { "forAllDBs": true }, "filter": { "user": username } };
         let response = session.call("admin", query).await?;
-        let users = response.get_array("users").map_err(session::broken)?.iter().filter_map(|user| user.as_document());
+        let users = response.get_array("users").map_err(broken)?.iter().filter_map(|user| user.as_document());
         Ok(users.filter_map(|user| user.get_str("db").ok()).map(str::to_owned).collect())
     }
 

@@ -1,12 +1,11 @@
 //! An open connection to a MongoDB server, and its protocol: one document for each command, and one for the response (`OP_MSG`).
 
-use std::fmt::Display;
 use std::sync::Arc;
 
 use bson::{Bson, Document, doc};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufStream};
 
-use super::super::plugin::DatabaseError;
+use super::super::plugin::{DatabaseError, broken};
 use super::super::pool;
 use super::login;
 use super::settings::Settings;
@@ -22,10 +21,6 @@ const OP_MSG: i32 = 2013;
 const SERVERS_MAX: usize = 50;
 
 pub(super) struct Session(BufStream<Box<dyn ConnectionStream>>);
-
-pub(super) fn broken(error: impl Display) -> DatabaseError {
-    DatabaseError::Unreachable(error.to_string())
-}
 
 impl pool::Session for Session {
     type Settings = Settings;

@@ -5,8 +5,8 @@ use mysql_common::auth::plugins::{AuthProc, ChallengeResponsePlugin, Context, Re
 use mysql_common::constants::CapabilityFlags;
 use mysql_common::packets::{AuthPlugin, AuthSwitchRequest, HandshakePacket, HandshakeResponse};
 
-use super::super::plugin::DatabaseError;
-use super::wire::{PACKET_BYTES_MAX, Wire, broken, parse, refusal};
+use super::super::plugin::{DatabaseError, broken};
+use super::wire::{PACKET_BYTES_MAX, Wire, parse, refusal};
 use coffer_types::pem;
 
 /// Credentials, and the server's nonce.

@@ -6,11 +6,11 @@ use mysql_common::constants::{CapabilityFlags, StatusFlags};
 use mysql_common::io::ParseBuf;
 use mysql_common::packets::{CommonOkPacket, HandshakePacket, OkPacketDeserializer, OldEofPacket, SslRequest};
 
-use super::super::plugin::DatabaseError;
+use super::super::plugin::{DatabaseError, broken};
 use super::super::pool;
 use super::login::{self, Login};
 use super::settings::{Settings, Tls};
-use super::wire::{PACKET_BYTES_MAX, Wire, broken, parse, refusal};
+use super::wire::{PACKET_BYTES_MAX, Wire, parse, refusal};
 use coffer_engine::external::Connector;
 
 /// Capabilities of the client. With multiple statements, the server splits a text.

@@ -2,7 +2,6 @@
 //!
 //! Not here: their content (`login`, `session`).
 
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, empty};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::super::plugin::DatabaseError;
+use super::super::plugin::{DatabaseError, broken};
 use coffer_engine::external::{ConnectionStream, Connector, TlsTrust};
 
 /// Largest packet, in bytes. Results here have a few rows.
@@ -32,10 +31,6 @@ pub(super) struct Wire {
     stream: Box<dyn ConnectionStream>,
     codec: PacketCodec,
     received: BytesMut,
-}
-
-pub(super) fn broken(error: impl Display) -> DatabaseError {
-    DatabaseError::Unreachable(error.to_string())
 }
 
 /// Parses a packet.

@@ -1,11 +1,10 @@
 //! An open connection to a Redis server, and its protocol (RESP2).
 
-use std::fmt::Display;
 use std::sync::Arc;
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use super::super::plugin::DatabaseError;
+use super::super::plugin::{DatabaseError, broken};
 use super::super::pool;
 use super::settings::Settings;
 use coffer_engine::external::{ConnectionStream, Connector};
@@ -14,10 +13,6 @@ use coffer_engine::external::{ConnectionStream, Connector};
 const RESPONSE_BYTES_MAX: u64 = 1024 * 1024;
 
 pub(super) struct Session(BufReader<Box<dyn ConnectionStream>>);
-
-fn broken(error: impl Display) -> DatabaseError {
-    DatabaseError::Unreachable(error.to_string())
-}
 
 impl pool::Session for Session {
     type Settings = Settings;

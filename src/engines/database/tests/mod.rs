@@ -1,6 +1,11 @@
 //! Tests with a real PostgreSQL server. What differs for other databases is in their own files.
 
+mod cassandra;
+mod elasticsearch;
 mod mongodb;
+mod move_in;
+mod mssql;
+mod mssql_server;
 mod mysql;
 mod redis;
 
