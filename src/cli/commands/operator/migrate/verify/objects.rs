@@ -9,9 +9,21 @@ type Objects = (&'static str, &'static str);
 /// Objects of secrets engines, by type.
 const SECRETS_ENGINES: &[(&str, &[Objects])] = &[
     ("aws", &[("", "config/root"), ("", "config/lease"), ("roles", "roles/")]),
+    ("azure", &[("", "config"), ("roles", "roles/")]),
+    ("consul", &[("", "config/access"), ("roles", "roles/")]),
     ("database", &[("config", "config/"), ("roles", "roles/"), ("static-roles", "static-roles/")]),
+    (
+        "gcp",
+        &[
+            ("", "config"),
+            ("rolesets", "roleset/"),
+            ("static-accounts", "static-account/"),
+            ("impersonated-accounts", "impersonated-account/"),
+        ],
+    ),
     ("kubernetes", &[("", "config"), ("roles", "roles/")]),
     ("ldap", &[("", "config"), ("role", "role/"), ("static-role", "static-role/"), ("library", "library/")]),
+    ("nomad", &[("", "config/access"), ("", "config/lease"), ("role", "role/")]),
     (
         "pki",
         &[
