@@ -2,12 +2,14 @@
 //! [`EngineKind`]s of all modules in [`ALL`]. Code that several engines need is in `engine::toolkit`.
 
 mod aws;
+mod azure;
 mod consul;
 mod cubbyhole;
 mod database;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod example;
+mod gcp;
 mod kubernetes;
 mod kv;
 mod ldap;
@@ -15,6 +17,8 @@ mod nomad;
 mod pki;
 mod rabbitmq;
 mod ssh;
+#[cfg(test)]
+mod test_backup;
 #[cfg(test)]
 mod test_servers;
 mod totp;
