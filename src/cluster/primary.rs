@@ -29,9 +29,12 @@ const ADDRS_TRIED_MAX: usize = 32;
 
 /// A client for any node of the primary.
 pub(super) fn client(connection: Connection) -> ReplicationClient<Connection> {
+    uncompressed_client(connection).send_compressed(CompressionEncoding::Zstd).accept_compressed(CompressionEncoding::Zstd)
+}
+
+/// A client for any node of the primary, without compression in both directions.
+pub(super) fn uncompressed_client(connection: Connection) -> ReplicationClient<Connection> {
     ReplicationClient::with_origin(connection, origin())
-        .send_compressed(CompressionEncoding::Zstd)
-        .accept_compressed(CompressionEncoding::Zstd)
         .max_decoding_message_size(FORWARD_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(FORWARD_MESSAGE_BYTES_MAX)
 }

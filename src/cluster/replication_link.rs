@@ -18,6 +18,7 @@ use coffer_core::replication::history::HistoryResponse;
 use coffer_core::{BootstrapPackage, PrimaryContact};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_replication::link::{Duplex, FromPrimary, FromSecondary, Link, LinkError};
+use coffer_state_machine::WalLog;
 use coffer_types::{Generation, Position, WalIndex};
 
 /// Number of messages that may wait for the network in each direction. Then sending waits.
@@ -29,12 +30,13 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Debug)]
 pub struct ReplicationLink {
     contact: watch::Receiver<Option<PrimaryContact>>,
+    log: WalLog,
 }
 
 impl ReplicationLink {
-    /// Links to the primary that `contact` contains at that time.
-    pub fn new(contact: watch::Receiver<Option<PrimaryContact>>) -> Self {
-        Self { contact }
+    /// Links to `log` of the primary that `contact` contains at that time.
+    pub fn new(log: WalLog, contact: watch::Receiver<Option<PrimaryContact>>) -> Self {
+        Self { contact, log }
     }
 }
 
@@ -48,7 +50,12 @@ impl Link for ReplicationLink {
         let connection = primary::find_active(&all, &contact.identity, PATIENT).await?;
         let (out, rx) = mpsc::channel(MESSAGES_AHEAD);
         let outgoing = ReceiverStream::new(rx).map(link_wire::from_secondary);
-        let response = tokio::time::timeout(RESPONSE_TIMEOUT, primary::client(connection).link(outgoing)).await;
+        let mut client = match self.log {
+            // Only the paths of rows can be compressed. That pays on the slow lines of small sites, which have no DR secondary.
+            WalLog::Performance => primary::client(connection),
+            WalLog::Dr => primary::uncompressed_client(connection),
+        };
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, client.link(outgoing)).await;
         let response = response.map_err(|_| LinkError::Unreachable("no response in time".to_owned()))?;
         let incoming = response.map_err(|status| link_error(&status))?.into_inner().map(|message| match message {
             Ok(message) => link_wire::read_from_primary(message).map_err(|error| LinkError::Broken(error.to_string())),

@@ -52,7 +52,8 @@ impl Feed {
 
 impl ApplyObserver for Feed {
     fn applied(&self, applied: &AppliedEntry) {
-        self.moved(applied.positions.of(self.log));
+        // The store has all entries of the batch already, so streams are woken once.
+        self.moved(self.store.positions().of(self.log));
         if applied.role.is_some() || applied.dr_role.is_some() {
             self.roles.send_modify(|count| *count += 1);
         }

@@ -27,6 +27,7 @@ use coffer_crypto::entropy::OsEntropy;
 use coffer_http::{Api, BoundListener, Limits, TlsFiles, TlsIdentity};
 use coffer_raft::Consensus;
 use coffer_replication::RetentionPolicy;
+use coffer_state_machine::WalLog;
 use coffer_storage::{RocksOptions, RocksStore, StateStore};
 use coffer_types::{Clock, NodeId, SystemClock};
 
@@ -107,10 +108,10 @@ impl Node {
             store: store.clone(),
             raft: options,
             transport: Arc::new(cluster::RaftTransport::new(dialer.clone())),
-            link: Arc::new(cluster::ReplicationLink::new(primary)),
+            link: Arc::new(cluster::ReplicationLink::new(WalLog::Performance, primary)),
             upstream,
             contact,
-            dr: (Arc::new(cluster::ReplicationLink::new(dr_primary)), dr_contact),
+            dr: (Arc::new(cluster::ReplicationLink::new(WalLog::Dr, dr_primary)), dr_contact),
             clock: Arc::new(SystemClock),
             entropy: Arc::new(OsEntropy),
             outside: Arc::new(super::connector::Network),

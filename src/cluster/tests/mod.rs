@@ -30,7 +30,7 @@ use coffer_raft::transport::{RaftRpc, Transport, TransportError};
 use coffer_replication::link::{FilteredRecords, FromPrimary, FromSecondary, Link, LinkError};
 use coffer_replication::page_hashes::{Differences, PageHashes};
 use coffer_replication::{AuditReport, AuditTrial};
-use coffer_state_machine::{HISTORY_PROBES_MAX, Op, PAGES, PageId, PageSum};
+use coffer_state_machine::{HISTORY_PROBES_MAX, Op, PAGES, PageId, PageSum, WalLog};
 use coffer_types::{Clock, Generation, HistoryHash, NodeId, Position, RowKey, Scope, SetId, SystemClock, Timestamp, WalIndex};
 
 /// Calls the Raft service at `addr` as `identity`. Returns the error if there is no response.
@@ -298,7 +298,7 @@ async fn all_messages_of_a_link_arrive_unchanged() {
     // The known address belongs to a standby, which returns that of the active node.
     let other = ListenerFixture::with(&ours, Some(node(&ours, "b")), Arc::new(SystemClock)).await;
     other.status.send_replace(status("b", false, &[rig.member("a"), other.member("b")]));
-    let link = ReplicationLink::new(contact(&secondary(&ours, "emea"), &["127.0.0.1:1"]));
+    let link = ReplicationLink::new(WalLog::Performance, contact(&secondary(&ours, "emea"), &["127.0.0.1:1"]));
     let mut here = link.connect(&[format!("https://{}", other.addr)]).await.unwrap();
     let (id, mut there) = rig.links.recv().await.unwrap();
     assert_eq!(id, "emea");
@@ -396,7 +396,7 @@ async fn a_secondary_uses_only_the_announced_addresses() {
     let active = ListenerFixture::active(&ours, "a").await;
     let standby = ListenerFixture::with(&ours, Some(node(&ours, "b")), Arc::new(SystemClock)).await;
     standby.status.send_replace(status("b", false, &[active.member("a"), standby.member("b")]));
-    let link = ReplicationLink::new(contact(&secondary(&ours, "emea"), &[&standby.addr]));
+    let link = ReplicationLink::new(WalLog::Performance, contact(&secondary(&ours, "emea"), &[&standby.addr]));
     *standby.fakes.told.lock().unwrap() = Some(vec!["127.0.0.1:1".to_owned()]);
     let refused = link.connect(&[]).await.err();
     assert!(matches!(&refused, Some(LinkError::Unreachable(why)) if why.contains("127.0.0.1:1")), "{refused:?}");
@@ -427,7 +427,7 @@ async fn a_client_without_a_certificate_recognizes_the_port_of_a_node() {
 async fn a_revoked_secondary_is_disconnected() {
     let ours = authority();
     let mut rig = ListenerFixture::active(&ours, "a").await;
-    let link = ReplicationLink::new(contact(&secondary(&ours, "emea"), &[&rig.addr]));
+    let link = ReplicationLink::new(WalLog::Performance, contact(&secondary(&ours, "emea"), &[&rig.addr]));
     let mut here = link.connect(&[]).await.unwrap();
     let _there = rig.links.recv().await.unwrap();
     rig.fakes.admits.store(false, Ordering::SeqCst);
@@ -440,7 +440,7 @@ async fn a_revoked_secondary_is_disconnected() {
 async fn a_step_down_of_the_primary_closes_the_link_without_revoking_it() {
     let ours = authority();
     let mut rig = ListenerFixture::active(&ours, "a").await;
-    let link = ReplicationLink::new(contact(&secondary(&ours, "emea"), &[&rig.addr]));
+    let link = ReplicationLink::new(WalLog::Performance, contact(&secondary(&ours, "emea"), &[&rig.addr]));
     let mut here = link.connect(&[]).await.unwrap();
     let _there = rig.links.recv().await.unwrap();
     rig.fakes.is_active.store(false, Ordering::SeqCst);

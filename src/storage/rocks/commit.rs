@@ -31,17 +31,22 @@ pub(super) struct CommitBuilder {
     batch: WriteBatch,
     next: StateVersion,
     pages: BTreeMap<(Scope, PageId), PageSum>,
+    /// Rows of the DR log. Written together, because RocksDB inserts consecutive keys without a search.
+    dr_rows: Vec<(WalIndex, Vec<u8>)>,
 }
 
 impl CommitBuilder {
     /// Creates an empty batch on top of `now`, with a capacity of `room` bytes.
     pub(super) fn on(now: &StateVersion, room: usize) -> Self {
-        Self { batch: WriteBatch::with_capacity_bytes(room), next: now.clone(), pages: BTreeMap::new() }
+        Self { batch: WriteBatch::with_capacity_bytes(room), next: now.clone(), pages: BTreeMap::new(), dr_rows: Vec::new() }
     }
 
     /// Returns the batch, and the version that results from it.
     pub(super) fn finish(mut self) -> (WriteBatch, StateVersion) {
         self.write_pages();
+        for (wal, row) in std::mem::take(&mut self.dr_rows) {
+            self.put(Family::Wal, wal_key(WalLog::Dr, wal), row);
+        }
         self.put(Family::Meta, POSITIONS, positions_out(&self.next.positions));
         self.put(Family::Meta, KEY_USES, self.next.key_uses.encode());
         self.put(Family::Meta, RetainedRecords::names(WalLog::Performance).1, self.next.shared_records.kept.bytes.to_be_bytes());
@@ -71,13 +76,13 @@ impl CommitBuilder {
             self.forget_records(WalLog::Performance, after);
         }
         for (wal, record) in &applied.records {
-            self.keep(WalLog::Performance, *wal, record);
+            self.keep(WalLog::Performance, *wal, record, applied);
         }
         if let Some(after) = applied.forget_dr_records {
             self.forget_records(WalLog::Dr, after);
         }
         if let Some(record) = &applied.dr_record {
-            self.keep(WalLog::Dr, applied.positions.dr.wal, record);
+            self.keep(WalLog::Dr, applied.positions.dr.wal, record, applied);
         }
         self.next.positions = applied.positions;
         self.next.key_uses = applied.key_uses;
@@ -112,13 +117,21 @@ impl CommitBuilder {
         self.next.records_mut(log).after = upto;
     }
 
-    fn keep(&mut self, log: WalLog, wal: WalIndex, record: &[u8]) {
+    fn keep(&mut self, log: WalLog, wal: WalIndex, record: &[u8], applied: &AppliedEntry) {
+        let (before, after) = (self.next.positions.of(log), applied.positions.of(log));
         let retained = self.next.records_mut(log);
-        retained.upto = Position { wal, history: retained.upto.history.then(record) };
+        // The position after an entry with one record has that record's hash already.
+        let is_hashed = retained.upto == before && before.wal.next() == wal && after.wal == wal && applied.forget_records.is_none();
+        let hash = || Position { wal, history: retained.upto.history.then(record) };
+        debug_assert!(!is_hashed || hash() == after);
+        retained.upto = if is_hashed { after } else { hash() };
         let (kept, history) = (&mut retained.kept, retained.upto.history);
         let first = if kept.last.0 == 0 { wal } else { kept.first };
         *kept = WalRetention { first, last: wal, bytes: kept.bytes + record.len() as u64 };
-        self.put(Family::Wal, wal_key(log, wal), encode_record(history, record));
+        match log {
+            WalLog::Performance => self.put(Family::Wal, wal_key(log, wal), encode_record(history, record)),
+            WalLog::Dr => self.dr_rows.push((wal, encode_record(history, record))),
+        }
     }
 
     fn write_pages(&mut self) {
@@ -150,6 +163,9 @@ impl CommitBuilder {
     }
 
     fn forget_records(&mut self, log: WalLog, after: Position) {
+        if log == WalLog::Dr {
+            self.dr_rows.clear();
+        }
         // A filtered secondary never keeps records, and each range deletion slows down later reads.
         if self.next.records(log).kept.last > WalIndex(0) {
             let (from, to) = wal_keys(log);

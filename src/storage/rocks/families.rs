@@ -75,7 +75,7 @@ impl Family {
 pub(super) fn open(folder: StateFolder, options: &RocksOptions) -> Result<Shared, StorageError> {
     let cache = Cache::new_lru_cache(options.cache_bytes);
     let stagger = options::stagger(options);
-    let families = Family::ALL.map(|family| ColumnFamilyDescriptor::new(family.name(), options::family(options, &cache, stagger)));
+    let families = Family::ALL.map(|family| ColumnFamilyDescriptor::new(family.name(), options::family(family, options, &cache, stagger)));
     let db = DB::open_cf_descriptors(&options::database(options), folder.path(), families);
     let db = db.map_err(StorageError::rocks("open the state database"))?;
     folder.make_current()?;

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options};
 
 use super::direct_io;
+use super::families::Family;
 
 /// Folder and memory limits of the state.
 #[derive(Clone, Debug)]
@@ -65,11 +66,14 @@ pub(super) fn stagger(options: &RocksOptions) -> usize {
 
 /// Options of a column family. The write buffer is small, so that a flush is short: with four times the size, requests waited up to 0.2 s
 /// for a flush on two cores.
-pub(super) fn family(options: &RocksOptions, cache: &Cache, stagger: usize) -> Options {
+pub(super) fn family(family: Family, options: &RocksOptions, cache: &Cache, stagger: usize) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
-    // Avoids reading files for most missing keys, such as new paths and revoked tokens.
-    blocks.set_bloom_filter(10.0, false);
+    // Bloom filters avoid searches for most missing keys, such as new paths and revoked tokens. The other families are read by range.
+    let has_filters = !matches!(family, Family::Tree | Family::PageIndex | Family::Wal);
+    if has_filters {
+        blocks.set_bloom_filter(10.0, false);
+    }
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     blocks.set_block_size(16 * 1024);
@@ -80,8 +84,9 @@ pub(super) fn family(options: &RocksOptions, cache: &Cache, stagger: usize) -> O
     rocks.set_level_compaction_dynamic_level_bytes(true);
     rocks.set_write_buffer_size(options.unflushed_bytes_max / 4 + stagger);
     rocks.set_max_write_buffer_number(4);
-    // Bloom filter for unflushed rows.
-    rocks.set_memtable_prefix_bloom_ratio(0.05);
-    rocks.set_memtable_whole_key_filtering(true);
+    if has_filters {
+        rocks.set_memtable_prefix_bloom_ratio(0.05);
+        rocks.set_memtable_whole_key_filtering(true);
+    }
     rocks
 }

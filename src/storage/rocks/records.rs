@@ -1,6 +1,7 @@
 //! WAL records that are retained for secondaries: which there are, and reading them.
 
 use bytes::Bytes;
+use rocksdb::DBRawIterator;
 
 use super::families::{self, Database, Family, decode_record, decode_wal_key, wal_key, wal_keys};
 use super::version::StateVersion;
@@ -61,11 +62,8 @@ pub(super) fn read(now: &StateVersion, log: WalLog, after: WalIndex, bytes_max: 
     if position_at(now, log, after)?.is_none() {
         return Ok(None);
     }
-    let shared = |wal| {
-        let row = now.database.get(Family::Wal, wal_key(WalLog::Performance, wal))?;
-        row.map(|row| Ok(decode_record(row)?.1)).transpose()
-    };
-    let mut rows = now.database.db.raw_iterator_cf(Family::Wal.handle(&now.database.db));
+    let iterator = || now.database.db.raw_iterator_cf(Family::Wal.handle(&now.database.db));
+    let (mut rows, mut shared_rows) = (iterator(), None);
     rows.seek(wal_key(log, after.next()));
     let mut records: Vec<Bytes> = Vec::new();
     let mut bytes = 0;
@@ -78,7 +76,7 @@ pub(super) fn read(now: &StateVersion, log: WalLog, after: WalIndex, bytes_max: 
         let (_, record) = decode_record(row.to_vec())?;
         let record = match log {
             WalLog::Performance => record,
-            WalLog::Dr => match with_shared_records(record, shared)? {
+            WalLog::Dr => match with_shared_records(record, |wal| shared_record(shared_rows.get_or_insert_with(iterator), wal))? {
                 Some(record) => record,
                 None if records.is_empty() => return Ok(None),
                 None => break,
@@ -94,6 +92,19 @@ pub(super) fn read(now: &StateVersion, log: WalLog, after: WalIndex, bytes_max: 
     }
     rows.status().map_err(StorageError::rocks(READ))?;
     Ok(Some(records))
+}
+
+/// Returns a record of the shared log. Consecutive records need no search.
+fn shared_record(rows: &mut DBRawIterator<'_>, wal: WalIndex) -> Result<Option<Bytes>, StorageError> {
+    let key = wal_key(WalLog::Performance, wal);
+    if rows.valid() {
+        rows.next();
+    }
+    if rows.key() != Some(key.as_ref()) {
+        rows.seek(&key);
+    }
+    rows.status().map_err(StorageError::rocks(READ))?;
+    rows.item().filter(|(found, _)| *found == key.as_ref()).map(|(_, row)| Ok(decode_record(row.to_vec())?.1)).transpose()
 }
 
 /// Returns the position of a record.
