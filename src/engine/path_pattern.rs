@@ -28,6 +28,11 @@ impl<'p> Captures<'p> {
 
 /// Returns the captured values if `pattern` matches `path`.
 pub(super) fn match_pattern<'p>(pattern: &'static str, path: &'p str) -> Option<Captures<'p>> {
+    // Most patterns of a table differ from the path in their first bytes.
+    let literal = pattern.bytes().take_while(|byte| !matches!(byte, b'/' | b':' | b'*'));
+    if literal.zip(path.bytes()).any(|(expected, byte)| expected != byte) {
+        return None;
+    }
     let mut captures = Captures::default();
     let mut rest = path;
     let mut parts = pattern.split('/').peekable();
