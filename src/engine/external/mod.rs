@@ -3,6 +3,7 @@
 //!
 //! Not here: sockets and TLS (`server::connector`), protocols.
 
+pub mod aws;
 mod http;
 pub mod json_api;
 pub mod ldap;

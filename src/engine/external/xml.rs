@@ -4,12 +4,17 @@ use xmlparser::{ElementEnd, Token, Tokenizer};
 
 /// Returns the texts of all elements called `name`, in order and in any namespace. Stops at the first syntax error.
 pub fn texts(xml: &str, name: &str) -> Vec<String> {
-    let (mut open, mut texts) = ("", Vec::new());
+    texts_at(xml, &[name])
+}
+
+/// Returns the texts of all elements whose path ends with `path`, for names that occur in several places.
+pub fn texts_at(xml: &str, path: &[&str]) -> Vec<String> {
+    let (mut open, mut texts) = (Vec::new(), Vec::new());
     for token in Tokenizer::from(xml).map_while(Result::ok) {
         match token {
-            Token::ElementStart { local, .. } => open = local.as_str(),
-            Token::Text { text } if open == name && !text.as_str().trim().is_empty() => texts.push(plain(text.as_str().trim())),
-            Token::ElementEnd { end: ElementEnd::Close(..), .. } => open = "",
+            Token::ElementStart { local, .. } => open.push(local.as_str()),
+            Token::Text { text } if open.ends_with(path) && !text.as_str().trim().is_empty() => texts.push(plain(text.as_str().trim())),
+            Token::ElementEnd { end: ElementEnd::Close(..) | ElementEnd::Empty, .. } => drop(open.pop()),
             _ => {}
         }
     }
@@ -30,6 +35,7 @@ mod tests {
     fn texts_are_found_by_the_name_of_their_element() {
         let xml = "<r xmlns:a=\"x\">\n <a:Key>one</a:Key> <Keys><Key> two </Key><Key/></Keys> <Other>Key &lt;&amp;lt;&quot;</Other></r>";
         assert_eq!(texts(xml, "Key"), ["one", "two"]);
+        assert_eq!((texts_at(xml, &["r", "Key"]), texts_at(xml, &["Keys", "Key"])), (vec!["one".to_owned()], vec!["two".to_owned()]));
         assert_eq!(texts(xml, "Other"), ["Key <&lt;\""]);
         assert!(texts(xml, "Keys").is_empty() && texts("", "Key").is_empty() && texts("no <xml", "Key").is_empty());
     }

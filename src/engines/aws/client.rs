@@ -1,110 +1,11 @@
-//! Client for IAM and the Security Token Service (STS): signed forms, with responses in XML.
+//! Calls of IAM and the Security Token Service (STS) as the configured user.
 
-use std::time::Duration;
+pub(super) use coffer_engine::external::aws::{AwsError, AwsRequest, AwsResponse};
 
-use http::{HeaderName, HeaderValue, Method, header};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use url::Url;
-
-use super::config::{Root, Service};
-use coffer_crypto::aws_signature::{AwsSigner, amz_date};
-use coffer_engine::EngineError;
-use coffer_engine::external::{self, Connector, ExternalRequest, TlsTrust, xml};
+use super::config::Root;
+use coffer_engine::external::Connector;
+use coffer_engine::external::aws::AwsClient;
 use coffer_types::Timestamp;
-
-/// Content type of all requests.
-const CONTENT_TYPE: &str = "application/x-www-form-urlencoded";
-/// Delay before the first retry. Doubles for each further one.
-const WAIT_FIRST: Duration = Duration::from_millis(200);
-/// Error codes of AWS for too many requests.
-const TOO_OFTEN: [&str; 4] = ["Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequestsException"];
-
-/// An action with its parameters.
-pub(super) struct AwsRequest {
-    action: &'static str,
-    parameters: Vec<(String, String)>,
-}
-
-impl AwsRequest {
-    pub(super) fn new(action: &'static str) -> Self {
-        Self { action, parameters: Vec::new() }
-    }
-
-    /// Adds a parameter, unless it is empty.
-    #[must_use]
-    pub(super) fn with(mut self, name: impl Into<String>, value: &str) -> Self {
-        if !value.is_empty() {
-            self.parameters.push((name.into(), value.to_owned()));
-        }
-        self
-    }
-
-    /// Encodes the form like AWS's own clients: some compatible services encode it again to check the signature.
-    fn form(&self, version: &str) -> String {
-        const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-        let encoded = |text: &str| utf8_percent_encode(text, PLAIN).to_string().replace("%20", "+");
-        let parameters = self.parameters.iter().map(|(name, value)| format!("&{}={}", encoded(name), encoded(value)));
-        format!("Action={}&Version={version}", self.action) + &parameters.collect::<String>()
-    }
-
-    /// Adds tags.
-    #[must_use]
-    pub(super) fn with_tags<'t>(self, tags: impl IntoIterator<Item = (&'t String, &'t String)>) -> Self {
-        tags.into_iter().zip(1..).fold(self, |ask, ((key, value), at)| {
-            ask.with(format!("Tags.member.{at}.Key"), key).with(format!("Tags.member.{at}.Value"), value)
-        })
-    }
-}
-
-/// A response.
-pub(super) struct AwsResponse(String);
-
-impl AwsResponse {
-    /// Returns the texts of all elements with this name.
-    pub(super) fn all(&self, name: &str) -> Vec<String> {
-        xml::texts(&self.0, name)
-    }
-
-    /// Returns the text of the first element with this name.
-    ///
-    /// # Errors
-    /// If there is none.
-    pub(super) fn one(&self, name: &str) -> Result<String, AwsError> {
-        self.all(name).into_iter().next().ok_or_else(|| AwsError::Away(format!("AWS returned no {name}")))
-    }
-}
-
-/// Error of a call. The texts are for clients and contain no secret.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum AwsError {
-    /// AWS has refused the action.
-    #[error("AWS refuses {action}: {code}: {message}")]
-    Refused { action: &'static str, code: String, message: String },
-    /// AWS cannot be reached, or is busy.
-    #[error("{0}")]
-    Away(String),
-}
-
-impl AwsError {
-    /// Returns whether the named entity is missing.
-    pub(super) fn is_missing(&self) -> bool {
-        matches!(self, Self::Refused { code, .. } if code == "NoSuchEntity")
-    }
-
-    /// Returns whether the entity to create exists already.
-    pub(super) fn is_there(&self) -> bool {
-        matches!(self, Self::Refused { code, .. } if code == "EntityAlreadyExists")
-    }
-}
-
-impl From<AwsError> for EngineError {
-    fn from(error: AwsError) -> Self {
-        match error {
-            AwsError::Refused { .. } => Self::Invalid(error.to_string()),
-            AwsError::Away(text) => Self::Unavailable(text),
-        }
-    }
-}
 
 /// Client that signs requests as the configured user.
 pub(super) struct Client<'c> {
@@ -115,80 +16,17 @@ pub(super) struct Client<'c> {
 
 impl Client<'_> {
     /// Calls IAM.
-    pub(super) async fn iam(&self, ask: AwsRequest) -> Result<AwsResponse, AwsError> {
-        self.ask(&self.root.iam(), ask).await
+    pub(super) async fn iam(&self, request: AwsRequest) -> Result<AwsResponse, AwsError> {
+        self.signing().send(&self.root.iam(), request).await
     }
 
     /// Calls the Security Token Service.
-    pub(super) async fn sts(&self, ask: AwsRequest) -> Result<AwsResponse, AwsError> {
-        self.ask(&self.root.sts(), ask).await
+    pub(super) async fn sts(&self, request: AwsRequest) -> Result<AwsResponse, AwsError> {
+        self.signing().send(&self.root.sts(), request).await
     }
 
-    /// Retries while AWS is busy or unreachable, up to `max_retries`.
-    async fn ask(&self, service: &Service, ask: AwsRequest) -> Result<AwsResponse, AwsError> {
-        let (body, mut wait) = (ask.form(service.version), WAIT_FIRST);
-        for _ in 0..self.root.retries() {
-            match self.try_once(service, ask.action, &body).await {
-                Err(AwsError::Away(_)) => tokio::time::sleep(wait).await,
-                done => return done,
-            }
-            wait *= 2;
-        }
-        self.try_once(service, ask.action, &body).await
-    }
-
-    async fn try_once(&self, service: &Service, action: &'static str, body: &str) -> Result<AwsResponse, AwsError> {
-        let response = external::call(self.outside, self.call(service, body)?, &TlsTrust::default()).await;
-        let response = response.map_err(|error| AwsError::Away(error.to_string()))?;
-        let text = String::from_utf8_lossy(&response.body).into_owned();
-        if response.status == 200 {
-            return Ok(AwsResponse(text));
-        }
-        let reply_text = |name| xml::texts(&text, name).into_iter().next().unwrap_or_default();
-        let (code, message) = (reply_text("Code"), reply_text("Message"));
-        if response.status >= 500 || code.is_empty() || TOO_OFTEN.contains(&code.as_str()) {
-            return Err(AwsError::Away(format!("{} answered {action} with status {} {code}", service.url, response.status)));
-        }
-        Err(AwsError::Refused { action, code, message })
-    }
-
-    fn call(&self, service: &Service, body: &str) -> Result<ExternalRequest, AwsError> {
-        let invalid = || AwsError::Away(format!("{:?} is no valid address of AWS", service.url));
-        let url = Url::parse(&service.url).map_err(|_| invalid())?;
-        let host = url.host_str().ok_or_else(invalid)?;
-        let host = url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
-        let root = self.root;
-        let signer =
-            AwsSigner { access_key: &root.access_key, secret_key: &root.secret_key, region: &service.region, service: service.name };
-        let date = amz_date(self.now);
-        let signed = [("host", host.as_str()), ("content-type", CONTENT_TYPE)];
-        let header = |name: HeaderName, text: &str| HeaderValue::from_str(text).map(|value| (name, value)).map_err(|_| invalid());
-        let headers = vec![
-            header(header::HOST, &host)?,
-            header(header::CONTENT_TYPE, CONTENT_TYPE)?,
-            header(HeaderName::from_static("x-amz-date"), &date)?,
-            header(header::AUTHORIZATION, &signer.authorization(&date, &signed, body.as_bytes()))?,
-        ];
-        Ok(ExternalRequest {
-            method: Method::POST,
-            url: url.to_string(),
-            headers,
-            body: body.to_owned().into(),
-            ..ExternalRequest::default()
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn forms_are_encoded_like_those_of_aws_clients() {
-        let ask = AwsRequest::new("PutUserPolicy").with("PolicyDocument", r#"{"a": "s3:*~/ü"}"#).with("Path", "");
-        assert_eq!(
-            ask.form("2010-05-08"),
-            "Action=PutUserPolicy&Version=2010-05-08&PolicyDocument=%7B%22a%22%3A+%22s3%3A%2A~%2F%C3%BC%22%7D"
-        );
+    fn signing(&self) -> AwsClient<'_> {
+        let Root { access_key, secret_key, max_retries, .. } = self.root;
+        AwsClient { outside: self.outside, access_key, secret_key, session_token: None, max_retries: *max_retries, now: self.now }
     }
 }

@@ -2,28 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use url::Url;
 
 use super::naming;
-use coffer_engine::{Call, EngineError, FieldData, Reply, Storage};
+use coffer_engine::external::aws::{AwsService, endpoint_in};
+use coffer_engine::{Call, EngineError, Reply, Storage};
 use coffer_types::Ttl;
 
 const ROOT: &str = "config/root";
 const LEASE: &str = "config/lease";
-/// Region for signatures of global services.
-const REGION: &str = "us-east-1";
-/// Default and maximum of `max_retries`.
-const RETRIES: u32 = 3;
-const RETRIES_MAX: u32 = 10;
-
-/// A service of AWS, with the region for signatures.
-pub(super) struct Service {
-    pub(super) name: &'static str,
-    /// Version of the API.
-    pub(super) version: &'static str,
-    pub(super) url: String,
-    pub(super) region: String,
-}
 
 /// A replaced access key.
 #[derive(Clone, Serialize, Deserialize)]
@@ -44,14 +30,10 @@ pub(super) struct Root {
     sts_endpoint: String,
     sts_region: String,
     /// Below zero: the default.
-    max_retries: i64,
+    pub(super) max_retries: i64,
     pub(super) username_template: String,
     /// The previous access key.
     pub(super) retired: Option<RetiredAccessKey>,
-}
-
-fn or<'t>(given: &'t str, other: &'t str) -> &'t str {
-    if given.is_empty() { other } else { given }
 }
 
 impl Root {
@@ -72,49 +54,13 @@ impl Root {
         storage.put_json(ROOT, self);
     }
 
-    pub(super) fn retries(&self) -> u32 {
-        u32::try_from(self.max_retries).map_or(RETRIES, |retries| retries.min(RETRIES_MAX))
+    pub(super) fn iam(&self) -> AwsService {
+        AwsService::iam(&self.region, &self.iam_endpoint)
     }
 
-    /// IAM has one address for each partition of AWS.
-    pub(super) fn iam(&self) -> Service {
-        let (host, region) = match self.region.split_once('-') {
-            Some(("cn", _)) => ("https://iam.cn-north-1.amazonaws.com.cn", "cn-north-1"),
-            Some(("eusc", _)) => ("https://iam.eusc-de-east-1.amazonaws.eu", "eusc-de-east-1"),
-            Some(("us", rest)) if rest.starts_with("gov-") => ("https://iam.us-gov.amazonaws.com", "us-gov-west-1"),
-            _ => ("https://iam.amazonaws.com", REGION),
-        };
-        // A custom endpoint expects the configured region.
-        let region = if self.iam_endpoint.is_empty() { region } else { or(&self.region, REGION) };
-        Service { name: "iam", version: "2010-05-08", url: whole(or(&self.iam_endpoint, host)), region: region.to_owned() }
+    pub(super) fn sts(&self) -> AwsService {
+        AwsService::sts(if self.sts_region.is_empty() { &self.region } else { &self.sts_region }, &self.sts_endpoint)
     }
-
-    /// STS has an address for each region, and a global one.
-    pub(super) fn sts(&self) -> Service {
-        let region = or(&self.sts_region, &self.region);
-        let domain = match region.split_once('-') {
-            Some(("cn", _)) => "amazonaws.com.cn",
-            Some(("eusc", _)) => "amazonaws.eu",
-            _ => "amazonaws.com",
-        };
-        let usual = if region.is_empty() { format!("https://sts.{domain}") } else { format!("https://sts.{region}.{domain}") };
-        Service { name: "sts", version: "2011-06-15", url: whole(or(&self.sts_endpoint, &usual)), region: or(region, REGION).to_owned() }
-    }
-}
-
-/// Reads a URL without a path, or nothing.
-fn endpoint(data: &FieldData, field: &str) -> Result<String, EngineError> {
-    let given = data.text(field)?.unwrap_or_default();
-    let is_url = |url: &Url| ["http", "https"].contains(&url.scheme()) && matches!(url.path(), "" | "/") && url.host().is_some();
-    if !given.is_empty() && !Url::parse(&whole(&given)).is_ok_and(|url| is_url(&url)) {
-        return Err(EngineError::invalid(format!("{field} must be a URL without a path, as in https://iam.amazonaws.com")));
-    }
-    Ok(given)
-}
-
-/// Adds `https://` to a host without a scheme.
-fn whole(endpoint: &str) -> String {
-    if endpoint.contains("://") { endpoint.to_owned() } else { format!("https://{endpoint}") }
 }
 
 /// `POST config/root`. Omitted fields get their defaults, as in Vault. Does not connect: AWS may not be reachable yet.
@@ -138,8 +84,8 @@ pub(super) fn write_root(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<R
         access_key,
         secret_key,
         region: region("region")?,
-        iam_endpoint: endpoint(data, "iam_endpoint")?,
-        sts_endpoint: endpoint(data, "sts_endpoint")?,
+        iam_endpoint: endpoint_in(data, "iam_endpoint")?.unwrap_or_default(),
+        sts_endpoint: endpoint_in(data, "sts_endpoint")?.unwrap_or_default(),
         sts_region: region("sts_region")?,
         max_retries: data.integer("max_retries")?.unwrap_or(-1),
         username_template: text("username_template")?,
