@@ -10,7 +10,9 @@ use super::token_fields::TokenFields;
 use coffer_engine::Handler::SyncHandler;
 use coffer_engine::Operation::{Delete, List, Read, Update};
 use coffer_engine::move_in::MountImport;
-use coffer_engine::{BarrierError, Call, Endpoint, EngineError, Field, FieldData, FieldType, Fields, RenewalRequest, Reply, Storage};
+use coffer_engine::{
+    BarrierError, Call, Endpoint, EngineError, Field, FieldData, FieldType, Fields, Handler, RenewalRequest, Reply, Storage,
+};
 use coffer_move_in::BackupError;
 use coffer_types::text::is_name;
 
@@ -35,7 +37,11 @@ pub(super) const fn read_endpoint<E, R: StoredRole>(id: &'static str) -> Endpoin
 
 /// Endpoint that creates or updates a role, with its operation id.
 pub(super) const fn write_endpoint<E, R: StoredRole>(fields: Fields, id: &'static str) -> Endpoint<E> {
-    let handler = SyncHandler(|_, call: &Call<'_>, storage: &mut Storage<'_>| write::<R>(call, storage));
+    write_endpoint_with(SyncHandler(|_, call: &Call<'_>, storage: &mut Storage<'_>| write::<R>(call, storage)), fields, id)
+}
+
+/// Endpoint that creates or updates a role with the method's own handler.
+pub(super) const fn write_endpoint_with<E>(handler: Handler<E>, fields: Fields, id: &'static str) -> Endpoint<E> {
     Endpoint::new("role/:name", &[Update], "Creates or updates a role.", handler)
         .fields(fields)
         .exists(|_, call, storage| exists(call, storage))
@@ -83,11 +89,11 @@ pub(super) trait StoredRole: Default + Serialize + DeserializeOwned {
 }
 
 /// Moves in roles from Vault. They keep their ids, which are the names of entity aliases. `adapt` changes the stored settings to those of the
-/// API, given the path of the role.
+/// API, given the path of the role, and returns fields of the row that a request cannot set.
 pub(super) fn take_in(
     import: &mut MountImport<'_>,
     objects: &'static str,
-    adapt: impl Fn(&mut MountImport<'_>, &str, &mut Map<String, Value>),
+    adapt: impl Fn(&mut MountImport<'_>, &str, &mut Map<String, Value>) -> Map<String, Value>,
 ) -> Result<(), BackupError> {
     let (backup, folder) = (import.backup, format!("{}role/", import.entry.rows));
     for stored in backup.scan(&folder) {
@@ -95,10 +101,11 @@ pub(super) fn take_in(
         let path = row(&stored.key[folder.len()..].to_lowercase());
         let mut settings: Map<String, Value> = stored.json()?;
         let id = settings.remove(ROLE_ID).filter(Value::is_string).unwrap_or_else(|| "".into());
-        adapt(import, &path, &mut settings);
+        let row_fields = adapt(import, &path, &mut settings);
         let keep_id = |storage: &mut Storage<'_>| {
             if let Ok(Some(mut role)) = storage.get_json::<Map<String, Value>>(&path) {
                 role.insert(ROLE_ID.to_owned(), id);
+                role.extend(row_fields);
                 storage.put_json(&path, &role);
             }
         };
@@ -186,7 +193,11 @@ pub(super) fn change<R: StoredRole>(
     store(call, storage, &name, &role)
 }
 
-fn store<R: StoredRole>(call: &Call<'_>, storage: &mut Storage<'_>, name: &str, role: &R) -> Result<Reply, EngineError> {
+/// Stores a role.
+///
+/// # Errors
+/// If its period exceeds the mount's maximum TTL.
+pub(super) fn store<R: StoredRole>(call: &Call<'_>, storage: &mut Storage<'_>, name: &str, role: &R) -> Result<Reply, EngineError> {
     let (grant, most) = (role.token().grant(), call.mount.max_ttl);
     if grant.period > most {
         let period = grant.period;

@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 
 use super::cluster::Cluster;
-use super::moto::Moto;
+use super::moto::{Moto, between};
 use super::node::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -43,10 +43,6 @@ impl Moto {
             self.try_iam(action, parameters).is_ok()
         });
     }
-}
-
-fn between<'t>(text: &'t str, start: &str, end: &str) -> &'t str {
-    text.split_once(start).and_then(|(_, rest)| rest.split_once(end)).unwrap_or_else(|| panic!("no {start} in {text}")).0
 }
 
 #[test]

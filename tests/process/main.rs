@@ -9,6 +9,7 @@ mod audited;
 mod auto_snapshots;
 mod auto_unseal;
 mod aws_kms;
+mod aws_login;
 mod browser;
 mod bucket;
 mod cert;

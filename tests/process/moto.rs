@@ -40,3 +40,8 @@ impl Moto {
         Some(moto)
     }
 }
+
+/// Returns the text of a response between two markers.
+pub fn between<'t>(text: &'t str, start: &str, end: &str) -> &'t str {
+    text.split_once(start).and_then(|(_, rest)| rest.split_once(end)).unwrap_or_else(|| panic!("no {start} in {text}")).0
+}

@@ -192,7 +192,7 @@ fn unauthenticated_engine_paths_are_a_fixed_list() {
     // The web page and the API description use this type without declaring such paths.
     const ANYONE: &[&str] = &[
         "src/auth/approle/mod.rs",
-        "src/auth/aws/mod.rs",
+        "src/auth/aws/endpoints.rs",
         "src/auth/azure/mod.rs",
         "src/auth/cert/mod.rs",
         "src/auth/gcp/mod.rs",

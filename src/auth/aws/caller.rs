@@ -1,5 +1,6 @@
 //! Parses the response to `GetCallerIdentity`: the IAM principal that signed a request. Pure.
 
+use super::arn::Arn;
 use coffer_engine::external::xml::texts;
 use coffer_types::limits::LOGIN_NAME_BYTES_MAX;
 
@@ -27,14 +28,19 @@ impl AwsPrincipal {
         let unique_id = user_id.split(':').next().unwrap_or_default().to_owned();
         Some(Self { arn, unique_id, account, canonical_arn, name })
     }
+
+    /// Returns the name of the session of an IAM role. EC2 names sessions after the instance.
+    pub(super) fn session(&self) -> Option<&str> {
+        let (_, session) = Arn::parse(&self.arn)?.resource.strip_prefix("assumed-role/")?.split_once('/')?;
+        Some(session)
+    }
 }
 
 /// Returns ARN and name of the user or role: `arn:aws:sts::1:assumed-role/web/session` belongs to `arn:aws:iam::1:role/web`.
 fn canonical(arn: &str) -> Option<(String, String)> {
-    let parts: Vec<&str> = arn.splitn(6, ':').collect();
-    let ["arn", partition, service, _, account, resource] = parts.as_slice() else { return None };
+    let Arn { partition, service, account, resource } = Arn::parse(arn)?;
     let (kind, rest) = resource.split_once('/')?;
-    match (*service, kind) {
+    match (service, kind) {
         ("sts", "assumed-role") => {
             let (role, session) = rest.split_once('/')?;
             (!role.is_empty() && !session.is_empty()).then(|| (format!("arn:{partition}:iam::{account}:role/{role}"), role.to_owned()))

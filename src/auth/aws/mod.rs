@@ -1,108 +1,125 @@
-//! `aws`: logins of IAM users and roles (type `iam`).
+//! `aws`: logins of IAM users and roles (type `iam`), and of EC2 instances (type `ec2`).
 //!
 //! | Row | Content |
 //! | --- | --- |
-//! | `config/client` | AWS endpoint and required headers, optional |
+//! | `config/client` | credentials, endpoints and required headers, optional |
 //! | `config/identity` | entity aliases and metadata, optional |
+//! | `config/certificate/NAME` | further certificate of AWS |
+//! | `config/sts/ACCOUNT` | IAM role for lookups in the account |
+//! | `config/tidy/identity-accesslist` | retention of expired entries, optional |
 //! | `role/NAME` | role |
+//! | `identity-accesslist/INSTANCE` | nonce of an instance; stays in its cluster |
+//! | `identity-expiration/TIME.INSTANCE` | index of these entries; stays in its cluster |
 
+mod access_list;
+mod accounts;
+mod api;
+mod arn;
 mod caller;
 mod config;
-mod login;
+mod document;
+mod ec2_login;
+mod endpoints;
+mod iam_login;
+mod identity;
+mod instance;
+mod keys;
+mod pkcs7;
+mod principals;
+mod renewal;
 mod request;
 mod role;
 mod take_in;
 #[cfg(test)]
 mod tests;
+mod tidy;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use serde_json::Value;
+use async_trait::async_trait;
+use quick_cache::sync::Cache;
 
-use super::{roles, token_fields};
-use crate::roles::{StoredRole, role_in};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, Read, Update};
+use crate::roles::{load_for_login, role_in};
+use api::{AwsApi, LookupError};
 use coffer_engine::external::Connector;
 use coffer_engine::{
-    Access, Endpoint, Engine, EngineError, EngineKind, Fields, Grant, MountClass, RenewalRequest, Storage, WriteScope, open,
+    Call, Engine, EngineError, EngineKind, Field, Grant, Mount, MountClass, PeriodicContext, RenewalRequest, Reply, Storage, open,
 };
-use role::Role;
+use principals::PrincipalNames;
+use role::{AuthType, Role};
+
+/// Maximum number of cached ARNs.
+const FULL_ARNS_MAX: usize = 4096;
 
 /// Auth method `aws`.
 pub static KIND: EngineKind = EngineKind {
+    local: &[access_list::ENTRIES, access_list::EXPIRATIONS],
+    interval: Some(Duration::from_secs(3600)),
     login_role: Some(role_in),
     take_in: Some(take_in::take_in),
-    ..EngineKind::new("aws", MountClass::Auth, |mount| open(Aws { outside: mount.outside }, ENDPOINTS))
+    ..EngineKind::new("aws", MountClass::Auth, |mount| open(Aws::new(mount), endpoints::ENDPOINTS))
 };
-
-const OF_ROLES: Fields = Fields::Typed(&[role::FIELDS, token_fields::ALL, token_fields::OLD, token_fields::OLD_COUNTS]);
-
-static ENDPOINTS: &[Endpoint<Aws>] = &[
-    Endpoint::new(
-        "config/client",
-        &[Read],
-        "Reads the configuration of the AWS client.",
-        SyncHandler(|_, _, storage| config::read(storage)),
-    )
-    .id("aws-read-client-configuration"),
-    Endpoint::new("config/client", &[Update], "Configures the AWS client.", SyncHandler(|_, call, storage| config::write(call, storage)))
-        .fields(Fields::Typed(&[config::FIELDS]))
-        .id("aws-configure-client"),
-    Endpoint::new(
-        "config/client",
-        &[Delete],
-        "Deletes the configuration of the AWS client.",
-        SyncHandler(|_, _, storage| config::delete(storage)),
-    )
-    .id("aws-delete-client-configuration"),
-    Endpoint::new(
-        "config/identity",
-        &[Read],
-        "Reads the configuration of entity aliases and metadata.",
-        SyncHandler(|_, _, storage| config::read_identity(storage)),
-    )
-    .id("aws-read-identity-integration-configuration"),
-    Endpoint::new(
-        "config/identity",
-        &[Update],
-        "Configures entity aliases and metadata.",
-        SyncHandler(|_, call, storage| config::write_identity(call, storage)),
-    )
-    .fields(Fields::Typed(&[config::OF_IDENTITY]))
-    .id("aws-configure-identity-integration"),
-    roles::list_endpoint("role", "aws-list-auth-roles"),
-    roles::list_endpoint("roles", "aws-list-auth-roles2"),
-    roles::read_endpoint::<_, Role>("aws-read-auth-role"),
-    roles::write_endpoint::<_, Role>(OF_ROLES, "aws-write-auth-role"),
-    roles::delete_endpoint("aws-delete-auth-role"),
-    Endpoint::new(
-        "login",
-        &[Update],
-        "Logs in with a signed request, which AWS verifies.",
-        AsyncHandler(|aws, call, storage| Box::pin(login::login(aws, call, storage))),
-    )
-    .fields(Fields::Typed(&[login::FIELDS]))
-    .access(Access::Unauthenticated)
-    .writes(WriteScope::Local)
-    .id("aws-login"),
-];
 
 struct Aws {
     outside: Arc<dyn Connector>,
+    mount_path: String,
+    /// ARNs of IAM roles with their paths, by unique id. IAM has a low rate limit, and the ARN of a role never changes.
+    full_arns: Cache<String, String>,
 }
 
+impl Aws {
+    fn new(mount: Mount) -> Self {
+        Self { outside: mount.outside, mount_path: mount.path, full_arns: Cache::new(FULL_ARNS_MAX) }
+    }
+
+    /// Returns the ARN of an IAM role with its path.
+    async fn full_arn(&self, api: &AwsApi<'_>, role: &PrincipalNames) -> Result<String, LookupError> {
+        let look_up = async {
+            let entity = api.entity(&role.canonical_arn).await?;
+            match entity.unique_id == role.unique_id {
+                true => Ok(entity.arn),
+                false => Err(LookupError::Mismatch(format!("{} was created again after this session began", role.canonical_arn))),
+            }
+        };
+        self.full_arns.get_or_insert_async(&role.unique_id, look_up).await
+    }
+}
+
+#[async_trait]
 impl Engine for Aws {
     fn has_case_insensitive_names(&self) -> bool {
         true
     }
 
     fn check_renewal(&self, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<Option<Grant>, EngineError> {
-        let role: Role = roles::load_for_renewal(holder, storage)?;
-        let principal = holder.internal.get(login::PRINCIPAL).and_then(Value::as_str).unwrap_or_default();
-        match role.is_for(principal) {
-            true => role.token().renewed(holder).map(Some),
-            false => Err(EngineError::invalid(format!("the role is no longer bound to ARN {principal:?}"))),
-        }
+        renewal::check(holder, storage).map(Some)
+    }
+
+    async fn check_renewal_external(&self, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
+        renewal::check_instance(self, holder, storage).await
+    }
+
+    fn periodic(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
+        tidy::periodic(storage, due.now)
+    }
+}
+
+/// Logs in with the type whose fields the request contains.
+async fn login(aws: &Aws, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
+    let has_any = |fields: &[Field]| fields.iter().any(|field| call.data().get(field.name).is_some_and(|value| *value != ""));
+    match (has_any(document::FIELDS), has_any(iam_login::FIELDS)) {
+        (true, true) => Err(EngineError::invalid("supplied auth values for both ec2 and iam auth types")),
+        (true, false) => ec2_login::login(aws, call, storage).await,
+        (false, _) => iam_login::login(aws, call, storage).await,
+    }
+}
+
+/// Loads the role for a login of one type.
+fn load_role(call: &Call<'_>, storage: &mut Storage<'_>, name: &str, auth_type: AuthType) -> Result<Role, EngineError> {
+    let role: Role = load_for_login(call, storage, name)?;
+    match role.auth_type == auth_type {
+        true => Ok(role),
+        false => Err(EngineError::Invalid(format!("auth method {} not allowed for role {name}", auth_type.name()))),
     }
 }

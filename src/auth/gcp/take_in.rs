@@ -42,5 +42,6 @@ pub(super) fn take_in(import: &mut MountImport<'_>) -> Result<(), BackupError> {
             let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name}:{}", value.as_str().unwrap_or_default())).collect();
             stored.insert("bound_labels".to_owned(), json!(labels));
         }
+        Map::new()
     })
 }

@@ -1,4 +1,4 @@
-//! `-method=aws`: a request that the user's own tools signed. This program doesn't use AWS keys.
+//! `-method=aws`: a request that the user's own tools signed, or the identity document of an instance. This program doesn't use AWS keys.
 
 use serde_json::{Map, Value};
 
@@ -10,7 +10,8 @@ use crate::failure::Failure;
 const PARTS: [&str; 4] = ["iam_http_request_method", "iam_request_url", "iam_request_body", "iam_request_headers"];
 
 pub(super) fn log_in(attempt: &Attempt<'_>) -> Result<Map<String, Value>, Failure> {
-    if let Some(missing) = PARTS.iter().find(|part| !attempt.data.contains_key(**part)) {
+    let has_document = ["pkcs7", "identity"].iter().any(|field| attempt.data.contains_key(*field));
+    if let Some(missing) = PARTS.iter().find(|part| !has_document && !attempt.data.contains_key(**part)) {
         let text = "pass a signed request as JSON, @request.json or - for standard input: src/auth/aws/README.md describes how to sign one";
         return Err(Failure::local(format!("Error authenticating: {missing} is missing: {text}")));
     }

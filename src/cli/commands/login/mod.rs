@@ -41,6 +41,7 @@ pub const COMMANDS: &[Command] = &[Command {
         "login -method=azure role=app jwt=@token.jwt",
         "login -method=gcp role=app credentials=@key.json",
         "login -method=aws role=app @request.json",
+        "login -method=aws role=servers pkcs7=@pkcs7.txt nonce=@nonce.txt",
     ],
     flags: &[
         Flag::text(

@@ -1,5 +1,9 @@
 //! Logins with signed requests, with a mock of the AWS Security Token Service that does not verify signatures.
 
+mod instances;
+mod principals;
+mod stand_in;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
@@ -9,7 +13,7 @@ use coffer_engine::Operation::{Delete, List, Read, Update};
 use coffer_engine::external::web;
 use coffer_engine::harness::Harness;
 use coffer_engine::{Body, ClientConnection, Grant, RenewalRequest, Reply};
-use coffer_types::{Timestamp, Ttl};
+use coffer_types::Ttl;
 
 const ACCOUNT: &str = "123456789012";
 
@@ -31,6 +35,7 @@ async fn cloud() -> Harness {
         };
         let (status, xml) = match requested.authorization.rsplit_once("Signature=").map(|(_, signature)| signature) {
             Some("web") => response(&format!("sts::{ACCOUNT}:assumed-role/Web/i-1"), "AROA1:i-1"),
+            Some("instance") => response(&format!("sts::{ACCOUNT}:assumed-role/Web/{}", stand_in::INSTANCE), "AROA1:session"),
             Some("ann") => response(&format!("iam::{ACCOUNT}:user/dev/ann"), "AIDA1"),
             Some("moved") => (302, String::new()),
             Some("down") => (503, String::new()),
@@ -60,6 +65,19 @@ async fn log_in(harness: &mut Harness, request: Value) -> Result<Grant, String> 
     }
 }
 
+/// Renews the token of a login as the core does, in one transaction.
+async fn renew(harness: &mut Harness, grant: &Grant) -> Result<Grant, String> {
+    let connection = &ClientConnection::default();
+    let holder =
+        RenewalRequest { meta: &grant.metadata, internal: &grant.internal, policies: &grant.policies, connection, now: harness.now };
+    let (mut txn, backend) = (harness.begin(), harness.engine.clone());
+    let storage = &mut txn.storage(&harness.mount.id, harness.mount.scope, KIND.local);
+    let renewed = backend.engine().check_renewal(&holder, storage).map_err(|error| error.to_string())?;
+    backend.engine().check_renewal_external(&holder, storage).await.map_err(|error| error.to_string())?;
+    assert!(harness.commit(txn));
+    Ok(renewed.unwrap())
+}
+
 #[tokio::test]
 async fn an_iam_role_logs_in_while_the_role_is_bound_to_it() {
     let mut harness = cloud().await;
@@ -75,17 +93,9 @@ async fn an_iam_role_logs_in_while_the_role_is_bound_to_it() {
     request["role"] = Value::Null;
     assert_eq!(log_in(&mut harness, request).await.unwrap().policies, ["web"]);
     assert!(log_in(&mut harness, signed("ann")).await.unwrap_err().contains("user/dev/ann\" does not belong to the role \"web\""));
-    let policies = ["web".to_owned()];
-    let holder = RenewalRequest {
-        meta: &grant.metadata,
-        internal: &grant.internal,
-        policies: &policies,
-        connection: &ClientConnection::default(),
-        now: Timestamp(0),
-    };
-    assert_eq!(harness.check_renewal(&holder).unwrap().unwrap().ttl, Ttl(1200));
+    assert_eq!(renew(&mut harness, &grant).await.unwrap().ttl, Ttl(1200));
     harness.call(Update, "role/web", json!({ "bound_iam_principal_arn": format!("arn:aws:iam::{ACCOUNT}:user/*") })).await.unwrap();
-    assert!(harness.check_renewal(&holder).unwrap_err().to_string().contains("no longer bound"));
+    assert!(renew(&mut harness, &grant).await.unwrap_err().contains("no longer bound"));
     let identity = json!({ "iam_alias": "full_arn", "iam_metadata": "canonical_arn" });
     harness.call(Update, "config/identity", identity).await.unwrap();
     let grant = log_in(&mut harness, signed("ann")).await.unwrap();
@@ -146,9 +156,25 @@ async fn invalid_input_is_refused_with_the_reason() {
         ("config/identity", json!({ "ec2_metadata": "client_arn" }), "contains an unavailable field, please select from"),
         ("config/identity", json!({ "iam_metadata": "x" }), "contains an unavailable field, please select from"),
         ("role/a", json!({}), "at least one bound parameter"),
-        ("role/a", bound("auth_type", json!("ec2")), "auth_type must be iam"),
-        ("role/a", bound("bound_vpc_id", json!(["vpc-1"])), "bound_vpc_id is not supported"),
-        ("role/a", bound("resolve_aws_unique_ids", json!(true)), "resolve_aws_unique_ids must be false"),
+        ("role/a", bound("auth_type", json!("other")), "auth_type must be iam or ec2"),
+        ("role/a", bound("auth_type", json!("ec2")), "require auth_type iam"),
+        ("role/a", json!({ "auth_type": "ec2" }), "at least one bound parameter"),
+        ("role/a", json!({ "auth_type": "ec2", "bound_iam_role_arn": "*" }), "is not an ARN of IAM"),
+        ("role/a", bound("bound_vpc_id", json!(["vpc-1"])), "require auth_type ec2 or inferred_entity_type"),
+        ("role/a", bound("disallow_reauthentication", json!(true)), "require auth_type ec2"),
+        ("role/a", bound("inferred_entity_type", json!("ec2_instance")), "requires inferred_aws_region"),
+        ("role/a", bound("inferred_aws_region", json!("eu-west-1")), "requires inferred_entity_type"),
+        ("role/a", bound("role_tag", json!("tag")), "role_tag is not supported"),
+        ("config/client", json!({ "access_key": "AKID" }), "must be set together"),
+        ("config/client", json!({ "sts_region": "a.example/" }), "must be a region"),
+        ("config/certificate/a", json!({ "aws_public_cert": "text" }), "must be a certificate in PEM"),
+        ("config/sts/1", json!({ "sts_role": arn }), "must have 12 digits"),
+        ("config/sts/123456789012", json!({}), "sts_role must be the ARN of an IAM role"),
+        ("login", json!({ "pkcs7": "AAAA", "iam_request_url": "AAAA" }), "for both ec2 and iam"),
+        ("login", json!({ "identity": "AAAA" }), "either pkcs7, or identity and signature"),
+        ("login", json!({ "pkcs7": "!" }), "failed to base64 decode pkcs7"),
+        ("login", json!({ "pkcs7": "A".repeat(16 * 1024 + 4) }), "more than 16384 bytes"),
+        ("role/a", bound("resolve_aws_unique_ids", json!(true)), "Coffer has no credentials for AWS"),
         ("role/a", bound("bound_iam_principal_arn", json!("*")), "is not the ARN of an IAM user or role"),
         ("role/a", bound("bound_iam_principal_arn", json!("arn:aws:iam::*")), "is not the ARN of an IAM user or role"),
         ("role/a", bound("bound_iam_principal_arn", json!("arn:aws:iam::1234*:role/a")), "is not the ARN of an IAM user or role"),

@@ -1,29 +1,32 @@
-//! Login with a signed request. The server forwards the request to AWS, which returns the principal that signed it. The server never sees the secret
-//! key.
+//! Login of type `iam`. The server forwards a signed request to AWS, which returns the principal that signed it. The server never sees the
+//! secret key.
 
-use serde_json::Map;
-
-use super::Aws;
+use super::api::{AwsApi, login_error};
 use super::caller::AwsPrincipal;
-use super::config::{Alias, Config, IdentityConfig, METADATA, ROW};
+use super::config::Config;
+use super::identity::{Alias, IdentityConfig, METADATA};
+use super::instance::{InstanceId, is_instance_id};
+use super::principals::PrincipalNames;
+use super::renewal::LoginFacts;
 use super::request::SignedRequest;
-use super::role::Role;
+use super::role::{AuthType, Role};
+use super::{Aws, load_role};
 use crate::jws::JwtError;
-use crate::roles::{ROLE, StoredRole, load_for_login};
+use crate::roles::StoredRole;
 use crate::verification_error::VerificationError;
 use crate::{CLOUD_PATIENCE, named};
 use coffer_engine::external::{self, Connector, ExternalError, ExternalRequest, TlsTrust};
 use coffer_engine::{Body, Call, EngineError, Field, FieldType, Grant, Reply, Storage};
+use coffer_types::fields_of;
 
 pub(super) const FIELDS: &[Field] = &[
-    Field::new("role", FieldType::Text, "Name of the role to log in with. Default: the name of the IAM user or role."),
-    Field::new("iam_http_request_method", FieldType::Text, "HTTP method of the signed request: POST. Required."),
-    Field::new("iam_request_url", FieldType::Text, "URL of the signed request, in base64. Required."),
-    Field::new("iam_request_body", FieldType::Text, "Body of the signed request, in base64. Required."),
+    Field::new("iam_http_request_method", FieldType::Text, "HTTP method of the signed request: POST. Required for type iam."),
+    Field::new("iam_request_url", FieldType::Text, "URL of the signed request, in base64. Required for type iam."),
+    Field::new("iam_request_body", FieldType::Text, "Body of the signed request, in base64. Required for type iam."),
     Field::new(
         "iam_request_headers",
         FieldType::Json,
-        "Headers of the signed request: a JSON object, or the base64 encoding of one. Required.",
+        "Headers of the signed request: a JSON object, or the base64 encoding of one. Required for type iam.",
     ),
 ];
 
@@ -33,15 +36,12 @@ const UNREACHABLE: &str = "error making upstream request: AWS cannot be reached;
 /// Maximum size of AWS's response in bytes. Usually it has a few hundred.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
-/// Key of the principal's ARN in a token's internal data.
-pub(super) const PRINCIPAL: &str = "canonical_arn";
-
 pub(super) async fn login(aws: &Aws, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let config: Config = storage.get_json(ROW)?.unwrap_or_default();
+    let config = Config::load(storage)?;
     let request = SignedRequest::of(call.data(), &config).map_err(EngineError::Invalid)?;
     let named_role = call.data().text("role")?.unwrap_or_default().to_lowercase();
     // Check the role before calling AWS.
-    let role: Option<Role> = if named_role.is_empty() { None } else { Some(load_for_login(call, storage, &named_role)?) };
+    let role = if named_role.is_empty() { None } else { Some(load_role(call, storage, &named_role, AuthType::Iam)?) };
     let refused =
         |refusal: VerificationError| refusal.into_client_error(&call.mount.path, &named_role, EngineError::invalid(UNTRUSTED), UNREACHABLE);
     let caller = caller(aws.outside.as_ref(), request).await.map_err(refused)?;
@@ -49,11 +49,11 @@ pub(super) async fn login(aws: &Aws, call: &Call<'_>, storage: &mut Storage<'_>)
         Some(role) => (named_role, role),
         None => {
             let name = caller.name.to_lowercase();
-            let role = load_for_login(call, storage, &name)?;
+            let role = load_role(call, storage, &name, AuthType::Iam)?;
             (name, role)
         }
     };
-    role.check(&caller, &name)?;
+    let facts = check_role(aws, call, storage, name, &role, &caller).await?;
     let identity = IdentityConfig::load(storage)?;
     let values = [
         ("account_id", caller.account.clone()),
@@ -61,6 +61,9 @@ pub(super) async fn login(aws: &Aws, call: &Call<'_>, storage: &mut Storage<'_>)
         ("canonical_arn", caller.canonical_arn.clone()),
         ("client_arn", caller.arn.clone()),
         ("client_user_id", caller.unique_id.clone()),
+        ("inferred_aws_region", facts.region.clone()),
+        ("inferred_entity_id", facts.instance_id.clone()),
+        ("inferred_entity_type", role.inferred_entity_type().to_owned()),
     ];
     let mut metadata = identity.metadata.of(values.into(), &METADATA);
     let alias_metadata = metadata.clone();
@@ -70,15 +73,43 @@ pub(super) async fn login(aws: &Aws, call: &Call<'_>, storage: &mut Storage<'_>)
         alias: match identity.alias {
             Alias::RoleId => role.role_id.clone(),
             Alias::UniqueId => caller.unique_id,
-            Alias::CanonicalArn => caller.canonical_arn.clone(),
+            Alias::CanonicalArn => caller.canonical_arn,
             Alias::FullArn => caller.arn,
         },
         alias_metadata,
         metadata,
-        internal: Map::from_iter([(ROLE.to_owned(), name.into()), (PRINCIPAL.to_owned(), caller.canonical_arn.into())]),
+        internal: fields_of(&facts),
         ..role.token().grant()
     };
     Ok(Body::Login(Box::new(grant)).into())
+}
+
+/// Checks that the principal, and its instance if the role infers one, meet the conditions of the role.
+async fn check_role(
+    aws: &Aws,
+    call: &Call<'_>,
+    storage: &mut Storage<'_>,
+    name: String,
+    role: &Role,
+    caller: &AwsPrincipal,
+) -> Result<LoginFacts, EngineError> {
+    let api = AwsApi::load(aws.outside.as_ref(), storage, &caller.account, call.now)?;
+    let failed = |error| login_error(error, &call.mount.path, &name);
+    let mut principal = PrincipalNames { canonical_arn: caller.canonical_arn.clone(), unique_id: caller.unique_id.clone(), full_arn: None };
+    if role.principals.needs_full_arn(&principal) {
+        principal.full_arn = Some(aws.full_arn(&api, &principal).await.map_err(failed)?);
+    }
+    if !role.is_for(&principal) {
+        return Err(EngineError::Forbidden(format!("IAM Principal {:?} does not belong to the role {name:?}", caller.arn)));
+    }
+    let mut facts = LoginFacts { principal, account_id: caller.account.clone(), ..LoginFacts::default() };
+    if let Some(region) = &role.inferred_region {
+        let no_instance = || EngineError::Forbidden(format!("IAM Principal {:?} is not an EC2 instance", caller.arn));
+        let id = caller.session().filter(|session| is_instance_id(session)).ok_or_else(no_instance)?;
+        role.instances.check(&api, InstanceId { id, region }).await.map_err(failed)?;
+        (facts.instance_id, facts.region) = (id.to_owned(), region.clone());
+    }
+    Ok(LoginFacts { role: name, ..facts })
 }
 
 /// Forwards the request to AWS, and returns the principal. Redirects are not followed.
