@@ -236,3 +236,75 @@ fn a_generated_configuration_passes_all_secrets_of_a_folder_to_a_process() {
     variables.sort_unstable();
     assert_eq!(variables, ["APP_PASSWORD=one", "APP_USER=bob", "DB_PASS_WORD=p\"1", "DB_USER=u1", "OLD_USER=u2"], "{log}");
 }
+
+const MAY_READ: &str = r#"path "secret/*" { capabilities = ["read", "list"] }
+    path "old/*" { capabilities = ["read"] }"#;
+const MAY_SUBSCRIBE: &str = r#"path "sys/events/subscribe/kv*" { capabilities = ["read"] }
+    path "secret/*" { capabilities = ["read", "list", "subscribe"] subscribe_event_types = ["kv*"] }
+    path "old/*" { capabilities = ["read", "subscribe"] subscribe_event_types = ["kv*"] }"#;
+
+/// Starts an agent whose token has `policy` for an hour, with one file for each template.
+fn watch(folder: &Path, cluster: &Cluster, policy: &str, interval: &str, templates: &[(&str, &str)]) -> Agent {
+    let (node, root) = (cluster.active(), &cluster.root);
+    node.put_ok("sys/policies/acl/app", root, &json!({ "policy": policy }));
+    node.put_ok("auth/approle/role/app", root, &json!({ "token_ttl": "1h" }));
+    let template = |(file, contents): &(&str, &str)| format!("template {{\n  destination = {file:?}\n  contents = {contents:?}\n}}\n");
+    let config = login(node.port).replace("interval = \"1s\"", &format!("interval = {interval:?}"));
+    Agent::start(folder, &(config + &templates.iter().map(template).collect::<String>()))
+}
+
+#[test]
+fn changed_secrets_are_rendered_without_polling() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let mut cluster = prepare(folder, "agent-events");
+    let (root, keys) = (cluster.root.clone(), cluster.keys.clone());
+    cluster.active().put_ok("sys/mounts/old", &root, &json!({"type": "kv"}));
+    cluster.active().put_ok("old/app", &root, &json!({"password": "one"}));
+    let templates = [
+        ("v2", r#"{{ with secret "secret/app" }}{{ .Data.data.password }}{{ end }}"#),
+        ("v1", r#"{{ with secret "old/app" }}{{ .Data.password }}{{ end }}"#),
+        ("names", r#"{{ range secrets "secret/" }}{{ . }};{{ end }}"#),
+    ];
+    let mut agent = watch(folder, &cluster, MAY_SUBSCRIBE, "1h", &templates);
+    let text = |name: &str| fs::read_to_string(folder.join(name)).unwrap_or_default();
+    let wait_for_text = |name: &str, expected: &str| wait_until(&format!("{name} has {expected:?}"), TIMEOUT, || text(name) == expected);
+    wait_until("the agent has subscribed", TIMEOUT, || text("agent.log").contains("subscribed to changes"));
+
+    // The read that follows the subscription can find only one of these changes.
+    for password in ["two", "three"] {
+        put(cluster.active(), &root, password);
+        wait_for_text("v2", password);
+    }
+    cluster.active().put_ok("old/app", &root, &json!({"password": "two"}));
+    wait_for_text("v1", "two");
+    cluster.active().put_ok("secret/data/new", &root, &json!({"data": {}}));
+    wait_for_text("names", "app;new;");
+
+    // A change while the agent is disconnected has no event.
+    agent.signal(Signal::SIGSTOP);
+    cluster.nodes[0].kill();
+    cluster.restart(0, &keys);
+    put(cluster.active(), &root, "four");
+    agent.signal(Signal::SIGCONT);
+    wait_for_text("v2", "four");
+    put(cluster.active(), &root, "five");
+    wait_for_text("v2", "five");
+
+    agent.signal(Signal::SIGTERM);
+    assert_eq!(agent.code(), Some(0));
+}
+
+#[test]
+fn a_token_that_may_not_subscribe_polls() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let cluster = prepare(folder, "agent-polling");
+    let _agent = watch(folder, &cluster, MAY_READ, "1s", &[("v2", r#"{{ with secret "secret/app" }}{{ .Data.data.password }}{{ end }}"#)]);
+    let text = |name: &str| fs::read_to_string(folder.join(name)).unwrap_or_default();
+    wait_until("the server refuses the subscription", TIMEOUT, || text("agent.log").contains("polling only"));
+    let token = text("token");
+    put(cluster.active(), &cluster.root, "two");
+    wait_until("the agent has read the secret again", TIMEOUT, || text("v2") == "two");
+    assert!(token.is_empty() || text("token") == token, "a refusal causes no new login");
+}

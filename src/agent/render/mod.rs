@@ -1,9 +1,10 @@
-//! Renders templates, again whenever one of their secrets is due.
+//! Renders templates, again whenever one of their secrets is due or has changed.
 //!
 //! A file is written, and its command run, only if the content has changed. A failure leaves the old file and is retried with exponential
 //! back-off. Not here: the template engine (`coffer_template`), the supervised process (`agent::supervisor`).
 
 mod certificate;
+mod changes;
 mod command;
 mod functions;
 mod reading;
@@ -22,6 +23,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use self::changes::{Change, Subscription};
 use self::reading::{ExtraFile, TemplateSources};
 use self::secrets::Secrets;
 use super::auth::{Session, TokenRejectionNotifier, TokenWatch, until};
@@ -32,6 +34,9 @@ use super::{blocking, file};
 use coffer_cli::{Client, Connection};
 use coffer_config_file::read_text;
 use coffer_template::Template;
+
+/// Shortest pause between two rounds after changes, so that a burst of writes runs a command once.
+const CHANGE_PAUSE: Duration = Duration::from_millis(500);
 
 /// The variables of a supervised process.
 pub type Variables = BTreeMap<String, String>;
@@ -113,6 +118,7 @@ impl Renderer {
         let mut backoff = Backoff::new(self.backoff.0, self.backoff.1);
         let mut failed = 0;
         let mut current: Option<(Arc<Session>, Secrets)> = None;
+        let mut subscription = None;
         let connection = Connection { retries: 0, ..self.connection.clone() };
         let client = Client::at(connection).map_err(|failure| failure.text)?;
         loop {
@@ -122,10 +128,14 @@ impl Renderer {
                 changed(&mut self.sessions).await;
                 continue;
             };
+            let client = client.clone().with_token(Some(session.token.clone()));
             let mut asking = match current.take().filter(|(before, _)| Arc::ptr_eq(before, &session)) {
                 Some((_, secrets)) => secrets,
                 // Leases are revoked with the token that requested them.
-                None => Secrets::new(client.clone().with_token(Some(session.token.clone())), plan.rendering.clone()),
+                None => {
+                    subscription = None;
+                    Secrets::new(client.clone(), plan.rendering.clone())
+                }
             };
             let shared = plan.clone();
             let (asking, round) = blocking(move || {
@@ -133,7 +143,10 @@ impl Renderer {
                 (asking, round)
             })
             .await;
-            current = Some((session, asking));
+            let (_, secrets) = current.insert((session, asking));
+            if !self.only_once && secrets.has_watched_paths() {
+                subscription.get_or_insert_with(|| Subscription::start(client, Backoff::new(self.backoff.0, self.backoff.1)));
+            }
             let due = if round.failures.is_empty() {
                 backoff.reset();
                 failed = 0;
@@ -171,13 +184,29 @@ impl Renderer {
             if self.only_once && failed == 0 {
                 return Ok(());
             }
+            self.wait_for_round(due, secrets, &mut subscription).await;
+        }
+    }
+
+    /// Waits until a secret is due or has changed, or there is another token or plan.
+    async fn wait_for_round(&mut self, mut due: Option<Instant>, secrets: &mut Secrets, subscription: &mut Option<Subscription>) {
+        let earliest = Instant::now() + CHANGE_PAUSE;
+        loop {
             tokio::select! {
-                () = until(due) => {}
-                () = changed(&mut self.sessions) => {}
-                Ok(()) = self.plans.changed() => {}
+                () = until(due) => return,
+                () = changed(&mut self.sessions) => return,
+                Ok(()) = self.plans.changed() => return,
+                Some(change) = next_change(subscription) => if secrets.invalidate(&change) {
+                    due = Some(due.map_or(earliest, |due| due.min(earliest)));
+                },
             }
         }
     }
+}
+
+/// Waits for a change. Returns `None` without a subscription.
+async fn next_change(subscription: &mut Option<Subscription>) -> Option<Change> {
+    subscription.as_mut()?.next().await
 }
 
 /// Waits for another token. Never returns once the agent stops.

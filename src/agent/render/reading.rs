@@ -58,12 +58,12 @@ impl TemplateSources<'_> {
             // Time until the certificate must be replaced.
             let left = |issued: &certificate::IssuedCertificate| issued.left.checked_sub(issued.lifetime.mul_f64(1.0 - threshold));
             if let Some((issued, good_for)) = there.and_then(|issued| left(&issued).map(|left| (issued, left))) {
-                return Ok(FetchedSecret { value: issued.value, good_for, lease: None });
+                return Ok(FetchedSecret { value: issued.value, good_for, lease: None, watched: None });
             }
             let (response, answered) = secrets.ask(path, data)?;
             let issued = certificate::of_answer(&response, now).ok_or_else(|| format!("{path} issues no certificates"))?;
             let good_for = left(&issued).unwrap_or(answered.good_for);
-            Ok(FetchedSecret { value: issued.value, good_for, lease: None })
+            Ok(FetchedSecret { value: issued.value, good_for, lease: None, watched: None })
         })
     }
 

@@ -1,13 +1,14 @@
 //! Cache of secrets that templates use.
 //!
 //! Leases are renewed at two thirds of their lifetime, and replaced when they cannot be renewed. Certificates and rotated passwords are replaced
-//! before they expire. Other secrets are read again every `static_secret_render_interval`.
+//! before they expire. Other secrets are read again every `static_secret_render_interval`, and key-value secrets also after a change.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use serde_json::{Map, Value, json};
 
+use super::changes::{Change, WatchedPath};
 use crate::lifetime::{Lifetime, RenewalStep, random_fraction};
 use crate::{config::Rendering, describe};
 use coffer_cli::{ApiCall, CallError, Client, Failure, mount_of};
@@ -32,6 +33,8 @@ struct CachedSecret {
     value: Value,
     due: Instant,
     lease: Option<Lease>,
+    /// Path of a key-value secret or folder.
+    watched: Option<WatchedPath>,
     /// Whether a template of this round has used the secret.
     is_used: bool,
 }
@@ -49,6 +52,8 @@ pub struct Secrets {
     kept: HashMap<SecretQuery, CachedSecret>,
     /// Known mounts, and whether they are KV version 2.
     mounts: Vec<(String, bool)>,
+    /// Secrets that this round did not find.
+    missing: Vec<WatchedPath>,
     /// Whether the token was refused in this round.
     pub was_refused: bool,
     /// Whether a template read a file in this round, which may change.
@@ -58,13 +63,14 @@ pub struct Secrets {
 impl Secrets {
     /// Creates an empty cache. `client` has the token.
     pub fn new(client: Client, rendering: Rendering) -> Self {
-        Self { client, rendering, kept: HashMap::new(), mounts: Vec::new(), was_refused: false, reads_files: false }
+        Self { client, rendering, kept: HashMap::new(), mounts: Vec::new(), missing: Vec::new(), was_refused: false, reads_files: false }
     }
 
     /// Begins a round: renews due leases, and drops secrets that must be read again.
     pub fn begin(&mut self, rendering: &Rendering) {
         self.rendering = rendering.clone();
         (self.was_refused, self.reads_files) = (false, false);
+        self.missing.clear();
         let now = Instant::now();
         let client = &self.client;
         self.kept.retain(|_, kept| {
@@ -80,6 +86,18 @@ impl Secrets {
         self.kept.values().map(|kept| kept.due).chain(files).min()
     }
 
+    /// Reports whether templates read key-value secrets, or wait for one.
+    pub fn has_watched_paths(&self) -> bool {
+        !self.missing.is_empty() || self.kept.values().any(|kept| kept.watched.is_some())
+    }
+
+    /// Drops the secrets that a change affects. Reports whether a template depends on the change.
+    pub fn invalidate(&mut self, change: &Change) -> bool {
+        let before = self.kept.len();
+        self.kept.retain(|_, kept| !kept.watched.as_ref().is_some_and(|watched| change.affects(watched)));
+        self.kept.len() < before || self.missing.iter().any(|missing| change.affects(missing))
+    }
+
     /// Returns a secret from the cache, or fetches it.
     pub fn get(&mut self, question: SecretQuery, ask: impl FnOnce(&mut Self) -> Result<FetchedSecret, String>) -> Result<Value, String> {
         if let Some(kept) = self.kept.get_mut(&question) {
@@ -88,7 +106,8 @@ impl Secrets {
         }
         let answered = ask(self)?;
         let lease = answered.lease.map(|(id, lifetime)| Lease { id, lifetime, granted: Instant::now() });
-        let kept = CachedSecret { value: answered.value.clone(), due: Instant::now() + answered.good_for, lease, is_used: true };
+        let due = Instant::now() + answered.good_for;
+        let kept = CachedSecret { value: answered.value.clone(), due, lease, watched: answered.watched, is_used: true };
         self.kept.insert(question, kept);
         Ok(answered.value)
     }
@@ -109,10 +128,15 @@ impl Secrets {
             ApiCall::put(&path, data.iter().map(|(name, value)| (name.clone(), Value::from(value.as_str()))).collect())
         };
         let result = self.client.find(&call).map_err(|error| self.refused(&error))?;
-        let response = result.filter(|response| !is_nothing(response)).ok_or_else(|| format!("no secret exists at {path}"))?;
+        let watched = data.is_empty().then(|| WatchedPath { path: path.clone(), is_folder: false });
+        let Some(response) = result.filter(|response| !is_nothing(response)) else {
+            self.missing.extend(watched);
+            return Err(format!("no secret exists at {path}"));
+        };
+        let watched = watched.filter(|_| response.get("mount_type").is_some_and(|kind| *kind == "kv"));
         let (lease, good_for) = self.good_for(&response);
         let value = fields_of(&response);
-        Ok((response, FetchedSecret { value, good_for, lease }))
+        Ok((response, FetchedSecret { value, good_for, lease, watched }))
     }
 
     /// Lists the names below a path.
@@ -120,7 +144,8 @@ impl Secrets {
         let path = self.versioned(path.trim_matches('/'), "metadata");
         let result = self.client.find(&ApiCall::list(&path)).map_err(|error| self.refused(&error))?;
         let names = result.and_then(|response| response.get("data")?.get("keys").cloned());
-        Ok(FetchedSecret { value: names.unwrap_or_else(|| json!([])), good_for: self.rendering.static_interval, lease: None })
+        let watched = Some(WatchedPath { path, is_folder: true });
+        Ok(FetchedSecret { value: names.unwrap_or_else(|| json!([])), good_for: self.rendering.static_interval, lease: None, watched })
     }
 
     fn good_for(&self, response: &Map<String, Value>) -> (Option<(String, Lifetime)>, Duration) {
@@ -176,6 +201,8 @@ pub struct FetchedSecret {
     pub good_for: Duration,
     /// The lease, if the secret has one.
     pub lease: Option<(String, Lifetime)>,
+    /// The path, if events report its changes.
+    pub watched: Option<WatchedPath>,
 }
 
 impl Lease {
