@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
-use tracing::warn;
 
-use super::config::Config;
-use super::directory::LoginOutcome;
-use super::{LOGIN, Ldap};
+use super::{CONFIG, LOGIN, Ldap};
+use crate::directory::config::Config;
+use crate::directory::{LoginOutcome, unavailable};
 use crate::login_name::check_login_name;
 use crate::mapping::{self, PolicyMapping, USERS};
 use crate::named;
@@ -18,11 +17,9 @@ use coffer_engine::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Stora
 const USERNAME: &str = "username";
 /// Key in a token's internal data: groups that the token has policies of.
 const GRANTING: &str = "groups";
-/// Error for clients if the directory fails. The log contains the reason.
-const NO_DIRECTORY: &str = "ldap operation failed: the directory cannot be reached; see the server's log";
 
 pub(super) async fn login(ldap: &Ldap, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let open = ldap.open(storage)?.ok_or_else(|| EngineError::invalid("ldap backend not configured"))?;
+    let open = ldap.directory.open(storage)?;
     let (directory, config) = (&open.1, &open.1.config);
     let given = call.captures.get("username");
     check_login_name(given)?;
@@ -31,10 +28,7 @@ pub(super) async fn login(ldap: &Ldap, call: &Call<'_>, storage: &mut Storage<'_
         return Err(EngineError::Denied);
     }
     let name = config.folded(given);
-    let outcome = directory.log_in(given, &password).await.map_err(|error| {
-        warn!(mount = call.mount.path, %error, "failed to query the directory");
-        EngineError::Unavailable(NO_DIRECTORY.to_owned())
-    })?;
+    let outcome = directory.log_in(given, &password).await.map_err(|error| unavailable(call.mount, &error))?;
     let person = match outcome {
         LoginOutcome::Right(person) => person,
         LoginOutcome::Wrong(is_known) => {
@@ -68,7 +62,7 @@ fn earned(config: &Config, storage: &mut Storage<'_>, name: &str, groups: &BTree
 
 /// Checks that the user would get the same policies now, with the groups of the login. The directory is not called, because no password is stored.
 pub(super) fn renew(holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<Grant, EngineError> {
-    let config = Config::load(storage)?.ok_or_else(|| EngineError::invalid("ldap backend not configured"))?;
+    let config = Config::load(storage, CONFIG)?.ok_or_else(|| EngineError::invalid("ldap backend not configured"))?;
     let name = holder.meta.get(USERNAME).map_or("", String::as_str);
     let groups = holder.internal.get(GRANTING).and_then(Value::as_array).into_iter().flatten();
     let grant = earned(&config, storage, name, &groups.filter_map(|group| group.as_str().map(str::to_owned)).collect())?;

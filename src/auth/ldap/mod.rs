@@ -10,32 +10,25 @@
 //!
 //! Not here: user lockout (`core`).
 
-mod config;
-mod directory;
-mod filter;
 mod login;
 mod page;
-mod pool;
-mod settings;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
-
-use arc_swap::ArcSwapOption;
-
-use super::mapping::{self, FoldNameFn, GROUPS, OF_GROUPS, OF_USERS, USERS};
+use super::directory::{self, DirectoryCache, config};
+use super::mapping::{self, GROUPS, OF_GROUPS, OF_USERS, USERS};
 use super::token_fields;
 use coffer_engine::Handler::{AsyncHandler, SyncHandler};
 use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::{Connector, ldap};
+use coffer_engine::external::ldap;
 use coffer_engine::{
-    Access, Call, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, Mount, MountClass,
-    RenewalRequest, Reply, Storage, WriteScope, open,
+    Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest, Reply,
+    Storage, WriteScope, open,
 };
-use coffer_types::{Revision, RowKey};
-use directory::Directory;
+use coffer_types::RowKey;
+
+/// Row of the configuration.
+const CONFIG: &str = "config";
 
 const LOGIN: LoginRules = LoginRules { alias: "username", refusal: "ldap operation failed: failed to bind as user" };
 
@@ -44,8 +37,8 @@ pub static KIND: EngineKind = EngineKind {
     page: Some(&page::PAGE),
     api_path: |_, row| mapping::api_path(row),
     login: Some(LOGIN),
-    take_in: Some(take_in::take_in),
-    ..EngineKind::new("ldap", MountClass::Auth, |mount| open(Ldap::new(&mount), ENDPOINTS))
+    take_in: Some(|import| directory::take_in(import, CONFIG)),
+    ..EngineKind::new("ldap", MountClass::Auth, |mount| open(Ldap { directory: DirectoryCache::new(&mount, CONFIG) }, ENDPOINTS))
 };
 
 const PASSWORD: Field = Field::new("password", FieldType::Text, "Password of the user in the directory. Required.");
@@ -54,12 +47,17 @@ static ENDPOINTS: &[Endpoint<Ldap>] = &[
         "config",
         &[Read],
         "Reads the configuration, without passwords and keys.",
-        SyncHandler(|_, _, storage| config::read(storage)),
+        SyncHandler(|_, _, storage| config::read(storage, CONFIG)),
     )
     .id("ldap-read-auth-configuration"),
-    Endpoint::new("config", &[Update], "Configures the connection to the directory and the searches.", SyncHandler(config::write))
-        .fields(Fields::Typed(&[ldap::FIELDS, config::FIELDS, token_fields::ALL]))
-        .id("ldap-configure-auth"),
+    Endpoint::new(
+        "config",
+        &[Update],
+        "Configures the connection to the directory and the searches.",
+        SyncHandler(|ldap: &Ldap, call, storage| config::write(&ldap.directory, call, storage)),
+    )
+    .fields(Fields::Typed(&[ldap::FIELDS, config::FIELDS, token_fields::ALL]))
+    .id("ldap-configure-auth"),
     Endpoint::new(
         "users",
         &[List],
@@ -70,20 +68,20 @@ static ENDPOINTS: &[Endpoint<Ldap>] = &[
         "users/:name",
         &[Read],
         "Reads the policies and groups of a user.",
-        SyncHandler(|_, call, storage| mapped(mapping::read, USERS, call, storage)),
+        SyncHandler(|ldap: &Ldap, call, storage| ldap.directory.mapped(mapping::read, USERS, call, storage)),
     ),
     Endpoint::new(
         "users/:name",
         &[Update],
         "Sets the policies and groups of a user.",
-        SyncHandler(|_, call, storage| mapped(mapping::write, USERS, call, storage)),
+        SyncHandler(|ldap: &Ldap, call, storage| ldap.directory.mapped(mapping::write, USERS, call, storage)),
     )
     .fields(OF_USERS),
     Endpoint::new(
         "users/:name",
         &[Delete],
         "Deletes the policies and groups of a user.",
-        SyncHandler(|_, call, storage| mapped(mapping::delete, USERS, call, storage)),
+        SyncHandler(|ldap: &Ldap, call, storage| ldap.directory.mapped(mapping::delete, USERS, call, storage)),
     ),
     Endpoint::new(
         "groups",
@@ -95,20 +93,20 @@ static ENDPOINTS: &[Endpoint<Ldap>] = &[
         "groups/*name",
         &[Read],
         "Reads the policies of a group.",
-        SyncHandler(|_, call, storage| mapped(mapping::read, GROUPS, call, storage)),
+        SyncHandler(|ldap: &Ldap, call, storage| ldap.directory.mapped(mapping::read, GROUPS, call, storage)),
     ),
     Endpoint::new(
         "groups/*name",
         &[Update],
         "Sets the policies of a group.",
-        SyncHandler(|_, call, storage| mapped(mapping::write, GROUPS, call, storage)),
+        SyncHandler(|ldap: &Ldap, call, storage| ldap.directory.mapped(mapping::write, GROUPS, call, storage)),
     )
     .fields(OF_GROUPS),
     Endpoint::new(
         "groups/*name",
         &[Delete],
         "Deletes the policies of a group.",
-        SyncHandler(|_, call, storage| mapped(mapping::delete, GROUPS, call, storage)),
+        SyncHandler(|ldap: &Ldap, call, storage| ldap.directory.mapped(mapping::delete, GROUPS, call, storage)),
     ),
     Endpoint::new(
         "login/:username",
@@ -123,33 +121,7 @@ static ENDPOINTS: &[Endpoint<Ldap>] = &[
 ];
 
 struct Ldap {
-    outside: Arc<dyn Connector>,
-    /// Directory with its connection pool, and the revision of its configuration.
-    directory: ArcSwapOption<(Revision, Directory)>,
-}
-
-impl Ldap {
-    fn new(mount: &Mount) -> Self {
-        Self { outside: mount.outside.clone(), directory: ArcSwapOption::empty() }
-    }
-
-    /// Returns the directory of the current configuration, if there is one.
-    fn open(&self, storage: &mut Storage<'_>) -> Result<Option<Arc<(Revision, Directory)>>, EngineError> {
-        let Some(revision) = storage.revision(config::ROW)? else { return Ok(None) };
-        if let Some(open) = self.directory.load_full().filter(|open| open.0 == revision) {
-            return Ok(Some(open));
-        }
-        let Some(config) = config::Config::load(storage)? else { return Ok(None) };
-        let opened = Directory::open(config, self.outside.clone()).map_err(EngineError::Invalid)?;
-        let opened = Arc::new((revision, opened));
-        self.directory.store(Some(opened.clone()));
-        Ok(Some(opened))
-    }
-
-    /// Drops the directory. Its connections close after the logins that use them.
-    fn close(&self) {
-        self.directory.store(None);
-    }
+    directory: DirectoryCache,
 }
 
 impl Engine for Ldap {
@@ -162,19 +134,6 @@ impl Engine for Ldap {
     }
 
     fn invalidate(&self, changed: &[RowKey]) {
-        if changed.iter().any(|key| key.path.split_once('/').is_some_and(|(_, row)| row == config::ROW)) {
-            self.close();
-        }
+        self.directory.invalidate(changed);
     }
-}
-
-/// Calls `act` with the names normalized as configured.
-fn mapped(
-    act: fn(&str, FoldNameFn<'_>, &Call<'_>, &mut Storage<'_>) -> Result<Reply, EngineError>,
-    folder: &str,
-    call: &Call<'_>,
-    storage: &mut Storage<'_>,
-) -> Result<Reply, EngineError> {
-    let config = config::Config::load(storage)?.unwrap_or_default();
-    act(folder, &|name| config.folded(name), call, storage)
 }

@@ -2,7 +2,6 @@
 
 mod active_directory;
 mod network;
-mod server;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,11 +12,11 @@ use tokio::io::copy_bidirectional;
 use tokio::net::TcpStream;
 
 use super::KIND;
+use crate::directory::slapd::Slapd;
 use coffer_engine::Operation::{Delete, List, Read, Update};
 use coffer_engine::harness::Harness;
 use coffer_engine::{Body, ClientConnection, EngineError, Grant, Mount, RenewalRequest, Reply};
 use coffer_types::{Timestamp, Ttl};
-use server::Slapd;
 
 const WRONG: &str = "ldap operation failed: failed to bind as user";
 

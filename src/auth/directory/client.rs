@@ -1,6 +1,6 @@
 //! Verifies a user's password with the directory, and reads name and groups.
 //!
-//! Not here: policies (`login`).
+//! Not here: policies, which each auth method grants.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use ldap3_proto::proto::{LdapFilter, LdapResult, LdapResultCode, LdapSearchResul
 use tokio::time::timeout;
 
 use super::config::Config;
+use super::entries::{only, texts, values};
 use super::pool::Pool;
 use coffer_engine::external::ldap::{Connection, Servers, dn, look_at, refused};
 use coffer_engine::external::{Connector, ExternalError};
@@ -24,27 +25,27 @@ const GROUPS_MAX: usize = 4096;
 const GROUPS_AT_ONCE: usize = 64;
 
 /// Result of a login.
-pub(super) enum LoginOutcome {
+pub(crate) enum LoginOutcome {
     Right(DirectoryUser),
     /// Whether the user exists. `None` if the directory does not distinguish that from a wrong password.
     Wrong(Option<bool>),
 }
 
 /// Authenticated user.
-pub(super) struct DirectoryUser {
+pub(crate) struct DirectoryUser {
     /// Value of the attribute in `userattr`.
-    pub(super) name: String,
-    pub(super) groups: BTreeSet<String>,
+    pub(crate) name: String,
+    pub(crate) groups: BTreeSet<String>,
 }
 
-pub(super) struct Directory {
-    pub(super) config: Config,
+pub(crate) struct Directory {
+    pub(crate) config: Config,
     pool: Arc<Pool>,
 }
 
 impl Directory {
     /// Does not connect yet.
-    pub(super) fn open(config: Config, outside: Arc<dyn Connector>) -> Result<Self, String> {
+    pub(crate) fn open(config: Config, outside: Arc<dyn Connector>) -> Result<Self, String> {
         Ok(Self { pool: Pool::new(Servers::new(&config.servers, outside)?), config })
     }
 
@@ -52,14 +53,18 @@ impl Directory {
     ///
     /// # Errors
     /// If the directory cannot be reached, or the configuration does not fit it. The text is for operators.
-    pub(super) async fn log_in(&self, name: &str, password: &str) -> Result<LoginOutcome, ExternalError> {
+    pub(crate) async fn log_in(&self, name: &str, password: &str) -> Result<LoginOutcome, ExternalError> {
         // A bind without a password is anonymous and would succeed.
         if password.is_empty() {
             return Ok(LoginOutcome::Wrong(None));
         }
+        self.with_timeout(self.respond(name, password)).await
+    }
+
+    async fn with_timeout<T>(&self, work: impl Future<Output = Result<T, ExternalError>>) -> Result<T, ExternalError> {
         let longest = self.config.servers.request_timeout();
         let late = || ExternalError::new(format!("no response within {} seconds", longest.as_secs()));
-        timeout(longest, self.respond(name, password)).await.unwrap_or_else(|_| Err(late()))
+        timeout(longest, work).await.unwrap_or_else(|_| Err(late()))
     }
 
     async fn respond(&self, name: &str, password: &str) -> Result<LoginOutcome, ExternalError> {
@@ -76,16 +81,22 @@ impl Directory {
         let is_known = self.config.discovers().then_some(entry.is_some());
         self.be_searcher(&mut connection).await?;
         let outcome = match entry.filter(|_| is_right) {
-            Some(entry) => LoginOutcome::Right(DirectoryUser {
-                groups: self.groups(&mut connection, &entry.dn, name).await?,
-                name: self.name_of(&entry)?,
-            }),
+            Some(entry) => LoginOutcome::Right(self.user(&mut connection, &entry, name).await?),
             None => LoginOutcome::Wrong(is_known),
         };
+        self.release(connection);
+        Ok(outcome)
+    }
+
+    async fn user(&self, connection: &mut Connection, entry: &LdapSearchResultEntry, name: &str) -> Result<DirectoryUser, ExternalError> {
+        Ok(DirectoryUser { groups: self.groups(connection, &entry.dn, name).await?, name: self.name_of(entry)? })
+    }
+
+    /// Returns a connection to the pool if it is bound as the account that searches.
+    fn release(&self, connection: Connection) {
         if self.config.account().is_some() && !self.config.anonymous_group_search {
             self.pool.keep(connection);
         }
-        Ok(outcome)
     }
 
     /// Returns a connection, with the user's entry if users are searched for before they log in.
@@ -93,6 +104,11 @@ impl Directory {
         if !self.config.discovers() {
             return Ok((self.pool.servers.connect().await?, None));
         }
+        self.search_for_user(name).await
+    }
+
+    /// Returns a connection of the account that searches, with the user's entry if there is one.
+    async fn search_for_user(&self, name: &str) -> Result<(Connection, Option<LdapSearchResultEntry>), ExternalError> {
         let search = self.config.search_for_user(name).map_err(ExternalError)?;
         if let Some(mut pooled) = self.pool.take() {
             match timeout(KEPT_ANSWER_MAX, pooled.search(search.clone(), 0)).await {
@@ -197,25 +213,6 @@ fn is_right(result: &LdapResult) -> Result<bool, ExternalError> {
         | UnwillingToPerform => Ok(false),
         _ => Err(refused("the login of a user", result)),
     }
-}
-
-/// Returns the only entry, if there is one.
-fn only(mut matched: Vec<LdapSearchResultEntry>) -> Result<Option<LdapSearchResultEntry>, ExternalError> {
-    // An empty DN is the server itself, and a bind with it is anonymous.
-    matched.retain(|entry| !entry.dn.is_empty());
-    match matched.len() {
-        0 | 1 => Ok(matched.pop()),
-        _ => Err(ExternalError::new("several entries match the username: make userattr and userfilter unique")),
-    }
-}
-
-/// Returns the string values of an attribute.
-fn texts<'e>(entry: &'e LdapSearchResultEntry, attribute: &'e str) -> impl Iterator<Item = String> + 'e {
-    values(entry, attribute).filter_map(|value| String::from_utf8(value.clone()).ok())
-}
-
-fn values<'e>(entry: &'e LdapSearchResultEntry, attribute: &'e str) -> impl Iterator<Item = &'e Vec<u8>> {
-    entry.attributes.iter().filter(move |one| one.atype.eq_ignore_ascii_case(attribute)).flat_map(|one| &one.vals)
 }
 
 /// Returns the groups in `tokenGroups`, which Active Directory computes for a user.

@@ -1,8 +1,8 @@
-//! `config`: connection to the directory, and searches. `settings` interprets the fields.
+//! Configuration of a directory: connection, searches, and settings of the issued tokens. `settings` interprets the fields.
 
 use serde::{Deserialize, Serialize};
 
-use super::Ldap;
+use super::DirectoryCache;
 use crate::token_fields::TokenFields;
 use coffer_engine::FieldType::{Flag, Integer, Text};
 use coffer_engine::external::ldap;
@@ -10,14 +10,11 @@ use coffer_engine::toolkit::with_fields;
 use coffer_engine::{BarrierError, Call, EngineError, Field, FieldData, Reply, Storage};
 use coffer_types::fields_of;
 
-/// Row of the configuration.
-pub(super) const ROW: &str = "config";
-
 /// Fields that are never returned.
 const SECRETS: [&str; 2] = ["bindpass", "client_tls_key"];
 
 /// Fields, in addition to those of the servers and of the issued tokens.
-pub(super) const FIELDS: &[Field] = &[
+pub(crate) const FIELDS: &[Field] = &[
     Field::new(
         "binddn",
         Text,
@@ -53,38 +50,38 @@ pub(super) const FIELDS: &[Field] = &[
 /// Stored configuration.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Config {
+pub(crate) struct Config {
     #[serde(flatten)]
-    pub(super) servers: ldap::LdapConfig,
-    pub(super) binddn: String,
-    pub(super) bindpass: String,
-    pub(super) userdn: String,
-    pub(super) userattr: String,
-    pub(super) userfilter: String,
-    pub(super) upndomain: String,
-    pub(super) discoverdn: bool,
-    pub(super) deny_null_bind: bool,
-    pub(super) groupdn: String,
-    pub(super) groupfilter: String,
-    pub(super) groupattr: String,
-    pub(super) nested_groups: bool,
-    pub(super) use_token_groups: bool,
-    pub(super) anonymous_group_search: bool,
-    pub(super) case_sensitive_names: bool,
-    pub(super) username_as_alias: bool,
-    pub(super) dereference_aliases: String,
-    pub(super) max_page_size: i64,
+    pub(crate) servers: ldap::LdapConfig,
+    pub(crate) binddn: String,
+    pub(crate) bindpass: String,
+    pub(crate) userdn: String,
+    pub(crate) userattr: String,
+    pub(crate) userfilter: String,
+    pub(crate) upndomain: String,
+    pub(crate) discoverdn: bool,
+    pub(crate) deny_null_bind: bool,
+    pub(crate) groupdn: String,
+    pub(crate) groupfilter: String,
+    pub(crate) groupattr: String,
+    pub(crate) nested_groups: bool,
+    pub(crate) use_token_groups: bool,
+    pub(crate) anonymous_group_search: bool,
+    pub(crate) case_sensitive_names: bool,
+    pub(crate) username_as_alias: bool,
+    pub(crate) dereference_aliases: String,
+    pub(crate) max_page_size: i64,
     /// Settings of the issued tokens.
-    pub(super) token: TokenFields,
+    pub(crate) token: TokenFields,
 }
 
 impl Config {
-    pub(super) fn load(storage: &mut Storage<'_>) -> Result<Option<Self>, BarrierError> {
-        storage.get_json(ROW)
+    pub(crate) fn load(storage: &mut Storage<'_>, row: &str) -> Result<Option<Self>, BarrierError> {
+        storage.get_json(row)
     }
 
     /// Returns the configuration with the fields that `data` contains.
-    pub(super) fn updated(&self, data: &FieldData) -> Result<Self, EngineError> {
+    pub(crate) fn updated(&self, data: &FieldData) -> Result<Self, EngineError> {
         let mut config = with_fields(self, declared(), data)?;
         config.userattr.make_ascii_lowercase();
         config.token.update(data)?;
@@ -92,12 +89,12 @@ impl Config {
     }
 
     /// Returns the default configuration.
-    pub(super) fn first() -> Result<Self, EngineError> {
+    pub(crate) fn first() -> Result<Self, EngineError> {
         Self::default().updated(&FieldData(declared().map(|field| (field.name.to_owned(), field.default.into())).collect()))
     }
 
     /// Converts a name to that of its row in `users/` or `groups/`.
-    pub(super) fn folded(&self, name: &str) -> String {
+    pub(crate) fn folded(&self, name: &str) -> String {
         if self.case_sensitive_names { name.to_owned() } else { name.to_lowercase() }
     }
 }
@@ -107,12 +104,12 @@ fn declared() -> impl Iterator<Item = &'static Field> {
 }
 
 /// Updates the fields that the request contains, without calling the directory, which may not be reachable yet.
-pub(super) fn write(ldap: &Ldap, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let before = Config::load(storage)?.map_or_else(Config::first, Ok)?;
+pub(crate) fn write(directory: &DirectoryCache, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
+    let before = Config::load(storage, directory.row)?.map_or_else(Config::first, Ok)?;
     let config = before.updated(call.data())?;
     config.check().map_err(EngineError::Invalid)?;
-    storage.put_json(ROW, &config);
-    ldap.close();
+    storage.put_json(directory.row, &config);
+    directory.close();
     Ok(match call.data().flag("deny_null_bind")? {
         Some(false) => Reply::empty().warn("deny_null_bind=false changes nothing: an empty password never logs in"),
         _ => Reply::empty(),
@@ -120,8 +117,8 @@ pub(super) fn write(ldap: &Ldap, call: &Call<'_>, storage: &mut Storage<'_>) -> 
 }
 
 /// Returns the configuration without secrets.
-pub(super) fn read(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let config = Config::load(storage)?.map_or_else(Config::first, Ok)?;
+pub(crate) fn read(storage: &mut Storage<'_>, row: &str) -> Result<Reply, EngineError> {
+    let config = Config::load(storage, row)?.map_or_else(Config::first, Ok)?;
     let mut fields = fields_of(&config);
     fields.retain(|field, _| field != "token" && !SECRETS.contains(&field.as_str()));
     fields.extend(config.token.to_response_data());
