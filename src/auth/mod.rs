@@ -12,6 +12,7 @@ mod gcp;
 mod github;
 mod jws;
 mod jwt;
+mod kerberos;
 mod kubernetes;
 mod ldap;
 mod login_metadata;

@@ -273,11 +273,12 @@ fn add_client(fields: &mut Map<String, Value>, raw: &RawRequest) {
     }
 }
 
-/// All headers without credentials.
+/// All headers without credentials, except a token of SPNEGO: the auth method `kerberos` needs it, and accepts it only once.
 fn other_headers(raw: &RawRequest) -> BTreeMap<String, Vec<String>> {
     let mut headers: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (name, value) in &raw.headers {
-        if matches!(name.as_str(), "x-vault-token" | "cookie" | "proxy-authorization") || name == "authorization" {
+        let is_negotiate = value.get(..10).is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"negotiate "));
+        if matches!(name.as_str(), "x-vault-token" | "cookie" | "proxy-authorization") || name == "authorization" && !is_negotiate {
             continue;
         }
         headers.entry(name.clone()).or_default().push(String::from_utf8_lossy(value).into_owned());
@@ -401,6 +402,7 @@ mod tests {
         let headers: Vec<(&str, &str)> = secret.iter().map(|name| (*name, "t")).chain([("x-other", "o")]).collect();
         let got = parsed("GET", "/v1/a", &headers, "").unwrap();
         assert_eq!(got.headers, BTreeMap::from([("x-other".to_owned(), vec!["o".to_owned()])]));
+        assert_eq!(parsed("GET", "/v1/a", &[("authorization", "Negotiate t")], "").unwrap().headers["authorization"], ["Negotiate t"]);
     }
 
     #[test]

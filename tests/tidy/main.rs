@@ -198,6 +198,7 @@ fn unauthenticated_engine_paths_are_a_fixed_list() {
         "src/auth/gcp/mod.rs",
         "src/auth/github/mod.rs",
         "src/auth/jwt/mod.rs",
+        "src/auth/kerberos/mod.rs",
         "src/auth/kubernetes/mod.rs",
         "src/auth/ldap/mod.rs",
         "src/auth/okta/mod.rs",
@@ -328,10 +329,10 @@ fn crates(edges: &str) -> HashSet<String> {
 
 /// Each additional crate makes every first build longer (`make cold-build`), so raise the limit only with a reason. Templates of the web
 /// page need three crates, LDAP six, MySQL five, MongoDB six, YAML two, WebSockets two, backups of Vault one. The mount table needs three, so
-/// that copies share contents. PGP needs 85, for keys of all algorithms and ages, and security modules need three.
+/// that copies share contents. PGP needs 85, for keys of all algorithms and ages, and security modules need three. Kerberos needs ten.
 #[test]
 fn few_crates_are_compiled() {
-    const CRATES_MAX: usize = 476;
+    const CRATES_MAX: usize = 486;
     let count = crates("normal,build").len();
     assert!((200..=CRATES_MAX).contains(&count), "{count} crates, at most {CRATES_MAX}");
 }

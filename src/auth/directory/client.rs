@@ -61,6 +61,28 @@ impl Directory {
         self.with_timeout(self.respond(name, password)).await
     }
 
+    /// Returns a user whom another system has authenticated, or `None` if the directory has no entry. Searches anonymously if no account is
+    /// configured.
+    ///
+    /// # Errors
+    /// See [`Self::log_in`].
+    pub(crate) async fn look_up(&self, name: &str) -> Result<Option<DirectoryUser>, ExternalError> {
+        self.with_timeout(async {
+            let _permit = self.pool.permit().await?;
+            let (mut connection, entry) = self.search_for_user(name).await?;
+            if self.config.anonymous_group_search {
+                self.be_searcher(&mut connection).await?;
+            }
+            let user = match entry {
+                Some(entry) => Some(self.user(&mut connection, &entry, name).await?),
+                None => None,
+            };
+            self.release(connection);
+            Ok(user)
+        })
+        .await
+    }
+
     async fn with_timeout<T>(&self, work: impl Future<Output = Result<T, ExternalError>>) -> Result<T, ExternalError> {
         let longest = self.config.servers.request_timeout();
         let late = || ExternalError::new(format!("no response within {} seconds", longest.as_secs()));

@@ -92,7 +92,8 @@ pub(crate) fn unavailable(mount: &Mount, error: &ExternalError) -> EngineError {
 
 /// Moves in the configuration in `row`, and the policies of users and groups, from Vault and OpenBao.
 pub(crate) fn take_in(import: &mut MountImport<'_>, row: &str) -> Result<(), BackupError> {
-    import.configure(row, |_| {})?;
+    // Vault uses the schema only to change the password of `binddn`.
+    import.configure(row, |stored| drop(stored.remove("schema")))?;
     let stored: Option<Map<String, Value>> = import.backup.json(&format!("{}{row}", import.entry.rows))?;
     let is_case_sensitive = stored.is_some_and(|stored| stored.get("CaseSensitiveNames") == Some(&Value::Bool(true)));
     mapping::take_in(import, &|name| if is_case_sensitive { name.to_owned() } else { name.to_lowercase() })

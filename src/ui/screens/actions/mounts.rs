@@ -31,6 +31,7 @@ const WITHOUT_PAGE: &[(&str, &str, &str)] = &[
     ("github", "GitHub", "Members of a GitHub organization."),
     ("okta", "Okta", "Users of an Okta organization."),
     ("radius", "RADIUS", "Users of a RADIUS server."),
+    ("kerberos", "Kerberos", "Users with a Kerberos ticket, and their groups in LDAP."),
     ("jwt", "JWT", "Programs with a signed token, such as CI jobs."),
     ("aws", "AWS", "EC2 instances and IAM roles."),
     ("azure", "Azure", "Managed identities."),

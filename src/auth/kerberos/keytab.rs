@@ -1,0 +1,69 @@
+//! Parses keytab files of version 2, as MIT Kerberos documents them and as Heimdal and Windows write them. Pure.
+
+use picky_krb::crypto::CipherSuite;
+
+use coffer_types::Secret;
+
+const VERSION: [u8; 2] = [5, 2];
+
+/// Long-term key of a service.
+pub(super) struct ServiceKey {
+    /// Components of the name, joined by slashes.
+    pub(super) principal: String,
+    pub(super) realm: String,
+    pub(super) suite: CipherSuite,
+    pub(super) key: Secret<Vec<u8>>,
+}
+
+/// Returns the cipher for the number of an encryption type. RC4 and triple DES are deprecated (RFC 8429).
+pub(super) fn cipher_suite(encryption_type: usize) -> Option<CipherSuite> {
+    CipherSuite::try_from(encryption_type).ok().filter(|suite| *suite != CipherSuite::Des3CbcSha1Kd)
+}
+
+/// Reads big-endian fields.
+struct Reader<'b>(&'b [u8]);
+
+impl<'b> Reader<'b> {
+    fn bytes(&mut self, count: usize) -> Option<&'b [u8]> {
+        self.0.split_off(..count)
+    }
+
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.bytes(N)?.try_into().ok()
+    }
+
+    fn number(&mut self) -> Option<usize> {
+        self.array().map(u16::from_be_bytes).map(usize::from)
+    }
+
+    fn counted_bytes(&mut self) -> Option<&'b [u8]> {
+        let count = self.number()?;
+        self.bytes(count)
+    }
+
+    fn text(&mut self) -> Option<String> {
+        self.counted_bytes().map(|bytes| String::from_utf8_lossy(bytes).into_owned())
+    }
+}
+
+/// Returns the keys of supported types, or `None` if the file is damaged.
+pub(super) fn parse(file: &[u8]) -> Option<Vec<ServiceKey>> {
+    let (mut file, mut keys) = (Reader(file.strip_prefix(&VERSION)?), Vec::new());
+    while !file.0.is_empty() {
+        let length = i32::from_be_bytes(file.array()?);
+        let mut record = Reader(file.bytes(usize::try_from(length.unsigned_abs()).ok()?)?);
+        match length {
+            0 => break,
+            // A deleted entry.
+            ..0 => continue,
+            1.. => {}
+        }
+        let (components, realm) = (record.number()?, record.text()?);
+        let principal = (0..components).map(|_| record.text()).collect::<Option<Vec<_>>>()?.join("/");
+        // Name type, time and key version. The version is not needed, because a wrong key fails the ticket's integrity check.
+        record.bytes(4 + 4 + 1)?;
+        let (suite, key) = (cipher_suite(record.number()?), record.counted_bytes()?);
+        keys.extend(suite.map(|suite| ServiceKey { principal, realm, suite, key: Secret::new(key.to_vec()) }));
+    }
+    Some(keys)
+}

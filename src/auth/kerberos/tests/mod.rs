@@ -1,0 +1,125 @@
+//! Logins with tickets of MIT Kerberos and groups of OpenLDAP.
+
+mod kdc;
+mod tickets;
+
+use serde_json::{Value, json};
+
+use super::KIND;
+use crate::directory::slapd::Slapd;
+use coffer_engine::Operation::{Read, Update};
+use coffer_engine::base64::encode;
+use coffer_engine::harness::Harness;
+use coffer_engine::{Body, Grant};
+use coffer_types::{Clock, SystemClock, Ttl};
+use kdc::{Kdc, SERVICE};
+
+const AES256: &str = "aes256-cts-hmac-sha1-96";
+const REFUSED: &str = "Kerberos authentication failed; see the server's log";
+
+/// Starts both servers, and configures a mount for them. The directory has no entry for `bob`.
+async fn realm() -> Option<(Harness, Kdc, Slapd)> {
+    let (kdc, slapd) = (Kdc::start(&["alice", "alice/admin", "bob"])?, Slapd::start()?);
+    let mut harness = Harness::new(&KIND, &[]);
+    harness.outside.forward("ldap.example", 389, slapd.port);
+    let keytab = encode(&kdc.new_service_key(AES256));
+    harness.call(Update, "config", json!({ "keytab": keytab, "service_account": SERVICE })).await.unwrap();
+    let directory = json!({ "url": "ldap://ldap.example", "binddn": "cn=reader,dc=example,dc=org", "bindpass": "of-the-reader",
+        "userdn": "ou=people,dc=example,dc=org", "userattr": "uid", "groupdn": "ou=groups,dc=example,dc=org", "token_policies": "all" });
+    harness.call(Update, "config/ldap", directory).await.unwrap();
+    harness.call(Update, "groups/DEVS", json!({ "policies": "dev" })).await.unwrap();
+    harness.call(Update, "groups/staff", json!({ "policies": "staff" })).await.unwrap();
+    Some((harness, kdc, slapd))
+}
+
+async fn send(harness: &mut Harness, authorization: &str) -> Result<Grant, String> {
+    harness.headers.insert("authorization".to_owned(), vec![authorization.to_owned()]);
+    match harness.call(Update, "login", Value::Null).await.map_err(|error| error.to_string())?.body {
+        Body::Login(grant) => Ok(*grant),
+        other => panic!("expected a grant, got {other:?}"),
+    }
+}
+
+async fn log_in(harness: &mut Harness, kdc: &Kdc, user: &str) -> Result<Grant, String> {
+    let authorization = kdc.authorization(&[user]);
+    harness.now = SystemClock.now();
+    send(harness, &authorization).await
+}
+
+#[tokio::test]
+async fn a_user_gets_the_policies_of_the_groups_in_the_directory() {
+    let Some((mut harness, kdc, mut slapd)) = realm().await else { return };
+    let grant = log_in(&mut harness, &kdc, "alice").await.unwrap();
+    assert_eq!(json!(grant.metadata), json!({ "domain": "EXAMPLE.ORG", "user": "alice" }));
+    assert_eq!((json!(grant.policies), grant.alias.as_str(), grant.renewable), (json!(["all", "dev"]), "alice", false));
+    assert!(grant.groups.is_empty());
+    assert_eq!(log_in(&mut harness, &kdc, "bob").await.unwrap_err(), "the directory has no user \"bob\"");
+    assert_eq!(log_in(&mut harness, &kdc, "alice/admin").await.unwrap_err(), "the directory has no user \"alice/admin\"");
+
+    harness.call(Update, "config", json!({ "remove_instance_name": true, "add_group_aliases": true })).await.unwrap();
+    harness.call(Update, "config/ldap", json!({ "binddn": "", "nested_groups": true })).await.unwrap();
+    let grant = log_in(&mut harness, &kdc, "alice/admin").await.unwrap();
+    assert_eq!((json!(grant.policies), grant.alias.as_str()), (json!(["all", "dev", "staff"]), "alice/admin"));
+    assert_eq!(grant.groups, ["Devs", "by-uid", "everybody", "staff"]);
+    let expected = json!({ "service_account": SERVICE, "add_group_aliases": true, "remove_instance_name": true });
+    assert_eq!(harness.data(Read, "config", Value::Null).await, expected);
+
+    slapd.stop();
+    assert!(log_in(&mut harness, &kdc, "alice").await.unwrap_err().contains("the directory cannot be reached"));
+    harness.call(Update, "config/ldap", json!({ "upndomain": "other.example" })).await.unwrap();
+    assert!(log_in(&mut harness, &kdc, "alice").await.unwrap_err().contains("is not that of the directory"));
+    harness.call(Update, "config/ldap", json!({ "token_bound_cidrs": "192.0.2.0/24" })).await.unwrap();
+    assert_eq!(log_in(&mut harness, &kdc, "alice").await.unwrap_err(), "permission denied");
+}
+
+#[tokio::test]
+async fn an_authenticator_logs_in_once() {
+    let Some((mut harness, kdc, _slapd)) = realm().await else { return };
+    let (rows, authorization) = (harness.rows(), kdc.authorization(&["alice"]));
+    harness.now = SystemClock.now();
+    // Of two concurrent logins, only the first commits.
+    let login = json!({ "authorization": authorization });
+    let (first, _) = harness.run(Update, "login", login.clone()).await.unwrap();
+    let (second, _) = harness.run(Update, "login", login).await.unwrap();
+    assert!(harness.commit(first) && !harness.commit(second));
+    for _ in 0..12 {
+        harness.run_periodic(true).unwrap();
+        assert_eq!(send(&mut harness, &authorization).await.unwrap_err(), REFUSED);
+        harness.now = harness.now.plus(Ttl(60));
+    }
+    assert_eq!(harness.rows(), rows);
+}
+
+#[tokio::test]
+async fn a_new_service_key_needs_a_new_keytab() {
+    let Some((mut harness, kdc, _slapd)) = realm().await else { return };
+    let earlier = kdc.authorization(&["alice"]);
+    let keytab = kdc.new_service_key("aes128-cts-hmac-sha1-96");
+    assert_eq!(log_in(&mut harness, &kdc, "alice").await.unwrap_err(), REFUSED);
+    let config = json!({ "keytab": encode(&keytab), "service_account": format!("{SERVICE}@EXAMPLE.ORG") });
+    harness.call(Update, "config", config).await.unwrap();
+    log_in(&mut harness, &kdc, "alice").await.unwrap();
+    send(&mut harness, &earlier).await.unwrap();
+
+    for (config, part) in [
+        (json!({ "service_account": "HTTP" }), "the keytab has no key"),
+        (json!({ "service_account": format!("{SERVICE}@OTHER.ORG") }), "the keytab has no key"),
+        (json!({ "service_account": "" }), "are required"),
+        (json!({ "keytab": encode(&keytab[..keytab.len() - 1]) }), "invalid keytab"),
+        (json!({ "keytab": "!" }), "invalid keytab"),
+    ] {
+        assert!(harness.call(Update, "config", config).await.unwrap_err().to_string().contains(part), "{part}");
+    }
+}
+
+#[tokio::test]
+async fn a_request_without_a_ticket_gets_a_challenge() {
+    let Some((mut harness, _kdc, _slapd)) = realm().await else { return };
+    for (operation, data) in [(Read, Value::Null), (Update, Value::Null), (Update, json!({ "authorization": "Basic YTpi" }))] {
+        let reply = harness.call(operation, "login", data).await.unwrap();
+        assert_eq!((reply.status, reply.headers), (Some(401), vec![("www-authenticate", "Negotiate".to_owned())]));
+    }
+    assert!(send(&mut harness, "Negotiate !").await.unwrap_err().contains("failed to base64 decode"));
+    assert!(send(&mut harness, &format!("Negotiate {}", "A".repeat(65_540))).await.unwrap_err().contains("more than 65536 bytes"));
+    assert_eq!(send(&mut harness, &format!("Negotiate {}", encode(b"NTLMSSP\0\x01\0\0\0"))).await.unwrap_err(), REFUSED);
+}
