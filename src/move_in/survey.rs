@@ -10,6 +10,7 @@ use super::{BackupError, MountEntry, MountTable, Namespace, UnsealedBackup};
 
 /// Rows that the barrier doesn't encrypt.
 const PLAIN: &[&str] = &[
+    "core/cluster/local/name",
     "core/hsm/barrier-unseal-keys",
     "core/initialize-lock",
     "core/keyring",

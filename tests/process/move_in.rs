@@ -4,6 +4,7 @@
 
 mod engines;
 mod failover;
+mod logins;
 mod openbao;
 mod second_run;
 mod verify;
@@ -83,9 +84,9 @@ fn a_new_cluster_takes_over_the_data_of_another_server() {
 
     let (code, output) = migrate(&node, &["-dry-run"]);
     assert!(code == 0 && output.contains("OpenBao 2.7.2") && output.contains("1 namespaces"), "{output}");
-    // This server had a namespace with its own seal, and a RADIUS login.
+    // This server had a namespace with its own seal.
     let (other_keys, other) = (keys_file(folder.path(), "bao-2.6.1"), sample("bao-2.6.1.snap"));
-    let (code, output) = node.coffer(&["operator", "migrate", &other_keys, "-accept=auth/radius/", &other], &[]);
+    let (code, output) = node.coffer(&["operator", "migrate", &other_keys, &other], &[]);
     assert!(code == 2 && output.contains("vaulted/") && output.contains("Nothing was changed"), "{output}");
     assert_eq!(node.health(), 501, "the cluster is not initialized");
     let (code, output) = migrate(&node, &[]);

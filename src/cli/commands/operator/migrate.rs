@@ -32,7 +32,7 @@ pub const COMMANDS: &[Command] = &[Command {
     arguments: "BACKUP",
     examples: &[
         "operator migrate -dry-run vault.snap",
-        "operator migrate -accept=auth/radius/ vault.snap",
+        "operator migrate -accept=auth/oci/ vault.snap",
         "operator migrate -keys-file=keys.txt -output=coffer.snap /var/lib/vault/vault.db",
         "operator migrate -verify -source=https://vault.example.com:8200",
         "operator migrate -go-live",

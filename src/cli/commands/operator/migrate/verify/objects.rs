@@ -33,12 +33,22 @@ const SECRETS_ENGINES: &[(&str, &[Objects])] = &[
 /// Objects of auth methods, by type.
 const AUTH_METHODS: &[(&str, &[Objects])] = &[
     ("approle", &[("role", "role/")]),
-    ("aws", &[("", "config/client"), ("", "config/identity"), ("roles", "role/")]),
+    (
+        "aws",
+        &[
+            ("", "config/client"),
+            ("", "config/identity"),
+            ("config/certificates", "config/certificate/"),
+            ("config/sts", "config/sts/"),
+            ("roles", "role/"),
+        ],
+    ),
     ("azure", &[("", "config"), ("role", "role/")]),
     ("cert", &[("", "config"), ("certs", "certs/")]),
     ("gcp", &[("", "config"), ("roles", "role/")]),
     ("github", &[("", "config"), ("map/teams", "map/teams/"), ("map/users", "map/users/")]),
     ("jwt", &[("", "config"), ("role", "role/")]),
+    ("kerberos", &[("", "config"), ("", "config/ldap"), ("groups", "groups/")]),
     ("kubernetes", &[("", "config"), ("role", "role/")]),
     ("ldap", &[("", "config"), ("users", "users/"), ("groups", "groups/")]),
     ("oidc", &[("", "config"), ("role", "role/")]),

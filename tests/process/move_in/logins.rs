@@ -1,0 +1,43 @@
+//! The auth methods `aws`, `kerberos` and `radius` after a move from Vault.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::{check_equal, data, json_of, keys_file, sample};
+use crate::node::{Node, free_ports, wait_until};
+
+#[test]
+fn logins_of_vault_are_carried() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Node::new(folder.path(), "new", "new-0", free_ports(), &[]);
+    node.start();
+    let (keys, backup) = (keys_file(folder.path(), "logins"), sample("logins.snap"));
+    let (code, output) = node.coffer(&["operator", "migrate", &keys, &backup], &[]);
+    assert!(code == 2 && output.contains("role_tag is not supported"), "{output}");
+    // Each server of Vault 2 has the mount `agent-registry`.
+    let (code, output) =
+        node.coffer(&["operator", "migrate", &keys, "-accept=auth/aws/role/tagged", "-accept=agent-registry/", &backup], &[]);
+    assert_eq!(code, 0, "{output}");
+    wait_until("the node is active", Duration::from_secs(30), || node.health() == 200);
+
+    let (mut seen, root) = (json_of("logins.seen.json"), json_of("logins.keys.json")["root_token"].as_str().unwrap().to_owned());
+    // Vault's default, which only matters for changes of passwords.
+    seen["auth/kerberos/config/ldap"].as_object_mut().unwrap().remove("schema").unwrap();
+    for (path, expected) in seen.as_object().unwrap().iter().filter(|(path, _)| path.contains('/')) {
+        check_equal(expected, &data(&node, path, &root), path);
+    }
+    assert_eq!(node.get("auth/aws/role/tagged", &root).unwrap().0, 404, "without its tag, the role would allow more");
+    // An update checks the stored keytab.
+    node.put_ok("auth/kerberos/config", &root, &json!({ "service_account": "HTTP/vault.example.com@EXAMPLE.COM" }));
+
+    // Without credentials, a login or renewal stops at its last step, the lookup of the instance.
+    node.put_ok("auth/aws/config/client", &root, &json!({ "access_key": "", "secret_key": "" }));
+    let mut login = seen["login"].clone();
+    assert_eq!(node.put("auth/aws/login", "", &login).unwrap().1["errors"], json!(["client nonce mismatch"]));
+    login["nonce"] = seen["nonce"].clone();
+    let renewal = node.put("auth/token/renew-self", seen["token"].as_str().unwrap(), &json!({}));
+    for (_, response) in [node.put("auth/aws/login", "", &login).unwrap(), renewal.unwrap()] {
+        assert!(response.to_string().contains("Coffer has no credentials for AWS"), "{response}");
+    }
+}
