@@ -193,12 +193,13 @@ fn unauthenticated_engine_paths_are_a_fixed_list() {
     // The web page and the API description use this type without declaring such paths.
     const ANYONE: &[&str] = &[
         "src/auth/approle/mod.rs",
-        "src/auth/aws/mod.rs",
+        "src/auth/aws/endpoints.rs",
         "src/auth/azure/mod.rs",
         "src/auth/cert/mod.rs",
         "src/auth/gcp/mod.rs",
         "src/auth/github/mod.rs",
         "src/auth/jwt/mod.rs",
+        "src/auth/kerberos/mod.rs",
         "src/auth/kubernetes/mod.rs",
         "src/auth/ldap/mod.rs",
         "src/auth/okta/mod.rs",
@@ -329,10 +330,10 @@ fn crates(edges: &str) -> HashSet<String> {
 
 /// Each additional crate makes every first build longer (`make cold-build`), so raise the limit only with a reason. Templates of the web
 /// page need three crates, LDAP six, MySQL five, MongoDB six, YAML two, WebSockets two, backups of Vault one. The mount table needs three, so
-/// that copies share contents. PGP needs 85, for keys of all algorithms and ages, and security modules need three.
+/// that copies share contents. PGP needs 85, for keys of all algorithms and ages, and security modules need three. Kerberos needs ten.
 #[test]
 fn few_crates_are_compiled() {
-    const CRATES_MAX: usize = 476;
+    const CRATES_MAX: usize = 486;
     let count = crates("normal,build").len();
     assert!((200..=CRATES_MAX).contains(&count), "{count} crates, at most {CRATES_MAX}");
 }
