@@ -58,6 +58,7 @@ impl ApplyObserver for Core {
             self.lifecycle.reevaluate();
         }
         self.pipeline.events.publish_leases(applied);
+        self.pipeline.publish_replicated_secrets(applied);
         self.applied.send_replace(applied.positions.performance.wal);
     }
 

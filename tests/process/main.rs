@@ -25,6 +25,7 @@ mod dr_keys;
 mod dr_leases;
 mod dr_runbooks;
 mod durability;
+mod events;
 mod far_behind;
 mod folders;
 mod follow;

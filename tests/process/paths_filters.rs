@@ -5,6 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
+use super::dr;
 use super::node::{Node, wait_until};
 use super::plaintext_scanner::PlaintextScanner;
 use super::roles::{
@@ -166,6 +167,29 @@ fn a_filtered_secondary_is_promoted_only_by_force() {
     assert!(!has(a, root, &format!("eu/{DENIED}")) && read(a, root, "new").is_some());
     let history = &a.get(DIVERGENCE, root).unwrap().1["data"]["histories"][0];
     assert!(history["snapshot"].is_string(), "{history}");
+}
+
+#[test]
+fn the_dr_copy_of_a_filtered_secondary_takes_over_with_its_filter() {
+    let folder = tempfile::tempdir().unwrap();
+    let (first, mut second) = start(folder.path());
+    let copy = Cluster::start(folder.path(), "copy", 1);
+    let (a, c, root) = (&first.nodes[0], &copy.nodes[0], first.root.as_str());
+    filter(a, root, "deny", &["eu/", "team/"]);
+    let tester = activate(a, root, &second, "second");
+    dr::add_dr_secondary(&second.nodes[0], &tester, &copy, "copy");
+    put(a, root, "before", "1");
+    wait_until("the write arrives", TIMEOUT, || read(&second.nodes[0], &tester, "before").is_some());
+    dr::wait_until_equal(&second.nodes[0], c);
+
+    second.nodes[0].kill();
+    let operation_token = dr::operation_token(c, &first.keys);
+    c.put_ok(&format!("{}/secondary/promote", dr::DR), "", &json!({ "dr_operation_token": operation_token }));
+    wait_until("the copy serves", TIMEOUT, || c.health() == 200);
+    a.put_ok(&format!("eu/{DENIED}-2"), root, &json!({"v": 1}));
+    put(a, root, "after", "1");
+    wait_for(c, &tester, &[("shared/before", true), ("shared/after", true), (&format!("eu/{DENIED}"), false)]);
+    assert_eq!((&status(c)["paths_filter"], canaries(&c.folder())), (&json!("deny"), vec!["kept".to_owned()]));
 }
 
 #[test]

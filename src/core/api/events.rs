@@ -27,8 +27,8 @@ use coffer_types::{Scope, Secret};
 
 /// Events that a client may be behind.
 const EVENTS_BEHIND_MAX: usize = 1024;
-/// Maximum number of clients.
-const CLIENTS_MAX: usize = 100;
+/// Maximum number of clients. Each event is authorized for each of them.
+const CLIENTS_MAX: usize = 1000;
 /// How often the token of a client is checked while there are no events.
 const TOKEN_CHECK: Duration = Duration::from_secs(10);
 
@@ -86,9 +86,14 @@ impl EventsApi {
         Self { context, tokens, policies, identities, events: broadcast::channel(EVENTS_BEHIND_MAX).0 }
     }
 
+    /// Reports whether a client is subscribed.
+    pub fn has_clients(&self) -> bool {
+        self.events.receiver_count() > 0
+    }
+
     /// Sends the event that `build` returns, if there are clients.
     pub fn publish(&self, build: impl FnOnce() -> Option<Event>) {
-        if self.events.receiver_count() > 0
+        if self.has_clients()
             && let Some(event) = build()
         {
             // Fails if the last client has just disconnected.
@@ -98,7 +103,7 @@ impl EventsApi {
 
     /// Sends events about the leases that an applied entry has changed. Expired leases are revoked without a request.
     pub fn publish_leases(&self, applied: &AppliedEntry) {
-        if self.events.receiver_count() == 0 {
+        if !self.has_clients() {
             return;
         }
         let leases = keys::leases("").path;

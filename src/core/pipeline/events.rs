@@ -1,26 +1,79 @@
 //! Events about key-value secrets, under Vault's names: see `api::events`.
 
+use std::collections::HashSet;
+
 use serde_json::{Map, Value, json};
 
+use super::Pipeline;
 use super::permit::AuthorizedRequest;
 use crate::api::Event;
 use crate::base::Response;
+use crate::mounts::MountedEngine;
+use coffer_engine::Mount;
 use coffer_engine::Operation::{self, Create, Delete, Patch, Update};
+use coffer_state_machine::AppliedEntry;
+use coffer_types::Scope;
 
 /// Returns the event of a completed request, if it has changed a key-value secret.
 pub(super) fn kv_event(request: &AuthorizedRequest<'_>, response: &Response) -> Option<Event> {
-    let mounted = &request.target.mounted;
+    let version = response.data.as_ref().and_then(|data| data.get("version")).and_then(Value::as_u64);
+    event(&request.target.mounted, request.target.path, request.operation, version)
+}
+
+impl Pipeline {
+    /// Sends events about the key-value secrets that a secondary has received from its primary.
+    pub(crate) fn publish_replicated_secrets(&self, applied: &AppliedEntry) {
+        if !self.events.has_clients() || !self.context.store.role().is_secondary() {
+            return;
+        }
+        let Ok(router) = self.mounts.router() else { return };
+        let rows = applied.rows.iter().filter(|row| row.key.scope == Scope::Shared);
+        let rows = rows.filter_map(|row| Some((row.key.path.split_once('/')?, row.value.is_some())));
+        let written: HashSet<(&str, &str)> =
+            rows.clone().filter(|(_, exists)| *exists).filter_map(|((id, name), _)| Some((id, version_row(name)?.0))).collect();
+        for ((id, name), exists) in rows {
+            self.events.publish(|| {
+                let mounted = router.by_id(id)?;
+                let (path, version) = request_of_row(is_version_2(&mounted.mount), name, exists, |secret| written.contains(&(id, secret)))?;
+                event(mounted, &path, if exists { Update } else { Delete }, version)
+            });
+        }
+    }
+}
+
+/// Returns the path of a request that changes this row of a key-value store, and the version that it writes. Rows don't show what has
+/// changed in the metadata, so deleting a version counts as a write of the metadata.
+fn request_of_row(is_version_2: bool, name: &str, exists: bool, has_new_version: impl Fn(&str) -> bool) -> Option<(String, Option<u64>)> {
+    if !is_version_2 {
+        return Some((name.strip_prefix("plain/")?.to_owned(), None));
+    }
+    if let Some((secret, version)) = version_row(name) {
+        return exists.then(|| (format!("data/{secret}"), Some(version)));
+    }
+    let is_reported = name == "config" || name.strip_prefix("metadata/").is_some_and(|secret| !exists || !has_new_version(secret));
+    is_reported.then(|| (name.to_owned(), None))
+}
+
+/// Returns the secret and the version whose value is in this row.
+fn version_row(name: &str) -> Option<(&str, u64)> {
+    let (secret, version) = name.strip_prefix("version/")?.rsplit_once('/')?;
+    Some((secret, version.parse().ok()?))
+}
+
+fn is_version_2(mount: &Mount) -> bool {
+    mount.options.get("version").is_some_and(|version| version == "2")
+}
+
+fn event(mounted: &MountedEngine, path: &str, operation: Operation, current_version: Option<u64>) -> Option<Event> {
     if mounted.row.kind != "kv" {
         return None;
     }
-    let (mount, path) = (&mounted.mount, request.target.path);
-    let is_version_2 = mount.options.get("version").is_some_and(|version| version == "2");
-    let (version, operation, secret) = if is_version_2 {
-        let (operation, secret) = operation_of_v2(path, request.operation)?;
+    let mount = &mounted.mount;
+    let (version, operation, secret) = if is_version_2(mount) {
+        let (operation, secret) = operation_of_v2(path, operation)?;
         ("v2", operation, format!("data/{secret}"))
     } else {
-        let operation = if request.operation == Delete { "delete" } else { "write" };
-        ("v1", operation, path.to_owned())
+        ("v1", if operation == Delete { "delete" } else { "write" }, path.to_owned())
     };
     let data_path = format!("{}{secret}", mount.path);
     let mut metadata = Map::from_iter([
@@ -29,7 +82,7 @@ pub(super) fn kv_event(request: &AuthorizedRequest<'_>, response: &Response) -> 
         ("data_path".to_owned(), data_path.as_str().into()),
         ("modified".to_owned(), "true".into()),
     ]);
-    if let Some(current) = response.data.as_ref().and_then(|data| data.get("version")).and_then(Value::as_u64) {
+    if let Some(current) = current_version {
         metadata.insert("current_version".to_owned(), current.to_string().into());
     }
     Some(Event {
