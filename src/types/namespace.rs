@@ -118,7 +118,7 @@ const SYSTEM_PATHS: [&str; 20] = [
 ];
 
 /// Paths below `identity/` that namespaces other than root have.
-const IDENTITY_PATHS: [&str; 7] = ["alias", "entity", "entity-alias", "group", "group-alias", "lookup", "persona"];
+const IDENTITY_PATHS: [&str; 8] = ["alias", "entity", "entity-alias", "group", "group-alias", "lookup", "oidc", "persona"];
 
 /// Reports whether namespaces other than root have the endpoint at `path`, which is relative to the namespace.
 pub fn is_in_namespaces(path: &str) -> bool {

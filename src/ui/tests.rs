@@ -538,6 +538,19 @@ fn applications_receive_users_only_at_allowed_addresses() {
 }
 
 #[test]
+fn the_address_of_a_provider_names_its_namespace() {
+    let mut node = FakeNode::new();
+    let api = "identity/oidc/provider/main/authorize";
+    let page = format!("/ui/vault/team/dev/{api}?redirect_uri=https%3A%2F%2Fwiki%2Fcb");
+    let to_sign_in = node.ask("GET", &page, &[], "");
+    assert!(header(&to_sign_in, "location").is_some_and(|to| to.starts_with("/ui/sign-in?") && to.ends_with("&namespace=team%2Fdev")));
+    let cookie = node.signed_in();
+    node.answers.insert(api.to_owned(), json!({ "code": "c" }));
+    assert!(text(&node.ask("GET", &page, &[("cookie", &cookie)], "")).contains("0;url=https://wiki/cb?code=c"));
+    assert_eq!(node.namespaces.lock().unwrap()[api], "team/dev/");
+}
+
+#[test]
 fn the_first_form_of_a_mount_ignores_defaults_of_the_api() {
     let node = FakeNode::new();
     let cookie = node.signed_in();

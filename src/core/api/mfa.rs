@@ -63,7 +63,8 @@ fn submitted_codes(call: &Call<'_>) -> Result<SubmittedCodes, EngineError> {
 fn validate(api: &MfaApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let id = call.data().text("mfa_request_id")?.filter(|id| !id.is_empty()).ok_or_else(|| EngineError::invalid("missing request ID"))?;
     let submitted_codes = submitted_codes(call)?;
-    let PendingMfaLogin { grant, mount_id, path, entity, rules } = PendingMfaLogin::take(&api.tokens, txn, &id, call.now)?;
+    let PendingMfaLogin { grant, mount_id, path, entity, rules } =
+        PendingMfaLogin::take(&api.tokens, txn, &call.mount.namespace, &id, call.now)?;
     let resolved = api.identities.entity(&entity)?.filter(|resolved| !resolved.is_disabled).ok_or(EngineError::Denied)?;
     api.mfa.check(txn, &rules, &entity, &submitted_codes, call.now)?;
     let router = api.mounts.cached_router();

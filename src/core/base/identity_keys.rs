@@ -10,6 +10,7 @@ use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope};
 
 /// Path prefix of the identity rows of the root namespace.
 pub const OWN: &str = "sys/identity/";
+const OIDC_ROTATIONS: &str = "sys/identity/oidc-rotation/";
 
 fn by_id(scope: Scope, kind: &str, id: &str) -> RowKey {
     row_in(scope, &NamespaceId::in_suffix(id), &["identity/", kind, "/", id])
@@ -155,12 +156,25 @@ pub fn mfa_used_by(entity: &str, method: &str) -> RowKey {
 }
 
 /// An object of `identity/oidc`, by `kind` (`key`, `role`, `client` and others) and name.
-pub fn oidc(kind: &str, name: &str) -> RowKey {
-    RowKey::new(Scope::Shared, format!("{}{name}", oidc_all(kind).path))
+pub fn oidc(namespace: &NamespaceId, kind: &str, name: &str) -> RowKey {
+    row_in(Scope::Shared, namespace, &["identity/oidc-", kind, "/", name])
 }
-/// All objects of a kind.
-pub fn oidc_all(kind: &str) -> KeyPrefix {
-    KeyPrefix::new(Scope::Shared, format!("{OWN}oidc-{kind}/"))
+/// All objects of a kind in a namespace.
+pub fn oidc_all(namespace: &NamespaceId, kind: &str) -> KeyPrefix {
+    rows_in(Scope::Shared, namespace, &["identity/oidc-", kind, "/"].concat())
+}
+/// Rotation queue: the signing key `name` of a namespace other than root rotates at `due_ms`.
+pub fn oidc_rotation(due_ms: u64, namespace: &NamespaceId, name: &str) -> RowKey {
+    RowKey::shared(format!("{OIDC_ROTATIONS}{due_ms:016x}/{namespace}/{name}"))
+}
+/// The rotation queue, earliest first.
+pub fn oidc_rotations() -> KeyPrefix {
+    KeyPrefix::new(Scope::Shared, OIDC_ROTATIONS)
+}
+/// Splits a path of [`oidc_rotation`] into time, namespace and name.
+pub fn split_oidc_rotation(path: &str) -> Option<(u64, NamespaceId, &str)> {
+    let mut parts = path.strip_prefix(OIDC_ROTATIONS)?.splitn(3, '/');
+    Some((u64::from_str_radix(parts.next()?, 16).ok()?, NamespaceId::new(parts.next()?), parts.next()?))
 }
 
 /// Identities that a changed row affects.

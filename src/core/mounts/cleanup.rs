@@ -13,7 +13,7 @@ use super::load::read_rows;
 use super::{MountTable, MountTombstone, all_paths};
 use crate::access::identity::IdentityStore;
 use crate::access::lease::LeaseManager;
-use crate::access::quota;
+use crate::access::{oidc, quota};
 use crate::base::{Namespaces, NodeContext, WriteError, keys};
 use coffer_barrier::Txn;
 use coffer_engine::MountClass;
@@ -152,6 +152,9 @@ impl Sweeper {
     async fn sweep_namespace(&self, namespace: &Namespace) -> Result<(), WriteError> {
         // Its mounts are still open, so that their engines revoke what they have issued.
         self.leases.revoke_of_namespace(namespace).await?;
+        if self.context.store.role().may_write(Scope::Shared) {
+            oidc::delete_keys(&self.context, &namespace.id).await?;
+        }
         for scope in [Scope::Shared, Scope::Local].into_iter().filter(|scope| self.context.store.role().may_write(*scope)) {
             self.bury_mounts(scope, namespace).await?;
             while self.delete_page(&keys::of_namespace(scope, &namespace.id)).await? {}

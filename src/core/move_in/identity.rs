@@ -133,10 +133,7 @@ pub(super) fn take_in(
     for namespace in namespaces {
         let mounts = backup.mounts(namespace, MountTable::Secrets)?;
         let Some(mount) = mounts.into_iter().find(|mount| mount.kind.trim_start_matches(OF_NAMESPACE) == "identity") else { continue };
-        match namespace.is_root() {
-            true => oidc::take_in(backup, &mount.rows, sink, report)?,
-            false => oidc::lose(backup, namespace, &mount.rows, report)?,
-        }
+        oidc::take_in(backup, namespace, &mount.rows, sink, report)?;
         prefixes.push(mount.rows);
     }
     // A group names the groups above it, also those of other namespaces; Coffer also stores those in it.

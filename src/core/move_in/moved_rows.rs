@@ -1,6 +1,6 @@
 //! Rows that a move writes, and the objects that they belong to. Not here: rows that a cluster creates for itself, such as its keys.
 
-use crate::base::keys;
+use crate::base::{identity_keys, keys};
 use coffer_types::NamespaceId;
 
 /// Rows of the core, without the namespace, and the kind of their objects.
@@ -39,7 +39,8 @@ pub(super) fn subject_of(path: &str) -> Option<&str> {
 /// Returns the namespace that a row of the core belongs to.
 pub(super) fn namespace_of(path: &str) -> NamespaceId {
     let of_mount = keys::split_mount(path).map(|(namespace, _, _)| namespace);
-    of_mount.or_else(|| keys::split_namespace(path).map(|(namespace, _)| namespace)).unwrap_or_default()
+    let of_rotation = || identity_keys::split_oidc_rotation(path).map(|(_, namespace, _)| namespace);
+    of_mount.or_else(of_rotation).or_else(|| keys::split_namespace(path).map(|(namespace, _)| namespace)).unwrap_or_default()
 }
 
 /// Returns the id of the lease that a row belongs to.

@@ -3,10 +3,11 @@
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use super::namespaces::id_of;
 use super::snapshot_sink::SnapshotSink;
-use crate::access::oidc::claims;
 use crate::access::oidc::keys::{KeySettings, NamedKey};
 use crate::access::oidc::rows::{ALLOW_ALL, Assignment, Client, Config, OidcScope, Provider, Role};
+use crate::access::oidc::{claims, key_store};
 use crate::base::identity_keys as keys;
 use coffer_crypto::jws::Algorithm;
 use coffer_move_in::{BackupError, MoveInReport, Namespace, UnsealedBackup, seconds, timestamp};
@@ -72,30 +73,32 @@ struct SourceProvider {
 /// `rows` is the prefix of the identity mount.
 pub(super) fn take_in(
     backup: &UnsealedBackup,
+    namespace: &Namespace,
     rows: &str,
     sink: &mut SnapshotSink<'_>,
     report: &mut MoveInReport,
 ) -> Result<(), BackupError> {
+    let id = id_of(namespace);
     if let Some(config) = backup.json::<Config>(&format!("{rows}oidc_tokens/config/"))? {
-        sink.write(|txn| txn.put_json(keys::oidc("config", ""), &config))?;
+        sink.write(|txn| txn.put_json(keys::oidc(&id, "config", ""), &config))?;
     }
-    take_keys(backup, rows, sink, report)?;
+    take_keys(backup, namespace, rows, sink, report)?;
     each(backup, &format!("{rows}oidc_tokens/roles/"), |name, role: SourceRole| {
         if let Err(error) = claims::check(&role.template) {
-            report.lose(format!("identity/oidc/role/{name}"), error);
+            report.lose(namespace.complete(&format!("identity/oidc/role/{name}")), error);
             return Ok(());
         }
         let role = Role { key: role.key, client_id: role.client_id, template: role.template, ttl: seconds(role.token_ttl) };
         report.carry("OIDC roles");
-        sink.write(|txn| txn.put_json(keys::oidc("role", name), &role))
+        sink.write(|txn| txn.put_json(keys::oidc(&id, "role", name), &role))
     })?;
     each(backup, &format!("{rows}oidc_provider/scope/"), |name, scope: OidcScope| {
         if let Err(error) = claims::check(&scope.template) {
-            report.lose(format!("identity/oidc/scope/{name}"), error);
+            report.lose(namespace.complete(&format!("identity/oidc/scope/{name}")), error);
             return Ok(());
         }
         report.carry("OIDC scopes");
-        sink.write(|txn| txn.put_json(keys::oidc("scope", name), &scope))
+        sink.write(|txn| txn.put_json(keys::oidc(&id, "scope", name), &scope))
     })?;
     each(backup, &format!("{rows}oidc_provider/assignment/"), |name, source: SourceAssignment| {
         if name == ALLOW_ALL {
@@ -103,7 +106,7 @@ pub(super) fn take_in(
         }
         let assignment = Assignment { entity_ids: source.entity_ids.unwrap_or_default(), group_ids: source.group_ids.unwrap_or_default() };
         report.carry("OIDC assignments");
-        sink.write(|txn| txn.put_json(keys::oidc("assignment", name), &assignment))
+        sink.write(|txn| txn.put_json(keys::oidc(&id, "assignment", name), &assignment))
     })?;
     each(backup, &format!("{rows}oidc_provider/provider/"), |name, source: SourceProvider| {
         let provider = Provider {
@@ -112,11 +115,11 @@ pub(super) fn take_in(
             scopes_supported: source.scopes_supported.unwrap_or_default(),
         };
         report.carry("OIDC providers");
-        sink.write(|txn| txn.put_json(keys::oidc("provider", name), &provider))
+        sink.write(|txn| txn.put_json(keys::oidc(&id, "provider", name), &provider))
     })?;
     each(backup, &format!("{rows}oidc_provider/client/"), |name, source: SourceClient| {
         if source.client_credentials {
-            report.lose(format!("identity/oidc/client/{name}"), "Coffer has no setting client_credentials");
+            report.lose(namespace.complete(&format!("identity/oidc/client/{name}")), "Coffer has no setting client_credentials");
         }
         let client = Client {
             client_id: source.client_id,
@@ -130,34 +133,10 @@ pub(super) fn take_in(
         };
         report.carry("OIDC clients");
         sink.write(|txn| {
-            txn.put_json(keys::oidc("client-id", &client.client_id), &name);
-            txn.put_json(keys::oidc("client", name), &client);
+            txn.put_json(keys::oidc(&id, "client-id", &client.client_id), &name);
+            txn.put_json(keys::oidc(&id, "client", name), &client);
         })
     })
-}
-
-/// Names the objects of a namespace other than root in the report: only the root namespace has an issuer.
-pub(super) fn lose(backup: &UnsealedBackup, namespace: &Namespace, rows: &str, report: &mut MoveInReport) -> Result<(), BackupError> {
-    for (folder, subject) in [
-        ("oidc_tokens/named_keys/", "key"),
-        ("oidc_tokens/roles/", "role"),
-        ("oidc_provider/scope/", "scope"),
-        ("oidc_provider/assignment/", "assignment"),
-        ("oidc_provider/provider/", "provider"),
-        ("oidc_provider/client/", "client"),
-    ] {
-        let folder = format!("{rows}{folder}");
-        for row in backup.scan(&folder) {
-            let name = row?.key[folder.len()..].to_owned();
-            // Every namespace has these.
-            if !["default", ALLOW_ALL].contains(&name.as_str()) {
-                let subject = namespace.complete(&format!("identity/oidc/{subject}/{name}"));
-                report.lose(subject, "Coffer has an OpenID provider and identity tokens in the root namespace only");
-            }
-        }
-    }
-    backup.skip(&format!("{rows}oidc_tokens/"));
-    Ok(())
 }
 
 /// Calls `take` with the name and the record of each row below `folder`.
@@ -174,8 +153,14 @@ fn each<T: serde::de::DeserializeOwned>(
     Ok(())
 }
 
-fn take_keys(backup: &UnsealedBackup, rows: &str, sink: &mut SnapshotSink<'_>, report: &mut MoveInReport) -> Result<(), BackupError> {
-    let now = sink.now;
+fn take_keys(
+    backup: &UnsealedBackup,
+    namespace: &Namespace,
+    rows: &str,
+    sink: &mut SnapshotSink<'_>,
+    report: &mut MoveInReport,
+) -> Result<(), BackupError> {
+    let (id, now) = (id_of(namespace), sink.now);
     // Public keys are parts of the named keys.
     backup.skip(&format!("{rows}oidc_tokens/public_keys/"));
     each(backup, &format!("{rows}oidc_tokens/named_keys/"), |name, source: SourceKey| {
@@ -195,10 +180,13 @@ fn take_keys(backup: &UnsealedBackup, rows: &str, sink: &mut SnapshotSink<'_>, r
         });
         let key = settings.and_then(|settings| NamedKey::import(settings, current, next, former));
         let Some(key) = key else {
-            report.lose(format!("identity/oidc/key/{name}"), "the signing key is damaged, or its algorithm is not supported");
+            report.lose(
+                namespace.complete(&format!("identity/oidc/key/{name}")),
+                "the signing key is damaged, or its algorithm is not supported",
+            );
             return Ok(());
         };
         report.carry("OIDC keys");
-        sink.write(|txn| txn.put_json(keys::oidc("key", name), &key))
+        sink.write(|txn| key_store::put_new(txn, &id, name, &key))
     })
 }

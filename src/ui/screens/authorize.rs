@@ -37,13 +37,19 @@ fn with(address: &str, parameters: &[(&str, &str)]) -> Option<String> {
     Some(url.into())
 }
 
+/// Returns the path of the namespace and the name of the provider whose sign-in page is `rest`, the path below `/ui/vault/`.
+pub fn provider_of(rest: &str) -> Option<(&str, &str)> {
+    let (namespace, name) = rest.strip_suffix("/authorize")?.split_once("identity/oidc/provider/")?;
+    let is_valid = (namespace.is_empty() || namespace.ends_with('/')) && !name.is_empty() && !name.contains('/');
+    is_valid.then_some((namespace, name))
+}
+
 /// Authorizes the application for the current user. `rest` is the path below `/ui/vault/`.
 ///
 /// # Errors
 /// If the page does not exist, or the API is unavailable.
 pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, ScreenError> {
-    let name = rest.strip_prefix("identity/oidc/provider/").and_then(|rest| rest.strip_suffix("/authorize"));
-    let name = name.filter(|name| !name.is_empty() && !name.contains('/')).ok_or(ScreenError::Nowhere)?;
+    let (_, name) = provider_of(rest).ok_or(ScreenError::Nowhere)?;
     let call = ApiCall::read(format!("identity/oidc/provider/{name}/authorize"));
     let call = PARAMETERS.iter().fold(call, |call, name| call.with(name, ctx.query.text(name)));
     let (address, state) = (ctx.query.text("redirect_uri"), ctx.query.text("state"));

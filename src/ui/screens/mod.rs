@@ -34,12 +34,16 @@ pub fn takes_from_elsewhere(path: &str) -> bool {
     path.strip_prefix("vault/").and_then(sign_in::mount_of).is_some()
 }
 
-/// Returns the namespace of a login, which the sign-in form or the identity provider's response names instead of the address.
+/// Returns the namespace of a login, which the sign-in form, the identity provider's response or the path of a provider's sign-in page
+/// names instead of the query.
 pub fn namespace_of(path: &str, query: &FormData, form: &FormData) -> Option<String> {
     match path {
         "sign-in" if form.has(namespace::PARAMETER) => Some(namespace::complete(form.text(namespace::PARAMETER))),
         _ if takes_from_elsewhere(path) => namespace::in_state(form.get("state").unwrap_or_else(|| query.text("state"))),
-        _ => None,
+        _ => {
+            let (namespace, _) = authorize::provider_of(path.strip_prefix("vault/")?)?;
+            (!namespace.is_empty()).then(|| namespace.to_owned())
+        }
     }
 }
 

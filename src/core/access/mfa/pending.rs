@@ -7,7 +7,7 @@ use crate::access::token::TokenStore;
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
 use coffer_engine::{EngineError, Grant, Mount};
-use coffer_types::{Secret, Timestamp, Ttl};
+use coffer_types::{Namespace, Timestamp, Ttl};
 
 /// Lifetime of a waiting login.
 const PENDING_TTL: Ttl = Ttl(300);
@@ -35,18 +35,16 @@ impl PendingMfaLogin {
     /// If storage cannot be read.
     pub fn store(&self, tokens: &TokenStore, txn: &mut Txn, mount: &Mount, now: Timestamp) -> Result<String, EngineError> {
         let id = random_uuid(mount.entropy.as_ref());
-        tokens.store_pending(txn, Secret::new(id.clone()), (KIND, self), PENDING_TTL, now)?;
+        tokens.store_pending(txn, &mount.namespace, &id, (KIND, self), PENDING_TTL, now)?;
         Ok(id)
     }
 
     /// Takes the login out of storage, so that it continues once.
     ///
-    /// Takes the login out of storage, so that it continues once.
-    ///
     /// # Errors
     /// If no login with this id exists, with a text for the client.
-    pub fn take(tokens: &TokenStore, txn: &mut Txn, id: &str, now: Timestamp) -> Result<Self, EngineError> {
-        let unknown = || EngineError::invalid("invalid request ID: log in again, a login waits for five minutes");
-        tokens.take_pending(txn, id, KIND, now)?.ok_or_else(unknown)
+    pub fn take(tokens: &TokenStore, txn: &mut Txn, namespace: &Namespace, id: &str, now: Timestamp) -> Result<Self, EngineError> {
+        let unknown = || EngineError::invalid("invalid request ID: log in again, a login waits for five minutes in its own namespace");
+        tokens.take_pending(txn, namespace, id, KIND, now)?.ok_or_else(unknown)
     }
 }

@@ -3,9 +3,6 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::rows::DEFAULT;
-use crate::base::identity_keys;
-use coffer_barrier::Txn;
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_uuid;
 use coffer_crypto::jws::{Algorithm, SigningKey, SigningKeyError};
@@ -179,33 +176,6 @@ impl NamedKey {
         let key = SigningKey::of_pkcs8(self.algorithm, &self.current.pkcs8).map_err(failed)?;
         key.sign(&self.current.kid, claims).map_err(failed)
     }
-}
-
-/// Returns the key `name`.
-///
-/// # Errors
-/// If storage cannot be read.
-pub fn find(txn: &mut Txn, name: &str) -> Result<Option<NamedKey>, EngineError> {
-    Ok(txn.get_json(&identity_keys::oidc("key", name))?)
-}
-
-/// Returns the key `name`. Generates the default key when it is first needed.
-///
-/// # Errors
-/// If storage cannot be read, or no key pair can be generated.
-pub fn find_or_default(txn: &mut Txn, name: &str, entropy: &dyn Entropy, now: Timestamp) -> Result<Option<NamedKey>, EngineError> {
-    let found = find(txn, name)?;
-    if found.is_some() || name != DEFAULT {
-        return Ok(found);
-    }
-    let made = NamedKey { allowed_client_ids: vec!["*".to_owned()], ..NamedKey::generate(Algorithm::Rs256, entropy, now)? };
-    put(txn, name, &made);
-    Ok(Some(made))
-}
-
-/// Stores a key.
-pub fn put(txn: &mut Txn, name: &str, key: &NamedKey) {
-    txn.put_json(identity_keys::oidc("key", name), key);
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! Not here: the API (`api::identity::oidc`), logins with tokens of other issuers (`auth`).
 
 pub mod claims;
+pub mod key_store;
 pub mod keys;
 mod rotation;
 pub mod rows;
@@ -10,10 +11,14 @@ pub mod rows;
 use std::fmt;
 use std::sync::Arc;
 
-pub use rotation::OidcKeyRotation;
+#[cfg(test)]
+pub(crate) use rotation::rotate_due;
+pub use rotation::{OidcKeyRotation, delete_keys};
 
 use crate::base::{NodeContext, identity_keys};
 use coffer_barrier::{BarrierError, Txn};
+use coffer_engine::{EngineError, Entity};
+use coffer_types::{Namespace, NamespaceId};
 
 /// Determines the issuer of identity tokens.
 pub struct Oidc {
@@ -33,13 +38,32 @@ impl Oidc {
         Self { ctx, api_addr }
     }
 
-    /// Returns the configured issuer address, or this node's own.
+    /// Returns the issuer address that `namespace` has configured, or this node's own.
     ///
     /// # Errors
     /// If storage cannot be read.
-    pub fn address(&self, txn: &mut Txn) -> Result<String, BarrierError> {
-        let config: rows::Config = txn.get_json(&identity_keys::oidc("config", ""))?.unwrap_or_default();
+    pub fn address(&self, txn: &mut Txn, namespace: &Namespace) -> Result<String, BarrierError> {
+        let config: rows::Config = txn.get_json(&identity_keys::oidc(&namespace.id, "config", ""))?.unwrap_or_default();
         let own = if self.api_addr.is_empty() { self.ctx.own_api_addr() } else { self.api_addr.clone() };
         Ok(if config.issuer.is_empty() { own } else { config.issuer })
+    }
+
+    /// Returns the claim `iss` of a namespace's identity tokens.
+    ///
+    /// # Errors
+    /// If storage cannot be read.
+    pub fn issuer(&self, txn: &mut Txn, namespace: &Namespace) -> Result<String, BarrierError> {
+        Ok(format!("{}/v1/{}identity/oidc", self.address(txn, namespace)?, namespace.path))
+    }
+
+    /// Returns `entity` as the templates of `namespace` see it: without its groups in other tenants, which are neither above nor below.
+    ///
+    /// # Errors
+    /// If this node is sealed.
+    pub fn visible_entity(&self, entity: &Entity, namespace: &Namespace) -> Result<Entity, EngineError> {
+        let (namespaces, mut entity) = (self.ctx.namespaces()?, entity.clone());
+        let is_related = |other: &Arc<Namespace>| other.path.starts_with(&namespace.path) || namespace.path.starts_with(&other.path);
+        entity.groups.retain(|group| namespaces.by_id(&NamespaceId::in_suffix(&group.id)).is_some_and(is_related));
+        Ok(entity)
     }
 }

@@ -1,16 +1,23 @@
 //! Pending operations that continue when a client returns a secret text: logins that wait for MFA, authorization codes.
 //!
 //! The data is in the cubbyhole of a token without permissions whose id is that text. So every node that becomes active finds it, it can't
-//! be found without the text, and it is deleted with its token.
+//! be found without the text, and it is deleted with its token. An operation continues only in the namespace where it began.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::id::SERVICE_PREFIX;
 use super::{TokenSpec, TokenStore};
 use crate::base::keys;
 use coffer_barrier::Txn;
 use coffer_engine::EngineError;
-use coffer_types::{Secret, Timestamp, Ttl};
+use coffer_types::{Namespace, Secret, Timestamp, Ttl};
+
+/// Returns the token that holds the data. Only ids with the prefix of service tokens can have the suffix of a namespace.
+fn token_of(namespace: &Namespace, text: &str) -> Secret<String> {
+    let prefix = if namespace.is_root() { "" } else { SERVICE_PREFIX };
+    Secret::new(namespace.id.add_suffix([prefix, text].concat()))
+}
 
 impl TokenStore {
     /// Stores `what` for `ttl`. `kind` must differ from the names that response wrapping and cubbyholes use.
@@ -20,12 +27,14 @@ impl TokenStore {
     pub fn store_pending<T: Serialize>(
         &self,
         txn: &mut Txn,
-        text: Secret<String>,
+        namespace: &Namespace,
+        text: &str,
         (kind, what): (&str, &T),
         ttl: Ttl,
         now: Timestamp,
     ) -> Result<(), EngineError> {
-        let spec = TokenSpec { id: Some(text), path: format!("sys/held/{kind}"), ttl, ..TokenSpec::default() };
+        let (id, path) = (Some(token_of(namespace, text)), format!("{}sys/held/{kind}", namespace.path));
+        let spec = TokenSpec { id, path, namespace: namespace.id.clone(), ttl, ..TokenSpec::default() };
         let made = self.create(txn, spec, now)?;
         txn.put_json(keys::cubbyhole(&made.key, kind), what);
         Ok(())
@@ -38,11 +47,13 @@ impl TokenStore {
     pub fn take_pending<T: DeserializeOwned>(
         &self,
         txn: &mut Txn,
+        namespace: &Namespace,
         text: &str,
         kind: &str,
         now: Timestamp,
     ) -> Result<Option<T>, EngineError> {
-        let Ok(found) = self.find(txn, &Secret::new(text.to_owned()), now) else { return Ok(None) };
+        let found = self.find(txn, &token_of(namespace, text), now).ok();
+        let Some(found) = found.filter(|found| found.entry.namespace == namespace.id) else { return Ok(None) };
         let row = keys::cubbyhole(&found.key, kind);
         let Some(what) = txn.get_json(&row)? else { return Ok(None) };
         txn.delete(row);

@@ -115,6 +115,10 @@ impl IdentityApi {
 pub fn check_ids(call: &Call<'_>) -> Result<(), EngineError> {
     const FIELDS: [&str; 8] =
         ["id", "alias_id", "canonical_id", "entity_id", "to_entity_id", "from_entity_ids", "entity_ids", "conflicting_alias_ids_to_keep"];
+    // Assignments may name entities of other namespaces, and never read them.
+    if call.path.starts_with("oidc/") {
+        return Ok(());
+    }
     let mut ids = vec![call.captures.get("id").to_owned()];
     for field in FIELDS {
         ids.extend(call.data().texts(field)?.unwrap_or_default());

@@ -16,7 +16,7 @@ use bytes::Bytes;
 pub use rules::{FilterMode, PathsFilter};
 
 use super::Replication;
-use crate::base::{NodeContext, keys};
+use crate::base::{NodeContext, identity_keys, keys};
 use crate::mounts::{MountTable, MountTombstone, full_path};
 use coffer_engine::EngineError;
 use coffer_state_machine::Op;
@@ -48,6 +48,9 @@ impl<'p> RowOwner<'p> {
         }
         if let Some(namespace) = below(&keys::namespaces().path) {
             return Self::NamespaceAt(namespace);
+        }
+        if let Some((_, namespace, _)) = identity_keys::split_oidc_rotation(path) {
+            return Self::Namespace(namespace);
         }
         match keys::split_namespace(path) {
             Some((namespace, _)) if namespace.is_root() => Self::Root,
@@ -206,6 +209,7 @@ mod tests {
         check(keys::policy(&NamespaceId::ROOT, "dev"), &RowOwner::Root);
         check(keys::policy(&team, "dev"), &RowOwner::Namespace(team.clone()));
         check(keys::namespace_tombstone(&team), &RowOwner::Namespace(team.clone()));
+        check(identity_keys::oidc_rotation(7, &team, "k"), &RowOwner::Namespace(team.clone()));
         check(keys::namespace("team/dev"), &RowOwner::NamespaceAt("team/dev"));
         let mount = keys::mount(Scope::Shared, &team, MountClass::Auth, "ldap");
         assert_eq!(keys::split_mount(&mount.path), Some((team, MountClass::Auth, "ldap")));

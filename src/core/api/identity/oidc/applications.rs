@@ -2,13 +2,13 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{all, named, put};
+use super::{all, named, put, row, rows};
 use crate::access::identity::rows::all_below;
 use crate::access::oidc::claims;
-use crate::access::oidc::keys::find_or_default;
+use crate::access::oidc::key_store::find_or_default;
 use crate::access::oidc::rows::{ALLOW_ALL, Assignment, Client, DEFAULT, OidcScope, Provider};
 use crate::base::SystemHandler::SyncHandler;
-use crate::base::{SystemApi, SystemEndpoint, identity_keys};
+use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
 use coffer_engine::Operation::{Delete, List, Read, Update};
@@ -57,7 +57,7 @@ static ENDPOINTS: &[Endpoint] = &[
         .fields(CLIENT)
         .id("oidc-write-client"),
     Endpoint::new("oidc/client/:name", &[Delete], "Deletes an OIDC client.", SyncHandler(delete_client)).id("oidc-delete-client"),
-    Endpoint::new("oidc/scope", &[List], "Lists the OIDC scopes.", SyncHandler(|_, _, txn| names(txn, "scope", &[])))
+    Endpoint::new("oidc/scope", &[List], "Lists the OIDC scopes.", SyncHandler(|_, call, txn| names(txn, call, "scope", &[])))
         .id("oidc-list-scopes"),
     Endpoint::new("oidc/scope/:name", &[Read], "Reads an OIDC scope.", SyncHandler(read_scope)).id("oidc-read-scope"),
     Endpoint::new("oidc/scope/:name", &[Update], "Creates or updates an OIDC scope.", SyncHandler(write_scope))
@@ -68,7 +68,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "oidc/assignment",
         &[List],
         "Lists the OIDC assignments.",
-        SyncHandler(|_, _, txn| names(txn, "assignment", &[ALLOW_ALL])),
+        SyncHandler(|_, call, txn| names(txn, call, "assignment", &[ALLOW_ALL])),
     )
     .id("oidc-list-assignments"),
     Endpoint::new("oidc/assignment/:name", &[Read], "Reads an OIDC assignment.", SyncHandler(read_assignment)).id("oidc-read-assignment"),
@@ -86,8 +86,8 @@ impl SystemApi for OidcClientApi {
 }
 
 /// Returns the names of all objects of a kind, including built-in ones.
-fn names(txn: &Txn, kind: &str, always: &[&str]) -> Result<Reply, EngineError> {
-    let mut names = all_below(txn, &identity_keys::oidc_all(kind))?;
+fn names(txn: &Txn, call: &Call<'_>, kind: &str, always: &[&str]) -> Result<Reply, EngineError> {
+    let mut names = all_below(txn, &rows(call, kind))?;
     names.extend(always.iter().map(|name| (*name).to_owned()));
     names.sort_unstable();
     Ok(Reply::keys(names))
@@ -105,8 +105,8 @@ fn to_data(client: &Client) -> Map<String, Value> {
     }))
 }
 
-fn list_clients(_: &OidcClientApi, _: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let about = all::<Client>(txn, "client")?.into_iter().map(|(name, client)| (name, Value::Object(to_data(&client))));
+fn list_clients(_: &OidcClientApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    let about = all::<Client>(txn, call, "client")?.into_iter().map(|(name, client)| (name, Value::Object(to_data(&client))));
     Ok(crate::api::identity::listing(about.collect()))
 }
 
@@ -150,7 +150,7 @@ fn write_client(_: &OidcClientApi, call: &Call<'_>, txn: &mut Txn) -> Result<Rep
             client.former_keys.push((former, call.now.plus(Ttl(client.id_token_ttl)).0));
         }
     }
-    let key = find_or_default(txn, &client.key, entropy, call.now)?;
+    let key = find_or_default(txn, &call.mount.namespace.id, &client.key, entropy, call.now)?;
     let key = key.ok_or_else(|| EngineError::Invalid(format!("key {:?} does not exist", client.key)))?;
     if let Some(uris) = data.texts("redirect_uris")? {
         if let Some(wrong) = uris.iter().find(|uri| url::Url::parse(uri).is_err()) {
@@ -160,7 +160,7 @@ fn write_client(_: &OidcClientApi, call: &Call<'_>, txn: &mut Txn) -> Result<Rep
     }
     client.assignments = data.texts("assignments")?.unwrap_or(client.assignments);
     for name in client.assignments.iter().filter(|name| *name != ALLOW_ALL) {
-        if !txn.exists(&identity_keys::oidc("assignment", name))? {
+        if !txn.exists(&row(call, "assignment", name))? {
             return Err(EngineError::Invalid(format!("assignment {name:?} does not exist")));
         }
     }
@@ -172,14 +172,14 @@ fn write_client(_: &OidcClientApi, call: &Call<'_>, txn: &mut Txn) -> Result<Rep
     if client.access_token_ttl == 0 {
         return Err(EngineError::invalid("access_token_ttl must be greater than zero"));
     }
-    txn.put_json(identity_keys::oidc("client-id", &client.client_id), &call.captures.get("name"));
+    txn.put_json(row(call, "client-id", &client.client_id), &call.captures.get("name"));
     Ok(put(txn, "client", call, &client))
 }
 
 fn delete_client(_: &OidcClientApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     if let Some(client) = named::<Client>(txn, "client", call)? {
-        txn.delete(identity_keys::oidc("client-id", &client.client_id));
-        txn.delete(identity_keys::oidc("client", call.captures.get("name")));
+        txn.delete(row(call, "client-id", &client.client_id));
+        txn.delete(row(call, "client", call.captures.get("name")));
     }
     Ok(Reply::empty())
 }
@@ -205,10 +205,11 @@ fn write_scope(_: &OidcClientApi, call: &Call<'_>, txn: &mut Txn) -> Result<Repl
 
 fn delete_scope(_: &OidcClientApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let name = call.captures.get("name");
-    let users =
-        all::<Provider>(txn, "provider")?.into_iter().filter(|(_, provider)| provider.scopes_supported.iter().any(|used| used == name));
+    let users = all::<Provider>(txn, call, "provider")?
+        .into_iter()
+        .filter(|(_, provider)| provider.scopes_supported.iter().any(|used| used == name));
     unused("scope", name, users.map(|(name, _)| name).collect())?;
-    txn.delete(identity_keys::oidc("scope", name));
+    txn.delete(row(call, "scope", name));
     Ok(Reply::empty())
 }
 
@@ -236,9 +237,9 @@ fn delete_assignment(_: &OidcClientApi, call: &Call<'_>, txn: &mut Txn) -> Resul
     if name == ALLOW_ALL {
         return Err(EngineError::Invalid(format!("deletion of assignment {ALLOW_ALL:?} not allowed")));
     }
-    let users = all::<Client>(txn, "client")?.into_iter().filter(|(_, client)| client.assignments.iter().any(|used| used == name));
+    let users = all::<Client>(txn, call, "client")?.into_iter().filter(|(_, client)| client.assignments.iter().any(|used| used == name));
     unused("assignment", name, users.map(|(name, _)| name).collect())?;
-    txn.delete(identity_keys::oidc("assignment", name));
+    txn.delete(row(call, "assignment", name));
     Ok(Reply::empty())
 }
 

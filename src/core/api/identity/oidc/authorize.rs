@@ -3,16 +3,16 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{OidcApi, bare, refused};
+use super::{OidcApi, bare, refused, row};
 use crate::access::oidc::rows::{ALLOW_ALL, Assignment, Client};
 use crate::access::token::entry::read_entry;
 use crate::base::SystemHandler::SyncHandler;
-use crate::base::{SystemApi, SystemEndpoint, identity_keys};
+use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
 use coffer_engine::Operation::{Read, Update};
 use coffer_engine::{Call, EngineError, Entity, Field, FieldType, Fields, Reply, WriteScope};
-use coffer_types::{Secret, Ttl, object};
+use coffer_types::{Ttl, object};
 
 type Endpoint = SystemEndpoint<AuthorizeApi>;
 
@@ -95,12 +95,12 @@ fn is_allowed(client: &Client, uri: &str) -> bool {
 }
 
 /// Reports whether one of the client's assignments contains `entity`.
-pub(super) fn is_assigned(txn: &mut Txn, client: &Client, entity: &Entity) -> Result<bool, EngineError> {
+pub(super) fn is_assigned(txn: &mut Txn, call: &Call<'_>, client: &Client, entity: &Entity) -> Result<bool, EngineError> {
     for name in &client.assignments {
         if name == ALLOW_ALL {
             return Ok(true);
         }
-        let Some(assignment) = txn.get_json::<Assignment>(&identity_keys::oidc("assignment", name))? else { continue };
+        let Some(assignment) = txn.get_json::<Assignment>(&row(call, "assignment", name))? else { continue };
         let is_in = |id: &String| entity.groups.iter().any(|group| group.id == *id);
         if assignment.entity_ids.contains(&entity.id) || assignment.group_ids.iter().any(is_in) {
             return Ok(true);
@@ -110,9 +110,9 @@ pub(super) fn is_assigned(txn: &mut Txn, client: &Client, entity: &Entity) -> Re
 }
 
 /// Returns the client with this id.
-pub(super) fn client(txn: &mut Txn, client_id: &str) -> Result<Option<Client>, EngineError> {
-    let Some(name) = txn.get_json::<String>(&identity_keys::oidc("client-id", client_id))? else { return Ok(None) };
-    Ok(txn.get_json(&identity_keys::oidc("client", &name))?)
+pub(super) fn client(txn: &mut Txn, call: &Call<'_>, client_id: &str) -> Result<Option<Client>, EngineError> {
+    let Some(name) = txn.get_json::<String>(&row(call, "client-id", client_id))? else { return Ok(None) };
+    Ok(txn.get_json(&row(call, "client", &name))?)
 }
 
 fn authorize(api: &AuthorizeApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
@@ -121,12 +121,12 @@ fn authorize(api: &AuthorizeApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply
     let state = text("state")?;
     let no = |error: &str, why: &str| Ok(refused(400, error, why, &state));
     let name = call.captures.get("name");
-    let Some(provider) = OidcApi::provider(txn, name)? else { return no("invalid_request", "provider not found") };
+    let Some(provider) = OidcApi::provider(txn, call, name)? else { return no("invalid_request", "provider not found") };
     let client_id = text("client_id")?;
     if client_id.is_empty() {
         return no("invalid_request", "client_id parameter is required");
     }
-    let Some(client) = client(txn, &client_id)? else { return no("invalid_client_id", "client with client_id not found") };
+    let Some(client) = client(txn, call, &client_id)? else { return no("invalid_client_id", "client with client_id not found") };
     if !provider.is_for(&client_id) {
         return no("unauthorized_client", "client is not authorized to use the provider");
     }
@@ -162,7 +162,7 @@ fn authorize(api: &AuthorizeApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply
         _ => return no("invalid_request", "invalid code_challenge_method"),
     };
     let Some(entity) = &call.caller.entity else { return no("access_denied", "identity entity must be associated with the request") };
-    if !is_assigned(txn, &client, entity)? {
+    if !is_assigned(txn, call, &client, entity)? {
         return no("access_denied", "identity entity not authorized by client assignment");
     }
     let auth_time = match data.integer("max_age")? {
@@ -190,6 +190,6 @@ fn authorize(api: &AuthorizeApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply
         challenge,
     };
     let code = random_base62(call.mount.entropy.as_ref(), 32);
-    api.0.tokens.store_pending(txn, Secret::new(code.clone()), (CODE, &authorization), CODE_TTL, call.now)?;
+    api.0.tokens.store_pending(txn, &call.mount.namespace, &code, (CODE, &authorization), CODE_TTL, call.now)?;
     Ok(bare(&object(json!({ "code": code, "state": state }))))
 }

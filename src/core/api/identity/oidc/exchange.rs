@@ -5,13 +5,13 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Map, Value, json};
 
 use super::authorize::{AuthorizationCode, CODE, client, is_assigned};
-use super::{OidcApi, bare, refused};
+use super::{OidcApi, bare, refused, row};
 use crate::access::oidc::claims;
-use crate::access::oidc::keys::find;
+use crate::access::oidc::key_store::find;
 use crate::access::oidc::rows::OidcScope;
 use crate::access::token::TokenSpec;
 use crate::base::SystemHandler::SyncHandler;
-use crate::base::{SystemApi, SystemEndpoint, identity_keys};
+use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
 use coffer_crypto::hash::Hash;
 use coffer_crypto::jws::Algorithm;
@@ -85,11 +85,11 @@ fn half_hash(algorithm: Algorithm, text: &str) -> String {
 }
 
 /// Returns the claims of the scopes for an entity.
-fn claims_of(txn: &mut Txn, scopes: &[String], entity: &Entity, call: &Call<'_>) -> Result<Map<String, Value>, EngineError> {
-    let mut said = Map::new();
+fn claims_of(api: &OidcApi, txn: &mut Txn, scopes: &[String], entity: &Entity, call: &Call<'_>) -> Result<Map<String, Value>, EngineError> {
+    let (mut said, entity) = (Map::new(), api.oidc.visible_entity(entity, &call.mount.namespace)?);
     for name in scopes {
-        if let Some(scope) = txn.get_json::<OidcScope>(&identity_keys::oidc("scope", name))? {
-            let claims = claims::fill(&scope.template, entity, call.now);
+        if let Some(scope) = txn.get_json::<OidcScope>(&row(call, "scope", name))? {
+            let claims = claims::fill(&scope.template, &entity, call.now);
             said.extend(claims.map_err(|error| EngineError::Invalid(format!("scope {name:?}: {error}")))?);
         }
     }
@@ -102,9 +102,9 @@ fn exchange(api: &OidcTokenApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply,
     let invalid_client =
         || Ok(refused(401, "invalid_client", "client failed to authenticate", "").with_header("www-authenticate", "Basic"));
     let name = call.captures.get("name");
-    let Some(provider) = OidcApi::provider(txn, name)? else { return no("invalid_request", "provider not found") };
+    let Some(provider) = OidcApi::provider(txn, call, name)? else { return no("invalid_request", "provider not found") };
     let client_id = text("client_id")?;
-    let Some(client) = client(txn, &client_id)? else { return invalid_client() };
+    let Some(client) = client(txn, call, &client_id)? else { return invalid_client() };
     if !client.is_public() && !Secret::new(text("client_secret")?).ct_eq(client.client_secret.as_bytes()) {
         return invalid_client();
     }
@@ -118,23 +118,26 @@ fn exchange(api: &OidcTokenApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply,
     }
     let code = text("code")?;
     let invalid = || no("invalid_grant", "authorization grant is invalid or expired");
-    let Some(authorization) = api.0.tokens.take_pending::<AuthorizationCode>(txn, &code, CODE, call.now)? else { return invalid() };
+    let Some(authorization) = api.0.tokens.take_pending::<AuthorizationCode>(txn, &call.mount.namespace, &code, CODE, call.now)? else {
+        return invalid();
+    };
     let is_its_own =
         authorization.provider == name && authorization.client_id == client_id && authorization.redirect_uri == text("redirect_uri")?;
     if !is_its_own || !is_verified(&authorization, &text("code_verifier")?) {
         return invalid();
     }
     let Some(known) = api.0.identities.entity(&authorization.entity)?.filter(|known| !known.is_disabled) else { return invalid() };
-    if !is_assigned(txn, &client, &known.entity)? {
+    if !is_assigned(txn, call, &client, &known.entity)? {
         return no("invalid_grant", "identity entity not authorized by client assignment");
     }
-    let Some(key) = find(txn, &client.key)?.filter(|key| key.allows(&client_id)) else {
+    let Some(key) = find(txn, &call.mount.namespace.id, &client.key)?.filter(|key| key.allows(&client_id)) else {
         return no("server_error", "the client's key is missing, or not for this client");
     };
     let may = object(json!({ "provider": name, "client_id": client_id, "scopes": authorization.scopes }));
     let spec = TokenSpec {
         kind: TokenKind::Batch,
         path: call.request.path.to_string(),
+        namespace: call.mount.namespace.id.clone(),
         display_name: "oidc".to_owned(),
         ttl: Ttl(client.access_token_ttl),
         entity_id: known.entity.id.clone(),
@@ -142,14 +145,14 @@ fn exchange(api: &OidcTokenApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply,
         ..TokenSpec::default()
     };
     let access = api.0.tokens.create(txn, spec, call.now)?.token;
-    let mut said = claims_of(txn, &authorization.scopes, &known.entity, call)?;
+    let mut said = claims_of(&api.0, txn, &authorization.scopes, &known.entity, call)?;
     said.extend(object(json!({
-        "iss": api.0.issuer(txn, name, &provider)?.0,
+        "iss": api.0.issuer(txn, call, name, &provider)?.0,
         "sub": known.entity.id,
         "aud": client_id,
         "iat": call.now.secs(),
         "exp": call.now.secs() + client.id_token_ttl,
-        "namespace": "root",
+        "namespace": call.mount.namespace.id,
         "at_hash": half_hash(key.algorithm, access.expose()),
         "c_hash": half_hash(key.algorithm, &code),
     })));
@@ -173,21 +176,22 @@ fn userinfo(api: &OidcTokenApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply,
         Ok(refused(401, "invalid_token", "permission denied", "").with_header("www-authenticate", challenge))
     };
     let Some(token) = &call.request.token else { return no() };
-    let Ok(found) = api.0.tokens.find(txn, token, call.now) else { return no() };
+    let found = api.0.tokens.find(txn, token, call.now).ok();
+    let Some(found) = found.filter(|found| found.entry.namespace == call.mount.namespace.id) else { return no() };
     let Some(may) = found.entry.internal.get("oidc").filter(|may| may["provider"] == call.captures.get("name")) else { return no() };
     let Some(known) = api.0.identities.entity(&found.entry.entity_id)?.filter(|known| !known.is_disabled) else { return no() };
     // The provider, the client and its assignments may have changed since the token was issued.
     let client_id = may["client_id"].as_str().unwrap_or_default();
-    let Some(provider) = OidcApi::provider(txn, call.captures.get("name"))?.filter(|provider| provider.is_for(client_id)) else {
+    let Some(provider) = OidcApi::provider(txn, call, call.captures.get("name"))?.filter(|provider| provider.is_for(client_id)) else {
         return no();
     };
-    let Some(client) = client(txn, client_id)? else { return no() };
-    if !is_assigned(txn, &client, &known.entity)? {
+    let Some(client) = client(txn, call, client_id)? else { return no() };
+    if !is_assigned(txn, call, &client, &known.entity)? {
         return no();
     }
     let mut scopes: Vec<String> = serde_json::from_value(may["scopes"].clone()).unwrap_or_default();
     scopes.retain(|scope| provider.scopes_supported.contains(scope));
-    let mut said = claims_of(txn, &scopes, &known.entity, call)?;
+    let mut said = claims_of(&api.0, txn, &scopes, &known.entity, call)?;
     said.insert("sub".to_owned(), json!(known.entity.id));
     Ok(bare(&said))
 }

@@ -2,16 +2,16 @@
 
 use serde_json::json;
 
-use super::{OidcApi, all};
+use super::{OidcApi, all, row};
 use crate::access::oidc::keys::NamedKey;
 use crate::access::oidc::rows::Config;
 use crate::base::SystemHandler::SyncHandler;
-use crate::base::{SystemApi, SystemEndpoint, identity_keys};
+use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
 use coffer_crypto::jws::{ALGORITHMS, verify};
 use coffer_engine::Operation::{Read, Update};
 use coffer_engine::{Access, Body, Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
-use coffer_types::{Timestamp, object};
+use coffer_types::object;
 
 type Endpoint = SystemEndpoint<IssuerApi>;
 
@@ -43,7 +43,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "oidc/.well-known/keys",
         &[Read],
         "Returns the public keys of identity tokens.",
-        SyncHandler(|_, call, txn| keys(txn, call.now, |_| true)),
+        SyncHandler(|_, call, txn| keys(txn, call, |_| true)),
     )
     .access(Access::Unauthenticated)
     .id("oidc-read-public-keys"),
@@ -62,15 +62,15 @@ impl SystemApi for IssuerApi {
     }
 }
 
-fn read(_: &IssuerApi, _: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let config: Config = txn.get_json(&identity_keys::oidc("config", ""))?.unwrap_or_default();
+fn read(_: &IssuerApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    let config: Config = txn.get_json(&row(call, "config", ""))?.unwrap_or_default();
     Ok(Reply::json(json!({ "issuer": config.issuer })))
 }
 
 fn write(_: &IssuerApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let issuer = address(&call.data().text("issuer")?.unwrap_or_default())?;
     let is_set = !issuer.is_empty();
-    txn.put_json(identity_keys::oidc("config", ""), &Config { issuer });
+    txn.put_json(row(call, "config", ""), &Config { issuer });
     Ok(if is_set { Reply::empty().warn(EXPLICIT) } else { Reply::empty() })
 }
 
@@ -88,8 +88,8 @@ pub(super) fn address(text: &str) -> Result<String, EngineError> {
     Ok(url.as_str().trim_end_matches('/').to_owned())
 }
 
-fn discover(api: &IssuerApi, _: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let issuer = format!("{}/v1/identity/oidc", api.0.oidc.address(txn)?);
+fn discover(api: &IssuerApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    let issuer = api.0.oidc.issuer(txn, &call.mount.namespace)?;
     Ok(Body::Bare(object(json!({
         "issuer": issuer,
         "jwks_uri": format!("{issuer}/.well-known/keys"),
@@ -101,17 +101,17 @@ fn discover(api: &IssuerApi, _: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engin
 }
 
 /// Returns the published keys for which `is_included` holds.
-pub(super) fn keys(txn: &mut Txn, now: Timestamp, is_included: impl Fn(&str) -> bool) -> Result<Reply, EngineError> {
-    let keys = all::<NamedKey>(txn, "key")?.into_iter().filter(|(name, _)| is_included(name));
-    let published: Vec<_> = keys.flat_map(|(_, key)| key.published(now)).collect();
+pub(super) fn keys(txn: &mut Txn, call: &Call<'_>, is_included: impl Fn(&str) -> bool) -> Result<Reply, EngineError> {
+    let keys = all::<NamedKey>(txn, call, "key")?.into_iter().filter(|(name, _)| is_included(name));
+    let published: Vec<_> = keys.flat_map(|(_, key)| key.published(call.now)).collect();
     Ok(Reply::from(Body::Bare(object(json!({ "keys": published })))).with_header("cache-control", "max-age=60"))
 }
 
 fn introspect(api: &IssuerApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let token = call.data().required_text("token")?;
     let audience = call.data().text("client_id")?.filter(|id| !id.is_empty());
-    let published: Vec<_> = all::<NamedKey>(txn, "key")?.into_iter().flat_map(|(_, key)| key.published(call.now)).collect();
-    let issuer = format!("{}/v1/identity/oidc", api.0.oidc.address(txn)?);
+    let published: Vec<_> = all::<NamedKey>(txn, call, "key")?.into_iter().flat_map(|(_, key)| key.published(call.now)).collect();
+    let issuer = api.0.oidc.issuer(txn, &call.mount.namespace)?;
     let checked = verify(&token, &published).map_err(|error| format!("error parsing token: {error}")).and_then(|claims| {
         let text = |claim: &str| claims.get(claim).and_then(|value| value.as_str()).unwrap_or_default();
         let number = |claim: &str| claims.get(claim).and_then(serde_json::Value::as_u64).unwrap_or_default();

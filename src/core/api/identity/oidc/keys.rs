@@ -2,12 +2,13 @@
 
 use serde_json::json;
 
-use super::{all, put};
+use super::{all, rows};
 use crate::access::identity::rows::all_below;
-use crate::access::oidc::keys::{NamedKey, find_or_default};
+use crate::access::oidc::key_store::{self, find_or_default};
+use crate::access::oidc::keys::NamedKey;
 use crate::access::oidc::rows::{Client, DEFAULT, Role};
 use crate::base::SystemHandler::SyncHandler;
-use crate::base::{SystemApi, SystemEndpoint, identity_keys};
+use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
 use coffer_crypto::jws::Algorithm;
 use coffer_engine::Operation::{Delete, List, Read, Update};
@@ -54,8 +55,8 @@ impl SystemApi for Keys {
     }
 }
 
-fn list(_: &Keys, _: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let mut names = all_below(txn, &identity_keys::oidc_all("key"))?;
+fn list(_: &Keys, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    let mut names = all_below(txn, &rows(call, "key"))?;
     names.push(DEFAULT.to_owned());
     names.sort_unstable();
     names.dedup();
@@ -85,7 +86,7 @@ fn write(_: &Keys, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError>
         None => None,
         Some(name) => Some(Algorithm::parse(&name).ok_or_else(|| EngineError::Invalid(format!("unknown signing algorithm {name:?}")))?),
     };
-    let existing = find_or_default(txn, name, entropy, call.now)?;
+    let existing = find_or_default(txn, &call.mount.namespace.id, name, entropy, call.now)?;
     let mut key = match existing {
         Some(mut key) => {
             if let Some(algorithm) = algorithm.filter(|algorithm| *algorithm != key.algorithm) {
@@ -103,7 +104,7 @@ fn write(_: &Keys, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError>
         key.rotation_period = period.0;
     }
     if let Some(ttl) = data.ttl("verification_ttl")? {
-        check_token_ttls(txn, name, ttl)?;
+        check_token_ttls(txn, call, name, ttl)?;
         key.verification_ttl = ttl.0;
     }
     if key.verification_ttl > 10 * key.rotation_period {
@@ -112,13 +113,14 @@ fn write(_: &Keys, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError>
     if let Some(allowed) = data.texts("allowed_client_ids")? {
         key.allowed_client_ids = allowed;
     }
-    Ok(put(txn, "key", call, &key))
+    key_store::put(txn, &call.mount.namespace.id, call.captures.get("name"), &key)?;
+    Ok(Reply::empty())
 }
 
 /// Refuses a `verification_ttl` that is shorter than the lifetime of tokens signed with the key: they would outlive its public key.
-fn check_token_ttls(txn: &mut Txn, name: &str, verification_ttl: Ttl) -> Result<(), EngineError> {
-    let roles = all::<Role>(txn, "role")?.into_iter().map(|(_, role)| (role.key, role.ttl));
-    let clients = all::<Client>(txn, "client")?.into_iter().map(|(_, client)| (client.key, client.id_token_ttl));
+fn check_token_ttls(txn: &mut Txn, call: &Call<'_>, name: &str, verification_ttl: Ttl) -> Result<(), EngineError> {
+    let roles = all::<Role>(txn, call, "role")?.into_iter().map(|(_, role)| (role.key, role.ttl));
+    let clients = all::<Client>(txn, call, "client")?.into_iter().map(|(_, client)| (client.key, client.id_token_ttl));
     if roles.chain(clients).any(|(key, ttl)| key == name && ttl > verification_ttl.0) {
         return Err(EngineError::Invalid(format!(
             "unable to update key {name:?} because it is currently referenced by one or more roles or clients with a token ttl greater than {} \
@@ -131,11 +133,12 @@ fn check_token_ttls(txn: &mut Txn, name: &str, verification_ttl: Ttl) -> Result<
 
 fn rotate(_: &Keys, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let entropy = call.mount.entropy.as_ref();
-    let key = find_or_default(txn, call.captures.get("name"), entropy, call.now)?;
+    let key = find_or_default(txn, &call.mount.namespace.id, call.captures.get("name"), entropy, call.now)?;
     let mut key = key.ok_or_else(|| EngineError::invalid("Key does not exist"))?;
     let verification = call.data().ttl("verification_ttl")?.unwrap_or(Ttl(key.verification_ttl));
     key.rotate(entropy, verification.0, call.now)?;
-    Ok(put(txn, "key", call, &key))
+    key_store::put(txn, &call.mount.namespace.id, call.captures.get("name"), &key)?;
+    Ok(Reply::empty())
 }
 
 fn delete(_: &Keys, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
@@ -143,8 +146,8 @@ fn delete(_: &Keys, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError
     if name == DEFAULT {
         return Err(EngineError::Invalid(format!("deletion of key {name:?} not allowed")));
     }
-    let roles = all::<Role>(txn, "role")?.into_iter().filter(|(_, role)| role.key == name).map(|(name, _)| name);
-    let clients = all::<Client>(txn, "client")?.into_iter().filter(|(_, client)| client.key == name).map(|(name, _)| name);
+    let roles = all::<Role>(txn, call, "role")?.into_iter().filter(|(_, role)| role.key == name).map(|(name, _)| name);
+    let clients = all::<Client>(txn, call, "client")?.into_iter().filter(|(_, client)| client.key == name).map(|(name, _)| name);
     let users: Vec<String> = roles.chain(clients).collect();
     if !users.is_empty() {
         return Err(EngineError::Invalid(format!(
@@ -152,6 +155,6 @@ fn delete(_: &Keys, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError
             users.join(", ")
         )));
     }
-    txn.delete(identity_keys::oidc("key", name));
+    key_store::delete(txn, &call.mount.namespace.id, name)?;
     Ok(Reply::empty())
 }

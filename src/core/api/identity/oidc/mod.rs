@@ -7,6 +7,8 @@ mod authorize;
 mod exchange;
 mod issuer;
 mod keys;
+#[cfg(test)]
+mod namespace_tests;
 mod providers;
 mod roles;
 #[cfg(test)]
@@ -25,7 +27,7 @@ use crate::access::token::TokenStore;
 use crate::base::{SystemBackend, identity_keys};
 use coffer_barrier::Txn;
 use coffer_engine::{Body, Call, EngineError, RawBody, Reply};
-use coffer_types::object;
+use coffer_types::{KeyPrefix, RowKey, object};
 
 /// Dependencies of the APIs at `identity/oidc`.
 #[derive(Clone)]
@@ -48,24 +50,34 @@ pub fn areas(api: OidcApi) -> Vec<Arc<dyn SystemBackend>> {
     ]
 }
 
+/// Returns the row of an object in the request's namespace.
+fn row(call: &Call<'_>, kind: &str, name: &str) -> RowKey {
+    identity_keys::oidc(&call.mount.namespace.id, kind, name)
+}
+
+/// Returns the rows of all objects of a `kind` in the request's namespace.
+fn rows(call: &Call<'_>, kind: &str) -> KeyPrefix {
+    identity_keys::oidc_all(&call.mount.namespace.id, kind)
+}
+
 /// Returns the object of this `kind` in the request's path.
 fn named<T: DeserializeOwned>(txn: &mut Txn, kind: &str, call: &Call<'_>) -> Result<Option<T>, EngineError> {
-    Ok(txn.get_json(&identity_keys::oidc(kind, call.captures.get("name")))?)
+    Ok(txn.get_json(&row(call, kind, call.captures.get("name")))?)
 }
 
 /// Returns all objects of a `kind` with their names.
-fn all<T: DeserializeOwned>(txn: &mut Txn, kind: &str) -> Result<Vec<(String, T)>, EngineError> {
+fn all<T: DeserializeOwned>(txn: &mut Txn, call: &Call<'_>, kind: &str) -> Result<Vec<(String, T)>, EngineError> {
     let mut found = Vec::new();
-    for name in all_below(txn, &identity_keys::oidc_all(kind))? {
-        if let Some(row) = txn.get_json(&identity_keys::oidc(kind, &name))? {
-            found.push((name, row));
+    for name in all_below(txn, &rows(call, kind))? {
+        if let Some(stored) = txn.get_json(&row(call, kind, &name))? {
+            found.push((name, stored));
         }
     }
     Ok(found)
 }
 
-fn put<T: Serialize>(txn: &mut Txn, kind: &str, call: &Call<'_>, row: &T) -> Reply {
-    txn.put_json(identity_keys::oidc(kind, call.captures.get("name")), row);
+fn put<T: Serialize>(txn: &mut Txn, kind: &str, call: &Call<'_>, stored: &T) -> Reply {
+    txn.put_json(row(call, kind, call.captures.get("name")), stored);
     Reply::empty()
 }
 

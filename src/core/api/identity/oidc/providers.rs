@@ -3,10 +3,10 @@
 use serde_json::{Map, Value, json};
 
 use super::issuer::{address, keys};
-use super::{OidcApi, all, put};
+use super::{OidcApi, all, put, row};
 use crate::access::oidc::rows::{Client, DEFAULT, Provider};
 use crate::base::SystemHandler::SyncHandler;
-use crate::base::{SystemApi, SystemEndpoint, identity_keys};
+use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
 use coffer_crypto::jws::ALGORITHMS;
 use coffer_engine::Operation::{Delete, List, Read, Update};
@@ -57,57 +57,57 @@ impl SystemApi for ProviderApi {
 
 impl OidcApi {
     /// Returns the provider `name`. The default provider always exists.
-    pub(super) fn provider(txn: &mut Txn, name: &str) -> Result<Option<Provider>, EngineError> {
-        let stored: Option<Provider> = txn.get_json(&identity_keys::oidc("provider", name))?;
+    pub(super) fn provider(txn: &mut Txn, call: &Call<'_>, name: &str) -> Result<Option<Provider>, EngineError> {
+        let stored: Option<Provider> = txn.get_json(&row(call, "provider", name))?;
         let for_all = || Provider { allowed_client_ids: vec!["*".to_owned()], ..Provider::default() };
         Ok(stored.or_else(|| (name == DEFAULT).then(for_all)))
     }
 
     /// Returns the issuer in a provider's tokens, and its address without the path.
-    pub(super) fn issuer(&self, txn: &mut Txn, name: &str, provider: &Provider) -> Result<(String, String), EngineError> {
-        let address = if provider.issuer.is_empty() { self.oidc.address(txn)? } else { provider.issuer.clone() };
-        Ok((format!("{address}/v1/identity/oidc/provider/{name}"), address))
+    pub(super) fn issuer(&self, txn: &mut Txn, call: &Call<'_>, name: &str, provider: &Provider) -> Result<(String, String), EngineError> {
+        let address = if provider.issuer.is_empty() { self.oidc.address(txn, &call.mount.namespace)? } else { provider.issuer.clone() };
+        Ok((format!("{address}/v1/{}identity/oidc/provider/{name}", call.mount.namespace.path), address))
     }
 
-    fn to_data(&self, txn: &mut Txn, name: &str, provider: &Provider) -> Result<Map<String, Value>, EngineError> {
+    fn to_data(&self, txn: &mut Txn, call: &Call<'_>, name: &str, provider: &Provider) -> Result<Map<String, Value>, EngineError> {
         Ok(object(json!({
-            "issuer": self.issuer(txn, name, provider)?.0,
+            "issuer": self.issuer(txn, call, name, provider)?.0,
             "allowed_client_ids": provider.allowed_client_ids,
             "scopes_supported": provider.scopes_supported,
         })))
     }
 }
 
-fn list(api: &ProviderApi, _: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let mut found = all::<Provider>(txn, "provider")?;
+fn list(api: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    let mut found = all::<Provider>(txn, call, "provider")?;
     if !found.iter().any(|(name, _)| name == DEFAULT) {
-        found.extend(OidcApi::provider(txn, DEFAULT)?.map(|provider| (DEFAULT.to_owned(), provider)));
+        found.extend(OidcApi::provider(txn, call, DEFAULT)?.map(|provider| (DEFAULT.to_owned(), provider)));
     }
     let mut key_info = Map::new();
     for (name, provider) in found {
-        key_info.insert(name.clone(), Value::Object(api.0.to_data(txn, &name, &provider)?));
+        key_info.insert(name.clone(), Value::Object(api.0.to_data(txn, call, &name, &provider)?));
     }
     Ok(crate::api::identity::listing(key_info))
 }
 
 fn read(api: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let name = call.captures.get("name");
-    Ok(match OidcApi::provider(txn, name)? {
-        Some(provider) => Reply::data(api.0.to_data(txn, name, &provider)?),
+    Ok(match OidcApi::provider(txn, call, name)? {
+        Some(provider) => Reply::data(api.0.to_data(txn, call, name, &provider)?),
         None => Reply::not_found(),
     })
 }
 
 fn write(_: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let data = call.data();
-    let mut provider = OidcApi::provider(txn, call.captures.get("name"))?.unwrap_or_default();
+    let mut provider = OidcApi::provider(txn, call, call.captures.get("name"))?.unwrap_or_default();
     if let Some(issuer) = data.text("issuer")? {
         provider.issuer = address(&issuer)?;
     }
     provider.allowed_client_ids = data.texts("allowed_client_ids")?.unwrap_or(provider.allowed_client_ids);
     provider.scopes_supported = data.texts("scopes_supported")?.unwrap_or(provider.scopes_supported);
     for scope in &provider.scopes_supported {
-        if !txn.exists(&identity_keys::oidc("scope", scope))? {
+        if !txn.exists(&row(call, "scope", scope))? {
             return Err(EngineError::Invalid(format!("scope {scope:?} does not exist")));
         }
     }
@@ -118,19 +118,19 @@ fn delete(_: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engi
     if call.captures.get("name") == DEFAULT {
         return Err(EngineError::invalid("deletion of the default provider not allowed"));
     }
-    txn.delete(identity_keys::oidc("provider", call.captures.get("name")));
+    txn.delete(row(call, "provider", call.captures.get("name")));
     Ok(Reply::empty())
 }
 
 fn discover(api: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let name = call.captures.get("name");
-    let Some(provider) = OidcApi::provider(txn, name)? else { return Ok(Reply::not_found()) };
-    let (issuer, address) = api.0.issuer(txn, name, &provider)?;
+    let Some(provider) = OidcApi::provider(txn, call, name)? else { return Ok(Reply::not_found()) };
+    let (issuer, address) = api.0.issuer(txn, call, name, &provider)?;
     let scopes: Vec<&str> = provider.scopes_supported.iter().map(String::as_str).chain(["openid"]).collect();
     Ok(Body::Bare(object(json!({
         "issuer": issuer,
         "jwks_uri": format!("{issuer}/.well-known/keys"),
-        "authorization_endpoint": format!("{address}/ui/vault/identity/oidc/provider/{name}/authorize"),
+        "authorization_endpoint": format!("{address}/ui/vault/{}identity/oidc/provider/{name}/authorize", call.mount.namespace.path),
         "token_endpoint": format!("{issuer}/token"),
         "userinfo_endpoint": format!("{issuer}/userinfo"),
         "request_parameter_supported": false,
@@ -149,8 +149,8 @@ fn discover(api: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, 
 
 /// Returns the keys of all clients of the provider, with those that signed tokens which may still be valid.
 fn published(_: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let Some(provider) = OidcApi::provider(txn, call.captures.get("name"))? else { return Ok(Reply::not_found()) };
-    let clients = all::<Client>(txn, "client")?.into_iter().map(|(_, client)| client);
+    let Some(provider) = OidcApi::provider(txn, call, call.captures.get("name"))? else { return Ok(Reply::not_found()) };
+    let clients = all::<Client>(txn, call, "client")?.into_iter().map(|(_, client)| client);
     let names: Vec<String> = clients
         .filter(|client| provider.is_for(&client.client_id))
         .flat_map(|client| {
@@ -158,7 +158,7 @@ fn published(_: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, E
             former.chain([client.key])
         })
         .collect();
-    keys(txn, call.now, |name| names.iter().any(|used| used == name))
+    keys(txn, call, |name| names.iter().any(|used| used == name))
 }
 
 impl Provider {

@@ -2,13 +2,13 @@
 
 use serde_json::json;
 
-use super::{OidcApi, named, put};
+use super::{OidcApi, named, put, row, rows};
 use crate::access::identity::rows::all_below;
 use crate::access::oidc::claims;
-use crate::access::oidc::keys::{find, find_or_default};
+use crate::access::oidc::key_store::{find, find_or_default};
 use crate::access::oidc::rows::Role;
 use crate::base::SystemHandler::SyncHandler;
-use crate::base::{SystemApi, SystemEndpoint, identity_keys};
+use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
 use coffer_engine::Operation::{Delete, List, Read, Update};
@@ -32,7 +32,8 @@ const ROLE: Fields = Fields::Typed(&[&[
 ]]);
 
 static ENDPOINTS: &[Endpoint] = &[
-    Endpoint::new("oidc/role", &[List], "Lists the identity token roles.", SyncHandler(|_, _, txn| list(txn))).id("oidc-list-roles"),
+    Endpoint::new("oidc/role", &[List], "Lists the identity token roles.", SyncHandler(|_, call, txn| list(txn, call)))
+        .id("oidc-list-roles"),
     Endpoint::new("oidc/role/:name", &[Read], "Reads an identity token role.", SyncHandler(read)).id("oidc-read-role"),
     Endpoint::new("oidc/role/:name", &[Update], "Creates or updates an identity token role.", SyncHandler(write))
         .fields(ROLE)
@@ -47,8 +48,8 @@ impl SystemApi for RoleApi {
     }
 }
 
-fn list(txn: &Txn) -> Result<Reply, EngineError> {
-    Ok(Reply::keys(all_below(txn, &identity_keys::oidc_all("role"))?))
+fn list(txn: &Txn, call: &Call<'_>) -> Result<Reply, EngineError> {
+    Ok(Reply::keys(all_below(txn, &rows(call, "role"))?))
 }
 
 fn read(_: &RoleApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
@@ -65,7 +66,7 @@ fn write(_: &RoleApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineErr
     if role.key.is_empty() {
         return Err(EngineError::invalid("the key parameter is required"));
     }
-    let key = find_or_default(txn, &role.key, entropy, call.now)?;
+    let key = find_or_default(txn, &call.mount.namespace.id, &role.key, entropy, call.now)?;
     let key = key.ok_or_else(|| EngineError::Invalid(format!("cannot find key {:?}", role.key)))?;
     if let Some(template) = data.text("template")? {
         claims::check(&template).map_err(EngineError::Invalid)?;
@@ -80,7 +81,7 @@ fn write(_: &RoleApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineErr
 }
 
 fn delete(_: &RoleApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    txn.delete(identity_keys::oidc("role", call.captures.get("name")));
+    txn.delete(row(call, "role", call.captures.get("name")));
     Ok(Reply::empty())
 }
 
@@ -88,18 +89,20 @@ fn token(api: &RoleApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineE
     let name = call.captures.get("name");
     let role: Role = named(txn, "role", call)?.ok_or_else(|| EngineError::Invalid(format!("role {name:?} not found")))?;
     let entity = call.caller.entity.as_ref().ok_or_else(|| EngineError::invalid("no entity associated with the request's token"))?;
-    let key = find(txn, &role.key)?.ok_or_else(|| EngineError::Invalid(format!("key {:?} not found", role.key)))?;
+    let key =
+        find(txn, &call.mount.namespace.id, &role.key)?.ok_or_else(|| EngineError::Invalid(format!("key {:?} not found", role.key)))?;
     if !key.allows(&role.client_id) {
         return Err(EngineError::invalid("the key does not list the client ID of the role as an allowed client ID"));
     }
-    let mut said = claims::fill(&role.template, entity, call.now).map_err(EngineError::Invalid)?;
+    let entity = api.0.oidc.visible_entity(entity, &call.mount.namespace)?;
+    let mut said = claims::fill(&role.template, &entity, call.now).map_err(EngineError::Invalid)?;
     said.extend(object(json!({
-        "iss": format!("{}/v1/identity/oidc", api.0.oidc.address(txn)?),
+        "iss": api.0.oidc.issuer(txn, &call.mount.namespace)?,
         "sub": entity.id,
         "aud": role.client_id,
         "iat": call.now.secs(),
         "exp": call.now.secs() + role.ttl,
-        "namespace": "root",
+        "namespace": call.mount.namespace.id,
     })));
     Ok(Reply::json(json!({ "token": key.sign(&said)?.expose(), "client_id": role.client_id, "ttl": role.ttl })))
 }

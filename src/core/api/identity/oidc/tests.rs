@@ -18,7 +18,7 @@ async fn with_ann() -> (TestCore, Secret<String>, String) {
     (test, auth.client_token, id)
 }
 
-fn said(response: Response) -> (u16, Value) {
+pub(super) fn said(response: Response) -> (u16, Value) {
     let bytes = match (&response.raw, &response.data) {
         (Some(raw), _) => raw.bytes.to_vec(),
         (None, data) => serde_json::to_vec(data).unwrap(),
@@ -26,7 +26,7 @@ fn said(response: Response) -> (u16, Value) {
     (response.status.unwrap_or(200), serde_json::from_slice(&bytes).unwrap())
 }
 
-async fn keys(test: &TestCore, path: &str) -> Vec<Map<String, Value>> {
+pub(super) async fn keys(test: &TestCore, path: &str) -> Vec<Map<String, Value>> {
     let published = said(test.call(Read, path, Value::Null).await.unwrap()).1;
     serde_json::from_value(published["keys"].clone()).unwrap()
 }

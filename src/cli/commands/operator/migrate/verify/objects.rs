@@ -66,6 +66,13 @@ const OF_NAMESPACE: &[Objects] = &[
     ("auth/token/roles", "auth/token/roles/"),
     ("identity/entity/id", "identity/entity/id/"),
     ("identity/group/id", "identity/group/id/"),
+    ("", "identity/oidc/config"),
+    ("identity/oidc/key", "identity/oidc/key/"),
+    ("identity/oidc/role", "identity/oidc/role/"),
+    ("identity/oidc/assignment", "identity/oidc/assignment/"),
+    ("identity/oidc/scope", "identity/oidc/scope/"),
+    ("identity/oidc/client", "identity/oidc/client/"),
+    ("identity/oidc/provider", "identity/oidc/provider/"),
 ];
 
 /// Further objects of the root namespace.
@@ -76,13 +83,6 @@ const OF_ROOT: &[Objects] = &[
     ("sys/config/ui/headers", "sys/config/ui/headers/"),
     ("identity/mfa/method/totp", "identity/mfa/method/totp/"),
     ("identity/mfa/login-enforcement", "identity/mfa/login-enforcement/"),
-    ("", "identity/oidc/config"),
-    ("identity/oidc/key", "identity/oidc/key/"),
-    ("identity/oidc/role", "identity/oidc/role/"),
-    ("identity/oidc/assignment", "identity/oidc/assignment/"),
-    ("identity/oidc/scope", "identity/oidc/scope/"),
-    ("identity/oidc/client", "identity/oidc/client/"),
-    ("identity/oidc/provider", "identity/oidc/provider/"),
 ];
 
 /// Compares the objects of a mount. `path` has the final slash; that of an auth method begins with `auth/`.
