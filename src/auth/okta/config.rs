@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::token_fields::TokenFields;
+use coffer_engine::external::Connector;
+use coffer_engine::external::okta::{OktaClient, check_organization};
 use coffer_engine::{Call, EngineError, Field, FieldType, Reply, Storage};
 
 const ROW: &str = "config";
@@ -32,11 +34,6 @@ pub(super) struct Config {
     pub(super) token: TokenFields,
 }
 
-/// Reports whether a text can be part of a hostname.
-fn is_of_host(text: &str) -> bool {
-    text.chars().all(|c| c.is_ascii_alphanumeric() || ".-".contains(c)) && !text.starts_with('.')
-}
-
 impl Config {
     pub(super) fn load(storage: &mut Storage<'_>) -> Result<Option<Self>, EngineError> {
         Ok(storage.get_json(ROW)?)
@@ -50,10 +47,9 @@ impl Config {
         Self::load(storage)?.ok_or_else(|| EngineError::invalid("Okta backend not configured"))
     }
 
-    /// Returns the URL of a path of the API.
-    pub(super) fn url(&self, path: &str) -> String {
-        let base = if self.base_url.is_empty() { "okta.com" } else { &self.base_url };
-        format!("https://{}.{base}/api/v1/{path}", self.org_name)
+    /// Returns a client of the organization.
+    pub(super) fn client<'a>(&'a self, outside: &'a dyn Connector) -> OktaClient<'a> {
+        OktaClient { outside, org_name: &self.org_name, base_url: &self.base_url, api_token: &self.api_token }
     }
 }
 
@@ -67,13 +63,7 @@ pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply,
     config.base_url = data.text("base_url")?.unwrap_or(config.base_url);
     config.bypasses_mfa = data.flag("bypass_okta_mfa")?.unwrap_or(config.bypasses_mfa);
     config.token.update(data)?;
-    if config.org_name.is_empty() {
-        return Err(EngineError::invalid("org_name is missing"));
-    }
-    if !is_of_host(&config.org_name) || !is_of_host(&config.base_url) {
-        let text = "org_name and base_url must be the parts of Okta's hostname: acme and okta.com for https://acme.okta.com";
-        return Err(EngineError::invalid(text));
-    }
+    check_organization(&config.org_name, &config.base_url)?;
     storage.put_json(ROW, &config);
     let reply = Reply::empty();
     Ok(if config.api_token.is_empty() { reply.warn("api_token is not set, so Okta's groups are ignored.") } else { reply })

@@ -7,6 +7,7 @@ mod http;
 pub mod json_api;
 pub mod ldap;
 pub mod oauth;
+pub mod okta;
 pub mod rest;
 #[cfg(any(test, feature = "sim", feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
@@ -85,6 +86,11 @@ impl From<ExternalError> for EngineError {
 pub fn host_and_port(url: &Uri) -> (String, u16) {
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
     (host, url.port_u16().unwrap_or(if url.scheme_str() == Some("https") { 443 } else { 80 }))
+}
+
+/// Reports whether a text can be a hostname, or a part of one.
+pub fn is_of_hostname(text: &str) -> bool {
+    text.chars().all(|c| c.is_ascii_alphanumeric() || ".-".contains(c)) && !text.starts_with('.')
 }
 
 /// Connects to servers that operators configured. The caller checks any other address first.
