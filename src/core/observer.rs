@@ -80,7 +80,7 @@ mod tests {
     use crate::access::policy::cache::StoredPolicy;
     use crate::access::quota::rules::QuotaConfig;
     use crate::access::token::TokenEntry;
-    use crate::access::{MountInfo, identity};
+    use crate::access::MountInfo;
     use crate::audit::AuditRow;
     use crate::base::cluster_identity::ClusterIdentity;
     use crate::base::{CacheRegistry, NamespaceRow, identity_keys, keys};
@@ -198,9 +198,9 @@ mod tests {
                 "login enforcements",
                 |txn, n| {
                     let rule = LoginEnforcement { id: n.to_string(), auth_method_types: vec!["a".into()], ..LoginEnforcement::default() };
-                    txn.put_json(identity_keys::mfa_enforcement("r"), &rule);
+                    txn.put_json(identity_keys::mfa_enforcement(&NamespaceId::ROOT, "r"), &rule);
                 },
-                move || core.pipeline.mfa.matching_enforcements(&info, &identity::ResolvedEntity::default()).unwrap()[0].id.clone(),
+                move || core.pipeline.mfa.matching_enforcements(&info, None).unwrap()[0].id.clone(),
             ),
             case(
                 "expiration queue",

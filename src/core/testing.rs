@@ -292,11 +292,20 @@ impl TestNode {
 
     /// Like [`Self::seeded`], with another store.
     pub fn over(store: Arc<dyn StateStore>, seed: u64) -> Self {
+        Self::of_parts(store, seed, Arc::new(NoExternalServers))
+    }
+
+    /// Like [`Self::new`], with external servers.
+    pub fn connected(outside: Arc<dyn Connector>) -> Self {
+        Self::of_parts(Arc::new(MemStore::new()), 7, outside)
+    }
+
+    fn of_parts(store: Arc<dyn StateStore>, seed: u64, outside: Arc<dyn Connector>) -> Self {
         let raft = SingleNodeLog::new(store.clone());
         let start = Timestamp::parse_rfc3339("2026-01-01T00:00:00Z").unwrap();
         let clock = Arc::new(ManualClock(AtomicU64::new(start.0)));
         let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(seed));
-        let context = Arc::new(NodeContext::new(store.clone(), raft.clone(), clock.clone(), entropy.clone(), Arc::new(NoExternalServers)));
+        let context = Arc::new(NodeContext::new(store.clone(), raft.clone(), clock.clone(), entropy.clone(), outside));
         let root = RootKey::new(Secret::new(vec![7; 32])).unwrap();
         let caches: Arc<dyn ApplyObserver> = context.caches.clone();
         raft.watch(Arc::downgrade(&caches));

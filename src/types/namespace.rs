@@ -94,7 +94,7 @@ impl Namespace {
 }
 
 /// Paths below `sys/` that namespaces other than root have. Everything else is about the cluster.
-const SYSTEM_PATHS: [&str; 20] = [
+const SYSTEM_PATHS: [&str; 21] = [
     "auth",
     "capabilities",
     "capabilities-accessor",
@@ -103,6 +103,7 @@ const SYSTEM_PATHS: [&str; 20] = [
     "internal/ui",
     "leases",
     "locked-users",
+    "mfa/validate",
     "mounts",
     "namespaces",
     "plugins/catalog",
@@ -117,19 +118,10 @@ const SYSTEM_PATHS: [&str; 20] = [
     "wrapping",
 ];
 
-/// Paths below `identity/` that namespaces other than root have.
-const IDENTITY_PATHS: [&str; 8] = ["alias", "entity", "entity-alias", "group", "group-alias", "lookup", "oidc", "persona"];
-
 /// Reports whether namespaces other than root have the endpoint at `path`, which is relative to the namespace.
 pub fn is_in_namespaces(path: &str) -> bool {
-    let is_in = |paths: &[&str], rest: &str| {
-        paths.iter().any(|path| rest.strip_prefix(path).is_some_and(|below| below.is_empty() || below.starts_with('/')))
-    };
-    match path.split_once('/') {
-        Some(("sys", rest)) => is_in(&SYSTEM_PATHS, rest),
-        Some(("identity", rest)) => is_in(&IDENTITY_PATHS, rest),
-        _ => true,
-    }
+    let Some(rest) = path.strip_prefix("sys/") else { return true };
+    SYSTEM_PATHS.iter().any(|path| rest.strip_prefix(path).is_some_and(|below| below.is_empty() || below.starts_with('/')))
 }
 
 #[cfg(test)]
@@ -167,7 +159,8 @@ mod tests {
             ("sys/mountsx", false),
             ("sys/storage/raft/configuration", false),
             ("identity/entity/id/a", true),
-            ("identity/mfa/method/totp", false),
+            ("identity/mfa/method/totp", true),
+            ("sys/mfa/validate", true),
             ("auth/token/create", true),
             ("kv/data/sys", true),
         ] {

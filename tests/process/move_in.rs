@@ -4,6 +4,7 @@
 
 mod engines;
 mod failover;
+mod namespace_identity;
 mod openbao;
 mod second_run;
 mod verify;

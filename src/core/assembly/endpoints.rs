@@ -86,7 +86,7 @@ impl Services {
         let (tokens, policies, identities) = (self.tokens.clone(), self.policies.clone(), self.identities.clone());
         let token = api::TokenApi::new(tokens.clone(), policies.clone(), self.mounts.clone(), identities.clone());
         let oidc = Arc::new(Oidc::new(self.context.clone(), self.options.api_addr.clone()));
-        let identity = api::identity::areas(OidcApi { oidc, tokens, identities }, &self.mounts);
+        let identity = api::identity::areas(OidcApi { oidc, tokens, identities }, &self.mounts, &self.mfa);
         CoreEndpoints::new(system, vec![Arc::new(token)], identity, node_routes, (self.mounts.clone(), policies))
     }
 }

@@ -118,21 +118,21 @@ pub fn memberships(entity: &str) -> KeyPrefix {
     below(Scope::Shared, "membership", entity)
 }
 
-/// Settings of the MFA method `id`.
-pub fn mfa_method(id: &str) -> RowKey {
-    by_id(Scope::Shared, "mfa-method", id)
+/// Settings of the MFA method `id`, which has no suffix: clients expect a UUID.
+pub fn mfa_method(namespace: &NamespaceId, id: &str) -> RowKey {
+    by_name("mfa-method", namespace, id)
 }
-/// All MFA methods.
-pub fn mfa_methods() -> KeyPrefix {
-    KeyPrefix::new(Scope::Shared, format!("{OWN}mfa-method/"))
+/// All MFA methods of a namespace.
+pub fn mfa_methods(namespace: &NamespaceId) -> KeyPrefix {
+    all(Scope::Shared, "mfa-method", namespace)
 }
 /// The login enforcement `name`: the logins that need a second factor.
-pub fn mfa_enforcement(name: &str) -> RowKey {
-    RowKey::of_parts(Scope::Shared, &[OWN, "mfa-enforcement/", name])
+pub fn mfa_enforcement(namespace: &NamespaceId, name: &str) -> RowKey {
+    by_name("mfa-enforcement", namespace, name)
 }
-/// All login enforcements.
-pub fn mfa_enforcements() -> KeyPrefix {
-    KeyPrefix::new(Scope::Shared, format!("{OWN}mfa-enforcement/"))
+/// All login enforcements of a namespace.
+pub fn mfa_enforcements(namespace: &NamespaceId) -> KeyPrefix {
+    all(Scope::Shared, "mfa-enforcement", namespace)
 }
 /// TOTP key of an entity for an MFA method.
 pub fn mfa_key(entity: &str, method: &str) -> RowKey {
@@ -140,19 +140,19 @@ pub fn mfa_key(entity: &str, method: &str) -> RowKey {
 }
 /// All TOTP keys of an entity.
 pub fn mfa_keys(entity: &str) -> KeyPrefix {
-    KeyPrefix::new(Scope::Shared, format!("{OWN}mfa-key/{entity}/"))
+    below(Scope::Shared, "mfa-key", entity)
 }
 /// The period of the passcode that an entity used last with a method. Older passcodes are rejected.
 pub fn mfa_used(entity: &str, method: &str) -> RowKey {
-    RowKey::new(Scope::Local, format!("{}{entity}/{method}", mfa_used_all().path))
+    RowKey::local(format!("{}{method}", below(Scope::Local, "mfa-used", entity).path))
 }
-/// The periods of all passcodes that were used last.
-pub fn mfa_used_all() -> KeyPrefix {
-    KeyPrefix::new(Scope::Local, format!("{OWN}mfa-used/"))
+/// Splits a path of [`mfa_used`] into entity and method.
+pub fn split_mfa_used(path: &str) -> Option<(&str, &str)> {
+    split_namespace(path)?.1.strip_prefix("identity/mfa-used/")?.split_once('/')
 }
 /// The request of a secondary that used the last passcode, so that the secondary can repeat its call.
 pub fn mfa_used_by(entity: &str, method: &str) -> RowKey {
-    RowKey::local(format!("{OWN}mfa-used-by/{entity}/{method}"))
+    RowKey::local(format!("{}{method}", below(Scope::Local, "mfa-used-by", entity).path))
 }
 
 /// An object of `identity/oidc`, by `kind` (`key`, `role`, `client` and others) and name.
@@ -215,6 +215,23 @@ pub fn affected_identity(path: &str) -> AffectedIdentity<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rows_of_the_root_namespace_have_their_stored_names() {
+        let root = &NamespaceId::ROOT;
+        for (key, expected) in [
+            (mfa_method(root, "m"), "mfa-method/m"),
+            (mfa_enforcement(root, "n"), "mfa-enforcement/n"),
+            (mfa_key("e", "m"), "mfa-key/e/m"),
+            (mfa_used("e", "m"), "mfa-used/e/m"),
+            (mfa_used_by("e", "m"), "mfa-used-by/e/m"),
+            (oidc(root, "config", ""), "oidc-config/"),
+            (oidc(root, "key", "k"), "oidc-key/k"),
+        ] {
+            assert_eq!(key.path.strip_prefix(OWN), Some(expected));
+        }
+        assert_eq!(split_mfa_used(&mfa_used("e.kde12", "m").path), Some(("e.kde12", "m")));
+    }
 
     #[test]
     fn a_changed_row_names_the_affected_identity() {

@@ -71,6 +71,11 @@ impl Namespaces {
         found.into_iter()
     }
 
+    /// Returns `namespace` and all namespaces above it, root first.
+    pub fn lineage(&self, namespace: &Namespace) -> Vec<Arc<Namespace>> {
+        std::iter::once(&self.root).chain(self.along(&namespace.path).map(|entry| &entry.namespace)).cloned().collect()
+    }
+
     /// Returns the namespace of the complete path `path`.
     pub fn of_path(&self, path: &str) -> &Arc<Namespace> {
         self.along(path).last().map_or(&self.root, |entry| &entry.namespace)

@@ -1,13 +1,14 @@
-//! Second factors of logins: TOTP methods with the keys of their users, and login enforcements.
+//! Second factors of logins: methods, the TOTP keys of their users, and login enforcements.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use data_encoding::BASE32_NOPAD;
 use prost::Message;
 use serde::Deserialize;
 
+use super::namespaces::id_of;
 use super::snapshot_sink::SnapshotSink;
-use crate::access::mfa::rows::{LoginEnforcement, TotpMethod};
+use crate::access::mfa::rows::{DuoAccount, LoginEnforcement, MfaMethod, OktaAccount, Provider, ProviderMethod, TotpMethod};
 use crate::base::identity_keys as keys;
 use coffer_engine::totp::{Algorithm, TotpKey};
 use coffer_move_in::{BackupError, MoveInReport, Namespace, UnsealedBackup};
@@ -25,8 +26,40 @@ struct SourceMethod {
     name: String,
     #[prost(string, tag = "3")]
     id: String,
+    #[prost(string, tag = "5")]
+    username_format: String,
     #[prost(message, optional, tag = "6")]
     totp: Option<SourceTotp>,
+    #[prost(message, optional, tag = "7")]
+    okta: Option<SourceOkta>,
+    #[prost(message, optional, tag = "8")]
+    duo: Option<SourceDuo>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct SourceOkta {
+    #[prost(string, tag = "1")]
+    org_name: String,
+    #[prost(bytes = "vec", tag = "2")]
+    api_token: Vec<u8>,
+    #[prost(string, tag = "4")]
+    base_url: String,
+    #[prost(bool, tag = "5")]
+    primary_email: bool,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct SourceDuo {
+    #[prost(string, tag = "1")]
+    integration_key: String,
+    #[prost(bytes = "vec", tag = "2")]
+    secret_key: Vec<u8>,
+    #[prost(string, tag = "3")]
+    api_hostname: String,
+    #[prost(string, tag = "4")]
+    push_info: String,
+    #[prost(bool, tag = "5")]
+    use_passcode: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -73,7 +106,20 @@ struct SourceKey {
 }
 
 impl SourceMethod {
-    /// Returns the method. `None` for one that isn't TOTP.
+    /// Returns the method. `None` for other types than TOTP, Duo and Okta.
+    fn method(self) -> Option<MfaMethod> {
+        let provider = match (self.duo.clone(), self.okta.clone()) {
+            (Some(SourceDuo { integration_key, secret_key, api_hostname, push_info, use_passcode }), _) => {
+                Provider::Duo(DuoAccount { api_hostname, integration_key, secret_key: secret_key.into(), push_info, use_passcode })
+            }
+            (_, Some(SourceOkta { org_name, api_token, base_url, primary_email })) => {
+                Provider::Okta(OktaAccount { org_name, base_url, api_token: api_token.into(), primary_email })
+            }
+            (None, None) => return self.totp().map(MfaMethod::Totp),
+        };
+        Some(MfaMethod::Provider(ProviderMethod { id: self.id, name: self.name, username_format: self.username_format, provider }))
+    }
+
     fn totp(self) -> Option<TotpMethod> {
         let totp = self.totp?;
         Some(TotpMethod {
@@ -91,28 +137,50 @@ impl SourceMethod {
     }
 }
 
-pub(super) fn take_in(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, report: &mut MoveInReport) -> Result<(), BackupError> {
-    let mut carried = BTreeSet::new();
-    for row in backup.scan(METHODS) {
-        let row = row?;
-        let source: SourceMethod = decode(&row.key, row.value.expose())?;
-        let subject = format!("identity/mfa/method/{}/{}", source.kind.to_lowercase(), source.id);
-        let Some(method) = source.totp() else {
-            report.lose(subject, "Coffer has only TOTP as a second factor");
-            continue;
-        };
-        take_keys(backup, &method, sink, report)?;
-        sink.write(|txn| txn.put_json(keys::mfa_method(&method.id), &method))?;
-        carried.insert(method.id);
-        report.carry("MFA methods");
+/// Carried methods by id.
+type Methods = BTreeMap<String, MfaMethod>;
+
+pub(super) fn take_in(
+    backup: &UnsealedBackup,
+    namespaces: &[Namespace],
+    sink: &mut SnapshotSink<'_>,
+    report: &mut MoveInReport,
+) -> Result<(), BackupError> {
+    // Parents come first, whose methods the enforcements and keys of their children may use.
+    let mut carried = Methods::new();
+    for namespace in namespaces {
+        for row in backup.scan(&namespace.row(METHODS)) {
+            let row = row?;
+            let source: SourceMethod = decode(&row.key, row.value.expose())?;
+            let subject = namespace.complete(&format!("identity/mfa/method/{}/{}", source.kind.to_lowercase(), source.id));
+            let Some(method) = source.method() else {
+                report.lose(subject, "Coffer has only TOTP, Duo and Okta as second factors");
+                continue;
+            };
+            sink.write(|txn| txn.put_json(keys::mfa_method(&id_of(namespace), method.id()), &method))?;
+            carried.insert(method.id().to_owned(), method);
+            report.carry("MFA methods");
+        }
+        take_keys(backup, namespace, &carried, sink, report)?;
+        take_enforcements(backup, namespace, &carried, sink, report)?;
     }
-    for row in backup.scan(ENFORCEMENTS) {
+    Ok(())
+}
+
+fn take_enforcements(
+    backup: &UnsealedBackup,
+    namespace: &Namespace,
+    carried: &Methods,
+    sink: &mut SnapshotSink<'_>,
+    report: &mut MoveInReport,
+) -> Result<(), BackupError> {
+    for row in backup.scan(&namespace.row(ENFORCEMENTS)) {
         let row = row?;
         let source: SourceEnforcement = decode(&row.key, row.value.expose())?;
-        let mfa_method_ids: Vec<String> = source.methods.into_iter().filter(|id| carried.contains(id)).collect();
+        let mfa_method_ids: Vec<String> = source.methods.into_iter().filter(|id| carried.contains_key(id)).collect();
         if mfa_method_ids.is_empty() {
             let text = "none of the methods is carried, so these logins would succeed with one factor";
-            report.lose(format!("identity/mfa/login-enforcement/{}", source.name), text);
+            report.lose(namespace.complete(&format!("identity/mfa/login-enforcement/{}", source.name)), text);
             continue;
         }
         let enforcement = LoginEnforcement {
@@ -124,21 +192,9 @@ pub(super) fn take_in(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, repo
             identity_group_ids: source.groups,
             identity_entity_ids: source.entities,
         };
-        sink.write(|txn| txn.put_json(keys::mfa_enforcement(&enforcement.name), &enforcement))?;
+        sink.write(|txn| txn.put_json(keys::mfa_enforcement(&id_of(namespace), &enforcement.name), &enforcement))?;
         report.carry("MFA enforcements");
     }
-    Ok(())
-}
-
-/// Names the enforcements of a namespace other than root in the report: only the root namespace has second factors.
-pub(super) fn lose(backup: &UnsealedBackup, namespace: &Namespace, report: &mut MoveInReport) -> Result<(), BackupError> {
-    for row in backup.scan(&namespace.row(ENFORCEMENTS)) {
-        let row = row?;
-        let source: SourceEnforcement = decode(&row.key, row.value.expose())?;
-        let text = "Coffer has second factors in the root namespace only, so these logins would succeed with one factor";
-        report.lose(namespace.complete(&format!("identity/mfa/login-enforcement/{}", source.name)), text);
-    }
-    [METHODS, KEYS].iter().for_each(|folder| backup.skip(&namespace.row(folder)));
     Ok(())
 }
 
@@ -146,17 +202,21 @@ fn decode<M: Message + Default>(row: &str, value: &[u8]) -> Result<M, BackupErro
     M::decode(value).map_err(|_| BackupError::row(row, "it is not a valid record"))
 }
 
-/// Carries the keys of a method's users.
+/// Carries the TOTP keys of a namespace's users.
 fn take_keys(
     backup: &UnsealedBackup,
-    method: &TotpMethod,
+    namespace: &Namespace,
+    carried: &Methods,
     sink: &mut SnapshotSink<'_>,
     report: &mut MoveInReport,
 ) -> Result<(), BackupError> {
-    let folder = format!("{KEYS}{}/", method.id);
+    let folder = namespace.row(KEYS);
     for row in backup.scan(&folder) {
         let row = row?;
-        let entity = row.key[folder.len()..].to_owned();
+        let (method, entity) = row.key[folder.len()..].split_once('/').unwrap_or_default();
+        // A deleted method leaves the keys of other namespaces behind.
+        let Some(MfaMethod::Totp(method)) = carried.get(method) else { continue };
+        let entity = entity.to_owned();
         let name = row.key.clone();
         let source: SourceKey = row.json()?;
         let key =

@@ -63,8 +63,7 @@ pub fn translate(
         carried.extend(mounts::take_in(backup, namespace, kinds, &passwords, &mut sink, &mut report)?);
     }
     identity::take_in(backup, &namespaces, &mut sink, &mut report)?;
-    mfa::take_in(backup, &mut sink, &mut report)?;
-    namespaces.iter().skip(1).try_for_each(|namespace| mfa::lose(backup, namespace, &mut report))?;
+    mfa::take_in(backup, &namespaces, &mut sink, &mut report)?;
     quotas::take_in(backup, &mut sink, &mut report)?;
     settings::take_in(backup, &mut sink)?;
     audit::take_in(backup, &mut sink, &mut report)?;

@@ -8,7 +8,7 @@ use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOu
 use crate::parts;
 
 /// Renders the tabs of this section.
-pub fn tabs(ctx: &PageContext<'_>, current: &str) -> Markup {
+pub fn tabs(current: &str) -> Markup {
     let items = [
         ("Auth methods", "/ui/access/"),
         ("Entities", "/ui/entities/"),
@@ -18,9 +18,7 @@ pub fn tabs(ctx: &PageContext<'_>, current: &str) -> Markup {
         ("Leases", "/ui/leases/"),
         ("Namespaces", "/ui/namespaces/"),
     ];
-    // Second factors belong to the root namespace.
-    let items = items.into_iter().filter(|(_, to)| ctx.namespace.is_empty() || *to != "/ui/factors/");
-    parts::tabs("Access", &items.map(|(text, to)| (text, to.to_owned(), text == current)).collect::<Vec<_>>())
+    parts::tabs("Access", &items.map(|(text, to)| (text, to.to_owned(), text == current)))
 }
 
 /// Shows the list of auth methods, or the screen for `rest`.
@@ -34,7 +32,7 @@ pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, Sc
         return if mount.kind == "token" { Ok(super::go("/ui/tokens/")) } else { engine::show(ctx, mount, &below).await };
     }
     let rights = ctx.rights(&["sys/auth/new"]).await;
-    let body = html! { (tabs(ctx, "Auth methods")) (secrets::rows(ctx, &mounts, "Auth methods").await) };
+    let body = html! { (tabs("Auth methods")) (secrets::rows(ctx, &mounts, "Auth methods").await) };
     let actions = html! { @if rights.may_write("sys/auth/new") { (parts::main_button("/ui/do/enable-auth", "Enable an auth method")) } };
     Ok(Screen::new(NavSection::Access, "Access", body).actions(actions).call(ApiCall::read("sys/auth")).into())
 }

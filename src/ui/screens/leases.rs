@@ -28,7 +28,7 @@ pub async fn show(ctx: &PageContext<'_>, path: &str) -> Result<ScreenOutcome, Sc
     let may_list = rights.may("list", &listing);
     let names = if may_list { ctx.names(&call).await? } else { Vec::new() };
     let body = html! {
-        @if path.is_empty() { (access::tabs(ctx, "Leases")) }
+        @if path.is_empty() { (access::tabs("Leases")) }
         form.find method="get" action="/ui/leases/" role="search" {
             label.unseen for="id" { "Lease ID" }
             input type="search" id="id" name="id" placeholder="ID of a lease" autocomplete="off" spellcheck="false";

@@ -31,7 +31,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let may_create = rights.may_write(&format!("{API}new"));
     let create = || parts::main_button("/ui/do/create-namespace", "Create a namespace");
     let body = html! {
-        (access::tabs(ctx, "Namespaces"))
+        (access::tabs("Namespaces"))
         @if records.is_empty() {
             (parts::empty("No namespaces yet", "A namespace has its own secrets engines, auth methods, policies and users, for example those of a team.", may_create.then(create)))
         } @else { (record_table::show("/ui/namespaces/", &ctx.query, "Namespaces", &["Name", "Metadata"], records)) }

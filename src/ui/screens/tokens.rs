@@ -83,7 +83,7 @@ pub async fn show(ctx: &PageContext<'_>, accessor: &str) -> Result<ScreenOutcome
     let records = join_all(accessors.iter().take(ACCESSORS_MAX).map(|accessor| record(ctx, accessor))).await;
     let records: Vec<Record> = records.into_iter().flatten().collect();
     let body = html! {
-        (access::tabs(ctx, "Tokens"))
+        (access::tabs("Tokens"))
         @if rights.may_write("auth/token/lookup-accessor") {
             form.find method="get" role="search" {
                 label.unseen for="accessor" { "Accessor" }

@@ -1,54 +1,83 @@
-//! MFA of logins: login enforcements and the validation of passcodes.
+//! MFA of logins: which login enforcements apply, and whether a login satisfies them.
 //!
-//! A passcode is valid once: its period is stored in the transaction that issues the token, and a secondary also has its primary store it
-//! (`pipeline::passcodes`). Failed attempts are counted in memory, by entity and method.
+//! An enforcement applies in its namespace and below, and may use the methods of its namespace and above.
 //!
-//! Not here: the API (`api::mfa`, `api::identity`), logins that wait for passcodes (`pending`).
+//! Not here: the API (`api::mfa`, `api::identity`), logins that wait for their second factor (`pending`).
 
 mod attempts;
+mod duo;
+mod enforcements;
+mod okta;
 pub mod pending;
+mod providers;
 pub mod rows;
 #[cfg(test)]
 mod tests;
+mod totp;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+pub use providers::Verdicts;
+pub use totp::UsedPasscode;
 
-use super::MountInfo;
-use super::identity::ResolvedEntity;
-use crate::base::{NodeContext, RowCache, identity_keys as keys};
+use crate::base::{NodeContext, identity_keys as keys};
 use attempts::Attempts;
 use coffer_barrier::Txn;
-use coffer_engine::EngineError;
-use coffer_engine::totp::TotpKey;
-use coffer_types::{RowKey, Timestamp};
-use rows::{LoginEnforcement, TotpMethod};
+use coffer_engine::{EngineError, Entity};
+use coffer_types::{Namespace, Timestamp};
+use enforcements::EnforcementCache;
+use providers::ProviderCalls;
+use rows::{LoginEnforcement, MfaMethod};
 
-/// A passcode that a login used.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UsedPasscode {
-    /// Id of the entity.
-    pub entity: String,
-    /// Id of the MFA method.
-    pub method: String,
-    /// The period that the passcode is for.
-    pub period: u64,
-}
-
-/// Passcodes that a client submitted, by the id or the name of a method.
+/// Passcodes that a client submitted, by the id or the name of a method. A method without one requests a push notification.
 pub type SubmittedCodes = BTreeMap<String, Vec<String>>;
 
-/// All enforcements, once they were read.
-type CachedEnforcements = Option<Arc<Vec<LoginEnforcement>>>;
+/// Login that needs a second factor.
+pub struct MfaLogin<'a> {
+    /// Namespace of the auth method.
+    pub namespace: &'a Namespace,
+    /// The user.
+    pub entity: &'a Entity,
+    /// Enforcements that the login must satisfy.
+    pub rules: Vec<LoginEnforcement>,
+    /// Second factors from the client.
+    pub submitted: SubmittedCodes,
+}
 
-/// Login enforcements, cached, and passcode validation.
+/// Method that a namespace may use.
+#[derive(Clone, Debug)]
+pub struct VisibleMethod {
+    /// Namespace that has the method.
+    pub owner: Arc<Namespace>,
+    /// Settings of the method.
+    pub method: MfaMethod,
+}
+
+impl MfaLogin<'_> {
+    /// Returns the passcodes for a method. Clients name it by its id, or by its name with or without the path of its namespace.
+    fn codes_for(&self, VisibleMethod { owner, method }: &VisibleMethod) -> Option<&[String]> {
+        let by_name = || self.submitted.get(&[owner.path.as_str(), method.name()].concat()).or_else(|| self.submitted.get(method.name()));
+        self.submitted.get(method.id()).or_else(|| by_name().filter(|_| !method.name().is_empty())).map(Vec::as_slice)
+    }
+}
+
+/// Returns the passcode in `codes`, which may begin with `passcode=`; `None` if there is none.
+fn passcode(codes: &[String]) -> Result<Option<&str>, EngineError> {
+    let mut codes = codes.iter().map(|code| code.trim()).filter(|code| !code.is_empty());
+    match (codes.next(), codes.next()) {
+        (code, None) => Ok(code.map(|code| code.strip_prefix("passcode=").unwrap_or(code))),
+        _ => Err(EngineError::Forbidden("found multiple passcodes for the same MFA method".to_owned())),
+    }
+}
+
+/// Login enforcements, cached, and the validation of second factors.
 pub struct Mfa {
     ctx: Arc<NodeContext>,
-    cache: RowCache<CachedEnforcements>,
+    enforcements: EnforcementCache,
     attempts: Attempts,
+    providers: ProviderCalls,
 }
 
 impl fmt::Debug for Mfa {
@@ -58,139 +87,61 @@ impl fmt::Debug for Mfa {
 }
 
 impl Mfa {
-    /// Creates an empty cache.
+    /// Creates empty caches.
     pub fn new(ctx: Arc<NodeContext>) -> Self {
-        let cache = RowCache::new(&ctx.caches, "login enforcements", [keys::mfa_enforcements().into()], |rules, _| *rules = None);
-        Self { ctx, cache, attempts: Attempts::default() }
+        Self { enforcements: EnforcementCache::new(&ctx.caches), attempts: Attempts::default(), providers: ProviderCalls::default(), ctx }
     }
 
-    /// Returns the enforcements that apply to a login.
+    /// Returns the method `id` of `namespace` or of a namespace above it.
     ///
     /// # Errors
     /// If storage cannot be read.
-    pub fn matching_enforcements(&self, mount: &MountInfo, known: &ResolvedEntity) -> Result<Vec<LoginEnforcement>, EngineError> {
-        let rules = self.rules()?;
-        Ok(rules.iter().filter(|rule| rule.applies_to(mount, known)).cloned().collect())
+    pub fn method(&self, txn: &mut Txn, namespace: &Namespace, id: &str) -> Result<Option<VisibleMethod>, EngineError> {
+        for owner in self.ctx.namespaces()?.lineage(namespace) {
+            if let Some(method) = txn.get_json(&keys::mfa_method(&owner.id, id))? {
+                return Ok(Some(VisibleMethod { owner, method }));
+            }
+        }
+        Ok(None)
     }
 
-    fn rules(&self) -> Result<Arc<Vec<LoginEnforcement>>, EngineError> {
-        self.cache.get_or_load(
-            CachedEnforcements::clone,
-            || {
-                let mut txn = self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
-                let mut rules = Vec::new();
-                for name in txn.children(&keys::mfa_enforcements(), None, usize::MAX)? {
-                    rules.extend(txn.get_json::<LoginEnforcement>(&keys::mfa_enforcement(&name))?);
-                }
-                Ok(Arc::new(rules))
-            },
-            |cache, rules| *cache = Some(rules.clone()),
-        )
-    }
-
-    /// Checks that the submitted passcodes satisfy one method of each enforcement.
+    /// Returns the methods of an enforcement that applies in `namespace`.
     ///
     /// # Errors
-    /// With a text for the client, if they don't.
-    pub fn check(
-        &self,
-        txn: &mut Txn,
-        rules: &[LoginEnforcement],
-        entity: &str,
-        submitted: &SubmittedCodes,
-        now: Timestamp,
-    ) -> Result<(), EngineError> {
-        for rule in rules {
-            let mut why = EngineError::Forbidden("no method is left".to_owned());
-            let mut is_satisfied = false;
-            for id in &rule.mfa_method_ids {
-                let Some(method) = txn.get_json::<TotpMethod>(&keys::mfa_method(id))? else { continue };
-                match self.check_one(txn, &method, entity, submitted, now) {
-                    Ok(()) => is_satisfied = true,
-                    Err(error @ EngineError::Forbidden(_)) => why = error,
+    /// If storage cannot be read.
+    pub fn methods_of(&self, txn: &mut Txn, namespace: &Namespace, rule: &LoginEnforcement) -> Result<Vec<VisibleMethod>, EngineError> {
+        rule.mfa_method_ids.iter().filter_map(|id| self.method(txn, namespace, id).transpose()).collect()
+    }
+
+    /// Checks that a login satisfies one method of each enforcement. `verdicts` are those of [`Self::query_providers`].
+    ///
+    /// # Errors
+    /// With a text for the client, if it doesn't.
+    pub fn check(&self, txn: &mut Txn, login: &MfaLogin<'_>, verdicts: &Verdicts, now: Timestamp) -> Result<(), EngineError> {
+        // Enforcements may share a method, whose passcode is valid only once.
+        let mut satisfied = BTreeSet::new();
+        'rules: for rule in &login.rules {
+            if rule.mfa_method_ids.iter().any(|id| satisfied.contains(id)) {
+                continue;
+            }
+            let mut reason = format!("no MFA credentials for the method IDs {}", rule.mfa_method_ids.join(", "));
+            for visible in self.methods_of(txn, login.namespace, rule)? {
+                let Some(codes) = login.codes_for(&visible) else { continue };
+                let checked = match &visible.method {
+                    MfaMethod::Totp(method) => passcode(codes).and_then(|code| self.check_totp(txn, method, &login.entity.id, code, now)),
+                    MfaMethod::Provider(method) => verdicts.check(&method.id),
+                };
+                match checked {
+                    Ok(()) => {
+                        satisfied.insert(visible.method.id().to_owned());
+                        continue 'rules;
+                    }
+                    Err(EngineError::Forbidden(text)) => reason = text,
                     Err(error) => return Err(error),
                 }
-                if is_satisfied {
-                    break;
-                }
             }
-            if !is_satisfied {
-                return Err(EngineError::Forbidden(format!("failed to satisfy enforcement {}. error: {why}", rule.name)));
-            }
+            return Err(EngineError::Forbidden(format!("failed to satisfy enforcement {}. error: {reason}", rule.name)));
         }
         Ok(())
-    }
-
-    /// The passcodes that [`Self::check`] has accepted in `txn`.
-    ///
-    /// # Errors
-    /// If storage cannot be read.
-    pub fn accepted_passcodes(&self, txn: &mut Txn) -> Result<Vec<UsedPasscode>, EngineError> {
-        let rows = keys::mfa_used_all();
-        let mut accepted = Vec::new();
-        let written: Vec<RowKey> = txn.written_rows().map(|(row, _)| row).filter(|row| rows.contains(row)).cloned().collect();
-        for row in written {
-            let Some((entity, method)) = row.path[rows.path.len()..].split_once('/') else { continue };
-            let period: Option<u64> = txn.get_json(&row)?;
-            accepted.extend(period.map(|period| UsedPasscode { entity: entity.to_owned(), method: method.to_owned(), period }));
-        }
-        Ok(accepted)
-    }
-
-    /// Marks passcodes as used that a secondary has accepted for the request `request_id`. Returns `false` if one of them was used before by
-    /// another request.
-    ///
-    /// # Errors
-    /// If storage cannot be read.
-    pub fn use_passcodes(&self, txn: &mut Txn, passcodes: &[UsedPasscode], request_id: &str) -> Result<bool, EngineError> {
-        for UsedPasscode { entity, method, period } in passcodes {
-            let (used, used_by) = (keys::mfa_used(entity, method), keys::mfa_used_by(entity, method));
-            let last: Option<u64> = txn.get_json(&used)?;
-            let is_repeated = last == Some(*period) && txn.get_json::<String>(&used_by)?.is_some_and(|id| id == request_id);
-            if !is_repeated && last.is_some_and(|last| last >= *period) {
-                return Ok(false);
-            }
-            txn.put_json(used, period);
-            txn.put_json(used_by, &request_id);
-        }
-        Ok(true)
-    }
-
-    fn check_one(
-        &self,
-        txn: &mut Txn,
-        method: &TotpMethod,
-        entity: &str,
-        submitted: &SubmittedCodes,
-        now: Timestamp,
-    ) -> Result<(), EngineError> {
-        let refused = |text: String| Err(EngineError::Forbidden(text));
-        let Some(codes) = submitted.get(&method.id).or_else(|| submitted.get(&method.name).filter(|_| !method.name.is_empty())) else {
-            return refused(format!("no MFA credentials for the method ID {}, method name {:?}", method.id, method.name));
-        };
-        let (Some(code), 1) = (codes.first(), codes.len()) else {
-            return refused(format!("the method ID {} needs one passcode", method.id));
-        };
-        if let Err(secs) = self.attempts.may_try(entity, method, now) {
-            return refused(format!(
-                "maximum TOTP validation attempts exceeded the allowed attempts {}. Please try again in {secs} seconds",
-                method.max_validation_attempts
-            ));
-        }
-        let key: Option<TotpKey> = txn.get_json(&keys::mfa_key(entity, &method.id))?;
-        let period = key.as_ref().and_then(|key| key.period_of(code.trim(), now.secs()));
-        let used = keys::mfa_used(entity, &method.id);
-        match period {
-            Some(period) if txn.get_json::<u64>(&used)?.is_none_or(|last| last < period) => {
-                txn.put_json(used, &period);
-                self.attempts.record_success(entity, method);
-                Ok(())
-            }
-            Some(_) => refused("code already used; new code is available in a moment".to_owned()),
-            None => {
-                self.attempts.record_failure(entity, method, now);
-                refused(format!("login MFA validation failed for methodID: [{}]", method.id))
-            }
-        }
     }
 }

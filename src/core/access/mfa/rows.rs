@@ -3,8 +3,105 @@
 use serde::{Deserialize, Serialize};
 
 use crate::access::MountInfo;
-use crate::access::identity::ResolvedEntity;
 use coffer_engine::totp::Algorithm;
+use coffer_engine::{Entity, base64};
+use coffer_types::Secret;
+
+/// Stored MFA method.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum MfaMethod {
+    /// A provider verifies the user.
+    Provider(ProviderMethod),
+    /// The user's authenticator app generates passcodes. Matches every row, so it comes last.
+    Totp(TotpMethod),
+}
+
+impl MfaMethod {
+    /// Returns the id of the method.
+    pub fn id(&self) -> &str {
+        match self {
+            Self::Provider(ProviderMethod { id, .. }) | Self::Totp(TotpMethod { id, .. }) => id,
+        }
+    }
+
+    /// Returns the name of the method; may be empty.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Provider(ProviderMethod { name, .. }) | Self::Totp(TotpMethod { name, .. }) => name,
+        }
+    }
+
+    /// Returns the type of the method, as in the paths of the API.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Provider(ProviderMethod { provider: Provider::Duo(_), .. }) => "duo",
+            Self::Provider(ProviderMethod { provider: Provider::Okta(_), .. }) => "okta",
+            Self::Totp(_) => "totp",
+        }
+    }
+
+    /// Reports whether clients should prompt for a passcode.
+    pub fn uses_passcode(&self) -> bool {
+        match self {
+            Self::Provider(method) => matches!(method.provider, Provider::Duo(DuoAccount { use_passcode: true, .. })),
+            Self::Totp(_) => true,
+        }
+    }
+}
+
+/// Stored method of a provider, which sends push notifications or verifies passcodes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ProviderMethod {
+    /// Id of the method.
+    pub id: String,
+    /// Name of the method; may be empty.
+    pub name: String,
+    /// Template of the user's name at the provider; empty for the name of the entity.
+    pub username_format: String,
+    /// Account at the provider.
+    pub provider: Provider,
+}
+
+/// Account at a provider of second factors.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Provider {
+    /// Duo's Auth API.
+    Duo(DuoAccount),
+    /// Okta's Factors API.
+    Okta(OktaAccount),
+}
+
+/// Application in Duo.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DuoAccount {
+    /// Hostname of the API.
+    pub api_hostname: String,
+    /// Id of the application.
+    pub integration_key: String,
+    /// Key that signs requests.
+    #[serde(with = "base64::secret")]
+    pub secret_key: Secret<Vec<u8>>,
+    /// URL-encoded pairs that push notifications display.
+    pub push_info: String,
+    /// Whether clients prompt for a passcode instead of a push notification.
+    pub use_passcode: bool,
+}
+
+/// Organization in Okta.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct OktaAccount {
+    /// Name of the organization.
+    pub org_name: String,
+    /// Domain of the organization.
+    pub base_url: String,
+    /// API token, which can read users and verify their factors.
+    #[serde(with = "base64::secret")]
+    pub api_token: Secret<Vec<u8>>,
+    /// Whether users are found by their primary email address instead of their login.
+    pub primary_email: bool,
+}
 
 /// Stored TOTP method.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +146,7 @@ impl Default for TotpMethod {
     }
 }
 
-/// Stored login enforcement: requires MFA for logins that match any of its lists.
+/// Stored login enforcement: requires MFA for logins that match any of its lists, in its namespace and below.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LoginEnforcement {
@@ -71,10 +168,10 @@ pub struct LoginEnforcement {
 
 impl LoginEnforcement {
     /// Reports whether the enforcement applies to a login of `entity` at `mount`.
-    pub fn applies_to(&self, mount: &MountInfo, entity: &ResolvedEntity) -> bool {
+    pub fn applies_to(&self, mount: &MountInfo, entity: Option<&Entity>) -> bool {
         self.auth_method_accessors.contains(&mount.accessor)
             || self.auth_method_types.contains(&mount.kind)
-            || self.identity_entity_ids.contains(&entity.entity.id)
-            || entity.entity.groups.iter().any(|group| self.identity_group_ids.contains(&group.id))
+            || entity.is_some_and(|entity| self.identity_entity_ids.contains(&entity.id))
+            || entity.iter().flat_map(|entity| &entity.groups).any(|group| self.identity_group_ids.contains(&group.id))
     }
 }

@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use super::rows::{LoginEnforcement, TotpMethod};
-use super::{Mfa, SubmittedCodes};
+use super::{Mfa, MfaLogin, SubmittedCodes, Verdicts};
 use crate::access::MountInfo;
-use crate::access::identity::ResolvedEntity;
 use crate::access::token::testing::TokenFixture;
 use crate::base::identity_keys as keys;
 use coffer_barrier::Txn;
 use coffer_engine::Entity;
 use coffer_engine::entity::EntityGroup;
 use coffer_engine::totp::{Algorithm, TotpKey};
-use coffer_types::Secret;
+use coffer_types::{Namespace, NamespaceId, Secret};
 
 fn key() -> TotpKey {
     TotpKey {
@@ -35,18 +34,20 @@ async fn a_code_is_good_once_and_guesses_are_few() {
     let world = TokenFixture::new().await;
     let mfa = Mfa::new(world.node.context.clone());
     let method = TotpMethod { id: "m".to_owned(), name: "phone".to_owned(), max_validation_attempts: 3, ..TotpMethod::default() };
-    let rules = [LoginEnforcement {
-        name: "all".to_owned(),
-        mfa_method_ids: vec!["gone".to_owned(), "m".to_owned()],
-        ..LoginEnforcement::default()
-    }];
+    let mfa_method_ids = vec!["gone".to_owned(), "m".to_owned()];
+    // One passcode satisfies both.
+    let rules = vec![LoginEnforcement { name: "all".to_owned(), mfa_method_ids, ..LoginEnforcement::default() }; 2];
+    let (namespace, entity) = (Namespace::default(), Entity { id: "ann".to_owned(), ..Entity::default() });
     let prepare = |txn: &mut Txn| {
-        txn.put_json(keys::mfa_method("m"), &method);
+        txn.put_json(keys::mfa_method(&NamespaceId::ROOT, "m"), &method);
         txn.put_json(keys::mfa_key("ann", "m"), &key());
         Ok(())
     };
     world.write(prepare).await.unwrap();
-    let check = async |shown: SubmittedCodes| world.write(|txn: &mut Txn| mfa.check(txn, &rules, "ann", &shown, world.now())).await;
+    let check = async |submitted: SubmittedCodes| {
+        let login = MfaLogin { namespace: &namespace, entity: &entity, rules: rules.clone(), submitted };
+        world.write(|txn: &mut Txn| mfa.check(txn, &login, &Verdicts::default(), world.now())).await
+    };
     let code = |after: u64| key().code(world.now().secs() / 30 + after);
     check(shown("phone", &code(0))).await.unwrap();
     assert!(check(shown("m", &code(0))).await.unwrap_err().to_string().contains("already used"));
@@ -71,8 +72,7 @@ fn a_rule_is_about_whom_any_of_its_lists_names() {
         is_local: false,
     };
     let group = EntityGroup { id: "g".to_owned(), ..EntityGroup::default() };
-    let entity = Arc::new(Entity { id: "e".to_owned(), groups: vec![group], ..Entity::default() });
-    let known = ResolvedEntity { entity, ..ResolvedEntity::default() };
+    let entity = Entity { id: "e".to_owned(), groups: vec![group], ..Entity::default() };
     let names = |name: &str| vec!["x".to_owned(), name.to_owned()];
     for (rule, expected) in [
         (LoginEnforcement::default(), false),
@@ -83,6 +83,6 @@ fn a_rule_is_about_whom_any_of_its_lists_names() {
         (LoginEnforcement { identity_entity_ids: names("e"), ..LoginEnforcement::default() }, true),
         (LoginEnforcement { identity_entity_ids: names("g"), ..LoginEnforcement::default() }, false),
     ] {
-        assert_eq!(rule.applies_to(&mount, &known), expected, "{rule:?}");
+        assert_eq!(rule.applies_to(&mount, Some(&entity)), expected, "{rule:?}");
     }
 }

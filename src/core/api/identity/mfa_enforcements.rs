@@ -11,7 +11,7 @@ use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
 use coffer_engine::Operation::{Delete, List, Read, Update};
 use coffer_engine::{Call, EngineError, Field, FieldType, Fields, MountClass, Reply};
-use coffer_types::object;
+use coffer_types::{NamespaceId, object};
 
 type Endpoint = SystemEndpoint<LoginEnforcementApi>;
 
@@ -19,7 +19,11 @@ type Endpoint = SystemEndpoint<LoginEnforcementApi>;
 pub struct LoginEnforcementApi(pub(super) IdentityApi);
 
 const RULE: Fields = Fields::Typed(&[&[
-    Field::new("mfa_method_ids", FieldType::List, "Ids of MFA methods, of which a login must satisfy one. Required."),
+    Field::new(
+        "mfa_method_ids",
+        FieldType::List,
+        "Ids of MFA methods of this namespace or one above, of which a login must satisfy one. Required.",
+    ),
     Field::new(
         "auth_method_accessors",
         FieldType::List,
@@ -36,7 +40,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(
         "mfa/login-enforcement/:name",
         &[Update],
-        "Creates or updates a login enforcement, which requires MFA for certain logins.",
+        "Creates or updates a login enforcement, which requires MFA for certain logins in this namespace and below.",
         SyncHandler(write),
     )
     .fields(RULE)
@@ -51,7 +55,7 @@ impl SystemApi for LoginEnforcementApi {
     }
 }
 
-fn to_data(rule: &LoginEnforcement) -> Map<String, Value> {
+fn to_data(call: &Call<'_>, rule: &LoginEnforcement) -> Map<String, Value> {
     object(json!({
         "id": rule.id,
         "name": rule.name,
@@ -60,34 +64,34 @@ fn to_data(rule: &LoginEnforcement) -> Map<String, Value> {
         "auth_method_types": rule.auth_method_types,
         "identity_group_ids": rule.identity_group_ids,
         "identity_entity_ids": rule.identity_entity_ids,
-        "namespace_id": "root",
-        "namespace_path": "",
+        "namespace_id": call.mount.namespace.id,
+        "namespace_path": call.mount.namespace.path,
     }))
 }
 
-fn list(_: &LoginEnforcementApi, _: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+fn list(_: &LoginEnforcementApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let mut key_info = Map::new();
-    for name in all_below(txn, &keys::mfa_enforcements())? {
-        if let Some(rule) = txn.get_json::<LoginEnforcement>(&keys::mfa_enforcement(&name))? {
-            key_info.insert(name, Value::Object(to_data(&rule)));
+    for name in all_below(txn, &keys::mfa_enforcements(&call.mount.namespace.id))? {
+        if let Some(rule) = txn.get_json::<LoginEnforcement>(&keys::mfa_enforcement(&call.mount.namespace.id, &name))? {
+            key_info.insert(name, Value::Object(to_data(call, &rule)));
         }
     }
     Ok(listing(key_info))
 }
 
 fn read(_: &LoginEnforcementApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let rule: Option<LoginEnforcement> = txn.get_json(&keys::mfa_enforcement(call.captures.get("name")))?;
-    Ok(rule.map_or_else(Reply::not_found, |rule| Reply::data(to_data(&rule))))
+    let rule: Option<LoginEnforcement> = txn.get_json(&keys::mfa_enforcement(&call.mount.namespace.id, call.captures.get("name")))?;
+    Ok(rule.map_or_else(Reply::not_found, |rule| Reply::data(to_data(call, &rule))))
 }
 
 fn delete(_: &LoginEnforcementApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    txn.delete(keys::mfa_enforcement(call.captures.get("name")));
+    txn.delete(keys::mfa_enforcement(&call.mount.namespace.id, call.captures.get("name")));
     Ok(Reply::empty())
 }
 
 fn write(api: &LoginEnforcementApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let (name, data) = (call.captures.get("name"), call.data());
-    let row = keys::mfa_enforcement(name);
+    let row = keys::mfa_enforcement(&call.mount.namespace.id, name);
     let mut rule: LoginEnforcement = txn.get_json(&row)?.unwrap_or_else(|| LoginEnforcement {
         id: random_uuid(call.mount.entropy.as_ref()),
         name: name.to_owned(),
@@ -114,7 +118,7 @@ fn write(api: &LoginEnforcementApi, call: &Call<'_>, txn: &mut Txn) -> Result<Re
         ));
     }
     for id in &rule.mfa_method_ids {
-        if !txn.exists(&keys::mfa_method(id))? {
+        if api.0.mfa.method(txn, &call.mount.namespace, id)?.is_none() {
             return Err(EngineError::invalid("one of the provided method ids doesn't exist"));
         }
     }
@@ -127,13 +131,17 @@ fn write(api: &LoginEnforcementApi, call: &Call<'_>, txn: &mut Txn) -> Result<Re
             return Err(EngineError::Invalid(format!("unknown auth method type {name:?}")));
         }
     }
+    // An id of another tenant gets the same error whether it exists or not.
+    let namespaces = api.0.mounts.namespaces()?;
+    let is_below =
+        |id: &str| namespaces.by_id(&NamespaceId::in_suffix(id)).is_some_and(|own| own.path.starts_with(&call.mount.namespace.path));
     for id in &rule.identity_group_ids {
-        if !txn.exists(&keys::group(id))? {
+        if !is_below(id) || !txn.exists(&keys::group(id))? {
             return Err(EngineError::Invalid(format!("invalid group ID {id:?}")));
         }
     }
     for id in &rule.identity_entity_ids {
-        if !txn.exists(&keys::entity(id))? {
+        if !is_below(id) || !txn.exists(&keys::entity(id))? {
             return Err(EngineError::Invalid(format!("invalid entity ID {id:?}")));
         }
     }

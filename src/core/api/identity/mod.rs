@@ -9,6 +9,10 @@ mod groups;
 mod lookup;
 mod mfa_enforcements;
 mod mfa_methods;
+mod mfa_providers;
+#[cfg(test)]
+mod mfa_tests;
+mod mfa_totp;
 pub mod oidc;
 #[cfg(test)]
 mod tests;
@@ -21,6 +25,7 @@ use crate::access::MountDirectory;
 use crate::access::MountInfo;
 use crate::access::identity::IdentityStore;
 use crate::access::identity::rows::{AliasRow, or_null};
+use crate::access::mfa::Mfa;
 use crate::access::policy::sanitize;
 use crate::base::SystemBackend;
 use crate::mounts::MountTable;
@@ -46,15 +51,17 @@ const ALIAS: &[Field] = &[
 ];
 
 /// Returns all APIs at `identity/`.
-pub fn areas(oidc: oidc::OidcApi, mounts: &Arc<MountTable>) -> Vec<Arc<dyn SystemBackend>> {
-    let api = IdentityApi { identities: oidc.identities.clone(), mounts: mounts.clone() };
+pub fn areas(oidc: oidc::OidcApi, mounts: &Arc<MountTable>, mfa: &Arc<Mfa>) -> Vec<Arc<dyn SystemBackend>> {
+    let api = IdentityApi { identities: oidc.identities.clone(), mounts: mounts.clone(), mfa: mfa.clone() };
     let mut areas: Vec<Arc<dyn SystemBackend>> = vec![
         Arc::new(entities::EntityApi(api.clone())),
         Arc::new(aliases::EntityAliasApi(api.clone())),
         Arc::new(groups::GroupApi(api.clone())),
         Arc::new(group_aliases::GroupAliasApi(api.clone())),
         Arc::new(lookup::LookupApi(api.clone())),
-        Arc::new(mfa_methods::MfaMethodApi),
+        Arc::new(mfa_totp::TotpMethodApi(api.clone())),
+        Arc::new(mfa_providers::ProviderMethodApi(api.clone())),
+        Arc::new(mfa_methods::MfaMethodApi(api.clone())),
         Arc::new(mfa_enforcements::LoginEnforcementApi(api)),
     ];
     areas.extend(oidc::areas(oidc));
@@ -66,6 +73,7 @@ pub fn areas(oidc: oidc::OidcApi, mounts: &Arc<MountTable>) -> Vec<Arc<dyn Syste
 pub struct IdentityApi {
     identities: Arc<IdentityStore>,
     mounts: Arc<MountTable>,
+    mfa: Arc<Mfa>,
 }
 
 impl IdentityApi {

@@ -22,15 +22,17 @@ impl Pipeline {
             Body::Login(grant) => self.login_entity(request, grant, &mut self.context.begin().map_err(|_| RequestError::Sealed)?).await?,
             _ => LoginEntity::default(),
         };
-        if let (Body::Login(grant), Some(entity)) = (&login.body, &entity) {
+        let mut probe = self.context.begin().map_err(|_| RequestError::Sealed)?;
+        let factor = self.second_factor(&mut probe, request, entity.as_deref()).await?;
+        if let (Body::Login(grant), Some(factor)) = (&login.body, &factor) {
             // The second factor is checked again with the token: here it only tells which passcodes are used.
-            let mut probe = self.context.begin().map_err(|_| RequestError::Sealed)?;
-            self.check_second_factor(&mut probe, request, grant, entity)?;
+            self.check_second_factor(&mut probe, request, grant, factor)?;
             self.use_passcodes(request.ctx, &mut probe).await?;
         }
+        drop(probe);
         let created = self.context.write(|txn| {
             let mut reply = login.clone();
-            let token = self.create_login_token(request, &mut reply, entity.as_deref(), txn)?;
+            let token = self.create_login_token(request, &mut reply, entity.as_deref(), factor.as_ref(), txn)?;
             let mut response = self.build_response(request, reply, token, txn)?;
             // Both clusters return warnings about the fields.
             let more: Vec<String> = done.warnings.iter().filter(|text| !response.warnings.contains(text)).cloned().collect();

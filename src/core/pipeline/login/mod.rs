@@ -18,7 +18,7 @@ use coffer_engine::{AuthInfo, Body, EngineError, Grant, Reply};
 
 pub(super) use entity::ADMIT;
 pub(super) use passcodes::USE_PASSCODES;
-use second_factor::AWAITS_VALIDATION;
+use second_factor::{AWAITS_VALIDATION, SecondFactor};
 
 /// Token of a login.
 #[derive(Debug)]
@@ -44,7 +44,8 @@ impl Pipeline {
             Body::Login(grant) => {
                 let entity = self.login_entity(request, grant, txn).await?;
                 reply.warnings.extend(entity.warning.map(str::to_owned));
-                self.create_login_token(request, reply, entity.resolved.as_deref(), txn)?
+                let factor = self.second_factor(txn, request, entity.resolved.as_deref()).await?;
+                self.create_login_token(request, reply, entity.resolved.as_deref(), factor.as_ref(), txn)?
             }
             _ => None,
         };
@@ -60,6 +61,7 @@ impl Pipeline {
         request: &AuthorizedRequest<'_>,
         reply: &mut Reply,
         entity: Option<&ResolvedEntity>,
+        factor: Option<&SecondFactor<'_>>,
         txn: &mut Txn,
     ) -> Result<Option<LoginToken>, EngineError> {
         if matches!(request.ctx.origin, RequestOrigin::Secondary { .. }) {
@@ -69,8 +71,8 @@ impl Pipeline {
         let mounted = &request.target.mounted;
         let token_type = TokenType::parse(&mounted.row.config.token_type).unwrap_or_default();
         let grant = Grant { kind: Some(token_type.resolve(grant.kind)), ..*grant };
-        let pending = match entity {
-            Some(entity) => self.check_second_factor(txn, request, &grant, entity)?,
+        let pending = match factor {
+            Some(factor) => self.check_second_factor(txn, request, &grant, factor)?,
             None => None,
         };
         self.clear_failed_logins(txn, request)?;

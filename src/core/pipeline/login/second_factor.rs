@@ -4,61 +4,83 @@ use serde_json::{Map, Value, json};
 
 use crate::access::MountDirectory;
 use crate::access::identity::ResolvedEntity;
-use crate::access::mfa::SubmittedCodes;
 use crate::access::mfa::pending::PendingMfaLogin;
-use crate::access::mfa::rows::{LoginEnforcement, TotpMethod};
-use crate::base::identity_keys as keys;
-use crate::pipeline::Pipeline;
+use crate::access::mfa::{Mfa, MfaLogin, SubmittedCodes, Verdicts, VisibleMethod};
 use crate::pipeline::permit::AuthorizedRequest;
+use crate::pipeline::{Pipeline, RequestOrigin};
 use coffer_barrier::Txn;
 use coffer_engine::{AuthInfo, EngineError, Grant, Request};
 use coffer_types::{Secret, object};
 
 const HEADER: &str = "x-vault-mfa";
+const NO_ENTITY: &str = "this login needs a second factor, but has no entity: the auth method names no user, or the primary is unreachable";
 
 /// Warning for a client that must validate its login.
 pub(super) const AWAITS_VALIDATION: &str = "A login request was issued that is subject to MFA validation. Please make sure to validate the login by \
                                 sending another request to mfa/validate endpoint.";
 
+/// Second factor that a login needs.
+pub(super) struct SecondFactor<'a> {
+    login: MfaLogin<'a>,
+    verdicts: Verdicts,
+}
+
 impl Pipeline {
-    /// Returns the `auth` block of a login that needs validation; `None` without enforcement, or with valid passcodes.
+    /// Returns the second factor that a login needs, after providers have verified the methods in its headers.
     ///
     /// # Errors
-    /// If a passcode is wrong.
+    /// If an enforcement applies to a login without an entity, or a provider is unreachable.
+    pub(super) async fn second_factor<'a>(
+        &self,
+        txn: &mut Txn,
+        request: &'a AuthorizedRequest<'_>,
+        entity: Option<&'a ResolvedEntity>,
+    ) -> Result<Option<SecondFactor<'a>>, EngineError> {
+        let (ctx, mount) = (request.ctx, &request.target.mounted.mount);
+        // The secondary issues the token, and checks the second factor.
+        if matches!(ctx.origin, RequestOrigin::Secondary { .. }) {
+            return Ok(None);
+        }
+        let Some(facts) = self.mounts.facts(mount.id.as_str()) else { return Ok(None) };
+        let entity = entity.map(|resolved| resolved.entity.as_ref());
+        let rules = self.mfa.matching_enforcements(&facts, entity)?;
+        if rules.is_empty() {
+            return Ok(None);
+        }
+        let entity = entity.ok_or_else(|| EngineError::Forbidden(NO_ENTITY.to_owned()))?;
+        let login = MfaLogin { namespace: &mount.namespace, entity, rules, submitted: submitted_codes(ctx.request) };
+        let verdicts = self.mfa.query_providers(txn, &login, ctx.request).await?;
+        Ok(Some(SecondFactor { login, verdicts }))
+    }
+
+    /// Returns the `auth` block of a login that needs validation; `None` if its headers satisfy all enforcements.
+    ///
+    /// # Errors
+    /// If a passcode is wrong, or a provider has refused the login.
     pub(super) fn check_second_factor(
         &self,
         txn: &mut Txn,
         request: &AuthorizedRequest<'_>,
         grant: &Grant,
-        entity: &ResolvedEntity,
+        SecondFactor { login, verdicts }: &SecondFactor<'_>,
     ) -> Result<Option<AuthInfo>, EngineError> {
         let (ctx, mount) = (request.ctx, &request.target.mounted.mount);
-        let Some(facts) = self.mounts.facts(mount.id.as_str()) else { return Ok(None) };
-        // Enforcements belong to the root namespace, and hold for its logins.
-        if !mount.namespace.is_root() {
-            return Ok(None);
-        }
-        let rules = self.mfa.matching_enforcements(&facts, entity)?;
-        if rules.is_empty() {
-            return Ok(None);
-        }
-        let codes = submitted_codes(ctx.request);
-        if !codes.is_empty() {
-            return match self.mfa.check(txn, &rules, &entity.entity.id, &codes, ctx.now) {
+        if !login.submitted.is_empty() {
+            return match self.mfa.check(txn, login, verdicts, ctx.now) {
                 Err(EngineError::Forbidden(reason)) => {
-                    tracing::info!(entity = entity.entity.id, reason, "invalid second factor");
+                    tracing::info!(entity = login.entity.id, reason, "invalid second factor");
                     Err(EngineError::Denied)
                 }
                 checked => checked.map(|()| None),
             };
         }
-        let constraints = constraints(txn, &rules)?;
+        let constraints = constraints(&self.mfa, txn, login)?;
         let pending = PendingMfaLogin {
             grant: grant.clone(),
             mount_id: mount.id.to_string(),
             path: ctx.request.path.to_string(),
-            entity: entity.entity.id.clone(),
-            rules,
+            entity: login.entity.id.clone(),
+            rules: login.rules.clone(),
         };
         let id = pending.store(&self.tokens, txn, mount, ctx.now)?;
         let fields = object(json!({
@@ -77,7 +99,7 @@ impl Pipeline {
     }
 }
 
-/// Parses the passcodes of a request: one header `METHOD:PASSCODE` for each method.
+/// Parses the passcodes of a request: one header `METHOD:PASSCODE` for each method, or `METHOD` for a push notification.
 fn submitted_codes(request: &Request) -> SubmittedCodes {
     let mut submitted = SubmittedCodes::new();
     for text in request.headers.get(HEADER).into_iter().flatten() {
@@ -89,15 +111,11 @@ fn submitted_codes(request: &Request) -> SubmittedCodes {
 }
 
 /// Returns the MFA methods of each enforcement, any of which is sufficient.
-fn constraints(txn: &mut Txn, rules: &[LoginEnforcement]) -> Result<Map<String, Value>, EngineError> {
+fn constraints(mfa: &Mfa, txn: &mut Txn, login: &MfaLogin<'_>) -> Result<Map<String, Value>, EngineError> {
     let mut constraints = Map::new();
-    for rule in rules {
-        let mut any = Vec::new();
-        for id in &rule.mfa_method_ids {
-            if let Some(method) = txn.get_json::<TotpMethod>(&keys::mfa_method(id))? {
-                any.push(json!({ "type": "totp", "id": method.id, "uses_passcode": true, "name": method.name }));
-            }
-        }
+    for rule in &login.rules {
+        let describe = |VisibleMethod { method, .. }: &VisibleMethod| json!({ "type": method.kind(), "id": method.id(), "uses_passcode": method.uses_passcode(), "name": method.name() });
+        let any: Vec<Value> = mfa.methods_of(txn, login.namespace, rule)?.iter().map(describe).collect();
         constraints.insert(rule.name.clone(), json!({ "any": any }));
     }
     Ok(constraints)

@@ -68,7 +68,7 @@ async fn each_namespace_has_mounts_of_its_own() {
     assert_eq!(kinds, [("cubbyhole/", "ns_cubbyhole"), ("identity/", "ns_identity"), ("kv/", "kv"), ("sys/", "ns_system")]);
     assert_eq!(test.data(Read, "team/sys/auth", Value::Null).await["token/"]["type"], "ns_token");
     assert!(test.data(Read, "sys/mounts", Value::Null).await.get("team/kv/").is_none());
-    for path in ["team/sys/audit", "team/sys/storage/raft/configuration", "team/identity/mfa/method"] {
+    for path in ["team/sys/audit", "team/sys/storage/raft/configuration", "team/sys/host-info"] {
         let found = test.call(Read, path, Value::Null).await;
         assert!(
             matches!(&found, Err(RequestError::Engine(EngineError::NotFound(text))) if text == "unsupported path"),

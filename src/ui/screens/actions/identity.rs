@@ -22,7 +22,7 @@ struct IdentityObject {
     page: &'static str,
 }
 
-const OBJECTS: [IdentityObject; 6] = [
+const OBJECTS: [IdentityObject; 8] = [
     IdentityObject { name: "entity", with_article: "an entity", create_path: "entity", path: "entity/id/:id", page: "entities" },
     IdentityObject { name: "group", with_article: "a group", create_path: "group", path: "group/id/:id", page: "groups" },
     IdentityObject { name: "alias", with_article: "an alias", create_path: "entity-alias", path: "entity-alias/id/:id", page: "entities" },
@@ -41,6 +41,20 @@ const OBJECTS: [IdentityObject; 6] = [
         page: "factors",
     },
     IdentityObject {
+        name: "duo",
+        with_article: "a Duo method",
+        create_path: "mfa/method/duo",
+        path: "mfa/method/duo/:method_id",
+        page: "factors",
+    },
+    IdentityObject {
+        name: "okta",
+        with_article: "an Okta method",
+        create_path: "mfa/method/okta",
+        path: "mfa/method/okta/:method_id",
+        page: "factors",
+    },
+    IdentityObject {
         name: "rule",
         with_article: "which logins need a second factor",
         create_path: "mfa/login-enforcement/:name",
@@ -50,7 +64,7 @@ const OBJECTS: [IdentityObject; 6] = [
 ];
 
 /// Fields without an input: older names, path parameters, and fields that the screen shows elsewhere.
-const HIDDEN_FIELDS: &[&str] = &["id", "entity_id", "member_entity_ids", "member_group_ids"];
+const HIDDEN_FIELDS: &[&str] = &["id", "entity_id", "member_entity_ids", "member_group_ids", "production"];
 
 /// Returns the auth methods by accessor.
 async fn methods(ctx: &PageContext<'_>) -> InputKind {
@@ -61,16 +75,16 @@ async fn methods(ctx: &PageContext<'_>) -> InputKind {
     if known.is_empty() { InputKind::Line } else { choices(&known) }
 }
 
-/// Returns the ids of the second factors with their labels.
-async fn factors(ctx: &PageContext<'_>) -> Vec<(String, String)> {
-    let response = ctx.call_api(&ApiCall::list("identity/mfa/method/totp")).await.unwrap_or_default();
+/// Returns the ids of the second factors that `path` lists, with their labels.
+async fn factors(ctx: &PageContext<'_>, path: &str) -> Vec<(String, String)> {
+    let response = ctx.call_api(&ApiCall::list(path)).await.unwrap_or_default();
     let all = response["data"]["key_info"].as_object().into_iter().flatten();
     let name = |id: &str, about: &Value| about["name"].as_str().filter(|name| !name.is_empty()).unwrap_or(id).to_owned();
     all.map(|(id, about)| (id.clone(), name(id, about))).collect()
 }
 
 async fn factor(ctx: &PageContext<'_>) -> Input {
-    let known = factors(ctx).await;
+    let known = factors(ctx, "identity/mfa/method/totp").await;
     let known: Vec<(&str, &str)> = known.iter().map(|(id, name)| (id.as_str(), name.as_str())).collect();
     let kind = if known.is_empty() { InputKind::Line } else { choices(&known) };
     Input::new("method_id", "Second factor", kind).required()
@@ -92,6 +106,7 @@ async fn declared(ctx: &PageContext<'_>, pattern: &str, stored: &Map<String, Val
                     ("external", "external: an auth method manages the members"),
                 ])
             }
+            "secret_key" | "api_token" => (input.kind, input.is_required) = (InputKind::Secret, true),
             "canonical_id" => input.kind = InputKind::Hidden,
             "mount_accessor" => (input.label, input.help, input.kind) = ("Auth method".into(), "".into(), methods(ctx).await),
             "auth_method_accessors" => input.help = "Require a second factor for logins at these auth methods.".into(),
@@ -101,7 +116,11 @@ async fn declared(ctx: &PageContext<'_>, pattern: &str, stored: &Map<String, Val
             "identity_group_ids" => input.help = "Require a second factor for members of these groups.".into(),
             "identity_entity_ids" => input.help = "Require a second factor for these entities.".into(),
             "mfa_method_ids" if stored.is_empty() => {
-                input.value = factors(ctx).await.into_iter().map(|(id, _)| id).collect::<Vec<_>>().join("\n");
+                let mut ids = Vec::new();
+                for kind in ["totp", "duo", "okta"] {
+                    ids.extend(factors(ctx, &format!("identity/mfa/method/{kind}")).await.into_iter().map(|(id, _)| id));
+                }
+                input.value = ids.join("\n");
             }
             _ => {}
         }
@@ -109,7 +128,9 @@ async fn declared(ctx: &PageContext<'_>, pattern: &str, stored: &Map<String, Val
         let has = stored.get(input.name.as_ref()).or_else(|| stored.get("name").filter(|_| input.name == "method_name"));
         if let Some(has) = has.filter(|has| !has.is_null()) {
             let text = Input::text_of(&input.kind, has);
-            input = input.stored(text);
+            // A write replaces all settings of a provider, so the form sends unchanged ones too.
+            let is_replaced = pattern.starts_with("mfa/method/") && !pattern.starts_with("mfa/method/totp");
+            input = if is_replaced { input.value(text) } else { input.stored(text) };
         }
         inputs.push(input);
     }

@@ -7,7 +7,9 @@ use crate::call::ApiCall;
 use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome};
 use crate::parts;
 
-const METHODS: &str = "identity/mfa/method/totp";
+const METHODS: &str = "identity/mfa/method";
+/// Types of methods: name in the API, end of the form ids, and label of the button that adds one.
+const TYPES: [(&str, &str, &str); 3] = [("totp", "factor", "Add a second factor"), ("duo", "duo", "Add Duo"), ("okta", "okta", "Add Okta")];
 const RULES: &str = "identity/mfa/login-enforcement";
 const GENERATE: &str = "identity/mfa/method/totp/generate";
 
@@ -16,9 +18,11 @@ const GENERATE: &str = "identity/mfa/method/totp/generate";
 /// # Errors
 /// If the API returns an error.
 pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
-    let (methods, rules) = (format!("{METHODS}/"), format!("{RULES}/"));
-    let (one_method, one_rule) = (format!("{METHODS}/x"), format!("{RULES}/x"));
-    let rights = ctx.rights(&[&methods, &rules, METHODS, GENERATE, &one_method, &one_rule]).await;
+    let (rules, one_rule) = (format!("{RULES}/"), format!("{RULES}/x"));
+    let of_type = |kind: &str, rest: &str| format!("{METHODS}/{kind}{rest}");
+    let of_types: Vec<String> = TYPES.iter().flat_map(|(kind, ..)| ["", "/", "/x"].map(|rest| of_type(kind, rest))).collect();
+    let paths: Vec<&str> = of_types.iter().map(String::as_str).chain([rules.as_str(), one_rule.as_str(), GENERATE]).collect();
+    let rights = ctx.rights(&paths).await;
     let (mut rows, mut wants): (Vec<Vec<Markup>>, Vec<Vec<Markup>>) = Default::default();
     let actions = |kind: &str, at: &str, parameter: (&str, &str), name: &str| {
         html! { span.row-actions {
@@ -26,14 +30,22 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
             @if rights.may("delete", at) { a.danger href=(form(&format!("delete-{kind}"), &[parameter, ("called", name)])) aria-label=(format!("Delete {name}")) { "Delete" } }
         } }
     };
-    if rights.may("list", &methods) {
-        for (id, about) in all(ctx, METHODS).await? {
+    for (kind, form_id, _) in TYPES {
+        if !rights.may("list", &of_type(kind, "/")) {
+            continue;
+        }
+        for (id, about) in all(ctx, &of_type(kind, "")).await? {
+            let is_inherited = text(&about, "namespace_path") != ctx.namespace;
             let name = Some(text(&about, "name")).filter(|name| !name.is_empty()).unwrap_or(&id);
             rows.push(vec![
                 html! { (name) },
-                html! { (text(&about, "issuer")) },
+                html! { (kind) " " span.faint { (text(&about, "issuer")) (text(&about, "api_hostname")) (text(&about, "org_name")) } },
                 html! { code { (id) } },
-                actions("factor", &one_method, ("method_id", &id), name),
+                if is_inherited {
+                    html! { span.faint { "From a namespace above" } }
+                } else {
+                    actions(form_id, &of_type(kind, "/x"), ("method_id", &id), name)
+                },
             ]);
         }
     }
@@ -50,11 +62,13 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         }
     }
     let body = html! {
-        (access::tabs(ctx, "Second factors"))
+        (access::tabs("Second factors"))
         (parts::card("What gives codes", html! {
-            @if rows.is_empty() { p.faint { "No second factor is configured, so logins cannot require codes." } } @else { (parts::table("Second factors", &["Name", "Issuer", "ID", "Actions"], &rows)) }
+            @if rows.is_empty() { p.faint { "No second factor is configured, so logins cannot require codes." } } @else { (parts::table("Second factors", &["Name", "Type", "ID", "Actions"], &rows)) }
             div.actions {
-                @if rights.may_write(METHODS) { (parts::button(&form("create-factor", &[]), "Add a second factor")) }
+                @for (kind, form_id, label) in TYPES {
+                    @if rights.may_write(&of_type(kind, "")) { (parts::button(&form(&format!("create-{form_id}"), &[]), label)) }
+                }
                 @if rights.may_write(GENERATE) { (parts::button(&form("own-factor", &[]), "Set up my phone")) }
             }
         }))

@@ -120,7 +120,7 @@ pub async fn show(ctx: &PageContext<'_>, objects: &IdentityList, id: &str) -> Re
     let call = ApiCall::list(folder.trim_end_matches('/'));
     let entries = if may_list { all(ctx, &call.path).await? } else { Vec::new() };
     let body = html! {
-        (access::tabs(ctx, objects.title))
+        (access::tabs(objects.title))
         @if let Some(error_text) = error_text { (parts::notice(StatusStyle::Bad, html! { (error_text) })) }
         form.find method="get" role="search" {
             label.unseen for="name" { "Name" }

@@ -18,19 +18,45 @@ struct MfaMethod {
     name: String,
     /// Whether this method is required, without an alternative.
     is_needed: bool,
+    /// Whether the method sends a push notification if the user enters no passcode.
+    has_push: bool,
+}
+
+fn has_push(method: &Value) -> bool {
+    method["uses_passcode"] == false
+}
+
+/// Returns the methods of each enforcement, any of which is sufficient.
+fn alternatives(requirement: &Value) -> impl Iterator<Item = &[Value]> {
+    let rules = requirement["mfa_constraints"].as_object().into_iter().flat_map(Map::values);
+    rules.map(|rule| rule["any"].as_array().map(Vec::as_slice).unwrap_or_default())
+}
+
+/// Requests a push notification for each enforcement that no passcode in `payload` is for.
+fn add_pushes(requirement: &Value, payload: &mut Map<String, Value>) {
+    let id = |method: &Value| method["id"].as_str().unwrap_or_default().to_owned();
+    for any in alternatives(requirement) {
+        if !any.iter().any(|method| payload.contains_key(&id(method))) {
+            payload.extend(any.iter().find(|method| has_push(method)).map(|method| (id(method), json!([]))));
+        }
+    }
 }
 
 /// Returns the MFA methods that a login requires, without duplicates from multiple enforcements.
 fn factors(requirement: &Value) -> Vec<MfaMethod> {
     let mut factors_found: Vec<MfaMethod> = Vec::new();
-    for rule in requirement["mfa_constraints"].as_object().into_iter().flat_map(Map::values) {
-        let any = rule["any"].as_array().map(Vec::as_slice).unwrap_or_default();
+    for any in alternatives(requirement) {
         for method in any {
             let Some(id) = method["id"].as_str() else { continue };
             let name = method["name"].as_str().filter(|name| !name.is_empty()).unwrap_or("your telephone");
             match factors_found.iter_mut().find(|factor| factor.id == id) {
                 Some(existing) => existing.is_needed |= any.len() == 1,
-                None => factors_found.push(MfaMethod { id: id.to_owned(), name: name.to_owned(), is_needed: any.len() == 1 }),
+                None => factors_found.push(MfaMethod {
+                    id: id.to_owned(),
+                    name: name.to_owned(),
+                    is_needed: any.len() == 1,
+                    has_push: has_push(method),
+                }),
             }
         }
     }
@@ -52,7 +78,8 @@ pub fn ask(ctx: &PageContext<'_>, requirement: &Value, to: &str, error: Option<&
                     @let id = format!("code-{at}");
                     div.field {
                         label for=(id) { "Passcode of " (factor.name) }
-                        input type="text" inputmode="numeric" autocomplete="one-time-code" id=(id) name=(format!("{CODE}{}", factor.id)) required[factor.is_needed] autofocus[at == 0];
+                        input type="text" inputmode="numeric" autocomplete="one-time-code" id=(id) name=(format!("{CODE}{}", factor.id)) required[factor.is_needed && !factor.has_push] autofocus[at == 0];
+                        @if factor.has_push { p.help { "Leave it empty to get a push notification, and approve that on your phone." } }
                     }
                 }
                 div.actions { button.button.main type="submit" { "Verify" } a.button href=(url("/ui/sign-in", &[("to", to)])) { "Start over" } }
@@ -74,7 +101,8 @@ pub async fn show(ctx: &PageContext<'_>) -> ScreenOutcome {
         let code: String = typed.split_whitespace().collect();
         Some((name.strip_prefix(CODE)?.to_owned(), json!([code]))).filter(|_| !code.is_empty())
     });
-    let codes: Map<String, Value> = codes.collect();
+    let mut codes: Map<String, Value> = codes.collect();
+    add_pushes(&requirement_json, &mut codes);
     if codes.is_empty() {
         return again(ApiError::because("the passcode is missing"));
     }
@@ -97,5 +125,16 @@ mod tests {
         let factors_found: Vec<_> = factors(&requirement_json).into_iter().map(|factor| (factor.id, factor.is_needed)).collect();
         assert_eq!(factors_found, [("phone".to_owned(), true), ("key".to_owned(), false)]);
         assert_eq!(factors(&Value::Null), []);
+    }
+
+    #[test]
+    fn a_push_notification_replaces_a_missing_passcode() {
+        let any = json!([{ "id": "phone", "uses_passcode": true }, { "id": "duo", "uses_passcode": false }]);
+        let requirement = json!({ "mfa_constraints": { "a": { "any": any } } });
+        for (entered, expected) in [(json!({}), json!({ "duo": [] })), (json!({ "phone": ["1"] }), json!({ "phone": ["1"] }))] {
+            let mut payload = coffer_types::object(entered);
+            add_pushes(&requirement, &mut payload);
+            assert_eq!(Value::Object(payload), expected);
+        }
     }
 }

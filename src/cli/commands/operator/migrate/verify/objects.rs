@@ -66,6 +66,10 @@ const OF_NAMESPACE: &[Objects] = &[
     ("auth/token/roles", "auth/token/roles/"),
     ("identity/entity/id", "identity/entity/id/"),
     ("identity/group/id", "identity/group/id/"),
+    ("identity/mfa/method/duo", "identity/mfa/method/duo/"),
+    ("identity/mfa/method/okta", "identity/mfa/method/okta/"),
+    ("identity/mfa/method/totp", "identity/mfa/method/totp/"),
+    ("identity/mfa/login-enforcement", "identity/mfa/login-enforcement/"),
     ("", "identity/oidc/config"),
     ("identity/oidc/key", "identity/oidc/key/"),
     ("identity/oidc/role", "identity/oidc/role/"),
@@ -81,8 +85,6 @@ const OF_ROOT: &[Objects] = &[
     ("", "sys/quotas/config"),
     ("sys/config/auditing/request-headers", "sys/config/auditing/request-headers/"),
     ("sys/config/ui/headers", "sys/config/ui/headers/"),
-    ("identity/mfa/method/totp", "identity/mfa/method/totp/"),
-    ("identity/mfa/login-enforcement", "identity/mfa/login-enforcement/"),
 ];
 
 /// Compares the objects of a mount. `path` has the final slash; that of an auth method begins with `auth/`.
