@@ -1,4 +1,4 @@
-//! Sends each record to every enabled audit device. Requests fail closed: if no device accepts the record, they are rejected.
+//! Sends each record to the audit devices that select it. Requests fail closed: if none of them accepts the record, they are rejected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Instant;
 use arc_swap::ArcSwap;
 use futures::future::join_all;
 
-use super::{AuditError, Device, Event, Phase, metrics};
+use super::{AuditError, Device, Event, Phase, Selection, metrics};
 
 /// Devices by path, such as `file/`.
 pub type DeviceMap = Arc<BTreeMap<String, Device>>;
@@ -17,7 +17,7 @@ pub type DeviceMap = Arc<BTreeMap<String, Device>>;
 pub struct AuditHealth {
     /// The failed devices by path, with their errors.
     pub failing: BTreeMap<String, String>,
-    /// Reports whether all devices have failed: then requests are refused.
+    /// Reports whether all devices have failed, apart from those with a filter: then requests are refused.
     pub is_total: bool,
 }
 
@@ -59,7 +59,10 @@ impl Broker {
         let devices = self.0.load();
         let failing = devices.iter().filter_map(|(path, device)| Some((path.clone(), device.last_error()?.to_string())));
         let failing: BTreeMap<_, _> = failing.collect();
-        AuditHealth { is_total: !failing.is_empty() && failing.len() == devices.len(), failing }
+        let has_filter = |device: &Device| matches!(*device.selection, Selection::Filter(_));
+        let are_all_filtered = devices.values().all(has_filter);
+        let mut needed = devices.iter().filter(|(_, device)| are_all_filtered || !has_filter(device));
+        AuditHealth { is_total: !failing.is_empty() && needed.all(|(path, _)| failing.contains_key(path)), failing }
     }
 
     /// Paths of all devices.
@@ -88,23 +91,35 @@ impl Broker {
     }
 }
 
-/// Writes the record of `event` to all of `devices`. Without devices, nothing is logged or refused.
+/// Writes the record of `event` to the `devices` that select it, and to the fallback if none of them has written it. Without such
+/// devices, nothing is logged or refused.
 ///
 /// # Errors
-/// If there are devices and all of them failed.
+/// If there are such devices and all of them failed.
 pub async fn log(devices: &DeviceMap, event: &Event<'_>) -> Result<(), AuditError> {
     if devices.is_empty() {
         return Ok(());
     }
     let began = Instant::now();
-    let writes = devices.iter().map(async |(path, device)| device.record(path, event).await.is_ok());
-    let taken = join_all(writes).await;
+    let mut taken = write(devices, event, |selection| selection.includes(event)).await;
+    if !taken.contains(&true) {
+        taken.extend(write(devices, event, |selection| matches!(selection, Selection::Fallback)).await);
+    }
     let name = if event.phase == Phase::Request { metrics::LOG_REQUEST } else { metrics::LOG_RESPONSE };
     ::metrics::histogram!(name).record(began.elapsed().as_secs_f64() * 1000.0);
-    if taken.into_iter().any(|is_taken| is_taken) {
+    if taken.is_empty() || taken.contains(&true) {
         return Ok(());
     }
     let counter = if event.phase == Phase::Request { metrics::LOG_REQUEST_FAILURE } else { metrics::LOG_RESPONSE_FAILURE };
     ::metrics::counter!(counter).increment(1);
     Err(AuditError::NobodyTookIt)
+}
+
+/// Writes a record to the chosen devices, and reports for each whether it has accepted the record.
+async fn write(devices: &DeviceMap, event: &Event<'_>, is_chosen: impl Fn(&Selection) -> bool) -> Vec<bool> {
+    let mut writes = Vec::new();
+    for (path, device) in devices.iter().filter(|(_, device)| is_chosen(&device.selection)) {
+        writes.push(async move { device.record(path, event).await.is_ok() });
+    }
+    join_all(writes).await
 }

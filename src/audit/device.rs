@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 
 use super::line::render;
-use super::{AuditDevice, AuditError, Event, Hasher};
+use super::{AuditDevice, AuditError, Event, Hasher, Selection};
 
 /// How long a device may take to write a record. One that hangs delays all requests once for this time; from then on only [`Device::retry`]
 /// uses it.
@@ -19,6 +19,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Device {
     /// Hashes values with the device's own key.
     pub hasher: Hasher,
+    /// Records that the device gets.
+    pub(super) selection: Arc<Selection>,
     writer: Arc<dyn AuditDevice>,
     /// The error of the last record; `None` if it was written.
     trouble: Arc<ArcSwapOption<AuditError>>,
@@ -27,12 +29,18 @@ pub struct Device {
 impl Device {
     /// An open device. `hasher` has the device's key.
     pub fn new(hasher: Hasher, writer: Arc<dyn AuditDevice>) -> Self {
-        Self { hasher, writer, trouble: Arc::default() }
+        Self { hasher, selection: Arc::default(), writer, trouble: Arc::default() }
     }
 
     /// A device that could not be opened because of `problem`.
     pub fn new_failing(hasher: Hasher, writer: Arc<dyn AuditDevice>, problem: AuditError) -> Self {
         Self { trouble: Arc::new(ArcSwapOption::from_pointee(problem)), ..Self::new(hasher, writer) }
+    }
+
+    /// Limits the records that the device gets.
+    #[must_use]
+    pub fn with_selection(self, selection: Selection) -> Self {
+        Self { selection: Arc::new(selection), ..self }
     }
 
     /// The error of the last record, if it wasn't written.

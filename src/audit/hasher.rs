@@ -25,12 +25,7 @@ impl Options {
     /// If one is invalid or not supported on purpose: formats other than JSON, and prefixes, which have let a device write bytes of an
     /// attacker's choice.
     pub fn parse(options: &BTreeMap<String, String>) -> Result<Self, AuditError> {
-        let flag = |name: &str, default: bool| match options.get(name).map(|text| text.trim().to_ascii_lowercase()) {
-            None => Ok(default),
-            Some(text) if ["true", "1", "t"].contains(&text.as_str()) => Ok(true),
-            Some(text) if ["false", "0", "f", ""].contains(&text.as_str()) => Ok(false),
-            Some(_) => Err(AuditError::Options(format!("option {name} must be true or false"))),
-        };
+        let flag = |name: &str, default: bool| super::flag(options, name, default);
         if options.get("format").is_some_and(|format| !format.is_empty() && format != "json") {
             return Err(AuditError::Options("option format must be json".to_owned()));
         }

@@ -1,6 +1,6 @@
 //! Audit: a record of each request before it runs, and of each response before the client receives it.
 //!
-//! If there are devices, at least one must accept each record, or the request is refused ([`Broker`]). Values are replaced by keyed hashes,
+//! If there are devices, at least one of those that select a record must accept it, or the request is refused ([`Broker`]). Values are replaced by keyed hashes,
 //! so that records can be compared without revealing them; each device has its own key.
 //!
 //! Not here: the table of enabled devices (`core::audit`), authorization.
@@ -9,6 +9,7 @@ mod broker;
 mod device;
 mod event;
 mod file;
+mod filter;
 mod hasher;
 mod last_resort;
 mod line;
@@ -27,6 +28,7 @@ use bytes::Bytes;
 pub use broker::{AuditHealth, Broker, DeviceMap, log};
 pub use device::Device;
 pub use event::{AuditWrapInfo, Event, IssuedToken, Phase, PolicyDecision, RequestMount, ResponseInfo, TokenInfo};
+pub use filter::{Filter, Selection};
 pub use hasher::{Hasher, Options};
 pub use last_resort::LastResort;
 pub use metrics::show_devices;
@@ -80,6 +82,16 @@ pub struct AuditDeviceKind {
 
 /// All types of devices.
 pub static ALL: &[&AuditDeviceKind] = &[&file::KIND, &socket::KIND, &syslog::KIND];
+
+/// A boolean option.
+fn flag(options: &BTreeMap<String, String>, name: &str, default: bool) -> Result<bool, AuditError> {
+    match options.get(name).map(|text| text.trim().to_ascii_lowercase()) {
+        None => Ok(default),
+        Some(text) if ["true", "1", "t"].contains(&text.as_str()) => Ok(true),
+        Some(text) if ["false", "0", "f", ""].contains(&text.as_str()) => Ok(false),
+        Some(_) => Err(AuditError::Options(format!("option {name} must be true or false"))),
+    }
+}
 
 /// An option, unless it is missing or blank.
 fn option<'o>(options: &'o BTreeMap<String, String>, name: &str) -> Option<&'o str> {

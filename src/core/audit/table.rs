@@ -266,9 +266,9 @@ fn hasher(row: &AuditRow) -> Result<Hasher, AuditError> {
 }
 
 fn open(kinds: &'static [&'static audit::AuditDeviceKind], row: &AuditRow) -> Result<Device, AuditError> {
-    let (hasher, place) = (hasher(row)?, row.clone());
+    let (hasher, selection, place) = (hasher(row)?, audit::Selection::parse(&row.options)?, row.clone());
     let writer = run_with_timeout(OPEN_MAX, move || open_writer(kinds, &place)).unwrap_or(Err(AuditError::Hangs));
-    Ok(Device::new(hasher, writer?))
+    Ok(Device::new(hasher, writer?).with_selection(selection))
 }
 
 fn open_writer(kinds: &[&audit::AuditDeviceKind], row: &AuditRow) -> Result<Arc<dyn AuditDevice>, AuditError> {
@@ -278,12 +278,13 @@ fn open_writer(kinds: &[&audit::AuditDeviceKind], row: &AuditRow) -> Result<Arc<
     }
 }
 
-/// Creates a failed device that is opened again at each retry. Without a valid HMAC key, it is never opened.
+/// Creates a failed device that is opened again at each retry. Without a valid HMAC key or filter, it is never opened.
 fn late(kinds: &'static [&'static audit::AuditDeviceKind], row: AuditRow, problem: AuditError) -> Device {
     let strict = audit::Options { log_raw: false, hmac_accessor: true, elide_list_responses: false };
     let hashes = hasher(&row).unwrap_or_else(|_| Hasher::new(&[0; 32], strict));
-    let open = move || hasher(&row).and_then(|_| open_writer(kinds, &row));
-    Device::new_failing(hashes, Arc::new(RetryOpen::new(problem.clone(), open)), problem)
+    let selection = audit::Selection::parse(&row.options).unwrap_or_default();
+    let open = move || hasher(&row).and(audit::Selection::parse(&row.options)).and_then(|_| open_writer(kinds, &row));
+    Device::new_failing(hashes, Arc::new(RetryOpen::new(problem.clone(), open)), problem).with_selection(selection)
 }
 
 #[cfg(test)]
