@@ -117,6 +117,8 @@ pub struct Event<'a> {
     pub operation: Operation,
     /// The caller.
     pub caller: &'a Caller,
+    /// Path of the caller's namespace; empty for root.
+    pub caller_namespace: &'a str,
     /// The caller's token; `None` if the request needs none.
     pub shown: Option<TokenInfo<'a>>,
     /// The client that the request counts for: an entity, or a set of policies; empty for none.
@@ -151,6 +153,7 @@ impl<'a> Event<'a> {
             headers,
             operation,
             caller,
+            caller_namespace: "",
             shown: None,
             client_id: "",
             verdict: None,

@@ -115,7 +115,10 @@ fn auth(event: &Event<'_>, hasher: &Hasher) -> Map<String, Value> {
             let mut results = Fields::new();
             results.add("allowed", true);
             let namespace = &event.caller.namespace;
-            let policy = |name: &String| json!({"name": name, "namespace_id": namespace, "type": "acl"});
+            let policy = |name: &String| match event.caller_namespace {
+                "" => json!({"name": name, "namespace_id": namespace, "type": "acl"}),
+                path => json!({"name": name, "namespace_id": namespace, "namespace_path": path, "type": "acl"}),
+            };
             results.add("granting_policies", granting.iter().map(policy).collect::<Vec<_>>());
             auth.add("policy_results", results.0);
         }

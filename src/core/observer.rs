@@ -74,13 +74,13 @@ mod tests {
     use std::sync::Mutex;
 
     use super::*;
+    use crate::access::MountInfo;
     use crate::access::identity::rows::EntityRow;
     use crate::access::mfa::rows::LoginEnforcement;
     use crate::access::password_policy::StoredPasswordPolicy;
     use crate::access::policy::cache::StoredPolicy;
     use crate::access::quota::rules::QuotaConfig;
     use crate::access::token::TokenEntry;
-    use crate::access::MountInfo;
     use crate::audit::AuditRow;
     use crate::base::cluster_identity::ClusterIdentity;
     use crate::base::{CacheRegistry, NamespaceRow, identity_keys, keys};

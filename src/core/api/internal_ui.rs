@@ -87,7 +87,7 @@ impl InternalUiApi {
         let (acl, namespaces, own) = (self.policies.acl_for_caller(call.caller)?, self.mounts.namespaces()?, &call.mount.namespace);
         let children = namespaces.below(&own.path).map(|entry| &entry.namespace).filter(|child| own.is_parent_of(child));
         let keys: Vec<&str> = children.filter(|child| acl.reaches(&child.path)).map(|child| own.relative(&child.path)).collect();
-        Ok(Reply::json(json!({ "keys": keys })))
+        Ok(Reply::json(if keys.is_empty() { json!({}) } else { json!({ "keys": keys }) }))
     }
 
     fn preflight(&self, call: &Call<'_>) -> Result<Reply, EngineError> {

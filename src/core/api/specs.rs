@@ -15,6 +15,7 @@ use coffer_barrier::Txn;
 use coffer_engine::Operation::{Read, Update};
 use coffer_engine::openapi::{Document, RouteBase};
 use coffer_engine::{Access, Body, Call, EngineError, Field, FieldType, Fields, MountClass, RawBody, Reply, WriteScope};
+use coffer_types::is_in_namespaces;
 use coffer_types::limits::DESCRIBED_MOUNTS_MAX;
 
 /// `sys/internal/specs`.
@@ -68,10 +69,13 @@ impl SpecsApi {
         let endpoints = self.endpoints.upgrade().ok_or_else(|| EngineError::Internal("the core has stopped".to_owned()))?;
         let router = self.mounts.router().map_err(|error| EngineError::Internal(error.to_string()))?;
         let mut document = Document::default();
-        let mut listed =
-            router.in_namespace(&call.mount.namespace.id).filter(|mounted| !caller.policies.is_empty() && acl.reaches(&mounted.mount.path));
+        let namespace = &call.mount.namespace;
+        let mounts = self.mounts.built_ins_of(namespace).map(Arc::new).chain(router.in_namespace(&namespace.id).cloned());
+        let mut listed = mounts.filter(|mounted| !caller.policies.is_empty() && acl.reaches(&mounted.mount.path));
         for mounted in listed.by_ref().take(DESCRIBED_MOUNTS_MAX) {
-            document.add(&route_base(mounted, is_generic), &endpoints.routes(&mounted.opened));
+            let mut routes = endpoints.routes(&mounted.opened);
+            routes.retain(|route| namespace.is_root() || is_in_namespaces(&[mounted.mount.local_path(), route.pattern].concat()));
+            document.add(&route_base(&mounted, is_generic), &routes);
         }
         Ok(document.finish(if listed.next().is_some() { " The document omits further mounts." } else { "" }))
     }

@@ -20,6 +20,14 @@ impl Response {
     }
 }
 
+impl Envelope<'_> {
+    /// Returns the path without the namespaces in front of `sys/`. No namespace is called `sys`.
+    fn path_in_namespace(&self) -> &str {
+        let is_prefixed = self.response.mount_type == "ns_system" && !self.path.starts_with("sys/");
+        is_prefixed.then(|| self.path.find("/sys/")).flatten().map_or(self.path, |slash| &self.path[slash + 1..])
+    }
+}
+
 impl Serialize for Envelope<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let response = self.response;
@@ -35,7 +43,7 @@ impl Serialize for Envelope<'_> {
         out.serialize_entry("warnings", &Some(&response.warnings).filter(|warnings| !warnings.is_empty()))?;
         out.serialize_entry("auth", &response.auth.as_ref().filter(|_| !is_wrapped).map(AuthFields))?;
         out.serialize_entry("mount_type", &response.mount_type)?;
-        if let Some(data) = data.filter(|_| is_mirrored(self.path)) {
+        if let Some(data) = data.filter(|_| is_mirrored(self.path_in_namespace())) {
             for (key, value) in data.iter().filter(|(key, _)| !FIELDS.contains(&key.as_str())) {
                 out.serialize_entry(key, value)?;
             }

@@ -142,9 +142,12 @@ impl Sweeper {
                 gone.insert(id, txn.get_json(&key)?.unwrap_or_default());
             }
         }
+        // A namespace whose cleanup fails must not delay the others.
+        let mut result = Ok(());
         for (id, path) in gone {
-            self.sweep_namespace(&Namespace { id, path }).await?;
+            result = result.and(self.sweep_namespace(&Namespace { id, path }).await);
         }
+        result?;
         *known = Some(present);
         Ok(())
     }

@@ -156,6 +156,10 @@ impl<'r> AuditTrail<'r> {
             RequestError::Denied if self.ctx.request.token.is_none() => error.to_string(),
             _ => (self.pipeline.error_status)(&error).1.join("; "),
         };
+        // A request to a locked namespace is rejected before it is routed.
+        if let (None, Ok(namespaces)) = (&self.mounted, self.pipeline.context.namespaces()) {
+            self.namespace = namespaces.of_path(self.ctx.request.path.as_str()).clone();
+        }
         // Record the request too: every probe must be visible.
         if !self.is_logged && self.log(Phase::Request, Some(&text), None).await.is_err() {
             return RequestError::Audit;
@@ -186,6 +190,7 @@ impl<'r> AuditTrail<'r> {
             plain_request_keys: mounted.row.config.list("audit_non_hmac_request_keys"),
             plain_response_keys: mounted.row.config.list("audit_non_hmac_response_keys"),
         });
+        let namespaces = self.pipeline.context.namespaces().unwrap_or_default();
         let event = Event {
             phase,
             time: self.pipeline.context.now(),
@@ -194,6 +199,7 @@ impl<'r> AuditTrail<'r> {
             headers: &self.pipeline.settings.audited_headers(),
             operation: self.operation,
             caller: &self.caller,
+            caller_namespace: namespaces.by_id(&self.caller.namespace).map_or("", |namespace| &namespace.path),
             shown: self.token,
             client_id: &client_id(&self.caller),
             verdict: self.policy_result.as_ref().map(|result| match result {

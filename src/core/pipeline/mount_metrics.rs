@@ -11,7 +11,7 @@ use super::permit::AuthorizedRequest;
 use super::route::RouteTarget;
 use crate::access::token::ttl_range;
 use crate::base::Response;
-use coffer_engine::{Access, Operation};
+use coffer_engine::{Access, MountClass, Operation};
 
 /// Maximum number of mounts with metrics, because each one adds a series for each operation.
 const MOUNTS_MAX: usize = 500;
@@ -25,7 +25,7 @@ static LOGINS: LazyLock<Histogram> = LazyLock::new(|| metrics::histogram!("vault
 /// Records how long the handler of `target` ran.
 pub(super) fn record_handler(target: &RouteTarget<'_>, operation: Operation, duration: Duration) {
     let (path, millis) = (target.mounted.mount.path.as_str(), duration.as_secs_f64() * 1000.0);
-    if path.starts_with("auth/") && target.route.access == Access::Unauthenticated {
+    if target.mounted.class == MountClass::Auth && target.route.access == Access::Unauthenticated {
         LOGINS.record(millis);
     }
     let known = BY_MOUNT.load();
@@ -46,6 +46,7 @@ pub(super) fn record_handler(target: &RouteTarget<'_>, operation: Operation, dur
 
 /// Labels of a token that a request creates.
 pub(super) struct NewToken {
+    namespace: String,
     auth_method: String,
     mount_point: String,
     creation_ttl: &'static str,
@@ -56,10 +57,11 @@ impl NewToken {
     /// Returns the token in `response`, unless it is a renewed one.
     pub(super) fn of(request: &AuthorizedRequest<'_>, response: &Response) -> Option<Self> {
         let (mounted, auth) = (&request.target.mounted, response.auth.as_ref()?);
-        let is_new = mounted.mount.path.starts_with("auth/") && !request.target.route.pattern.starts_with("renew");
+        let is_new = mounted.class == MountClass::Auth && !request.target.route.pattern.starts_with("renew");
         is_new.then(|| Self {
+            namespace: mounted.mount.namespace.path.strip_suffix('/').unwrap_or("root").to_owned(),
             auth_method: mounted.row.kind.clone(),
-            mount_point: mounted.mount.path.clone(),
+            mount_point: mounted.mount.local_path().to_owned(),
             creation_ttl: ttl_range(auth.fields.get("lease_duration").and_then(serde_json::Value::as_u64).unwrap_or(0)),
             token_type: auth.fields.get("token_type").and_then(serde_json::Value::as_str).unwrap_or_default().to_owned(),
         })
@@ -67,8 +69,9 @@ impl NewToken {
 
     /// Counts the token, once it is stored.
     pub(super) fn record(self) {
-        let Self { auth_method, mount_point, creation_ttl, token_type } = self;
+        let Self { namespace, auth_method, mount_point, creation_ttl, token_type } = self;
         let labels = [
+            ("namespace", namespace),
             ("auth_method", auth_method),
             ("mount_point", mount_point),
             ("creation_ttl", creation_ttl.to_owned()),

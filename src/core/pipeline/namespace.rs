@@ -10,7 +10,8 @@ use coffer_types::{ApiPath, Namespace, NamespaceId};
 
 /// Reports whether a namespace other than root has the endpoint at `path`, which is relative to the namespace.
 pub(super) fn is_in_namespaces(operation: Operation, path: &str) -> bool {
-    coffer_types::is_in_namespaces(path) && !(operation.is_write() && path.starts_with("sys/plugins/"))
+    // The web interface reads `sys/ha-status` in the root namespace, so the shared list omits it.
+    (coffer_types::is_in_namespaces(path) || path == "sys/ha-status") && !(operation.is_write() && path.starts_with("sys/plugins/"))
 }
 
 /// Rejects requests to a namespace whose API an operator has locked, or that is below one.

@@ -14,7 +14,11 @@ pub const REQUESTS: &[Metric] = &[
     ),
     gauge("vault.core.in_flight_requests", "requests", "Requests in progress on this node."),
     counter("vault.core.response_status_code", "responses", "Responses by `code` and by `type`, such as `2xx`."),
-    counter("vault.token.creation", "tokens", "Created tokens, by `auth_method`, `mount_point`, `creation_ttl` and `token_type`."),
+    counter(
+        "vault.token.creation",
+        "tokens",
+        "Created tokens, by `namespace`, `auth_method`, `mount_point`, `creation_ttl` and `token_type`.",
+    ),
     gauge("vault.token.count", "tokens", "Number of service tokens. Updated every five minutes on the active node."),
     gauge("vault.token.count.by_policy", "tokens", "The same by `policy`, for the 500 most frequent ones."),
     gauge("vault.token.count.by_auth", "tokens", "The same by `auth_method`."),

@@ -10,6 +10,7 @@ mod expiration;
 mod external_tasks;
 pub(crate) mod lookup;
 mod metrics;
+mod namespace;
 mod register;
 mod renew;
 pub(crate) mod revoke;

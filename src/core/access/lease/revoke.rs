@@ -11,10 +11,10 @@ use crate::base::{Hold, WriteError, keys};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_engine::EngineError;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
-use coffer_types::{KeyPrefix, MountId, Namespace, NamespaceId, RowKey, Scope};
+use coffer_types::{KeyPrefix, MountId, RowKey, Scope};
 
 /// Number of leases that one transaction revokes.
-const PAGE: usize = 100;
+pub(super) const PAGE: usize = 100;
 
 /// Handling of failed revocations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,24 +76,6 @@ impl LeaseManager {
         self.revoke_below(path.trim_end_matches('/'), Some(id), OnFailure::Stop).await
     }
 
-    /// Revokes all leases and tokens of a deleted namespace. Those of a new namespace at the same path stay valid.
-    ///
-    /// # Errors
-    /// At the first failure.
-    pub async fn revoke_of_namespace(&self, namespace: &Namespace) -> Result<(), EngineError> {
-        let under = keys::leases(&namespace.path);
-        let ids_start = keys::leases("").path.len();
-        let mut after: Option<Arc<str>> = None;
-        loop {
-            let page = self.ctx.store.reader().list(&under, after.as_deref(), PAGE).map_err(BarrierError::from)?;
-            let Some(last) = page.last() else { return Ok(()) };
-            after = Some(last.clone());
-            for path in page.iter().filter(|path| NamespaceId::in_suffix(path) == namespace.id) {
-                self.revoke_one(&path[ids_start..], OnFailure::Stop).await?;
-            }
-        }
-    }
-
     /// Revokes all leases below the path `plain`, or only those of one mount.
     async fn revoke_below(&self, plain: &str, of: Option<&MountId>, on_failure: OnFailure) -> Result<(), EngineError> {
         let under = keys::leases(&format!("{plain}/"));
@@ -147,7 +129,7 @@ impl LeaseManager {
         Ok(())
     }
 
-    async fn revoke_one(&self, id: &str, on_failure: OnFailure) -> Result<(), EngineError> {
+    pub(super) async fn revoke_one(&self, id: &str, on_failure: OnFailure) -> Result<(), EngineError> {
         let mut row_lock = RowLockGuard::default();
         for _ in 0..CONFLICT_RETRIES_MAX {
             let mut txn = self.begin()?;

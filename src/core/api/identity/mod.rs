@@ -98,7 +98,8 @@ impl IdentityApi {
 
     /// Returns the properties of an alias.
     fn alias_info(&self, alias: &AliasRow) -> Map<String, Value> {
-        let mount = self.mounts.facts(&alias.mount_accessor);
+        // The auth method may have moved to another namespace, and aliases stay behind.
+        let mount = self.mounts.facts(&alias.mount_accessor).filter(|mount| mount.namespace.id == NamespaceId::in_suffix(&alias.id));
         object(json!({
             "id": alias.id,
             "canonical_id": alias.canonical_id,

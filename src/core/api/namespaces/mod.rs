@@ -3,6 +3,8 @@
 //! Deleting removes the name in one entry: tokens and logins of the namespace are invalid from then on. Its leases and rows are cleaned up in
 //! the background ([`crate::mounts::Sweeper`]).
 
+mod lock;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,7 +13,7 @@ use serde_json::{Map, Value, json};
 use super::mounts::change_epoch;
 use crate::access::policy::PolicyStore;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
-use crate::base::{NamespaceRow, NodeContext, SystemApi, SystemEndpoint, hash_unlock_key, keys};
+use crate::base::{NamespaceRow, NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::mounts::MountTable;
 use crate::replication::Replication;
 use coffer_barrier::Txn;
@@ -25,8 +27,10 @@ type Endpoint = SystemEndpoint<NamespacesApi>;
 
 const METADATA: &[Field] = &[Field::new("custom_metadata", FieldType::Json, "Custom metadata as key-value pairs.")];
 const KEY: &[Field] = &[Field::new("unlock_key", FieldType::Text, "Key that the lock has returned. Not needed with sudo.")];
-const RECURSIVE: &[Field] =
-    &[Field::new("recursive", FieldType::Flag, "Whether to delete all namespaces below it too. Requires sudo.").with_default("false")];
+const DELETE: &[Field] = &[
+    Field::new("recursive", FieldType::Flag, "Whether to delete all namespaces below it too. Requires sudo.").with_default("false"),
+    Field::new("dry_run", FieldType::Flag, "Whether to only count the namespaces and mounts that would be deleted.").with_default("false"),
+];
 
 static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(
@@ -70,7 +74,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Deletes a namespace with everything in it.",
         SyncHandler(|api, call, txn| api.delete(call, txn)),
     )
-    .fields(Fields::Typed(&[RECURSIVE]))
+    .fields(Fields::Typed(&[DELETE]))
     .id("namespaces-delete-namespace"),
 ];
 
@@ -79,7 +83,8 @@ const RESERVED: [&str; 7] = ["root", "sys", "audit", "auth", "cubbyhole", "ident
 
 /// Length of an id: never used again, whatever is created and deleted.
 const ID_CHARS: usize = 6;
-const UNLOCK_KEY_CHARS: usize = 24;
+/// Maximum size of the custom metadata, which every node has in memory, in bytes.
+const METADATA_BYTES_MAX: usize = 16 * 1024;
 
 const QUEUED: &str = "Namespace deletion has been queued. Progress will be reported in debug-level logs in Vault's server log.";
 
@@ -213,6 +218,12 @@ impl NamespacesApi {
         if is_recursive && !self.is_sudo(call)? {
             return Err(EngineError::Denied);
         }
+        if call.data().flag("dry_run")?.unwrap_or(false) {
+            let ids: Vec<&NamespaceId> = children.map(|child| &child.row.id).chain([&row.id]).collect();
+            let router = self.mounts.cached_router();
+            let mounts: usize = ids.iter().map(|id| router.in_namespace(id).count()).sum();
+            return Ok(Reply::json(json!({ "namespaces": ids.len(), "mounts": mounts })));
+        }
         for child in children {
             if txn.is_half_full() {
                 return Err(EngineError::invalid("there are too many namespaces below this one to delete them at once: begin with those"));
@@ -230,42 +241,6 @@ impl NamespacesApi {
         let acl = self.policies.acl_for_path(call.caller, path)?;
         Ok(acl.decide(call.operation, path, call.data(), None).is_sudo)
     }
-
-    /// Returns the complete path of the namespace to lock or unlock: the one of the request, or one below it.
-    fn lockable(call: &Call<'_>) -> Result<String, EngineError> {
-        let below = call.captures.get("path").trim_matches('/');
-        let path = if below.is_empty() { call.mount.namespace.path.clone() } else { complete(call, below) };
-        if path.is_empty() { Err(EngineError::invalid("root namespace cannot be locked/unlocked")) } else { Ok(path) }
-    }
-
-    fn lock(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-        let path = Self::lockable(call)?;
-        let Some(row) = stored(txn, &path)? else { return Err(EngineError::invalid("requested namespace does not exist")) };
-        let namespaces = self.context.namespaces()?;
-        if let Some(locked) = namespaces.along(&path).find(|entry| entry.row.unlock_key_hash.is_some()) {
-            let other = &locked.namespace.path;
-            let reason =
-                if *other == path { "is already locked".to_owned() } else { format!("ancestor namespace {other:?} is already locked") };
-            return Err(EngineError::Invalid(format!("cannot lock namespace {path:?}: {reason}")));
-        }
-        let key = random_base62(call.mount.entropy.as_ref(), UNLOCK_KEY_CHARS);
-        txn.put_json(keys::namespace(path.trim_end_matches('/')), &NamespaceRow { unlock_key_hash: Some(hash_unlock_key(&key)), ..row });
-        Ok(Reply::json(json!({ "unlock_key": key })))
-    }
-
-    fn unlock(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-        let path = Self::lockable(call)?;
-        let Some(row) = stored(txn, &path)? else { return Err(EngineError::invalid("requested namespace does not exist")) };
-        let Some(expected) = &row.unlock_key_hash else { return Err(EngineError::Invalid(format!("namespace {path:?} is not locked"))) };
-        let reply = match call.data().text("unlock_key")?.filter(|key| !key.is_empty()) {
-            Some(key) if hash_unlock_key(&key) == *expected => Reply::empty(),
-            Some(_) => return Err(EngineError::invalid("incorrect unlock key")),
-            None if self.is_sudo(call)? => Reply::empty().warn(format!("namespace {path:?} was unlocked without its key")),
-            None => return Err(EngineError::invalid("provided unlock key is empty")),
-        };
-        txn.put_json(keys::namespace(path.trim_end_matches('/')), &NamespaceRow { unlock_key_hash: None, ..row });
-        Ok(reply)
-    }
 }
 
 /// Applies the field `custom_metadata` to `metadata`.
@@ -281,6 +256,9 @@ fn metadata(call: &Call<'_>, mut metadata: BTreeMap<String, String>) -> Result<B
             Value::String(text) => drop(metadata.insert(key.clone(), text.clone())),
             _ => return Err(EngineError::Invalid(format!("custom_metadata can only have strings, and {key:?} is none"))),
         }
+    }
+    if metadata.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > METADATA_BYTES_MAX {
+        return Err(EngineError::Invalid(format!("custom_metadata can have at most {METADATA_BYTES_MAX} bytes")));
     }
     Ok(metadata)
 }
