@@ -5,6 +5,7 @@
 mod engines;
 mod failover;
 mod logins;
+mod namespace_identity;
 mod openbao;
 mod second_run;
 mod verify;

@@ -13,7 +13,7 @@ use super::load::read_rows;
 use super::{MountTable, MountTombstone, all_paths};
 use crate::access::identity::IdentityStore;
 use crate::access::lease::LeaseManager;
-use crate::access::quota;
+use crate::access::{oidc, quota};
 use crate::base::{Namespaces, NodeContext, WriteError, keys};
 use coffer_barrier::Txn;
 use coffer_engine::MountClass;
@@ -142,9 +142,12 @@ impl Sweeper {
                 gone.insert(id, txn.get_json(&key)?.unwrap_or_default());
             }
         }
+        // A namespace whose cleanup fails must not delay the others.
+        let mut result = Ok(());
         for (id, path) in gone {
-            self.sweep_namespace(&Namespace { id, path }).await?;
+            result = result.and(self.sweep_namespace(&Namespace { id, path }).await);
         }
+        result?;
         *known = Some(present);
         Ok(())
     }
@@ -152,6 +155,9 @@ impl Sweeper {
     async fn sweep_namespace(&self, namespace: &Namespace) -> Result<(), WriteError> {
         // Its mounts are still open, so that their engines revoke what they have issued.
         self.leases.revoke_of_namespace(namespace).await?;
+        if self.context.store.role().may_write(Scope::Shared) {
+            oidc::delete_keys(&self.context, &namespace.id).await?;
+        }
         for scope in [Scope::Shared, Scope::Local].into_iter().filter(|scope| self.context.store.role().may_write(*scope)) {
             self.bury_mounts(scope, namespace).await?;
             while self.delete_page(&keys::of_namespace(scope, &namespace.id)).await? {}

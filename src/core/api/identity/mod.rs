@@ -9,6 +9,10 @@ mod groups;
 mod lookup;
 mod mfa_enforcements;
 mod mfa_methods;
+mod mfa_providers;
+#[cfg(test)]
+mod mfa_tests;
+mod mfa_totp;
 pub mod oidc;
 #[cfg(test)]
 mod tests;
@@ -21,6 +25,7 @@ use crate::access::MountDirectory;
 use crate::access::MountInfo;
 use crate::access::identity::IdentityStore;
 use crate::access::identity::rows::{AliasRow, or_null};
+use crate::access::mfa::Mfa;
 use crate::access::policy::sanitize;
 use crate::base::SystemBackend;
 use crate::mounts::MountTable;
@@ -46,15 +51,17 @@ const ALIAS: &[Field] = &[
 ];
 
 /// Returns all APIs at `identity/`.
-pub fn areas(oidc: oidc::OidcApi, mounts: &Arc<MountTable>) -> Vec<Arc<dyn SystemBackend>> {
-    let api = IdentityApi { identities: oidc.identities.clone(), mounts: mounts.clone() };
+pub fn areas(oidc: oidc::OidcApi, mounts: &Arc<MountTable>, mfa: &Arc<Mfa>) -> Vec<Arc<dyn SystemBackend>> {
+    let api = IdentityApi { identities: oidc.identities.clone(), mounts: mounts.clone(), mfa: mfa.clone() };
     let mut areas: Vec<Arc<dyn SystemBackend>> = vec![
         Arc::new(entities::EntityApi(api.clone())),
         Arc::new(aliases::EntityAliasApi(api.clone())),
         Arc::new(groups::GroupApi(api.clone())),
         Arc::new(group_aliases::GroupAliasApi(api.clone())),
         Arc::new(lookup::LookupApi(api.clone())),
-        Arc::new(mfa_methods::MfaMethodApi),
+        Arc::new(mfa_totp::TotpMethodApi(api.clone())),
+        Arc::new(mfa_providers::ProviderMethodApi(api.clone())),
+        Arc::new(mfa_methods::MfaMethodApi(api.clone())),
         Arc::new(mfa_enforcements::LoginEnforcementApi(api)),
     ];
     areas.extend(oidc::areas(oidc));
@@ -66,6 +73,7 @@ pub fn areas(oidc: oidc::OidcApi, mounts: &Arc<MountTable>) -> Vec<Arc<dyn Syste
 pub struct IdentityApi {
     identities: Arc<IdentityStore>,
     mounts: Arc<MountTable>,
+    mfa: Arc<Mfa>,
 }
 
 impl IdentityApi {
@@ -90,7 +98,8 @@ impl IdentityApi {
 
     /// Returns the properties of an alias.
     fn alias_info(&self, alias: &AliasRow) -> Map<String, Value> {
-        let mount = self.mounts.facts(&alias.mount_accessor);
+        // The auth method may have moved to another namespace, and aliases stay behind.
+        let mount = self.mounts.facts(&alias.mount_accessor).filter(|mount| mount.namespace.id == NamespaceId::in_suffix(&alias.id));
         object(json!({
             "id": alias.id,
             "canonical_id": alias.canonical_id,
@@ -115,6 +124,10 @@ impl IdentityApi {
 pub fn check_ids(call: &Call<'_>) -> Result<(), EngineError> {
     const FIELDS: [&str; 8] =
         ["id", "alias_id", "canonical_id", "entity_id", "to_entity_id", "from_entity_ids", "entity_ids", "conflicting_alias_ids_to_keep"];
+    // Assignments may name entities of other namespaces, and never read them.
+    if call.path.starts_with("oidc/") {
+        return Ok(());
+    }
     let mut ids = vec![call.captures.get("id").to_owned()];
     for field in FIELDS {
         ids.extend(call.data().texts(field)?.unwrap_or_default());

@@ -76,14 +76,8 @@ const OF_NAMESPACE: &[Objects] = &[
     ("auth/token/roles", "auth/token/roles/"),
     ("identity/entity/id", "identity/entity/id/"),
     ("identity/group/id", "identity/group/id/"),
-];
-
-/// Further objects of the root namespace.
-const OF_ROOT: &[Objects] = &[
-    ("sys/quotas/rate-limit", "sys/quotas/rate-limit/"),
-    ("", "sys/quotas/config"),
-    ("sys/config/auditing/request-headers", "sys/config/auditing/request-headers/"),
-    ("sys/config/ui/headers", "sys/config/ui/headers/"),
+    ("identity/mfa/method/duo", "identity/mfa/method/duo/"),
+    ("identity/mfa/method/okta", "identity/mfa/method/okta/"),
     ("identity/mfa/method/totp", "identity/mfa/method/totp/"),
     ("identity/mfa/login-enforcement", "identity/mfa/login-enforcement/"),
     ("", "identity/oidc/config"),
@@ -93,6 +87,14 @@ const OF_ROOT: &[Objects] = &[
     ("identity/oidc/scope", "identity/oidc/scope/"),
     ("identity/oidc/client", "identity/oidc/client/"),
     ("identity/oidc/provider", "identity/oidc/provider/"),
+];
+
+/// Further objects of the root namespace.
+const OF_ROOT: &[Objects] = &[
+    ("sys/quotas/rate-limit", "sys/quotas/rate-limit/"),
+    ("", "sys/quotas/config"),
+    ("sys/config/auditing/request-headers", "sys/config/auditing/request-headers/"),
+    ("sys/config/ui/headers", "sys/config/ui/headers/"),
 ];
 
 /// Compares the objects of a mount. `path` has the final slash; that of an auth method begins with `auth/`.
