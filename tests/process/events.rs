@@ -22,7 +22,7 @@ fn a_secondary_reports_changes_of_shared_secrets() {
     let login = b.put_ok("auth/userpass/login/app", "", &json!({"password": "changeme"}));
     let token = login["auth"]["client_token"].as_str().unwrap();
 
-    let request = ureq::get(format!("{}/v1/sys/events/subscribe/kv*", b.url())).header("X-Vault-Token", token);
+    let request = ureq::get(format!("http://127.0.0.1:{}/v1/sys/events/subscribe/kv*", b.port)).header("X-Vault-Token", token);
     let response = request.config().timeout_global(Some(TIMEOUT)).build().call().unwrap();
     let mut lines = BufReader::new(response.into_body().into_reader()).lines();
     let mut check = |kind: &str, path: &str, version: Option<&str>| {
