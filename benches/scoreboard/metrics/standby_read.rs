@@ -28,7 +28,7 @@ impl Metric for Reads {
         "standby-read"
     }
     fn title(&self) -> &'static str {
-        "linearizable reads at the active node and through standbys, which forward them (OpenBao's standbys respond themselves)"
+        "linearizable reads at the active node and on standbys"
     }
     fn run(&self, stage: &BenchContext) -> anyhow::Result<MetricResult> {
         let rounds = interleaved(stage, &SYSTEMS, |system| turn(stage, system))?;
