@@ -1,5 +1,5 @@
-//! Metric 6: linearizable reads at the active node and through standbys, and the active node's share of the work. Coffer's standbys forward
-//! reads to the active node. OpenBao's standbys respond themselves, possibly with older data.
+//! Metric 6: linearizable reads at the active node and through standbys, and the active node's share of the work. Coffer's standbys wait
+//! for the leader's read index. OpenBao's standbys respond at once, possibly with older data.
 
 use super::kv_write::clients;
 use crate::cluster::{Cluster, System};
