@@ -93,12 +93,12 @@ pub(super) struct RangeSearch {
     round: u32,
 }
 
-/// What follows a response.
+/// Next step after a response.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum SearchStep {
     /// Send these hashes.
     Send(PageHashes),
-    /// These pages differ, and no others.
+    /// The search is complete, with the pages that differ.
     Done(Vec<PageId>),
 }
 

@@ -158,7 +158,7 @@ fn a_filtered_secondary_is_promoted_only_by_force() {
     wait_until("the old primary knows its successor", TIMEOUT, || {
         status(a)["successor_api_addr"].as_str().is_some_and(|addr| !addr.is_empty())
     });
-    // The old primary follows. It has what the new one lacks, and nobody takes both for equal.
+    // The old primary follows. It has mounts that the new primary lacks, so the clusters must compare their rows.
     replication_put(a, root, "primary/demote", &json!({}));
     wait_for_role(a, "secondary");
     replication_put(a, root, "secondary/update-primary", &json!({ "token": activation_token(b, &tester, "first") }));

@@ -29,7 +29,7 @@ const QUESTIONS: &[&str] = &[
     "identity/group/name/readers",
 ];
 
-/// What a client of one namespace has.
+/// Credentials and data of a client in one namespace.
 struct Client {
     namespace: &'static str,
     token: String,

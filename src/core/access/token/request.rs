@@ -27,7 +27,7 @@ pub(crate) struct CreateRequest {
 }
 
 impl CreateRequest {
-    /// Gives the token no policies of its creator, because they belong to another namespace.
+    /// Prevents the token from inheriting the policies of its creator, because they belong to another namespace.
     pub(crate) fn without_inheritance(mut self) -> Self {
         self.policies.get_or_insert_default();
         self

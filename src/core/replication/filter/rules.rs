@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-/// Whether the paths of a filter are the only ones that a secondary gets, or those that it does not get.
+/// Whether the paths of a filter are an allow list or a deny list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FilterMode {
