@@ -14,7 +14,7 @@ use crate::browser::url;
 use crate::call::{ApiCall, ApiError};
 use crate::input::{self, Input, InputKind};
 use crate::page_context::{NavSection, PageContext, PathCapabilities, Screen, ScreenError, ScreenOutcome};
-use crate::parts::{self, Icon, icon};
+use crate::parts::{self, Icon, StatusStyle, icon};
 use coffer_engine::Operation;
 
 /// Maximum number of names shown in one folder.
@@ -56,16 +56,29 @@ impl EnginePath<'_> {
         format!("{}{below}", self.mount.path)
     }
 
+    /// Renders the data at the path.
+    async fn stored(&self, ctx: &PageContext<'_>) -> Result<Markup, ApiError> {
+        let data = match ctx.data(&self.api(self.path)).await {
+            // A policy can allow writing but not reading.
+            Err(error) if error.status == 403 => return Ok(html! {}),
+            // Settings don't exist until they are written, and this page has the form for that. Some engines return 400 with a reason.
+            Err(error) if self.captures.is_empty() && [400, 404].contains(&error.status) => {
+                let text = if error.status == 404 { "Nothing is configured here yet.".to_owned() } else { error.text() };
+                return Ok(parts::notice(StatusStyle::Plain, html! { (text) }));
+            }
+            data => data?,
+        };
+        Ok(html! {
+            section.card { dl.facts { @for (name, value) in &data { div { dt { (input::label(name)) } dd { (parts::value(name, value)) } } } } }
+        })
+    }
+
     async fn screen(&self, ctx: &PageContext<'_>) -> Result<Screen, ApiError> {
         let reads = self.table.0.iter().any(|(route, _)| matched(route.pattern, self.path).is_some() && self.table.reads(route.pattern));
-        let read = if reads {
-            match ctx.data(&self.api(self.path)).await {
-                // A policy can allow writing but not reading.
-                Err(error) if error.status == 403 => None,
-                read => Some(read?),
-            }
+        let stored = if reads {
+            self.stored(ctx).await?
         } else {
-            None
+            html! {}
         };
         let is_shown =
             |action: &EndpointAction| reads && action.operation == Operation::Read && matched(action.pattern, self.path).is_some();
@@ -85,9 +98,7 @@ impl EnginePath<'_> {
             }
         }
         let body = html! {
-            @if let Some(read) = &read {
-                section.card { dl.facts { @for (name, value) in read { div { dt { (input::label(name)) } dd { (parts::value(name, value)) } } } } }
-            }
+            (stored)
             @for folder in &folders { (folder) }
             (self.list_of(&actions))
         };
@@ -142,10 +153,11 @@ impl EnginePath<'_> {
     }
 
     fn list_of(&self, actions: &[EndpointAction]) -> Markup {
-        // Read endpoints without fields have a page.
+        // Read endpoints have a page. Those outside of the object, such as `backup/:name`, are requests that the object may not support.
         let page = |action: &EndpointAction| {
             let path =
                 fill(action.pattern, &self.captures).filter(|_| action.operation == Operation::Read && self.table.reads(action.pattern));
+            let path = path.filter(|path| path.starts_with(self.path));
             path.map_or_else(|| self.link(action, &self.captures, self.path), |path| self.mount.at(&path))
         };
         // Collapse actions with the same help text, such as one endpoint for each setting.

@@ -1,5 +1,7 @@
 //! Index of an engine's endpoint table: finds the lists, objects and actions at a path. Pure.
 
+use std::collections::BTreeSet;
+
 use crate::action_form::fill;
 use coffer_engine::{Access, Fields, Operation, Route, WriteScope};
 
@@ -108,18 +110,32 @@ impl EndpointIndex {
         results
     }
 
+    /// Returns the patterns of the engine's objects: the items of its lists, and others that can be deleted by name.
+    fn objects(&self) -> BTreeSet<&'static str> {
+        let deletable = self.routes().filter(|route| route.operations.contains(&Operation::Delete)).map(|route| route.pattern);
+        let deletable = deletable.filter(|pattern| pattern.find([':', '*']) > pattern.rfind('/'));
+        self.routes().filter_map(|route| self.items(route)).chain(deletable).collect()
+    }
+
     /// Returns the actions for an object: the endpoints that use all `captures` placeholders. Without placeholders, returns the endpoints that
-    /// belong to no object.
+    /// belong to no object, or whose object is ambiguous.
     pub fn actions(&self, path: &str, captures: &Captures) -> Vec<EndpointAction> {
-        let items: Vec<&str> = self.routes().filter_map(|route| self.items(route)).collect();
-        // Placeholders that identify the objects of this engine.
-        let opened: Vec<&str> = items.iter().filter_map(|pattern| names(pattern).last()).collect();
-        // Lists can share the name of a placeholder: `roles/:name` is another object than `config/:name`.
-        let is_of_other_list = |pattern| items.iter().any(|item| is_within(item, pattern) && !is_within(item, path));
+        // Placeholders that identify the items of lists.
+        let opened: Vec<&str> = self.routes().filter_map(|route| names(self.items(route)?).last()).collect();
+        // Objects can share the name of a placeholder: `roles/:name` is another object than `config/:name`.
+        let objects = self.objects();
+        let is_of_other_object = |pattern| objects.iter().any(|object| is_within(object, pattern) && !is_within(object, path));
+        // Then `creds/:name` may refer to either of them.
+        let is_shared = |name: &str| objects.iter().filter(|object| names(object).last() == Some(name)).count() > 1;
+        let is_ambiguous = |pattern: &str| names(pattern).any(is_shared) && !objects.iter().any(|object| is_within(object, pattern));
         let belongs = |route: &&Route| match captures.is_empty() {
-            true if path.is_empty() => !names(route.pattern).any(|name| opened.contains(&name)),
+            true if path.is_empty() => is_ambiguous(route.pattern) || !names(route.pattern).any(|name| opened.contains(&name)),
             true => route.pattern == path,
-            false => captures.iter().all(|(name, _)| names(route.pattern).any(|other| other == name)) && !is_of_other_list(route.pattern),
+            false => {
+                captures.iter().all(|(name, _)| names(route.pattern).any(|other| other == name))
+                    && !is_of_other_object(route.pattern)
+                    && !is_ambiguous(route.pattern)
+            }
         };
         let mut results: Vec<EndpointAction> = Vec::new();
         // Skip login endpoints: the user is already signed in.
@@ -155,8 +171,6 @@ mod tests {
         Route::new("keys/:name/rotate", &[Operation::Update], "Rotates."),
         Route::new("logs", &[Operation::List], "Lists."),
         Route::new("logs/:day", &[Operation::Read], "Reads."),
-        Route::new("policies", &[Operation::List], "Lists."),
-        Route::new("policies/*name", &[Operation::Read], "Reads."),
         Route::new("encrypt/:name", &[Operation::Update], "Encrypts."),
         Route::new("encrypt/:name/:version", &[Operation::Update], "Encrypts."),
         Route::new("export/:kind/:name", &[Operation::Read], "Gives out."),
@@ -182,10 +196,29 @@ mod tests {
             "read export/:kind/:name",
         ];
         assert_eq!(labels("keys/a", &captures), all);
-        assert_eq!(labels("policies/a", &captures)[0], "read policies/*name", "the key with the same name is another object");
-        assert_eq!(table.folders("", &Vec::new()), ["keys", "logs", "policies"].map(|name| (name, name.to_owned())));
+        assert_eq!(table.folders("", &Vec::new()), ["keys", "logs"].map(|name| (name, name.to_owned())));
         assert_eq!(table.makes().iter().map(|action| action.pattern).collect::<Vec<_>>(), ["keys/:name"], "nobody makes a log");
         assert_eq!(table.items(&ROUTES[0]), Some("keys/:name"));
+    }
+
+    #[test]
+    fn an_object_has_no_actions_of_other_objects_with_its_name() {
+        static ROUTES: &[Route] = &[
+            Route::new("roles", &[Operation::List], "Lists."),
+            Route::new("roles/:name", &[Operation::Read], "Reads."),
+            Route::new("policies", &[Operation::List], "Lists."),
+            Route::new("policies/*name", &[Operation::Read], "Reads."),
+            Route::new("key/:name", &[Operation::Delete], "Deletes."),
+            Route::new("creds/:name", &[Operation::Read], "Generates."),
+        ];
+        let table = EndpointIndex(ROUTES.iter().map(|route| (route, Fields::NONE)).collect());
+        let captures = vec![("name".to_owned(), "a".to_owned())];
+        let patterns =
+            |path: &str, captures: &Captures| table.actions(path, captures).iter().map(|action| action.pattern).collect::<Vec<_>>();
+        assert_eq!(patterns("roles/a", &captures), ["roles/:name"]);
+        assert_eq!(patterns("policies/a", &captures), ["policies/*name"]);
+        assert_eq!(patterns("key/a", &captures), ["key/:name"]);
+        assert_eq!(patterns("", &Captures::new()), ["creds/:name"], "the form of the engine has a field for the name");
     }
 
     #[test]
