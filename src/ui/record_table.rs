@@ -10,6 +10,9 @@ use super::parts;
 /// Number of rows in one page.
 const ROWS: usize = 50;
 
+/// Maximum number of objects to read for one page. Each read is an API request with an audit record.
+const READS_MAX: usize = 200;
+
 /// Cell of a record.
 pub struct Cell {
     /// Text for filtering and sorting.
@@ -42,7 +45,10 @@ pub struct Record {
 fn compare(one: &str, other: &str) -> Ordering {
     match (one.parse::<f64>(), other.parse::<f64>()) {
         (Ok(one), Ok(other)) => one.total_cmp(&other),
-        _ => one.to_lowercase().cmp(&other.to_lowercase()),
+        // Numbers come first. Comparing them with texts as texts would not be a total order, which sorting requires.
+        (Ok(_), Err(_)) => Ordering::Less,
+        (Err(_), Ok(_)) => Ordering::Greater,
+        (Err(_), Err(_)) => one.to_lowercase().cmp(&other.to_lowercase()),
     }
 }
 
@@ -51,15 +57,19 @@ fn compare(one: &str, other: &str) -> Ordering {
 fn select(mut records: Vec<Record>, query: &FormData) -> (Vec<Record>, usize) {
     let needle = query.text("find").to_lowercase();
     records.retain(|record| needle.is_empty() || record.cells.iter().any(|cell| cell.text.to_lowercase().contains(&needle)));
-    if let Ok(column) = query.text("sort").parse::<usize>() {
-        let text = |record: &Record| record.cells.get(column).map(|cell| cell.text.clone()).unwrap_or_default();
-        records.sort_by(|one, other| compare(&text(one), &text(other)));
-        if query.has("down") {
-            records.reverse();
-        }
+    let column = sort_column(query);
+    let text = |record: &Record| record.cells.get(column).map(|cell| cell.text.clone()).unwrap_or_default();
+    records.sort_by(|one, other| compare(&text(one), &text(other)));
+    if query.has("down") {
+        records.reverse();
     }
     let matches = records.len();
     (records.into_iter().skip(page(query) * ROWS).take(ROWS).collect(), matches)
+}
+
+/// Returns the column to sort by. The default is the first: the API lists tokens and certificates in the order of random ids.
+fn sort_column(query: &FormData) -> usize {
+    query.text("sort").parse().unwrap_or(0)
 }
 
 fn page(query: &FormData) -> usize {
@@ -74,15 +84,45 @@ fn with(to: &str, query: &FormData, changed: &[(&str, &str)]) -> String {
     url(to, &all)
 }
 
+/// Names of a list whose objects must be read for a page: all of a short list, and only the visible ones of a long list.
+pub struct Window {
+    /// Names to read.
+    pub names: Vec<String>,
+    /// Number of names that match the filter; `None` for a short list.
+    matches: Option<usize>,
+}
+
+impl Window {
+    /// Selects the names. In a long list, the filter applies to the names only.
+    pub fn new(mut names: Vec<String>, query: &FormData) -> Self {
+        if names.len() <= READS_MAX {
+            return Self { names, matches: None };
+        }
+        let needle = query.text("find").to_lowercase();
+        names.retain(|name| name.to_lowercase().contains(&needle));
+        Self { matches: Some(names.len()), names: names.into_iter().skip(page(query) * ROWS).take(ROWS).collect() }
+    }
+
+    /// Renders the table with the records of [`Self::names`].
+    pub fn show(&self, to: &str, query: &FormData, caption: &str, headings: &[&str], records: Vec<Record>) -> Markup {
+        let Some(matches) = self.matches else { return show(to, query, caption, headings, records) };
+        let titles = headings.iter().map(|text| (*text, html! { (text) })).collect();
+        html! {
+            (filter(to, query, caption))
+            p.help { "This list has more than " (READS_MAX) " entries, so it cannot be sorted. The filter matches only the name, serial number or accessor that identifies an entry." }
+            (rows(to, query, caption, titles, records, matches))
+        }
+    }
+}
+
 /// Renders the table. `to` is the address of the page without its query.
 pub fn show(to: &str, query: &FormData, caption: &str, headings: &[&str], records: Vec<Record>) -> Markup {
     let total = records.len();
-    let has_actions = records.iter().any(|record| !record.actions.0.is_empty());
     let (records, matches) = select(records, query);
     let is_down = query.has("down");
-    let current = query.text("sort").parse::<usize>().ok();
+    let current = sort_column(query);
     let heading = |at: usize, text: &str| {
-        let is_current = current == Some(at);
+        let is_current = current == at;
         let down = if is_current && !is_down { "yes" } else { "" };
         html! {
             a.sort href=(with(to, query, &[("sort", &at.to_string()), ("down", down)])) {
@@ -90,7 +130,27 @@ pub fn show(to: &str, query: &FormData, caption: &str, headings: &[&str], record
             }
         }
     };
-    let mut titles: Vec<(&str, Markup)> = headings.iter().enumerate().map(|(at, text)| (*text, heading(at, text))).collect();
+    let titles = headings.iter().enumerate().map(|(at, text)| (*text, heading(at, text))).collect();
+    html! {
+        @if total > 5 || query.has("find") { (filter(to, query, caption)) }
+        (rows(to, query, caption, titles, records, matches))
+    }
+}
+
+fn filter(to: &str, query: &FormData, caption: &str) -> Markup {
+    html! {
+        form.find.filter method="get" action=(to) role="search" aria-label=(caption) {
+            @for (name, value) in query.iter().filter(|(name, _)| !["find", "page"].contains(name)) { input type="hidden" name=(name) value=(value); }
+            label.unseen for="find" { "Filter " (caption) }
+            input type="search" id="find" name="find" value=(query.text("find")) placeholder="Filter" autocomplete="off" spellcheck="false";
+            button.button type="submit" { "Filter" }
+        }
+    }
+}
+
+/// Renders the records of one page, and the links to the pages beside it.
+fn rows(to: &str, query: &FormData, caption: &str, mut titles: Vec<(&str, Markup)>, records: Vec<Record>, matches: usize) -> Markup {
+    let has_actions = records.iter().any(|record| !record.actions.0.is_empty());
     if has_actions {
         titles.push(("Actions", html! { "Actions" }));
     }
@@ -103,14 +163,6 @@ pub fn show(to: &str, query: &FormData, caption: &str, headings: &[&str], record
         .collect();
     let (first, last) = (page(query) * ROWS, page(query) * ROWS + rows.len());
     html! {
-        @if total > 5 || query.has("find") {
-            form.find method="get" action=(to) role="search" {
-                @for (name, value) in query.iter().filter(|(name, _)| !["find", "page"].contains(name)) { input type="hidden" name=(name) value=(value); }
-                label.unseen for="find" { "Filter " (caption) }
-                input type="search" id="find" name="find" value=(query.text("find")) placeholder="Filter" autocomplete="off" spellcheck="false";
-                button.button type="submit" { "Filter" }
-            }
-        }
         @if rows.is_empty() { p.faint { "Nothing matches the filter." } } @else { (parts::table_with(caption, &titles, &rows)) }
         @if matches > ROWS {
             nav.pages aria-label="Pages" {
@@ -136,18 +188,39 @@ mod tests {
     #[test]
     fn records_are_filtered_sorted_and_paged() {
         for (query, expected) in [
-            ("", ("bCa", 3)),
+            ("", ("abC", 3)),
             ("sort=0", ("abC", 3)),
             ("sort=0&down=yes", ("Cba", 3)),
             ("sort=1", ("Cba", 3)),
-            ("find=10", ("ba", 2)),
+            ("find=10", ("ab", 2)),
             ("find=c", ("C", 1)),
             ("page=1", ("", 3)),
-            ("page=99999999999999999999&sort=x", ("bCa", 3)),
+            ("page=99999999999999999999&sort=x", ("abC", 3)),
             ("sort=7", ("bCa", 3)),
         ] {
             let (names, matches) = names(query);
             assert_eq!((names.as_str(), matches), expected, "{query}");
+        }
+    }
+
+    #[test]
+    fn numbers_and_texts_have_a_total_order() {
+        let sorted = ["9", "10", "1a", "B"];
+        for (at, one) in sorted.iter().enumerate() {
+            assert!(sorted[at + 1..].iter().all(|other| compare(one, other).is_lt() && compare(other, one).is_gt()), "{one}");
+        }
+    }
+
+    #[test]
+    fn only_the_visible_objects_of_a_long_list_are_read() {
+        for (count, query, expected) in [
+            (READS_MAX, "page=1&find=n19", ("n0", READS_MAX, None)),
+            (READS_MAX + 1, "", ("n0", ROWS, Some(201))),
+            (READS_MAX + 1, "page=4", ("n200", 1, Some(201))),
+            (READS_MAX + 1, "find=N19", ("n19", 11, Some(11))),
+        ] {
+            let window = Window::new((0..count).map(|at| format!("n{at}")).collect(), &FormData::parse(query));
+            assert_eq!((window.names[0].as_str(), window.names.len(), window.matches), expected, "{count} {query}");
         }
     }
 

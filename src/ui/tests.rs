@@ -37,6 +37,11 @@ static ENDPOINTS: &[(&str, Route)] = &[
     ("userpass", login("login/:username", Fields::Typed(&[&[Field::new("password", FieldType::Text, "The password.")]]))),
     ("oidc", login("login", Fields::NONE)),
     ("oidc", login("oidc/auth_url", AUTH_URL_FIELDS)),
+    ("tasks", Route::new("config", &[Operation::Read], "Reads the settings.")),
+    ("tasks", Route::new("config", &[Operation::Update], "Changes the settings.")),
+    ("tasks", Route::new("items", &[Operation::List], "Lists items.")),
+    ("tasks", Route::new("items/:name", &[Operation::Read], "Reads an item.")),
+    ("tasks", Route::new("backup/:name", &[Operation::Read], "Exports an item.")),
     ("identity", Route { fields: ENTITY, ..Route::new("entity/id/:id", &[Operation::Update], "Changes.") }),
 ];
 
@@ -557,6 +562,29 @@ fn the_first_form_of_a_mount_ignores_defaults_of_the_api() {
     let page = |path: &str| text(&node.ask("GET", path, &[("cookie", &cookie)], ""));
     assert!(page("/ui/secrets/directory/").contains("value=\"uid\""));
     assert!(page("/ui/secrets/directory/?task=connect").contains("value=\"cn\""));
+}
+
+#[test]
+fn links_of_all_api_calls_lead_to_no_error_page() {
+    let node = FakeNode::new();
+    let cookie = node.signed_in();
+    let get = |path: &str| node.ask("GET", path, &[("cookie", &cookie)], "");
+    let settings = text(&get("/ui/secrets/tasks/config"));
+    assert!(settings.contains("Nothing is configured here yet.") && settings.contains("Change the settings"), "{settings}");
+    let item = text(&get("/ui/secrets/tasks/items/a?api"));
+    assert!(item.contains("?do=backup") && !item.contains("tasks/backup/a"), "{item}");
+    assert_eq!(get("/ui/secrets/tasks/items/missing?api").status, 404);
+}
+
+#[test]
+fn a_long_list_has_its_columns_and_buttons() {
+    let mut node = FakeNode::new();
+    let names: Vec<String> = (0..300).map(|at| format!("n{at}")).collect();
+    node.answers.insert("tasks/items".to_owned(), json!({ "data": { "keys": names } }));
+    node.answers.insert("tasks/items/n299".to_owned(), json!({ "data": { "text": "the last item" } }));
+    let page = text(&node.ask("GET", "/ui/secrets/tasks/?page=5", &[("cookie", &node.signed_in())], ""));
+    assert!(["the last item", "Change n299", "251–300 of 300"].iter().all(|text| page.contains(text)), "{page}");
+    assert_eq!(node.asked.lock().unwrap().iter().filter(|(_, path)| path.starts_with("tasks/items/")).count(), 50);
 }
 
 #[test]

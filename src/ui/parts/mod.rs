@@ -8,7 +8,7 @@ mod value;
 use maud::{Markup, html};
 
 pub use icon::{Icon, icon};
-pub use value::{has_secret, masked, value};
+pub use value::{copyable, has_secret, masked, value};
 
 use super::call::ApiCall;
 

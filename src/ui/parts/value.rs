@@ -28,6 +28,9 @@ const SECRET: &[&str] = &[
     "unlock_key",
 ];
 
+/// Start of the URL of a TOTP key.
+const OTP_URL: &str = "otpauth://";
+
 /// Width of the white margin of a QR code, in modules (ISO/IEC 18004).
 const QR_MARGIN: usize = 4;
 
@@ -70,6 +73,18 @@ pub fn value(name: &str, content: &Value) -> Markup {
     inside("", name, content)
 }
 
+/// Renders the value of the field `name` for use elsewhere, such as a ciphertext: short texts get a copy button too.
+pub fn copyable(name: &str, content: &Value) -> Markup {
+    let is_plain =
+        |text: &&str| !text.is_empty() && !text.contains('\n') && !text.starts_with(OTP_URL) && Timestamp::parse_rfc3339(text).is_none();
+    match content.as_str().filter(is_plain) {
+        Some(text) if !is_secret("", name, content) => {
+            html! { div.copied data-value { span.text data-text { (text) } (copy_button(&format!("Copy {name}"))) } }
+        }
+        _ => value(name, content),
+    }
+}
+
 fn inside(above: &str, name: &str, content: &Value) -> Markup {
     match content {
         Value::Null => html! { span.faint { "–" } },
@@ -81,7 +96,7 @@ fn inside(above: &str, name: &str, content: &Value) -> Markup {
             }
         }
         // TOTP key for an authenticator app, which scans a QR code.
-        Value::String(text) if text.starts_with("otpauth://") => html! {
+        Value::String(text) if text.starts_with(OTP_URL) => html! {
             (masked(name, text))
             @if let Some(code) = qr(text) { details.more { summary { "Show as QR code" } (code) } }
         },
@@ -126,6 +141,14 @@ mod tests {
     fn totp_keys_have_a_qr_code() {
         let content = value("url", &json!("otpauth://totp/a?secret=B")).into_string();
         assert!(content.contains("<svg") && content.contains("masked"), "{content}");
+    }
+
+    #[test]
+    fn results_can_be_copied_and_credentials_stay_masked() {
+        for (name, text, is_masked) in [("ciphertext", "vault:v1:a", false), ("password", "a", true), ("url", "otpauth://totp/a", true)] {
+            let content = copyable(name, &json!(text)).into_string();
+            assert_eq!((content.matches("data-copy").count(), content.contains("masked")), (1, is_masked), "{content}");
+        }
     }
 
     #[test]

@@ -10,12 +10,9 @@ use crate::call::ApiCall;
 use crate::input;
 use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome, data_of, texts};
 use crate::parts::{self, Icon, icon};
-use crate::record_table::{self, Cell, Record};
+use crate::record_table::{Cell, Record, Window};
 use crate::session::Session;
 use coffer_types::Timestamp;
-
-/// Maximum number of accessors in the list.
-const ACCESSORS_MAX: usize = 200;
 
 async fn facts(ctx: &PageContext<'_>, data: &Map<String, Value>) -> Markup {
     let now = ctx.node.now();
@@ -80,7 +77,9 @@ pub async fn show(ctx: &PageContext<'_>, accessor: &str) -> Result<ScreenOutcome
     let rights = ctx.rights(&["auth/token/accessors/", "auth/token/create", "auth/token/lookup-accessor", "auth/token/roles/"]).await;
     let call = ApiCall::list("auth/token/accessors");
     let accessors = if rights.may("list", "auth/token/accessors/") { ctx.names(&call).await? } else { Vec::new() };
-    let records = join_all(accessors.iter().take(ACCESSORS_MAX).map(|accessor| record(ctx, accessor))).await;
+    let is_empty = accessors.is_empty();
+    let window = Window::new(accessors, &ctx.query);
+    let records = join_all(window.names.iter().map(|accessor| record(ctx, accessor))).await;
     let records: Vec<Record> = records.into_iter().flatten().collect();
     let body = html! {
         (access::tabs("Tokens"))
@@ -91,9 +90,8 @@ pub async fn show(ctx: &PageContext<'_>, accessor: &str) -> Result<ScreenOutcome
                 button.button type="submit" { "Look up" }
             }
         }
-        @if accessors.is_empty() { p.faint { "An accessor identifies a token but does not authenticate. It is in the response that created the token, and in the audit log." } }
-        @if !records.is_empty() { (record_table::show("/ui/tokens/", &ctx.query, "Tokens", &["Name", "Policies", "Created", "Expires", "Accessor"], records)) }
-        @if accessors.len() > ACCESSORS_MAX { p.faint { "The first " (ACCESSORS_MAX) " of " (accessors.len()) ". Enter an accessor to open another one." } }
+        @if is_empty { p.faint { "An accessor identifies a token but does not authenticate. It is in the response that created the token, and in the audit log." } }
+        @if !is_empty && rights.may_write("auth/token/lookup-accessor") { (window.show("/ui/tokens/", &ctx.query, "Tokens", &["Name", "Policies", "Created", "Expires", "Accessor"], records)) }
     };
     let actions = html! { @if rights.may_write("auth/token/create") { (parts::main_button("/ui/do/create-token", "Create a token")) } };
     Ok(Screen::new(NavSection::Access, "Access", body).actions(actions).call(call).into())

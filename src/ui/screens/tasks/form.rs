@@ -228,7 +228,7 @@ impl TaskScreen<'_> {
         let body = html! {
             @if !result.warnings.is_empty() { (parts::notice(StatusStyle::Busy, html! { @for text in &result.warnings { p { (text) } } })) }
             @if is_once { (parts::notice(StatusStyle::Plain, html! { "This is shown once. Copy what you need before you leave." })) }
-            section.card data-once[is_once] { (facts(task.results, &result.values)) }
+            section.card data-once[is_once] { (facts(task.results, &result.values, parts::copyable)) }
             div.actions { (parts::done(&home)) }
         };
         let screen = self.breadcrumbs(Screen::new(self.area(), self.title(task), body)).breadcrumb(self.mount.name(), home);

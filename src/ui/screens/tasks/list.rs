@@ -9,15 +9,13 @@ use crate::call::ApiCall;
 use crate::input;
 use crate::page_context::{Screen, ScreenError, ScreenOutcome, data_of, texts};
 use crate::parts;
-use crate::record_table::{self, Cell, Record};
+use crate::record_table::{Cell, Record, Window};
 use crate::screens::permissions;
 use coffer_engine::task_page::{Block, List};
 use coffer_types::Timestamp;
 
-/// Maximum number of objects to read for one page. Longer lists show names only.
-const OBJECTS_MAX: usize = 200;
 /// Maximum number of names to list.
-const NAMES_MAX: &str = "5000";
+const NAMES_MAX: usize = 5000;
 
 /// Returns the text of a value for filtering and sorting.
 fn text(value: &Value) -> String {
@@ -58,7 +56,7 @@ impl TaskScreen<'_> {
 
     /// Renders a list.
     pub(super) async fn list(&self, list: &List) -> Result<Markup, ScreenError> {
-        let call = ApiCall::list(format!("{}{}", self.mount.path, list.path)).with("limit", NAMES_MAX);
+        let call = ApiCall::list(format!("{}{}", self.mount.path, list.path)).with("limit", NAMES_MAX.to_string());
         let data = match self.ctx.call_api(&call).await {
             Ok(response) => data_of(response),
             Err(error) if error.status == 404 => Values::new(),
@@ -71,15 +69,13 @@ impl TaskScreen<'_> {
         if names.is_empty() {
             return Ok(html! { section.card { h2 { (list.title) } p.faint { (list.empty) } } });
         }
-        let has_objects = names.len() <= OBJECTS_MAX;
+        let is_cut = names.len() == NAMES_MAX;
+        let window = Window::new(names, &self.ctx.query);
+        let names = &window.names;
         let infos = data.get("key_info").cloned().unwrap_or_default();
-        let objects = if has_objects {
-            join_all(names.iter().map(|name| self.object(list, name, infos.get(name)))).await
-        } else {
-            vec![Values::new(); names.len()]
-        };
-        let rights = self.rights(list.tasks, &names.iter().take(OBJECTS_MAX).map(String::as_str).collect::<Vec<_>>()).await;
-        let columns = if has_objects { list.columns } else { &[] };
+        let objects = join_all(names.iter().map(|name| self.object(list, name, infos.get(name)))).await;
+        let main_task = &list.tasks[..list.tasks.len().min(1)];
+        let rights = self.rights(main_task, &names.iter().map(String::as_str).collect::<Vec<_>>()).await;
         let records = names.iter().zip(&objects).map(|(name, object)| {
             let label = object.get(list.name).map(text).filter(|text| !text.is_empty()).unwrap_or_else(|| name.clone());
             let link = match self.item_path(list, name) {
@@ -87,14 +83,14 @@ impl TaskScreen<'_> {
                 None => html! { (label) },
             };
             let first = Cell { text: label, content: link };
-            let rest = columns.iter().map(|(field, _)| cell(field, object.get(*field).unwrap_or(&Value::Null)));
-            Record {
-                cells: [first].into_iter().chain(rest).collect(),
-                actions: self.buttons(&list.tasks[..list.tasks.len().min(1)], name, &rights, true),
-            }
+            let rest = list.columns.iter().map(|(field, _)| cell(field, object.get(*field).unwrap_or(&Value::Null)));
+            Record { cells: [first].into_iter().chain(rest).collect(), actions: self.buttons(main_task, name, &rights, true) }
         });
-        let headings: Vec<&str> = [list.title].into_iter().chain(columns.iter().map(|(_, label)| *label)).collect();
-        Ok(record_table::show(&self.base(), &self.ctx.query, list.title, &headings, records.collect()))
+        let headings: Vec<&str> = [list.title].into_iter().chain(list.columns.iter().map(|(_, label)| *label)).collect();
+        Ok(html! {
+            (window.show(&self.base(), &self.ctx.query, list.title, &headings, records.collect()))
+            @if is_cut { p.help { "Only the first " (NAMES_MAX) " entries are listed." } }
+        })
     }
 
     /// Shows the object at `path`. Returns `None` if no list has objects there.
@@ -124,7 +120,7 @@ impl TaskScreen<'_> {
         let rest: Vec<_> = object.iter().filter(|(field, value)| !is_shown(field) && !value.is_null()).collect();
         let body = html! {
             section.card {
-                (facts(list.columns, &object))
+                (facts(list.columns, &object, parts::value))
                 @if !rest.is_empty() {
                     details.more open[list.columns.is_empty()] {
                         summary { "All settings" }

@@ -209,7 +209,7 @@ impl TaskScreen<'_> {
                 Ok(html! {
                     section.card {
                         div.heading { h2 { (title) } div.actions { (self.buttons(&[task], "", rights, false)) } }
-                        (facts(fields, &data))
+                        (facts(fields, &data, parts::value))
                     }
                 })
             }
@@ -249,15 +249,15 @@ impl TaskScreen<'_> {
 }
 
 /// Renders fields of an object with their labels.
-fn facts(columns: &[Column], data: &Values) -> Markup {
+fn facts(columns: &[Column], data: &Values, render: fn(&str, &Value) -> Markup) -> Markup {
     let shown = |field: &str| match field.strip_prefix("base64:") {
         Some(field) => {
             let text = data.get(field).and_then(Value::as_str).and_then(|text| STANDARD.decode(text).ok());
             // Binary data stays encoded.
             let text = text.and_then(|bytes| String::from_utf8(bytes).ok()).map(Value::from);
-            Some(parts::value(field, text.as_ref().or(data.get(field))?))
+            Some(render(field, text.as_ref().or(data.get(field))?))
         }
-        None => Some(parts::value(field, data.get(field)?)),
+        None => Some(render(field, data.get(field)?)),
     };
     let rows = columns.iter().filter_map(|(field, label)| Some((*label, shown(field)?)));
     parts::facts(&rows.collect::<Vec<_>>())
