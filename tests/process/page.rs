@@ -213,6 +213,49 @@ fn a_certificate_from_nothing_takes_six_clicks() {
 }
 
 #[test]
+fn tabs_and_tables_change_without_a_page_load() {
+    let Some(browser) = Browser::start() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Node::new(folder.path(), "views", "views-0", free_ports(), &[]);
+    node.start();
+    let (root, _) = first_run(&browser, &node);
+    for _ in 0..60 {
+        node.put_ok("auth/token/create", &root, &json!({}));
+    }
+    let state = || browser.script("return [window.isSamePage, scrollY, document.activeElement.firstChild?.textContent]");
+    browser.open(&format!("http://127.0.0.1:{}/ui/tokens/", node.port));
+    browser.script("window.isSamePage = true; scrollTo(0, 100)");
+    browser.press("Expires");
+    browser.sees("Expires ↑");
+    assert_eq!(state(), json!([true, 100, "Expires"]));
+    browser.press("Next");
+    browser.sees("51–61 of 61");
+    browser.script("history.back()");
+    browser.sees("1–50 of 61");
+    browser.fill("Filter", "no such token");
+    browser.press("Filter");
+    browser.sees("Nothing matches the filter.");
+    assert_eq!(state()[0], true);
+
+    // `Back` between two tabs asks before it drops input.
+    node.put_ok("sys/mounts/kv", &root, &json!({ "type": "kv-v2" }));
+    node.put_ok("kv/data/app", &root, &json!({ "data": { "user": "ann" } }));
+    browser.open(&format!("http://127.0.0.1:{}/ui/secrets/kv/app", node.port));
+    browser.press("Metadata");
+    browser.sees("Save");
+    browser.script(
+        "document.querySelector('main textarea').value = 'owner=ann';
+         window.confirm = () => { document.body.append('Declined'); return false; };
+         history.back();",
+    );
+    browser.sees("Declined");
+    assert_eq!(
+        browser.script("return [location.search, document.querySelector('main textarea').value]"),
+        json!(["?metadata", "owner=ann"])
+    );
+}
+
+#[test]
 fn entities_second_factors_and_deleted_secrets_are_managed_in_a_browser() {
     let Some(browser) = Browser::start() else { return };
     let folder = tempfile::tempdir().unwrap();

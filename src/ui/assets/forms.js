@@ -1,5 +1,5 @@
-// Forms without a page load: the response replaces the content of the page. So the theme, the scroll position and the history stay, and
-// the browser can ask before somebody leaves a page with unsaved input, or with values that are shown only once.
+// Forms, tabs and tables without a page load: the response replaces the content of the page. The scroll position and the focus stay.
+// The browser asks before a user leaves a page with unsaved input, or with values that are shown only once.
 
 const main = document.querySelector("main");
 let isLeaving = false;
@@ -35,15 +35,62 @@ addEventListener("beforeunload", (event) => {
 // The page may come back from the browser's cache.
 addEventListener("pageshow", () => (isLeaving = false));
 
-const go = (to) => {
+const addressOf = (url) => url.pathname + url.search;
+// Address of the content. After `Back`, the location changes first.
+let address = addressOf(location);
+
+const parse = async (response) => new DOMParser().parseFromString(await response.text(), "text/html");
+
+const replaceContent = (page) => {
+  document.title = page.title;
+  main.replaceChildren(...page.querySelector("main").childNodes);
+  document.dispatchEvent(new CustomEvent("content"));
+};
+
+const labelOf = (control) => `${control.tagName} ${control.id || control.ariaLabel || control.firstChild?.textContent}`;
+
+// Finds the only control with this label. Of several `Delete` buttons, another one must not get the focus.
+const findControl = (label) => {
+  const matches = [...main.querySelectorAll("a, button, input")].filter((control) => labelOf(control) === label);
+  return matches.length === 1 ? matches[0] : undefined;
+};
+
+const load = (url) => {
   isLeaving = true;
+  if (addressOf(url) === addressOf(location)) location.reload();
+  else location.assign(url);
+};
+
+// Shows another view of this page, and focuses the successor of `control`. Redirects and errors get a page load.
+const showView = async (url, control) => {
+  const label = control && findControl(labelOf(control)) && labelOf(control);
+  const scrolled = () => [...main.querySelectorAll(".scroll, textarea")];
+  const offsets = scrolled().map((part) => [part.scrollLeft, part.scrollTop]);
+  main.inert = true;
+  const page = await fetch(url, { redirect: "manual" }).then((response) => (response.ok ? parse(response) : null)).catch(() => null);
+  main.inert = false;
+  if (!page?.querySelector("main")) return load(url);
+  if (addressOf(url) !== addressOf(location)) history.pushState(null, "", url);
+  address = addressOf(url);
+  hasResponse = false;
+  const bar = document.querySelector(".bar");
+  if (!bar.isEqualNode(page.querySelector(".bar"))) bar.replaceWith(page.querySelector(".bar"));
+  replaceContent(page);
+  scrolled().forEach((part, at) => part.scrollTo(...(offsets[at] ?? [0, 0])));
+  (findControl(label) ?? main).focus({ preventScroll: true });
+};
+
+// Between views, the browser does not ask by itself.
+addEventListener("popstate", () => {
+  if (addressOf(location) === address) return;
+  if (hasUnsaved() && !confirm("Leave this page? Unsaved input and values that are shown only once will be lost.")) {
+    history.pushState(null, "", address);
+  } else showView(new URL(location));
+});
+
+const go = (to, button) => {
   const url = new URL(to, location);
-  if (url.pathname + url.search === location.pathname + location.search) {
-    history.replaceState(null, "", url);
-    location.reload();
-  } else {
-    location.assign(url);
-  }
+  return addressOf(url) === address ? showView(url, button) : load(url);
 };
 
 const tell = (form, text) => {
@@ -62,11 +109,8 @@ const send = (form, button) => {
 };
 
 const show = (page) => {
-  const content = page.querySelector("main");
   hasResponse = true;
-  document.title = page.title;
-  main.replaceChildren(...content.childNodes);
-  document.dispatchEvent(new CustomEvent("content"));
+  replaceContent(page);
   scrollTo(0, 0);
   (firstField() ?? main).focus({ preventScroll: true });
 };
@@ -89,8 +133,8 @@ const submit = async (form, button) => {
     if (to?.startsWith("/ui/sign-in") && isFilled(form)) {
       return tell(form, "Your session has expired. Nothing is lost: sign in again in another tab, then send this form again.");
     }
-    if (to) return go(to);
-    const page = new DOMParser().parseFromString(await response.text(), "text/html");
+    if (to) return await go(to, button);
+    const page = await parse(response);
     if (page.querySelector("main")) {
       show(page);
       for (const { id, value } of response.status === 422 ? passwords : []) {
@@ -115,6 +159,11 @@ const changeTheme = (form, button) => {
 document.addEventListener("submit", (event) => {
   const { target: form, submitter } = event;
   if (event.defaultPrevented) return;
+  if (form.matches(".filter") && !hasUnsaved()) {
+    event.preventDefault();
+    showView(new URL(`?${new URLSearchParams(new FormData(form))}`, form.action), document.activeElement);
+    return;
+  }
   if (form.matches("[data-download]")) {
     const tick = main.querySelector("[data-saved]");
     if (tick) tick.checked = true;
@@ -129,10 +178,15 @@ document.addEventListener("submit", (event) => {
   else submit(form, submitter);
 });
 
-// `Cancel` and `Done` are decisions to leave.
 document.addEventListener("click", (event) => {
   const link = event.target.closest("a[href]");
-  if (link?.matches("main form a.button, [data-leaves]") && !event.ctrlKey && !event.metaKey && !event.shiftKey) isLeaving = true;
+  if (!link || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
+  // `Cancel` and `Done` are decisions to leave.
+  if (link.matches("main form a.button, [data-leaves]")) isLeaving = true;
+  else if (link.matches(".tabs a, .pages a, a.sort") && link.pathname === location.pathname && !hasUnsaved()) {
+    event.preventDefault();
+    showView(new URL(link.href), link);
+  }
 });
 
 // The next step after values that are shown only once needs a tick, or a download.

@@ -67,7 +67,8 @@ pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) ->
                 title { (screen.title) @if !cluster.is_empty() { " · " (cluster) } " · Coffer" }
                 link rel="icon" href=(assets::at("mark.svg"));
                 link rel="stylesheet" href=(assets::at("style.css"));
-                script type="module" src=(assets::at("page.js")) {}
+                // This script shows and hides buttons. Before the first paint, that moves nothing.
+                script type="module" blocking="render" src=(assets::at("page.js")) {}
                 script type="module" src=(assets::at("forms.js")) {}
             }
             body {
