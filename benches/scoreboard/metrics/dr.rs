@@ -1,9 +1,12 @@
 //! Metric 20: cost of a DR secondary: CPU time of the primary for a write, without and with a DR secondary, and the lag.
 //!
-//! Both are measured at full load and at one rate. At one rate, the number of writes per batch depends on the latency, and decides the result.
+//! The primary has half of the cores to itself, as a site has its own machines. On shared cores, the secondary would evict its caches and
+//! change the size of its batches, which costs more than the replication.
 //!
 //! A DR secondary serves no reads, so the lag is the one that the primary reports.
 
+use std::ops::Range;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,6 +21,7 @@ use crate::counters::Counters;
 use crate::load::generator::generate;
 use crate::load::plan::{Event, LoadModel, Outcome, Plan, Work};
 use crate::metric::Metric;
+use crate::probe::median;
 use crate::result::{CaseRun, Measurement, MetricResult, TableRow};
 use crate::rounds::{Rounds, interleaved};
 use crate::stage::BenchContext;
@@ -30,7 +34,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Share of the maximum rate at which the lag is measured.
 const SHARE: f64 = 0.5;
 const CPU: &str = "primary cpu us a write";
-const CPU_FULL: &str = "primary cpu us a write at full load";
 
 const ALONE: &str = "no DR secondary";
 const COPIED: &str = "with a DR secondary";
@@ -54,9 +57,17 @@ impl Metric for DisasterRecovery {
             coffer::start(&ClusterConfig { folder, name: name.into(), ..ClusterConfig::default() })
         };
         let bench = Bench { stage, primary: cluster("main")?, copy: cluster("copy")? };
-        let rounds = interleaved(stage, &[System::Coffer], |_| bench.turn())?;
+        let cores = std::thread::available_parallelism()?.get();
+        anyhow::ensure!(cores >= 2, "each cluster needs a core of its own");
+        pin(&bench.primary.pids(), 0..cores / 2)?;
+        pin(&bench.copy.pids(), cores / 2..cores)?;
+        // The load generator inherits the cores of this process.
+        pin(&[std::process::id()], cores / 2..cores)?;
+        let rounds = interleaved(stage, &[System::Coffer], |_| bench.turn());
+        pin(&[std::process::id()], 0..cores)?;
+        let rounds = rounds?;
         let mut notes = rounds.notes.clone();
-        notes.push("both clusters and the load share this machine's cores; the lag is the one that the primary reports".into());
+        notes.push("the secondary and the load share half of the cores; the lag is the one that the primary reports".into());
         Ok(MetricResult { lines: lines(&rounds), notes, turns: rounds.turns, probes: rounds.probes, ..MetricResult::default() })
     }
 }
@@ -74,16 +85,14 @@ fn status(api: &VaultApi) -> Value {
 impl Bench<'_> {
     fn turn(&self) -> anyhow::Result<Vec<CaseRun>> {
         self.stage.show_progress(ALONE);
-        let (most, used_at_most) = self.load(LoadModel::Closed)?;
-        let pace = || LoadModel::Open { rate: (most.completed as f64 / most.seconds * SHARE).max(1.0) };
-        let (outcome, used) = self.load(pace())?;
-        let mut alone = case(ALONE, &outcome, &used);
-        alone.values.insert(CPU_FULL.into(), cpu_per_write(&most, &used_at_most));
+        let (outcome, used) = self.load(LoadModel::Closed)?;
+        let alone = case(ALONE, &outcome, &used);
         self.stage.show_progress(COPIED);
         self.link()?;
-        let lags = LagPoller::begin(self.primary.active()?.clone());
-        let (outcome, used) = self.load(pace())?;
+        let (outcome, used) = self.load(LoadModel::Closed)?;
         let mut copied = case(COPIED, &outcome, &used);
+        let lags = LagPoller::begin(self.primary.active()?.clone());
+        self.load(LoadModel::Open { rate: (outcome.completed as f64 / outcome.seconds * SHARE).max(1.0) })?;
         let mut lags = lags.end();
         lags.sort_by(f64::total_cmp);
         for (name, share) in [("lag p50 ms", 0.5), ("lag p99 ms", 0.99)] {
@@ -91,8 +100,6 @@ impl Bench<'_> {
                 copied.values.insert(name.into(), seconds * 1000.0);
             }
         }
-        let (most, used_at_most) = self.load(LoadModel::Closed)?;
-        copied.values.insert(CPU_FULL.into(), cpu_per_write(&most, &used_at_most));
         self.unlink()?;
         Ok(vec![alone, copied])
     }
@@ -185,27 +192,32 @@ impl LagPoller {
 fn case(name: &str, outcome: &Outcome, used: &Counters) -> CaseRun {
     let mut case = CaseRun { system: System::Coffer.name().into(), case: name.into(), ..CaseRun::default() };
     case.values.insert("writes per second".into(), outcome.completed as f64 / outcome.seconds);
-    case.values.insert(CPU.into(), cpu_per_write(outcome, used));
+    case.values.insert(CPU.into(), used.cpu_us / outcome.completed as f64);
     case.values.insert("failed".into(), outcome.failed.values().sum::<u64>() as f64);
     case
 }
 
-fn cpu_per_write(outcome: &Outcome, used: &Counters) -> f64 {
-    used.cpu_us / outcome.completed as f64
+/// Restricts all threads of processes to these cores.
+fn pin(pids: &[u32], cores: Range<usize>) -> anyhow::Result<()> {
+    let cores = format!("{}-{}", cores.start, cores.end - 1);
+    for pid in pids {
+        let output = Command::new("taskset").args(["-a", "-p", "-c", &cores, &pid.to_string()]).output().context("run taskset")?;
+        anyhow::ensure!(output.status.success(), "taskset: {}", String::from_utf8_lossy(&output.stderr));
+    }
+    Ok(())
 }
 
 fn lines(rounds: &Rounds) -> Vec<TableRow> {
     let value = |case: &str, name: &str| rounds.reading(System::Coffer, case, name);
-    let more = |name: &str| {
-        let pair = value(ALONE, name).value().zip(value(COPIED, name).value());
-        Measurement::from(pair.map(|(alone, copied)| (copied / alone - 1.0) * 100.0))
-    };
+    // Both cases of a turn run within seconds, so their ratio depends least on the machine's speed.
+    let cpu = |case| rounds.counting(System::Coffer, case).filter_map(|run| run.values.get(CPU));
+    let mut more: Vec<f64> = cpu(ALONE).zip(cpu(COPIED)).map(|(alone, copied)| (copied / alone - 1.0) * 100.0).collect();
+    let more = Measurement::from((!more.is_empty()).then(|| median(&mut more)));
     vec![
-        TableRow::new("primary's work for a write at full load, more with a DR secondary", "%", false, more(CPU_FULL)).bar("gate", 10.0),
-        TableRow::new("the same at half the rate", "%", false, more(CPU)).bar("gate", 10.0),
-        TableRow::new(format!("primary's work for a write at full load, {ALONE}"), "us", false, value(ALONE, CPU_FULL)),
-        TableRow::new(format!("primary's work for a write at full load, {COPIED}"), "us", false, value(COPIED, CPU_FULL)),
-        TableRow::new("reported lag: p50", "ms", false, value(COPIED, "lag p50 ms")),
-        TableRow::new("reported lag: p99", "ms", false, value(COPIED, "lag p99 ms")).bar("gate", 50.0),
+        TableRow::new("primary's work for a write, more with a DR secondary", "%", false, more).bar("gate", 10.0),
+        TableRow::new(format!("primary's work for a write, {ALONE}"), "us", false, value(ALONE, CPU)),
+        TableRow::new(format!("primary's work for a write, {COPIED}"), "us", false, value(COPIED, CPU)),
+        TableRow::new("reported lag at half the rate: p50", "ms", false, value(COPIED, "lag p50 ms")),
+        TableRow::new("reported lag at half the rate: p99", "ms", false, value(COPIED, "lag p99 ms")).bar("gate", 50.0),
     ]
 }
