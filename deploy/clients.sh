@@ -26,7 +26,7 @@ hvac() {
   if [ ! -d "$home/tests" ]; then
     python3 -m venv "$home.venv"
     "$home.venv/bin/pip" install --quiet --disable-pip-version-check 'pytest<8' pytest-xdist parameterized pyhcl jwcrypto \
-      'packaging<24' 'Flask<4' Flask-SQLAlchemy Authlib python-ldap-test requests==2.31.0 'urllib3<2.2'
+      'packaging<24' 'Flask<4' Flask-SQLAlchemy 'Authlib<1.7' python-ldap-test requests==2.31.0 'urllib3<2.2'
     "$home.venv/bin/pip" download --quiet --disable-pip-version-check --no-deps --no-binary hvac --dest "$cache" "hvac==$version"
     tar -x -f "$home.tar.gz" -C "$cache"
   fi
@@ -35,6 +35,8 @@ hvac() {
   openssl x509 -in "$client-cert.pem" -signkey "$client-key.pem" -days 30 -out "$client-new.pem" && mv "$client-new.pem" "$client-cert.pem"
 
   local excluded=(
+    # Needs Consul as storage.
+    api/system_backend/test_health.py
     # Needs TLS 1.1.
     api/auth_methods/test_ldap.py::TestLdap::test_configure_6_update_config_with_non_defaults
     # Coffer returns 400 for an unknown issuer, not 500, which clients retry.
