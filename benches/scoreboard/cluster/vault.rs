@@ -83,7 +83,10 @@ impl VaultCluster {
     }
 
     /// Starts all nodes at once, as after a power failure.
-    fn start_processes(&mut self) -> anyhow::Result<()> {
+    ///
+    /// # Errors
+    /// If a node exits or does not respond.
+    pub fn start_processes(&mut self) -> anyhow::Result<()> {
         for server in &mut self.servers {
             server.start()?;
         }
