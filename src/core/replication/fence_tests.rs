@@ -112,6 +112,17 @@ async fn follow_successor(primary: &TestCore) {
 }
 
 #[tokio::test]
+async fn a_promotion_writes_one_record_even_if_it_is_stored_twice() {
+    let primary = primary().await;
+    let (next, _) = secondary(&primary, "eu", 32).await;
+    let wal = || next.node.context.store.positions().performance.wal;
+    let before = wal();
+    promote(&next).await;
+    next.core.replication().tell_promotion(Some(before)).await.unwrap();
+    assert_eq!(wal(), before.next());
+}
+
+#[tokio::test]
 async fn a_promotion_that_reaches_its_primary_ends_the_shared_writes_there() {
     let primary = primary().await;
     let (next, _) = secondary(&primary, "eu", 32).await;

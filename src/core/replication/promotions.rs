@@ -162,7 +162,10 @@ impl Replication {
             if exactly.is_some() {
                 txn.put(keys::replication_role(self.log), record.row());
             }
-            txn.put_json(key, &promoted);
+            // The services restart with the new role and may have written the row. A second record would count as a client's write.
+            if txn.get_json::<PromotionRecord>(&key)?.as_ref() != Some(&promoted) {
+                txn.put_json(key, &promoted);
+            }
             Ok(())
         });
         written.await
