@@ -165,8 +165,8 @@ static ENDPOINTS: &[Endpoint] = &[
         "Returns the mounts and namespaces that a secondary does not get.",
         SyncHandler(|api, call, txn| api.replication.read_dynamic_filter(call, txn)),
     )
-    // Secondaries may call only endpoints of this scope.
-    .writes(WriteScope::Shared),
+    // Writes nothing, but a secondary may call only endpoints that can write shared rows.
+    .writes(WriteScope::Dynamic),
     Endpoint::new(
         "replication/performance/secondary/dynamic-filter/:id",
         &[Read],
