@@ -36,7 +36,6 @@ struct Settings {
 struct Metric {
     number: u8,
     name: String,
-    title: String,
     lines: Vec<Row>,
 }
 
@@ -73,10 +72,19 @@ fn gates(row: &Row) -> String {
     row.bars.iter().filter(|bar| bar.name == "gate").map(text).collect::<Vec<_>>().join("; ")
 }
 
-fn section(file: &str, run: &Run, metric: &Metric) -> String {
+/// Returns the titles of the metrics by name. Results have the title of their time, which may be outdated.
+fn titles() -> BTreeMap<String, String> {
+    let title_of = |source: super::Source| {
+        let mut literals = source.text.split_once("fn name(&self) -> &'static str")?.1.split('"').skip(1).step_by(2);
+        Some((literals.next()?.to_owned(), literals.next()?.to_owned()))
+    };
+    super::sources("benches/scoreboard/metrics").into_iter().filter_map(title_of).collect()
+}
+
+fn section(file: &str, run: &Run, metric: &Metric, title: &str) -> String {
     let Run { commit, machine: Machine { cpu, cores }, settings: Settings { quick, rounds, seconds }, .. } = run;
     let length = if *quick { "--quick".to_owned() } else { format!("--rounds {rounds}") };
-    let (initial, rest) = metric.title.split_at(1);
+    let (initial, rest) = title.split_at(1);
     let mut text = format!(
         "\n### {}{}\n\n`make bench ARGS=\"--only {} {length} --seconds {seconds}\"`, {cores} cores of {cpu}, \
          commit [{}](../{RESULTS}/{file})\n\n| Case | Unit | Coffer | OpenBao | etcd | Gate |\n| --- | --- | --: | --: | --: | --- |\n",
@@ -98,11 +106,11 @@ fn the_performance_page_has_the_newest_results() {
     let mut files: Vec<String> = names.filter_map(|name| name.into_string().ok()).filter(|name| name.ends_with(".json")).collect();
     // Names begin with the time of the run.
     files.sort();
-    let mut sections = BTreeMap::new();
+    let (mut sections, titles) = (BTreeMap::new(), titles());
     for file in &files {
         let run: Run = serde_json::from_slice(&fs::read(format!("{RESULTS}/{file}")).expect("a result can be read")).expect(file);
         let measured = run.metrics.iter().filter(|metric| !metric.lines.is_empty());
-        sections.extend(measured.map(|metric| ((metric.number, metric.name.clone()), section(file, &run, metric))));
+        sections.extend(measured.map(|metric| ((metric.number, metric.name.clone()), section(file, &run, metric, &titles[&metric.name]))));
     }
     let page = fs::read_to_string(PAGE).expect("the page can be read");
     let (before, rest) = page.split_once(BEGIN).expect("the page marks where its results begin");
