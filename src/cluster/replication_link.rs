@@ -51,7 +51,7 @@ impl Link for ReplicationLink {
         let (out, rx) = mpsc::channel(MESSAGES_AHEAD);
         let outgoing = ReceiverStream::new(rx).map(link_wire::from_secondary);
         let mut client = match self.log {
-            // Only the paths of rows can be compressed. That pays on the slow lines of small sites, which have no DR secondary.
+            // Only the paths of rows compress. Small sites on slow lines need those bytes; a DR primary needs the CPU time.
             WalLog::Performance => primary::client(connection),
             WalLog::Dr => primary::uncompressed_client(connection),
         };

@@ -106,52 +106,52 @@ impl<'s> Session<'s> {
                 return why;
             }
             let event = tokio::select! {
-                            () = stop.cancelled() => return "this node no longer serves secondaries, or this one was revoked".to_owned(),
-                            sent = send_next(&out, &mut self.outbox) => match sent {
-                                SendOutcome::Gone => return "lost the link".to_owned(),
-                                SendOutcome::More => continue,
-                                SendOutcome::Last => ShipEvent::Drained,
-                            },
-                            message = incoming.next(), if self.outbox.len() < OUTBOX_MAX => match message {
-                                None => return "the secondary closed the link".to_owned(),
-                                Some(Err(error)) => return error.to_string(),
-                                Some(Ok(message)) => {
-                                    last_message_at = Instant::now();
-                                    self.note(&message);
-                                    if self.filter.is_some() && matches!(message, FromSecondary::Hello { has_filters: false, .. }) {
-                                        return "the secondary has a paths filter, which its version does not support: upgrade the secondary".to_owned();
-                                    }
-                                    ShipEvent::Said(message)
-                                }
-                            },
-                            Some(compared) = OptionFuture::from(self.comparison.as_mut()) => {
-                                self.comparison = None;
-                                match compared {
-                                    Ok(Ok((differences, sums))) => {
-            self.filtered_sums = Some(sums);
-            ShipEvent::Differing(differences)
-            }
-                                    Ok(Err(why)) => return why,
-                                    Err(error) => return error.to_string(),
-                                }
-                            }
-                            Ok(request) = self.audit_trials.recv() => {
-                                let trial = self.pending_trials.register(request);
-                                let beat = self.heartbeat(Timestamp(0), Some(trial));
-                                self.outbox.push_back(beat);
-                                continue;
-                            }
-                            moved = self.grown.changed() => match moved {
-                                Ok(()) => ShipEvent::Grew(*self.grown.borrow_and_update()),
-                                Err(_) => return "this node stops".to_owned(),
-                            },
-                            _ = tick.tick() => {
-                                if last_message_at.elapsed() > SILENCE_MAX {
-                                    return "received nothing from the secondary for too long".to_owned();
-                                }
-                                ShipEvent::Tick
-                            }
-                        };
+                () = stop.cancelled() => return "this node no longer serves secondaries, or this one was revoked".to_owned(),
+                sent = send_next(&out, &mut self.outbox) => match sent {
+                    SendOutcome::Gone => return "lost the link".to_owned(),
+                    SendOutcome::More => continue,
+                    SendOutcome::Last => ShipEvent::Drained,
+                },
+                message = incoming.next(), if self.outbox.len() < OUTBOX_MAX => match message {
+                    None => return "the secondary closed the link".to_owned(),
+                    Some(Err(error)) => return error.to_string(),
+                    Some(Ok(message)) => {
+                        last_message_at = Instant::now();
+                        self.note(&message);
+                        if self.filter.is_some() && matches!(message, FromSecondary::Hello { has_filters: false, .. }) {
+                            return "the secondary has a paths filter, which its version does not support: upgrade the secondary".to_owned();
+                        }
+                        ShipEvent::Said(message)
+                    }
+                },
+                Some(compared) = OptionFuture::from(self.comparison.as_mut()) => {
+                    self.comparison = None;
+                    match compared {
+                        Ok(Ok((differences, sums))) => {
+                            self.filtered_sums = Some(sums);
+                            ShipEvent::Differing(differences)
+                        }
+                        Ok(Err(why)) => return why,
+                        Err(error) => return error.to_string(),
+                    }
+                }
+                Ok(request) = self.audit_trials.recv() => {
+                    let trial = self.pending_trials.register(request);
+                    let beat = self.heartbeat(Timestamp(0), Some(trial));
+                    self.outbox.push_back(beat);
+                    continue;
+                }
+                moved = self.grown.changed() => match moved {
+                    Ok(()) => ShipEvent::Grew(*self.grown.borrow_and_update()),
+                    Err(_) => return "this node stops".to_owned(),
+                },
+                _ = tick.tick() => {
+                    if last_message_at.elapsed() > SILENCE_MAX {
+                        return "received nothing from the secondary for too long".to_owned();
+                    }
+                    ShipEvent::Tick
+                }
+            };
             if let Err(error) = self.take(event) {
                 return self.unreadable(&error);
             }
