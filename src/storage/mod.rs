@@ -119,7 +119,7 @@ pub trait StateStore: Send + Sync + 'static {
     fn positions(&self) -> WalPositions;
     /// Returns how many values each key has encrypted.
     fn key_uses(&self) -> KeyUses;
-    /// Returns the current sum of a page of the Merkle tree of `scope`.
+    /// Returns the current sum of a page of the Merkle tree of `scope`. For the committing thread only.
     fn page(&self, scope: Scope, page: PageId) -> PageSum;
     /// Returns the metadata last committed under `name`.
     ///

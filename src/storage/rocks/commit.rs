@@ -1,16 +1,14 @@
 //! Builds the write batch of a commit, and the version after it.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use rocksdb::WriteBatch;
 
 use super::families::{END, Family, encode_position, encode_record, index_key, meta_key, wal_key, wal_keys};
-use super::pages::TreeRow;
+use super::pages::{PageChanges, TreeRow};
 use super::records::RetainedRecords;
 use super::version::{DR_ROLE, KEY_USES, POSITIONS, ROLE, StateVersion, positions_out};
 use crate::{CommitMetadata, WalRetention};
-use coffer_state_machine::{AppliedEntry, ApplyOutcome, PageId, PageSum, RowWrite, WalLog, encode_role, page_of};
+use coffer_state_machine::{AppliedEntry, ApplyOutcome, RowWrite, WalLog, encode_role, page_of};
 use coffer_types::{Position, Revision, Scope, WalIndex};
 
 /// Estimated overhead of a row in a batch: keys of two families, lengths, the sum of the page.
@@ -19,7 +17,7 @@ const ROW_OVERHEAD: usize = 300;
 const BATCH_OVERHEAD: usize = 512;
 
 /// Estimates the batch size of these entries, to allocate it once.
-pub(super) fn estimate_batch_bytes(applied: &[AppliedEntry]) -> usize {
+fn estimate_batch_bytes(applied: &[AppliedEntry]) -> usize {
     let rows = applied.iter().flat_map(|applied| &applied.rows).map(|row| row.value.as_ref().map_or(0, Bytes::len) + ROW_OVERHEAD);
     let records = applied.iter().flat_map(|applied| &applied.records).map(|(_, record)| record.len() + ROW_OVERHEAD);
     let dr_records = applied.iter().flat_map(|applied| &applied.dr_record).map(|record| record.len() + ROW_OVERHEAD);
@@ -30,15 +28,17 @@ pub(super) fn estimate_batch_bytes(applied: &[AppliedEntry]) -> usize {
 pub(super) struct CommitBuilder {
     batch: WriteBatch,
     next: StateVersion,
-    pages: BTreeMap<(Scope, PageId), PageSum>,
+    pages: PageChanges,
     /// Rows of the DR log. Written together, because RocksDB inserts consecutive keys without a search.
     dr_rows: Vec<(WalIndex, Vec<u8>)>,
 }
 
 impl CommitBuilder {
-    /// Creates an empty batch on top of `now`, with a capacity of `room` bytes.
-    pub(super) fn on(now: &StateVersion, room: usize) -> Self {
-        Self { batch: WriteBatch::with_capacity_bytes(room), next: now.clone(), pages: BTreeMap::new(), dr_rows: Vec::new() }
+    /// Creates an empty batch on top of `now`, with capacity for `applied`.
+    pub(super) fn on(now: &StateVersion, applied: &[AppliedEntry]) -> Self {
+        let batch = WriteBatch::with_capacity_bytes(estimate_batch_bytes(applied));
+        let pages = PageChanges::with_capacity(applied.iter().map(|applied| applied.pages.len()).sum());
+        Self { batch, next: now.clone(), pages, dr_rows: Vec::new() }
     }
 
     /// Returns the batch, and the version that results from it.
@@ -69,8 +69,7 @@ impl CommitBuilder {
             self.row(row, self.next.at);
         }
         for ((scope, page), sum) in &applied.pages {
-            self.pages.insert((*scope, *page), *sum);
-            self.next.trees.set(*scope, *page, *sum);
+            self.pages.push(*scope, *page, *sum);
         }
         if let Some(after) = applied.forget_records {
             self.forget_records(WalLog::Performance, after);
@@ -135,11 +134,12 @@ impl CommitBuilder {
     }
 
     fn write_pages(&mut self) {
-        if self.pages.is_empty() {
+        let changes = std::mem::take(&mut self.pages);
+        if changes.as_bytes().is_empty() {
             return;
         }
-        let changes = self.next.trees.changes(&self.pages);
-        self.tree_row(changes);
+        self.put(Family::Tree, self.next.trees.next_key(), changes.as_bytes());
+        self.next.trees.append(changes);
         if let Some((branches, [from, to])) = self.next.trees.compact() {
             self.delete_range(Family::Tree, from, to);
             branches.into_iter().for_each(|row| self.tree_row(row));
@@ -159,7 +159,7 @@ impl CommitBuilder {
             self.delete_range(family, [], END);
         }
         self.next.trees.clear();
-        self.pages.clear();
+        self.pages = PageChanges::default();
     }
 
     fn forget_records(&mut self, log: WalLog, after: Position) {

@@ -103,14 +103,14 @@ impl StateStore for RocksStore {
         self.now().at.key_uses
     }
     fn page(&self, scope: Scope, page: PageId) -> PageSum {
-        self.now().at.trees.of(scope).map_or_else(PageSum::default, |pages| pages.get(page))
+        self.now().at.trees.newest(scope, page)
     }
     fn meta(&self, name: &str) -> Result<Option<Vec<u8>>, StorageError> {
         self.now().at.database.get(Family::Meta, families::meta_key(name))
     }
     fn commit(&self, applied: &[AppliedEntry], meta: &CommitMetadata) -> Result<(), StorageError> {
         let writing = self.writing();
-        let mut gathered = CommitBuilder::on(&self.now().at, commit::estimate_batch_bytes(applied));
+        let mut gathered = CommitBuilder::on(&self.now().at, applied);
         applied.iter().for_each(|applied| gathered.add(applied));
         gathered.meta(meta);
         self.write(&writing, gathered)
@@ -144,7 +144,7 @@ impl StateStore for RocksStore {
             // The records were removed since the measurement.
             return Ok(());
         }
-        let mut gathered = CommitBuilder::on(&now.at, 0);
+        let mut gathered = CommitBuilder::on(&now.at, &[]);
         gathered.trim(log, position, bytes);
         self.write(&writing, gathered)
     }

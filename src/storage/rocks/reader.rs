@@ -9,7 +9,7 @@ use self::held::OwnedDbSnapshot;
 use super::families::{Family, decode_path, decode_row, meta_key, page_key};
 use super::version::{StateVersion, path_after};
 use crate::{ReadView, StorageError};
-use coffer_state_machine::{KeyUses, PAGES, PageId, PageSum, ReplicationRole, StoredRow, WalPositions};
+use coffer_state_machine::{KeyUses, PageId, PageSum, ReplicationRole, StoredRow, WalPositions};
 use coffer_types::{KeyPrefix, RowKey, Scope};
 
 #[expect(clippy::mem_forget, reason = "self_cell forgets a guard of its own")]
@@ -164,7 +164,7 @@ impl ReadView for RocksReader {
     }
 
     fn pages(&self, scope: Scope) -> Arc<[PageSum]> {
-        self.at.trees.of(scope).map_or_else(|| vec![PageSum::default(); PAGES].into(), |pages| pages.all())
+        self.at.trees.pages(scope)
     }
 
     fn positions(&self) -> WalPositions {
