@@ -26,6 +26,9 @@ use coffer_types::{HistoryHash, Position, Revision, RowKey, Scope, WalIndex};
 /// Greater than every key of every family.
 pub(super) const END: [u8; 9] = [0xFF; 9];
 
+/// Length of [`page_key`].
+pub(super) const PAGE_KEY_BYTES: usize = 3;
+
 const ROW_VERSION: u8 = 1;
 const RECORD_VERSION: u8 = 1;
 
@@ -107,7 +110,7 @@ pub(super) fn decode_path(key: &[u8]) -> Result<&str, StorageError> {
 }
 
 /// Returns the key prefix of a page in the page index.
-pub(super) fn page_key(scope: Scope, page: PageId) -> [u8; 3] {
+pub(super) fn page_key(scope: Scope, page: PageId) -> [u8; PAGE_KEY_BYTES] {
     let [high, low] = page.0.to_be_bytes();
     [scope as u8, high, low]
 }

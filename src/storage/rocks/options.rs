@@ -3,10 +3,11 @@
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::path::PathBuf;
 
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options};
+use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, LogLevel, MemtableFactory, Options, SliceTransform};
 
 use super::direct_io;
-use super::families::Family;
+use super::families::{Family, PAGE_KEY_BYTES};
+use coffer_state_machine::PAGES;
 
 /// Folder and memory limits of the state.
 #[derive(Clone, Debug)]
@@ -87,6 +88,15 @@ pub(super) fn family(family: Family, options: &RocksOptions, cache: &Cache, stag
     if has_filters {
         rocks.set_memtable_prefix_bloom_ratio(0.05);
         rocks.set_memtable_whole_key_filtering(true);
+    }
+    // Flushes are small, so more of them are compacted at once: this halves the bytes that compactions rewrite in the next level.
+    rocks.set_level_zero_file_num_compaction_trigger(8);
+    rocks.set_level_zero_slowdown_writes_trigger(32);
+    rocks.set_level_zero_stop_writes_trigger(48);
+    if family == Family::PageIndex {
+        // Its keys are random, and read by page only. A hash table finds a page with one cache miss, a skip list with ten.
+        rocks.set_prefix_extractor(SliceTransform::create_fixed_prefix(PAGE_KEY_BYTES));
+        rocks.set_memtable_factory(MemtableFactory::HashLinkList { bucket_count: PAGES });
     }
     rocks
 }
