@@ -19,7 +19,7 @@ use super::types::{Entry, LogId, Types, Vote};
 use coffer_types::limits::APPEND_BYTES_MAX;
 
 /// Size of the entry cache, in bytes: enough for followers that keep up.
-const CACHE_BYTES: usize = 32 * 1024 * 1024;
+const CACHE_BYTES: usize = 8 * 1024 * 1024;
 /// Entries that are read together to apply them: limits the memory of a long replay.
 const APPLY_ENTRIES: u64 = 1024;
 

@@ -3,8 +3,16 @@
 //! Each request wakes the task that receives its command, and a task that was just woken runs next. If openraft's core were that task,
 //! every command would be appended, synced and sent alone, even under load. So a task in between lets all other ready tasks run first, and
 //! then forwards all commands that have arrived. A single command doesn't wait.
+//!
+//! Every batch costs each node an fsync, several messages and their context switches. So under load, a batch also waits until it is as
+//! large as the batches in flight together: one half of the commands is replicated while the other half is collected.
 
-use tokio::sync::mpsc;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::sync::{Notify, mpsc};
 
 use super::adapter::StateMachine;
 use super::types::{Payload, Types};
@@ -16,9 +24,45 @@ type Responder = openraft::raft::responder::ProgressResponder<Types, ProposalRes
 
 /// Capacity of the queue. Further proposals wait in their own tasks.
 const QUEUE_LEN_MAX: usize = 1024;
+/// With fewer commands in flight, a batch doesn't wait: the node has processor time to spare, and latency matters more.
+const IN_FLIGHT_MIN: usize = 8;
+/// Longest wait of a batch, for clusters whose commits take long because of their network or disks.
+const LINGER_MAX: Duration = Duration::from_millis(3);
 
 /// Forwards commands to openraft.
-pub struct Proposals(mpsc::Sender<(Payload, Responder)>);
+pub struct Proposals {
+    queue: mpsc::Sender<(Payload, Responder)>,
+    pending: Arc<Pending>,
+}
+
+/// Counts the commands without a response, queued or in flight.
+#[derive(Default)]
+struct Pending {
+    count: AtomicUsize,
+    decreased: Notify,
+}
+
+/// Counts a command as pending until it is dropped.
+struct PendingGuard<'p>(&'p Pending);
+
+impl Pending {
+    fn add(&self) -> PendingGuard<'_> {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        PendingGuard(self)
+    }
+
+    fn should_linger(&self, batch_len: usize) -> bool {
+        let in_flight = self.count.load(Ordering::Relaxed).saturating_sub(batch_len);
+        in_flight >= IN_FLIGHT_MIN && batch_len < in_flight.min(QUEUE_LEN_MAX)
+    }
+}
+
+impl Drop for PendingGuard<'_> {
+    fn drop(&mut self) {
+        self.0.count.fetch_sub(1, Ordering::Relaxed);
+        self.0.decreased.notify_one();
+    }
+}
 
 /// Raft has stopped: it is unknown whether the command was appended.
 #[derive(Debug)]
@@ -27,9 +71,10 @@ pub struct RaftStopped;
 impl Proposals {
     /// Starts the task that forwards to `raft`. It stops when this value is dropped or `raft` has stopped.
     pub fn to(raft: openraft::Raft<Types, StateMachine>) -> Self {
-        let (proposals, queue) = mpsc::channel(QUEUE_LEN_MAX);
-        tokio::spawn(forward(raft, queue));
-        Self(proposals)
+        let (queue, receiver) = mpsc::channel(QUEUE_LEN_MAX);
+        let pending = Arc::<Pending>::default();
+        tokio::spawn(forward(raft, receiver, pending.clone()));
+        Self { queue, pending }
     }
 
     /// Proposes a command. Returns openraft's response once the command is applied or rejected.
@@ -38,22 +83,81 @@ impl Proposals {
     /// If Raft has stopped.
     pub async fn write(&self, payload: Payload) -> Result<ProposalResult, RaftStopped> {
         let (responder, response) = Responder::complete_only();
-        self.0.send((payload, responder)).await.map_err(|_| RaftStopped)?;
+        let _pending = self.pending.add();
+        self.queue.send((payload, responder)).await.map_err(|_| RaftStopped)?;
         response.await.map_err(|_| RaftStopped)
     }
 }
 
-async fn forward(raft: openraft::Raft<Types, StateMachine>, mut queue: mpsc::Receiver<(Payload, Responder)>) {
-    let mut taken = Vec::new();
-    while queue.recv_many(&mut taken, QUEUE_LEN_MAX).await > 0 {
-        tokio::task::yield_now().await;
-        while let Ok(more) = queue.try_recv() {
-            taken.push(more);
-        }
-        for (payload, responder) in taken.drain(..) {
+async fn forward(raft: openraft::Raft<Types, StateMachine>, mut queue: mpsc::Receiver<(Payload, Responder)>, pending: Arc<Pending>) {
+    let mut batch = Vec::new();
+    while collect(&mut queue, &pending, &mut batch).await {
+        for (payload, responder) in batch.drain(..) {
             if raft.client_write_ff(payload, Some(responder)).await.is_err() {
                 return;
             }
         }
+    }
+}
+
+/// Waits for the next batch. Returns false if the queue is closed and empty.
+async fn collect<T>(queue: &mut mpsc::Receiver<T>, pending: &Pending, batch: &mut Vec<T>) -> bool {
+    if queue.recv_many(batch, QUEUE_LEN_MAX).await == 0 {
+        return false;
+    }
+    let mut deadline = pin!(tokio::time::sleep(LINGER_MAX));
+    loop {
+        tokio::task::yield_now().await;
+        while let Ok(command) = queue.try_recv() {
+            batch.push(command);
+        }
+        if !pending.should_linger(batch.len()) {
+            return true;
+        }
+        tokio::select! {
+            biased;
+            () = &mut deadline => return true,
+            () = pending.decreased.notified() => {}
+            received = queue.recv_many(batch, QUEUE_LEN_MAX) => if received == 0 {
+                return true;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// Returns the length of a batch and its wait. One command is queued. After a millisecond, `arriving` more are queued, and `finishing`
+    /// commands in flight get their responses.
+    async fn batch_of(in_flight: usize, arriving: usize, finishing: usize) -> (usize, Duration) {
+        let (pending, (sender, mut queue), mut batch) = (Pending::default(), mpsc::channel(QUEUE_LEN_MAX), Vec::new());
+        let mut guards: Vec<_> = (0..in_flight).map(|_| pending.add()).collect();
+        let propose = || sender.try_send(pending.add()).ok().unwrap();
+        propose();
+        let began = Instant::now();
+        let collected = async {
+            assert!(collect(&mut queue, &pending, &mut batch).await);
+            (batch.len(), began.elapsed())
+        };
+        let later = async {
+            sleep(MS).await;
+            guards.truncate(in_flight - finishing);
+            (0..arriving).for_each(|_| propose());
+        };
+        tokio::join!(collected, later).0
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_waits_only_while_it_is_smaller_than_many_commands_in_flight() {
+        assert_eq!(batch_of(IN_FLIGHT_MIN - 1, 5, 0).await, (1, Duration::ZERO));
+        assert_eq!(batch_of(20, 19, 0).await, (20, MS));
+        assert_eq!(batch_of(20, 0, 20).await, (1, MS));
+        assert_eq!(batch_of(20, 5, 0).await, (6, LINGER_MAX));
     }
 }
