@@ -205,8 +205,8 @@ mod tests {
             ),
             case(
                 "expiration queue",
-                |txn, n| txn.put_json(keys::expiration(u64::from(n), "token/x"), &true),
-                || core.pipeline.leases.due.current(),
+                |txn, n| txn.put_json(keys::expiration(u64::from(9 - n), "token/x"), &true),
+                || core.pipeline.leases.head.earliest_ms(ctx).unwrap(),
             ),
             case(
                 "quotas",

@@ -363,12 +363,14 @@ pub fn external_task(id: &str) -> RowKey {
 }
 /// Expiration queue: `due_ms` in fixed width, then the item (`lease/<id>` or `token/<hash>`).
 pub fn expiration(due_ms: u64, what: &str) -> RowKey {
-    RowKey::local(format!("sys/lease/due/{due_ms:016x}/{what}"))
+    RowKey::local(format!("{EXPIRATIONS}{due_ms:016x}/{what}"))
 }
 /// The expiration queue, earliest first.
 pub fn expirations() -> KeyPrefix {
-    KeyPrefix::new(Scope::Local, "sys/lease/due/")
+    KeyPrefix::new(Scope::Local, EXPIRATIONS)
 }
+/// Path of [`expirations`].
+pub const EXPIRATIONS: &str = "sys/lease/due/";
 /// Marks the lease `id` as irrevocable: its revocation failed and is not retried.
 pub fn irrevocable_lease(id: &str) -> RowKey {
     RowKey::local(format!("sys/lease/irrevocable/{id}"))

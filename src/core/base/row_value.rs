@@ -18,14 +18,11 @@ pub struct RowVersion(Arc<VersionState>);
 struct VersionState {
     version: AtomicU64,
     changed: Notify,
-    is_relevant: Box<dyn Fn(&RowKey) -> bool + Send + Sync>,
 }
 
 impl DerivedState for VersionState {
-    fn invalidate(&self, changed: &[&RowKey]) {
-        if changed.iter().any(|key| (self.is_relevant)(key)) {
-            self.invalidate_all();
-        }
+    fn invalidate(&self, _: &[&RowKey]) {
+        self.invalidate_all();
     }
     fn invalidate_all(&self) {
         self.version.fetch_add(1, Ordering::AcqRel);
@@ -36,17 +33,7 @@ impl DerivedState for VersionState {
 impl RowVersion {
     /// Starts with version 1.
     pub fn new(registry: &CacheRegistry, name: &'static str, rows: impl IntoIterator<Item = RowSet>) -> Self {
-        Self::filtered(registry, name, rows, |_| true)
-    }
-
-    /// Counts changes of a row only if `is_relevant`, which must not wait either.
-    pub fn filtered(
-        registry: &CacheRegistry,
-        name: &'static str,
-        rows: impl IntoIterator<Item = RowSet>,
-        is_relevant: impl Fn(&RowKey) -> bool + Send + Sync + 'static,
-    ) -> Self {
-        let state = Arc::new(VersionState { version: AtomicU64::new(1), changed: Notify::new(), is_relevant: Box::new(is_relevant) });
+        let state = Arc::new(VersionState { version: AtomicU64::new(1), changed: Notify::new() });
         registry.register(name, rows, &state);
         Self(state)
     }

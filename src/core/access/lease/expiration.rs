@@ -99,7 +99,7 @@ async fn run(leases: Arc<LeaseManager>, stop: CancellationToken) {
             tokio::time::sleep(pause.min(PAUSE_MIN)).await;
             tokio::select! {
                 () = tokio::time::sleep(pause.saturating_sub(PAUSE_MIN)) => {}
-                () = leases.due.changed() => {}
+                () = leases.head.due_soon() => {}
             }
         };
         tokio::select! {
@@ -116,7 +116,13 @@ impl LeaseManager {
     /// If this node can't read or write now.
     pub(crate) async fn run_once(&self) -> Result<Duration, EngineError> {
         let now = self.ctx.now();
-        let (all, is_full) = self.first_entries(now)?;
+        let pause_until =
+            |next: Option<u64>| next.map_or(PAUSE_MAX, |next| Duration::from_millis(next - now.0).clamp(PAUSE_MIN, PAUSE_MAX));
+        let earliest_ms = match self.head.earliest_ms(&self.ctx)? {
+            Some(earliest_ms) if earliest_ms <= now.0 => earliest_ms,
+            later => return Ok(pause_until(later)),
+        };
+        let (all, is_full) = self.first_entries(earliest_ms, now)?;
         let next = all.iter().find(|due| due.at_ms > now.0).map(|due| due.at_ms);
         let due: Vec<ExpirationEntry> = all.into_iter().filter(|due| due.at_ms <= now.0).collect();
         let (tokens, leases): (Vec<ExpirationEntry>, Vec<ExpirationEntry>) =
@@ -135,13 +141,13 @@ impl LeaseManager {
         if was_busy || is_full && next.is_none() {
             return Ok(Duration::ZERO);
         }
-        Ok(next.map_or(PAUSE_MAX, |next| Duration::from_millis(next - now.0).clamp(PAUSE_MIN, PAUSE_MAX)))
+        Ok(pause_until(next))
     }
 
     /// Returns the earliest entries of the queue, and whether there may be more. While the cluster is held, skips due leases.
-    fn first_entries(&self, now: Timestamp) -> Result<(Vec<ExpirationEntry>, bool), EngineError> {
+    fn first_entries(&self, earliest_ms: u64, now: Timestamp) -> Result<(Vec<ExpirationEntry>, bool), EngineError> {
         let (is_held, reader) = (self.ctx.is_held()?, self.ctx.store.reader());
-        let mut after: Option<Arc<str>> = None;
+        let mut after = Some(keys::expiration(earliest_ms, "").path);
         loop {
             let paths = reader.list(&keys::expirations(), after.as_deref(), PAGE).map_err(BarrierError::from)?;
             let is_full = paths.len() == PAGE;

@@ -11,6 +11,7 @@ mod external_tasks;
 pub(crate) mod lookup;
 mod metrics;
 mod namespace;
+mod queue_head;
 mod register;
 mod renew;
 pub(crate) mod revoke;
@@ -29,10 +30,11 @@ pub use revoke::OnFailure;
 
 use super::MountDirectory;
 use super::token::TokenStore;
-use crate::base::{Namespaces, NodeContext, RowVersion, keys};
+use crate::base::{Namespaces, NodeContext};
 use coffer_barrier::Txn;
 use coffer_engine::{Caller, EngineError};
 use coffer_types::NamespaceId;
+use queue_head::QueueHead;
 
 /// Warning in the response to a tidy request.
 pub(crate) const TIDY_STARTED: &str =
@@ -43,8 +45,7 @@ pub struct LeaseManager {
     ctx: Arc<NodeContext>,
     tokens: Arc<TokenStore>,
     mounts: Arc<dyn MountDirectory>,
-    /// Wakes the expiration worker when an entry is due before its next run.
-    pub(crate) due: RowVersion,
+    pub(crate) head: Arc<QueueHead>,
     /// External tasks that run after their clients have received their responses.
     background: Mutex<JoinSet<()>>,
 }
@@ -58,12 +59,7 @@ impl fmt::Debug for LeaseManager {
 impl LeaseManager {
     /// Creates a manager without reading anything.
     pub fn new(ctx: Arc<NodeContext>, tokens: Arc<TokenStore>, mounts: Arc<dyn MountDirectory>) -> Self {
-        let clock = ctx.clock.clone();
-        let due = RowVersion::filtered(&ctx.caches, "expiration queue", [keys::expirations().into()], move |key| {
-            let soon = clock.now().0.saturating_add(1000);
-            sweep::ExpirationEntry::parse(&key.path).is_some_and(|entry| entry.at_ms <= soon)
-        });
-        Self { ctx, tokens, mounts, due, background: Mutex::default() }
+        Self { head: QueueHead::new(&ctx), ctx, tokens, mounts, background: Mutex::default() }
     }
 
     /// Returns the complete id of the lease that clients call `id`: without the path of its namespace, which the suffix names.
