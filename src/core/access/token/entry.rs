@@ -11,84 +11,89 @@ use coffer_types::{NamespaceId, Timestamp, Ttl};
 
 /// Token entry, as stored at [`keys::token`], or inside a batch token.
 ///
-/// Every field that may be missing has a default, so that older rows stay readable.
+/// Every field has a default, so that older rows stay readable. Defaults are not stored: they would be a third of the row.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct TokenEntry {
     /// Accessor: identifies the token without authenticating it. Empty for batch tokens.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub accessor: String,
     /// Key of the parent token; empty for an orphan.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub parent: String,
     /// Request path that created it.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub path: String,
     /// Id of the auth method that the login used. Disabling the method revokes the token. Empty for tokens that another token created.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "is_default")]
     pub mount_id: String,
     /// Namespace that created it, which has its policies.
-    #[serde(default, skip_serializing_if = "NamespaceId::is_root")]
+    #[serde(skip_serializing_if = "is_default")]
     pub namespace: NamespaceId,
     /// Names of policies, sorted.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub policies: Vec<String>,
     /// Metadata, which lookups return.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub meta: BTreeMap<String, String>,
     /// Display name in audit records.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub display_name: String,
     /// Remaining uses; zero for unlimited.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub num_uses: u32,
     /// Whether the number of uses is limited. Then the token can't create child tokens.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub is_limited: bool,
     /// Whether the token is revoked. Its row remains until the sweep.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub is_revoked: bool,
     /// Whether its children become orphans when it is swept, instead of being revoked.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub spares_children: bool,
     /// Whether it is a batch token.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub is_batch: bool,
     /// Whether it can be renewed.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub renewable: bool,
     /// Creation time, in milliseconds since the epoch.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub issued_ms: u64,
     /// Expiration time, in milliseconds since the epoch. `None` for a root token that doesn't expire.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub expires_ms: Option<u64>,
     /// Time of the last renewal, in milliseconds since the epoch.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub renewed_ms: Option<u64>,
     /// TTL at creation, in seconds.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub creation_ttl_secs: u64,
     /// TTL settings for renewals.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub terms: TtlTerms,
     /// For tokens of a role: the settings that the request had. Each renewal combines them with the role's current ones.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "is_default")]
     pub own_terms: Option<TtlTerms>,
     /// Name of the token role that created it; empty for none.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub role: String,
     /// Role that lease count quotas count it for, after the path of its mount; empty for none.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[serde(skip_serializing_if = "is_default")]
     pub counted_role: String,
     /// CIDRs that may use it; empty for any.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub bound_cidrs: Vec<String>,
     /// Id of the entity; empty for none.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub entity_id: String,
     /// Data that the auth method needs for renewals.
-    #[serde(default)]
+    #[serde(skip_serializing_if = "is_default")]
     pub internal: serde_json::Map<String, serde_json::Value>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl TokenEntry {
