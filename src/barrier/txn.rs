@@ -3,7 +3,7 @@
 //! Nothing has an effect until the batch of [`Txn::into_batch`] is committed. Optimistic concurrency: if a row that was read has changed at
 //! commit, the handler runs again in a new transaction.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -41,15 +41,12 @@ pub enum Write {
     Delete,
 }
 
-/// Capacity for the rows that most requests read: token, parent token, policy or settings, the object.
-const READS_TYPICAL: usize = 7;
-
 /// Transaction of a request.
 pub struct Txn {
     reader: Arc<dyn ReadView>,
     keyring: Arc<Keyring>,
     entropy: Arc<dyn Entropy>,
-    read: HashMap<RowKey, Option<Revision>>,
+    read: BTreeMap<RowKey, Option<Revision>>,
     written: BTreeMap<RowKey, Write>,
     bytes_written: usize,
     /// Hides local rows.
@@ -59,15 +56,7 @@ pub struct Txn {
 impl Txn {
     /// Starts a transaction on a read view.
     pub fn new(reader: Arc<dyn ReadView>, keyring: Arc<Keyring>, entropy: Arc<dyn Entropy>) -> Self {
-        Self {
-            reader,
-            keyring,
-            entropy,
-            read: HashMap::with_capacity(READS_TYPICAL),
-            written: BTreeMap::new(),
-            bytes_written: 0,
-            is_shared_only: false,
-        }
+        Self { reader, keyring, entropy, read: BTreeMap::new(), written: BTreeMap::new(), bytes_written: 0, is_shared_only: false }
     }
 
     /// Returns the value at `key`, including writes of this transaction.

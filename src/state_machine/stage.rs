@@ -1,7 +1,8 @@
 //! Applies several entries in a row before one write to storage: an overlay of the state.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+
+use foldhash::HashMap;
 
 use super::{AppliedEntry, Command, KeyUses, PageId, PageSum, ReplicationRole, StateReader, StoredRow, WalPositions, apply};
 use coffer_types::{Index, Revision, RowKey, Scope};
@@ -27,7 +28,7 @@ impl<'v, V: StateReader> StateOverlay<'v, V> {
             base,
             wiped: false,
             rows: RefCell::default(),
-            pages: HashMap::new(),
+            pages: HashMap::default(),
             role: None,
             dr_role: None,
             positions: base.positions(),

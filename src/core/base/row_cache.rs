@@ -51,19 +51,24 @@ impl From<KeyPrefix> for RowSet {
 }
 
 impl RowSet {
-    fn contains(&self, key: &RowKey) -> bool {
+    /// `in_namespace` is the [`path_in_namespace`] of `key`.
+    fn contains(&self, key: &RowKey, in_namespace: Option<&str>) -> bool {
         match self {
             Self::Row(row) => row == key,
-            Self::Prefix(prefix) => prefix.contains(key) || is_same_in_namespace(prefix, key),
+            Self::Prefix(prefix) if prefix.scope != key.scope => false,
+            // Caches declare the rows of the root namespace, and depend on the same rows of all others.
+            Self::Prefix(prefix) => match in_namespace.zip(prefix.path.strip_prefix(keys::OWN)) {
+                Some((path, declared)) if path.starts_with(declared) => true,
+                _ => prefix.contains(key),
+            },
             Self::Engines => !key.path.starts_with(keys::OWN),
         }
     }
 }
 
-/// Caches declare the rows of the root namespace, and depend on the same rows of all others.
-fn is_same_in_namespace(prefix: &KeyPrefix, key: &RowKey) -> bool {
-    let is_same = |rest: &str| prefix.path.strip_prefix(keys::OWN).is_some_and(|declared| rest.starts_with(declared));
-    prefix.scope == key.scope && keys::split_namespace(&key.path).is_some_and(|(namespace, rest)| !namespace.is_root() && is_same(rest))
+/// Returns the path of a row below its namespace; `None` in the root namespace.
+fn path_in_namespace(key: &RowKey) -> Option<&str> {
+    keys::split_namespace(&key.path).filter(|(namespace, _)| !namespace.is_root()).map(|(_, path)| path)
 }
 
 struct Registration {
@@ -133,9 +138,11 @@ impl ApplyObserver for CacheRegistry {
         }
         // Most entries change rows of engines only.
         let has_core_rows = applied.rows.iter().any(|row| row.key.path.starts_with(keys::OWN));
+        let keys: Vec<_> = applied.rows.iter().map(|row| (&row.key, path_in_namespace(&row.key))).collect();
+        let mut changed = Vec::new();
         for cache in self.0.load_full().iter().filter(|cache| has_core_rows || cache.has_engine_rows) {
-            let keys = applied.rows.iter().map(|row| &row.key);
-            let changed: Vec<&RowKey> = keys.filter(|key| cache.rows.iter().any(|rows| rows.contains(key))).collect();
+            changed.clear();
+            changed.extend(keys.iter().filter(|(key, path)| cache.rows.iter().any(|rows| rows.contains(key, *path))).map(|(key, _)| *key));
             if !changed.is_empty()
                 && let Some(state) = cache.state.upgrade()
             {
