@@ -18,7 +18,7 @@ pub struct Rounds {
     pub probes: Vec<Probe>,
     pub notes: Vec<String>,
     absent: Vec<(System, String)>,
-    /// Whether to include invalid rounds, for quick runs.
+    /// Whether to include invalid rounds, for quick runs and single rounds.
     forgiving: bool,
     /// Whether another metric with the same rounds has reported the raw numbers.
     told: Cell<bool>,
@@ -46,6 +46,23 @@ pub fn slowly(
     turn: impl FnMut(System) -> anyhow::Result<Vec<CaseRun>>,
 ) -> anyhow::Result<Rounds> {
     in_rounds(stage, systems, 1, turn)
+}
+
+/// Runs `turn` once for each of `systems`, for runs that take an hour. The results count even if the machine's performance changed, and
+/// the notes report the change.
+///
+/// # Errors
+/// If the machine cannot be measured.
+pub fn once(
+    stage: &BenchContext,
+    systems: &[System],
+    mut turn: impl FnMut(System) -> anyhow::Result<Vec<CaseRun>>,
+) -> anyhow::Result<Rounds> {
+    let mut rounds = Rounds { forgiving: true, ..Rounds::among(stage, systems) };
+    stage.bar.set_length(stage.present(systems).len() as u64);
+    rounds.round(stage, systems, 0, 1, &mut turn);
+    anyhow::ensure!(!rounds.probes.is_empty(), "{}", rounds.notes.join("; "));
+    Ok(rounds)
 }
 
 fn in_rounds(

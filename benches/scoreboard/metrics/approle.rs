@@ -33,7 +33,7 @@ impl Metric for Logins {
         let lines = vec![
             line(&one, "per second", "logins/s", true).limit(Some(by_disk)).bar_times("moonshot", 6.0, "openbao"),
             line(&many, "per second", "logins/s", true).bar_times("gate", 5.0, "openbao"),
-            line(&many, "cpu us", "CPU-µs, all nodes", false),
+            line(&many, "cpu us", "CPU-µs, all nodes", false).bar("moonshot", 200.0),
             rounds.line(&one, "own raft entries", "Raft entries", false, &[]).limit(Some(1.0)).bar("gate", 1.01),
         ];
         Ok(MetricResult { lines, ..rounds.measured() })

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::kv_write::clients;
 use crate::cluster::System;
+use crate::cluster::vault_api::VaultApi;
 use crate::load::plan::{LoadModel, RecordedValue, Work};
 use crate::metric::Metric;
 use crate::probe::Probe;
@@ -58,9 +59,7 @@ fn case(what: &str, count: u32) -> String {
 fn turn(stage: &BenchContext, system: System) -> anyhow::Result<Vec<CaseRun>> {
     let mut session = Session::begin(stage, system, false)?;
     let (api, root) = session.vault()?;
-    api.must("POST", "sys/mounts/pki", &root, &json!({"type": "pki", "config": {"max_lease_ttl": "87600h"}}))?;
-    let authority = json!({"common_name": "Scoreboard Root", "key_type": "ec", "key_bits": 256, "ttl": "80000h"});
-    api.must("POST", "pki/root/generate/internal", &root, &authority)?;
+    create_authority(&api, &root)?;
     let mut cases = Vec::new();
     for (role, what, _) in ROLES {
         let is_stored = role != "unstored";
@@ -71,12 +70,7 @@ fn turn(stage: &BenchContext, system: System) -> anyhow::Result<Vec<CaseRun>> {
         api.must("POST", &format!("pki/roles/{role}"), &root, &rules)?;
         cases.extend(CLIENTS.map(|count| Case {
             name: case(what, count),
-            work: Work::Call {
-                method: "POST".into(),
-                path: format!("pki/issue/{role}"),
-                body: json!({"common_name": "www.example.com"}).to_string(),
-                keep: if is_stored { RecordedValue::Certificate } else { RecordedValue::Nothing },
-            },
+            work: issue(role, if is_stored { RecordedValue::Certificate } else { RecordedValue::Nothing }),
             clients: count,
             pace: LoadModel::Closed,
         }));
@@ -86,4 +80,18 @@ fn turn(stage: &BenchContext, system: System) -> anyhow::Result<Vec<CaseRun>> {
         session.measure(case)?;
     }
     session.measure_and_crash(&last)
+}
+
+/// Mounts `pki` with a root certificate.
+pub(super) fn create_authority(api: &VaultApi, root: &str) -> anyhow::Result<()> {
+    api.must("POST", "sys/mounts/pki", root, &json!({"type": "pki", "config": {"max_lease_ttl": "87600h"}}))?;
+    let authority = json!({"common_name": "Scoreboard Root", "key_type": "ec", "key_bits": 256, "ttl": "80000h"});
+    api.must("POST", "pki/root/generate/internal", root, &authority)?;
+    Ok(())
+}
+
+/// Returns the request for a certificate with a new key.
+pub(super) fn issue(role: &str, keep: RecordedValue) -> Work {
+    let body = json!({"common_name": "www.example.com"}).to_string();
+    Work::Call { method: "POST".into(), path: format!("pki/issue/{role}"), body, keep }
 }

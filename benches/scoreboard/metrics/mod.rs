@@ -7,6 +7,7 @@ mod certificates;
 mod dr;
 mod edge;
 mod failover;
+mod growth;
 mod identity;
 mod kv_cpu;
 mod kv_disk;
@@ -56,5 +57,6 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(dr::DisasterRecovery),
         Box::new(edge::Edge),
         Box::new(namespaces::Namespaces),
+        Box::new(growth::Growth),
     ]
 }

@@ -90,8 +90,7 @@ fn turn(stage: &BenchContext, system: System, count: u32) -> anyhow::Result<Vec<
 
 /// Creates at least `count` leases. Returns their number, and the cost of checkpoints in that time.
 fn leases(stage: &BenchContext, cluster: &dyn Cluster, count: u32) -> anyhow::Result<(Vec<CaseRun>, u64)> {
-    let create = Work::Call { method: "POST".into(), path: "auth/token/create".into(), body: TOKEN.into(), keep: RecordedValue::Nothing };
-    let lease = Plan { seconds: INTERVAL_S, warm_up_seconds: INTERVAL_S / 10.0, ..plan(stage, cluster, create, count)? };
+    let lease = Plan { seconds: INTERVAL_S, warm_up_seconds: INTERVAL_S / 10.0, ..plan(stage, cluster, create_token(), count)? };
     let before = cluster.checkpoints();
     let (mut leases, mut seen, mut longest) = (0, before.unwrap_or_default(), None);
     let (mut with, mut without) = (BTreeMap::new(), BTreeMap::new());
@@ -126,7 +125,13 @@ fn leases(stage: &BenchContext, cluster: &dyn Cluster, count: u32) -> anyhow::Re
     Ok((vec![turn], leases))
 }
 
-fn plan(stage: &BenchContext, cluster: &dyn Cluster, work: Work, keys: u32) -> anyhow::Result<Plan> {
+/// Returns the request for a service token, which has a lease.
+pub(super) fn create_token() -> Work {
+    Work::Call { method: "POST".into(), path: "auth/token/create".into(), body: TOKEN.into(), keep: RecordedValue::Nothing }
+}
+
+/// Returns a plan without warm-up and ledger.
+pub(super) fn plan(stage: &BenchContext, cluster: &dyn Cluster, work: Work, keys: u32) -> anyhow::Result<Plan> {
     Ok(Plan {
         targets: vec![cluster.target()?],
         work,
