@@ -10,6 +10,9 @@ cache="${XDG_CACHE_HOME:-$HOME/.cache}/coffer/clients"
 program="${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/coffer/target}/debug/coffer"
 [ -x "$program" ] || { echo "clients: $program is missing: make clients builds it" >&2; exit 1; }
 
+# A seal without credentials calls its cloud's metadata service. Tests must not: nothing can listen on port 0.
+export AWS_EC2_METADATA_SERVICE_ENDPOINT=http://127.0.0.1:0 AZURE_POD_IDENTITY_AUTHORITY_HOST=http://127.0.0.1:0 GCE_METADATA_HOST=127.0.0.1:0
+
 # The suites start a program called `vault`.
 mkdir -p "$cache/bin"
 ln -sf "$program" "$cache/bin/vault"

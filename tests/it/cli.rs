@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 
 use crate::process::Server;
 
+use super::without_cloud::WithoutCloud;
+
 struct Shell<'s> {
     server: &'s Server,
     folder: &'s Path,
@@ -26,7 +28,7 @@ struct CommandOutput {
 impl Shell<'_> {
     fn run_with(&self, env: &[(&str, &str)], args: &[&str], input: &[u8]) -> CommandOutput {
         let mut command = Command::new(env!("CARGO_BIN_EXE_coffer"));
-        command.args(args).env_clear().env("HOME", self.folder).env("VAULT_TOKEN", "root").current_dir(self.folder);
+        command.args(args).env_clear().without_cloud().env("HOME", self.folder).env("VAULT_TOKEN", "root").current_dir(self.folder);
         command.env("VAULT_ADDR", format!("http://{}", self.server.address)).envs(env.iter().copied());
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         // Some commands exit without reading their input.

@@ -9,3 +9,4 @@ mod dev;
 mod process;
 mod service;
 mod single;
+mod without_cloud;

@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use super::without_cloud::WithoutCloud;
+
 /// A running server, stopped on drop.
 pub struct Server {
     child: Child,
@@ -56,7 +58,15 @@ impl Server {
     /// Starts a process and waits for a line that starts with `expected_line`.
     pub fn start_until(expected_line: &str, args: &[&str], home: &Path, change: impl FnOnce(&mut Command)) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_coffer"));
-        command.arg("server").args(args).env_clear().env("HOME", home).env("TMPDIR", home).stdout(Stdio::piped()).stderr(Stdio::inherit());
+        command
+            .arg("server")
+            .args(args)
+            .env_clear()
+            .without_cloud()
+            .env("HOME", home)
+            .env("TMPDIR", home)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::inherit());
         change(&mut command);
         let mut child = command.spawn().expect("the binary starts");
         let stdout = child.stdout.take().expect("stdout is piped");

@@ -10,6 +10,8 @@ use serde_json::{Value, json};
 
 use crate::process::Server;
 
+use super::without_cloud::WithoutCloud;
+
 fn config(home: &Path) -> PathBuf {
     let path = home.join("config.hcl");
     let text = format!(
@@ -55,6 +57,7 @@ fn acknowledged_writes_survive_a_restart() {
     assert_eq!(server.json("PUT", "/v1/kv/a", &root, &json!({"k": "v"})).status, 204);
 
     let second = Command::new(env!("CARGO_BIN_EXE_coffer"))
+        .without_cloud()
         .args(["server", &format!("-config={}", config(home.path()).display())])
         .output()
         .unwrap();
@@ -133,7 +136,11 @@ fn an_invalid_configuration_results_in_one_clear_error() {
     let check = |text: &str, expected: &str| {
         let path = home.path().join("bad.hcl");
         std::fs::write(&path, text).unwrap();
-        let output = Command::new(env!("CARGO_BIN_EXE_coffer")).args(["server", "-config", path.to_str().unwrap()]).output().unwrap();
+        let output = Command::new(env!("CARGO_BIN_EXE_coffer"))
+            .without_cloud()
+            .args(["server", "-config", path.to_str().unwrap()])
+            .output()
+            .unwrap();
         let printed = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(1), "{printed}");
         assert!(printed.contains(expected) && printed.trim().lines().count() == 1, "{printed}");
@@ -142,6 +149,6 @@ fn an_invalid_configuration_results_in_one_clear_error() {
     check("listener \"tcp\" {\n", "bad.hcl:");
     check("{\n\"listener\": {\"tcp\": {\n\"tls_disable\": \"maybe\"}}}", "bad.hcl:3: tls_disable must be true or false");
     check("ui = true\nlog_level = \"loud\"", "bad.hcl:2: log_level must be trace, debug, info, warn or error");
-    let output = Command::new(env!("CARGO_BIN_EXE_coffer")).arg("server").output().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_coffer")).without_cloud().arg("server").output().unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("Must specify at least one config path using -config"));
 }

@@ -14,6 +14,7 @@ use simple_dns::{CLASS, Packet, QTYPE, ResourceRecord, TYPE};
 
 use super::node::wait_until;
 use super::replication::start_pair;
+use super::without_cloud::WithoutCloud;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const CERTBOT: &str = "/usr/bin/certbot";
@@ -113,7 +114,7 @@ fn certbot_issues_renews_and_revokes_certificates() {
     let path = |name: &str| folder.path().join(name).display().to_string();
     let mut server = Command::new(env!("CARGO_BIN_EXE_coffer"));
     server.args(["server", "-dev", "-dev-tls", "-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:8200", "-log-level=warn"]);
-    server.arg(format!("-dev-tls-cert-dir={}", folder.path().display())).env("HOME", folder.path());
+    server.without_cloud().arg(format!("-dev-tls-cert-dir={}", folder.path().display())).env("HOME", folder.path());
     let _server = KillOnDrop(server.stdin(Stdio::null()).stdout(Stdio::null()).spawn().unwrap());
     let run = |line: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_coffer"));

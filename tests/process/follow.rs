@@ -14,6 +14,7 @@ use serde_json::json;
 
 use super::cluster::Cluster;
 use super::node::{Node, wait_until};
+use super::without_cloud::WithoutCloud;
 
 /// Path of an installed server's configuration.
 const CONFIG: &str = "/etc/coffer/coffer.hcl";
@@ -65,6 +66,7 @@ fn run(at: &Node, command: &str, token: &str) -> String {
     let command = command.trim_start_matches("sudo -u coffer ").replace(CONFIG, &at.config().display().to_string());
     let prompts = command.contains("raft recover") && !command.contains("-dry-run");
     let mut shell = if prompts { Command::new("script") } else { Command::new("sh") };
+    shell.without_cloud();
     if prompts {
         // `script` provides a terminal, which prompts require.
         shell.arg("-qe");

@@ -76,3 +76,5 @@ mod traffic;
 mod transit;
 mod upgrade;
 mod watching;
+#[path = "../it/without_cloud.rs"]
+mod without_cloud;

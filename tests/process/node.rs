@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
+use super::without_cloud::WithoutCloud;
+
 /// Response: status, and the JSON body (`null` if the body is not JSON).
 pub type ApiResponse = (u16, Value);
 
@@ -17,6 +19,8 @@ pub struct Node {
     pub port: u16,
     /// Program to run: this build, unless a test sets another one.
     pub program: PathBuf,
+    /// Additional environment variables of the server.
+    pub env: Vec<(&'static str, String)>,
     config: PathBuf,
     child: Option<Child>,
     agent: ureq::Agent,
@@ -61,7 +65,7 @@ impl Node {
             .timeout_global(Some(Duration::from_secs(40)))
             .build()
             .into();
-        Self { name: name.to_owned(), port, program: env!("CARGO_BIN_EXE_coffer").into(), config, child: None, agent }
+        Self { name: name.to_owned(), port, program: env!("CARGO_BIN_EXE_coffer").into(), env: Vec::new(), config, child: None, agent }
     }
 
     /// Replaces all occurrences of `from` with `to` in the configuration of a node that is not running.
@@ -79,6 +83,8 @@ impl Node {
         // The disk may be new.
         fs::create_dir_all(self.folder()).unwrap();
         let child = Command::new(&self.program)
+            .without_cloud()
+            .envs(self.env.iter().cloned())
             .arg("server")
             .arg(format!("-config={}", self.config.display()))
             .current_dir(self.folder())
@@ -163,6 +169,7 @@ impl Node {
         command
             .args(args)
             .env_clear()
+            .without_cloud()
             .env("HOME", self.config.parent().unwrap())
             .env("VAULT_ADDR", format!("http://127.0.0.1:{}", self.port));
         let output = command.envs(env.iter().copied()).output().unwrap();

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use super::node::{Node, free_ports, wait_until};
+use super::without_cloud::WithoutCloud;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -136,7 +137,8 @@ fn one_node_continues_after_the_quorum_is_lost() {
 /// Starts a node that exits with an error, and returns its log.
 fn log_of_failed_start(folder: &Path, name: &str) -> String {
     let config = format!("-config={}", folder.join(format!("{name}.hcl")).display());
-    let output = Command::new(env!("CARGO_BIN_EXE_coffer")).args(["server", &config]).stdin(Stdio::null()).output().unwrap();
+    let output =
+        Command::new(env!("CARGO_BIN_EXE_coffer")).without_cloud().args(["server", &config]).stdin(Stdio::null()).output().unwrap();
     assert!(!output.status.success());
     String::from_utf8_lossy(&output.stderr).into_owned()
 }

@@ -107,6 +107,17 @@ fn every_file_has_a_header() {
 }
 
 #[test]
+fn tests_start_servers_without_the_cloud_identity_of_the_machine() {
+    let mentions = |file: &Source, texts: &[&str]| texts.iter().any(|text| file.text.contains(text));
+    let runs_program = |file: &Source| mentions(file, &["Command::new(env!(\"CARGO_BIN_EXE_coffer\"))"]);
+    let starts_server = |file: &&Source| runs_program(file) && mentions(file, &["\"server\"", "\"diagnose\""]);
+    let files = sources("tests");
+    let violations: Vec<_> =
+        files.iter().filter(starts_server).filter(|file| !mentions(file, &[".without_cloud()"])).map(Source::name).collect();
+    assert!(violations.is_empty(), "call `without_cloud` on the commands in:\n{}", violations.join("\n"));
+}
+
+#[test]
 fn files_are_short() {
     let mut violations = Vec::new();
     for file in sources("src").into_iter().chain(sources("jepsen/src")) {
