@@ -13,17 +13,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const POLICY: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":["kms:Encrypt","kms:Decrypt"],"Resource":"*"}]}"#;
 
 impl Moto {
-    /// Calls an action without credentials.
-    fn call(&self, service: &str, target: &str, content_type: &str, body: &str) -> String {
-        self.try_call(service, target, content_type, body).unwrap()
-    }
-
-    fn try_call(&self, service: &str, target: &str, content_type: &str, body: &str) -> Result<String, ureq::Error> {
-        let scope = format!("AWS4-HMAC-SHA256 Credential=x/20260101/eu-west-1/{service}/aws4_request, SignedHeaders=host, Signature=0");
-        let request = ureq::post(format!("http://{}/", self.address)).header("authorization", scope).header("x-amz-target", target);
-        request.header("content-type", content_type).send(body)?.body_mut().read_to_string()
-    }
-
     fn iam(&self, action: &str, parameters: &[(&str, &str)]) -> String {
         self.try_iam(action, parameters).unwrap()
     }
@@ -39,7 +28,7 @@ impl Moto {
     /// Calls an IAM action after verification has begun. A request of a node may use up the one that is not verified.
     fn change_policy(&self, action: &str, parameters: &[(&str, &str)]) {
         wait_until("the policy is changed", TIMEOUT, || {
-            ureq::post(format!("http://{}/moto-api/reset-auth", self.address)).header("content-type", "text/plain").send("1").unwrap();
+            self.skip_verification(1);
             self.try_iam(action, parameters).is_ok()
         });
     }

@@ -8,6 +8,7 @@ mod approle;
 mod audited;
 mod auto_snapshots;
 mod auto_unseal;
+mod aws_identity;
 mod aws_kms;
 mod aws_login;
 mod browser;

@@ -22,6 +22,25 @@ impl Drop for Moto {
 }
 
 impl Moto {
+    /// Calls an action without credentials.
+    pub fn call(&self, service: &str, target: &str, content_type: &str, body: &str) -> String {
+        self.try_call(service, target, content_type, body).unwrap()
+    }
+
+    pub fn try_call(&self, service: &str, target: &str, content_type: &str, body: &str) -> Result<String, ureq::Error> {
+        let scope = format!("AWS4-HMAC-SHA256 Credential=x/20260101/eu-west-1/{service}/aws4_request, SignedHeaders=host, Signature=0");
+        let request = ureq::post(format!("http://{}/", self.address)).header("authorization", scope).header("x-amz-target", target);
+        request.header("content-type", content_type).send(body)?.body_mut().read_to_string()
+    }
+
+    /// Accepts the next `count` requests without verifying them.
+    pub fn skip_verification(&self, count: u32) {
+        ureq::post(format!("http://{}/moto-api/reset-auth", self.address))
+            .header("content-type", "text/plain")
+            .send(count.to_string())
+            .unwrap();
+    }
+
     /// Stops or continues the process: a stopped server accepts connections and doesn't respond.
     pub fn signal(&self, signal: Signal) {
         kill(Pid::from_raw(self.process.id().try_into().unwrap()), signal).unwrap();

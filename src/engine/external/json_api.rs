@@ -87,7 +87,12 @@ pub(super) fn error_text(body: &[u8]) -> String {
     ];
     let texts = texts.into_iter().chain(response["errors"].as_array().into_iter().flatten()).filter_map(Value::as_str);
     let text = texts.flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
-    if text.is_empty() { "no error text".to_owned() } else { text.chars().filter(|c| !c.is_control()).take(TEXT_MAX).collect() }
+    if text.is_empty() { "no error text".to_owned() } else { one_line(&text) }
+}
+
+/// Shortens a service's text for an error.
+pub(super) fn one_line(text: &str) -> String {
+    text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).take(TEXT_MAX).collect()
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! Not here: sockets and TLS (`server::connector`), protocols.
 
 pub mod aws;
+pub mod credentials;
 mod http;
 pub mod json_api;
 pub mod ldap;

@@ -25,7 +25,8 @@ pub struct AccessToken {
     pub ttl: Ttl,
 }
 
-async fn token(outside: &dyn Connector, url: &str, form: &[(&str, &str)]) -> Result<AccessToken, ExternalError> {
+/// Posts a form to a token endpoint.
+pub(super) async fn token(outside: &dyn Connector, url: &str, form: &[(&str, &str)]) -> Result<AccessToken, ExternalError> {
     let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
     let headers = vec![(header::CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"))];
     let response = post(outside, url.to_owned(), headers, body.into(), &TlsTrust::default()).await?;
@@ -53,13 +54,17 @@ impl ClientCredentials<'_> {
     /// # Errors
     /// If the provider is unreachable or rejects the credentials.
     pub async fn token(&self, outside: &dyn Connector) -> Result<Secret<String>, ExternalError> {
+        Ok(self.access_token(outside).await?.token)
+    }
+
+    pub(super) async fn access_token(&self, outside: &dyn Connector) -> Result<AccessToken, ExternalError> {
         let form = [
             ("grant_type", "client_credentials"),
             ("client_id", self.client_id),
             ("client_secret", self.client_secret.expose()),
             ("scope", self.scope),
         ];
-        Ok(token(outside, self.token_url, &form).await?.token)
+        token(outside, self.token_url, &form).await
     }
 }
 

@@ -146,25 +146,36 @@ pub const STANZAS: &[StanzaKeys] = &[
     },
     StanzaKeys {
         title: "seal \"awskms\"",
-        help: "Auto-unseal by a key of AWS KMS. Credentials may also be `file://PATH` or `env://NAME`. They need `kms:Encrypt` and `kms:Decrypt`. Roles of instances are not supported.",
+        help: "Auto-unseal by a key of AWS KMS. Credentials may also be `file://PATH` or `env://NAME`. They need `kms:Encrypt` and `kms:Decrypt`. Without them, the node uses the [role of its pod or instance](../operations.md#cloud-identities).",
         keys: &[
             key("kms_key_id", "", "Id, ARN or alias of a symmetric key. Required. `VAULT_AWSKMS_SEAL_KEY_ID` overrides it"),
             key("region", "us-east-1", "Region of the key. `AWS_REGION`, `AWS_DEFAULT_REGION`"),
-            key("access_key", "", "Access key. Required. `AWS_ACCESS_KEY_ID`"),
-            key("secret_key", "", "Its secret. Required. `AWS_SECRET_ACCESS_KEY`"),
+            key("access_key", "", "Access key. `AWS_ACCESS_KEY_ID`"),
+            key("secret_key", "", "Secret of the access key. `AWS_SECRET_ACCESS_KEY`"),
             key("session_token", "", "Session token of temporary credentials. `AWS_SESSION_TOKEN`"),
-            key("endpoint", "", "URL of the service, for VPC endpoints. Default: that of the region. `AWS_KMS_ENDPOINT`"),
+            key("web_identity_token_file", "", "File with an OIDC token for `role_arn`. `AWS_WEB_IDENTITY_TOKEN_FILE`"),
+            key(
+                "role_arn",
+                "",
+                "Role to assume, with the web identity or else with the other credentials. For a web identity also `AWS_ROLE_ARN`",
+            ),
+            key("role_session_name", "coffer", "Name of the role's sessions. `AWS_ROLE_SESSION_NAME`"),
+            key(
+                "endpoint",
+                "",
+                "URL of the service, for VPC endpoints. Default: that of the region. `AWS_KMS_ENDPOINT`, `AWS_ENDPOINT_URL_KMS`",
+            ),
         ],
     },
     StanzaKeys {
         title: "seal \"azurekeyvault\"",
-        help: "Auto-unseal by an RSA key of Azure Key Vault or a managed HSM. The application needs the key permissions `wrapKey` and `unwrapKey`. Managed identities are not supported.",
+        help: "Auto-unseal by an RSA key of Azure Key Vault or a managed HSM. The identity needs the key permissions `wrapKey` and `unwrapKey`. Without `client_secret`, the node uses its [workload identity or managed identity](../operations.md#cloud-identities).",
         keys: &[
             key("vault_name", "", "Name of the vault. Required. `VAULT_AZUREKEYVAULT_VAULT_NAME` overrides it"),
             key("key_name", "", "Name of the key. Required. `VAULT_AZUREKEYVAULT_KEY_NAME` overrides it"),
-            key("tenant_id", "", "Id of the tenant. Required. `AZURE_TENANT_ID`"),
-            key("client_id", "", "Id of the application. Required. `AZURE_CLIENT_ID`"),
-            key("client_secret", "", "Secret of the application, also as `file://PATH` or `env://NAME`. Required. `AZURE_CLIENT_SECRET`"),
+            key("tenant_id", "", "Id of the tenant. Not needed for a managed identity. `AZURE_TENANT_ID`"),
+            key("client_id", "", "Id of the application, or of a user-assigned managed identity. `AZURE_CLIENT_ID`"),
+            key("client_secret", "", "Secret of the application, also as `file://PATH` or `env://NAME`. `AZURE_CLIENT_SECRET`"),
             key(
                 "environment",
                 "AzurePublicCloud",
@@ -179,17 +190,13 @@ pub const STANZAS: &[StanzaKeys] = &[
     },
     StanzaKeys {
         title: "seal \"gcpckms\"",
-        help: "Auto-unseal by a symmetric key of Google Cloud KMS. The service account needs the role Cloud KMS CryptoKey Encrypter/Decrypter. Default credentials of instances are not supported.",
+        help: "Auto-unseal by a symmetric key of Google Cloud KMS. The service account needs the role Cloud KMS CryptoKey Encrypter/Decrypter. Without `credentials`, the node uses the [service account of its pod or instance](../operations.md#cloud-identities).",
         keys: &[
             key("project", "", "Project of the key. Required. `GOOGLE_PROJECT`"),
             key("region", "", "Location of the key ring, such as `global`. Required. `GOOGLE_REGION`"),
             key("key_ring", "", "Name of the key ring. Required. `VAULT_GCPCKMS_SEAL_KEY_RING` overrides it"),
             key("crypto_key", "", "Name of the key. Required. `VAULT_GCPCKMS_SEAL_CRYPTO_KEY` overrides it"),
-            key(
-                "credentials",
-                "",
-                "Path of the service account's key file. Required. `GOOGLE_CREDENTIALS`, `GOOGLE_APPLICATION_CREDENTIALS`",
-            ),
+            key("credentials", "", "Path of the service account's key file. `GOOGLE_CREDENTIALS`, `GOOGLE_APPLICATION_CREDENTIALS`"),
         ],
     },
     StanzaKeys {

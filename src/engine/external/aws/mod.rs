@@ -56,6 +56,21 @@ impl AwsRequest {
         format!("Action={}&Version={version}", self.action) + &parameters.collect::<String>()
     }
 
+    /// Sends the request once, without a signature: for actions whose parameters contain the credentials.
+    ///
+    /// # Errors
+    /// If AWS refuses the request or cannot be reached.
+    pub async fn send_unsigned(self, outside: &dyn Connector, service: &AwsService) -> Result<AwsResponse, AwsError> {
+        let request = ExternalRequest {
+            method: Method::POST,
+            url: service.url.clone(),
+            headers: vec![(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE))],
+            body: self.form(service.version).into(),
+            ..ExternalRequest::default()
+        };
+        exchange(outside, service, self.action, request).await
+    }
+
     /// Adds tags.
     #[must_use]
     pub fn with_tags<'t>(self, tags: impl IntoIterator<Item = (&'t String, &'t String)>) -> Self {
@@ -149,6 +164,27 @@ fn retries(max_retries: i64) -> u32 {
     u32::try_from(max_retries).map_or(RETRIES, |retries| retries.min(RETRIES_MAX))
 }
 
+/// Sends a request once, and distinguishes refusals from temporary failures.
+async fn exchange(
+    outside: &dyn Connector,
+    service: &AwsService,
+    action: &'static str,
+    request: ExternalRequest,
+) -> Result<AwsResponse, AwsError> {
+    let response = super::call(outside, request, &TlsTrust::default()).await;
+    let response = response.map_err(|error| AwsError::Away(error.to_string()))?;
+    let text = String::from_utf8_lossy(&response.body).into_owned();
+    if response.status == 200 {
+        return Ok(AwsResponse(text));
+    }
+    let reply_text = |name| xml::texts(&text, name).into_iter().next().unwrap_or_default();
+    let (code, message) = (reply_text("Code"), reply_text("Message"));
+    if response.status >= 500 || code.is_empty() || TOO_OFTEN.contains(&code.as_str()) {
+        return Err(AwsError::Away(format!("{} answered {action} with status {} {code}", service.url, response.status)));
+    }
+    Err(AwsError::Refused { action, code, message })
+}
+
 impl AwsClient<'_> {
     /// Sends a request. Retries with exponential back-off while AWS is busy or unreachable.
     ///
@@ -167,18 +203,7 @@ impl AwsClient<'_> {
     }
 
     async fn try_once(&self, service: &AwsService, action: &'static str, body: &str) -> Result<AwsResponse, AwsError> {
-        let response = super::call(self.outside, self.call(service, body)?, &TlsTrust::default()).await;
-        let response = response.map_err(|error| AwsError::Away(error.to_string()))?;
-        let text = String::from_utf8_lossy(&response.body).into_owned();
-        if response.status == 200 {
-            return Ok(AwsResponse(text));
-        }
-        let reply_text = |name| xml::texts(&text, name).into_iter().next().unwrap_or_default();
-        let (code, message) = (reply_text("Code"), reply_text("Message"));
-        if response.status >= 500 || code.is_empty() || TOO_OFTEN.contains(&code.as_str()) {
-            return Err(AwsError::Away(format!("{} answered {action} with status {} {code}", service.url, response.status)));
-        }
-        Err(AwsError::Refused { action, code, message })
+        exchange(self.outside, service, action, self.call(service, body)?).await
     }
 
     fn call(&self, service: &AwsService, body: &str) -> Result<ExternalRequest, AwsError> {

@@ -3,13 +3,24 @@
 use std::sync::Arc;
 
 use super::settings::Settings;
-use super::{Config, ConfigError};
+use super::{Config, ConfigError, aws_credentials};
 use crate::server::connector::Network;
 use crate::server::s3::aws_domain;
 use coffer_core::node::seal::{AwsKms, Unsealer};
+use coffer_engine::external::credentials::CredentialCache;
 use coffer_types::SystemClock;
 
-pub(super) const KEYS: &[&str] = &["region", "access_key", "secret_key", "session_token", "kms_key_id", "endpoint"];
+pub(super) const KEYS: &[&str] = &[
+    "region",
+    "access_key",
+    "secret_key",
+    "session_token",
+    "web_identity_token_file",
+    "role_arn",
+    "role_session_name",
+    "kms_key_id",
+    "endpoint",
+];
 
 const KEY_ID: &str = "VAULT_AWSKMS_SEAL_KEY_ID";
 const DEFAULT_REGION: &str = "us-east-1";
@@ -21,30 +32,13 @@ pub(super) fn unsealer(settings: &Settings<'_>, _: &Config) -> Result<Arc<dyn Un
 pub(super) fn aws_kms(settings: &Settings<'_>) -> Result<AwsKms, ConfigError> {
     let region = settings.own_first("region", &["AWS_REGION", "AWS_DEFAULT_REGION"]).unwrap_or_else(|| DEFAULT_REGION.to_owned());
     let region = settings.word("region", &region)?;
-    let endpoint = settings.own_first("endpoint", &["AWS_KMS_ENDPOINT"]);
+    let endpoint = settings.own_first("endpoint", &["AWS_KMS_ENDPOINT", "AWS_ENDPOINT_URL_KMS"]);
     let endpoint = endpoint.unwrap_or_else(|| format!("https://kms.{region}.{}", aws_domain(&region)));
-    let secret = |name: &str, value: Option<String>| value.map(|value| settings.text_of(name, &value)).transpose();
-    // A key of the stanza never mixes with a secret of the environment.
-    let is_own = settings.own("access_key").is_some() || settings.own("secret_key").is_some();
-    let credential = |name: &str, variable: &str| match is_own {
-        true => secret(name, settings.own(name)),
-        false => secret(name, settings.own_first(name, &[variable])),
-    };
-    let (Some(access_key), Some(secret_key)) =
-        (credential("access_key", "AWS_ACCESS_KEY_ID")?, credential("secret_key", "AWS_SECRET_ACCESS_KEY")?)
-    else {
-        return Err(settings.wrong(
-            "seal \"awskms\" needs access_key and secret_key, there or in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: roles of instances \
-             are not supported",
-        ));
-    };
     Ok(AwsKms {
+        credentials: CredentialCache::new(aws_credentials::source(settings, &region)?),
         endpoint: settings.origin("endpoint", &endpoint)?,
         region,
         key_id: settings.needed(settings.env_first("kms_key_id", &[KEY_ID]), "kms_key_id", KEY_ID)?,
-        access_key: access_key.expose().clone(),
-        secret_key,
-        session_token: credential("session_token", "AWS_SESSION_TOKEN")?,
         clock: Arc::new(SystemClock),
         outside: Arc::new(Network),
     })
@@ -54,6 +48,7 @@ pub(super) fn aws_kms(settings: &Settings<'_>) -> Result<AwsKms, ConfigError> {
 mod tests {
     use super::*;
     use crate::server::config::seal::testing::with_settings;
+    use coffer_engine::external::credentials::AwsSource;
 
     /// Environment with all variables.
     fn all(name: &str) -> Option<String> {
@@ -73,8 +68,9 @@ mod tests {
     fn check(stanza: &str, env: fn(&str) -> Option<String>, expected: [&str; 6]) {
         with_settings("awskms", stanza, &env, |settings| {
             let kms = aws_kms(settings).unwrap();
-            let session = kms.session_token.as_ref().map_or("", |token| token.expose().as_str());
-            assert_eq!([&kms.endpoint, &kms.region, &kms.key_id, &kms.access_key, kms.secret_key.expose(), session], expected);
+            let AwsSource::AccessKey(key) = kms.credentials.source() else { panic!("{:?}", kms.credentials) };
+            let session = key.session_token.as_ref().map_or("", |token| token.expose().as_str());
+            assert_eq!([&kms.endpoint, &kms.region, &kms.key_id, &key.access_key, key.secret_key.expose(), session], expected);
         });
     }
 
@@ -95,8 +91,7 @@ mod tests {
     #[test]
     fn errors_name_missing_and_invalid_values() {
         for (stanza, part) in [
-            ("", "needs access_key and secret_key"),
-            ("access_key = \"a\"", "needs access_key and secret_key"),
+            ("access_key = \"a\"", "needs both access_key and secret_key"),
             ("access_key = \"a\" secret_key = \"b\"", "needs kms_key_id, there or in VAULT_AWSKMS_SEAL_KEY_ID"),
             ("region = \"a.example/\"", "region \"a.example/\" has invalid characters"),
             ("access_key = \"a\" secret_key = \"b\" kms_key_id = \"c\" endpoint = \"kms\"", "must start with http"),

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use super::settings::Settings;
-use super::{Config, ConfigError};
+use super::{Config, ConfigError, azure_credentials};
 use crate::server::connector::Network;
 use coffer_core::node::seal::{AzureKeyVault, Unsealer};
+use coffer_engine::external::credentials::{AzureIdentity, CredentialCache};
+use coffer_types::SystemClock;
 
 pub(super) const KEYS: &[&str] = &["tenant_id", "client_id", "client_secret", "environment", "resource", "vault_name", "key_name"];
 
@@ -29,12 +31,6 @@ fn azure_key_vault(settings: &Settings<'_>) -> Result<AzureKeyVault, ConfigError
         let names = ENVIRONMENTS.map(|(name, _, _)| name).join(", ");
         settings.wrong(format!("environment {environment:?} is unknown, there are {names}"))
     })?;
-    let general = |name: &str, variable: &str| {
-        let value = settings.needed(settings.own_first(name, &[variable]), name, variable)?;
-        settings.text_of(name, &value)
-    };
-    let tenant = general("tenant_id", "AZURE_TENANT_ID")?;
-    let tenant = settings.word("tenant_id", tenant.expose())?;
     let resource = settings.own_first("resource", &["AZURE_AD_RESOURCE"]).unwrap_or_else(|| (*domain).to_owned());
     let resource = settings.word("resource", &resource)?;
     let vault = settings.needed(settings.env_first("vault_name", &[VAULT]), "vault_name", VAULT)?;
@@ -42,10 +38,11 @@ fn azure_key_vault(settings: &Settings<'_>) -> Result<AzureKeyVault, ConfigError
     Ok(AzureKeyVault {
         vault_url: format!("https://{}.{resource}", settings.word("vault_name", &vault)?),
         key_name: settings.word("key_name", &key)?,
-        token_url: format!("https://{login}/{tenant}/oauth2/v2.0/token"),
-        scope: format!("https://{resource}/.default"),
-        client_id: general("client_id", "AZURE_CLIENT_ID")?.expose().clone(),
-        client_secret: general("client_secret", "AZURE_CLIENT_SECRET")?,
+        credentials: CredentialCache::new(AzureIdentity {
+            source: azure_credentials::source(settings, login)?,
+            resource: format!("https://{resource}"),
+        }),
+        clock: Arc::new(SystemClock),
         outside: Arc::new(Network),
     })
 }
@@ -54,6 +51,7 @@ fn azure_key_vault(settings: &Settings<'_>) -> Result<AzureKeyVault, ConfigError
 mod tests {
     use super::*;
     use crate::server::config::seal::testing::with_settings;
+    use coffer_engine::external::credentials::AzureSource;
 
     fn all(name: &str) -> Option<String> {
         let value = match name {
@@ -72,7 +70,9 @@ mod tests {
     fn check(stanza: &str, env: fn(&str) -> Option<String>, expected: [&str; 6]) {
         with_settings("azurekeyvault", stanza, &env, |settings| {
             let seal = azure_key_vault(settings).unwrap();
-            let actual = [&seal.vault_url, &seal.key_name, &seal.token_url, &seal.scope, &seal.client_id, seal.client_secret.expose()];
+            let AzureIdentity { source, resource } = seal.credentials.source();
+            let AzureSource::ClientSecret { token_url, client_id, client_secret } = source else { panic!("{source:?}") };
+            let actual = [&seal.vault_url, &seal.key_name, token_url, resource, client_id, client_secret.expose()];
             assert_eq!(actual, expected);
         });
     }
@@ -80,19 +80,18 @@ mod tests {
     #[test]
     fn values_come_from_the_stanza_and_the_environment() {
         let china = "https://login.chinacloudapi.cn/env-tenant/oauth2/v2.0/token";
-        check("", all, ["https://env-vault.vault.azure.cn", "env-key", china, "https://vault.azure.cn/.default", "env-id", "env-secret"]);
+        check("", all, ["https://env-vault.vault.azure.cn", "env-key", china, "https://vault.azure.cn", "env-id", "env-secret"]);
         let stanza = "tenant_id = \"t\" client_id = \"id\" client_secret = \"secret\" vault_name = \"v\" key_name = \"k\" resource = \"managedhsm.azure.net\"";
         let public = "https://login.microsoftonline.com/t/oauth2/v2.0/token";
-        check(stanza, |_| None, ["https://v.managedhsm.azure.net", "k", public, "https://managedhsm.azure.net/.default", "id", "secret"]);
+        check(stanza, |_| None, ["https://v.managedhsm.azure.net", "k", public, "https://managedhsm.azure.net", "id", "secret"]);
     }
 
     #[test]
     fn errors_name_missing_and_invalid_values() {
         for (stanza, part) in [
-            ("", "needs tenant_id, there or in AZURE_TENANT_ID"),
+            ("", "needs vault_name, there or in VAULT_AZUREKEYVAULT_VAULT_NAME"),
             ("environment = \"moon\"", "environment \"moon\" is unknown"),
             ("tenant_id = \"t\" vault_name = \"a/b\" key_name = \"k\"", "vault_name \"a/b\" has invalid characters"),
-            ("tenant_id = \"t\" vault_name = \"v\" key_name = \"k\"", "needs client_id, there or in AZURE_CLIENT_ID"),
         ] {
             with_settings("azurekeyvault", stanza, &|_| None, |settings| {
                 let error = azure_key_vault(settings).unwrap_err().to_string();

@@ -6,6 +6,7 @@ use super::settings::Settings;
 use super::{Config, ConfigError};
 use crate::server::connector::Network;
 use coffer_core::node::seal::{GcpCkms, Unsealer};
+use coffer_engine::external::credentials::{CredentialCache, GoogleSource};
 use coffer_engine::external::oauth::ServiceAccount;
 use coffer_types::SystemClock;
 
@@ -13,6 +14,9 @@ pub(super) const KEYS: &[&str] = &["credentials", "project", "region", "key_ring
 
 const KEY_RING: &str = "VAULT_GCPCKMS_SEAL_KEY_RING";
 const CRYPTO_KEY: &str = "VAULT_GCPCKMS_SEAL_CRYPTO_KEY";
+const METADATA_HOST: &str = "GCE_METADATA_HOST";
+/// Address of `metadata.google.internal`. Unlike the name, it does not depend on the resolver.
+const DEFAULT_METADATA_HOST: &str = "169.254.169.254";
 
 pub(super) fn unsealer(settings: &Settings<'_>, _: &Config) -> Result<Arc<dyn Unsealer>, ConfigError> {
     Ok(Arc::new(gcp_ckms(settings)?))
@@ -30,13 +34,20 @@ fn gcp_ckms(settings: &Settings<'_>) -> Result<GcpCkms, ConfigError> {
         value("key_ring", settings.env_first("key_ring", &[KEY_RING]), KEY_RING)?,
         value("crypto_key", settings.env_first("crypto_key", &[CRYPTO_KEY]), CRYPTO_KEY)?,
     );
-    let credentials = settings.own_first("credentials", &["GOOGLE_CREDENTIALS", "GOOGLE_APPLICATION_CREDENTIALS"]);
-    let credentials = settings.needed(credentials, "credentials", "GOOGLE_CREDENTIALS")?;
+    Ok(GcpCkms { key, credentials: CredentialCache::new(source(settings)?), clock: Arc::new(SystemClock), outside: Arc::new(Network) })
+}
+
+/// Selects the key file, or else the metadata server. Opens no connection.
+fn source(settings: &Settings<'_>) -> Result<GoogleSource, ConfigError> {
+    let Some(credentials) = settings.own_first("credentials", &["GOOGLE_CREDENTIALS", "GOOGLE_APPLICATION_CREDENTIALS"]) else {
+        let host = settings.variable(&[METADATA_HOST]).unwrap_or_else(|| DEFAULT_METADATA_HOST.to_owned());
+        return Ok(GoogleSource::MetadataServer { origin: settings.origin(METADATA_HOST, &format!("http://{host}"))? });
+    };
     // Vault expects the path of the file. Some tools set the variable to its content.
     let is_path = !credentials.trim_start().starts_with('{') && !credentials.contains("://");
     let text = settings.text_of("credentials", &if is_path { format!("file://{credentials}") } else { credentials })?;
     let account = ServiceAccount::parse(text.expose()).map_err(|reason| settings.wrong(format!("credentials: {reason}")))?;
-    Ok(GcpCkms { key, account, clock: Arc::new(SystemClock), outside: Arc::new(Network) })
+    Ok(GoogleSource::KeyFile(account))
 }
 
 #[cfg(test)]
@@ -46,7 +57,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::server::config::seal::testing::with_settings;
+    use crate::server::config::seal::testing::{parsed, with_settings};
     use coffer_crypto::jws::{Algorithm, SigningKey};
 
     #[test]
@@ -68,9 +79,20 @@ mod tests {
             with_settings("gcpckms", "project = \"p\" key_ring = \"r\" crypto_key = \"k\"", &env, |settings| {
                 let seal = gcp_ckms(settings).unwrap();
                 assert_eq!(seal.key, "projects/p/locations/europe-west1/keyRings/env-ring/cryptoKeys/k");
-                assert_eq!(seal.account.client_email, "c@p");
+                assert!(matches!(seal.credentials.source(), GoogleSource::KeyFile(account) if account.client_email == "c@p"));
             });
         }
+    }
+
+    #[test]
+    fn without_credentials_the_metadata_server_is_selected() {
+        let origin = |variables| match parsed("gcpckms", "", variables, source)? {
+            GoogleSource::MetadataServer { origin } => Ok::<_, String>(origin),
+            GoogleSource::KeyFile(account) => panic!("{account:?}"),
+        };
+        assert_eq!(origin("").unwrap(), "http://169.254.169.254");
+        assert_eq!(origin("GCE_METADATA_HOST=127.0.0.1:1").unwrap(), "http://127.0.0.1:1");
+        assert!(origin("GCE_METADATA_HOST=host/path").unwrap_err().contains("without a path"));
     }
 
     #[test]
@@ -79,7 +101,6 @@ mod tests {
         for (stanza, part) in [
             ("", "needs project, there or in GOOGLE_PROJECT"),
             ("project = \"a/b\"", "project \"a/b\" has invalid characters"),
-            (KEY, "needs credentials, there or in GOOGLE_CREDENTIALS"),
             (&format!("{KEY} credentials = \"/not/there\""), "credentials: cannot read /not/there"),
             (&format!("{KEY} credentials = \"{{}}\""), "credentials: client_email or token_uri is missing"),
         ] {

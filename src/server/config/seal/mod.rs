@@ -2,7 +2,9 @@
 //!
 //! Not here: the seals themselves (`core::node::seal`).
 
+mod aws_credentials;
 mod aws_kms;
+mod azure_credentials;
 mod azure_key_vault;
 mod gcp_ckms;
 mod oci_kms;

@@ -1,12 +1,17 @@
 //! Values of a `seal` stanza, completed by the environment.
 
 use std::fmt::Display;
+use std::net::{IpAddr, Ipv6Addr};
 
 use zeroize::Zeroizing;
 
 use super::{ConfigError, Env, SealStanza};
 use coffer_config_file::parse_bool;
+use coffer_engine::external::host_and_port;
 use coffer_types::{Secret, split_credentials, without_credentials};
+
+/// Address at which the agent of EKS Pod Identity listens on each node.
+const EKS_POD_IDENTITY: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23);
 
 /// A stanza and the environment.
 ///
@@ -27,7 +32,8 @@ impl Settings<'_> {
         self.stanza.texts.iter().find(|(key, _)| *key == name).map(|(_, value)| value.expose().clone())
     }
 
-    fn variable(&self, variables: &[&str]) -> Option<String> {
+    /// Returns the value of the first variable that is set.
+    pub(super) fn variable(&self, variables: &[&str]) -> Option<String> {
         variables.iter().find_map(|variable| (self.env)(variable))
     }
 
@@ -75,6 +81,23 @@ impl Settings<'_> {
         let parsed = url.parse::<http::Uri>().ok();
         if parsed.is_none_or(|parsed| parsed.path() != "/" || parsed.query().is_some()) {
             return Err(self.wrong(format!("{name} {url:?} must be a scheme and a host, without a path")));
+        }
+        Ok(url)
+    }
+
+    /// Checks the URL of a service that receives or issues credentials: without TLS, it must be on this machine or its link.
+    pub(super) fn private_url(&self, name: &str, url: &str) -> Result<String, ConfigError> {
+        let url = self.url(name, url)?;
+        let (host, _) = url.parse().map(|url| host_and_port(&url)).map_err(|_| self.wrong(format!("{name} is not a valid URL")))?;
+        let is_local = match host.parse() {
+            Ok(IpAddr::V4(address)) => address.is_loopback() || address.is_link_local(),
+            Ok(IpAddr::V6(address)) => address.is_loopback() || address == EKS_POD_IDENTITY,
+            Err(_) => host == "localhost",
+        };
+        if !is_local && !url.starts_with("https://") {
+            return Err(
+                self.wrong(format!("{name} must start with https://, because {host} is neither a loopback nor a link-local address"))
+            );
         }
         Ok(url)
     }

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::{Unsealer, WrappedKey};
 use coffer_crypto::aws_signature::{AwsSigner, amz_date};
+use coffer_engine::external::credentials::{AwsCredentials, AwsSource, CredentialCache};
 use coffer_engine::external::json_api::{post, secret_header};
 use coffer_engine::external::{Connector, ExternalError, TlsTrust};
 use coffer_types::{Clock, Secret};
@@ -20,7 +21,6 @@ use coffer_types::{Clock, Secret};
 const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
 
 /// The key, and credentials with the rights `kms:Encrypt` and `kms:Decrypt`.
-#[derive(Clone)]
 pub struct AwsKms {
     /// URL of the service, without a path.
     pub endpoint: String,
@@ -28,12 +28,8 @@ pub struct AwsKms {
     pub region: String,
     /// Id, ARN or alias of the key.
     pub key_id: String,
-    /// Id of the access key.
-    pub access_key: String,
-    /// Secret of the access key.
-    pub secret_key: Secret<String>,
-    /// Token of temporary credentials.
-    pub session_token: Option<Secret<String>>,
+    /// Credentials for signatures.
+    pub credentials: CredentialCache<AwsSource>,
     /// Time for signatures.
     pub clock: Arc<dyn Clock>,
     /// Connections to the service.
@@ -50,19 +46,26 @@ impl AwsKms {
     /// Calls an action, and returns a field of the response.
     async fn call(&self, action: &str, request: &Value, field: &str) -> Result<(String, Value), ExternalError> {
         let (_, host) = self.endpoint.split_once("://").ok_or_else(|| ExternalError::new("the endpoint is no URL"))?;
+        let credentials: AwsCredentials = self.credentials.get(&self.outside, self.clock.now()).await?;
         let (target, date) = (format!("TrentService.{action}"), amz_date(self.clock.now()));
         let body = request.to_string();
         let mut signed = vec![("host", host), ("content-type", CONTENT_TYPE), ("x-amz-target", &target)];
-        let token = self.session_token.as_ref().map(|token| token.expose().as_str());
+        let token = credentials.session_token.as_ref().map(|token| token.expose().as_str());
         signed.extend(token.map(|token| ("x-amz-security-token", token)));
-        let signer = AwsSigner { access_key: &self.access_key, secret_key: self.secret_key.expose(), region: &self.region, service: "kms" };
+        let signer = AwsSigner {
+            access_key: &credentials.access_key,
+            secret_key: credentials.secret_key.expose(),
+            region: &self.region,
+            service: "kms",
+        };
         let authorization = signer.authorization(&date, &signed, body.as_bytes());
         signed.push(("x-amz-date", &date));
         let mut headers = vec![secret_header(header::AUTHORIZATION, "access_key or region", &authorization)?];
         for (name, value) in signed {
             headers.push(secret_header(HeaderName::from_static(name), name, value)?);
         }
-        let response = post(self.outside.as_ref(), format!("{}/", self.endpoint), headers, body.into(), &TlsTrust::default()).await?;
+        let response = post(self.outside.as_ref(), format!("{}/", self.endpoint), headers, body.into(), &TlsTrust::default()).await;
+        let response = response.inspect_err(|_| self.credentials.invalidate())?;
         let text = response[field].as_str().map(str::to_owned);
         text.map(|text| (text, response)).ok_or_else(|| ExternalError(format!("the response of {} has no {field}", self.endpoint)))
     }
@@ -114,9 +117,11 @@ mod tests {
             endpoint: "http://kms:8080".into(),
             region: "eu-west-1".into(),
             key_id: "alias/coffer".into(),
-            access_key: "AKID".into(),
-            secret_key: Secret::new("secret".to_owned()),
-            session_token: Some(Secret::new("session".to_owned())),
+            credentials: CredentialCache::new(AwsSource::AccessKey(AwsCredentials {
+                access_key: "AKID".into(),
+                secret_key: Secret::new("secret".to_owned()),
+                session_token: Some(Secret::new("session".to_owned())),
+            })),
             clock: Arc::new(NewYear),
             outside: Arc::new(outside),
         }

@@ -9,29 +9,24 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
 use super::{Unsealer, WrappedKey};
+use coffer_engine::external::credentials::{AzureIdentity, CredentialCache};
 use coffer_engine::external::json_api::{bearer, post_json};
-use coffer_engine::external::oauth::ClientCredentials;
 use coffer_engine::external::{Connector, TlsTrust};
-use coffer_types::Secret;
+use coffer_types::{Clock, Secret};
 
 const API_VERSION: &str = "7.4";
 const ALGORITHM: &str = "RSA-OAEP-256";
 
-/// The key, and an application with the rights `wrapKey` and `unwrapKey`.
-#[derive(Clone)]
+/// The key, and an identity with the rights `wrapKey` and `unwrapKey`.
 pub struct AzureKeyVault {
     /// URL of the vault, without a path.
     pub vault_url: String,
     /// Name of the key.
     pub key_name: String,
-    /// URL of the token endpoint of the tenant.
-    pub token_url: String,
-    /// Scope of tokens for the service.
-    pub scope: String,
-    /// Id of the application.
-    pub client_id: String,
-    /// Secret of the application.
-    pub client_secret: Secret<String>,
+    /// Access tokens for the service.
+    pub credentials: CredentialCache<AzureIdentity>,
+    /// Time for the expiration of tokens.
+    pub clock: Arc<dyn Clock>,
     /// Connections to the service.
     pub outside: Arc<dyn Connector>,
 }
@@ -45,17 +40,12 @@ impl fmt::Debug for AzureKeyVault {
 impl AzureKeyVault {
     /// Calls an operation of a key, which is `NAME/VERSION`, or `NAME/` for the newest version.
     async fn call(&self, key: &str, operation: &str, value: &str) -> Result<Value, String> {
-        let credentials = ClientCredentials {
-            token_url: &self.token_url,
-            client_id: &self.client_id,
-            client_secret: &self.client_secret,
-            scope: &self.scope,
-        };
-        let token = credentials.token(self.outside.as_ref()).await.map_err(|error| error.to_string())?;
+        let token = self.credentials.get(&self.outside, self.clock.now()).await.map_err(|error| error.to_string())?;
         let headers = vec![bearer(&token).map_err(|error| error.to_string())?];
         let url = format!("{}/keys/{key}/{operation}?api-version={API_VERSION}", self.vault_url);
         let body = json!({ "alg": ALGORITHM, "value": value });
-        post_json(self.outside.as_ref(), url, headers, &body, &TlsTrust::default()).await.map_err(|error| error.to_string())
+        let response = post_json(self.outside.as_ref(), url, headers, &body, &TlsTrust::default()).await;
+        response.inspect_err(|_| self.credentials.invalidate()).map_err(|error| error.to_string())
     }
 }
 
@@ -89,7 +79,9 @@ impl Unsealer for AzureKeyVault {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use coffer_engine::external::credentials::AzureSource;
     use coffer_engine::external::{TestOutside, web};
+    use coffer_types::SystemClock;
 
     #[tokio::test]
     async fn a_key_is_wrapped_by_the_newest_version_and_unwrapped_by_the_same() {
@@ -112,19 +104,29 @@ mod tests {
                 _ => (403, json!({ "error": { "code": "Forbidden", "message": "no access" } })),
             }
         });
+        let outside = Arc::new(outside);
+        let source = AzureSource::ClientSecret {
+            token_url: "https://login.example/tenant/oauth2/v2.0/token".into(),
+            client_id: "app".into(),
+            client_secret: Secret::new("s&cret".to_owned()),
+        };
         let seal = AzureKeyVault {
             vault_url: "https://v.vault.example".into(),
             key_name: "unseal".into(),
-            token_url: "https://login.example/tenant/oauth2/v2.0/token".into(),
-            scope: "https://vault.example/.default".into(),
-            client_id: "app".into(),
-            client_secret: Secret::new("s&cret".to_owned()),
-            outside: Arc::new(outside),
+            credentials: CredentialCache::new(AzureIdentity { source, resource: "https://vault.example".into() }),
+            clock: Arc::new(SystemClock),
+            outside: outside.clone(),
         };
         let wrapped = seal.encrypt(&Secret::new(b"key??".to_vec())).await.unwrap().unwrap();
         assert_eq!(wrapped, WrappedKey { key_id: "unseal/v7".into(), ciphertext: "AA-_".into() });
         assert!(seal.decrypt(&wrapped).await.unwrap().unwrap().ct_eq(b"key??"));
         let error = seal.decrypt(&WrappedKey { key_id: "unseal/v6".into(), ..wrapped }).await.unwrap_err();
         assert!(error.ends_with("returned 403: Forbidden no access"), "{error}");
+
+        // The token is reused until a call fails.
+        let logins = || outside.called().iter().filter(|(host, _)| host == "login.example").count();
+        assert_eq!(logins(), 1);
+        seal.encrypt(&Secret::new(b"key??".to_vec())).await.unwrap();
+        assert_eq!(logins(), 2);
     }
 }

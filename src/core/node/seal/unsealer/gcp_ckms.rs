@@ -9,21 +9,20 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::{Unsealer, WrappedKey};
+use coffer_engine::external::credentials::{CredentialCache, GoogleSource};
 use coffer_engine::external::json_api::{bearer, post_json};
-use coffer_engine::external::oauth::ServiceAccount;
 use coffer_engine::external::{Connector, TlsTrust};
 use coffer_types::{Clock, Secret};
 
 const ENDPOINT: &str = "https://cloudkms.googleapis.com/v1";
 
 /// The key, and a service account with the role Cloud KMS CryptoKey Encrypter/Decrypter.
-#[derive(Clone)]
 pub struct GcpCkms {
     /// Path of the key: `projects/…/locations/…/keyRings/…/cryptoKeys/…`.
     pub key: String,
-    /// Key file of the service account.
-    pub account: ServiceAccount,
-    /// Time for signed requests.
+    /// Access tokens of the service account.
+    pub credentials: CredentialCache<GoogleSource>,
+    /// Time for signatures and the expiration of tokens.
     pub clock: Arc<dyn Clock>,
     /// Connections to Google.
     pub outside: Arc<dyn Connector>,
@@ -37,10 +36,11 @@ impl fmt::Debug for GcpCkms {
 
 impl GcpCkms {
     async fn call(&self, key: &str, operation: &str, request: &Value) -> Result<Value, String> {
-        let token = self.account.token(self.outside.as_ref(), self.clock.now()).await.map_err(|error| error.to_string())?;
+        let token = self.credentials.get(&self.outside, self.clock.now()).await.map_err(|error| error.to_string())?;
         let headers = vec![bearer(&token).map_err(|error| error.to_string())?];
         let url = format!("{ENDPOINT}/{key}:{operation}");
-        post_json(self.outside.as_ref(), url, headers, request, &TlsTrust::default()).await.map_err(|error| error.to_string())
+        let response = post_json(self.outside.as_ref(), url, headers, request, &TlsTrust::default()).await;
+        response.inspect_err(|_| self.credentials.invalidate()).map_err(|error| error.to_string())
     }
 }
 
@@ -75,6 +75,7 @@ impl Unsealer for GcpCkms {
 mod tests {
     use super::*;
     use coffer_crypto::jws::{self, Algorithm, SigningKey};
+    use coffer_engine::external::oauth::ServiceAccount;
     use coffer_engine::external::{TestOutside, web};
     use coffer_types::SystemClock;
 
@@ -107,8 +108,8 @@ mod tests {
                 other => panic!("{other:?}"),
             }
         });
-        let account = ServiceAccount::parse(&file.to_string()).unwrap();
-        let seal = GcpCkms { key: KEY.into(), account, clock: Arc::new(SystemClock), outside: Arc::new(outside) };
+        let credentials = CredentialCache::new(GoogleSource::KeyFile(ServiceAccount::parse(&file.to_string()).unwrap()));
+        let seal = GcpCkms { key: KEY.into(), credentials, clock: Arc::new(SystemClock), outside: Arc::new(outside) };
         let wrapped = seal.encrypt(&Secret::new(b"key".to_vec())).await.unwrap().unwrap();
         assert_eq!(wrapped, WrappedKey { key_id: format!("{KEY}/cryptoKeyVersions/3"), ciphertext: "AA==".into() });
         assert!(seal.decrypt(&wrapped).await.unwrap().unwrap().ct_eq(b"key"));
