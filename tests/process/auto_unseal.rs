@@ -23,6 +23,13 @@ fn token_for_key(transit_cluster: &Cluster) -> String {
     response["auth"]["client_token"].as_str().unwrap().to_owned()
 }
 
+fn transit_seal(transit_cluster: &Cluster, token: &str) -> String {
+    format!(
+        "seal \"transit\" {{\n  address = \"http://127.0.0.1:{}\"\n  token = \"{token}\"\n  key_name = \"unseal\"\n  mount_path = \"transit/\"\n}}",
+        transit_cluster.nodes[0].port
+    )
+}
+
 fn serves(node: &Node) -> bool {
     matches!(node.health(), 200 | 429)
 }
@@ -34,10 +41,7 @@ fn two_clusters_unseal_themselves_after_a_restart() {
     let token = token_for_key(&transit_cluster);
     let file = folder.path().join("unseal.key");
     std::fs::write(&file, [7; 32]).unwrap();
-    let transit = format!(
-        "seal \"transit\" {{\n  address = \"http://127.0.0.1:{}\"\n  token = \"{token}\"\n  key_name = \"unseal\"\n  mount_path = \"transit/\"\n}}",
-        transit_cluster.nodes[0].port
-    );
+    let transit = transit_seal(&transit_cluster, &token);
     let key = format!("seal \"static\" {{\n  current_key_id = \"one\"\n  current_key = \"file://{}\"\n}}", file.display());
     let mut pair = start_pair_with(3, |node| {
         let seal = if node.name.starts_with("primary") { &transit } else { &key };
@@ -74,6 +78,43 @@ fn two_clusters_unseal_themselves_after_a_restart() {
     wait_until("the node unseals itself", TIMEOUT, || serves(&pair.primary.nodes[standby]));
     let log = std::fs::read_to_string(pair.primary.nodes[standby].log_path()).unwrap();
     assert!(log.contains("auto-unseal does not work") && !log.contains(&token));
+}
+
+#[test]
+fn a_cluster_that_restarts_without_its_key_service_unseals_when_the_service_returns() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut transit_cluster = Cluster::start(folder.path(), "keeper", 1);
+    let seal = transit_seal(&transit_cluster, &token_for_key(&transit_cluster));
+    let mut cluster = Cluster::start_with(folder.path(), "waiting", 3, |node| {
+        node.configure("storage \"raft\" {", &format!("{seal}\nstorage \"raft\" {{"));
+    });
+    cluster.active().put_ok("sys/policies/acl/before", &cluster.root, &json!({"policy": "# Written before the outage."}));
+
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    transit_cluster.nodes[0].kill();
+    cluster.nodes.iter_mut().for_each(Node::start);
+    for node in &cluster.nodes {
+        let delays = || -> Vec<String> {
+            let log = std::fs::read_to_string(node.log_path()).unwrap();
+            log.split("again_in_seconds=").skip(1).map(|rest| rest.chars().take_while(char::is_ascii_digit).collect()).collect()
+        };
+        wait_until("the node retries with back-off", TIMEOUT, || delays().windows(3).any(|delays| delays == ["1", "2", "4"]));
+        let warnings = node.get("sys/seal-status", "").unwrap().1["warnings"].to_string();
+        assert!(
+            warnings.contains("auto-unseal does not work") && warnings.contains(&transit_cluster.nodes[0].port.to_string()),
+            "{warnings}"
+        );
+        assert_eq!((node.health(), node.metric("coffer_auto_unseal_failing")), (503, Some(1.0)));
+    }
+
+    let keys = transit_cluster.keys.clone();
+    transit_cluster.restart(0, &keys);
+    for node in &cluster.nodes {
+        wait_until("the node unseals itself", 2 * TIMEOUT, || serves(node) && node.metric("coffer_auto_unseal_failing") == Some(0.0));
+    }
+    wait_until("the cluster has its data", TIMEOUT, || {
+        cluster.active().get("sys/policies/acl/before", &cluster.root).is_some_and(|(status, _)| status == 200)
+    });
 }
 
 /// The runbook "Change the unseal keys" with `-target=recovery`.
