@@ -75,6 +75,12 @@ impl Client {
         self.token = token;
         self
     }
+    /// Adds a header to all calls.
+    #[must_use]
+    pub fn with_header(mut self, name: &str, value: String) -> Self {
+        self.connection.headers.push((name.to_owned(), value));
+        self
+    }
     /// Replaces the namespace, which is empty for root.
     #[must_use]
     pub fn in_namespace(mut self, path: &str) -> Self {

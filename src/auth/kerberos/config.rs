@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::keytab::{self, ServiceKey};
 use coffer_engine::FieldType::{Flag, Text};
 use coffer_engine::toolkit::with_fields;
 use coffer_engine::{Call, EngineError, Field, Reply, Storage, base64};
+use coffer_kerberos::keytab::{self, KeytabEntry};
 use coffer_types::{Secret, fields_of};
 
 /// Row of the configuration.
@@ -40,7 +40,7 @@ impl Config {
     ///
     /// # Errors
     /// If the keytab is invalid, or has no supported key of the account.
-    pub(super) fn keys(&self) -> Result<Vec<ServiceKey>, EngineError> {
+    pub(super) fn keys(&self) -> Result<Vec<KeytabEntry>, EngineError> {
         let invalid = || EngineError::invalid("invalid keytab: expected the base64 encoding of a keytab file");
         let bytes = Secret::new(base64::decode(&self.keytab).map_err(|_| invalid())?);
         let mut keys = keytab::parse(bytes.expose()).ok_or_else(invalid)?;

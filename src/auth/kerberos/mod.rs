@@ -9,11 +9,8 @@
 //! | `replay/TIME.HASH` | authenticator that has logged in; stays in its cluster |
 
 mod config;
-mod der;
-mod keytab;
 mod login;
 mod replay;
-mod spnego;
 #[cfg(test)]
 mod tests;
 mod ticket;

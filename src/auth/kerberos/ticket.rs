@@ -9,9 +9,9 @@ use picky_krb::crypto::CipherSuite;
 use picky_krb::data_types::{Authenticator, EncTicketPart, EncTicketPartInner, EncryptedData, KerberosTime, PrincipalName};
 use serde::de::DeserializeOwned;
 
-use super::keytab::{ServiceKey, cipher_suite};
-use super::{der, spnego};
 use coffer_crypto::mac::sha256;
+use coffer_kerberos::keytab::{KeytabEntry, cipher_suite};
+use coffer_kerberos::{der, spnego};
 use coffer_types::{Secret, Timestamp, Ttl};
 
 /// Maximum difference between the clocks of client, key distribution center and server: the default of all implementations.
@@ -57,12 +57,12 @@ pub(super) struct KerberosClient {
 ///
 /// # Errors
 /// See [`TicketError`].
-pub(super) fn verify(token: &[u8], keys: &[ServiceKey], address: Option<IpAddr>, now: Timestamp) -> Result<KerberosClient, TicketError> {
+pub(super) fn verify(token: &[u8], keys: &[KeytabEntry], address: Option<IpAddr>, now: Timestamp) -> Result<KerberosClient, TicketError> {
     let request = spnego::ap_request(token).ok_or(TicketError::NoTicket)?.0;
     // The ticket's other fields are not authenticated. The key proves the service.
     let encrypted = &request.ticket.0.0.enc_part.0;
     let suite = suite_of(&encrypted.etype.0.0)?;
-    let decrypt_with = |key: &ServiceKey| decrypt::<EncTicketPart>(encrypted, &suite, key.key.expose(), TICKET_REP);
+    let decrypt_with = |key: &KeytabEntry| decrypt::<EncTicketPart>(encrypted, &suite, key.key.expose(), TICKET_REP);
     let mut candidates = keys.iter().filter(|key| key.suite == suite);
     let (key, ticket) = candidates.find_map(|key| Some((key, decrypt_with(key)?.0))).ok_or(TicketError::WrongKey)?;
 

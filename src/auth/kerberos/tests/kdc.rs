@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-const REALM: &str = "EXAMPLE.ORG";
+pub const REALM: &str = "EXAMPLE.ORG";
 /// Service principal that `curl` derives from the address.
 pub const SERVICE: &str = "HTTP/127.0.0.1";
 
@@ -83,14 +83,19 @@ impl Kdc {
         assert!(output.status.success(), "{program} {args:?}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
-    fn admin(&self, query: &str) {
+    pub fn admin(&self, query: &str) {
         self.run("kadmin.local", &[&["-p", "admin"][..], &query.split(' ').collect::<Vec<_>>()].concat());
     }
 
     /// Creates a new key of one type for the service, and returns a keytab with this and the earlier keys.
     pub fn new_service_key(&self, encryption_type: &str) -> Vec<u8> {
         self.admin(&format!("ktadd -k service.keytab -e {encryption_type}:normal {SERVICE}"));
-        fs::read(self.folder.path().join("service.keytab")).unwrap()
+        self.file("service.keytab")
+    }
+
+    /// Reads a keytab or the configuration.
+    pub fn file(&self, name: &str) -> Vec<u8> {
+        fs::read(self.folder.path().join(name)).unwrap()
     }
 
     /// Runs `kinit` with `args`, and returns the header `Authorization` that `curl --negotiate` then sends.

@@ -1,5 +1,6 @@
 //! Logins with tickets of MIT Kerberos and groups of OpenLDAP.
 
+mod client;
 mod kdc;
 mod tickets;
 

@@ -6,8 +6,8 @@ use picky_krb::data_types::EncTicketPart;
 use super::AES256;
 use super::kdc::Kdc;
 use crate::kerberos::ticket::{TicketError, verify};
-use crate::kerberos::{keytab, spnego};
 use coffer_engine::base64::decode;
+use coffer_kerberos::{keytab, spnego};
 use coffer_types::{Clock, SystemClock, Timestamp, Ttl};
 
 fn token(kdc: &Kdc, kinit: &[&str]) -> Vec<u8> {

@@ -6,6 +6,7 @@ mod certificate;
 mod gcp;
 mod github;
 mod jwt;
+mod kerberos;
 mod kubernetes;
 mod oidc;
 mod okta;
@@ -38,6 +39,7 @@ pub const COMMANDS: &[Command] = &[Command {
         "login -method=oidc role=people skip_browser=true",
         "login -method=jwt role=build jwt=@token.jwt",
         "login -method=kubernetes role=app",
+        "login -method=kerberos username=bob realm=EXAMPLE.COM service=HTTP/coffer keytab_path=bob.keytab krb5conf_path=/etc/krb5.conf",
         "login -method=azure role=app jwt=@token.jwt",
         "login -method=gcp role=app credentials=@key.json",
         "login -method=aws role=app @request.json",
@@ -46,7 +48,7 @@ pub const COMMANDS: &[Command] = &[Command {
     flags: &[
         Flag::text(
             "method",
-            "Auth method: token, userpass, ldap, okta, radius, github, cert, jwt, oidc, kubernetes, azure, gcp or aws. Default token.",
+            "Auth method: token, userpass, ldap, kerberos, okta, radius, github, cert, jwt, oidc, kubernetes, azure, gcp or aws. Default token.",
         ),
         Flag::text("path", "Path of the auth method. Default: the name of the method."),
         Flag::switch("no-store", "Do not store the token."),
@@ -70,6 +72,7 @@ const METHODS: &[Method] = &[
     Method { names: &["gcp"], log_in: gcp::log_in },
     Method { names: &["github"], log_in: github::log_in },
     Method { names: &["jwt", "azure"], log_in: jwt::log_in },
+    Method { names: &["kerberos"], log_in: kerberos::log_in },
     Method { names: &["kubernetes"], log_in: kubernetes::log_in },
     Method { names: &["oidc"], log_in: oidc::log_in },
     Method { names: &["okta"], log_in: okta::log_in },

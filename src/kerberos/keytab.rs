@@ -6,17 +6,23 @@ use coffer_types::Secret;
 
 const VERSION: [u8; 2] = [5, 2];
 
-/// Long-term key of a service.
-pub(super) struct ServiceKey {
+/// Long-term key of a user or a service.
+#[derive(Debug)]
+pub struct KeytabEntry {
     /// Components of the name, joined by slashes.
-    pub(super) principal: String,
-    pub(super) realm: String,
-    pub(super) suite: CipherSuite,
-    pub(super) key: Secret<Vec<u8>>,
+    pub principal: String,
+    /// Realm of the principal.
+    pub realm: String,
+    /// Grows with each change of the principal's keys.
+    pub version: u32,
+    /// Encryption type.
+    pub suite: CipherSuite,
+    /// The key.
+    pub key: Secret<Vec<u8>>,
 }
 
 /// Returns the cipher for the number of an encryption type. RC4 and triple DES are deprecated (RFC 8429).
-pub(super) fn cipher_suite(encryption_type: usize) -> Option<CipherSuite> {
+pub fn cipher_suite(encryption_type: usize) -> Option<CipherSuite> {
     CipherSuite::try_from(encryption_type).ok().filter(|suite| *suite != CipherSuite::Des3CbcSha1Kd)
 }
 
@@ -47,7 +53,7 @@ impl<'b> Reader<'b> {
 }
 
 /// Returns the keys of supported types, or `None` if the file is damaged.
-pub(super) fn parse(file: &[u8]) -> Option<Vec<ServiceKey>> {
+pub fn parse(file: &[u8]) -> Option<Vec<KeytabEntry>> {
     let (mut file, mut keys) = (Reader(file.strip_prefix(&VERSION)?), Vec::new());
     while !file.0.is_empty() {
         let length = i32::from_be_bytes(file.array()?);
@@ -60,10 +66,12 @@ pub(super) fn parse(file: &[u8]) -> Option<Vec<ServiceKey>> {
         }
         let (components, realm) = (record.number()?, record.text()?);
         let principal = (0..components).map(|_| record.text()).collect::<Option<Vec<_>>>()?.join("/");
-        // Name type, time and key version. The version is not needed, because a wrong key fails the ticket's integrity check.
-        record.bytes(4 + 4 + 1)?;
+        // Name type and time.
+        record.bytes(4 + 4)?;
+        let [short_version] = record.array()?;
         let (suite, key) = (cipher_suite(record.number()?), record.counted_bytes()?);
-        keys.extend(suite.map(|suite| ServiceKey { principal, realm, suite, key: Secret::new(key.to_vec()) }));
+        let version = record.array().map(u32::from_be_bytes).filter(|version| *version != 0).unwrap_or(short_version.into());
+        keys.extend(suite.map(|suite| KeytabEntry { principal, realm, version, suite, key: Secret::new(key.to_vec()) }));
     }
     Some(keys)
 }

@@ -11,7 +11,7 @@ const DEPTH_MAX: usize = 24;
 const TAG_MAX: u32 = 30;
 
 /// Decodes one message.
-pub(super) fn decode<T: DeserializeOwned>(der: &[u8]) -> Option<T> {
+pub fn decode<T: DeserializeOwned>(der: &[u8]) -> Option<T> {
     is_well_formed(der, DEPTH_MAX).then(|| picky_asn1_der::from_bytes(der).ok()).flatten()
 }
 
