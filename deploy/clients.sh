@@ -22,7 +22,8 @@ isolated() {
   PATH="$cache/bin:$PATH" unshare --net --map-root-user sh -c 'ip link set lo up && exec "$@"' sh "$@"
 }
 
-# Python: https://github.com/hvac/hvac. Its LDAP tests need Java and are skipped without it.
+# Python: https://github.com/hvac/hvac. Its LDAP tests need Java and are skipped without it. The other skipped
+# tests are for older versions of Vault.
 hvac() {
   local version=2.4.0 home tests=tests/integration_tests
   home="$cache/hvac-$version"
@@ -38,22 +39,28 @@ hvac() {
   openssl x509 -in "$client-cert.pem" -signkey "$client-key.pem" -days 30 -out "$client-new.pem" && mv "$client-new.pem" "$client-cert.pem"
 
   local excluded=(
-    # Needs Consul as storage.
-    api/system_backend/test_health.py
     # Needs TLS 1.1.
     api/auth_methods/test_ldap.py::TestLdap::test_configure_6_update_config_with_non_defaults
     # Coffer returns 400 for an unknown issuer, not 500, which clients retry.
     api/secrets_engines/test_pki.py::TestPki::test_delete_issuer
     # Requests a certificate that is valid for every user. Vault rejects it as well since 1.17.6.
     api/secrets_engines/test_ssh.py::TestPki::test_sign_ssh_key_0_success
+    # Enterprise features that Coffer lacks: the transform engine and Sentinel policies.
+    api/secrets_engines/test_transform.py
+    api/system_backend/test_policies.py::TestPolicies::test_{create,read,update,list,delete}_{r,e}gp_policy
+    # Expect a schedule's request as the response, with numbers as strings. Coffer returns the fields of Vault's documentation.
+    api/system_backend/test_raft.py::TestRaft::test_{create,read,update}_raft_auto_config
   )
-  (cd "$home" && isolated "$home.venv/bin/python" -m pytest -o addopts= -n "$(nproc)" --dist loadscope --quiet --tb short \
+  export PYTHONPATH="$PWD/deploy/clients" PYTHONDONTWRITEBYTECODE=1
+  (cd "$home" && isolated "$home.venv/bin/python" -m pytest -p hvac_coffer -o addopts= -n "$(nproc)" --dist loadscope --quiet --tb short \
     "${excluded[@]/#/--deselect=$tests/}" "$tests" "$@")
 }
 
 # hvac's tests against a performance secondary. The script also starts its primary.
 hvac-secondary() {
   local tests=tests/integration_tests excluded=(
+    # Starts a cluster of its own.
+    api/system_backend/test_health.py
     # Only the primary can rotate or rekey, as in Vault.
     api/system_backend/test_key.py::TestKey::test_rekey_multi
     api/system_backend/test_key.py::TestKey::test_rekey_verify_multi
@@ -61,7 +68,7 @@ hvac-secondary() {
     v1/test_system_backend.py::TestSystemBackend::test_rekey_multi
     v1/test_system_backend.py::TestSystemBackend::test_rotate
   )
-  PYTHONPATH="$PWD/deploy/clients" PYTHONDONTWRITEBYTECODE=1 hvac -p hvac_secondary "${excluded[@]/#/--deselect=$tests/}" "$@"
+  hvac -p hvac_secondary "${excluded[@]/#/--deselect=$tests/}" "$@"
 }
 
 # Downloads one commit of a repository.

@@ -3,9 +3,9 @@
 A pytest plugin (`-p hvac_secondary`). It replaces the initialization of hvac's server.
 """
 import subprocess
-import time
 
 import hvac
+from hvac_coffer import wait_until
 from tests.utils import PortGetter, decode_generated_root_token, hvac_integration_test_case
 from tests.utils.server_manager import ServerManager
 
@@ -16,18 +16,6 @@ listener "tcp" {{
   tls_disable = true
 }}
 """
-
-
-def wait_until(description, condition):
-    """Retries errors too, because a starting server returns them."""
-    for _ in range(600):
-        try:
-            if condition():
-                return
-        except (hvac.exceptions.VaultError, OSError):
-            pass
-        time.sleep(0.1)
-    raise TimeoutError(f"timed out after a minute: {description}")
 
 
 def is_active(client):
