@@ -33,16 +33,22 @@ pub(super) async fn login(okta: &Okta, call: &Call<'_>, storage: &mut Storage<'_
         return Err(wrong_password(PolicyMapping::load(storage, USERS, &username)?.is_some()));
     };
     let stopped = |why: &str| Err(EngineError::Invalid(format!("okta auth failed: {why}")));
+    let id = step["_embedded"]["user"]["id"].as_str();
+    let approval = (call.request.id.clone(), call.now, id.unwrap_or_default().to_owned());
     match step["status"].as_str().unwrap_or_default() {
         "SUCCESS" | "PASSWORD_WARN" => {}
         "LOCKED_OUT" => return stopped("the account is locked"),
         "MFA_REQUIRED" | "MFA_ENROLL" | "MFA_ENROLL_ACTIVATE" if config.bypasses_mfa => {}
-        "MFA_REQUIRED" => factor::check(okta, &api, &given, &step).await?,
+        "MFA_REQUIRED" if okta.approvals.contains_key(&approval) => {}
+        "MFA_REQUIRED" => {
+            factor::check(okta, &api, &given, &step).await?;
+            okta.approvals.insert(approval, ());
+        }
         "PASSWORD_EXPIRED" => return stopped("the password has expired: change it in Okta"),
         "MFA_ENROLL" | "MFA_ENROLL_ACTIVATE" => return stopped("set up a second factor in Okta first"),
         other => return stopped(&format!("Okta requires another step first ({other})")),
     }
-    let Some(id) = step["_embedded"]["user"]["id"].as_str() else { return stopped("Okta returned no user id") };
+    let Some(id) = id else { return stopped("Okta returned no user id") };
     let earned = earned(&config, &api, storage, &username, id).await?;
     let grant = Grant {
         display_name: named(call.mount, &username),

@@ -30,10 +30,13 @@ use coffer_engine::{
     Access, Call, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest,
     Reply, Storage, WriteScope, open,
 };
+use coffer_types::{RequestId, Timestamp};
 
 const LOGIN: LoginRules = LoginRules { alias: "username", refusal: "okta auth failed: Authentication failed" };
 /// Maximum number of logins with a published number. The oldest is evicted first.
 const CHALLENGES_MAX: usize = 1000;
+/// Maximum number of cached approvals. A request needs its approval for milliseconds.
+const APPROVALS_MAX: usize = 1000;
 
 /// Auth method `okta`.
 pub static KIND: EngineKind = EngineKind {
@@ -41,7 +44,10 @@ pub static KIND: EngineKind = EngineKind {
     login: Some(LOGIN),
     take_in: Some(take_in::take_in),
     ..EngineKind::new("okta", MountClass::Auth, |mount| {
-        open(Okta { outside: mount.outside.clone(), challenges: Cache::new(CHALLENGES_MAX) }, ENDPOINTS)
+        open(
+            Okta { outside: mount.outside.clone(), challenges: Cache::new(CHALLENGES_MAX), approvals: Cache::new(APPROVALS_MAX) },
+            ENDPOINTS,
+        )
     })
 };
 
@@ -138,10 +144,16 @@ fn folded(name: &str) -> String {
     name.to_lowercase()
 }
 
+/// Id and time of a request, and Okta's id of its user.
+type ApprovalKey = (RequestId, Timestamp, String);
+
 struct Okta {
     outside: Arc<dyn Connector>,
     /// Numbers that Okta Verify asks for, by nonce of the login.
     challenges: Cache<String, u64>,
+    /// Requests whose second factor Okta has accepted. A request that runs again after a conflict must not send another push, and Okta
+    /// accepts each code once.
+    approvals: Cache<ApprovalKey, ()>,
 }
 
 impl Okta {

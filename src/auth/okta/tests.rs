@@ -10,6 +10,7 @@ use coffer_engine::Operation::{Read, Update};
 use coffer_engine::external::web;
 use coffer_engine::harness::Harness;
 use coffer_engine::{Body, Grant, RenewalRequest, Reply};
+use coffer_types::Ttl;
 
 /// Groups of `ann`, and the number of push requests.
 #[derive(Default)]
@@ -61,6 +62,8 @@ async fn organization() -> (Harness, Arc<Organization>) {
 }
 
 async fn log_in(harness: &mut Harness, user: &str, data: Value) -> Result<Grant, String> {
+    // The harness gives all requests the same id.
+    harness.now = harness.now.plus(Ttl(1));
     match harness.call(Update, &format!("login/{user}"), data).await {
         Ok(Reply { body: Body::Login(grant), .. }) => Ok(*grant),
         Ok(other) => panic!("expected a grant, got {other:?}"),
@@ -128,6 +131,19 @@ async fn a_second_factor_is_a_code_or_a_push_request() {
         let outcome = log_in(&mut harness, &format!("status-{status}"), json!({ "password": "right" })).await;
         assert_eq!(outcome.is_ok(), is_accepted, "{status}");
     }
+}
+
+#[tokio::test]
+async fn a_login_that_runs_again_after_a_conflict_sends_one_push() {
+    let (mut harness, organization) = organization().await;
+    let pushes = || organization.asked.load(Ordering::Relaxed);
+    for _ in 0..2 {
+        let (_, reply) = harness.run(Update, "login/bob", json!({ "password": "right" })).await.unwrap();
+        assert!(matches!(reply.body, Body::Login(_)));
+        assert_eq!(pushes(), 3);
+    }
+    log_in(&mut harness, "bob", json!({ "password": "right" })).await.unwrap();
+    assert_eq!(pushes(), 4, "another request needs its own approval");
 }
 
 #[tokio::test]
