@@ -34,8 +34,18 @@ fn structured(survey: &Survey, report: &MoveInReport) -> Value {
     })
 }
 
+/// Formats a number of objects. `plural` ends with its noun, unless "of" or "with" follows the noun.
+pub(super) fn quantity(count: u64, plural: &str) -> String {
+    let (noun, rest) = plural.split_at(plural.find(" of ").or_else(|| plural.find(" with ")).unwrap_or(plural.len()));
+    match (count, noun.strip_suffix("ies"), noun.strip_suffix('s')) {
+        (1, Some(stem), _) => format!("1 {stem}y{rest}"),
+        (1, None, Some(singular)) => format!("1 {singular}{rest}"),
+        _ => format!("{count} {plural}"),
+    }
+}
+
 fn text(survey: &Survey, report: &MoveInReport) -> String {
-    let carried: Vec<String> = report.carried.iter().map(|(name, count)| format!("{count} {name}")).collect();
+    let carried: Vec<String> = report.carried.iter().map(|(name, count)| quantity(*count, name)).collect();
     let mut out = format!("{}: {} rows, and the keys decrypt all of them.\nCarried: {}.", survey.server, survey.rows, carried.join(", "));
     for (kind, heading) in [(NoteKind::Decision, "Needs a decision"), (NoteKind::Change, "Changes")] {
         let notes = report.notes.iter().filter(|(note, _)| note.kind == kind);
@@ -50,7 +60,7 @@ fn text(survey: &Survey, report: &MoveInReport) -> String {
         }
     }
     if report.omitted > 0 {
-        out.push_str(&format!("\n\n{} more objects with notes are not listed.", report.omitted));
+        out.push_str(&format!("\n\nNot listed: {}.", quantity(report.omitted, "more objects with notes")));
     }
     out
 }
@@ -60,6 +70,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn one_object_is_singular() {
+        let texts = [(1, "secrets"), (1, "password policies"), (1, "versions of secrets"), (0, "mounts"), (2, "entities")];
+        let expected = ["1 secret", "1 password policy", "1 version of secrets", "0 mounts", "2 entities"];
+        assert_eq!(texts.map(|(count, plural)| quantity(count, plural)), expected);
+    }
+
+    #[test]
     fn the_report_begins_with_what_is_carried() {
         let survey = Survey { server: "OpenBao 2.6.1".to_owned(), rows: 300, ..Survey::default() };
         let mut report = MoveInReport::default();
@@ -67,7 +84,7 @@ mod tests {
         report.carry("mounts");
         [(); 2].iter().for_each(|()| report.lose("auth/radius/", "no such engine"));
         let text = text(&survey, &report);
-        assert!(text.starts_with("OpenBao 2.6.1: 300 rows, and the keys decrypt all of them.\nCarried: 1 mounts, 3 secrets."), "{text}");
+        assert!(text.starts_with("OpenBao 2.6.1: 300 rows, and the keys decrypt all of them.\nCarried: 1 mount, 3 secrets."), "{text}");
         assert!(text.contains("Needs a decision\n") && text.contains("no such engine (2 times)") && !text.contains("Changes"), "{text}");
         let json = structured(&survey, &report);
         assert_eq!((&json["carried"]["secrets"], &json["decisions"][0]["count"]), (&json!(3), &json!(2)));

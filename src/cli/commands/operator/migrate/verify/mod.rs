@@ -15,6 +15,7 @@ use serde_json::{Map, Value, json};
 
 use super::UNDECIDED;
 use super::progress::{Operation, with_progress};
+use super::report::quantity;
 use crate::call::ApiCall;
 use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
@@ -101,15 +102,18 @@ fn print(run: &Invocation, compared: u64, differences: &[Difference], omitted: u
         return;
     }
     let total = differences.len() as u64 + omitted;
-    let mut text =
-        format!("Compared {compared} objects: {}.", if total == 0 { "no differences".to_owned() } else { format!("{total} differences") });
+    let mut text = format!(
+        "Compared {}: {}.",
+        quantity(compared, "objects"),
+        if total == 0 { "no differences".to_owned() } else { quantity(total, "differences") }
+    );
     if total > 0 {
         let rows: Vec<Vec<String>> =
             differences.iter().map(|difference| vec![format!("  {}", difference.path), difference.text.clone()]).collect();
         text.push_str(&format!("\n\n{}", table::columns(&rows)));
     }
     if omitted > 0 {
-        text.push_str(&format!("\n\n{omitted} more differences are not listed."));
+        text.push_str(&format!("\n\nNot listed: {}.", quantity(omitted, "more differences")));
     }
     run.print(&text);
 }
