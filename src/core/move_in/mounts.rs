@@ -17,6 +17,8 @@ use coffer_types::{MountId, Scope, Ttl};
 /// Mounts that every cluster has. The core translates their rows.
 const BUILT_IN: [&str; 3] = ["system", "token", "identity"];
 const CUBBYHOLE: &str = "cubbyhole";
+/// Type of a mount that every server of Vault 2 has. Coffer has no such engine, which is no loss while the mount is empty.
+const AGENT_REGISTRY: &str = "agent_registry";
 /// Prefix of the types of built-in mounts in namespaces other than root.
 pub(super) const OF_NAMESPACE: &str = "ns_";
 /// Lockout settings: names in rows, and names in the API.
@@ -69,6 +71,10 @@ pub(super) fn take_in(
             }
             if entry.kind == CUBBYHOLE {
                 sink.write(|txn| txn.put_json(key, &MountEntry { uuid: keys::CUBBYHOLE_ID.to_owned(), ..row }))?;
+                continue;
+            }
+            if entry.kind == AGENT_REGISTRY && backup.count(&entry.rows)? == 0 {
+                report.change(&path, "the mount is built into Vault and empty, and is not carried");
                 continue;
             }
             if entry.tainted {

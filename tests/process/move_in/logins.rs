@@ -15,9 +15,8 @@ fn logins_of_vault_are_carried() {
     let (keys, backup) = (keys_file(folder.path(), "logins"), sample("logins.snap"));
     let (code, output) = node.coffer(&["operator", "migrate", &keys, &backup], &[]);
     assert!(code == 2 && output.contains("role_tag is not supported"), "{output}");
-    // Each server of Vault 2 has the mount `agent-registry`.
-    let (code, output) =
-        node.coffer(&["operator", "migrate", &keys, "-accept=auth/aws/role/tagged", "-accept=agent-registry/", &backup], &[]);
+    // Each server of Vault 2 has the mount `agent-registry`, which is empty here and needs no decision.
+    let (code, output) = node.coffer(&["operator", "migrate", &keys, "-accept=auth/aws/role/tagged", &backup], &[]);
     assert_eq!(code, 0, "{output}");
     wait_until("the node is active", Duration::from_secs(30), || node.health() == 200);
 
