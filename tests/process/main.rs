@@ -8,6 +8,7 @@ mod approle;
 mod audited;
 mod auto_snapshots;
 mod auto_unseal;
+mod aws_identity;
 mod aws_kms;
 mod aws_login;
 mod browser;
@@ -76,3 +77,5 @@ mod traffic;
 mod transit;
 mod upgrade;
 mod watching;
+#[path = "../it/without_cloud.rs"]
+mod without_cloud;
