@@ -161,6 +161,7 @@ async fn run(args: &Args, prepared: ServerSetup, env: &dyn Fn(&str) -> Option<St
     let ServerSetup { config, logs, dev, memory } = prepared;
     if config.has_metrics {
         telemetry::install_metrics();
+        telemetry::register_server_metrics();
     }
     let mut signals = Signals::listen().context("listen for signals")?;
     let node = tokio::select! {

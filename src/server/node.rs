@@ -245,10 +245,12 @@ fn kept_snapshots(config: &Config, data: &Path) -> core::snapshots::SafetySnapsh
 }
 
 fn core_options(config: &Config, addresses: &AdvertisedAddresses, dev_kv: Option<&'static str>) -> core::CoreOptions {
+    let defaults = core::CoreOptions::default();
     core::CoreOptions {
         default_lease_ttl: config.default_lease_ttl,
         max_lease_ttl: config.max_lease_ttl,
         cluster_name: config.cluster_name.clone(),
+        usage_gauge_period: config.usage_gauge_period.unwrap_or(defaults.usage_gauge_period),
         api_addr: addresses.api.clone(),
         ui: config.ui,
         wal_wait: config.replication.wal_wait,
@@ -264,7 +266,7 @@ fn core_options(config: &Config, addresses: &AdvertisedAddresses, dev_kv: Option
         },
         last_resort: config.storage.as_ref().map(|storage| storage.path.join(LAST_RESORT)),
         sanitized: config.sanitized(addresses),
-        ..core::CoreOptions::default()
+        ..defaults
     }
 }
 

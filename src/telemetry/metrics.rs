@@ -48,6 +48,7 @@ pub fn format<'r>(requested: Option<&'r str>, accepts: Option<&str>) -> &'r str 
 pub fn export(format: &str) -> Result<(&'static str, String), String> {
     super::process::measure();
     let text = HANDLE.get().map(PrometheusHandle::render).ok_or("prometheus is not enabled")?;
+    let text = super::exposition::finish(&text);
     match format {
         "prometheus" => Ok(("text/plain; version=0.0.4", text)),
         "" => Ok(("application/json", as_json(&text, SystemClock.now()).to_string())),
@@ -75,8 +76,6 @@ fn as_json(text: &str, now: Timestamp) -> Value {
             .map(|(key, value)| (key.to_owned(), json!(value.trim_matches('"'))))
             .collect();
         match kind {
-            // NaN means that the measured object is gone.
-            "gauge" if value.is_nan() => {}
             "gauge" => gauges.push(json!({"Name": dotted(name), "Value": whole(value), "Labels": labels})),
             "counter" => counters.push(json!({"Name": dotted(name), "Count": whole(value), "Sum": value, "Labels": labels})),
             _ => {
@@ -129,7 +128,7 @@ mod tests {
 
     #[test]
     fn prometheus_text_becomes_json() {
-        let text = "# HELP a b\n# TYPE a gauge\na{x=\"1\",y=\"2\"} 2.1\nb NaN\n\n# TYPE c counter\nc 4\n# TYPE d summary\nd{quantile=\"0\"} 0.1\nd{quantile=\"0.5\"} 0.2\nd{quantile=\"1\"} 0.4\nd_sum 0.5\nd_count 2\n";
+        let text = "# HELP a b\n# TYPE a gauge\na{x=\"1\",y=\"2\"} 2.1\n\n# TYPE c counter\nc 4\n# TYPE d summary\nd{quantile=\"0\"} 0.1\nd{quantile=\"0.5\"} 0.2\nd{quantile=\"1\"} 0.4\nd_sum 0.5\nd_count 2\n";
         let got = as_json(text, Timestamp(1_797_769_540_500));
         assert_eq!(got["Timestamp"], "2026-12-20 12:25:40 +0000 UTC");
         assert_eq!(got["Gauges"], json!([{"Name": "a", "Value": 3, "Labels": {"x": "1", "y": "2"}}]));

@@ -3,6 +3,7 @@
 //! Not here: recording metrics (each folder's `metrics.rs`), audit records (`audit`).
 
 mod catalogue;
+mod exposition;
 mod file_system;
 mod host;
 mod log_rate_limit;
@@ -13,7 +14,8 @@ mod process;
 
 #[cfg(any(test, feature = "testing"))]
 pub use catalogue::metric_tables;
-pub use catalogue::{Metric, all_metrics};
+pub use catalogue::{Metric, all_metrics, register_server_metrics};
+pub use exposition::set_node_label;
 pub use file_system::FileSystemUsage;
 pub use host::host_info;
 pub use log_rate_limit::LogRateLimit;

@@ -18,25 +18,40 @@ pub fn began() {
 pub fn measure() {
     metrics::gauge!("process_start_time_seconds").set(*START_TIME);
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-        metrics::gauge!("coffer_runtime_tasks").set(count(runtime.metrics().num_alive_tasks()));
+        let tasks = count(runtime.metrics().num_alive_tasks());
+        metrics::gauge!("coffer_runtime_tasks").set(tasks);
+        metrics::gauge!("vault.runtime.num_goroutines").set(tasks);
     }
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
         metrics::gauge!("process_open_fds").set(count(open.count()));
+    }
+    if let Some(limit) = fs::read_to_string("/proc/self/limits").ok().and_then(|limits| open_files_max(&limits)) {
+        metrics::gauge!("process_max_fds").set(limit);
     }
     let Ok(stat) = fs::read_to_string("/proc/self/stat") else { return };
     if let Some([cpu_seconds, threads]) = of_stat(&stat) {
         metrics::gauge!("process_cpu_seconds_total").set(cpu_seconds);
         metrics::gauge!("process_threads").set(threads);
     }
-    if let Some(resident) = fs::read_to_string("/proc/self/status").ok().and_then(|status| resident_bytes(&status)) {
-        metrics::gauge!("process_resident_memory_bytes").set(resident);
+    let Ok(status) = fs::read_to_string("/proc/self/status") else { return };
+    for (name, field) in
+        [("process_resident_memory_bytes", "VmRSS:"), ("vault.runtime.alloc_bytes", "RssAnon:"), ("vault.runtime.sys_bytes", "VmData:")]
+    {
+        if let Some(bytes) = memory_bytes(&status, field) {
+            metrics::gauge!(name).set(bytes);
+        }
     }
 }
 
 /// Parses `/proc/self/status`, because other files count in pages, whose size differs between machines.
-fn resident_bytes(status: &str) -> Option<f64> {
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.trim().strip_suffix(" kB")?;
+fn memory_bytes(status: &str, field: &str) -> Option<f64> {
+    let kib = status.lines().find_map(|line| line.strip_prefix(field))?.trim().strip_suffix(" kB")?;
     Some(kib.parse::<f64>().ok()? * 1024.0)
+}
+
+/// Returns the soft limit in `/proc/self/limits`.
+fn open_files_max(limits: &str) -> Option<f64> {
+    limits.lines().find_map(|line| line.strip_prefix("Max open files"))?.split_whitespace().next()?.parse().ok()
 }
 
 /// Returns the seconds of CPU time and the number of threads.
@@ -64,7 +79,7 @@ mod tests {
 
     #[test]
     fn resident_memory_is_parsed_in_bytes() {
-        assert_eq!(resident_bytes("VmHWM:\t  9 kB\nVmRSS:\t   1234 kB\nRssAnon: 1 kB\n"), Some(1234.0 * 1024.0));
-        assert_eq!(resident_bytes("Name:\tx\n"), None);
+        assert_eq!(memory_bytes("VmHWM:\t  9 kB\nVmRSS:\t   1234 kB\nRssAnon: 1 kB\n", "VmRSS:"), Some(1234.0 * 1024.0));
+        assert_eq!(memory_bytes("Name:\tx\n", "VmRSS:"), None);
     }
 }

@@ -158,7 +158,7 @@ fn a_standby_returns_its_own_metrics_for_tokens_of_the_active_node() {
         let active_gauge = gauges.iter().find(|gauge| gauge["Name"] == "vault.core.active").map(|gauge| gauge["Value"].as_f64());
         assert_eq!(active_gauge, Some(Some(is_active)), "{}", node.name);
         let text = node.text("sys/metrics", &[("X-Vault-Token", &cluster.root), ("Accept", "application/openmetrics-text")]);
-        assert!(text.contains(&format!("\nvault_core_active {is_active}\n")), "{text}");
+        assert!(text.contains(&format!("\nvault_core_active{{cluster=\"scraped\"}} {is_active}\n")), "{text}");
         for token in ["", "hvs.unknown"] {
             assert_eq!(node.get("sys/metrics", token).unwrap().0, 403, "{}", node.name);
         }

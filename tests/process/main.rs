@@ -15,6 +15,7 @@ mod bucket;
 mod cert;
 mod cluster;
 mod contention;
+mod dashboards;
 mod database;
 #[expect(dead_code, reason = "the engines' own tests use more of it")]
 #[path = "../../src/engines/test_servers/mod.rs"]

@@ -155,7 +155,7 @@ fn metrics_match_the_documentation() {
         }
         assert!(missing().is_empty(), "{} lacks {:?}", node.name, missing());
         let exported = text(node);
-        let listed: BTreeSet<String> = coffer::telemetry::all_metrics().map(|metric| metric.name.replace(['.', '-'], "_")).collect();
+        let listed: BTreeSet<String> = coffer::telemetry::all_metrics().map(|metric| metric.exported_name()).collect();
         let unlisted: Vec<String> = names(&exported)
             .into_iter()
             // Listed as `vault.route.OPERATION.MOUNT`.

@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::access::lockout;
 use crate::node::seal::UnsealerSet;
+use crate::node::usage::USAGE_GAUGE_PERIOD_DEFAULT;
 use crate::replication::OutageReturnConfig;
 use crate::snapshots::SafetySnapshotConfig;
 use coffer_types::Ttl;
@@ -42,6 +43,8 @@ pub struct CoreOptions {
     pub max_lease_ttl: Ttl,
     /// `cluster_name`. Default: generated at initialization.
     pub cluster_name: Option<String>,
+    /// `usage_gauge_period`: interval at which the active node counts tokens, leases, entities and secrets. Not zero.
+    pub usage_gauge_period: Duration,
     /// URL of this node for clients.
     pub api_addr: String,
     /// Whether the web interface is enabled.
@@ -76,6 +79,7 @@ impl Default for CoreOptions {
             default_lease_ttl: Ttl(DEFAULT_LEASE_TTL_SECS),
             max_lease_ttl: Ttl(DEFAULT_LEASE_TTL_SECS),
             cluster_name: None,
+            usage_gauge_period: USAGE_GAUGE_PERIOD_DEFAULT,
             api_addr: String::new(),
             ui: false,
             wal_wait: WAL_WAIT_DEFAULT,

@@ -1,5 +1,7 @@
 //! `sys/policies/acl` and the older `sys/policy`: ACL policy API.
 
+use std::time::Instant;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, json};
@@ -118,6 +120,7 @@ fn write(call: &Call<'_>, txn: &mut Txn, rules: Option<String>) -> Result<Reply,
         }
         (None, None) => return Err(EngineError::invalid("'policy' parameter not supplied or empty")),
     };
+    let began = Instant::now();
     let text = decoded(&text).unwrap_or(text);
     let policy = Policy::parse(&text).map_err(|error| EngineError::invalid(format!("failed to parse policy: {error}")))?;
     for warning in policy.find_ineffective_rules() {
@@ -127,6 +130,7 @@ fn write(call: &Call<'_>, txn: &mut Txn, rules: Option<String>) -> Result<Reply,
         reply = reply.warn("this policy has no rules: it allows nothing");
     }
     txn.put_json(keys::policy(&call.mount.namespace.id, &name), &StoredPolicy { text });
+    metrics::histogram!("vault.policy.set_policy").record(began.elapsed().as_secs_f64() * 1000.0);
     Ok(if sent == name { reply } else { reply.warn(format!("policy name was converted to {name}")) })
 }
 

@@ -40,7 +40,7 @@ impl Services {
             Arc::new(ShareOperationsReset(self.seal.clone())),
             Arc::new(self.autopilot.clone()),
             Arc::new(OidcKeyRotation::new(self.context.clone())),
-            Arc::new(UsageMetrics::new(self.context.clone(), self.count_labelled())),
+            Arc::new(UsageMetrics::new(self.context.clone(), self.options.usage_gauge_period, self.count_labelled())),
             Arc::new(ActivityService::new(self.tokens.activity().clone())),
             Arc::new(SnapshotsPart(self.snapshots.clone())),
             Arc::new(LoadedSnapshotsPart(self.loaded_snapshots.clone())),

@@ -23,7 +23,7 @@ pub use coffer_engine::system::{SystemApi, SystemBackend, SystemEndpoint, System
 pub use coffer_raft::CommitError;
 pub use context::{NodeContext, RootKey, SealedError, UnsealedKeys, WriteBlockGuard, WriteError};
 pub use hold::{HOLD_WARNING, Hold};
-pub use namespaces::{NamespaceRow, Namespaces, hash_unlock_key};
+pub use namespaces::{NamespaceRow, Namespaces, hash_unlock_key, namespace_label};
 pub use node_state::NodeState;
 pub use parsed_rows::ParsedRows;
 pub use response::{AuthInfo, RequestError, Response, WrapInfo};

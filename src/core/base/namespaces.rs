@@ -211,6 +211,11 @@ impl NodeContext {
     }
 }
 
+/// Returns the label `namespace` of metrics: the path without its final slash, or `root`.
+pub fn namespace_label(namespace: &Namespace) -> &str {
+    namespace.path.strip_suffix('/').unwrap_or("root")
+}
+
 fn unavailable(sealed: SealedError) -> EngineError {
     EngineError::Unavailable(sealed.to_string())
 }

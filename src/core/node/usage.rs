@@ -3,11 +3,13 @@
 //!
 //! Not here: expiration (`access::lease`).
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use tokio::time::MissedTickBehavior;
 
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, identity_keys, keys};
 use coffer_pool::run_blocking;
@@ -15,52 +17,57 @@ use coffer_storage::{ReadView, StorageError};
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{KeyPrefix, NamespaceId};
 
-/// Interval of counts. A count reads every name, which takes a fraction of a second for a quarter of a million names.
-const COUNT_EVERY: Duration = Duration::from_secs(300);
-/// Maximum number of exported values of a label, as in Vault (`maximum_gauge_cardinality`). The largest ones are exported.
-const LABEL_VALUES_MAX: usize = 500;
+/// Default interval of counts. A count reads every name, which takes a fraction of a second for a quarter of a million names.
+pub const USAGE_GAUGE_PERIOD_DEFAULT: Duration = Duration::from_secs(300);
+/// Maximum number of exported series of a metric, as in Vault (`maximum_gauge_cardinality`). The largest ones are exported.
+const SERIES_MAX: usize = 500;
 
-/// Returns the metrics, with the rows that each one counts in `namespaces`.
-fn counted(namespaces: &[NamespaceId]) -> [(&'static str, Vec<KeyPrefix>); 6] {
-    let entities: Vec<KeyPrefix> = namespaces.iter().map(identity_keys::entities).collect();
+/// Returns the metrics without labels, with the rows that each one counts in `namespaces`.
+fn counted(namespaces: &[NamespaceId]) -> [(&'static str, Vec<KeyPrefix>); 4] {
     [
-        ("vault.identity.entity.count", entities.clone()),
-        ("vault.identity.num_entities", entities),
-        ("vault.token.count", namespaces.iter().map(keys::token_accessors).collect()),
+        ("vault.identity.num_entities", namespaces.iter().map(identity_keys::entities).collect()),
         ("vault.expire.num_leases", vec![keys::leases("")]),
         ("vault.expire.num_irrevocable_leases", vec![keys::irrevocable_leases()]),
         ("vault.replication.diverged_rows", vec![keys::diverged()]),
     ]
 }
 
-fn count_all(reader: &dyn ReadView, namespaces: &[NamespaceId]) -> [(&'static str, Result<u32, StorageError>); 6] {
+fn count_all(reader: &dyn ReadView, namespaces: &[NamespaceId]) -> [(&'static str, Result<u32, StorageError>); 4] {
     counted(namespaces).map(|(name, rows)| (name, rows.iter().map(|under| count(reader, under)).sum()))
 }
 
-/// Values of one metric by the value of its label.
+/// Names and values of the labels of one series.
+pub type Labels = Vec<(&'static str, String)>;
+
+/// Values of one metric by their labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LabelledCounts {
-    /// Name of the metric.
-    pub metric: &'static str,
-    /// Name of the label.
-    pub label: &'static str,
-    /// The values.
-    pub counts: BTreeMap<String, u32>,
+    metric: &'static str,
+    counts: BTreeMap<Labels, u32>,
 }
 
 impl LabelledCounts {
+    /// Creates a metric without series.
+    pub fn new(metric: &'static str) -> Self {
+        Self { metric, counts: BTreeMap::new() }
+    }
+
+    /// Adds `count` to the series with these labels.
+    pub fn add(&mut self, labels: Labels, count: u32) {
+        let sum = self.counts.entry(labels).or_default();
+        *sum = sum.saturating_add(count);
+    }
+
     /// Exports the largest values. Those of `previous` that are gone get no value.
     fn export(&mut self, previous: Option<&Self>) {
-        let mut sorted: Vec<u32> = self.counts.values().copied().collect();
-        sorted.sort_unstable_by(|a, b| b.cmp(a));
-        if let Some(largest_omitted) = sorted.get(LABEL_VALUES_MAX) {
-            self.counts.retain(|_, count| *count > *largest_omitted);
+        let mut sorted: Vec<(Labels, u32)> = std::mem::take(&mut self.counts).into_iter().collect();
+        sorted.sort_by_key(|(_, count)| Reverse(*count));
+        self.counts.extend(sorted.into_iter().take(SERIES_MAX));
+        for labels in previous.into_iter().flat_map(|previous| previous.counts.keys()).filter(|labels| !self.counts.contains_key(*labels)) {
+            metrics::gauge!(self.metric, labels).set(f64::NAN);
         }
-        for value in previous.into_iter().flat_map(|previous| previous.counts.keys()).filter(|value| !self.counts.contains_key(*value)) {
-            metrics::gauge!(self.metric, self.label => value.clone()).set(f64::NAN);
-        }
-        for (value, count) in &self.counts {
-            metrics::gauge!(self.metric, self.label => value.clone()).set(f64::from(*count));
+        for (labels, count) in &self.counts {
+            metrics::gauge!(self.metric, labels).set(f64::from(*count));
         }
     }
 }
@@ -71,6 +78,7 @@ pub type CountLabelled = Arc<dyn Fn() -> Result<Vec<LabelledCounts>, String> + S
 /// Service of the active node that counts the rows.
 pub struct UsageMetrics {
     context: Arc<NodeContext>,
+    period: Duration,
     count_labelled: CountLabelled,
     exported: Arc<Mutex<Vec<LabelledCounts>>>,
     task: BackgroundTask,
@@ -78,8 +86,8 @@ pub struct UsageMetrics {
 
 impl UsageMetrics {
     /// Creates the service without starting it.
-    pub fn new(context: Arc<NodeContext>, count_labelled: CountLabelled) -> Self {
-        Self { context, count_labelled, exported: Arc::default(), task: BackgroundTask::default() }
+    pub fn new(context: Arc<NodeContext>, period: Duration, count_labelled: CountLabelled) -> Self {
+        Self { context, period, count_labelled, exported: Arc::default(), task: BackgroundTask::default() }
     }
 }
 
@@ -101,8 +109,9 @@ impl ActiveNodeService for UsageMetrics {
 
     async fn start(&self) -> Result<(), StartError> {
         let (context, count_labelled, exported) = (self.context.clone(), self.count_labelled.clone(), self.exported.clone());
+        let mut tick = tokio::time::interval(self.period);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.task.start(async move {
-            let mut tick = tokio::time::interval(COUNT_EVERY);
             loop {
                 tick.tick().await;
                 let (reader, count_labelled) = (context.store.reader(), count_labelled.clone());
@@ -132,7 +141,7 @@ impl ActiveNodeService for UsageMetrics {
         self.task.stop().await;
         // Only the active node counts.
         counted(&[]).into_iter().for_each(|(name, _)| metrics::gauge!(name).set(f64::NAN));
-        let none = |counts: &LabelledCounts| LabelledCounts { counts: BTreeMap::new(), ..counts.clone() };
+        let none = |counts: &LabelledCounts| LabelledCounts::new(counts.metric);
         let none = self.exported.lock().expect("no holder of this lock panics").iter().map(none).collect();
         export(&self.exported, none);
     }
@@ -160,10 +169,10 @@ mod tests {
 
     #[test]
     fn the_largest_values_of_a_label_are_exported() {
-        let counts = (0..600_u32).map(|n| (format!("policy-{n}"), n)).collect();
+        let counts = (0..600_u32).map(|n| (vec![("policy", n.to_string())], n)).collect();
         let exported = Mutex::default();
-        export(&exported, vec![LabelledCounts { metric: "m", label: "policy", counts }]);
+        export(&exported, vec![LabelledCounts { metric: "m", counts }]);
         let exported = exported.into_inner().unwrap();
-        assert_eq!((exported[0].counts.len(), exported[0].counts.values().min()), (LABEL_VALUES_MAX, Some(&100)));
+        assert_eq!((exported[0].counts.len(), exported[0].counts.values().min()), (SERIES_MAX, Some(&100)));
     }
 }

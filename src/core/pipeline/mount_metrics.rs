@@ -10,7 +10,7 @@ use metrics::Histogram;
 use super::permit::AuthorizedRequest;
 use super::route::RouteTarget;
 use crate::access::token::ttl_range;
-use crate::base::Response;
+use crate::base::{Response, namespace_label};
 use coffer_engine::{Access, MountClass, Operation};
 
 /// Maximum number of mounts with metrics, because each one adds a series for each operation.
@@ -59,7 +59,7 @@ impl NewToken {
         let (mounted, auth) = (&request.target.mounted, response.auth.as_ref()?);
         let is_new = mounted.class == MountClass::Auth && !request.target.route.pattern.starts_with("renew");
         is_new.then(|| Self {
-            namespace: mounted.mount.namespace.path.strip_suffix('/').unwrap_or("root").to_owned(),
+            namespace: namespace_label(&mounted.mount.namespace).to_owned(),
             auth_method: mounted.row.kind.clone(),
             mount_point: mounted.mount.local_path().to_owned(),
             creation_ttl: ttl_range(auth.fields.get("lease_duration").and_then(serde_json::Value::as_u64).unwrap_or(0)),

@@ -124,6 +124,8 @@ pub struct Config {
     pub disable_linearizable_reads: bool,
     /// Whether `sys/metrics` is enabled.
     pub has_metrics: bool,
+    /// `usage_gauge_period` of `telemetry`.
+    pub usage_gauge_period: Option<Duration>,
     /// File for the process id.
     pub pid_file: Option<PathBuf>,
     /// Warnings to print at startup.
@@ -156,6 +158,7 @@ impl Default for Config {
             disable_performance_standby: false,
             disable_linearizable_reads: false,
             has_metrics: true,
+            usage_gauge_period: None,
             pid_file: None,
             warnings: Vec::new(),
             idle_files: Vec::new(),

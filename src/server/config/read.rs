@@ -86,7 +86,12 @@ fn telemetry(config: &mut Config, file: &str, block: &Stanza) -> Result<(), Conf
     if let Some(retention) = fields.ttl("prometheus_retention_time")? {
         config.has_metrics = retention.0 > 0;
     }
-    fields.accept(&["disable_hostname", "usage_gauge_period", "maximum_gauge_cardinality"]);
+    // Vault's `none` stops the counts. Here the default applies, because alerts depend on the counts of leases.
+    if block.fields.iter().any(|field| field.name == "usage_gauge_period" && field.value == "none") {
+        fields.accept(&["usage_gauge_period"]);
+    }
+    set(&mut config.usage_gauge_period, fields.ttl("usage_gauge_period")?.filter(|ttl| ttl.0 > 0).map(|ttl| ttl.duration()));
+    fields.accept(&["disable_hostname", "maximum_gauge_cardinality"]);
     fields.finish(&mut config.warnings);
     Ok(())
 }

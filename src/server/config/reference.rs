@@ -286,7 +286,14 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("pod_name", "", "Name of the pod. Required. `VAULT_K8S_POD_NAME`"),
         ],
     },
-    StanzaKeys { title: "telemetry", help: "", keys: &[key("prometheus_retention_time", "", "`0` disables `sys/metrics`")] },
+    StanzaKeys {
+        title: "telemetry",
+        help: "",
+        keys: &[
+            key("prometheus_retention_time", "", "`0` disables `sys/metrics`"),
+            key("usage_gauge_period", "5m", "Interval at which the active node counts tokens, leases, entities and secrets"),
+        ],
+    },
 ];
 
 #[test]

@@ -3,10 +3,11 @@
 use super::{Metric, counter, gauge, summary};
 
 pub const CLUSTER: &[Metric] = &[
-    gauge("vault.core.active", "0 or 1", "Whether this node is the active one."),
-    gauge("vault.core.unsealed", "0 or 1", "Whether this node is unsealed."),
+    gauge("vault.core.active", "0 or 1", "Whether this node is the active one.").by_cluster(),
+    gauge("vault.core.unsealed", "0 or 1", "Whether this node is unsealed.").by_cluster(),
     gauge("coffer_auto_unseal_failing", "0 or 1", "Whether the last check of auto-unseal failed."),
-    summary("vault.core.leadership_lost", "ms", "How long this node was active, each time that it stopped."),
+    summary("vault.core.leadership_lost", "ms", "How long this node was active, each time that it stopped.").starting_at_zero(),
+    counter("vault.core.step_down.count", "times", "Times that this node was told to step down.").starting_at_zero(),
     counter("vault.core.leadership_setup_failed", "times", "Failures to become active, by `part`."),
     summary("vault.ha.rpc.client.forward", "ms", "Duration of a request that this standby forwarded to the active node."),
     counter("vault.ha.rpc.client.forward.errors", "requests", "Forwarded requests without a response."),
@@ -53,6 +54,10 @@ pub const PROCESS: &[Metric] = &[
     gauge("process_cpu_seconds_total", "s", "CPU time of the process."),
     gauge("process_resident_memory_bytes", "bytes", "Resident memory of the process."),
     gauge("process_open_fds", "files", "Open files and sockets."),
+    gauge("process_max_fds", "files", "Maximum number of open files and sockets."),
     gauge("process_threads", "threads", "Threads."),
     gauge("coffer_runtime_tasks", "tasks", "Async tasks."),
+    gauge("vault.runtime.num_goroutines", "tasks", "The same, under Vault's name."),
+    gauge("vault.runtime.alloc_bytes", "bytes", "Resident memory of the heap and the stacks."),
+    gauge("vault.runtime.sys_bytes", "bytes", "Address space that is reserved for the heap and the stacks."),
 ];

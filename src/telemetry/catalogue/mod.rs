@@ -21,18 +21,44 @@ pub struct Metric {
     pub unit: &'static str,
     /// The description.
     pub help: &'static str,
+    /// Labels that describe the node: see [`set_node_label`](crate::set_node_label).
+    pub node_labels: &'static [&'static str],
+    /// Whether a server exports the metric before the first event.
+    starts_at_zero: bool,
+}
+
+impl Metric {
+    /// Returns the name in Prometheus' format.
+    pub fn exported_name(&self) -> String {
+        self.name.replace(['.', '-'], "_")
+    }
+
+    /// Adds the label `cluster`, which Vault has on this metric.
+    const fn by_cluster(self) -> Self {
+        Self { node_labels: &["cluster"], ..self }
+    }
+
+    /// Adds the labels `cluster` and `peer_id`.
+    const fn by_node(self) -> Self {
+        Self { node_labels: &["cluster", "peer_id"], ..self }
+    }
+
+    /// For rare events: without a zero before it, `rate` misses the first one, and a panel is empty until then.
+    const fn starting_at_zero(self) -> Self {
+        Self { starts_at_zero: true, ..self }
+    }
 }
 
 const fn gauge(name: &'static str, unit: &'static str, help: &'static str) -> Metric {
-    Metric { name, kind: "gauge", unit, help }
+    Metric { name, kind: "gauge", unit, help, node_labels: &[], starts_at_zero: false }
 }
 
 const fn counter(name: &'static str, unit: &'static str, help: &'static str) -> Metric {
-    Metric { name, kind: "counter", unit, help }
+    Metric { kind: "counter", ..gauge(name, unit, help) }
 }
 
 const fn summary(name: &'static str, unit: &'static str, help: &'static str) -> Metric {
-    Metric { name, kind: "summary", unit, help }
+    Metric { kind: "summary", ..gauge(name, unit, help) }
 }
 
 /// Metrics with a heading.
@@ -56,7 +82,7 @@ pub fn all_metrics() -> impl Iterator<Item = Metric> {
 /// Returns the internal name of a metric that Prometheus calls `exported`.
 pub fn dotted(exported: &str) -> &str {
     static NAMES: LazyLock<BTreeMap<String, &'static str>> =
-        LazyLock::new(|| all_metrics().map(|metric| (metric.name.replace(['.', '-'], "_"), metric.name)).collect());
+        LazyLock::new(|| all_metrics().map(|metric| (metric.exported_name(), metric.name)).collect());
     NAMES.get(exported).copied().unwrap_or(exported)
 }
 
@@ -71,10 +97,23 @@ pub fn describe() {
     }
 }
 
+/// Registers the counters and summaries that a server exports from its start.
+pub fn register_server_metrics() {
+    for Metric { name, kind, .. } in all_metrics().filter(|metric| metric.starts_at_zero) {
+        match kind {
+            "counter" => drop(::metrics::counter!(name)),
+            _ => drop(::metrics::histogram!(name)),
+        }
+    }
+}
+
 /// Returns the tables of `docs/reference/metrics.md`.
 #[cfg(any(test, feature = "testing"))]
 pub fn metric_tables() -> String {
-    let row = |Metric { name, kind, unit, help }: &Metric| format!("| `{name}` | {kind} | {unit} | {help} |\n");
+    let row = |Metric { name, kind, unit, help, node_labels, .. }: &Metric| {
+        let labels = if node_labels.is_empty() { String::new() } else { format!(" With `{}`.", node_labels.join("` and `")) };
+        format!("| `{name}` | {kind} | {unit} | {help}{labels} |\n")
+    };
     let table = |(title, metrics): &Group| {
         let rows: String = metrics.iter().map(row).collect();
         format!("\n## {title}\n\n| Metric | Kind | Unit | Description |\n| --- | --- | --- | --- |\n{rows}")
@@ -107,7 +146,7 @@ mod tests {
 
     #[test]
     fn dashboard_and_alerts_query_existing_metrics() {
-        let exported: BTreeSet<String> = all_metrics().map(|metric| metric.name.replace(['.', '-'], "_")).collect();
+        let exported: BTreeSet<String> = all_metrics().map(|metric| metric.exported_name()).collect();
         for (file, count) in [("dashboard.json", 20), ("alerts.yaml", 12)] {
             let queried = queried(file);
             // The name of a route's metric depends on the mount: see `vault.route.OPERATION.MOUNT`.

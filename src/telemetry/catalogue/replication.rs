@@ -3,8 +3,8 @@
 use super::{Metric, counter, gauge, summary};
 
 pub const REPLICATION: &[Metric] = &[
-    gauge("vault.core.replication.performance.primary", "0 or 1", "Whether this cluster is a performance primary."),
-    gauge("vault.core.replication.performance.secondary", "0 or 1", "Whether this cluster is a performance secondary."),
+    gauge("vault.core.replication.performance.primary", "0 or 1", "Whether this cluster is a performance primary.").by_cluster(),
+    gauge("vault.core.replication.performance.secondary", "0 or 1", "Whether this cluster is a performance secondary.").by_cluster(),
     gauge(
         "coffer_replication_fenced",
         "0 or 1",
@@ -14,15 +14,15 @@ pub const REPLICATION: &[Metric] = &[
     gauge(
         "vault.replication.diverged_rows",
         "rows",
-        "Rows that this cluster wrote, that its new primary lacks, and that wait for an operator. Updated every five minutes on the active node.",
+        "Rows that this cluster wrote, that its new primary lacks, and that wait for an operator. Updated every `usage_gauge_period` on the active node.",
     ),
     gauge(
         "coffer_replication_diverged_writes",
         "writes",
         "Diverged writes, which a secondary has and its primary lacks, and which wait for an operator. On a primary by `secondary`.",
     ),
-    gauge("vault.core.replication.dr.primary", "0 or 1", "Whether this cluster is a DR primary."),
-    gauge("vault.core.replication.dr.secondary", "0 or 1", "Whether this cluster is a DR secondary."),
+    gauge("vault.core.replication.dr.primary", "0 or 1", "Whether this cluster is a DR primary.").by_cluster(),
+    gauge("vault.core.replication.dr.secondary", "0 or 1", "Whether this cluster is a DR secondary.").by_cluster(),
     gauge("vault.replication.wal.last_wal", "index", "Last entry with shared or local writes."),
     gauge("vault.replication.wal.last_performance_wal", "index", "Last record of the shared history."),
     gauge("vault.replication.wal.last_dr_wal", "index", "Last entry that a disaster recovery secondary would need."),

@@ -6,32 +6,62 @@ pub const REQUESTS: &[Metric] = &[
     summary("coffer_http_request_seconds", "s", "Duration of a request until its response, by class of `status`."),
     counter("coffer_http_connections_gave_way_total", "connections", "Idle connections that a listener closed to accept new ones."),
     summary("vault.core.handle_request", "ms", "Duration of a request on the active node, with audit and log."),
-    summary("vault.core.handle_login_request", "ms", "Duration of a login's handler, such as checking a password. Failed logins included."),
+    summary("vault.core.handle_login_request", "ms", "Duration of a login's handler, such as checking a password. Failed logins included.")
+        .starting_at_zero(),
     summary(
         "vault.route.OPERATION.MOUNT",
         "ms",
         "Duration of a handler, by operation and mount, such as `vault.route.read.secret-`. For up to 500 mounts.",
     ),
-    gauge("vault.core.in_flight_requests", "requests", "Requests in progress on this node."),
+    gauge("vault.core.in_flight_requests", "requests", "Requests in progress on this node.").by_cluster(),
     counter("vault.core.response_status_code", "responses", "Responses by `code` and by `type`, such as `2xx`."),
     counter(
         "vault.token.creation",
         "tokens",
         "Created tokens, by `namespace`, `auth_method`, `mount_point`, `creation_ttl` and `token_type`.",
-    ),
-    gauge("vault.token.count", "tokens", "Number of service tokens. Updated every five minutes on the active node."),
-    gauge("vault.token.count.by_policy", "tokens", "The same by `policy`, for the 500 most frequent ones."),
-    gauge("vault.token.count.by_auth", "tokens", "The same by `auth_method`."),
-    gauge("vault.token.count.by_ttl", "tokens", "The same by TTL at creation (`creation_ttl`)."),
-    gauge("vault.identity.entity.count", "entities", "Number of entities. Updated with the tokens."),
-    gauge("vault.identity.num_entities", "entities", "The same, under Vault's older name."),
-    gauge("vault.secret.kv.count", "secrets", "Number of key-value secrets, by `mount_point`. Updated with the tokens."),
-    gauge("vault.expire.num_leases", "leases", "Number of leases. Updated every five minutes on the active node."),
+    )
+    .by_cluster(),
+    counter("vault.token.create.count", "tokens", "Created tokens, including those that wrap responses.").starting_at_zero(),
+    counter("vault.token.store.count", "times", "Updates of stored tokens: a counted use, the revocation, or the loss of the parent.")
+        .starting_at_zero(),
+    counter("vault.token.lookup.count", "times", "Lookups of tokens, mostly to authenticate a request.").starting_at_zero(),
+    summary("vault.policy.get_policy", "ms", "Duration of getting a policy for an ACL. Requests whose ACL is cached need none.")
+        .starting_at_zero(),
+    summary("vault.policy.set_policy", "ms", "Duration of checking a policy that is written.").starting_at_zero(),
+    gauge(
+        "vault.token.count",
+        "tokens",
+        "Number of service tokens, by `namespace`. Updated every `usage_gauge_period` on the active node.",
+    )
+    .by_cluster(),
+    gauge("vault.token.count.by_policy", "tokens", "The same by `policy`, for the 500 most frequent ones.").by_cluster(),
+    gauge("vault.token.count.by_auth", "tokens", "The same by `auth_method`.").by_cluster(),
+    gauge("vault.token.count.by_ttl", "tokens", "The same by TTL at creation (`creation_ttl`).").by_cluster(),
+    gauge("vault.identity.entity.count", "entities", "Number of entities, by `namespace`. Updated with the tokens.").by_cluster(),
+    gauge("vault.identity.num_entities", "entities", "Number of entities in all namespaces. Updated with the tokens."),
+    gauge(
+        "vault.identity.entity.alias.count",
+        "aliases",
+        "Number of entity aliases, by `namespace`, `auth_method` and `mount_point`. Updated with the tokens.",
+    )
+    .by_cluster(),
+    gauge(
+        "vault.core.mount_table.num_entries",
+        "mounts",
+        "Number of mounts, by `type` (`logical`, `auth`) and `local`. Updated with the tokens.",
+    )
+    .by_cluster(),
+    gauge("vault.core.mount_table.size", "bytes", "Stored size of the settings of these mounts.").by_cluster(),
+    gauge("vault.secret.kv.count", "secrets", "Number of key-value secrets, by `namespace` and `mount_point`. Updated with the tokens.")
+        .by_cluster(),
+    gauge("vault.expire.num_leases", "leases", "Number of leases. Updated with the tokens."),
     gauge(
         "vault.expire.num_irrevocable_leases",
         "leases",
         "Number of leases whose revocation has failed for good. Updated with the leases.",
     ),
+    summary("vault.expire.renew", "ms", "Duration of renewing the lease of a secret, without the commit."),
+    summary("vault.expire.revoke", "ms", "Duration of revoking a lease, or of deleting an ended token, without the commit."),
     counter("coffer_leases_revoked_total", "leases", "Revoked leases."),
     counter("coffer_lease_revoke_failures_total", "attempts", "Failed revocations, which are retried."),
     counter(
@@ -50,12 +80,14 @@ pub const REQUESTS: &[Metric] = &[
         "vault.audit.log_request_failure",
         "records",
         "Requests that no audit device recorded. They are rejected, or recorded by the last resort.",
-    ),
+    )
+    .starting_at_zero(),
     counter(
         "vault.audit.log_response_failure",
         "records",
         "Responses that no audit device recorded. They are withheld, or recorded by the last resort.",
-    ),
+    )
+    .starting_at_zero(),
     gauge("coffer_audit_device_failing", "0 or 1", "Whether an audit device fails, by `device`, on the active node."),
 ];
 

@@ -1,6 +1,8 @@
 //! Lease renewal.
 
-use super::LeaseManager;
+use std::time::Instant;
+
+use super::{LeaseManager, metrics};
 use crate::access::ttl;
 use crate::access::{Lease, StoredLease};
 use crate::base::keys;
@@ -32,6 +34,7 @@ impl LeaseManager {
         let limits = self.mounts.limits(&lease.mount_id, &lease.path).ok_or_else(|| EngineError::invalid("lease not found"))?;
         let given = ttl::grant(limits, &lease.terms, increment, Timestamp(lease.issued_ms), now)
             .map_err(|past| EngineError::invalid(past.to_string()))?;
+        let began = Instant::now();
         self.mounts.renew(&lease, given.expires, txn).await?;
         txn.delete(keys::expiration(lease.due_ms, &lease.due_name()));
         lease.expires_ms = given.expires.0;
@@ -39,6 +42,7 @@ impl LeaseManager {
         lease.renewed_ms = Some(now.0);
         txn.put_json(keys::expiration(lease.due_ms, &lease.due_name()), &true);
         txn.put_json(keys::lease(&lease.id), &StoredLease::Secret(Box::new(lease.clone())));
+        metrics::renewed(began);
         Ok((lease, given.warnings))
     }
 }

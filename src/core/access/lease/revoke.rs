@@ -1,6 +1,7 @@
 //! Lease revocation: of one lease, or of all leases below a path.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use super::lookup::{LeaseRecord, find};
 use super::{LeaseManager, metrics};
@@ -39,9 +40,10 @@ impl LeaseManager {
                     return Err(EngineError::Unavailable("the secret of this lease is still being created, try again later".to_owned()));
                 }
                 Hold::check(txn, "revoking the lease")?;
+                let began = Instant::now();
                 self.mounts.revoke(&lease, txn).await?;
                 Self::remove(txn, &lease);
-                metrics::revoked();
+                metrics::revoked(began);
                 Ok(())
             }
         }

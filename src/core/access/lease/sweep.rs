@@ -1,5 +1,7 @@
 //! Processes one entry of the expiration queue: a step of a token's sweep, or an attempt to revoke a lease.
 
+use std::time::Instant;
+
 use super::lookup::{LeaseRecord, find};
 use super::{LeaseManager, metrics};
 use crate::access::token::entry::read_entry;
@@ -79,6 +81,7 @@ impl LeaseManager {
             }
             // A concurrent use of the token has written its row and conflicts with the mark, so the sweep can continue at once.
         }
+        let began = Instant::now();
         let mut is_done = true;
         let below = children(txn, &keys::token_children(key), STEP_ROWS)?;
         is_done &= below.len() < STEP_ROWS;
@@ -113,7 +116,7 @@ impl LeaseManager {
             }
             txn.delete(keys::expiration(now.0, &format!("token/{key}")));
             txn.delete(due.row.clone());
-            metrics::swept();
+            metrics::swept(began);
         }
         Ok(())
     }
@@ -155,10 +158,11 @@ impl LeaseManager {
             txn.put_json(keys::lease(id), &StoredLease::Secret(lease));
             return self.settle(txn, now).await;
         }
+        let began = Instant::now();
         match self.mounts.revoke(&lease, &mut txn).await {
             Ok(()) => {
                 Self::remove(&mut txn, &lease);
-                metrics::revoked();
+                metrics::revoked(began);
             }
             Err(error) => {
                 metrics::failed();

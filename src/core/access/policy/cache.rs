@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
@@ -171,9 +172,11 @@ impl PolicyStore {
         let mut policies: Vec<(&str, &str, Arc<Policy>)> = Vec::new();
         for PolicySet { namespace, names } in sets {
             for name in names {
+                let began = Instant::now();
                 if let Some(policy) = self.policy(&namespace.id, name)? {
                     policies.push((&namespace.path, name, policy));
                 }
+                metrics::histogram!("vault.policy.get_policy").record(began.elapsed().as_secs_f64() * 1000.0);
             }
         }
         Ok(Acl::compile_namespaces(policies.iter().map(|(namespace, name, policy)| (*namespace, *name, policy.as_ref())), entity))

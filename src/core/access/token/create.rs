@@ -32,6 +32,7 @@ impl TokenStore {
     /// # Errors
     /// If its id is in use, a batch token has settings that batch tokens don't support, or storage cannot be read.
     pub fn create(&self, txn: &mut Txn, spec: TokenSpec, now: Timestamp) -> Result<CreatedToken, EngineError> {
+        super::metrics::CREATED.increment(1);
         let is_batch = spec.kind == TokenKind::Batch;
         let mut entry = TokenEntry {
             accessor: if is_batch { String::new() } else { id::accessor(self.ctx.entropy.as_ref(), &spec.namespace) },

@@ -86,6 +86,7 @@ impl TokenStore {
         if text.is_empty() || text.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::Unknown);
         }
+        super::metrics::LOOKED_UP.increment(1);
         let key = self.hash_token(txn, token)?;
         let entry = if id::is_batch(text) {
             Arc::new(self.open_batch(txn, text, now)?)
@@ -150,6 +151,7 @@ impl TokenStore {
             Self::mark(txn, &caller.key, entry, now);
         } else {
             write_entry(txn, &caller.key, entry);
+            super::metrics::UPDATED.increment(1);
         }
         Ok(())
     }

@@ -20,6 +20,7 @@ pub(crate) mod id;
 pub(crate) mod identify;
 pub(crate) mod jwt;
 pub(crate) mod lookup;
+mod metrics;
 mod pending;
 mod renew;
 pub(crate) mod request;

@@ -58,6 +58,7 @@ impl TokenStore {
     pub(crate) fn mark(txn: &mut Txn, key: &str, entry: &mut TokenEntry, now: Timestamp) {
         entry.is_revoked = true;
         write_entry(txn, key, entry);
+        super::metrics::UPDATED.increment(1);
         txn.delete(keys::token_accessor(&entry.accessor));
         if let Some(expires) = entry.expires_ms {
             txn.delete(keys::lease(&entry.lease_id(key)));
@@ -76,6 +77,7 @@ pub(crate) fn orphan(txn: &mut Txn, parent: &str, child: &str) -> Result<(), Bar
     if let Some(mut entry) = read_entry(txn, child)? {
         entry.parent.clear();
         write_entry(txn, child, &entry);
+        super::metrics::UPDATED.increment(1);
     }
     Ok(())
 }

@@ -8,10 +8,10 @@ use super::entry::TokenEntry;
 use crate::base::{SealedError, keys};
 use coffer_barrier::BarrierError;
 use coffer_types::limits::PAGE_NAMES_MAX;
-use coffer_types::{KeyPrefix, RowKey, Scope};
+use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope};
 
-/// Number of tokens for each value of a label.
-pub type CountByLabel = BTreeMap<String, u32>;
+/// Number of tokens for each namespace and value of a label.
+pub type CountByLabel = BTreeMap<(NamespaceId, String), u32>;
 
 /// Numbers of valid service tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,10 +52,11 @@ impl TokenStore {
                 let Some(entry) = entry.filter(|entry| entry.is_live(now)) else { continue };
                 let mount = self.mounts.facts(&entry.mount_id);
                 let method = mount.map_or_else(|| "token".to_owned(), |mount| mount.kind);
-                *counts.by_auth.entry(method).or_default() += 1;
-                *counts.by_ttl.entry(ttl_range(entry.creation_ttl_secs).to_owned()).or_default() += 1;
+                let add = |counts: &mut CountByLabel, value| *counts.entry((entry.namespace.clone(), value)).or_default() += 1;
+                add(&mut counts.by_auth, method);
+                add(&mut counts.by_ttl, ttl_range(entry.creation_ttl_secs).to_owned());
                 for policy in entry.policies {
-                    *counts.by_policy.entry(policy).or_default() += 1;
+                    add(&mut counts.by_policy, policy);
                 }
             }
             match page.last() {

@@ -13,11 +13,13 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::machine::{Action, ActiveRun, Event, Machine, NodeConditions};
+use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{ActiveNodeService, NodeContext, NodeState};
 use crate::node::authority;
 use crate::node::seal::Seal;
 use coffer_raft::{MembershipError, RaftStatus};
 use coffer_state_machine::ReplicationRole;
+use coffer_telemetry::set_node_label;
 use coffer_types::Timestamp;
 use coffer_types::limits::{START_TIMEOUT, STEP_DOWN_COOLDOWN};
 
@@ -119,6 +121,7 @@ impl Lifecycle {
             let mut rest = self.rest.lock().expect("no holder of this lock panics");
             *rest = (rest.0 + 1, Some(Instant::now() + STEP_DOWN_COOLDOWN));
         }
+        metrics::counter!(super::metrics::STEP_DOWNS).increment(1);
         tracing::warn!("stepping down");
         self.reevaluate();
     }
@@ -191,6 +194,11 @@ impl Lifecycle {
             let mut seen = self.seen.lock().expect("no holder of this lock panics");
             let was_active = counts_as_active(&self.node_state.borrow(), seen.0);
             *seen = (Some(Instant::now()), if was_active { Some(Instant::now()) } else { seen.1 });
+        }
+        set_node_label("peer_id", &self.seal.me().name);
+        // A sealed node cannot read the name, and keeps the last one.
+        if let Some(cluster) = ClusterIdentity::of(&self.ctx) {
+            set_node_label("cluster", &cluster.name);
         }
         metrics::gauge!(super::metrics::ACTIVE).set(if is_active { 1.0 } else { 0.0 });
         metrics::gauge!(super::metrics::UNSEALED).set(if self.ctx.is_sealed() { 0.0 } else { 1.0 });
