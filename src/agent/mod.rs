@@ -10,6 +10,7 @@ mod config;
 mod file;
 mod lifetime;
 mod metrics;
+mod persist;
 mod proxy;
 mod render;
 mod run;

@@ -13,7 +13,7 @@ use super::auth::{AutoAuth, TokenRejectionNotifier, TokenWatch, sink};
 use super::config::Config;
 use super::proxy::{BoundListener, Cache, Proxy, keep_cache};
 use super::render::{Plan, Renderer};
-use super::supervisor;
+use super::{persist, supervisor};
 use coffer_cli::{Client, Connection};
 use coffer_telemetry as telemetry;
 
@@ -57,7 +57,7 @@ pub async fn run(setup: Setup, reload: impl Fn() -> Option<(Config, Plan)>) -> R
     let _pid_file = config.pid_file.as_deref().map(PidFile::write).transpose()?;
     let (plans, plans_receiver) = watch::channel(Arc::new(plan));
     let mut parts = AgentTasks::new();
-    let (sessions, mut awaited) = log_in(&mut parts, &config, &connection, plans_receiver, &doubts, &stop);
+    let (sessions, mut awaited) = log_in(&mut parts, &config, &connection, plans_receiver, &doubts, &stop)?;
     if !bound.is_empty() {
         serve(&mut parts, &config, &connection, bound, sessions, doubts, &stop)?;
     }
@@ -120,11 +120,17 @@ fn log_in(
     plans: watch::Receiver<Arc<Plan>>,
     doubts: &TokenRejectionNotifier,
     stop: &CancellationToken,
-) -> (Option<TokenWatch>, usize) {
-    let Some(auto_auth) = config.auto_auth.clone() else { return (None, 0) };
+) -> Result<(Option<TokenWatch>, usize), String> {
+    let Some(auto_auth) = config.auto_auth.clone() else { return Ok((None, 0)) };
+    let (restored, cache_file) = config.persist.as_ref().map(persist::open).transpose()?.unwrap_or_default();
+    // The token is valid in the namespace of its login, so templates and sinks use that namespace too.
+    let namespace =
+        connection.namespace.clone().or_else(|| auto_auth.login.namespace.as_ref().map(|path| path.trim_matches('/').to_owned()));
+    let connection = Connection { namespace, closes_idle: config.closes_idle.auto_auth, ..connection.clone() };
     let only_once = config.exit_after_auth;
     let backoff = (auto_auth.login.min_backoff, auto_auth.login.max_backoff);
-    let (login, sessions) = AutoAuth::new(auto_auth.login, connection.clone(), doubts.clone());
+    let token = restored.as_ref().map(|state| state.token.clone());
+    let (login, sessions) = AutoAuth::new(auto_auth.login, connection.clone(), token, doubts.clone());
     spawn(parts, stop, async move {
         match login.run().await {
             Ok(never) => match never {},
@@ -138,7 +144,7 @@ fn log_in(
     });
     let (variables, variables_receiver) = watch::channel(None);
     let renderer = Renderer {
-        connection: connection.clone(),
+        connection: Connection { closes_idle: config.closes_idle.templates, ..connection },
         plans,
         sessions: sessions.clone(),
         doubts: doubts.clone(),
@@ -146,6 +152,8 @@ fn log_in(
         backoff,
         retries: config.retries,
         only_once,
+        restored,
+        cache_file,
     };
     spawn(parts, stop, async move { renderer.run().await.map(|()| TaskExit::Done) });
     if let Some(exec) = config.exec.clone() {
@@ -153,7 +161,7 @@ fn log_in(
         let stop = stop.clone();
         parts.spawn(async move { supervisor::run(exec, variables_receiver, stop).await.map(TaskExit::With) });
     }
-    (Some(sessions), 2)
+    Ok((Some(sessions), 2))
 }
 
 /// Starts the tasks that serve clients.
@@ -167,7 +175,8 @@ fn serve(
     stop: &CancellationToken,
 ) -> Result<(), String> {
     // Wrapping, namespace and retries of a request are the client's choice, not the agent's.
-    let connection = Connection { retries: 0, wrap_ttl: None, namespace: None, ..connection.clone() };
+    let connection =
+        Connection { retries: 0, wrap_ttl: None, namespace: None, closes_idle: config.closes_idle.proxy, ..connection.clone() };
     let client = Client::at(connection).map_err(|failure| failure.text)?;
     let cache = config.has_cache.then(|| Arc::new(Cache::default()));
     if let Some(cache) = cache.clone() {

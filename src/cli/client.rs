@@ -389,8 +389,8 @@ impl Client {
             .timeout_connect(Some(self.connection.timeout))
             .timeout_await_100(Some(AWAIT_100))
             .user_agent(concat!("coffer/", env!("CARGO_PKG_VERSION")))
-            .proxy(proxy)
-            .build();
+            .proxy(proxy);
+        let config = if self.connection.closes_idle { config.max_idle_connections(0) } else { config }.build();
         let tls = tls::settings(&self.connection, url).map_err(CallError::Local)?;
         Ok(match &self.connection.server_name {
             Some(_) => route::pinned_agent(config, tls, real),

@@ -153,6 +153,8 @@ pub struct Connection {
     pub retries: u32,
     /// Whether redirects are not followed.
     pub ignores_redirects: bool,
+    /// Whether each request opens a new connection.
+    pub closes_idle: bool,
     /// Namespace of the calls.
     pub namespace: Option<String>,
     /// Lifetime of wrapping tokens, as sent in the header.
@@ -261,6 +263,7 @@ impl Connection {
             timeout,
             retries,
             ignores_redirects: on("disable-redirects", "DISABLE_REDIRECTS")?,
+            closes_idle: false,
             namespace: either("namespace", "NAMESPACE", &file.namespace)
                 .map(|path| path.trim_matches('/').to_owned())
                 .filter(|path| !path.is_empty()),

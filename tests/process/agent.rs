@@ -16,13 +16,13 @@ use super::node::{Node, free_ports, wait_until};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running agent. Its log is next to its configuration.
-struct Agent {
+pub struct Agent {
     child: Child,
     folder: std::path::PathBuf,
 }
 
 impl Agent {
-    fn start(folder: &Path, config: &str) -> Self {
+    pub fn start(folder: &Path, config: &str) -> Self {
         fs::write(folder.join("agent.hcl"), config).unwrap();
         let log = fs::File::create(folder.join("agent.log")).unwrap();
         let child = Command::new(env!("CARGO_BIN_EXE_coffer"))

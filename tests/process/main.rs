@@ -36,6 +36,7 @@ mod health_signals;
 mod histories;
 mod hsm;
 mod identity;
+mod injector;
 mod load;
 mod local_rows;
 mod long_list;

@@ -57,11 +57,17 @@ pub struct AutoAuth {
 }
 
 impl AutoAuth {
-    /// Creates the task, and a watch for its tokens.
-    pub fn new(login: Login, connection: Connection, rejections: TokenRejectionNotifier) -> (Self, TokenWatch) {
+    /// Creates the task, and a watch for its tokens. `restored` is the token of the previous agent, which saves the first login.
+    pub fn new(
+        login: Login,
+        connection: Connection,
+        restored: Option<Secret<String>>,
+        rejections: TokenRejectionNotifier,
+    ) -> (Self, TokenWatch) {
         let (sessions, receiver) = watch::channel(None);
         let connection = connection_of(&login, connection);
-        let door = LoginTarget { credentials: Credentials::new(login.method.clone()), mount_path: login.mount_path.clone(), connection };
+        let door =
+            LoginTarget { credentials: Credentials::new(login.method.clone()), mount_path: login.mount_path.clone(), connection, restored };
         (Self { door, login, sessions, rejections }, receiver)
     }
 
@@ -186,14 +192,11 @@ fn ttl_of(auth_info: Option<&Value>, name: &str) -> (u64, bool) {
     (of(name).and_then(Value::as_u64).unwrap_or(0), of("renewable").and_then(Value::as_bool).unwrap_or(false))
 }
 
-/// Returns the connection for a login, with the namespace, certificate and wrapping of its stanza.
+/// Returns the connection for a login, with the certificate and wrapping of its stanza.
 fn connection_of(login: &Login, mut connection: Connection) -> Connection {
     // The task has its own back-off.
     connection.retries = 0;
     connection.wrap_ttl = login.wrap_ttl.map(|ttl| format!("{}s", ttl.0));
-    if login.namespace.is_some() && connection.namespace.is_none() {
-        connection.namespace = login.namespace.clone();
-    }
     if let Method::Cert { ca_cert, client_cert, client_key, .. } = &login.method {
         if let Some(cert) = client_cert {
             connection.client_cert = Some((cert.clone(), client_key.clone().unwrap_or_else(|| cert.clone())));
@@ -215,6 +218,8 @@ struct LoginTarget {
     credentials: Credentials,
     mount_path: String,
     connection: Connection,
+    /// Token of the previous agent, until the server has accepted or refused it.
+    restored: Option<Secret<String>>,
 }
 
 impl LoginTarget {
@@ -222,9 +227,19 @@ impl LoginTarget {
     fn log_in(&mut self) -> Result<AuthenticatedSession, String> {
         // A new client each time: its certificate file may have changed.
         let client = Client::at(self.connection.clone()).map_err(|failure| failure.text)?;
+        if let Some(token) = self.restored.take() {
+            match look_up(client.clone(), token.clone()) {
+                Err(error) if matches!(error.status(), Some(400..=404)) => tracing::info!("the restored token is no longer valid"),
+                Err(error) => {
+                    self.restored = Some(token);
+                    return Err(describe(&error));
+                }
+                Ok(session) => return Ok(session),
+            }
+        }
         let body = match self.credentials.show(&client)? {
             LoginPayload::Body(body) => body,
-            LoginPayload::Token(token) => return look_up(client, token),
+            LoginPayload::Token(token) => return look_up(client, token).map_err(|error| describe(&error)),
         };
         let call = ApiCall::put(format!("{}/login", self.mount_path), body);
         let response = client.envelope(&call).map_err(|error| describe(&error))?.unwrap_or_default();
@@ -247,10 +262,9 @@ impl LoginTarget {
 }
 
 /// Looks up an existing token.
-fn look_up(client: Client, token: Secret<String>) -> Result<AuthenticatedSession, String> {
+fn look_up(client: Client, token: Secret<String>) -> Result<AuthenticatedSession, CallError> {
     let lookup_client = client.clone().with_token(Some(token.clone()));
-    let response =
-        lookup_client.envelope(&ApiCall::get("auth/token/lookup-self").unwrapped()).map_err(|error| describe(&error))?.unwrap_or_default();
+    let response = lookup_client.envelope(&ApiCall::get("auth/token/lookup-self").unwrapped())?.unwrap_or_default();
     let (secs, is_renewable) = ttl_of(response.get("data"), "ttl");
     Ok(AuthenticatedSession { session: Session { token, wrapped: None }, lifetime: Lifetime::new(secs, is_renewable, THRESHOLD), client })
 }

@@ -92,7 +92,8 @@ pub struct Sink {
     pub wrap_ttl: Option<Ttl>,
 }
 
-const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
+/// File with the token of a pod's service account.
+pub const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 
 /// Reads the stanza.
 pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<AutoAuth, ConfigError> {
@@ -122,7 +123,7 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Au
 }
 
 /// Returns the type of a stanza: the label, or the field `type`.
-fn kind(fields: &mut StanzaReader<'_>, file: &str, block: &Stanza) -> Result<String, ConfigError> {
+pub fn kind(fields: &mut StanzaReader<'_>, file: &str, block: &Stanza) -> Result<String, ConfigError> {
     let configured = fields.text("type")?.or_else(|| Some(block.label.clone()).filter(|label| !label.is_empty()));
     configured
         .map(|kind| kind.to_lowercase())
@@ -185,6 +186,8 @@ fn method(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Logi
             return Err(ConfigError::at(file, block.line, text));
         }
     };
+    // The injector sets this key for every method.
+    config.accept(&["token_path"]);
     config.finish(warnings);
     let mut time =
         |name: &str, default: u64| Ok::<_, ConfigError>(fields.ttl(name)?.filter(|ttl| ttl.0 > 0).unwrap_or(Ttl(default)).duration());

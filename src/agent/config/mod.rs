@@ -3,7 +3,9 @@
 //! Not here: flags and the environment (`agent::start`).
 
 mod auto_auth;
+mod keep_alive;
 mod listener;
+mod persist;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod reference;
@@ -14,7 +16,9 @@ mod tests;
 use std::path::PathBuf;
 
 pub use auto_auth::{AutoAuth, Login, Method, Sink};
+pub use keep_alive::ClosesIdle;
 pub use listener::{ListenAddress, Listener, Tls};
+pub use persist::Persist;
 pub use templates::{Command, Exec, Output, Rendering, Source, TemplateConfig};
 
 use super::file::Owner;
@@ -88,6 +92,10 @@ pub struct Config {
     pub token_use: Option<TokenUse>,
     /// Whether responses with leases and tokens are cached.
     pub has_cache: bool,
+    /// `persist` in `cache`.
+    pub persist: Option<Persist>,
+    /// `disable_idle_connections` and `disable_keep_alives`.
+    pub closes_idle: ClosesIdle,
     /// Whether the agent exits once all files are written.
     pub exit_after_auth: bool,
     /// File for the process id.
@@ -110,6 +118,8 @@ impl Default for Config {
             listeners: Vec::new(),
             token_use: None,
             has_cache: false,
+            persist: None,
+            closes_idle: ClosesIdle::default(),
             exit_after_auth: false,
             pid_file: None,
             log: Log::default(),
@@ -131,6 +141,9 @@ impl Config {
             }
         }
         config.check(role)?;
+        if config.persist.is_some() && config.auto_auth.is_none() {
+            config.warnings.push("persist has no effect without auto_auth: cached responses stay in memory".to_owned());
+        }
         Ok(config)
     }
 
@@ -139,6 +152,7 @@ impl Config {
         self.pid_file = fields.text("pid_file")?.map(PathBuf::from).or(self.pid_file.take());
         self.exit_after_auth |= fields.flag("exit_after_auth")?.unwrap_or(false);
         self.log.merge(&mut fields)?;
+        self.closes_idle.merge(&mut fields)?;
         fields.accept(&["disable_mlock"]);
         fields.finish(&mut self.warnings);
         let mut seen: Vec<&str> = Vec::new();
@@ -205,10 +219,10 @@ impl Config {
         self.has_cache = true;
         self.token_use = self.token_use.or(token_use(&mut self.warnings, file, block)?);
         for inner in &block.blocks {
-            self.warnings.push(match inner.name.as_str() {
-                "persist" => format!("the cache is in memory only: persist has no effect at {file}:{}", inner.line),
-                name => unknown(file, name, inner.line),
-            });
+            match inner.name.as_str() {
+                "persist" => self.persist = Some(persist::read(&mut self.warnings, file, inner)?),
+                name => self.warnings.push(unknown(file, name, inner.line)),
+            }
         }
         Ok(())
     }

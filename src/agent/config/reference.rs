@@ -13,6 +13,12 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("log_level", "info", "`trace`, `debug`, `info`, `warn` or `error`. Reloaded on SIGHUP"),
             key("log_format", "standard", "`standard` or `json`"),
             key("log_file", "", "File that receives a copy of standard error. Reopened on SIGHUP"),
+            key(
+                "disable_keep_alives",
+                "",
+                "Parts that open a connection for each request: `auto-auth`, `templating`, `proxying` or `caching`",
+            ),
+            key("disable_idle_connections", "", "The same"),
         ],
     },
     StanzaKeys {
@@ -40,7 +46,7 @@ pub const STANZAS: &[StanzaKeys] = &[
         keys: &[
             key("type", "", "Type, if the stanza has no label"),
             key("mount_path", "auth/TYPE", "Path of the auth method"),
-            key("namespace", "", "Namespace of the auth method"),
+            key("namespace", "", "Namespace of the auth method, and of templates. `namespace` of `vault` overrides it"),
             key("wrap_ttl", "", "Wraps the token for a sink, with this TTL"),
             key("min_backoff", "1s", "First delay after a failed login"),
             key("max_backoff", "5m", "Maximum delay"),
@@ -152,6 +158,17 @@ pub const STANZAS: &[StanzaKeys] = &[
         keys: &[key("use_auto_auth_token", "false", "As in `api_proxy`")],
     },
     StanzaKeys {
+        title: "cache / persist \"TYPE\"",
+        help: "Passes the token and the leases of templates to the next agent in an encrypted file. The only type is `kubernetes`.",
+        keys: &[
+            key("type", "", "Type, if the stanza has no label"),
+            key("path", "", "Folder of the file. Required"),
+            key("service_account_token_file", "", "File from which the key is derived. Default: the token of the pod's service account"),
+            key("keep_after_import", "false", "Keeps and updates the file after restoring it"),
+            key("exit_on_err", "false", "Exits if the file cannot be restored, instead of logging in again"),
+        ],
+    },
+    StanzaKeys {
         title: "listener \"TYPE\"",
         help: "Address for clients: `tcp`, or `unix` for a socket. Can be repeated.",
         keys: &[
@@ -197,7 +214,7 @@ env_template "A" { contents = "a" }
 exec { command = "c" }
 template_config { }
 api_proxy { }
-cache { }
+cache { persist "kubernetes" { path = "p" } }
 listener "tcp" { tls_disable = true
   agent_api { } }
 listener "unix" { address = "s" }

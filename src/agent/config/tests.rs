@@ -116,7 +116,6 @@ fn settings_without_effect_cause_a_warning() {
         warnings,
         [
             "unknown or unsupported field frob found in configuration at a.hcl:1",
-            "the cache is in memory only: persist has no effect at a.hcl:7",
             "unknown or unsupported field max_request_size found in configuration at a.hcl:11",
         ]
     );
@@ -147,6 +146,8 @@ fn errors_contain_the_line() {
         (&format!("{login}{sink}api_proxy {{ use_auto_auth_token = true }}"), "use_auto_auth_token needs a listener"),
         ("listener \"tcp\" { }", "a.hcl:1: listener needs tls_cert_file and tls_key_file, or tls_disable = true"),
         ("listener \"tcp\" { address = \"8100\" tls_disable = true }", "a.hcl:1: address \"8100\" must be a host and a port"),
+        ("cache { persist \"disk\" { path = \"p\" } }", "a.hcl:1: persist \"disk\" is not supported"),
+        ("disable_keep_alives = [\"all\"]", "disable_keep_alives accepts auto-auth"),
         ("cache { }\ncache { }", "a.hcl:2: only one cache stanza"),
         ("vault { retry { num_retries = -2 } }", "a.hcl:1: num_retries must be"),
     ] {

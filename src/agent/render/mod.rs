@@ -23,6 +23,8 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub use self::secrets::SavedLease;
+
 use self::changes::{Change, Subscription};
 use self::reading::{ExtraFile, TemplateSources};
 use self::secrets::Secrets;
@@ -30,6 +32,7 @@ use super::auth::{Session, TokenRejectionNotifier, TokenWatch, until};
 use super::config::{Command, Config, Output, Rendering, Source, TemplateConfig};
 use super::file::Owner;
 use super::lifetime::{Backoff, random_fraction};
+use super::persist::{CacheFile, SavedState};
 use super::{blocking, file};
 use coffer_cli::{Client, Connection};
 use coffer_config_file::read_text;
@@ -107,6 +110,10 @@ pub struct Renderer {
     pub retries: u32,
     /// Whether to stop once all files are written.
     pub only_once: bool,
+    /// State of the previous agent. Its leases are used if its token is still valid.
+    pub restored: Option<SavedState>,
+    /// Receives the token and the leases after each round.
+    pub cache_file: Option<CacheFile>,
 }
 
 impl Renderer {
@@ -134,12 +141,21 @@ impl Renderer {
                 // Leases are revoked with the token that requested them.
                 None => {
                     subscription = None;
-                    Secrets::new(client.clone(), plan.rendering.clone())
+                    let mut secrets = Secrets::new(client.clone(), plan.rendering.clone());
+                    if let Some(restored) = self.restored.take().filter(|state| state.token.ct_eq(session.token.expose().as_bytes())) {
+                        secrets.restore(restored.leases);
+                    }
+                    secrets
                 }
             };
             let shared = plan.clone();
+            // A wrapped token belongs to the client that unwraps it.
+            let saved = self.cache_file.clone().filter(|_| session.wrapped.is_none()).map(|file| (file, session.clone()));
             let (asking, round) = blocking(move || {
                 let round = render_all(&shared, &mut asking);
+                if let Some((file, session)) = saved {
+                    file.save(&session.token, asking.leases());
+                }
                 (asking, round)
             })
             .await;

@@ -3,10 +3,14 @@
 //! Leases are renewed at two thirds of their lifetime, and replaced when they cannot be renewed. Certificates and rotated passwords are replaced
 //! before they expire. Other secrets are read again every `static_secret_render_interval`, and key-value secrets also after a change.
 
+mod saved;
+
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use serde_json::{Map, Value, json};
+
+pub use self::saved::SavedLease;
 
 use super::changes::{Change, WatchedPath};
 use crate::lifetime::{Lifetime, RenewalStep, random_fraction};
