@@ -1,6 +1,6 @@
 # Values for HashiCorp's Helm chart `vault`: a cluster of three nodes. docs/kubernetes.md shows how to use them.
 server:
-  image:
+  image: &image
     repository: registry.example.com/coffer
     tag: latest
   # Time to transfer leadership and finish open requests.
@@ -34,6 +34,10 @@ server:
 
 # The agent that writes secrets into the pods of applications.
 injector:
-  agentImage:
-    repository: registry.example.com/coffer
-    tag: latest
+  agentImage: *image
+
+# The agent that caches for the CSI provider.
+csi:
+  enabled: false
+  agent:
+    image: *image
