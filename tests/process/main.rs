@@ -16,6 +16,7 @@ mod bucket;
 mod cert;
 mod cluster;
 mod contention;
+mod dashboards;
 mod database;
 #[expect(dead_code, reason = "the engines' own tests use more of it")]
 #[path = "../../src/engines/test_servers/mod.rs"]
@@ -36,6 +37,7 @@ mod health_signals;
 mod histories;
 mod hsm;
 mod identity;
+mod injector;
 mod load;
 mod local_rows;
 mod long_list;
