@@ -40,7 +40,8 @@ const ADDRESS: &[Field] = &[
     Field::new("scheme", Text, "http or https.").with_default("http"),
 ];
 const ROLE: &[Field] = &[
-    Field::new("policies", Texts, "Policies of new tokens."),
+    Field::new("consul_policies", Texts, "Policies of new tokens."),
+    Field::new("policies", Texts, "Former name of consul_policies."),
     Field::new("consul_roles", Texts, "Consul's roles of new tokens."),
     Field::new("service_identities", Texts, "Services whose rights new tokens get: a list of NAME or NAME:DATACENTER,DATACENTER."),
     Field::new("local", Flag, "Limits new tokens to Consul's datacenter. Default: false."),

@@ -24,6 +24,7 @@ impl StoredObject for Role {
 
     fn to_response_data(&self) -> Map<String, Value> {
         let mut data = fields_of(self);
+        data.insert("consul_policies".to_owned(), self.policies.clone().into());
         data.insert("token_type".to_owned(), "client".into());
         data
     }
@@ -40,6 +41,9 @@ impl FromRequest for Role {
             return Err(EngineError::invalid(text));
         }
         let mut role = with_fields(&Self::default(), super::ROLE, data)?;
+        if let Some(policies) = data.texts("consul_policies")?.filter(|policies| !policies.is_empty()) {
+            role.policies = policies;
+        }
         // In one text, commas separate datacenters.
         if let Some(Value::String(text)) = data.get("service_identities") {
             role.service_identities = text.split(';').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect();

@@ -51,7 +51,9 @@ async fn refused(harness: &mut Harness, path: &str, data: Value) -> String {
 async fn a_token_has_the_rights_of_its_role_until_its_lease_is_revoked() {
     let Some((mut harness, _server)) = mounted().await else { return };
     assert_eq!(consul(&harness, ROOT, Method::PUT, "kv/shop/a", json!(1)).await.0, 200);
-    harness.call(Update, "roles/app", json!({ "policies": "read-shop", "ttl": "1h", "local": true })).await.unwrap();
+    harness.call(Update, "roles/app", json!({ "consul_policies": "read-shop", "ttl": "1h", "local": true })).await.unwrap();
+    let role = harness.data(Read, "roles/app", Value::Null).await;
+    assert_eq!([&role["consul_policies"], &role["policies"]], [&json!(["read-shop"]); 2]);
     let (token, lease) = leased(&mut harness, "app").await;
     assert_eq!((lease.ttl, lease.renewable), (Ttl(3600), true));
     assert_eq!(consul(&harness, &token, Method::GET, "kv/shop/a", Value::Null).await.0, 200);
