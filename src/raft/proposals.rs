@@ -91,7 +91,7 @@ impl Proposals {
 
 async fn forward(raft: openraft::Raft<Types, StateMachine>, mut queue: mpsc::Receiver<(Payload, Responder)>, pending: Arc<Pending>) {
     let mut batch = Vec::new();
-    while collect(&mut queue, &pending, &mut batch).await {
+    while collect(&mut queue, &pending, LINGER_MAX, &mut batch).await {
         for (payload, responder) in batch.drain(..) {
             if raft.client_write_ff(payload, Some(responder)).await.is_err() {
                 return;
@@ -101,11 +101,11 @@ async fn forward(raft: openraft::Raft<Types, StateMachine>, mut queue: mpsc::Rec
 }
 
 /// Waits for the next batch. Returns false if the queue is closed and empty.
-async fn collect<T>(queue: &mut mpsc::Receiver<T>, pending: &Pending, batch: &mut Vec<T>) -> bool {
+async fn collect<T>(queue: &mut mpsc::Receiver<T>, pending: &Pending, linger_max: Duration, batch: &mut Vec<T>) -> bool {
     if queue.recv_many(batch, QUEUE_LEN_MAX).await == 0 {
         return false;
     }
-    let mut deadline = pin!(tokio::time::sleep(LINGER_MAX));
+    let mut deadline = pin!(tokio::time::sleep(linger_max));
     loop {
         tokio::task::yield_now().await;
         while let Ok(command) = queue.try_recv() {
@@ -127,37 +127,46 @@ async fn collect<T>(queue: &mut mpsc::Receiver<T>, pending: &Pending, batch: &mu
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::{Instant, sleep};
+    use futures::FutureExt;
 
     use super::*;
 
-    const MS: Duration = Duration::from_millis(1);
-
-    /// Returns the length of a batch and its wait. One command is queued. After a millisecond, `arriving` more are queued, and `finishing`
-    /// commands in flight get their responses.
-    async fn batch_of(in_flight: usize, arriving: usize, finishing: usize) -> (usize, Duration) {
-        let (pending, (sender, mut queue), mut batch) = (Pending::default(), mpsc::channel(QUEUE_LEN_MAX), Vec::new());
+    /// Returns the length of a batch, or `None` if it still waits. The batch has one command. Then `arriving` more are queued, and
+    /// `finishing` commands in flight get their responses.
+    async fn batch_len(in_flight: usize, arriving: usize, finishing: usize) -> Option<usize> {
+        let (pending, mut batch) = (Pending::default(), Vec::new());
+        let (sender, mut queue) = mpsc::channel(QUEUE_LEN_MAX);
         let mut guards: Vec<_> = (0..in_flight).map(|_| pending.add()).collect();
-        let propose = || sender.try_send(pending.add()).ok().unwrap();
+        let propose = || assert!(sender.try_send(pending.add()).is_ok());
         propose();
-        let began = Instant::now();
-        let collected = async {
-            assert!(collect(&mut queue, &pending, &mut batch).await);
-            (batch.len(), began.elapsed())
+        let is_ready = {
+            let mut collecting = pin!(collect(&mut queue, &pending, Duration::from_secs(3600), &mut batch));
+            let mut is_ready = || (0..10).any(|_| collecting.as_mut().now_or_never().is_some());
+            is_ready() || {
+                guards.truncate(in_flight - finishing);
+                (0..arriving).for_each(|_| propose());
+                is_ready()
+            }
         };
-        let later = async {
-            sleep(MS).await;
-            guards.truncate(in_flight - finishing);
-            (0..arriving).for_each(|_| propose());
-        };
-        tokio::join!(collected, later).0
+        is_ready.then_some(batch.len())
     }
 
-    #[tokio::test(start_paused = true)]
+    #[tokio::test]
     async fn a_batch_waits_only_while_it_is_smaller_than_many_commands_in_flight() {
-        assert_eq!(batch_of(IN_FLIGHT_MIN - 1, 5, 0).await, (1, Duration::ZERO));
-        assert_eq!(batch_of(20, 19, 0).await, (20, MS));
-        assert_eq!(batch_of(20, 0, 20).await, (1, MS));
-        assert_eq!(batch_of(20, 5, 0).await, (6, LINGER_MAX));
+        assert_eq!(batch_len(IN_FLIGHT_MIN - 1, 5, 0).await, Some(1));
+        assert_eq!(batch_len(20, 18, 0).await, None);
+        assert_eq!(batch_len(20, 19, 0).await, Some(20));
+        assert_eq!(batch_len(20, 0, 20 - IN_FLIGHT_MIN).await, None);
+        assert_eq!(batch_len(20, 0, 21 - IN_FLIGHT_MIN).await, Some(1));
+    }
+
+    #[tokio::test]
+    async fn a_batch_is_sent_although_the_commands_in_flight_get_no_response() {
+        let (pending, mut batch) = (Pending::default(), Vec::new());
+        let (sender, mut queue) = mpsc::channel(1);
+        let _in_flight: Vec<_> = (0..20).map(|_| pending.add()).collect();
+        assert!(sender.try_send(pending.add()).is_ok());
+        assert!(collect(&mut queue, &pending, LINGER_MAX, &mut batch).await);
+        assert_eq!(batch.len(), 1);
     }
 }
