@@ -32,20 +32,20 @@ const LINGER_MAX: Duration = Duration::from_millis(3);
 /// Forwards commands to openraft.
 pub struct Proposals {
     queue: mpsc::Sender<(Payload, Responder)>,
-    pending: Arc<Pending>,
+    pending: Arc<PendingCommands>,
 }
 
 /// Counts the commands without a response, queued or in flight.
 #[derive(Default)]
-struct Pending {
+struct PendingCommands {
     count: AtomicUsize,
     decreased: Notify,
 }
 
 /// Counts a command as pending until it is dropped.
-struct PendingGuard<'p>(&'p Pending);
+struct PendingGuard<'p>(&'p PendingCommands);
 
-impl Pending {
+impl PendingCommands {
     fn add(&self) -> PendingGuard<'_> {
         self.count.fetch_add(1, Ordering::Relaxed);
         PendingGuard(self)
@@ -72,7 +72,7 @@ impl Proposals {
     /// Starts the task that forwards to `raft`. It stops when this value is dropped or `raft` has stopped.
     pub fn to(raft: openraft::Raft<Types, StateMachine>) -> Self {
         let (queue, receiver) = mpsc::channel(QUEUE_LEN_MAX);
-        let pending = Arc::<Pending>::default();
+        let pending = Arc::<PendingCommands>::default();
         tokio::spawn(forward(raft, receiver, pending.clone()));
         Self { queue, pending }
     }
@@ -89,7 +89,11 @@ impl Proposals {
     }
 }
 
-async fn forward(raft: openraft::Raft<Types, StateMachine>, mut queue: mpsc::Receiver<(Payload, Responder)>, pending: Arc<Pending>) {
+async fn forward(
+    raft: openraft::Raft<Types, StateMachine>,
+    mut queue: mpsc::Receiver<(Payload, Responder)>,
+    pending: Arc<PendingCommands>,
+) {
     let mut batch = Vec::new();
     while collect(&mut queue, &pending, LINGER_MAX, &mut batch).await {
         for (payload, responder) in batch.drain(..) {
@@ -101,7 +105,7 @@ async fn forward(raft: openraft::Raft<Types, StateMachine>, mut queue: mpsc::Rec
 }
 
 /// Waits for the next batch. Returns false if the queue is closed and empty.
-async fn collect<T>(queue: &mut mpsc::Receiver<T>, pending: &Pending, linger_max: Duration, batch: &mut Vec<T>) -> bool {
+async fn collect<T>(queue: &mut mpsc::Receiver<T>, pending: &PendingCommands, linger_max: Duration, batch: &mut Vec<T>) -> bool {
     if queue.recv_many(batch, QUEUE_LEN_MAX).await == 0 {
         return false;
     }
@@ -134,7 +138,7 @@ mod tests {
     /// Returns the length of a batch, or `None` if it still waits. The batch has one command. Then `arriving` more are queued, and
     /// `finishing` commands in flight get their responses.
     async fn batch_len(in_flight: usize, arriving: usize, finishing: usize) -> Option<usize> {
-        let (pending, mut batch) = (Pending::default(), Vec::new());
+        let (pending, mut batch) = (PendingCommands::default(), Vec::new());
         let (sender, mut queue) = mpsc::channel(QUEUE_LEN_MAX);
         let mut guards: Vec<_> = (0..in_flight).map(|_| pending.add()).collect();
         let propose = || assert!(sender.try_send(pending.add()).is_ok());
@@ -162,7 +166,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_batch_is_sent_although_the_commands_in_flight_get_no_response() {
-        let (pending, mut batch) = (Pending::default(), Vec::new());
+        let (pending, mut batch) = (PendingCommands::default(), Vec::new());
         let (sender, mut queue) = mpsc::channel(1);
         let _in_flight: Vec<_> = (0..20).map(|_| pending.add()).collect();
         assert!(sender.try_send(pending.add()).is_ok());
