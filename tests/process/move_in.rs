@@ -84,7 +84,7 @@ fn a_new_cluster_takes_over_the_data_of_another_server() {
     let migrate = |node: &Node, args: &[&str]| node.coffer(&[&["operator", "migrate", &keys], args, &[&backup]].concat(), &[]);
 
     let (code, output) = migrate(&node, &["-dry-run"]);
-    assert!(code == 0 && output.contains("OpenBao 2.7.2") && output.contains("1 namespaces"), "{output}");
+    assert!(code == 0 && output.contains("OpenBao 2.7.2") && output.contains("1 namespace,"), "{output}");
     // This server had a namespace with its own seal.
     let (other_keys, other) = (keys_file(folder.path(), "bao-2.6.1"), sample("bao-2.6.1.snap"));
     let (code, output) = node.coffer(&["operator", "migrate", &other_keys, &other], &[]);

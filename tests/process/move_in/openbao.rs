@@ -111,7 +111,7 @@ fn a_server_moves_while_clients_write() {
         let (code, output) = old.coffer(&["operator", "raft", "snapshot", "save", &backup], &[("VAULT_TOKEN", &root)]);
         assert_eq!(code, 0, "{output}");
         let (code, output) = migrate(&["-dry-run", &keys_file, &backup]);
-        assert!(code == 0 && output.contains("1 leases"), "{output}");
+        assert!(code == 0 && output.contains("1 lease,"), "{output}");
         let (code, output) = migrate(&[&keys_file, &backup]);
         assert!(code == 0 && output.contains("The cluster is held"), "{output}");
         wait_until("the new cluster is active", TIMEOUT, || new.health() == 200);
