@@ -369,8 +369,12 @@ pub fn expiration(due_ms: u64, what: &str) -> RowKey {
 pub fn expirations() -> KeyPrefix {
     KeyPrefix::new(Scope::Local, EXPIRATIONS)
 }
-/// Path of [`expirations`].
-pub const EXPIRATIONS: &str = "sys/lease/due/";
+/// Splits the path of an [`expiration`] into its time and its item.
+pub fn split_expiration(path: &str) -> Option<(u64, &str)> {
+    let (due_ms, what) = path.strip_prefix(EXPIRATIONS)?.split_once('/')?;
+    Some((u64::from_str_radix(due_ms, 16).ok()?, what))
+}
+const EXPIRATIONS: &str = "sys/lease/due/";
 /// Marks the lease `id` as irrevocable: its revocation failed and is not retried.
 pub fn irrevocable_lease(id: &str) -> RowKey {
     RowKey::local(format!("sys/lease/irrevocable/{id}"))

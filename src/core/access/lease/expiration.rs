@@ -27,7 +27,7 @@ const SWEEPS_AT_ONCE: usize = 4;
 /// Number of concurrent lease revocations.
 const LEASES_AT_ONCE: usize = 16;
 /// Longest pause between runs: the maximum delay of an expiration if no write wakes the worker.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Shortest pause between runs.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 

@@ -5,15 +5,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::expiration::PAUSE_MAX;
 use crate::base::{DerivedState, NodeContext, keys};
 use coffer_barrier::BarrierError;
 use coffer_types::{Clock, RowKey};
-
-/// A changed entry wakes the worker if it is due within this time, which is the worker's longest pause.
-const SOON_MS: u64 = 1000;
 
 /// Tracks where the expiration queue starts.
 pub(crate) struct QueueHead {
@@ -25,14 +24,15 @@ pub(crate) struct QueueHead {
 
 /// Returns the time of a queue entry; zero for an invalid path, so that no search skips it.
 fn due_ms(path: &str) -> u64 {
-    path.strip_prefix(keys::EXPIRATIONS).and_then(|rest| u64::from_str_radix(rest.split_once('/')?.0, 16).ok()).unwrap_or(0)
+    keys::split_expiration(path).map_or(0, |(due_ms, _)| due_ms)
 }
 
 impl DerivedState for QueueHead {
     fn invalidate(&self, changed: &[&RowKey]) {
         let Some(earliest) = changed.iter().map(|key| due_ms(&key.path)).min() else { return };
-        self.start_ms.fetch_min(earliest, Ordering::SeqCst);
-        if earliest <= self.clock.now().0.saturating_add(SOON_MS) {
+        self.lower_start(earliest);
+        // The worker finds later entries after its pause.
+        if Duration::from_millis(earliest.saturating_sub(self.clock.now().0)) <= PAUSE_MAX {
             self.due_soon.notify_one();
         }
     }
@@ -58,9 +58,12 @@ impl QueueHead {
         // Reset before the read view is taken: an entry that the view lacks lowers the start afterwards.
         let start_ms = self.start_ms.swap(u64::MAX, Ordering::SeqCst);
         let listed = ctx.store.reader().list(&keys::expirations(), Some(&keys::expiration(start_ms, "").path), 1);
-        let earliest = listed.map(|paths| paths.first().map(|path| due_ms(path)));
-        self.start_ms.fetch_min(earliest.as_ref().map_or(start_ms, |earliest| earliest.unwrap_or(u64::MAX)), Ordering::SeqCst);
-        Ok(earliest?)
+        let paths = listed.inspect_err(|_| self.lower_start(start_ms))?;
+        Ok(paths.first().map(|path| due_ms(path)).inspect(|earliest| self.lower_start(*earliest)))
+    }
+
+    fn lower_start(&self, due_ms: u64) {
+        self.start_ms.fetch_min(due_ms, Ordering::SeqCst);
     }
 
     /// Waits until an entry that is due soon has changed, or returns at once if one has since the last call. For one task only.

@@ -47,8 +47,7 @@ pub(super) enum ExpiringItem {
 impl ExpirationEntry {
     /// Parses the path of a queue entry.
     pub(super) fn parse(path: &str) -> Option<Self> {
-        let rest = path.strip_prefix(&keys::expirations().path)?;
-        let (at, what) = rest.split_once('/')?;
+        let (at_ms, what) = keys::split_expiration(path)?;
         let what = match what.split_once('/')? {
             ("token", key) => ExpiringItem::Token(key.to_owned()),
             ("lockout", name) => ExpiringItem::Lockout(name.to_owned()),
@@ -57,7 +56,7 @@ impl ExpirationEntry {
             ("lease", id) => ExpiringItem::Lease(id.to_owned()),
             _ => return None,
         };
-        Some(Self { at_ms: u64::from_str_radix(at, 16).ok()?, what, row: RowKey::new(Scope::Local, path) })
+        Some(Self { at_ms, what, row: RowKey::new(Scope::Local, path) })
     }
 }
 
