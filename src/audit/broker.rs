@@ -106,7 +106,7 @@ pub async fn log(devices: &DeviceMap, event: &Event<'_>) -> Result<(), AuditErro
         taken.extend(write(devices, event, |selection| matches!(selection, Selection::Fallback)).await);
     }
     let name = if event.phase == Phase::Request { metrics::LOG_REQUEST } else { metrics::LOG_RESPONSE };
-    ::metrics::histogram!(name).record(began.elapsed().as_secs_f64() * 1000.0);
+    ::metrics::histogram!(name).record(coffer_telemetry::millis(began.elapsed()));
     if taken.is_empty() || taken.contains(&true) {
         return Ok(());
     }

@@ -78,7 +78,7 @@ impl Upstream for Forwarder {
     async fn to_active(&self, request: RawRequest) -> Result<RawResponse, ForwardError> {
         let began = Instant::now();
         let result = self.send_to_active(request).await;
-        ::metrics::histogram!(metrics::FORWARD).record(began.elapsed().as_secs_f64() * 1000.0);
+        ::metrics::histogram!(metrics::FORWARD).record(coffer_telemetry::millis(began.elapsed()));
         if result.is_err() {
             ::metrics::counter!(metrics::FORWARD_ERRORS).increment(1);
         }
@@ -89,7 +89,7 @@ impl Upstream for Forwarder {
     async fn to_primary(&self, call: PrimaryWriteRequest) -> Result<PrimaryWriteResponse, ForwardError> {
         let began = Instant::now();
         let sent = tokio::time::timeout(FORWARD_TIMEOUT, primary::call(&self.primary, call)).await;
-        ::metrics::histogram!(metrics::FORWARD_SHARED).record(began.elapsed().as_secs_f64() * 1000.0);
+        ::metrics::histogram!(metrics::FORWARD_SHARED).record(coffer_telemetry::millis(began.elapsed()));
         let result = sent.unwrap_or_else(|_| Err(ForwardError::Unknown("no response in time".to_owned())));
         count("primary", &result);
         result

@@ -173,7 +173,7 @@ impl Replication for LinkService {
         let (secondaries, id) = (secondary.services.secondaries, secondary.id);
         let served = tokio::spawn(async move { secondaries.serve_call(&id, call).await });
         let reply = served.await.map_err(|error| Status::unknown(error.to_string()))?.ok_or_else(not_primary)?;
-        ::metrics::histogram!(metrics::SERVE_SHARED).record(began.elapsed().as_secs_f64() * 1000.0);
+        ::metrics::histogram!(metrics::SERVE_SHARED).record(coffer_telemetry::millis(began.elapsed()));
         Ok(Response::new(link_wire::primary_reply(reply)))
     }
 

@@ -6,11 +6,8 @@ use std::time::Duration;
 use metrics::{Histogram, counter, gauge, histogram};
 
 use super::PeerContacts;
+use coffer_telemetry::millis;
 use coffer_types::NodeId;
-
-fn ms(time: Duration) -> f64 {
-    time.as_secs_f64() * 1000.0
-}
 
 /// Counts entries written to the log.
 pub fn log_entries(count: u64) {
@@ -25,7 +22,7 @@ pub fn log_bytes(count: u64) {
 /// Counts an fsync of a log file.
 pub fn log_synced(took: Duration) {
     counter!("vault.raft.log.syncs").increment(1);
-    histogram!("vault.raft.log.sync").record(ms(took));
+    histogram!("vault.raft.log.sync").record(millis(took));
 }
 
 /// Sets whether this node rejects writes because its data disk is full.
@@ -36,7 +33,7 @@ pub fn disk_full(is_full: bool) {
 /// Records a proposal that was applied.
 pub fn committed(took: Duration, bytes: usize) {
     counter!("vault.raft.apply").increment(1);
-    histogram!("vault.raft.commitTime").record(ms(took));
+    histogram!("vault.raft.commitTime").record(millis(took));
     histogram!("vault.raft-storage.entry_size").record(bytes as f64);
 }
 
@@ -52,21 +49,21 @@ pub fn read_index_requested() {
 
 /// Records an applied batch of entries.
 pub fn applied(took: Duration, entries: usize) {
-    histogram!("vault.raft.fsm.applyBatch").record(ms(took));
+    histogram!("vault.raft.fsm.applyBatch").record(millis(took));
     histogram!("vault.raft.fsm.apply").record(entries as f64);
     counter!("vault.raft.fsm.applyBatchNum").increment(entries as u64);
 }
 
 /// Records a created snapshot.
 pub fn snapshot_taken(took: Duration) {
-    histogram!("vault.raft.snapshot.takeSnapshot").record(ms(took));
-    histogram!("vault.raft.fsm.snapshot").record(ms(took));
+    histogram!("vault.raft.snapshot.takeSnapshot").record(millis(took));
+    histogram!("vault.raft.fsm.snapshot").record(millis(took));
 }
 
 /// Records an installed snapshot.
 pub fn restored(took: Duration) {
     counter!("vault.raft.restore").increment(1);
-    histogram!("vault.raft.fsm.restore").record(ms(took));
+    histogram!("vault.raft.fsm.restore").record(millis(took));
 }
 
 /// Metrics of one peer. The handles are stored, because looking them up for each message is too slow.
@@ -93,16 +90,16 @@ impl PeerMetrics {
     /// Records a response to a message with `entries` entries; a message without entries is a heartbeat.
     pub fn answered(&self, took: Duration, entries: usize) {
         if entries == 0 {
-            self.heartbeats.record(ms(took));
+            self.heartbeats.record(millis(took));
         } else {
-            self.appends.record(ms(took));
+            self.appends.record(millis(took));
             self.entries.record(entries as f64);
         }
     }
 
     /// Records a sent snapshot.
     pub fn snapshot_sent(&self, took: Duration) {
-        self.snapshots.record(ms(took));
+        self.snapshots.record(millis(took));
     }
 }
 
@@ -120,13 +117,13 @@ impl AppendMetrics {
     /// Records a response to an append.
     pub fn answered(&self, took: Duration, has_entries: bool) {
         let of = if has_entries { &self.entries } else { &self.heartbeats };
-        of.record(ms(took));
+        of.record(millis(took));
     }
 }
 
 /// Records a response to another message of a leader or candidate.
 pub fn served(call: &'static str, took: Duration) {
-    histogram!(call).record(ms(took));
+    histogram!(call).record(millis(took));
 }
 
 /// Sets the gauges of a leader about its followers. `led` contains the followers of the last call: the gauges of those that are gone become
@@ -135,14 +132,14 @@ pub fn followers(contacts: &PeerContacts, quorum_acked: Option<Duration>, names:
     const APPLIED_INDEX_DELTA: &str = "vault.raft_storage.follower.applied_index_delta";
     const HEARTBEAT: &str = "vault.raft_storage.follower.last_heartbeat_ms";
     if let Some(ago) = quorum_acked {
-        histogram!("vault.raft.leader.lastContact").record(ms(ago));
+        histogram!("vault.raft.leader.lastContact").record(millis(ago));
     }
     let mut now = BTreeSet::new();
     for (id, contact) in &contacts.peers {
         let Some(name) = names.get(id) else { continue };
         let behind = contacts.last.0.saturating_sub(contact.matched.0);
         gauge!(APPLIED_INDEX_DELTA, "peer" => name.clone()).set(behind as f64);
-        gauge!(HEARTBEAT, "peer" => name.clone()).set(contact.answered.map_or(f64::NAN, ms));
+        gauge!(HEARTBEAT, "peer" => name.clone()).set(contact.answered.map_or(f64::NAN, millis));
         now.insert(name.clone());
     }
     for gone in led.difference(&now) {
@@ -167,7 +164,7 @@ pub fn fast_election_started() {
 
 /// Sets the recent round trip of this leader's heartbeats to a majority.
 pub fn reaches_majority(took: Option<Duration>) {
-    gauge!("coffer_raft_majority_round_trip_ms").set(took.map_or(f64::NAN, ms));
+    gauge!("coffer_raft_majority_round_trip_ms").set(took.map_or(f64::NAN, millis));
 }
 
 /// Counts a leadership transfer because of slow connections.
@@ -177,7 +174,7 @@ pub fn slow_leader_detected() {
 
 /// Records an election of this node: the time until there was a leader.
 pub fn elected(took: Duration) {
-    histogram!("vault.raft.candidate.electSelf").record(ms(took));
+    histogram!("vault.raft.candidate.electSelf").record(millis(took));
 }
 
 /// Records a change of this node's Raft role.

@@ -15,6 +15,11 @@ static HANDLE: OnceLock<PrometheusHandle> = OnceLock::new();
 /// How often histograms drop old samples.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(30);
 
+/// Converts a duration to milliseconds, the unit of Vault's summaries.
+pub fn millis(duration: Duration) -> f64 {
+    duration.as_secs_f64() * 1000.0
+}
+
 /// Installs the recorder, once per process; later calls do nothing.
 pub fn install() {
     match PrometheusBuilder::new().install_recorder() {

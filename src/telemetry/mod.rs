@@ -20,5 +20,5 @@ pub use file_system::FileSystemUsage;
 pub use host::host_info;
 pub use log_rate_limit::LogRateLimit;
 pub use logs::{Level, LogOptions, Logs, LogsError, UnknownLogger, log_levels, override_log_level, reset_log_level};
-pub use metrics::{export as export_metrics, format as metrics_format, install as install_metrics};
+pub use metrics::{export as export_metrics, format as metrics_format, install as install_metrics, millis};
 pub use monitor::{LogMonitor, MonitorError};

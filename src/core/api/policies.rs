@@ -130,7 +130,7 @@ fn write(call: &Call<'_>, txn: &mut Txn, rules: Option<String>) -> Result<Reply,
         reply = reply.warn("this policy has no rules: it allows nothing");
     }
     txn.put_json(keys::policy(&call.mount.namespace.id, &name), &StoredPolicy { text });
-    metrics::histogram!("vault.policy.set_policy").record(began.elapsed().as_secs_f64() * 1000.0);
+    metrics::histogram!("vault.policy.set_policy").record(coffer_telemetry::millis(began.elapsed()));
     Ok(if sent == name { reply } else { reply.warn(format!("policy name was converted to {name}")) })
 }
 

@@ -171,7 +171,7 @@ impl Pipeline {
         if let Ok(response) = &mut served {
             self.add_client_index(response);
         }
-        self.durations.record(began.elapsed().as_secs_f64() * 1000.0);
+        self.durations.record(coffer_telemetry::millis(began.elapsed()));
         served
     }
 

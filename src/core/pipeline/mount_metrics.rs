@@ -24,7 +24,7 @@ static LOGINS: LazyLock<Histogram> = LazyLock::new(|| metrics::histogram!("vault
 
 /// Records how long the handler of `target` ran.
 pub(super) fn record_handler(target: &RouteTarget<'_>, operation: Operation, duration: Duration) {
-    let (path, millis) = (target.mounted.mount.path.as_str(), duration.as_secs_f64() * 1000.0);
+    let (path, millis) = (target.mounted.mount.path.as_str(), coffer_telemetry::millis(duration));
     if target.mounted.class == MountClass::Auth && target.route.access == Access::Unauthenticated {
         LOGINS.record(millis);
     }

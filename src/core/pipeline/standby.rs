@@ -73,7 +73,7 @@ impl Pipeline {
         let served = self.read(ctx).await;
         if served.is_some() {
             ::metrics::counter!(SERVED).increment(1);
-            self.durations.record(began.elapsed().as_secs_f64() * 1000.0);
+            self.durations.record(coffer_telemetry::millis(began.elapsed()));
         }
         served
     }

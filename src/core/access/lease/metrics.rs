@@ -2,19 +2,17 @@
 
 use std::time::Instant;
 
-const REVOKE: &str = "vault.expire.revoke";
+use coffer_telemetry::millis;
 
-fn millis_since(began: Instant) -> f64 {
-    began.elapsed().as_secs_f64() * 1000.0
-}
+const REVOKE: &str = "vault.expire.revoke";
 
 /// Records a renewal.
 pub(super) fn renewed(began: Instant) {
-    metrics::histogram!("vault.expire.renew").record(millis_since(began));
+    metrics::histogram!("vault.expire.renew").record(millis(began.elapsed()));
 }
 /// Counts a revoked lease.
 pub(super) fn revoked(began: Instant) {
-    metrics::histogram!(REVOKE).record(millis_since(began));
+    metrics::histogram!(REVOKE).record(millis(began.elapsed()));
     metrics::counter!("coffer_leases_revoked_total").increment(1);
 }
 /// Counts a failed revocation.
@@ -27,6 +25,6 @@ pub(super) fn intent_failed() {
 }
 /// Counts a swept token.
 pub(super) fn swept(began: Instant) {
-    metrics::histogram!(REVOKE).record(millis_since(began));
+    metrics::histogram!(REVOKE).record(millis(began.elapsed()));
     metrics::counter!("coffer_tokens_swept_total").increment(1);
 }

@@ -176,7 +176,7 @@ impl PolicyStore {
                 if let Some(policy) = self.policy(&namespace.id, name)? {
                     policies.push((&namespace.path, name, policy));
                 }
-                metrics::histogram!("vault.policy.get_policy").record(began.elapsed().as_secs_f64() * 1000.0);
+                metrics::histogram!("vault.policy.get_policy").record(coffer_telemetry::millis(began.elapsed()));
             }
         }
         Ok(Acl::compile_namespaces(policies.iter().map(|(namespace, name, policy)| (*namespace, *name, policy.as_ref())), entity))

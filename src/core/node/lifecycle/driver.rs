@@ -183,7 +183,7 @@ impl Lifecycle {
         let now = self.ctx.now();
         let before = std::mem::replace(&mut *self.active_since.lock().expect("no holder of this lock panics"), is_active.then_some(now));
         if let Some(since) = before.filter(|_| !is_active) {
-            metrics::histogram!(super::metrics::LEADERSHIP_LOST).record(now.since(since).as_secs_f64() * 1000.0);
+            metrics::histogram!(super::metrics::LEADERSHIP_LOST).record(coffer_telemetry::millis(now.since(since)));
         }
         {
             let mut nobody_since = self.nobody_since.lock().expect("no holder of this lock panics");

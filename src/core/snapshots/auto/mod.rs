@@ -169,7 +169,7 @@ impl AutoSnapshots {
         let (began, start) = (Instant::now(), self.ctx.now());
         let tried = self.attempt(&name, config, start, &stop).await;
         if !stop.is_cancelled() {
-            metrics::histogram!(DURATION, NAME => name.clone()).record(began.elapsed().as_secs_f64() * 1000.0);
+            metrics::histogram!(DURATION, NAME => name.clone()).record(coffer_telemetry::millis(began.elapsed()));
             self.note(&name, start, tried).await;
         }
         locked(&self.running).remove(&name);
