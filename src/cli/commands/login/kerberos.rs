@@ -5,6 +5,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Map, Value, json};
 
 use super::Attempt;
+use crate::args::switch;
 use crate::call::ApiCall;
 use crate::failure::Failure;
 use coffer_kerberos::KeytabLogin;
@@ -20,10 +21,9 @@ pub(super) fn log_in(attempt: &Attempt<'_>) -> Result<Map<String, Value>, Failur
 fn token(attempt: &Attempt<'_>) -> Result<Secret<Vec<u8>>, String> {
     let required = |name: &str| attempt.text(name).filter(|value| !value.is_empty()).ok_or_else(|| format!("{name:?} is required"));
     let read = |name: &str| required(name).and_then(|path| std::fs::read(path).map_err(|error| format!("{name}: {path}: {error}")));
-    let flag = |name: &str| match attempt.text(name).unwrap_or_default().to_ascii_lowercase().as_str() {
-        "1" | "t" | "true" => Ok(true),
-        "" | "0" | "f" | "false" => Ok(false),
-        _ => Err(format!("{name} must be \"true\" or \"false\"")),
+    let flag = |name: &str| match attempt.text(name).unwrap_or_default() {
+        "" => Ok(false),
+        text => switch(&text.to_ascii_lowercase()).ok_or_else(|| format!("{name} must be \"true\" or \"false\"")),
     };
     // FAST is never negotiated.
     flag("disable_fast_negotiation")?;
