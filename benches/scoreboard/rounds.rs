@@ -48,7 +48,7 @@ pub fn slowly(
     in_rounds(stage, systems, 1, turn)
 }
 
-/// Runs `turn` once for each of `systems`, for runs that take an hour. The results count even if the machine's performance changed, and
+/// Runs `turn` once for each of `systems`, for runs that are too long to repeat. The results count even if the machine's performance changed, and
 /// the notes report the change.
 ///
 /// # Errors

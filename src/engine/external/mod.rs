@@ -106,7 +106,7 @@ pub trait Connector: Send + Sync + 'static {
     /// Opens a UDP socket that sends to `host` and receives only from it.
     ///
     /// # Errors
-    /// If there is no such host.
+    /// If `host` does not resolve.
     async fn connect_udp(&self, host: &str, port: u16) -> Result<UdpSocket, ExternalError> {
         Err(ExternalError::new(format!("{host}:{port}: there is no UDP here")))
     }

@@ -89,12 +89,12 @@ pub(super) fn family(family: Family, options: &RocksOptions, cache: &Cache, stag
         rocks.set_memtable_prefix_bloom_ratio(0.05);
         rocks.set_memtable_whole_key_filtering(true);
     }
-    // Flushes are small, so more of them are compacted at once: this halves the bytes that compactions rewrite in the next level.
+    // Flushes are small, so more of them are compacted at once: each compaction rewrites the overlapping files of the next level.
     rocks.set_level_zero_file_num_compaction_trigger(8);
     rocks.set_level_zero_slowdown_writes_trigger(32);
     rocks.set_level_zero_stop_writes_trigger(48);
     if family == Family::PageIndex {
-        // Its keys are random, and read by page only. A hash table finds a page with one cache miss, a skip list with ten.
+        // Its keys are random, and read by page only. A hash table finds a page with fewer cache misses than a skip list.
         rocks.set_prefix_extractor(SliceTransform::create_fixed_prefix(PAGE_KEY_BYTES));
         rocks.set_memtable_factory(MemtableFactory::HashLinkList { bucket_count: PAGES });
     }
