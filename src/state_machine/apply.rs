@@ -111,6 +111,8 @@ pub struct RowWrite {
     pub value: Option<Ciphertext>,
     /// Whether the row existed before. Always false for a node's own rows: no page covers them, so they are not read.
     pub existed: bool,
+    /// The page of the Merkle tree that covers the row; `None` for a node's own rows.
+    pub page: Option<PageId>,
 }
 
 /// The changes by one entry. Stored in one atomic write, with the entry's index.
@@ -425,8 +427,9 @@ impl<'v, V: StateReader> Change<'v, V> {
         for op in ops {
             let key = op.key();
             let mut existed = false;
-            if key.scope != Scope::Node {
-                let id = (key.scope, page_of(&key.path));
+            let page = (key.scope != Scope::Node).then(|| page_of(&key.path));
+            if let Some(page) = page {
+                let id = (key.scope, page);
                 let before = self.value_before(key)?;
                 let mut page = self.page(id);
                 if let Some(value) = before {
@@ -439,7 +442,7 @@ impl<'v, V: StateReader> Change<'v, V> {
                 self.applied.pages.insert(id, page);
             }
             self.written.insert(key.clone(), op.value().cloned());
-            self.applied.rows.push(RowWrite { key: key.clone(), value: op.value().cloned(), existed });
+            self.applied.rows.push(RowWrite { key: key.clone(), value: op.value().cloned(), existed, page });
         }
         Ok(())
     }

@@ -26,23 +26,24 @@ pub struct PageSum(pub [u8; 32]);
 impl PageSum {
     /// Adds a row.
     pub fn add(&mut self, item: [u8; 32]) {
-        let mut carry = 0;
-        for (sum, byte) in self.0.iter_mut().zip(item) {
-            let total = u16::from(*sum) + u16::from(byte) + carry;
-            *sum = total.to_le_bytes()[0];
-            carry = total >> 8;
-        }
+        let ([low, high], [item_low, item_high]) = (halves(self.0), halves(item));
+        let (low, carry) = low.overflowing_add(item_low);
+        self.set(low, high.wrapping_add(item_high).wrapping_add(carry.into()));
     }
     /// Removes a row.
     pub fn subtract(&mut self, item: [u8; 32]) {
-        let mut borrow = 0;
-        for (sum, byte) in self.0.iter_mut().zip(item) {
-            let taken = u16::from(byte) + borrow;
-            let (low, under) = u16::from(*sum).overflowing_sub(taken);
-            *sum = low.to_le_bytes()[0];
-            borrow = u16::from(under);
-        }
+        let ([low, high], [item_low, item_high]) = (halves(self.0), halves(item));
+        let (low, borrow) = low.overflowing_sub(item_low);
+        self.set(low, high.wrapping_sub(item_high).wrapping_sub(borrow.into()));
     }
+    fn set(&mut self, low: u128, high: u128) {
+        self.0.copy_from_slice([low.to_le_bytes(), high.to_le_bytes()].as_flattened());
+    }
+}
+
+/// Splits a little-endian number into its low and its high half.
+fn halves(number: [u8; 32]) -> [u128; 2] {
+    std::array::from_fn(|half| u128::from_le_bytes(number.as_chunks().0[half]))
 }
 
 /// The page that covers the row at `path`.
@@ -86,6 +87,19 @@ mod tests {
         assert_eq!(forward, backward);
         rows.iter().for_each(|row| forward.subtract(*row));
         assert_eq!(forward, PageSum::default());
+    }
+
+    #[test]
+    fn sums_are_little_endian_and_wrap_around() {
+        let number = |bytes: &[u8]| std::array::from_fn(|at| bytes.get(at).copied().unwrap_or(0));
+        for len in [1, 8, 16, 17, 32] {
+            let (before, after) = (number(&vec![0xFF; len]), number(&[vec![0; len], vec![1]].concat()));
+            let mut sum = PageSum(before);
+            sum.add(number(&[1]));
+            assert_eq!(sum.0, after);
+            sum.subtract(number(&[1]));
+            assert_eq!(sum.0, before);
+        }
     }
 
     #[test]

@@ -97,13 +97,6 @@ pub trait StateStore: Send + Sync + 'static {
     /// # Errors
     /// If the store cannot be read.
     fn get(&self, key: &RowKey) -> Result<Option<StoredRow>, StorageError>;
-    /// [`StateStore::get`] for the committing thread only: adds the row to the row cache.
-    ///
-    /// # Errors
-    /// As [`StateStore::get`].
-    fn newest(&self, key: &RowKey) -> Result<Option<StoredRow>, StorageError> {
-        self.get(key)
-    }
     /// Returns the current role in performance replication.
     fn role(&self) -> ReplicationRole;
     /// Returns the current role in disaster recovery replication.
@@ -218,7 +211,7 @@ impl StateReader for StoreStateReader<'_> {
         self.0.key_uses()
     }
     fn stored(&self, key: &RowKey) -> Result<Option<StoredRow>, StorageError> {
-        self.0.newest(key)
+        self.0.get(key)
     }
     fn page(&self, scope: Scope, page: PageId) -> PageSum {
         self.0.page(scope, page)

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use rocksdb::WriteBatch;
 
-use super::families::{END, Family, encode_position, encode_record, index_key, meta_key, wal_key, wal_keys};
+use super::families::{END, Family, encode_index_key, encode_position, encode_record, encode_row, meta_key, wal_key, wal_keys};
 use super::pages::{PageChanges, TreeRow};
 use super::records::RetainedRecords;
 use super::version::{DR_ROLE, KEY_USES, POSITIONS, ROLE, StateVersion, positions_out};
 use crate::{CommitMetadata, WalRetention};
-use coffer_state_machine::{AppliedEntry, ApplyOutcome, RowWrite, WalLog, encode_role, page_of};
-use coffer_types::{Position, Revision, Scope, WalIndex};
+use coffer_state_machine::{AppliedEntry, ApplyOutcome, RowWrite, WalLog, encode_role};
+use coffer_types::{Position, Revision, WalIndex};
 
 /// Estimated overhead of a row in a batch: keys of two families, lengths, the sum of the page.
 const ROW_OVERHEAD: usize = 300;
@@ -31,6 +31,8 @@ pub(super) struct CommitBuilder {
     pages: PageChanges,
     /// Rows of the DR log. Written together, because RocksDB inserts consecutive keys without a search.
     dr_rows: Vec<(WalIndex, Vec<u8>)>,
+    /// Reused to encode rows and keys.
+    buffer: Vec<u8>,
 }
 
 impl CommitBuilder {
@@ -38,7 +40,9 @@ impl CommitBuilder {
     pub(super) fn on(now: &StateVersion, applied: &[AppliedEntry]) -> Self {
         let batch = WriteBatch::with_capacity_bytes(estimate_batch_bytes(applied));
         let pages = PageChanges::with_capacity(applied.iter().map(|applied| applied.pages.len()).sum());
-        Self { batch, next: now.clone(), pages, dr_rows: Vec::new() }
+        let next = StateVersion { commit: now.commit + 1, ..now.clone() };
+        next.database.row_cache.begin_commit(next.commit);
+        Self { batch, next, pages, dr_rows: Vec::new(), buffer: Vec::new() }
     }
 
     /// Returns the batch, and the version that results from it.
@@ -58,7 +62,6 @@ impl CommitBuilder {
 
     /// Adds the effects of an entry.
     pub(super) fn add(&mut self, applied: &AppliedEntry) {
-        self.next.at = Revision(applied.at.0);
         if !matches!(applied.outcome, ApplyOutcome::Committed(_)) {
             return;
         }
@@ -66,7 +69,7 @@ impl CommitBuilder {
             self.wipe();
         }
         for row in &applied.rows {
-            self.row(row, self.next.at);
+            self.row(row, Revision(applied.at.0));
         }
         for ((scope, page), sum) in &applied.pages {
             self.pages.push(*scope, *page, *sum);
@@ -154,7 +157,7 @@ impl CommitBuilder {
     }
 
     fn wipe(&mut self) {
-        self.next.database.recent.clear();
+        self.next.database.row_cache.clear();
         for family in [Family::Shared, Family::Local, Family::Tree, Family::PageIndex] {
             self.delete_range(family, [], END);
         }
@@ -177,23 +180,26 @@ impl CommitBuilder {
 
     /// Writes a row. The page index changes when a row is created or deleted, not when its value changes.
     fn row(&mut self, row: &RowWrite, at: Revision) {
+        let Self { batch, next: StateVersion { database, commit, .. }, buffer, .. } = self;
         let (scope, path) = (row.key.scope, &*row.key.path);
-        let index = (scope != Scope::Node && row.existed != row.value.is_some()).then(|| index_key(scope, page_of(path), path));
+        let family = Family::of(scope).handle(&database.db);
         match &row.value {
             Some(value) => {
-                let bytes = self.next.database.recent.written(&row.key, at, value);
-                self.put(Family::of(scope), path, bytes);
-                if let Some(index) = index {
-                    self.put(Family::PageIndex, index, []);
-                }
+                database.row_cache.update(&row.key, at, value, *commit);
+                buffer.clear();
+                encode_row(buffer, at, value);
+                batch.put_cf(family, path, &buffer);
             }
             None => {
-                self.next.database.recent.removed(&row.key, at);
-                self.delete(Family::of(scope), path);
-                if let Some(index) = index {
-                    self.delete(Family::PageIndex, index);
-                }
+                database.row_cache.remove(&row.key);
+                batch.delete_cf(family, path);
             }
+        }
+        if let Some(page) = row.page.filter(|_| row.existed != row.value.is_some()) {
+            let index = Family::PageIndex.handle(&database.db);
+            buffer.clear();
+            encode_index_key(buffer, scope, page, path);
+            if row.existed { batch.delete_cf(index, &buffer) } else { batch.put_cf(index, &buffer, []) }
         }
     }
 

@@ -21,7 +21,7 @@ use super::options;
 use super::row_cache::RowCache;
 use crate::StorageError;
 use coffer_state_machine::{PageId, StoredRow, WalLog};
-use coffer_types::{HistoryHash, Position, Revision, RowKey, Scope, WalIndex};
+use coffer_types::{HistoryHash, Position, Revision, Scope, WalIndex};
 
 /// Greater than every key of every family.
 pub(super) const END: [u8; 9] = [0xFF; 9];
@@ -82,16 +82,14 @@ pub(super) fn open(folder: StateFolder, options: &RocksOptions) -> Result<Shared
     let db = DB::open_cf_descriptors(&options::database(options), folder.path(), families);
     let db = db.map_err(StorageError::rocks("open the state database"))?;
     folder.make_current()?;
-    Ok(Arc::new(Database { db, folder, recent: RowCache::with_room_for(options.recent_bytes) }))
+    Ok(Arc::new(Database { db, folder, row_cache: RowCache::with_capacity_bytes(options.row_cache_bytes) }))
 }
 
-/// Encodes a row.
-pub(super) fn encode_row(revision: Revision, ciphertext: &[u8]) -> Vec<u8> {
-    let mut row = Vec::with_capacity(9 + ciphertext.len());
-    row.push(ROW_VERSION);
-    row.extend_from_slice(&revision.0.to_be_bytes());
-    row.extend_from_slice(ciphertext);
-    row
+/// Appends an encoded row to `out`.
+pub(super) fn encode_row(out: &mut Vec<u8>, revision: Revision, ciphertext: &[u8]) {
+    out.push(ROW_VERSION);
+    out.extend_from_slice(&revision.0.to_be_bytes());
+    out.extend_from_slice(ciphertext);
 }
 
 /// Decodes a row of [`encode_row`].
@@ -115,9 +113,10 @@ pub(super) fn page_key(scope: Scope, page: PageId) -> [u8; PAGE_KEY_BYTES] {
     [scope as u8, high, low]
 }
 
-/// Returns the key in the page index for the row at `path`.
-pub(super) fn index_key(scope: Scope, page: PageId, path: &str) -> Vec<u8> {
-    [&page_key(scope, page), path.as_bytes()].concat()
+/// Appends the key in the page index for the row at `path` to `out`.
+pub(super) fn encode_index_key(out: &mut Vec<u8>, scope: Scope, page: PageId, path: &str) {
+    out.extend_from_slice(&page_key(scope, page));
+    out.extend_from_slice(path.as_bytes());
 }
 
 /// Encodes a WAL record.
@@ -221,25 +220,12 @@ pub(super) struct Database {
     // Declared first, so that the files are closed before the folder is removed.
     pub(super) db: DB,
     pub(super) folder: StateFolder,
-    pub(super) recent: RowCache,
+    pub(super) row_cache: RowCache,
 }
 
 impl Database {
     pub(super) fn get(&self, family: Family, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, StorageError> {
         self.db.get_cf(family.handle(&self.db), key).map_err(StorageError::rocks("read the state database"))
-    }
-
-    /// Returns the newest row at `key` and caches it. For the committing thread only.
-    pub(super) fn newest_row(&self, key: &RowKey) -> Result<Option<StoredRow>, StorageError> {
-        if let Some(cached) = self.recent.get(key, Revision(u64::MAX))? {
-            return Ok(cached);
-        }
-        let row = self.db.get_pinned_cf(Family::of(key.scope).handle(&self.db), key.path.as_bytes());
-        let Some(row) = row.map_err(StorageError::rocks("read the state database"))? else { return Ok(None) };
-        let row = Bytes::copy_from_slice(&row);
-        let stored = decode_row(row.clone())?;
-        self.recent.read(key, stored.revision, row);
-        Ok(Some(stored))
     }
 }
 

@@ -74,7 +74,9 @@ impl RocksStore {
     /// Writes a batch, and then publishes the version that results from it.
     fn write(&self, _: &MutexGuard<'_, ()>, gathered: CommitBuilder) -> Result<(), StorageError> {
         let (batch, next) = gathered.finish();
-        next.database.db.write_without_wal(batch).map_err(StorageError::rocks("write the state database"))?;
+        let written = next.database.db.write_without_wal(batch);
+        // The cache has the rows of the batch already.
+        written.inspect_err(|_| next.database.row_cache.clear()).map_err(StorageError::rocks("write the state database"))?;
         self.now.store(Arc::new(RocksReader::new(next)));
         Ok(())
     }
@@ -86,9 +88,6 @@ impl StateStore for RocksStore {
     }
     fn get(&self, key: &RowKey) -> Result<Option<StoredRow>, StorageError> {
         self.now().get(key)
-    }
-    fn newest(&self, key: &RowKey) -> Result<Option<StoredRow>, StorageError> {
-        self.now().at.database.newest_row(key)
     }
     fn role(&self) -> ReplicationRole {
         self.now().at.role.clone()
@@ -150,7 +149,7 @@ impl StateStore for RocksStore {
     }
     fn empty(&self, folder: &Path) -> Result<Box<dyn StateStore>, StorageError> {
         // Written once and not read: it needs no memory for that.
-        let options = RocksOptions { folder: folder.to_owned(), cache_bytes: 8 << 20, recent_bytes: 1 << 20, ..self.options.clone() };
+        let options = RocksOptions { folder: folder.to_owned(), cache_bytes: 8 << 20, row_cache_bytes: 1 << 20, ..self.options.clone() };
         Ok(Box::new(Self::open(options)?))
     }
     fn checkpoint(&self, into: &Path) -> Result<(), StorageError> {
@@ -178,20 +177,19 @@ impl StateStore for RocksStore {
 mod tests {
     use super::*;
     use crate::contract::LoggedStore;
-    use coffer_types::Revision;
 
-    /// Only the thread that commits knows that no newer row is on its way: see `recent`.
     #[test]
-    fn only_the_committing_thread_caches_rows() {
+    fn a_read_of_an_older_view_does_not_cache_its_row() {
         let folder = tempfile::tempdir().unwrap();
         let store = RocksStore::open(RocksOptions::new(folder.path().join("state"))).unwrap();
-        let key = RowKey::shared("m/a");
-        LoggedStore::new(&store).put(key.clone(), "old");
-        let database = store.now().at.database.clone();
-        database.recent.clear();
-        assert!(store.get(&key).unwrap().is_some());
-        assert!(database.recent.get(&key, Revision(u64::MAX)).unwrap().is_none());
-        store.newest(&key).unwrap();
-        assert!(database.recent.get(&key, Revision(u64::MAX)).unwrap().is_some());
+        let (key, mut log) = (RowKey::node("a"), LoggedStore::new(&store));
+        let value = |view: &dyn ReadView| view.get(&key).unwrap().unwrap().value;
+        let cached = || store.now().at.database.row_cache.get(&key, store.now().at.commit).map(|row| row.value);
+        log.put(key.clone(), "old");
+        let older = store.reader();
+        log.put(key.clone(), "new");
+        assert_eq!((value(&*older), cached()), ("old".into(), None));
+        assert_eq!((value(&*store.reader()), cached()), ("new".into(), Some("new".into())));
+        assert_eq!(value(&*older), "old");
     }
 }

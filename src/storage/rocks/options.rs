@@ -17,7 +17,7 @@ pub struct RocksOptions {
     /// Size of the block cache, in bytes.
     pub cache_bytes: usize,
     /// Size of the row cache, in bytes.
-    pub recent_bytes: usize,
+    pub row_cache_bytes: usize,
     /// Limit of unflushed rows in memory, in bytes. After a crash, about this much is replayed from the Raft log.
     pub unflushed_bytes_max: usize,
     /// Threads for flushes and compactions.
@@ -30,7 +30,7 @@ impl RocksOptions {
         Self {
             folder: folder.into(),
             cache_bytes: 256 * 1024 * 1024,
-            recent_bytes: 32 * 1024 * 1024,
+            row_cache_bytes: 32 * 1024 * 1024,
             unflushed_bytes_max: 64 * 1024 * 1024,
             background_jobs: 2,
         }

@@ -75,12 +75,14 @@ fn successor(prefix: &[u8]) -> Option<Vec<u8>> {
 
 impl ReadView for RocksReader {
     fn get(&self, key: &RowKey) -> Result<Option<StoredRow>, StorageError> {
-        if let Some(cached) = self.at.database.recent.get(key, self.at.at)? {
-            return Ok(cached);
+        let cache = &self.at.database.row_cache;
+        if let Some(cached) = cache.get(key, self.at.commit) {
+            return Ok(Some(cached));
         }
         let handle = Family::of(key.scope).handle(&self.at.database.db);
         let row = self.held.borrow_dependent().get_pinned_cf(handle, key.path.as_bytes()).map_err(StorageError::rocks(READ))?;
-        row.map(|row| decode_row(Bytes::copy_from_slice(&row))).transpose()
+        let row = row.map(|row| decode_row(Bytes::copy_from_slice(&row))).transpose()?;
+        Ok(row.inspect(|row| cache.add(key, row, self.at.commit)))
     }
 
     fn list(&self, under: &KeyPrefix, after: Option<&str>, limit: usize) -> Result<Vec<Arc<str>>, StorageError> {

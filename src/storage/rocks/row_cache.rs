@@ -1,16 +1,17 @@
-//! Row cache: keeps recently written rows in memory, because they are usually read again soon, by the next request and by the preconditions
-//! of the next entry.
+//! Row cache: keeps the newest values of rows that were read. A write updates a cached row and adds none, because many rows, such as
+//! indexes and old versions, are not read for a long time.
 //!
-//! Only the committing thread adds rows, before it publishes their version. So a cached row that is not newer than a read view is the row
-//! of that read view. If the row is newer or not cached, the reader uses the RocksDB snapshot.
+//! Commits are numbered. A commit announces its number before it updates the cache, and from then on, read views of earlier commits add no
+//! rows. So a cached row is the newest one, and is valid for all read views since the commit at which it was cached.
+
+use std::sync::RwLock;
 
 use bytes::Bytes;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
-use super::families::{decode_row, encode_row};
-use crate::StorageError;
-use coffer_state_machine::{Ciphertext, StoredRow};
+use super::UNPOISONED;
+use coffer_state_machine::StoredRow;
 use coffer_types::{Revision, RowKey};
 
 /// Largest cached row: larger ones would evict many small ones.
@@ -20,65 +21,71 @@ const ROW_OVERHEAD: usize = 160;
 /// Typical row size, to estimate the capacity.
 const ROW_BYTES_TYPICAL: usize = 512;
 
-/// Row cache of a database.
-pub(super) struct RowCache(Cache<RowKey, CachedRow, Bytewise>);
+/// Number of commits since the database was opened.
+pub(super) type CommitNumber = u64;
 
-/// A cached row, or a deletion.
+/// Row cache of a database.
+pub(super) struct RowCache {
+    rows: Cache<RowKey, CachedRow, Bytewise>,
+    /// The last commit that has begun.
+    newest: RwLock<CommitNumber>,
+}
+
 #[derive(Clone)]
-pub(super) struct CachedRow {
-    revision: Revision,
-    /// Encoded row.
-    bytes: Option<Bytes>,
+struct CachedRow {
+    since: CommitNumber,
+    row: StoredRow,
 }
 
 #[derive(Clone)]
 struct Bytewise;
 
 impl Weighter<RowKey, CachedRow> for Bytewise {
-    fn weight(&self, key: &RowKey, row: &CachedRow) -> u64 {
-        (key.path.len() + row.bytes.as_ref().map_or(0, Bytes::len) + ROW_OVERHEAD) as u64
+    fn weight(&self, key: &RowKey, cached: &CachedRow) -> u64 {
+        (key.path.len() + cached.row.value.len() + ROW_OVERHEAD) as u64
     }
 }
 
 impl RowCache {
-    pub(super) fn with_room_for(bytes: usize) -> Self {
-        Self(Cache::with_weighter(bytes / ROW_BYTES_TYPICAL, bytes as u64, Bytewise))
+    pub(super) fn with_capacity_bytes(bytes: usize) -> Self {
+        Self { rows: Cache::with_weighter(bytes / ROW_BYTES_TYPICAL, bytes as u64, Bytewise), newest: RwLock::new(0) }
     }
 
-    /// Returns the row at `key` in a read view at revision `upto`; `Some(None)` if the row was deleted.
-    pub(super) fn get(&self, key: &RowKey, upto: Revision) -> Result<Option<Option<StoredRow>>, StorageError> {
-        let Some(row) = self.0.get(key).filter(|row| row.revision <= upto) else { return Ok(None) };
-        row.bytes.map(decode_row).transpose().map(Some)
+    /// Returns the row at `key` in the read view of commit `view`, if it is cached.
+    pub(super) fn get(&self, key: &RowKey, view: CommitNumber) -> Option<StoredRow> {
+        self.rows.get(key).filter(|cached| cached.since <= view).map(|cached| cached.row)
     }
 
-    /// Adds a written row. Returns the encoded row.
-    pub(super) fn written(&self, key: &RowKey, revision: Revision, value: &Ciphertext) -> Bytes {
-        let bytes = Bytes::from(encode_row(revision, value));
-        self.keep(key, revision, Some(bytes.clone()));
-        bytes
-    }
-
-    /// Records a deletion.
-    pub(super) fn removed(&self, key: &RowKey, revision: Revision) {
-        self.keep(key, revision, None);
-    }
-
-    /// Adds the newest row at `key`, which the committing thread has read.
-    pub(super) fn read(&self, key: &RowKey, revision: Revision, bytes: Bytes) {
-        self.keep(key, revision, Some(bytes));
-    }
-
-    /// Removes all rows.
-    pub(super) fn clear(&self) {
-        self.0.clear();
-    }
-
-    fn keep(&self, key: &RowKey, revision: Revision, bytes: Option<Bytes>) {
-        if bytes.as_ref().is_some_and(|bytes| bytes.len() > ROW_BYTES_MAX) {
-            self.0.remove(key);
-        } else {
-            self.0.insert(key.clone(), CachedRow { revision, bytes });
+    /// Adds a row of the read view of commit `view`, unless a later commit has begun.
+    pub(super) fn add(&self, key: &RowKey, row: &StoredRow, view: CommitNumber) {
+        let newest = self.newest.read().expect(UNPOISONED);
+        if *newest == view && row.value.len() <= ROW_BYTES_MAX {
+            self.rows.insert(key.clone(), CachedRow { since: view, row: row.clone() });
         }
+    }
+
+    /// Announces a commit. Precedes its calls of [`Self::update`], [`Self::remove`] and [`Self::clear`].
+    pub(super) fn begin_commit(&self, commit: CommitNumber) {
+        *self.newest.write().expect(UNPOISONED) = commit;
+    }
+
+    /// Replaces the row at `key` if it is cached.
+    pub(super) fn update(&self, key: &RowKey, revision: Revision, value: &[u8], commit: CommitNumber) {
+        if value.len() > ROW_BYTES_MAX {
+            self.remove(key);
+        } else if self.rows.contains_key(key) {
+            // A copy, because the value shares the buffer of a complete Raft message.
+            let row = StoredRow { revision, value: Bytes::copy_from_slice(value) };
+            self.rows.insert(key.clone(), CachedRow { since: commit, row });
+        }
+    }
+
+    pub(super) fn remove(&self, key: &RowKey) {
+        self.rows.remove(key);
+    }
+
+    pub(super) fn clear(&self) {
+        self.rows.clear();
     }
 }
 
@@ -86,45 +93,47 @@ impl RowCache {
 mod tests {
     use super::*;
 
-    const LATEST: Revision = Revision(u64::MAX);
+    fn row(revision: u64, len: usize) -> StoredRow {
+        StoredRow { revision: Revision(revision), value: vec![1; len].into() }
+    }
 
-    fn value_at(recent: &RowCache, key: &RowKey, upto: Revision) -> Option<Option<Bytes>> {
-        recent.get(key, upto).unwrap().map(|row| row.map(|row| row.value))
+    fn write(cache: &RowCache, key: &RowKey, row: &StoredRow, commit: CommitNumber) {
+        cache.begin_commit(commit);
+        cache.update(key, row.revision, &row.value, commit);
     }
 
     #[test]
-    fn get_ignores_rows_newer_than_the_read_view() {
-        let (recent, key) = (RowCache::with_room_for(1 << 20), RowKey::local("a"));
-        assert_eq!(value_at(&recent, &key, LATEST), None);
-        recent.written(&key, Revision(5), &Bytes::from_static(b"five"));
-        assert_eq!(value_at(&recent, &key, Revision(4)), None);
-        assert_eq!(value_at(&recent, &key, Revision(5)), Some(Some(Bytes::from_static(b"five"))));
-        recent.removed(&key, Revision(7));
-        assert_eq!(value_at(&recent, &key, Revision(6)), None);
-        assert_eq!(value_at(&recent, &key, Revision(7)), Some(None));
-        recent.clear();
-        assert_eq!(value_at(&recent, &key, LATEST), None);
+    fn a_write_updates_a_cached_row_for_later_read_views_only() {
+        let (cache, key) = (RowCache::with_capacity_bytes(1 << 20), RowKey::local("a"));
+        write(&cache, &key, &row(10, 1), 1);
+        assert_eq!(cache.get(&key, 1), None, "the row was never read");
+        cache.add(&key, &row(10, 1), 1);
+        assert_eq!([0, 1].map(|view| cache.get(&key, view)), [None, Some(row(10, 1))]);
+        write(&cache, &key, &row(20, 2), 2);
+        assert_eq!([1, 2].map(|view| cache.get(&key, view)), [None, Some(row(20, 2))]);
     }
 
     #[test]
-    fn a_large_row_evicts_its_older_version() {
-        let (recent, key) = (RowCache::with_room_for(1 << 20), RowKey::local("a"));
-        recent.written(&key, Revision(1), &Bytes::from_static(b"small"));
-        recent.written(&key, Revision(2), &Bytes::from(vec![0; ROW_BYTES_MAX]));
-        assert_eq!(value_at(&recent, &key, LATEST), None);
+    fn a_read_view_adds_no_row_once_a_later_commit_has_begun() {
+        let (cache, key) = (RowCache::with_capacity_bytes(1 << 20), RowKey::local("a"));
+        write(&cache, &key, &row(20, 2), 1);
+        cache.add(&key, &row(10, 1), 0);
+        assert_eq!(cache.get(&key, 1), None);
+    }
+
+    #[test]
+    fn a_large_row_evicts_its_older_version_and_is_not_cached() {
+        let (cache, key, large) = (RowCache::with_capacity_bytes(1 << 20), RowKey::local("a"), row(2, ROW_BYTES_MAX + 1));
+        cache.add(&key, &row(1, 1), 0);
+        write(&cache, &key, &large, 1);
+        cache.add(&key, &large, 1);
+        assert_eq!(cache.get(&key, 1), None);
     }
 
     #[test]
     fn the_cache_stays_within_its_limit() {
-        let (recent, room) = (RowCache::with_room_for(1 << 20), 1 << 20);
-        for number in 0..20_000 {
-            let key = RowKey::local(format!("a/{number}"));
-            recent.written(&key, Revision(number), &Bytes::from(vec![1; 200]));
-            // A row may be dropped at any time, but it is never another one.
-            if let Some(row) = recent.get(&key, LATEST).unwrap() {
-                assert_eq!(row.unwrap().revision, Revision(number));
-            }
-        }
-        assert!(recent.0.weight() <= room, "{} bytes", recent.0.weight());
+        let cache = RowCache::with_capacity_bytes(1 << 20);
+        (0..20_000).for_each(|number| cache.add(&RowKey::local(format!("a/{number}")), &row(number, 200), 0));
+        assert!((1 << 19..=1 << 20).contains(&cache.rows.weight()), "{} bytes", cache.rows.weight());
     }
 }

@@ -3,16 +3,16 @@
 use super::families::{self, Family, Shared, decode_path};
 use super::pages::Trees;
 use super::records::RetainedRecords;
+use super::row_cache::CommitNumber;
 use crate::StorageError;
 use coffer_state_machine::{KeyUses, ReplicationRole, WalLog, WalPositions, decode_role};
-use coffer_types::{HistoryHash, Position, Revision, Timestamp, WalIndex};
+use coffer_types::{HistoryHash, Position, Timestamp, WalIndex};
 
 /// The state in memory after a commit.
 #[derive(Clone)]
 pub(super) struct StateVersion {
     pub(super) database: Shared,
-    /// Revision of the last commit; zero before the first one since the database was opened.
-    pub(super) at: Revision,
+    pub(super) commit: CommitNumber,
     pub(super) trees: Trees,
     pub(super) positions: WalPositions,
     pub(super) key_uses: KeyUses,
@@ -49,7 +49,7 @@ impl StateVersion {
         let shared_records = RetainedRecords::load(&database, WalLog::Performance)?;
         let dr_records = RetainedRecords::load(&database, WalLog::Dr)?;
         let trees = Trees::load(&database)?;
-        Ok(Self { database, at: Revision(0), trees, positions, key_uses, role, dr_role, shared_records, dr_records })
+        Ok(Self { database, commit: 0, trees, positions, key_uses, role, dr_role, shared_records, dr_records })
     }
 
     /// Returns the retained records of `log`.
