@@ -122,20 +122,22 @@ fn last_older_than(store: &dyn StateStore, log: WalLog, (first, last): (u64, u64
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_state_machine::{Batch, Command, Op, StateOverlay};
+    use coffer_state_machine::{Batch, Command, Op, ReplicationRole, StateOverlay};
     use coffer_storage::{MemStore, StoreStateReader};
-    use coffer_types::{Index, RowKey, Timestamp};
+    use coffer_types::{Generation, Index, RowKey, SetId, Timestamp};
 
     /// A store with ten records of one row each, one second apart.
     fn store() -> MemStore {
         let store = MemStore::new();
+        let view = StoreStateReader(&store);
+        let mut stage = StateOverlay::new(&view);
+        let role = ReplicationRole::Primary { set: SetId::new("set"), generation: Generation(1), fenced_by: None };
+        stage.apply(Index(1), &Command::SetRole { role, batch: Batch::default() }).unwrap();
         for n in 1..=10 {
             let op = Op::Put { key: RowKey::shared("a"), value: vec![0; 100].into() };
-            let view = StoreStateReader(&store);
-            let mut stage = StateOverlay::new(&view);
-            stage.apply(Index(n), &Command::Write(Batch { ops: vec![op], at: Timestamp(n * 1000), ..Batch::default() })).unwrap();
-            store.commit(&stage.into_applied(), &Vec::new()).unwrap();
+            stage.apply(Index(1 + n), &Command::Write(Batch { ops: vec![op], at: Timestamp(n * 1000), ..Batch::default() })).unwrap();
         }
+        store.commit(&stage.into_applied(), &Vec::new()).unwrap();
         store
     }
 

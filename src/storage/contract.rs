@@ -10,8 +10,8 @@ use proptest::prelude::*;
 use super::{MemStore, ReadView, RocksOptions, RocksStore, StateStore, StoreStateReader, restore};
 use coffer_snapshot::{SnapshotMetadata as SnapshotMeta, SnapshotRow, Writer};
 use coffer_state_machine::{
-    ApplyOutcome, Batch, Command, KeyTerm, KeyUse, Op, PageSum, ReplicationRole, Restore, StateOverlay, StoredRow, WalLog, apply,
-    item_hash, page_of,
+    ApplyOutcome, Batch, Command, DrCommand, KeyTerm, KeyUse, Op, PageSum, ReplicationRole, Restore, StateOverlay, StoredRow, WalLog,
+    apply, item_hash, page_of,
 };
 use coffer_types::{Generation, Index, KeyPrefix, Position, Revision, RowKey, Scope, SetId, Timestamp, WalIndex};
 
@@ -24,6 +24,12 @@ pub(super) struct LoggedStore<'s> {
 impl<'s> LoggedStore<'s> {
     pub(super) fn new(store: &'s dyn StateStore) -> Self {
         Self { store, at: 0 }
+    }
+    /// Makes the cluster a primary, so that its records are retained.
+    fn primary(store: &'s dyn StateStore) -> Self {
+        let mut driven = Self::new(store);
+        driven.run(Command::SetRole { role: primary(), batch: Batch::default() });
+        driven
     }
     fn run_all(&mut self, commands: &[Command]) -> Vec<ApplyOutcome> {
         let view = StoreStateReader(self.store);
@@ -55,6 +61,9 @@ fn delete(key: RowKey) -> Op {
 }
 fn write(ops: Vec<Op>) -> Command {
     Command::Write(Batch { ops, at: Timestamp(7), ..Batch::default() })
+}
+fn primary() -> ReplicationRole {
+    ReplicationRole::Primary { set: SetId::new("set"), generation: Generation(1), fenced_by: None }
 }
 fn secondary(filling: bool) -> ReplicationRole {
     ReplicationRole::Secondary { set: SetId::new("set"), generation: Generation(1), filling, mixed: false }
@@ -256,8 +265,28 @@ fn uses_of_keys_are_counted(store: &dyn StateStore) {
     assert_eq!([1, 2].map(|term| store.key_uses().of(KeyTerm(term))), [0, 7]);
 }
 
-fn records_follow_each_other_until_they_are_trimmed(store: &dyn StateStore) {
+fn records_are_retained_only_with_replication(store: &dyn StateStore) {
     let mut driven = LoggedStore::new(store);
+    let set_role = |role| Command::SetRole { role, batch: Batch::default() };
+    let set_dr_role = |role| Command::Dr(DrCommand::SetRole { role, performance: None, batch: Batch::default() });
+    let roles: [&dyn Fn(ReplicationRole) -> Command; 2] = [&set_role, &set_dr_role];
+    let change = || write(vec![put(RowKey::shared("a"), "1")]);
+    for set_role in roles {
+        driven.run_all(&[change(), change()]);
+        let start = store.positions().performance;
+        assert_eq!(store.records_kept(WalLog::Performance), WalRetention::default());
+        assert_eq!(store.position_at(WalLog::Performance, start.wal).unwrap(), Some(start));
+        assert_eq!(store.records(WalLog::Performance, WalIndex(start.wal.0 - 1), 1).unwrap(), None);
+
+        driven.run_all(&[change(), set_role(primary()), change(), set_role(ReplicationRole::Alone)]);
+        let start = store.position_at(WalLog::Performance, start.wal.next()).unwrap().unwrap();
+        let records = store.records(WalLog::Performance, start.wal, usize::MAX).unwrap().unwrap();
+        assert_eq!(records.iter().map(|record| start.then(record)).collect::<Vec<_>>(), [store.positions().performance]);
+    }
+}
+
+fn records_follow_each_other_until_they_are_trimmed(store: &dyn StateStore) {
+    let mut driven = LoggedStore::primary(store);
     assert_eq!(store.position_at(WalLog::Performance, WalIndex(0)).unwrap(), Some(Position::default()));
     for _ in 0..5 {
         driven.put(RowKey::shared("a"), "1");
@@ -380,7 +409,8 @@ macro_rules! contract {
 
             contract!(@each $make, rows_are_kept_with_their_revision, listings_are_in_order_and_paged, a_read_view_does_not_change,
                 rows_are_read_in_pages, a_restore_replaces_all_but_node_rows,
-                wiping_leaves_the_nodes_own_rows, records_follow_each_other_until_they_are_trimmed, uses_of_keys_are_counted, a_rejected_entry_changes_nothing);
+                wiping_leaves_the_nodes_own_rows, records_are_retained_only_with_replication,
+                records_follow_each_other_until_they_are_trimmed, uses_of_keys_are_counted, a_rejected_entry_changes_nothing);
 
             proptest! {
                 #![proptest_config(ProptestConfig::with_cases(8))]
@@ -498,7 +528,7 @@ fn some_history(driven: &mut LoggedStore<'_>, from: usize, upto: usize) {
 fn a_state_is_the_same_after_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(folder.path());
-    some_history(&mut LoggedStore::new(&store), 0, 30);
+    some_history(&mut LoggedStore::primary(&store), 0, 30);
     store.trim_records(WalLog::Performance, WalIndex(4)).unwrap();
     store.flush().unwrap();
     let before = fingerprint(&store);
@@ -506,9 +536,23 @@ fn a_state_is_the_same_after_a_restart() {
     let store = open(folder.path());
     assert_eq!(fingerprint(&store), before);
     check_pages(&store);
-    let mut driven = LoggedStore { store: &store, at: 30 };
+    let mut driven = LoggedStore { store: &store, at: 31 };
     driven.put(RowKey::shared("more"), "v");
     assert_eq!(store.position_at(WalLog::Performance, store.positions().performance.wal).unwrap(), Some(store.positions().performance));
+}
+
+#[test]
+fn records_of_a_new_primary_continue_from_the_position_before_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = open(folder.path());
+    some_history(&mut LoggedStore::new(&store), 0, 5);
+    store.flush().unwrap();
+    drop(store);
+    let store = open(folder.path());
+    let start = store.positions().performance;
+    LoggedStore::primary(&store).put(RowKey::shared("a"), "1");
+    assert_eq!(store.history_range().unwrap().first, start);
+    assert_eq!(store.position_at(WalLog::Performance, start.wal.next()).unwrap(), Some(store.positions().performance));
 }
 
 #[test]
@@ -568,7 +612,7 @@ fn compaction_does_not_change_page_sums() {
 fn a_crash_leaves_all_column_families_at_the_revision_of_the_last_flush() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(folder.path());
-    let mut driven = LoggedStore::new(&store);
+    let mut driven = LoggedStore::primary(&store);
     some_history(&mut driven, 0, 20);
     store.flush().unwrap();
     let flushed = fingerprint(&store);
@@ -577,7 +621,7 @@ fn a_crash_leaves_all_column_families_at_the_revision_of_the_last_flush() {
     let crashed = open(copied.path());
     assert_eq!(fingerprint(&crashed), flushed);
     // The log replays what was lost, and both are the same again.
-    some_history(&mut LoggedStore { store: &crashed, at: 20 }, 20, 40);
+    some_history(&mut LoggedStore { store: &crashed, at: 21 }, 20, 40);
     assert_eq!(fingerprint(&crashed), fingerprint(&store));
 }
 
@@ -585,7 +629,7 @@ fn a_crash_leaves_all_column_families_at_the_revision_of_the_last_flush() {
 fn old_readers_stay_valid_after_an_install() {
     let scratch = tempfile::tempdir().unwrap();
     let (source, _source_folder) = on_disk();
-    let mut driven = LoggedStore::new(&source);
+    let mut driven = LoggedStore::primary(&source);
     some_history(&mut driven, 0, 20);
     let staged = scratch.path().join("staged");
     source.checkpoint(&staged).unwrap();
@@ -602,7 +646,7 @@ fn old_readers_stay_valid_after_an_install() {
     assert_eq!(value_at(&*old, &RowKey::shared("old")), Some((1, b"v".to_vec())));
     drop(old);
     assert!(target.install(&staged).is_err());
-    some_history(&mut LoggedStore { store: &target, at: 20 }, 20, 25);
+    some_history(&mut LoggedStore { store: &target, at: 21 }, 20, 25);
     assert_eq!(fingerprint(&target), fingerprint(&source));
     drop(target);
     let target = open(target_folder.path());

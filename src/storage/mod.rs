@@ -192,6 +192,16 @@ pub struct WalRetention {
     pub bytes: u64,
 }
 
+/// Returns the effect of an entry on the retained records of the shared log: the position at which they start anew, and the records to
+/// add. The roles are those before the entry. A cluster without replication retains none, because its first secondary compares rows anyway.
+fn shared_log_change<'a>(applied: &'a AppliedEntry, roles: [&ReplicationRole; 2]) -> (Option<Position>, &'a [(WalIndex, Bytes)]) {
+    if roles == [&ReplicationRole::Alone; 2] && !applied.records.is_empty() {
+        (Some(applied.positions.performance), &[])
+    } else {
+        (applied.forget_records, &applied.records)
+    }
+}
+
 /// Adapter: a store as the input of `state_machine::apply`.
 pub struct StoreStateReader<'s>(pub &'s dyn StateStore);
 

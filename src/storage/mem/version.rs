@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{CommitMetadata, ReadView, StorageError};
+use crate::{CommitMetadata, ReadView, StorageError, shared_log_change};
 use coffer_state_machine::{
     AppliedEntry, ApplyOutcome, KeyUses, PAGES, PageId, PageSum, ReplicationRole, StoredRow, WalLog, WalPositions, page_of,
 };
@@ -97,10 +97,11 @@ impl StateVersion {
                 self.pages.insert(*id, *sum);
             }
         }
-        if let Some(after) = applied.forget_records {
+        let (restart, records) = shared_log_change(applied, [&self.role, &self.dr_role]);
+        if let Some(after) = restart {
             self.shared_records = Records { after, ..Records::default() };
         }
-        for (wal, bytes) in &applied.records {
+        for (wal, bytes) in records {
             self.shared_records.keep(*wal, bytes.clone());
         }
         if let Some(after) = applied.forget_dr_records {

@@ -7,9 +7,11 @@ use super::families::{END, Family, encode_index_key, encode_position, encode_rec
 use super::pages::{PageChanges, TreeRow};
 use super::records::RetainedRecords;
 use super::version::{DR_ROLE, KEY_USES, POSITIONS, ROLE, StateVersion, positions_out};
-use crate::{CommitMetadata, WalRetention};
+use crate::{CommitMetadata, WalRetention, shared_log_change};
 use coffer_state_machine::{AppliedEntry, ApplyOutcome, RowWrite, WalLog, encode_role};
 use coffer_types::{Position, Revision, WalIndex};
+
+const LOGS: [WalLog; 2] = [WalLog::Performance, WalLog::Dr];
 
 /// Estimated overhead of a row in a batch: keys of two families, lengths, the sum of the page.
 const ROW_OVERHEAD: usize = 300;
@@ -31,6 +33,8 @@ pub(super) struct CommitBuilder {
     pages: PageChanges,
     /// Rows of the DR log. Written together, because RocksDB inserts consecutive keys without a search.
     dr_rows: Vec<(WalIndex, Vec<u8>)>,
+    /// For each of [`LOGS`], the position before its first retained record, before this commit.
+    log_starts: [Position; 2],
     /// Reused to encode rows and keys.
     buffer: Vec<u8>,
 }
@@ -42,7 +46,7 @@ impl CommitBuilder {
         let pages = PageChanges::with_capacity(applied.iter().map(|applied| applied.pages.len()).sum());
         let next = StateVersion { commit: now.commit + 1, ..now.clone() };
         next.database.row_cache.begin_commit(next.commit);
-        Self { batch, next, pages, dr_rows: Vec::new(), buffer: Vec::new() }
+        Self { batch, next, pages, dr_rows: Vec::new(), log_starts: LOGS.map(|log| now.records(log).after), buffer: Vec::new() }
     }
 
     /// Returns the batch, and the version that results from it.
@@ -50,6 +54,12 @@ impl CommitBuilder {
         self.write_pages();
         for (wal, row) in std::mem::take(&mut self.dr_rows) {
             self.put(Family::Wal, wal_key(WalLog::Dr, wal), row);
+        }
+        for (log, before) in LOGS.into_iter().zip(self.log_starts) {
+            let start = self.next.records(log).after;
+            if start != before {
+                self.put(Family::Meta, RetainedRecords::names(log).0, encode_position(start));
+            }
         }
         self.put(Family::Meta, POSITIONS, positions_out(&self.next.positions));
         self.put(Family::Meta, KEY_USES, self.next.key_uses.encode());
@@ -74,10 +84,11 @@ impl CommitBuilder {
         for ((scope, page), sum) in &applied.pages {
             self.pages.push(*scope, *page, *sum);
         }
-        if let Some(after) = applied.forget_records {
+        let (restart, records) = shared_log_change(applied, [&self.next.role, &self.next.dr_role]);
+        if let Some(after) = restart {
             self.forget_records(WalLog::Performance, after);
         }
-        for (wal, record) in &applied.records {
+        for (wal, record) in records {
             self.keep(WalLog::Performance, *wal, record, applied);
         }
         if let Some(after) = applied.forget_dr_records {
@@ -115,7 +126,6 @@ impl CommitBuilder {
             WalRetention { first: upto.wal.next(), bytes: kept.bytes.saturating_sub(bytes), ..*kept }
         };
         self.delete_range(Family::Wal, from, wal_key(log, upto.wal.next()));
-        self.put(Family::Meta, RetainedRecords::names(log).0, encode_position(upto));
         self.next.records_mut(log).after = upto;
     }
 
@@ -174,7 +184,6 @@ impl CommitBuilder {
             let (from, to) = wal_keys(log);
             self.delete_range(Family::Wal, from, to);
         }
-        self.put(Family::Meta, RetainedRecords::names(log).0, encode_position(after));
         *self.next.records_mut(log) = RetainedRecords { kept: WalRetention::default(), after, upto: after };
     }
 
