@@ -8,6 +8,7 @@ mod adapter;
 mod addresses;
 mod announce;
 mod catch_up;
+mod commit_notices;
 mod compaction;
 mod config;
 mod contact;

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Member;
 use super::addresses::Addresses;
+use super::commit_notices::CommitNotices;
 use super::contact::{PeerHeartbeats, RoundTrips};
 use super::leader_lease::LeaderLease;
 use super::metrics;
@@ -51,6 +52,7 @@ pub struct Network {
     pub followed: LeaderLease,
     /// Current addresses of the peers.
     pub addresses: Addresses,
+    pub commit_notices: CommitNotices,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -203,7 +205,7 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             let window = Arc::new(Semaphore::new(WINDOW));
             let messages = {
                 let unanswered = unanswered.clone();
-                input.then(move |request| {
+                this.network.commit_notices.coalesce(input).then(move |request| {
                     let (unanswered, window) = (unanswered.clone(), window.clone());
                     async move {
                         let permit = window.acquire_owned().await.expect("the window is never closed");
