@@ -35,6 +35,12 @@ const PROMOTE_PAUSE: Duration = Duration::from_millis(200);
 /// Interval at which a leader updates the metrics of its followers.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
+/// After this many applied entries at once, the node is under load, and its indexes change several times for each batch.
+const LOAD_ENTRIES: u64 = 8;
+
+/// Interval of updates under load, unless term, role or membership change. Each update wakes all tasks that watch the status.
+const UPDATE_UNDER_LOAD_EVERY: Duration = Duration::from_millis(20);
+
 /// A leader without responses of a majority for this number of leases is not published as leader.
 const LEASES_WITHOUT_QUORUM: u32 = 4;
 
@@ -104,7 +110,7 @@ async fn watch_metrics(
     leader_last_seen: Arc<LeaderLastSeen>,
     addresses: Addresses,
 ) {
-    let mut changes = raft.metrics();
+    let (mut changes, mut role_changes) = (raft.metrics(), raft.server_metrics());
     let mut promoting: Option<JoinHandle<()>> = None;
     let mut left_over = StalledChangeDetector::default();
     let mut part = ServerState::Learner;
@@ -160,13 +166,20 @@ async fn watch_metrics(
             let next = if is_left_over { Some(VoterChange::Finish) } else { ripe_learner(&now).map(VoterChange::Promote) };
             promoting = next.map(|next| tokio::spawn(change_voters(raft.clone(), next, *now.membership_config.log_id())));
         }
+        let is_under_load = status.applied.0 >= publish.borrow().applied.0.saturating_add(LOAD_ENTRIES);
         publish.send_if_modified(|published| {
             let is_new = *published != status;
             *published = status;
             is_new
         });
+        let next_change = async {
+            if is_under_load {
+                let _ = tokio::time::timeout(UPDATE_UNDER_LOAD_EVERY, role_changes.changed()).await;
+            }
+            changes.changed().await
+        };
         let has_ended = tokio::select! {
-            changed = changes.changed() => changed.is_err(),
+            changed = next_change => changed.is_err(),
             // A leader can lose its majority, and a follower its leader, without any message.
             () = tokio::time::sleep(lease) => false,
             // The network holds the sender as long as the core runs.
