@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::{MemStore, ReadView, RocksOptions, RocksStore, StateStore, StoreStateReader, restore};
+use super::{MemStore, ReadView, RocksOptions, RocksStore, StateStore, StoreStateReader, WalRetention, restore};
 use coffer_snapshot::{SnapshotMetadata as SnapshotMeta, SnapshotRow, Writer};
 use coffer_state_machine::{
     ApplyOutcome, Batch, Command, DrCommand, KeyTerm, KeyUse, Op, PageSum, ReplicationRole, Restore, StateOverlay, StoredRow, WalLog,

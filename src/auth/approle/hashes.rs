@@ -7,7 +7,7 @@ use coffer_crypto::entropy::random_secret;
 use coffer_crypto::mac::MacKey;
 use coffer_engine::{BarrierError, Storage};
 
-const ROW: &str = "key";
+pub(super) const ROW: &str = "key";
 
 /// Computes the hashes of one mount.
 pub(super) struct Hashes(MacKey);

@@ -3,28 +3,39 @@
 use std::net::IpAddr;
 
 use super::LOGIN;
-use super::hashes::Hashes;
-use super::role::Role;
+use super::hashes::{self, Hashes};
+use super::role::{Role, id_row};
 use super::secret_id::SecretIds;
-use crate::cidr;
+use crate::{cidr, roles};
+use coffer_engine::toolkit::RevisionCache;
 use coffer_engine::{Body, Call, EngineError, FieldData, Grant, Reply, Storage};
 use coffer_types::Cidr;
 
 /// Key of the role's name in a token's metadata.
 pub(super) const ROLE_NAME: &str = "role_name";
 
+/// The rows that all logins with a role read.
+#[derive(Default)]
+pub(super) struct LoginCache {
+    hashes: RevisionCache<Hashes>,
+    role_names: RevisionCache<String>,
+    roles: RevisionCache<Role>,
+}
+
 /// Returns the name of the role whose ID a login contains.
 pub(super) fn role_name(data: &FieldData, storage: &mut Storage<'_>) -> Result<Option<String>, EngineError> {
     let (Ok(Some(role_id)), Some(hashes)) = (data.text("role_id"), Hashes::load(storage)?) else { return Ok(None) };
-    Ok(Role::with_id(storage, &hashes, role_id.trim())?.map(|(name, _)| name))
+    Ok(storage.get_json(&id_row(&hashes, role_id.trim()))?)
 }
 
-pub(super) fn login(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
+pub(super) fn login(cache: &LoginCache, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let error = |is_known| EngineError::BadLogin { is_known, refusal: LOGIN.refusal };
     let remote = call.request.connection.remote.map(|remote| remote.ip());
     let role_id = call.data().required_text("role_id")?;
-    let hashes = Hashes::load(storage)?.ok_or_else(|| error(false))?;
-    let (name, role) = Role::with_id(storage, &hashes, role_id.trim())?.ok_or_else(|| error(false))?;
+    let hashes = cache.hashes.get(storage, hashes::ROW, Hashes::load)?.ok_or_else(|| error(false))?;
+    let id_row = id_row(&hashes, role_id.trim());
+    let name = cache.role_names.get(storage, &id_row, |storage| storage.get_json(&id_row))?.ok_or_else(|| error(false))?;
+    let role = cache.roles.get(storage, &roles::row(&name), |storage| Role::load(storage, &name))?.ok_or_else(|| error(false))?;
     let mut grant = role.token.grant();
     if role.bind_secret_id {
         let id = call.data().required_text("secret_id")?;
@@ -43,9 +54,9 @@ pub(super) fn login(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply,
         }
     }
     check_address(&role.secret_id_bound_cidrs, remote, "role")?;
-    grant.metadata.insert(ROLE_NAME.to_owned(), name);
+    grant.metadata.insert(ROLE_NAME.to_owned(), String::clone(&name));
     let display_name = call.mount.path.trim_end_matches('/').trim_start_matches("auth/").replace('/', "-");
-    Ok(Body::Login(Box::new(Grant { display_name, alias: role.role_id, alias_metadata: grant.metadata.clone(), ..grant })).into())
+    Ok(Body::Login(Box::new(Grant { display_name, alias: role.role_id.clone(), alias_metadata: grant.metadata.clone(), ..grant })).into())
 }
 
 fn check_address(cidrs: &[String], remote: Option<IpAddr>, of: &str) -> Result<(), EngineError> {

@@ -55,7 +55,7 @@ pub static KIND: EngineKind = EngineKind {
     accessor_field: Some(ACCESSOR.name),
     interval: Some(TIDY_EVERY),
     take_in: Some(take_in::take_in),
-    ..EngineKind::new("approle", MountClass::Auth, |_| open(AppRole, ENDPOINTS))
+    ..EngineKind::new("approle", MountClass::Auth, |_| open(AppRole::default(), ENDPOINTS))
 };
 
 const ROLE_ID: Field = Field::new("role_id", FieldType::Text, "Role ID, which a login names together with a secret ID. Default: random.");
@@ -132,7 +132,7 @@ static ENDPOINTS: &[Endpoint<AppRole>] = &[
         "login",
         &[Update],
         "Logs in with a role ID and a secret ID.",
-        SyncHandler(|_, call, storage| login::login(call, storage)),
+        SyncHandler(|engine: &AppRole, call, storage| login::login(&engine.login_cache, call, storage)),
     )
     .fields(Fields::Typed(&[&[ROLE_ID, SECRET_ID]]))
     .access(Access::Unauthenticated)
@@ -249,7 +249,10 @@ static ENDPOINTS: &[Endpoint<AppRole>] = &[
         .id("app-role-tidy-secret-id"),
 ];
 
-struct AppRole;
+#[derive(Default)]
+struct AppRole {
+    login_cache: login::LoginCache,
+}
 
 impl Engine for AppRole {
     fn has_case_insensitive_names(&self) -> bool {

@@ -60,12 +60,6 @@ impl Role {
         storage.get_json(&row(name))
     }
 
-    /// Loads the role with this role ID, after its name.
-    pub(super) fn with_id(storage: &mut Storage<'_>, hashes: &Hashes, role_id: &str) -> Result<Option<(String, Self)>, BarrierError> {
-        let Some(name) = storage.get_json::<String>(&id_row(hashes, role_id))? else { return Ok(None) };
-        Ok(Self::load(storage, &name)?.map(|role| (name, role)))
-    }
-
     /// Writes the role and the index of its role ID. `before` is the previous version.
     pub(super) fn save(&self, call: &Call<'_>, storage: &mut Storage<'_>, name: &str, before: Option<&Self>) -> Result<(), EngineError> {
         let is_bound = !self.secret_id_bound_cidrs.is_empty() || self.token.is_bound();

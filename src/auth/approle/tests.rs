@@ -47,6 +47,22 @@ async fn a_role_id_and_secret_id_log_in() {
 }
 
 #[tokio::test]
+async fn a_login_depends_on_the_current_role_although_the_role_is_cached() {
+    let (mut harness, id) = role(json!({ "token_policies": "old" })).await;
+    let (secret, _) = secret_id(&mut harness, json!({ "num_uses": 9 })).await;
+    assert_eq!(log_in(&mut harness, &id, &secret).await.unwrap().policies, ["old"]);
+    let (under_way, _) = harness.run(Update, "login", json!({ "role_id": id, "secret_id": secret })).await.unwrap();
+    harness.call(Update, "role/app", json!({ "token_policies": "new" })).await.unwrap();
+    assert!(!harness.commit(under_way), "the role has changed since the login read it");
+    assert_eq!(log_in(&mut harness, &id, &secret).await.unwrap().policies, ["new"]);
+    harness.call(Update, "role/app/role-id", json!({ "role_id": "another" })).await.unwrap();
+    assert_eq!(log_in(&mut harness, &id, &secret).await.unwrap_err(), WRONG);
+    log_in(&mut harness, "another", &secret).await.unwrap();
+    harness.call(Delete, "role/app", Value::Null).await.unwrap();
+    assert_eq!(log_in(&mut harness, "another", &secret).await.unwrap_err(), WRONG);
+}
+
+#[tokio::test]
 async fn concurrent_logins_never_exceed_the_limit_of_uses() {
     let (mut harness, id) = role(json!({ "secret_id_num_uses": 2 })).await;
     let (secret, accessor) = secret_id(&mut harness, Value::Null).await;
