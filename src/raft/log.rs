@@ -262,8 +262,8 @@ impl RaftLogStorage<Types> for LogStore {
         I::IntoIter: OptionalSend,
     {
         self.roll()?;
-        let mut frames = Vec::new();
-        let mut count = 0;
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        let (mut frames, count) = (Vec::with_capacity(entries.iter().map(entry_len).sum()), entries.len() as u64);
         {
             let mut state = self.shared.state();
             for entry in entries {
@@ -280,7 +280,6 @@ impl RaftLogStorage<Types> for LogStore {
                 if let Some((_, highest)) = self.segments.back_mut() {
                     *highest = id.index.max(*highest);
                 }
-                count += 1;
             }
             state.evict();
         }
