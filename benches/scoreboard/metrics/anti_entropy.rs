@@ -21,6 +21,9 @@ const ROWS: u32 = 100_000;
 const ROWS_QUICK: u32 = 1_000;
 const DIFFERING: [u32; 3] = [0, 1, 1000];
 
+/// Gate for the comparison of equal clusters.
+const EQUAL_BYTES_MAX: f64 = 1000.0;
+
 const RETENTION: Duration = Duration::from_secs(3);
 /// Delay until the gauge of retained records is updated.
 const GAUGE: Duration = Duration::from_secs(2);
@@ -50,7 +53,9 @@ impl Metric for Comparison {
         let rounds = interleaved(stage, &[System::Coffer], |_| DIFFERING.into_iter().map(|count| bench.run_case(count)).collect())?;
         let lines = DIFFERING.into_iter().flat_map(|count| lines(&rounds, count)).collect();
         let mut measured = MetricResult { lines, ..rounds.measured() };
-        measured.notes.push(format!("{rows} rows on each side; with opening the link, and without what both clusters use when idle"));
+        measured
+            .notes
+            .push(format!("{rows} rows on each side; CPU time with opening the link, and without what both clusters use when idle"));
         Ok(measured)
     }
 }
@@ -59,14 +64,17 @@ fn case(differing: u32) -> String {
     format!("{differing} rows differ")
 }
 
-fn lines(rounds: &Rounds, differing: u32) -> [TableRow; 4] {
+fn lines(rounds: &Rounds, differing: u32) -> [TableRow; 5] {
     let line =
         |value: &str, unit: &str| TableRow::new(case(differing), unit, false, rounds.reading(System::Coffer, &case(differing), value));
     let count = f64::from(differing);
     let (most_rounds, most_bytes) = if differing == 0 { (1.0, 64.0) } else { (4.0, 8.0 * 1024.0 + 150.0 * count) };
+    let comparison = line("comparison bytes", "bytes more than a new link without a comparison").limit(Some(32.0 * count));
+    let comparison = if differing == 0 { comparison.bar("gate", EQUAL_BYTES_MAX) } else { comparison };
     [
         line("rounds", "questions and answers").limit(Some(1.0)).bar("moonshot", most_rounds),
-        line("wire bytes", "bytes on the wire").limit(Some(32.0 * count)).bar("moonshot", most_bytes),
+        line("wire bytes", "bytes on the wire, with the TLS handshakes").limit(Some(32.0 * count)).bar("moonshot", most_bytes),
+        comparison.bar("moonshot", most_bytes),
         line("cpu ms", "CPU-ms, both clusters").bar("moonshot", 1000.0),
         line("seconds", "s from the mended line to equal clusters"),
     ]
@@ -109,12 +117,12 @@ impl Bench<'_> {
         })?;
 
         let asked = || active.metric("coffer_replication_comparison_rounds_total", "").unwrap_or_default();
-        let (rounds, wire, pids) = (asked(), self.pair.wan.count()?, self.pids());
+        let (rounds, wire, pids) = (asked(), self.wire_bytes()?, self.pids());
         let (started, before) = (Instant::now(), Counters::of(&pids, None));
         self.pair.wan.hang_up()?;
         self.pair.wan.mend()?;
         self.pair.in_sync(CATCH_UP)?;
-        let (seconds, used, after) = (started.elapsed().as_secs_f64(), Counters::of(&pids, None).since(&before), self.pair.wan.count()?);
+        let (seconds, used, after) = (started.elapsed().as_secs_f64(), Counters::of(&pids, None).since(&before), self.wire_bytes()?);
         self.pair.must_be_equal()?;
 
         let mut run_case = CaseRun { system: System::Coffer.name().into(), case: case(differing), ..CaseRun::default() };
@@ -122,13 +130,26 @@ impl Bench<'_> {
         run_case.void = (rounds == 0.0).then(|| "nothing was compared: the records still reached".into());
         for (name, value) in [
             ("rounds", rounds),
-            ("wire bytes", (after.there - wire.there + after.back - wire.back) as f64),
+            ("wire bytes", after - wire),
+            ("comparison bytes", after - wire - self.reconnection_bytes()?),
             ("cpu ms", (used.cpu_us - idle * seconds).max(0.0) / 1000.0),
             ("seconds", seconds),
         ] {
             run_case.values.insert(name.into(), value);
         }
         Ok(run_case)
+    }
+
+    fn wire_bytes(&mut self) -> anyhow::Result<f64> {
+        self.pair.wan.count().map(|count| (count.there + count.back) as f64)
+    }
+
+    /// Returns the bytes of a new link whose stream continues from the retained records.
+    fn reconnection_bytes(&mut self) -> anyhow::Result<f64> {
+        let ((streams, _), before) = (self.pair.streams(), self.wire_bytes()?);
+        self.pair.wan.hang_up()?;
+        wait_for("a new stream", LONG, || (self.pair.streams().0 > streams).then_some(()))?;
+        Ok(self.wire_bytes()? - before)
     }
 
     fn pids(&self) -> Vec<u32> {
