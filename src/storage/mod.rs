@@ -192,7 +192,7 @@ pub struct WalRetention {
     pub bytes: u64,
 }
 
-/// Returns the effect of an entry on the retained records of the shared log: the position at which they start anew, and the records to
+/// Returns the effect of an entry on the retained records of the shared log: the position at which they restart, and the records to
 /// add. The roles are those before the entry. A cluster without replication retains none, because its first secondary compares rows anyway.
 fn shared_log_change<'a>(applied: &'a AppliedEntry, roles: [&ReplicationRole; 2]) -> (Option<Position>, &'a [(WalIndex, Bytes)]) {
     if roles == [&ReplicationRole::Alone; 2] && !applied.records.is_empty() {

@@ -1,5 +1,5 @@
-//! Row cache: keeps the newest values of rows that were read. A write updates a cached row and adds none, because many rows, such as
-//! indexes and old versions, are not read for a long time.
+//! Row cache: keeps the newest values of rows that were read, and of shared rows that were written, because those are usually read soon.
+//! Other writes only update cached rows: most local rows are indexes of tokens and leases, which are not read for a long time.
 //!
 //! Commits are numbered. A commit announces its number before it updates the cache, and from then on, read views of earlier commits add no
 //! rows. So a cached row is the newest one, and is valid for all read views since the commit at which it was cached.
@@ -12,7 +12,7 @@ use quick_cache::sync::Cache;
 
 use super::UNPOISONED;
 use coffer_state_machine::StoredRow;
-use coffer_types::{Revision, RowKey};
+use coffer_types::{Revision, RowKey, Scope};
 
 /// Largest cached row: larger ones would evict many small ones.
 const ROW_BYTES_MAX: usize = 16 * 1024;
@@ -69,13 +69,13 @@ impl RowCache {
         *self.newest.write().expect(UNPOISONED) = commit;
     }
 
-    /// Replaces the row at `key` if it is cached.
+    /// Replaces the row at `key` if it is shared or cached.
     pub(super) fn update(&self, key: &RowKey, revision: Revision, value: &[u8], commit: CommitNumber) {
         if value.len() > ROW_BYTES_MAX {
             self.remove(key);
-        } else if self.rows.contains_key(key) {
-            // A copy, because the value shares the buffer of a complete Raft message.
-            let row = StoredRow { revision, value: Bytes::copy_from_slice(value) };
+        } else if key.scope == Scope::Shared || self.rows.contains_key(key) {
+            // A copy, because the value shares the buffer of a complete Raft message. With an owner, its first clone allocates nothing.
+            let row = StoredRow { revision, value: Bytes::from_owner(Box::<[u8]>::from(value)) };
             self.rows.insert(key.clone(), CachedRow { since: commit, row });
         }
     }
@@ -111,6 +111,13 @@ mod tests {
         assert_eq!([0, 1].map(|view| cache.get(&key, view)), [None, Some(row(10, 1))]);
         write(&cache, &key, &row(20, 2), 2);
         assert_eq!([1, 2].map(|view| cache.get(&key, view)), [None, Some(row(20, 2))]);
+    }
+
+    #[test]
+    fn a_write_adds_a_shared_row() {
+        let (cache, key) = (RowCache::with_capacity_bytes(1 << 20), RowKey::shared("a"));
+        write(&cache, &key, &row(10, 1), 1);
+        assert_eq!([0, 1].map(|view| cache.get(&key, view)), [None, Some(row(10, 1))]);
     }
 
     #[test]
