@@ -39,7 +39,7 @@ pub fn lose(context: &Context, dice: u64) -> Result<Installed, String> {
     context.network.remove(cut);
     let names: Vec<String> = primary.nodes.iter().map(|node| node.name.clone()).collect();
     std::thread::sleep(UNNOTICED);
-    if let Err(why) = dr::promote(copy) {
+    if let Err(why) = dr::promote(copy, true) {
         context.revive(&names)?;
         return Err(why);
     }

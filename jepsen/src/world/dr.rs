@@ -34,13 +34,13 @@ pub fn copy(primary: &Cluster, secondary: &Cluster) -> Result<(), String> {
     secondary.heal(LONG)
 }
 
-/// Promotes a DR secondary, and waits until it serves clients.
+/// Promotes a DR secondary, and waits until it serves clients. One that lacks records which its primary has announced requires `force`.
 ///
 /// # Errors
 /// If it rejects the promotion, or does not serve clients in time.
-pub fn promote(secondary: &Cluster) -> Result<(), String> {
-    let token = json!({"dr_operation_token": secondary.secrets().dr_operation_token});
-    call(secondary, "secondary/promote", &token, || status(secondary)["mode"] == "primary")?;
+pub fn promote(secondary: &Cluster, force: bool) -> Result<(), String> {
+    let body = json!({"dr_operation_token": secondary.secrets().dr_operation_token, "force": force});
+    call(secondary, "secondary/promote", &body, || status(secondary)["mode"] == "primary")?;
     until("the promoted cluster serves clients", LONG, || secondary.active().is_some())
 }
 
@@ -51,7 +51,7 @@ pub fn promote(secondary: &Cluster) -> Result<(), String> {
 pub fn follow(old: &Cluster, new: &Cluster) -> Result<(), String> {
     call(old, "primary/demote", &json!({}), || status(old)["mode"] == "secondary")?;
     if status(new)["mode"] == "secondary" {
-        promote(new)?;
+        promote(new, false)?;
     }
     let generation = status(new)["generation"].as_u64().unwrap_or_default();
     let token = activation(new, &format!("{}-{generation}", old.name))?;
