@@ -8,7 +8,7 @@ mod adapter;
 mod addresses;
 mod announce;
 mod catch_up;
-mod commit_notices;
+mod coalescing;
 mod compaction;
 mod config;
 mod contact;

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Member;
 use super::addresses::Addresses;
-use super::commit_notices::CommitNotices;
+use super::coalescing::{AcknowledgedIndex, AppendCoalescer};
 use super::contact::{PeerHeartbeats, RoundTrips};
 use super::leader_lease::LeaderLease;
 use super::metrics;
@@ -52,7 +52,7 @@ pub struct Network {
     pub followed: LeaderLease,
     /// Current addresses of the peers.
     pub addresses: Addresses,
-    pub commit_notices: CommitNotices,
+    pub coalescer: AppendCoalescer,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -201,11 +201,11 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             let (this, stall) = (&*self, self.network.stall);
             // One message per stream: openraft opens a stream for each heartbeat, and drops it when the timeout expires.
             let beat = self.beats.as_ref().map(|line| HeartbeatGuard { line, at: Instant::now(), missed_counts_as: Some(stall) });
-            let unanswered = InFlightAppends::default();
+            let (unanswered, acknowledged) = (InFlightAppends::default(), AcknowledgedIndex::default());
             let window = Arc::new(Semaphore::new(WINDOW));
             let messages = {
                 let unanswered = unanswered.clone();
-                this.network.commit_notices.coalesce(input).then(move |request| {
+                this.network.coalescer.coalesce(input, acknowledged.clone()).then(move |request| {
                     let (unanswered, window) = (unanswered.clone(), window.clone());
                     async move {
                         let permit = window.acquire_owned().await.expect("the window is never closed");
@@ -264,6 +264,11 @@ impl RaftNetworkV2<Types> for PeerNetwork {
                 }
                 let goes_on = matches!(result, Ok(Ok(_)));
                 Some((result, goes_on.then_some((responses, unanswered, None, until, Instant::now()))))
+            });
+            let results = results.inspect(move |result| {
+                if let Ok(Ok(matched)) = result {
+                    acknowledged.set(*matched);
+                }
             });
             Ok(results.boxed())
         })

@@ -15,6 +15,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 
 use super::adapter::StateMachine;
+use super::config::LOAD_ENTRIES;
 use super::types::{Payload, Types};
 
 /// openraft's response to a proposal.
@@ -24,8 +25,6 @@ type Responder = openraft::raft::responder::ProgressResponder<Types, ProposalRes
 
 /// Capacity of the queue. Further proposals wait in their own tasks.
 const QUEUE_LEN_MAX: usize = 1024;
-/// With fewer commands in flight, a batch doesn't wait: the node has processor time to spare, and latency matters more.
-const IN_FLIGHT_MIN: usize = 8;
 /// Longest wait of a batch, for clusters whose commits take long because of their network or disks.
 const LINGER_MAX: Duration = Duration::from_millis(3);
 
@@ -53,7 +52,7 @@ impl PendingCommands {
 
     fn should_linger(&self, batch_len: usize) -> bool {
         let in_flight = self.count.load(Ordering::Relaxed).saturating_sub(batch_len);
-        in_flight >= IN_FLIGHT_MIN && batch_len < in_flight.min(QUEUE_LEN_MAX)
+        in_flight >= LOAD_ENTRIES && batch_len < in_flight.min(QUEUE_LEN_MAX)
     }
 }
 
@@ -157,11 +156,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_batch_waits_only_while_it_is_smaller_than_many_commands_in_flight() {
-        assert_eq!(batch_len(IN_FLIGHT_MIN - 1, 5, 0).await, Some(1));
+        assert_eq!(batch_len(LOAD_ENTRIES - 1, 5, 0).await, Some(1));
         assert_eq!(batch_len(20, 18, 0).await, None);
         assert_eq!(batch_len(20, 19, 0).await, Some(20));
-        assert_eq!(batch_len(20, 0, 20 - IN_FLIGHT_MIN).await, None);
-        assert_eq!(batch_len(20, 0, 21 - IN_FLIGHT_MIN).await, Some(1));
+        assert_eq!(batch_len(20, 0, 20 - LOAD_ENTRIES).await, None);
+        assert_eq!(batch_len(20, 0, 21 - LOAD_ENTRIES).await, Some(1));
     }
 
     #[tokio::test]

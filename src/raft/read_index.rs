@@ -17,7 +17,7 @@ use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::{Instant, timeout};
 
 use super::adapter::StateMachine;
-use super::commit_notices::CommitNotices;
+use super::coalescing::AppendCoalescer;
 use super::leader_lease::LeaderLease;
 use super::transport::{RaftRpc, Transport};
 use super::types::Types;
@@ -39,7 +39,7 @@ pub struct LeaderReads {
     pub followed: LeaderLease,
     /// Index of the last entry that is applied here, with all caches invalidated.
     pub applied: watch::Receiver<u64>,
-    pub commit_notices: CommitNotices,
+    pub coalescer: AppendCoalescer,
 }
 
 impl LeaderReads {
@@ -96,7 +96,7 @@ impl LeaderReads {
     pub async fn index_for(&self, term: u64) -> Result<u64, String> {
         self.barrier().await.map_err(|error| error.to_string())?;
         let index = *self.applied.borrow();
-        self.commit_notices.release();
+        self.coalescer.release(index);
         let own = self.raft.metrics().borrow_watched().current_term;
         if own == term { Ok(index) } else { Err(format!("this node is in term {own}, not in {term}")) }
     }

@@ -17,7 +17,7 @@ use super::adapter::{StateMachine, stored_state};
 use super::addresses::Addresses;
 use super::announce::Announcer;
 use super::catch_up::CatchUp;
-use super::commit_notices::CommitNotices;
+use super::coalescing::AppendCoalescer;
 use super::compaction::Compaction;
 use super::config::config;
 use super::contact::{LeaderLastSeen, RoundTrips};
@@ -172,7 +172,7 @@ pub async fn start(
     let told_removed = Arc::new(tokio::sync::watch::Sender::new(false));
     let (round_trips, stall) = (RoundTrips::default(), options.heartbeat_interval * 10);
     let (followed, addresses) = (LeaderLease::new(options.election_timeout.1), Addresses::default());
-    let commit_notices = CommitNotices::default();
+    let coalescer = AppendCoalescer::default();
     let network = Network {
         transport: transport.clone(),
         me,
@@ -181,7 +181,7 @@ pub async fn start(
         round_trips: round_trips.clone(),
         followed: followed.clone(),
         addresses: addresses.clone(),
-        commit_notices: commit_notices.clone(),
+        coalescer: coalescer.clone(),
     };
 
     // A leader serves reads under a lease that its followers granted. A follower that restarts has lost the time of its last response, so
@@ -220,7 +220,7 @@ pub async fn start(
         broke: broke.clone(),
         reach: reach.clone(),
         is_sealed: AtomicBool::new(true),
-        reads: LeaderReads { raft: raft.clone(), followed, applied: applied_index.clone(), commit_notices },
+        reads: LeaderReads { raft: raft.clone(), followed, applied: applied_index.clone(), coalescer },
         recovery_points: recovery_points(&options.folder),
     };
     let closing = Arc::new(AtomicBool::new(false));

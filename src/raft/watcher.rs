@@ -17,6 +17,7 @@ use tokio::task::JoinHandle;
 use super::adapter::StateMachine;
 use super::addresses::Addresses;
 use super::catch_up::CatchUp;
+use super::config::LOAD_ENTRIES;
 use super::contact::{LeaderLastSeen, RoundTrips, contacts};
 use super::fatal::stop_process;
 use super::joint_consensus::StalledChangeDetector;
@@ -34,9 +35,6 @@ const PROMOTE_PAUSE: Duration = Duration::from_millis(200);
 
 /// Interval at which a leader updates the metrics of its followers.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
-
-/// After this many applied entries at once, the node is under load, and its indexes change several times for each batch.
-const LOAD_ENTRIES: u64 = 8;
 
 /// Interval of updates under load, unless term, role or membership change. Each update wakes all tasks that watch the status.
 const UPDATE_UNDER_LOAD_EVERY: Duration = Duration::from_millis(20);
@@ -166,7 +164,7 @@ async fn watch_metrics(
             let next = if is_left_over { Some(VoterChange::Finish) } else { ripe_learner(&now).map(VoterChange::Promote) };
             promoting = next.map(|next| tokio::spawn(change_voters(raft.clone(), next, *now.membership_config.log_id())));
         }
-        let is_under_load = status.applied.0 >= publish.borrow().applied.0.saturating_add(LOAD_ENTRIES);
+        let is_under_load = status.applied.0 >= publish.borrow().applied.0.saturating_add(LOAD_ENTRIES as u64);
         publish.send_if_modified(|published| {
             let is_new = *published != status;
             *published = status;

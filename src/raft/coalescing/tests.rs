@@ -1,0 +1,162 @@
+//! Tests of coalescing, with a leader whose requests and acknowledgements the test chooses.
+
+use std::ops::Range;
+
+use futures::FutureExt;
+use futures::channel::mpsc;
+use futures::stream::BoxStream;
+use openraft::EntryPayload;
+
+use super::super::types::{Entry, Payload, Vote, log_id};
+use super::*;
+
+const FOREVER: Duration = Duration::from_secs(3600);
+
+fn request(entries: Range<u64>, commit: u64) -> Request {
+    Request {
+        vote: Vote::new_committed(1, 1),
+        prev_log_id: Some(log_id(1, entries.start - 1)),
+        entries: entries.map(|index| Entry { log_id: log_id(1, index), payload: EntryPayload::Blank }).collect(),
+        leader_commit: Some(log_id(1, commit)),
+    }
+}
+
+struct TestStream {
+    coalescer: AppendCoalescer,
+    acknowledged: AcknowledgedIndex,
+    requests: mpsc::UnboundedSender<Request>,
+    messages: BoxStream<'static, Request>,
+}
+
+impl TestStream {
+    fn new(delays: Delays) -> Self {
+        let (coalescer, acknowledged) = (AppendCoalescer { delays, ..AppendCoalescer::default() }, AcknowledgedIndex::default());
+        let (requests, receiver) = mpsc::unbounded();
+        Self { messages: coalescer.coalesce(receiver, acknowledged.clone()).fuse().boxed(), coalescer, acknowledged, requests }
+    }
+
+    fn without_deadlines() -> Self {
+        Self::new(Delays { total: FOREVER, without_commit: FOREVER })
+    }
+
+    /// Makes the follower spare. Entries 11 to 20 wait.
+    fn spare(mut self) -> Self {
+        assert_eq!(self.send(1..11, 0), [(1..11, 0)]);
+        self.acknowledge(0);
+        assert_eq!(self.send(11..21, 10), []);
+        self
+    }
+
+    fn acknowledge(&self, index: u64) {
+        self.acknowledged.set(Some(log_id(1, index)));
+    }
+
+    fn send(&mut self, entries: Range<u64>, commit: u64) -> Vec<(Range<u64>, u64)> {
+        self.requests.unbounded_send(request(entries, commit)).unwrap();
+        self.ready()
+    }
+
+    /// Returns the entries and the commit index of each message that is ready.
+    fn ready(&mut self) -> Vec<(Range<u64>, u64)> {
+        let describe = |message: Request| {
+            let first = index_of(message.prev_log_id) + 1;
+            let entries = first..first + message.entries.len() as u64;
+            assert!(message.entries.iter().map(|entry| entry.log_id.index).eq(entries.clone()));
+            (entries, index_of(message.leader_commit))
+        };
+        std::iter::from_fn(|| self.messages.next().now_or_never().flatten()).map(describe).collect()
+    }
+}
+
+#[tokio::test]
+async fn nothing_waits_without_load() {
+    let mut stream = TestStream::without_deadlines();
+    stream.acknowledge(0);
+    assert_eq!(stream.send(1..8, 0), [(1..8, 0)]);
+    assert_eq!(stream.send(8..8, 7), [(8..8, 7)]);
+    assert_eq!(stream.send(8..9, 7), [(8..9, 7)]);
+}
+
+#[tokio::test]
+async fn a_follower_of_the_quorum_receives_entries_at_once_and_the_commit_index_when_a_read_needs_it() {
+    let mut stream = TestStream::without_deadlines();
+    assert_eq!(stream.send(1..11, 0), [(1..11, 0)]);
+    stream.acknowledge(10);
+    assert_eq!(stream.send(11..11, 5), []);
+    assert_eq!(stream.send(11..11, 10), []);
+    assert_eq!(stream.send(11..21, 10), [(11..21, 0)]);
+    stream.coalescer.release(10);
+    assert_eq!(stream.ready(), [(21..21, 10)]);
+    stream.acknowledge(20);
+    stream.coalescer.release(20);
+    assert_eq!(stream.send(21..31, 20), [(21..31, 20)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_commit_index_is_sent_in_time_with_or_without_later_entries() {
+    let mut stream = TestStream::new(Delays { total: Duration::from_secs(10), without_commit: Duration::from_secs(4) });
+    let mut commits = Vec::new();
+    for last in [10, 20, 30, 40, 50, 60] {
+        commits.extend(stream.send(last - 9..last + 1, last - 10).into_iter().map(|(_, commit)| commit));
+        stream.acknowledge(last);
+        tokio::time::advance(Duration::from_secs(3)).await;
+    }
+    assert_eq!((commits, stream.ready()), (vec![0, 0, 0, 0, 40, 40], vec![]));
+    tokio::time::advance(Duration::from_secs(2)).await;
+    assert_eq!(stream.ready(), [(61..61, 50)]);
+}
+
+#[tokio::test]
+async fn a_spare_follower_waits_until_a_commit_depends_on_it() {
+    let mut stream = TestStream::without_deadlines().spare();
+    stream.acknowledge(10);
+    assert_eq!(stream.send(21..31, 10), [], "it has caught up, but was too late for that commit");
+    assert_eq!(stream.send(31..31, 20), []);
+    stream.coalescer.release(20);
+    assert_eq!(stream.ready(), [(11..31, 20)]);
+    assert_eq!(stream.send(31..41, 20), [], "the follower has received the read index");
+    stream.acknowledge(30);
+    assert_eq!(stream.send(41..41, 30), [(31..41, 20)]);
+    assert_eq!(stream.send(41..51, 30), [(41..51, 20)]);
+}
+
+#[tokio::test]
+async fn a_read_releases_a_commit_index_that_is_requested_later() {
+    let mut stream = TestStream::without_deadlines().spare();
+    stream.coalescer.release(20);
+    stream.coalescer.release(5);
+    assert_eq!(stream.ready(), [(11..21, 10)]);
+    assert_eq!(stream.send(21..21, 20), [(21..21, 20)]);
+}
+
+#[tokio::test]
+async fn a_message_ends_at_a_gap_another_vote_its_size_limit_and_the_end_of_the_stream() {
+    assert_eq!(TestStream::without_deadlines().spare().send(25..31, 10), [(11..21, 10)]);
+
+    let after = |request: Option<Request>| {
+        let mut stream = TestStream::without_deadlines().spare();
+        match request {
+            Some(request) => stream.requests.unbounded_send(request).unwrap(),
+            None => stream.requests.close_channel(),
+        }
+        stream.ready()
+    };
+    assert_eq!(after(Some(Request { vote: Vote::new_committed(2, 1), ..request(21..31, 10) })), [(11..21, 10)]);
+    let large = Entry { log_id: log_id(1, 21), payload: EntryPayload::Normal(Payload(vec![0; MESSAGE_BYTES].into())) };
+    assert_eq!(after(Some(Request { entries: vec![large], ..request(21..21, 10) })), [(11..22, 10)]);
+    assert_eq!(after(None), [(11..21, 10)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_waits_briefly_without_commits_and_longer_with_them() {
+    let delays = Delays { total: Duration::from_secs(10), without_commit: Duration::from_secs(4) };
+    for (commits_per_step, expected_steps) in [(0, 2), (1, 4)] {
+        let (mut stream, mut steps) = (TestStream::new(delays).spare(), 0);
+        while stream.send(21 + steps..22 + steps, 10 + steps * commits_per_step).is_empty() {
+            tokio::time::advance(Duration::from_secs(3)).await;
+            steps += 1;
+            assert!(steps < 10);
+        }
+        assert_eq!(steps, expected_steps);
+    }
+}
