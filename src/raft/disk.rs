@@ -6,11 +6,15 @@
 use std::fmt;
 use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use coffer_telemetry::FileSystemUsage;
+
+/// Size of a page of the page cache, and alignment of direct I/O.
+pub const BLOCK: u64 = 4096;
 
 /// Parts of a file that a sync makes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,9 +30,9 @@ pub enum SyncMode {
 pub enum OpenMode {
     /// An existing file, for reading.
     Read,
-    /// An existing file, for reading, truncating and writing.
+    /// An existing file, for truncating and appending.
     Write,
-    /// A new file. Fails if the file exists.
+    /// A new file, for appending. Fails if the file exists.
     New,
     /// Creates the file if it is missing.
     Make,
@@ -36,11 +40,24 @@ pub enum OpenMode {
 
 /// An open file.
 pub trait DiskFile: Send + Sync + 'static {
-    /// Writes `bytes` at offset `at`. A gap behind the end of the file is filled with zeros.
+    /// Writes `bytes` at offset `at`. A file that is open for appending may add zeros up to the end of the last block.
     ///
     /// # Errors
     /// If the write fails. Some of the bytes may have been written.
     fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()>;
+    /// Writes zeros to `range`, which follows all other bytes of the file.
+    ///
+    /// # Errors
+    /// If the write fails. Some of the zeros may have been written.
+    fn write_zeros(&self, mut range: Range<u64>) -> io::Result<()> {
+        // Page by page: then the kernel tracks dirty pages separately, and a later fsync writes only the pages that have changed.
+        while !range.is_empty() {
+            let end = (range.start + 1).next_multiple_of(BLOCK);
+            self.write_at(&[0; BLOCK as usize][..(end - range.start) as usize], range.start)?;
+            range.start = end;
+        }
+        Ok(())
+    }
     /// Reads `out.len()` bytes at offset `at`.
     ///
     /// # Errors
@@ -153,7 +170,12 @@ impl LogFileSystem for SystemDisk {
             OpenMode::New => drop(options.create_new(true)),
             OpenMode::Make => drop(options.create(true).truncate(false)),
         }
-        Ok(Arc::new(options.open(file)?))
+        let file = options.open(file)?;
+        #[cfg(target_os = "linux")]
+        if matches!(how, OpenMode::Write | OpenMode::New) {
+            return Ok(super::direct_file::direct_if_supported(file));
+        }
+        Ok(Arc::new(file))
     }
     fn remove(&self, file: &Path) -> io::Result<()> {
         fs::remove_file(file)

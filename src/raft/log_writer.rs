@@ -17,7 +17,7 @@ use openraft::storage::IOFlushed;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::disk::{DiskFile, OpenMode, SyncMode};
+use super::disk::{BLOCK, DiskFile, OpenMode, SyncMode};
 use super::fatal::stop_process;
 use super::log_file::{LogPosition, MarkFile, SEGMENT_BYTES, segment_path};
 use super::log_space::{DiskSpace, OutOfSpace, RETRY_EVERY, is_out_of_space};
@@ -30,8 +30,8 @@ use coffer_chaos::failpoint;
 const BATCH_BYTES: usize = 8 * 1024 * 1024;
 /// Zeros that are always reserved after the frames, and that are added at a time: enough for dozens of fsyncs.
 const PREALLOCATED_BYTES: u64 = 256 * 1024;
-/// Zeros of one write call: a page, so that the kernel tracks dirty pages separately, and an fsync writes only the pages of the frames.
-const PAGE: u64 = 4096;
+/// Longest wait of frames that need no fsync for frames that do. A direct write of their own would delay those.
+const UNSYNCED_WAIT: Duration = Duration::from_millis(5);
 /// Interval of fsyncs of the mark. After a power loss the mark may be behind the log, never ahead.
 const MARK_SYNC_EVERY: Duration = Duration::from_secs(1);
 
@@ -146,7 +146,14 @@ impl LogWriter {
     fn run(mut self, queue: &mpsc::Receiver<Job>) {
         let mut round = LogBatch::default();
         while let Ok(job) = queue.recv() {
-            if !self.gather(&mut round, job, || queue.try_recv().ok()) {
+            let mut is_alive = self.gather(&mut round, job, || queue.try_recv().ok());
+            if is_alive
+                && !round.sync
+                && let Ok(job) = queue.recv_timeout(UNSYNCED_WAIT)
+            {
+                is_alive = self.gather(&mut round, job, || queue.try_recv().ok());
+            }
+            if !is_alive || self.dead.load(Ordering::Acquire) {
                 return;
             }
             while self.write_all(&mut round).is_err() {
@@ -321,17 +328,11 @@ impl LogWriter {
             return Ok(());
         }
         self.space.measure();
-        let room = (self.end.at + 2 * PREALLOCATED_BYTES).min(SEGMENT_BYTES);
-        while self.room < room {
-            let page_end = (self.room / PAGE + 1) * PAGE;
-            match self.file.write_at(&[0; PAGE as usize][..(page_end - self.room) as usize], self.room) {
-                Ok(()) => self.room = page_end,
-                Err(error) if is_out_of_space(&error) => {
-                    self.space.report_full("allocate space for the raft log", &error);
-                    break;
-                }
-                Err(error) => return Err(error),
-            }
+        let room = (self.end.at + 2 * PREALLOCATED_BYTES).next_multiple_of(BLOCK).min(SEGMENT_BYTES);
+        match self.file.write_zeros(self.room..room) {
+            Ok(()) => self.room = room,
+            Err(error) if is_out_of_space(&error) => self.space.report_full("allocate space for the raft log", &error),
+            Err(error) => return Err(error),
         }
         Ok(())
     }
@@ -354,6 +355,9 @@ impl LogWriter {
     }
 
     fn begin(&mut self, segment: u64, head: &[u8]) -> io::Result<()> {
+        // Recovery accepts no zeros after the frames of a closed segment.
+        self.file.cut(self.end.at)?;
+        self.sync.file(&*self.file, SyncMode::All).unwrap_or_else(|error| stop_process("close a segment of the raft log", &error));
         let created = create_segment(&self.folder, segment, head, &self.sync);
         if created.as_ref().is_err_and(is_out_of_space) {
             // The file may exist. Nothing in it is acknowledged.

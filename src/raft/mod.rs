@@ -12,6 +12,8 @@ mod coalescing;
 mod compaction;
 mod config;
 mod contact;
+#[cfg(target_os = "linux")]
+mod direct_file;
 pub mod disk;
 mod entry;
 mod epoch;

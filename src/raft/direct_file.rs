@@ -1,0 +1,184 @@
+//! Direct I/O for the segment that the log appends to.
+//!
+//! Frames are synced at once and rarely read. For them, the page cache only allocates, copies and writes back pages, which takes about half
+//! of the processor time of a large batch. Direct writes cover complete blocks, so each write repeats the beginning of its first block, like
+//! the writeback of a page does. Readers open the file separately; Linux invalidates their cached pages with each direct write.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+
+use super::disk::{DiskFile, SyncMode};
+
+/// Alignment of memory, offsets and lengths.
+const BLOCK: usize = super::disk::BLOCK as usize;
+/// Size of the buffer. Longer writes are split.
+const BUFFER_BYTES: usize = 512 * 1024;
+
+/// Returns `file` with direct I/O, or unchanged if its file system doesn't support that.
+pub fn direct_if_supported(file: File) -> Arc<dyn DiskFile> {
+    match fcntl(&file, FcntlArg::F_SETFL(OFlag::O_DIRECT)) {
+        Ok(_) => Arc::new(DirectFile { file, buffer: Mutex::default() }),
+        Err(_) => Arc::new(file),
+    }
+}
+
+struct DirectFile {
+    file: File,
+    buffer: Mutex<AlignedBuffer>,
+}
+
+struct AlignedBuffer {
+    memory: Vec<u8>,
+    /// End of the last write. The buffer begins with the bytes of the incomplete block before it.
+    end: Option<u64>,
+}
+
+impl Default for AlignedBuffer {
+    fn default() -> Self {
+        Self { memory: vec![0; BUFFER_BYTES + BLOCK], end: None }
+    }
+}
+
+fn aligned(memory: &mut [u8]) -> &mut [u8] {
+    let (padding, len) = (memory.as_ptr().addr().wrapping_neg() % BLOCK, memory.len() - BLOCK);
+    &mut memory[padding..][..len]
+}
+
+fn offset_in_block(at: u64) -> usize {
+    (at % BLOCK as u64) as usize
+}
+
+impl DirectFile {
+    fn buffer(&self) -> MutexGuard<'_, AlignedBuffer> {
+        self.buffer.lock().expect("no holder of this lock panics")
+    }
+
+    /// Runs `call`, and again without direct I/O if the file system rejects it, for example because its blocks are larger.
+    fn with_fallback<T>(&self, mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        match call() {
+            Err(error) if error.raw_os_error() == Some(Errno::EINVAL as i32) => {
+                fcntl(&self.file, FcntlArg::F_SETFL(OFlag::empty()))?;
+                call()
+            }
+            result => result,
+        }
+    }
+
+    fn write_blocks(&self, blocks: &[u8], at: u64) -> io::Result<()> {
+        self.with_fallback(|| self.file.write_all_at(blocks, at))
+    }
+}
+
+impl DiskFile for DirectFile {
+    fn write_at(&self, mut bytes: &[u8], mut at: u64) -> io::Result<()> {
+        let AlignedBuffer { memory, end } = &mut *self.buffer();
+        let blocks = aligned(memory);
+        if end.take() != Some(at) {
+            let head = offset_in_block(at);
+            self.read_at(&mut blocks[..head], at - head as u64)?;
+        }
+        while !bytes.is_empty() {
+            let head = offset_in_block(at);
+            let (part, rest) = bytes.split_at(bytes.len().min(BUFFER_BYTES - head));
+            let len = head + part.len();
+            blocks[head..len].copy_from_slice(part);
+            blocks[len..len.next_multiple_of(BLOCK)].fill(0);
+            self.write_blocks(&blocks[..len.next_multiple_of(BLOCK)], at - head as u64)?;
+            blocks.copy_within(len - len % BLOCK..len, 0);
+            (bytes, at) = (rest, at + part.len() as u64);
+        }
+        *end = Some(at);
+        Ok(())
+    }
+
+    fn write_zeros(&self, range: Range<u64>) -> io::Result<()> {
+        // The last write has filled its block with zeros, and the first block of the buffer still has its bytes.
+        let memory = &mut self.buffer().memory;
+        let zeros = &mut aligned(memory)[BLOCK..];
+        let (start, end) = (range.start.next_multiple_of(BLOCK as u64), range.end.next_multiple_of(BLOCK as u64));
+        for at in (start..end).step_by(zeros.len()) {
+            let len = (end - at).min(zeros.len() as u64) as usize;
+            zeros[..len].fill(0);
+            self.write_blocks(&zeros[..len], at)?;
+        }
+        Ok(())
+    }
+
+    fn read_at(&self, out: &mut [u8], at: u64) -> io::Result<()> {
+        if out.is_empty() {
+            return Ok(());
+        }
+        let wanted = offset_in_block(at)..offset_in_block(at) + out.len();
+        let mut memory = vec![0; wanted.end.next_multiple_of(BLOCK) + BLOCK];
+        let blocks = aligned(&mut memory);
+        if self.with_fallback(|| FileExt::read_at(&self.file, blocks, at - wanted.start as u64))? < wanted.end {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        out.copy_from_slice(&blocks[wanted]);
+        Ok(())
+    }
+
+    fn cut(&self, len: u64) -> io::Result<()> {
+        self.buffer().end = None;
+        self.file.set_len(len)
+    }
+
+    fn sync(&self, depth: SyncMode) -> io::Result<()> {
+        self.file.sync(depth)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    fn open(path: &Path) -> DirectFile {
+        let file = File::options().read(true).write(true).create(true).truncate(false).open(path).unwrap();
+        // Without direct I/O, the same blocks pass through the page cache.
+        let _ = fcntl(&file, FcntlArg::F_SETFL(OFlag::O_DIRECT));
+        DirectFile { file, buffer: Mutex::default() }
+    }
+
+    #[test]
+    fn appended_bytes_survive_later_writes_zeros_and_reopening() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("segment");
+        let (mut file, mut expected) = (open(&path), Vec::new());
+        let lengths = [1, BLOCK - 2, 1, BLOCK, 7, BLOCK + 1, BUFFER_BYTES, 3, 2 * BUFFER_BYTES + 5, 0, 9];
+        for (step, len) in lengths.into_iter().cycle().take(3 * lengths.len()).enumerate() {
+            let bytes: Vec<u8> = (0..len).map(|at| ((at + step) % 251 + 1) as u8).collect();
+            file.write_at(&bytes, expected.len() as u64).unwrap();
+            expected.extend(bytes);
+            let (end, mut len_min) = (expected.len() as u64, expected.len());
+            match step % 3 {
+                0 => {
+                    len_min += BUFFER_BYTES + 1;
+                    file.write_zeros(end..len_min as u64).unwrap();
+                }
+                1 => {
+                    file.cut(end).unwrap();
+                    file = open(&path);
+                }
+                _ => {}
+            }
+            let stored = std::fs::read(&path).unwrap();
+            assert!(stored.len() >= len_min && stored.starts_with(&expected), "step {step}");
+            assert!(stored[expected.len()..].iter().all(|byte| *byte == 0), "step {step}");
+        }
+    }
+
+    #[test]
+    fn a_write_after_the_end_of_the_file_fails() {
+        let folder = tempfile::tempdir().unwrap();
+        let error = open(&folder.path().join("segment")).write_at(b"frame", 10).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
+    }
+}
