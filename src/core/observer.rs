@@ -59,7 +59,8 @@ impl ApplyObserver for Core {
         }
         self.pipeline.events.publish_leases(applied);
         self.pipeline.publish_replicated_secrets(applied);
-        self.applied.send_replace(applied.positions.performance.wal);
+        let wal = applied.positions.performance.wal;
+        self.applied.send_if_modified(|published| std::mem::replace(published, wal) != wal);
     }
 
     fn replaced(&self) {

@@ -142,6 +142,7 @@ impl StateMachine {
         let began = Instant::now();
         let view = StoreStateReader(&*self.store);
         let mut stage = StateOverlay::new(&view);
+        stage.reserve(batch.len());
         let mut membership = None;
         let mut commands = Vec::with_capacity(batch.len());
         for (entry, _) in &*batch {

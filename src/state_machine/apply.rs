@@ -11,8 +11,8 @@ mod dr;
 use std::collections::BTreeMap;
 
 use super::{
-    Batch, Ciphertext, Command, KeyUse, KeyUses, Op, PageId, PageSum, Precondition, ReplicationRole, Restore, WalPositions, WalRecord,
-    codec, decode_lease_count, encode_lease_count, item_hash, lease_count, lease_counts, page_of,
+    Batch, Ciphertext, Command, KeyUse, KeyUses, Op, PageId, PageSum, Precondition, ReplicationRole, Restore, WalPositions, codec,
+    decode_lease_count, encode_lease_count, item_hash, lease_count, lease_counts, page_of,
 };
 use coffer_types::{Generation, Index, Position, Revision, RowKey, Scope, SetId, Timestamp, WalIndex};
 
@@ -372,8 +372,7 @@ impl<'v, V: StateReader> Change<'v, V> {
     /// would assume that the rows are still those of that position.
     fn leave_history(&mut self, ops: &[Op]) {
         let position = &mut self.applied.positions.performance;
-        position.history =
-            position.history.then(&codec::encode_record(&WalRecord { wal: position.wal, at: Timestamp(0), ops: ops.to_vec() }));
+        position.history = position.history.then(&codec::encode_record_of(position.wal, Timestamp(0), ops.iter()));
         self.applied.forget_records = Some(*position);
         if let ReplicationRole::Secondary { set, generation, filling, mixed: false } = self.view.role() {
             self.applied.role = Some(ReplicationRole::Secondary { set, generation, filling, mixed: true });
@@ -467,10 +466,10 @@ impl<'v, V: StateReader> Change<'v, V> {
 
     /// Advances the positions, and keeps the shared writes for secondaries.
     fn record(&mut self, ops: &[Op], at: Timestamp) {
-        let shared: Vec<Op> = ops.iter().filter(|op| op.key().scope == Scope::Shared).cloned().collect();
-        if !shared.is_empty() {
+        let shared = ops.iter().filter(|op| op.key().scope == Scope::Shared);
+        if shared.clone().next().is_some() {
             let wal = self.applied.positions.performance.wal.next();
-            let bytes = codec::encode_record(&WalRecord { wal, at, ops: shared });
+            let bytes = codec::encode_record_of(wal, at, shared);
             self.keep(wal, bytes, at);
         } else if ops.iter().any(|op| op.key().scope == Scope::Local) {
             let dr = &mut self.applied.positions.dr;

@@ -4,18 +4,19 @@
 //! copy. Golden files in `tests/golden/` pin the format.
 
 mod dr;
+mod rows;
 
 use bytes::Bytes;
 use prost::Message;
 
-use super::{
-    Batch, Command, DrCommand, DrRecord, DrState, KeyTerm, KeyUse, Op, Precondition, ReplicationRole, Restore, ShippedDrRecord, WalRecord,
-};
+use super::{Batch, Command, DrCommand, DrRecord, DrState, KeyTerm, KeyUse, Op, Precondition, ReplicationRole, Restore, ShippedDrRecord};
 pub use dr::{decode_dr_record, decode_dr_state, decode_shipped_dr_record, encode_dr_record, encode_dr_state, encode_shipped_dr_record};
+pub(crate) use rows::encode_record_of;
+pub use rows::{decode_record, encode_record};
 
 use coffer_types::{Generation, HistoryHash, Position, Revision, RowKey, Scope, SetId, Timestamp, WalIndex};
 
-#[allow(missing_docs, clippy::all, reason = "generated from proto/machine.proto")]
+#[allow(dead_code, missing_docs, clippy::all, reason = "generated from proto/machine.proto")]
 mod pb {
     include!("../../proto/generated/coffer.machine.v1.rs");
 }
@@ -35,7 +36,7 @@ pub enum CodecError {
 pub fn encode_command(command: &Command) -> Bytes {
     use pb::command::Kind;
     let kind = match command {
-        Command::Write(batch) => Kind::Write(batch_out(batch)),
+        Command::Write(batch) => return rows::encode_write(batch),
         Command::Ship { generation, after, records } => {
             Kind::Ship(pb::Ship { generation: generation.0, after: Some(position_out(*after)), records: records.clone() })
         }
@@ -69,6 +70,9 @@ pub fn is_restore(bytes: &[u8]) -> bool {
 /// If the bytes are not a command: the disk is damaged, or the entry is of a newer version.
 pub fn decode_command(bytes: &Bytes) -> Result<Command, CodecError> {
     use pb::command::Kind;
+    if let Some(batch) = rows::decode_write(bytes) {
+        return batch.map(Command::Write);
+    }
     let command = pb::Command::decode(bytes.clone())?;
     Ok(match command.kind.ok_or(CodecError::Unknown("command"))? {
         Kind::Write(batch) => Command::Write(batch_in(batch)?),
@@ -101,20 +105,6 @@ pub fn decode_command(bytes: &Bytes) -> Result<Command, CodecError> {
         }),
         Kind::Dr(command) => Command::Dr(dr::command_in(command)?),
     })
-}
-
-/// Encodes a record. The history hash covers these bytes.
-pub fn encode_record(record: &WalRecord) -> Bytes {
-    pb::Record { wal: record.wal.0, at_ms: record.at.0, ops: ops_out(&record.ops) }.encode_to_vec().into()
-}
-
-/// Decodes the result of [`encode_record`].
-///
-/// # Errors
-/// If the bytes are not a record.
-pub fn decode_record(bytes: &Bytes) -> Result<WalRecord, CodecError> {
-    let record = pb::Record::decode(bytes.clone())?;
-    Ok(WalRecord { wal: WalIndex(record.wal), at: Timestamp(record.at_ms), ops: ops_in(record.ops)? })
 }
 
 /// Encodes a role.

@@ -37,6 +37,14 @@ impl<'v, V: StateReader> StateOverlay<'v, V> {
         }
     }
 
+    /// Reserves capacity for `entries` typical entries.
+    pub fn reserve(&mut self, entries: usize) {
+        const ROWS_PER_ENTRY: usize = 4;
+        self.rows.get_mut().reserve(entries * ROWS_PER_ENTRY);
+        self.pages.reserve(entries * ROWS_PER_ENTRY);
+        self.applied.reserve(entries);
+    }
+
     /// Applies an entry.
     ///
     /// # Errors
