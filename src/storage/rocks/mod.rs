@@ -87,7 +87,8 @@ impl StateStore for RocksStore {
         self.now.load_full()
     }
     fn get(&self, key: &RowKey) -> Result<Option<StoredRow>, StorageError> {
-        self.now().get(key)
+        // The state machine reads absent rows in order to create them.
+        self.now().row(key, false)
     }
     fn role(&self) -> ReplicationRole {
         self.now().at.role.clone()
@@ -184,7 +185,7 @@ mod tests {
         let store = RocksStore::open(RocksOptions::new(folder.path().join("state"))).unwrap();
         let (key, mut log) = (RowKey::node("a"), LoggedStore::new(&store));
         let value = |view: &dyn ReadView| view.get(&key).unwrap().unwrap().value;
-        let cached = || store.now().at.database.row_cache.get(&key, store.now().at.commit).map(|row| row.value);
+        let cached = || store.now().at.database.row_cache.get(&key, store.now().at.commit).flatten().map(|row| row.value);
         log.put(key.clone(), "old");
         let older = store.reader();
         log.put(key.clone(), "new");

@@ -44,6 +44,21 @@ impl RocksReader {
         Self { at, held }
     }
 
+    /// Returns the row at `key`, and caches it.
+    pub(super) fn row(&self, key: &RowKey, caches_absence: bool) -> Result<Option<StoredRow>, StorageError> {
+        let cache = &self.at.database.row_cache;
+        if let Some(cached) = cache.get(key, self.at.commit) {
+            return Ok(cached);
+        }
+        let handle = Family::of(key.scope).handle(&self.at.database.db);
+        let row = self.held.borrow_dependent().get_pinned_cf(handle, key.path.as_bytes()).map_err(StorageError::rocks(READ))?;
+        let row = row.map(|row| decode_row(Bytes::copy_from_slice(&row))).transpose()?;
+        if row.is_some() || caches_absence {
+            cache.add(key, row.as_ref(), self.at.commit);
+        }
+        Ok(row)
+    }
+
     fn value(&self, family: Family, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, StorageError> {
         let handle = family.handle(&self.at.database.db);
         self.held.borrow_dependent().get_cf(handle, key).map_err(StorageError::rocks(READ))
@@ -75,14 +90,7 @@ fn successor(prefix: &[u8]) -> Option<Vec<u8>> {
 
 impl ReadView for RocksReader {
     fn get(&self, key: &RowKey) -> Result<Option<StoredRow>, StorageError> {
-        let cache = &self.at.database.row_cache;
-        if let Some(cached) = cache.get(key, self.at.commit) {
-            return Ok(Some(cached));
-        }
-        let handle = Family::of(key.scope).handle(&self.at.database.db);
-        let row = self.held.borrow_dependent().get_pinned_cf(handle, key.path.as_bytes()).map_err(StorageError::rocks(READ))?;
-        let row = row.map(|row| decode_row(Bytes::copy_from_slice(&row))).transpose()?;
-        Ok(row.inspect(|row| cache.add(key, row, self.at.commit)))
+        self.row(key, true)
     }
 
     fn list(&self, under: &KeyPrefix, after: Option<&str>, limit: usize) -> Result<Vec<Arc<str>>, StorageError> {
