@@ -19,18 +19,17 @@ mod tests;
 
 use std::sync::Arc;
 
-use arc_swap::ArcSwapOption;
-
 use super::{roles, token_fields};
 use crate::provider::{RefreshCache, TokenVerifier};
 use crate::roles::{StoredRole, role_in};
 use coffer_engine::Handler::{AsyncHandler, SyncHandler};
 use coffer_engine::Operation::{Delete, Read, Update};
 use coffer_engine::external::Connector;
+use coffer_engine::toolkit::RevisionCache;
 use coffer_engine::{
     Access, Endpoint, Engine, EngineError, EngineKind, Fields, Grant, MountClass, RenewalRequest, Storage, WriteScope, open,
 };
-use coffer_types::{Revision, Secret};
+use coffer_types::Secret;
 use config::Config;
 use role::Role;
 
@@ -38,7 +37,9 @@ use role::Role;
 pub static KIND: EngineKind = EngineKind {
     login_role: Some(role_in),
     take_in: Some(take_in::take_in),
-    ..EngineKind::new("azure", MountClass::Auth, |mount| open(Azure { outside: mount.outside, opened: ArcSwapOption::empty() }, ENDPOINTS))
+    ..EngineKind::new("azure", MountClass::Auth, |mount| {
+        open(Azure { outside: mount.outside, opened: RevisionCache::default() }, ENDPOINTS)
+    })
 };
 
 const OF_ROLES: Fields = Fields::Typed(&[role::FIELDS, token_fields::ALL, token_fields::OLD, token_fields::OLD_COUNTS]);
@@ -74,12 +75,11 @@ static ENDPOINTS: &[Endpoint<Azure>] = &[
 
 struct Azure {
     outside: Arc<dyn Connector>,
-    opened: ArcSwapOption<LoadedConfig>,
+    opened: RevisionCache<LoadedConfig>,
 }
 
-/// Parsed configuration, valid while the revision of its row is unchanged.
+/// Parsed configuration.
 struct LoadedConfig {
-    revision: Revision,
     config: Config,
     provider: TokenVerifier,
     /// Access token for Azure Resource Manager.
@@ -89,15 +89,12 @@ struct LoadedConfig {
 impl Azure {
     /// Returns the current configuration, if there is one.
     fn open(&self, storage: &mut Storage<'_>) -> Result<Option<Arc<LoadedConfig>>, EngineError> {
-        let Some(revision) = storage.revision(config::ROW)? else { return Ok(None) };
-        if let Some(opened) = self.opened.load_full().filter(|opened| opened.revision == revision) {
-            return Ok(Some(opened));
-        }
-        let Some(config) = storage.get_json::<Config>(config::ROW)? else { return Ok(None) };
-        let provider = TokenVerifier::at(&config.tenant_url(), "", self.outside.clone());
-        let opened = Arc::new(LoadedConfig { revision, config, provider, token: RefreshCache::default() });
-        self.opened.store(Some(opened.clone()));
-        Ok(Some(opened))
+        let load = |config: Config| LoadedConfig {
+            provider: TokenVerifier::at(&config.tenant_url(), "", self.outside.clone()),
+            config,
+            token: RefreshCache::default(),
+        };
+        Ok(self.opened.get(storage, config::ROW, |storage| Ok(storage.get_json(config::ROW)?.map(load)))?)
     }
 }
 

@@ -23,19 +23,18 @@ mod tests;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use arc_swap::ArcSwapOption;
-
 use super::token_fields;
 use crate::provider::TokenVerifier;
 use crate::roles::{self, role_in};
 use coffer_engine::Handler::{AsyncHandler, SyncHandler};
 use coffer_engine::Operation::{Delete, List, Read, Update};
 use coffer_engine::external::{Connector, ExternalError};
+use coffer_engine::toolkit::RevisionCache;
 use coffer_engine::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, Mount, MountClass, RenewalRequest, Storage,
     WriteScope, open,
 };
-use coffer_types::{Revision, Timestamp};
+use coffer_types::Timestamp;
 use config::Config;
 use role::Role;
 
@@ -57,7 +56,7 @@ pub static OIDC: EngineKind = EngineKind {
 };
 
 fn opened(mount: Mount) -> Arc<dyn coffer_engine::Backend> {
-    open(Jwt { outside: mount.outside, opened: ArcSwapOption::empty(), exchanged: oidc::CodeExchangeCache::default() }, ENDPOINTS)
+    open(Jwt { outside: mount.outside, opened: RevisionCache::default(), exchanged: oidc::CodeExchangeCache::default() }, ENDPOINTS)
 }
 
 const LOGIN: &[Field] = &[
@@ -167,13 +166,12 @@ static ENDPOINTS: &[Endpoint<Jwt>] = &[
 
 struct Jwt {
     outside: Arc<dyn Connector>,
-    opened: ArcSwapOption<LoadedConfig>,
+    opened: RevisionCache<LoadedConfig>,
     exchanged: oidc::CodeExchangeCache,
 }
 
-/// Parsed configuration, valid while the revision of its row is unchanged.
+/// Parsed configuration.
 struct LoadedConfig {
-    revision: Revision,
     config: Config,
     provider: TokenVerifier,
     /// Whether the last request that the provider accepted had the client's secret in the form, not in a header.
@@ -183,15 +181,9 @@ struct LoadedConfig {
 impl Jwt {
     /// Returns the current configuration, if there is one.
     fn open(&self, storage: &mut Storage<'_>) -> Result<Option<Arc<LoadedConfig>>, EngineError> {
-        let Some(revision) = storage.revision(config::ROW)? else { return Ok(None) };
-        if let Some(opened) = self.opened.load_full().filter(|opened| opened.revision == revision) {
-            return Ok(Some(opened));
-        }
-        let Some(config) = storage.get_json::<Config>(config::ROW)? else { return Ok(None) };
-        let opened =
-            Arc::new(LoadedConfig { revision, provider: config.provider(self.outside.clone()), config, uses_post: AtomicBool::new(false) });
-        self.opened.store(Some(opened.clone()));
-        Ok(Some(opened))
+        let load =
+            |config: Config| LoadedConfig { provider: config.provider(self.outside.clone()), config, uses_post: AtomicBool::new(false) };
+        Ok(self.opened.get(storage, config::ROW, |storage| Ok(storage.get_json(config::ROW)?.map(load)))?)
     }
 }
 
