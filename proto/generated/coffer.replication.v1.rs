@@ -118,6 +118,9 @@ pub mod from_primary {
         /// Whether the primary compares ranges of pages. Older nodes send false.
         #[prost(bool, tag = "6")]
         pub compares_ranges: bool,
+        /// The oldest position of the shared log that `History` returns. Older nodes send 0.
+        #[prost(uint64, tag = "7")]
+        pub history_start: u64,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Records {

@@ -156,13 +156,14 @@ pub(super) fn from_primary(message: FromPrimary) -> wire::FromPrimary {
         FromPrimary::Streaming { generation, position: at } => {
             ToSecondary::Streaming(from_primary::Streaming { generation: generation.0, position: position(at) })
         }
-        FromPrimary::Resync { why, generation, snapshot, promotions, state, compares_ranges } => {
+        FromPrimary::Resync { why, generation, snapshot, promotions, state, compares_ranges, history_start } => {
             ToSecondary::Resync(from_primary::Resync {
                 why,
                 generation: generation.0,
                 snapshot: position(snapshot),
                 promotions,
                 compares_ranges,
+                history_start: history_start.0,
                 state: state.as_deref().map(encode_dr_state).unwrap_or_default(),
             })
         }
@@ -226,6 +227,7 @@ pub(super) fn read_from_primary(message: wire::FromPrimary) -> Result<FromPrimar
             promotions: resync.promotions,
             state: read_state(&resync.state)?,
             compares_ranges: resync.compares_ranges,
+            history_start: WalIndex(resync.history_start),
         },
         ToSecondary::Records(records) => FromPrimary::Records {
             generation: Generation(records.generation),

@@ -452,6 +452,7 @@ mod tests {
             promotions: Bytes::new(),
             state: None,
             compares_ranges: false,
+            history_start: coffer_types::WalIndex(0),
         };
         assert_eq!(step(&mut applier, ApplyEvent::Said(resync)), [ApplyAction::ReadOwnSums(Scope::Shared)]);
         assert_eq!(applier.phase(), Phase::Comparing);
@@ -482,6 +483,7 @@ mod tests {
             promotions: Bytes::new(),
             state: None,
             compares_ranges: false,
+            history_start: coffer_types::WalIndex(0),
         };
         assert_eq!(step(&mut applier, ApplyEvent::Said(resync)), []);
         let ack = ApplyAction::Send(FromSecondary::Ack { upto: one });

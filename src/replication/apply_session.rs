@@ -86,8 +86,8 @@ impl<'s> ApplySession<'s> {
         let mut tick = tokio::time::interval(Duration::from_secs(1));
         let mut event = Some(ApplyEvent::Connected);
         loop {
-            if let Some(ApplyEvent::Said(FromPrimary::Resync { promotions, .. })) = &event
-                && let Err(why) = self.parts().primary.set_aside(promotions.clone()).await
+            if let Some(ApplyEvent::Said(FromPrimary::Resync { promotions, history_start, .. })) = &event
+                && let Err(why) = self.parts().primary.set_aside(promotions.clone(), *history_start).await
             {
                 return format!("failed to set aside writes that the primary lacks: {why}");
             }

@@ -11,7 +11,7 @@ use futures::stream::BoxStream;
 use super::audit::{AuditReport, AuditTrial};
 use super::page_hashes::{Differences, PageHashes};
 use coffer_state_machine::{DrState, Op, PageId};
-use coffer_types::{Generation, Position, Scope, Timestamp};
+use coffer_types::{Generation, Position, Scope, Timestamp, WalIndex};
 
 /// A message from the secondary.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,6 +100,8 @@ pub enum FromPrimary {
         state: Option<Box<DrState>>,
         /// Whether the primary's version compares [`PageHashes::Ranges`].
         compares_ranges: bool,
+        /// The oldest position of the shared log that the primary retains; zero if its version does not send it.
+        history_start: WalIndex,
     },
     /// Complete records, in order.
     Records {

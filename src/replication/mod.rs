@@ -103,12 +103,12 @@ pub trait PrimaryRecord: Send + Sync + 'static {
     async fn learned_filter(&self, filter: Bytes);
     /// Of a primary: its promotions, encoded for secondaries, which find with them where their history diverged.
     fn promotions(&self) -> Bytes;
-    /// Sets aside the writes of this secondary that its primary lacks, before its rows are made equal to the primary's. `promotions` are
-    /// those that the primary sent.
+    /// Sets aside the writes of this secondary that its primary lacks, before its rows are made equal to the primary's. The arguments are
+    /// fields of [`link::FromPrimary::Resync`].
     ///
     /// # Errors
     /// With a text for the status. Then nothing may be changed.
-    async fn set_aside(&self, promotions: Bytes) -> Result<(), String>;
+    async fn set_aside(&self, promotions: Bytes, history_start: WalIndex) -> Result<(), String>;
     /// Of a secondary: number of writes that its primary lacked and that wait for an operator.
     fn diverged_writes(&self) -> u64;
     /// Of a secondary: state of its audit devices.

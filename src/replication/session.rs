@@ -173,8 +173,9 @@ impl<'s> Session<'s> {
                 let follows = match action {
                     ShipAction::Send(mut message) => {
                         failpoint!("shipper-send.before");
-                        if let FromPrimary::Resync { promotions, state, compares_ranges, .. } = &mut message {
+                        if let FromPrimary::Resync { promotions, state, compares_ranges, history_start, .. } = &mut message {
                             *compares_ranges = true;
+                            *history_start = self.parts().store.history_range()?.first.wal;
                             *promotions = self.parts().primary.promotions();
                             let reader = self.snapshot.as_ref().map(|(reader, _)| reader).filter(|_| self.parts().log == WalLog::Dr);
                             *state = reader.map(|reader| Box::new(rows::state_of(reader.as_ref())));

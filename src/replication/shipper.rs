@@ -134,7 +134,15 @@ impl Shipper {
                     self.state = State::Resyncing { to_send: VecDeque::new() };
                     let (why, generation) = (why.to_owned(), self.generation);
                     self.send(
-                        FromPrimary::Resync { why, generation, snapshot, promotions: Bytes::new(), state: None, compares_ranges: false },
+                        FromPrimary::Resync {
+                            why,
+                            generation,
+                            snapshot,
+                            promotions: Bytes::new(),
+                            state: None,
+                            compares_ranges: false,
+                            history_start: WalIndex(0),
+                        },
                         out,
                     );
                 }

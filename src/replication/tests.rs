@@ -109,7 +109,7 @@ impl PrimaryRecord for TestRecord {
     fn promotions(&self) -> Bytes {
         Bytes::from_static(b"promotions")
     }
-    async fn set_aside(&self, promotions: Bytes) -> Result<(), String> {
+    async fn set_aside(&self, promotions: Bytes, _: WalIndex) -> Result<(), String> {
         assert_eq!(promotions, b"promotions"[..]);
         self.comparisons.fetch_add(1, Ordering::Relaxed);
         let refusal = self.keeps_nothing.lock().unwrap().take();

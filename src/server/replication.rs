@@ -135,9 +135,9 @@ impl PrimaryRecord for PrimaryRecordAdapter {
     fn promotions(&self) -> Bytes {
         self.replication().map(|replication| replication.promotions_told()).unwrap_or_default()
     }
-    async fn set_aside(&self, promotions: Bytes) -> Result<(), String> {
+    async fn set_aside(&self, promotions: Bytes, history_start: WalIndex) -> Result<(), String> {
         let replication = self.replication().ok_or("this node stops")?;
-        replication.preserve_diverged_writes(&promotions).await.map_err(|error| error.to_string())
+        replication.preserve_diverged_writes(&promotions, history_start).await.map_err(|error| error.to_string())
     }
     fn diverged_writes(&self) -> u64 {
         self.replication().map(|replication| replication.diverged_writes()).unwrap_or_default()

@@ -351,6 +351,7 @@ async fn all_messages_of_a_link_arrive_unchanged() {
             promotions: Bytes::from_static(b"[]"),
             state: Some(Box::default()),
             compares_ranges: true,
+            history_start: WalIndex(3),
         },
         FromPrimary::Records { generation, after: at(5), records: vec![Bytes::from_static(b"\0\xff"), Bytes::from(vec![1; 1_000_000])] },
         FromPrimary::Filtered {

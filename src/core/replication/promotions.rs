@@ -113,12 +113,12 @@ impl Replication {
         Bytes::from(serde_json::to_vec(&known).expect("texts and numbers are JSON"))
     }
 
-    /// Sets aside the writes that the primary lacks, before this copy is made equal to the primary's. `told` are the promotions that the
-    /// primary knows.
+    /// Sets aside the writes that the primary lacks, before this copy is made equal to the primary's. `encoded` are the promotions that
+    /// the primary knows, and `history_start` is the oldest position that it retains, or zero.
     ///
     /// # Errors
     /// If that fails. Then nothing may be changed yet.
-    pub async fn preserve_diverged_writes(&self, encoded: &[u8]) -> Result<(), EngineError> {
+    pub async fn preserve_diverged_writes(&self, encoded: &[u8], history_start: WalIndex) -> Result<(), EngineError> {
         if encoded.is_empty() {
             tracing::warn!("the primary's version does not report its promotions, writes that it lacks are discarded");
             return Ok(());
@@ -130,7 +130,9 @@ impl Replication {
             self.save_own_writes(theirs).await?;
             return self.follow_keys().await;
         }
-        let primary = self.known_record()?.primary;
+        // Without a record that both retain, a search finds nothing, and is not worth a connection.
+        let can_search = self.ctx.store.positions().performance.wal >= history_start;
+        let primary = self.known_record()?.primary.filter(|_| can_search);
         match self.abandoned_for(primary.as_ref(), &theirs).await? {
             Some(history) => self.divergence.preserve(&history, &self.snapshots).await,
             None => Ok(()),
