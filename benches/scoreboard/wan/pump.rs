@@ -108,11 +108,12 @@ fn write(wire: &Wire, way: usize, mut to: TcpStream, receiver: &Receiver<Chunk>)
             state.late_max = state.late_max.max(late);
             state.late_sum += late;
             state.chunks += 1;
-            state.bytes[way] += bytes.len() as u64;
         }
         if bytes.is_empty() || to.write_all(&bytes).is_err() {
             break;
         }
+        // Counted after the write: bytes that waited during an outage don't reach a connection that was closed since.
+        wire.state().bytes[way] += bytes.len() as u64;
     }
     // The other direction may still be open. If the peer is gone, it detects that itself.
     let _ = to.shutdown(Shutdown::Write);
