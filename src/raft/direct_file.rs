@@ -1,17 +1,19 @@
 //! Direct I/O for the segment that the log appends to.
 //!
 //! Frames are synced at once and rarely read. For them, the page cache only allocates, copies and writes back pages, which takes about half
-//! of the processor time of a large batch. Direct writes cover complete blocks, so each write repeats the beginning of its first block, like
-//! the writeback of a page does. Readers open the file separately; Linux invalidates their cached pages with each direct write.
+//! of the processor time of a large batch. Small writes still use it: it merges a commit index, which needs no fsync, with the next entries.
+//!
+//! All writes cover complete blocks, so that the kernel never reads a block first. Linux writes back and invalidates cached pages around
+//! each direct write, so both ways and all readers see the same bytes.
 
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use nix::errno::Errno;
-use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::fcntl::OFlag;
 
 use super::disk::{DiskFile, SyncMode};
 
@@ -19,17 +21,20 @@ use super::disk::{DiskFile, SyncMode};
 const BLOCK: usize = super::disk::BLOCK as usize;
 /// Size of the buffer. Longer writes are split.
 const BUFFER_BYTES: usize = 512 * 1024;
+/// Shortest direct write.
+const DIRECT_BYTES_MIN: usize = 4 * BLOCK;
 
-/// Returns `file` with direct I/O, or unchanged if its file system doesn't support that.
-pub fn direct_if_supported(file: File) -> Arc<dyn DiskFile> {
-    match fcntl(&file, FcntlArg::F_SETFL(OFlag::O_DIRECT)) {
-        Ok(_) => Arc::new(DirectFile { file, buffer: Mutex::default() }),
+/// Adds direct I/O to `file`, which is open at `path`, if its file system supports that.
+pub fn direct_if_supported(file: File, path: &Path) -> Arc<dyn DiskFile> {
+    match File::options().write(true).custom_flags(OFlag::O_DIRECT.bits()).open(path) {
+        Ok(direct) => Arc::new(DirectFile { file, direct, buffer: Mutex::default() }),
         Err(_) => Arc::new(file),
     }
 }
 
 struct DirectFile {
     file: File,
+    direct: File,
     buffer: Mutex<AlignedBuffer>,
 }
 
@@ -59,19 +64,15 @@ impl DirectFile {
         self.buffer.lock().expect("no holder of this lock panics")
     }
 
-    /// Runs `call`, and again without direct I/O if the file system rejects it, for example because its blocks are larger.
-    fn with_fallback<T>(&self, mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-        match call() {
-            Err(error) if error.raw_os_error() == Some(Errno::EINVAL as i32) => {
-                fcntl(&self.file, FcntlArg::F_SETFL(OFlag::empty()))?;
-                call()
-            }
-            result => result,
-        }
-    }
-
     fn write_blocks(&self, blocks: &[u8], at: u64) -> io::Result<()> {
-        self.with_fallback(|| self.file.write_all_at(blocks, at))
+        if blocks.len() >= DIRECT_BYTES_MIN {
+            match self.direct.write_all_at(blocks, at) {
+                // The file system needs another alignment.
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
+                result => return result,
+            }
+        }
+        self.file.write_all_at(blocks, at)
     }
 }
 
@@ -111,17 +112,7 @@ impl DiskFile for DirectFile {
     }
 
     fn read_at(&self, out: &mut [u8], at: u64) -> io::Result<()> {
-        if out.is_empty() {
-            return Ok(());
-        }
-        let wanted = offset_in_block(at)..offset_in_block(at) + out.len();
-        let mut memory = vec![0; wanted.end.next_multiple_of(BLOCK) + BLOCK];
-        let blocks = aligned(&mut memory);
-        if self.with_fallback(|| FileExt::read_at(&self.file, blocks, at - wanted.start as u64))? < wanted.end {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        out.copy_from_slice(&blocks[wanted]);
-        Ok(())
+        self.file.read_exact_at(out, at)
     }
 
     fn cut(&self, len: u64) -> io::Result<()> {
@@ -136,15 +127,13 @@ impl DiskFile for DirectFile {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
 
     fn open(path: &Path) -> DirectFile {
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path).unwrap();
         // Without direct I/O, the same blocks pass through the page cache.
-        let _ = fcntl(&file, FcntlArg::F_SETFL(OFlag::O_DIRECT));
-        DirectFile { file, buffer: Mutex::default() }
+        let direct = File::options().write(true).custom_flags(OFlag::O_DIRECT.bits()).open(path).or_else(|_| file.try_clone()).unwrap();
+        DirectFile { file, direct, buffer: Mutex::default() }
     }
 
     #[test]

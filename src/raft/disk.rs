@@ -170,12 +170,12 @@ impl LogFileSystem for SystemDisk {
             OpenMode::New => drop(options.create_new(true)),
             OpenMode::Make => drop(options.create(true).truncate(false)),
         }
-        let file = options.open(file)?;
+        let opened = options.open(file)?;
         #[cfg(target_os = "linux")]
         if matches!(how, OpenMode::Write | OpenMode::New) {
-            return Ok(super::direct_file::direct_if_supported(file));
+            return Ok(super::direct_file::direct_if_supported(opened, file));
         }
-        Ok(Arc::new(file))
+        Ok(Arc::new(opened))
     }
     fn remove(&self, file: &Path) -> io::Result<()> {
         fs::remove_file(file)

@@ -30,7 +30,7 @@ use coffer_chaos::failpoint;
 const BATCH_BYTES: usize = 8 * 1024 * 1024;
 /// Zeros that are always reserved after the frames, and that are added at a time: enough for dozens of fsyncs.
 const PREALLOCATED_BYTES: u64 = 256 * 1024;
-/// Longest wait of frames that need no fsync for frames that do. A direct write of their own would delay those.
+/// Longest wait of frames that need no fsync for frames that do. A write of their own would delay a direct write of those.
 const UNSYNCED_WAIT: Duration = Duration::from_millis(5);
 /// Interval of fsyncs of the mark. After a power loss the mark may be behind the log, never ahead.
 const MARK_SYNC_EVERY: Duration = Duration::from_secs(1);
