@@ -6,7 +6,8 @@
 //!   shows which followers were the fastest. These receive all entries at once.
 //!
 //! Neither delays a write while the fastest followers respond. If one of them stops, the commit index stops too, and the waiting entries
-//! are sent after [`Delays::without_commit`]. A read on a follower needs the commit index, so it releases all messages.
+//! are sent after [`Delays::without_commit`]. A read on a follower waits for entries and commit index, so it releases all
+//! messages. More reads are likely then: for [`Delays::after_read`], only notices wait.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -32,14 +33,20 @@ const MESSAGE_BYTES: usize = 256 * 1024;
 struct Delays {
     total: Duration,
     without_commit: Duration,
+    after_read: Duration,
 }
 
 /// Coalesces the messages of all streams of a leader.
 #[derive(Clone)]
 pub struct AppendCoalescer {
     delays: Delays,
-    /// The highest index that a read on a follower has waited for.
-    read_index: watch::Sender<u64>,
+    reads: watch::Sender<ReadsOnFollowers>,
+}
+
+#[derive(Default)]
+struct ReadsOnFollowers {
+    highest_index: u64,
+    last_at: Option<Instant>,
 }
 
 /// The last entry that a follower has acknowledged on one stream.
@@ -62,15 +69,25 @@ impl AcknowledgedIndex {
 
 impl Default for AppendCoalescer {
     fn default() -> Self {
-        let delays = Delays { total: Duration::from_millis(30), without_commit: Duration::from_millis(10) };
-        Self { delays, read_index: watch::Sender::new(0) }
+        let delays =
+            Delays { total: Duration::from_millis(30), without_commit: Duration::from_millis(10), after_read: Duration::from_secs(1) };
+        Self { delays, reads: watch::Sender::default() }
     }
 }
 
 impl AppendCoalescer {
     /// Sends messages without delay until the followers have received the commit index `index`.
     pub fn release(&self, index: u64) {
-        self.read_index.send_if_modified(|highest| std::mem::replace(highest, index.max(*highest)) < index);
+        self.reads.send_if_modified(|reads| {
+            reads.last_at = Some(Instant::now());
+            let is_higher = index > reads.highest_index;
+            reads.highest_index = reads.highest_index.max(index);
+            is_higher
+        });
+    }
+
+    fn has_recent_reads(&self) -> bool {
+        self.reads.borrow().last_at.is_some_and(|at| at.elapsed() < self.delays.after_read)
     }
 
     /// Returns the messages for one follower: `requests`, of which consecutive ones may be merged.
@@ -136,7 +153,8 @@ impl<S: Stream<Item = Request> + Unpin> FollowerStream<S> {
         // A spare follower has waited already. A new stream begins with the current commit index.
         !self.is_spare
             && message.entries.len() >= LOAD_ENTRIES
-            && self.sent_commit.is_some_and(|sent| sent.index >= *self.coalescer.read_index.borrow())
+            && self.sent_commit.is_some()
+            && !self.coalescer.has_recent_reads()
             && self.sent_commit_at.elapsed() < self.coalescer.delays.total
     }
 
@@ -145,15 +163,16 @@ impl<S: Stream<Item = Request> + Unpin> FollowerStream<S> {
         let commit = index_of(request.leader_commit);
         let has_advanced = std::mem::replace(&mut self.commit, commit) < commit;
         if has_advanced {
-            self.is_spare = commit.saturating_sub(self.acknowledged.0.load(Ordering::Acquire)) >= LOAD_ENTRIES as u64;
+            let unacknowledged = commit.saturating_sub(self.acknowledged.0.load(Ordering::Acquire));
+            self.is_spare = unacknowledged >= LOAD_ENTRIES as u64 && !self.coalescer.has_recent_reads();
         }
         has_advanced
     }
 
     async fn merge_later_requests(&mut self, message: &mut Request) {
         let (began, delays) = (Instant::now(), self.coalescer.delays);
-        let (mut read_index, sent_commit) = (self.coalescer.read_index.subscribe(), index_of(self.sent_commit));
-        let mut released = pin!(async move { drop(read_index.wait_for(|index| *index > sent_commit).await) });
+        let (mut reads, sent_commit) = (self.coalescer.reads.subscribe(), index_of(self.sent_commit));
+        let mut released = pin!(async move { drop(reads.wait_for(|reads| reads.highest_index > sent_commit).await) });
         let mut deadline = pin!(tokio::time::sleep_until(began + delays.without_commit));
         let mut bytes = entries_len(message);
         while (message.entries.is_empty() || self.is_spare) && bytes < MESSAGE_BYTES {

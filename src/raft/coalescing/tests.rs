@@ -36,7 +36,7 @@ impl TestStream {
     }
 
     fn without_deadlines() -> Self {
-        Self::new(Delays { total: FOREVER, without_commit: FOREVER })
+        Self::new(Delays { total: FOREVER, without_commit: FOREVER, after_read: Duration::ZERO })
     }
 
     /// Makes the follower spare. Entries 11 to 20 wait.
@@ -87,14 +87,23 @@ async fn a_follower_of_the_quorum_receives_entries_at_once_and_the_commit_index_
     assert_eq!(stream.send(11..21, 10), [(11..21, 0)]);
     stream.coalescer.release(10);
     assert_eq!(stream.ready(), [(21..21, 10)]);
-    stream.acknowledge(20);
-    stream.coalescer.release(20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn entries_and_their_commit_index_do_not_wait_soon_after_a_read() {
+    let after_read = Duration::from_secs(1);
+    let mut stream = TestStream::new(Delays { total: FOREVER, without_commit: FOREVER, after_read }).spare();
+    stream.coalescer.release(10);
+    assert_eq!(stream.ready(), [(11..21, 10)]);
     assert_eq!(stream.send(21..31, 20), [(21..31, 20)]);
+    tokio::time::advance(after_read).await;
+    assert_eq!(stream.send(31..41, 30), []);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_deferred_commit_index_is_sent_in_time_with_or_without_later_entries() {
-    let mut stream = TestStream::new(Delays { total: Duration::from_secs(10), without_commit: Duration::from_secs(4) });
+    let mut stream =
+        TestStream::new(Delays { total: Duration::from_secs(10), without_commit: Duration::from_secs(4), after_read: Duration::ZERO });
     let mut commits = Vec::new();
     for last in [10, 20, 30, 40, 50, 60] {
         commits.extend(stream.send(last - 9..last + 1, last - 10).into_iter().map(|(_, commit)| commit));
@@ -149,7 +158,7 @@ async fn a_message_ends_at_a_gap_another_vote_its_size_limit_and_the_end_of_the_
 
 #[tokio::test(start_paused = true)]
 async fn a_message_waits_briefly_without_commits_and_longer_with_them() {
-    let delays = Delays { total: Duration::from_secs(10), without_commit: Duration::from_secs(4) };
+    let delays = Delays { total: Duration::from_secs(10), without_commit: Duration::from_secs(4), after_read: Duration::ZERO };
     for (commits_per_step, expected_steps) in [(0, 2), (1, 4)] {
         let (mut stream, mut steps) = (TestStream::new(delays).spare(), 0);
         while stream.send(21 + steps..22 + steps, 10 + steps * commits_per_step).is_empty() {
