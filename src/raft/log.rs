@@ -90,6 +90,11 @@ impl LogControl {
         self.shared.state().last()
     }
 
+    /// Returns the last entry that is known to be committed.
+    pub fn committed(&self) -> Option<LogId> {
+        self.shared.state().committed
+    }
+
     /// Reports whether the log has all entries after `from`, up to and including `to`.
     pub fn contains_range(&self, from: Option<LogId>, to: LogId) -> bool {
         let state = self.shared.state();

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::future::Future;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -53,6 +54,8 @@ pub struct Network {
     /// Current addresses of the peers.
     pub addresses: Addresses,
     pub coalescer: AppendCoalescer,
+    /// The highest commit index that was sent to a peer.
+    pub sent_commit: Arc<AtomicU64>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -204,8 +207,9 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             let (unanswered, acknowledged) = (InFlightAppends::default(), AcknowledgedIndex::default());
             let window = Arc::new(Semaphore::new(WINDOW));
             let messages = {
-                let unanswered = unanswered.clone();
+                let (unanswered, sent_commit) = (unanswered.clone(), this.network.sent_commit.clone());
                 this.network.coalescer.coalesce(input, acknowledged.clone()).then(move |request| {
+                    sent_commit.fetch_max(request.leader_commit.map_or(0, |id| id.index), Ordering::SeqCst);
                     let (unanswered, window) = (unanswered.clone(), window.clone());
                     async move {
                         let permit = window.acquire_owned().await.expect("the window is never closed");

@@ -1,10 +1,12 @@
-//! Read index: how far a node must have applied the log so that its state reflects every acknowledged write.
+//! Read index: how far a node must have applied the log so that its state reflects every acknowledged write and every earlier read.
 //!
-//! The leader proves that it leads, and returns its last applied entry: it responds to a writer only after it has applied the entry. A
-//! follower requests that index with one message for all reads that wait at that time, and waits until it has applied as much itself.
+//! The leader proves that it leads. It has applied all acknowledged writes, but a follower may have applied more, and served a read of it.
+//! So the leader also waits until it has applied the last commit index that it sent. A follower requests the leader's commit index, with
+//! one message for all reads that wait at that time, and waits until it has applied as much itself.
 //!
 //! Not here: how the lease is measured (`leader_lease`).
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -19,6 +21,7 @@ use tokio::time::{Instant, timeout};
 use super::adapter::StateMachine;
 use super::coalescing::AppendCoalescer;
 use super::leader_lease::LeaderLease;
+use super::log::LogControl;
 use super::transport::{RaftRpc, Transport};
 use super::types::Types;
 use super::wire::{FEATURES_REQUEST, decode, encode};
@@ -39,6 +42,8 @@ pub struct LeaderReads {
     pub followed: LeaderLease,
     /// Index of the last entry that is applied here, with all caches invalidated.
     pub applied: watch::Receiver<u64>,
+    pub sent_commit: Arc<AtomicU64>,
+    pub log: LogControl,
     pub coalescer: AppendCoalescer,
 }
 
@@ -58,13 +63,24 @@ impl LeaderReads {
         now.state.is_leader() && now.last_applied.is_some_and(|applied| *applied.leader_id == now.current_term)
     }
 
-    /// Returns once this node has proved that it leads, and its state reflects every write that was acknowledged before the call.
+    /// Returns once this node has proved that it leads, and its state reflects every write and read before the call.
     ///
     /// # Errors
     /// If it can't prove that.
     pub async fn barrier(&self) -> Result<(), StaleReadError> {
         metrics::verified();
         let began = Instant::now();
+        self.prove_leadership(began).await?;
+        let index = self.sent_commit.load(Ordering::SeqCst);
+        if *self.applied.borrow() >= index {
+            return Ok(());
+        }
+        let mut applied = self.applied.clone();
+        let is_applied = matches!(timeout(READ_WAIT, applied.wait_for(|applied| *applied >= index)).await, Ok(Ok(_)));
+        is_applied.then_some(()).ok_or(StaleReadError)
+    }
+
+    async fn prove_leadership(&self, began: Instant) -> Result<(), StaleReadError> {
         let has_lease = began.checked_sub(self.followed.lease).is_some_and(|since| self.is_followed_since(since));
         if has_lease && self.has_applied_own_entry() {
             return Ok(());
@@ -95,7 +111,9 @@ impl LeaderReads {
     /// If this node doesn't lead in that term. The text is for the log.
     pub async fn index_for(&self, term: u64) -> Result<u64, String> {
         self.barrier().await.map_err(|error| error.to_string())?;
-        let index = *self.applied.borrow();
+        // Reads on this node see an entry shortly before it counts as applied, but never before the log has recorded its commit.
+        let applied = *self.applied.borrow();
+        let index = self.log.committed().map_or(applied, |committed| committed.index.max(applied));
         self.coalescer.release(index);
         let own = self.raft.metrics().borrow_watched().current_term;
         if own == term { Ok(index) } else { Err(format!("this node is in term {own}, not in {term}")) }

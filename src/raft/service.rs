@@ -4,7 +4,7 @@
 //! [`super::Consensus::bootstrap`]. Not here: the running group (`handle`).
 
 use std::path::PathBuf;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -172,7 +172,7 @@ pub async fn start(
     let told_removed = Arc::new(tokio::sync::watch::Sender::new(false));
     let (round_trips, stall) = (RoundTrips::default(), options.heartbeat_interval * 10);
     let (followed, addresses) = (LeaderLease::new(options.election_timeout.1), Addresses::default());
-    let coalescer = AppendCoalescer::default();
+    let (coalescer, sent_commit) = (AppendCoalescer::default(), Arc::<AtomicU64>::default());
     let network = Network {
         transport: transport.clone(),
         me,
@@ -182,6 +182,7 @@ pub async fn start(
         followed: followed.clone(),
         addresses: addresses.clone(),
         coalescer: coalescer.clone(),
+        sent_commit: sent_commit.clone(),
     };
 
     // A leader serves reads under a lease that its followers granted. A follower that restarts has lost the time of its last response, so
@@ -220,7 +221,14 @@ pub async fn start(
         broke: broke.clone(),
         reach: reach.clone(),
         is_sealed: AtomicBool::new(true),
-        reads: LeaderReads { raft: raft.clone(), followed, applied: applied_index.clone(), coalescer },
+        reads: LeaderReads {
+            raft: raft.clone(),
+            followed,
+            applied: applied_index.clone(),
+            sent_commit,
+            log: log_control.clone(),
+            coalescer,
+        },
         recovery_points: recovery_points(&options.folder),
     };
     let closing = Arc::new(AtomicBool::new(false));

@@ -56,6 +56,34 @@ async fn a_follower_reads_every_acknowledged_write() {
     assert!((1..=2).contains(&requests), "{requests} messages for 100 reads");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn no_node_reads_less_than_a_follower_that_is_ahead_of_the_leader() {
+    let group = Group::of_three(StateLocation::Memory, |_| {}).await;
+    let at = group.leader(None).await;
+    let (leader, follower) = (&group.nodes[at], &group.nodes[(at + 1) % 3]);
+    write(leader, "a").await;
+    leader.held.0.store(true, Ordering::Release);
+    let until_stored = async |node: &super::testing::Node, path| {
+        while !node.has(path) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let second_write = async {
+        // The gate holds the leader after it has stored `b`.
+        until_stored(leader, "b").await;
+        write(leader, "c").await;
+    };
+    let reads = async {
+        until_stored(follower, "c").await;
+        let read = async || leader.raft().read_index().await.is_ok() && !leader.has("c");
+        let was_stale = tokio::time::timeout(Duration::from_millis(200), read()).await.unwrap_or(false);
+        leader.held.0.store(false, Ordering::Release);
+        was_stale
+    };
+    let ((), (), was_stale) = tokio::join!(write(leader, "b"), second_write, reads);
+    assert!(!was_stale);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_is_behind_or_cut_off_rejects_reads() {
     let group = Group::of_three(StateLocation::Memory, |_| {}).await;
