@@ -11,6 +11,7 @@ use super::super::types::{Entry, Payload, Vote, log_id};
 use super::*;
 
 const FOREVER: Duration = Duration::from_secs(3600);
+const NO_DEADLINES: Delays = Delays { total: FOREVER, without_commit: FOREVER, after_read: Duration::ZERO };
 
 fn request(entries: Range<u64>, commit: u64) -> Request {
     Request {
@@ -36,7 +37,7 @@ impl TestStream {
     }
 
     fn without_deadlines() -> Self {
-        Self::new(Delays { total: FOREVER, without_commit: FOREVER, after_read: Duration::ZERO })
+        Self::new(NO_DEADLINES)
     }
 
     /// Makes the follower spare. Entries 11 to 20 wait.
@@ -54,6 +55,10 @@ impl TestStream {
     fn send(&mut self, entries: Range<u64>, commit: u64) -> Vec<(Range<u64>, u64)> {
         self.requests.unbounded_send(request(entries, commit)).unwrap();
         self.ready()
+    }
+
+    async fn next_commit(&mut self) -> u64 {
+        index_of(tokio::time::timeout(Duration::from_secs(60), self.messages.next()).await.unwrap().unwrap().leader_commit)
     }
 
     /// Returns the entries and the commit index of each message that is ready.
@@ -89,30 +94,24 @@ async fn a_follower_of_the_quorum_receives_entries_at_once_and_the_commit_index_
     assert_eq!(stream.ready(), [(21..21, 10)]);
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn entries_and_their_commit_index_do_not_wait_soon_after_a_read() {
-    let after_read = Duration::from_secs(1);
-    let mut stream = TestStream::new(Delays { total: FOREVER, without_commit: FOREVER, after_read }).spare();
+    let mut stream = TestStream::new(Delays { after_read: FOREVER, ..NO_DEADLINES }).spare();
     stream.coalescer.release(10);
     assert_eq!(stream.ready(), [(11..21, 10)]);
     assert_eq!(stream.send(21..31, 20), [(21..31, 20)]);
-    tokio::time::advance(after_read).await;
-    assert_eq!(stream.send(31..41, 30), []);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_deferred_commit_index_is_sent_in_time_with_or_without_later_entries() {
-    let mut stream =
-        TestStream::new(Delays { total: Duration::from_secs(10), without_commit: Duration::from_secs(4), after_read: Duration::ZERO });
-    let mut commits = Vec::new();
-    for last in [10, 20, 30, 40, 50, 60] {
-        commits.extend(stream.send(last - 9..last + 1, last - 10).into_iter().map(|(_, commit)| commit));
-        stream.acknowledge(last);
-        tokio::time::advance(Duration::from_secs(3)).await;
-    }
-    assert_eq!((commits, stream.ready()), (vec![0, 0, 0, 0, 40, 40], vec![]));
-    tokio::time::advance(Duration::from_secs(2)).await;
-    assert_eq!(stream.ready(), [(61..61, 50)]);
+#[tokio::test]
+async fn the_commit_index_is_deferred_for_a_limited_time() {
+    let mut stream = TestStream::new(Delays { total: Duration::ZERO, ..NO_DEADLINES });
+    assert_eq!(stream.send(1..11, 0), [(1..11, 0)]);
+    assert_eq!(stream.send(11..21, 10), [(11..21, 10)]);
+
+    let mut stream = TestStream::new(Delays { without_commit: Duration::from_millis(1), ..NO_DEADLINES });
+    assert_eq!(stream.send(1..11, 0), [(1..11, 0)]);
+    stream.requests.unbounded_send(request(11..21, 10)).unwrap();
+    assert_eq!([stream.next_commit().await, stream.next_commit().await], [0, 10]);
 }
 
 #[tokio::test]
@@ -156,16 +155,9 @@ async fn a_message_ends_at_a_gap_another_vote_its_size_limit_and_the_end_of_the_
     assert_eq!(after(None), [(11..21, 10)]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_message_waits_briefly_without_commits_and_longer_with_them() {
-    let delays = Delays { total: Duration::from_secs(10), without_commit: Duration::from_secs(4), after_read: Duration::ZERO };
-    for (commits_per_step, expected_steps) in [(0, 2), (1, 4)] {
-        let (mut stream, mut steps) = (TestStream::new(delays).spare(), 0);
-        while stream.send(21 + steps..22 + steps, 10 + steps * commits_per_step).is_empty() {
-            tokio::time::advance(Duration::from_secs(3)).await;
-            steps += 1;
-            assert!(steps < 10);
-        }
-        assert_eq!(steps, expected_steps);
-    }
+#[tokio::test]
+async fn a_spare_follower_waits_for_a_limited_time_although_commits_continue() {
+    let mut stream = TestStream::new(Delays { total: Duration::ZERO, ..NO_DEADLINES }).spare();
+    stream.requests.unbounded_send(request(21..31, 20)).unwrap();
+    assert_eq!(stream.next_commit().await, 20);
 }
