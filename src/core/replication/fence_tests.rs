@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::bundle::{ActivationBundle, ActivationToken};
 use super::fence::{FenceError, PromotionAck, PromotionNotice};
+use super::history::HistoryResponse;
 use super::record::KnownPrimary;
 use super::tests::{Direct, active, post, token_for};
 use super::{BootstrapPackage, OutageReturnConfig, PortCheckError, PrimaryClient};
@@ -17,7 +18,7 @@ use crate::testing::{NoLinks, NoPrimary, TestCore};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_engine::Operation;
 use coffer_state_machine::ReplicationRole;
-use coffer_types::{Generation, Secret, SetId};
+use coffer_types::{Generation, Secret, SetId, WalIndex};
 
 /// Calls a primary in the same process. It can be made unreachable.
 pub(super) struct FlakyPrimaryClient {
@@ -44,6 +45,9 @@ impl PrimaryClient for FlakyPrimaryClient {
             return Err(FenceError::Unreachable("no route".to_owned()));
         }
         self.direct.fence(addrs, identity, said).await
+    }
+    async fn history(&self, _: &[String], _: &PeerCredentials, _: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
+        Err(if self.is_down.load(Ordering::Relaxed) { FenceError::Unreachable("no route".to_owned()) } else { FenceError::Older })
     }
     async fn greet(&self, addrs: &[String], identity: &PeerCredentials, generation: Generation) -> Result<(), String> {
         self.direct.greet(addrs, identity, generation).await
