@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::cluster::Cluster;
-use super::node::wait_until;
+use super::node::{Node, wait_until};
 
 const LIBRARY: &str = "/usr/lib/softhsm/libsofthsm2.so";
 
@@ -24,6 +24,13 @@ fn a_cluster_unseals_itself_with_a_key_in_an_hsm() {
     let token = ["--init-token", "--free", "--label", "coffer", "--pin", "1234", "--so-pin", "5678"];
     let output = Command::new("softhsm2-util").args(token).env("SOFTHSM2_CONF", &settings).output().unwrap();
     assert!(output.status.success(), "{output:?}");
+    // SoftHSM truncates and rewrites this file at every login, so killing a node can destroy the token.
+    let token_file = fs::read_dir(&tokens).unwrap().next().unwrap().unwrap().path().join("token.object");
+    let intact_token = fs::read(&token_file).unwrap();
+    let kill = |node: &mut Node| {
+        node.kill();
+        fs::write(&token_file, &intact_token).unwrap();
+    };
 
     let script = folder.path().join("coffer");
     let text = format!("#!/bin/sh\nSOFTHSM2_CONF='{}' exec '{}' \"$@\"\n", settings.display(), env!("CARGO_BIN_EXE_coffer"));
@@ -38,12 +45,12 @@ fn a_cluster_unseals_itself_with_a_key_in_an_hsm() {
     });
     let node = &mut cluster.nodes[0];
     assert_eq!(node.get("sys/seal-status", "").unwrap().1["type"], "pkcs11");
-    node.kill();
+    kill(node);
     node.start();
     wait_until("the node unseals itself", Duration::from_secs(60), || node.health() == 200);
 
     // The module rejects the PIN.
-    node.kill();
+    kill(node);
     node.configure("pin = \"1234\"", "pin = \"4321\"");
     node.start();
     wait_until("the node reports the wrong PIN", Duration::from_secs(60), || {
