@@ -4,8 +4,9 @@ use openraft::{Config, SnapshotPolicy};
 
 use super::{RaftConfig, StartError};
 
-/// With this many entries in a batch or in flight, a node is under load and trades latency for processor time.
-pub const LOAD_ENTRIES: usize = 8;
+/// With this many entries in a batch or in flight, a node is under load and trades latency for processor time. The simulator
+/// has few clients, and must reach that state too.
+pub const LOAD_ENTRIES: usize = if cfg!(feature = "sim") { 2 } else { 8 };
 
 /// Timeout of a snapshot transfer with its installation: a snapshot may have many gigabytes.
 const INSTALL_SNAPSHOT_MS: u64 = 10 * 60 * 1000;

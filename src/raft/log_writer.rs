@@ -181,7 +181,14 @@ impl LogWriter {
     async fn run_simulated(mut self, mut queue: tokio::sync::mpsc::UnboundedReceiver<Job>) {
         let mut round = LogBatch::default();
         while let Some(job) = queue.recv().await {
-            if !self.gather(&mut round, job, || queue.try_recv().ok()) {
+            let mut is_alive = self.gather(&mut round, job, || queue.try_recv().ok());
+            if is_alive
+                && !round.sync
+                && let Ok(Some(job)) = tokio::time::timeout(UNSYNCED_WAIT, queue.recv()).await
+            {
+                is_alive = self.gather(&mut round, job, || queue.try_recv().ok());
+            }
+            if !is_alive || self.dead.load(Ordering::Acquire) {
                 return;
             }
             while self.write_all(&mut round).is_err() {
