@@ -44,8 +44,8 @@ pub struct StateMachine {
     space: Arc<DiskSpace>,
     applied: Option<LogId>,
     membership: Membership,
-    /// Index of `applied`, published after the observer was called and before writers get their responses.
-    published: watch::Sender<u64>,
+    /// `applied`, published after the observer was called and before writers get their responses.
+    published: watch::Sender<Option<LogId>>,
 }
 
 /// Returns the last applied log id of `store` and the membership at that entry.
@@ -109,17 +109,17 @@ impl StateMachine {
         space: Arc<DiskSpace>,
     ) -> io::Result<Self> {
         let (applied, membership) = stored_state(&*store)?;
-        let published = watch::Sender::new(applied.map_or(0, |applied| applied.index));
+        let published = watch::Sender::new(applied);
         Ok(Self { store, observer, snapshot_store, space, applied, membership, published })
     }
 
-    /// Returns a receiver of the last applied index. The observer has handled all entries up to it.
-    pub fn applied_index(&self) -> watch::Receiver<u64> {
+    /// Returns a receiver of the last applied entry. The observer has handled all entries up to it.
+    pub fn watch_applied(&self) -> watch::Receiver<Option<LogId>> {
         self.published.subscribe()
     }
 
     fn publish_applied(&self) {
-        self.published.send_replace(self.applied.map_or(0, |applied| applied.index));
+        self.published.send_replace(self.applied);
     }
 
     /// Writes the state. Waits while the disk is full; any other failure ends the process.

@@ -20,7 +20,7 @@ use super::types::{LogId, Types, Vote};
 use super::unrecovered_writes::replace_file;
 use super::wire::encode;
 
-/// Exists once a leader has contacted this node. Contains the last entry that was committed then, or `null` while that is unknown.
+/// Exists once a leader has contacted this node. Contains the commit index that it sent then, or `null` while that is unknown.
 const FILE: &str = "catch-up.json";
 
 /// Progress of this node.

@@ -21,9 +21,7 @@ use tokio::time::Instant;
 
 use super::config::LOAD_ENTRIES;
 use super::entry::entry_len;
-use super::types::{LogId, Types};
-
-type Request = openraft::raft::AppendEntriesRequest<Types>;
+use super::types::{AppendRequest, LogId, commit_notice_after, index_of, last_log_id};
 
 /// A message of this size doesn't wait for more entries.
 const MESSAGE_BYTES: usize = 256 * 1024;
@@ -91,9 +89,9 @@ impl AppendCoalescer {
     }
 
     /// Returns the messages for one follower: `requests`, of which consecutive ones may be merged.
-    pub fn coalesce<S>(&self, requests: S, acknowledged: AcknowledgedIndex) -> impl Stream<Item = Request> + use<S>
+    pub fn coalesce<S>(&self, requests: S, acknowledged: AcknowledgedIndex) -> impl Stream<Item = AppendRequest> + use<S>
     where
-        S: Stream<Item = Request> + Unpin,
+        S: Stream<Item = AppendRequest> + Unpin,
     {
         let follower = FollowerStream {
             requests: requests.peekable(),
@@ -119,14 +117,14 @@ struct FollowerStream<S: Stream> {
     sent_commit: Option<LogId>,
     sent_commit_at: Instant,
     /// The commit index that was removed from the last message.
-    deferred_notice: Option<Request>,
+    deferred_notice: Option<AppendRequest>,
     /// Number of entries since the last commit notice.
     sent_entries: usize,
     is_spare: bool,
 }
 
-impl<S: Stream<Item = Request> + Unpin> FollowerStream<S> {
-    async fn next(&mut self) -> Option<Request> {
+impl<S: Stream<Item = AppendRequest> + Unpin> FollowerStream<S> {
+    async fn next(&mut self) -> Option<AppendRequest> {
         let mut message = match self.deferred_notice.take() {
             Some(notice) => notice,
             None => self.requests.next().await?,
@@ -139,9 +137,8 @@ impl<S: Stream<Item = Request> + Unpin> FollowerStream<S> {
         self.sent_entries += message.entries.len();
         if message.leader_commit != self.sent_commit {
             if self.may_defer_commit(&message) {
-                let leader_commit = std::mem::replace(&mut message.leader_commit, self.sent_commit);
-                self.deferred_notice =
-                    Some(Request { vote: message.vote, prev_log_id: last_log_id(&message), entries: Vec::new(), leader_commit });
+                self.deferred_notice = Some(commit_notice_after(&message));
+                message.leader_commit = self.sent_commit;
             } else {
                 (self.sent_commit, self.sent_commit_at) = (message.leader_commit, Instant::now());
             }
@@ -149,7 +146,7 @@ impl<S: Stream<Item = Request> + Unpin> FollowerStream<S> {
         Some(message)
     }
 
-    fn may_defer_commit(&self, message: &Request) -> bool {
+    fn may_defer_commit(&self, message: &AppendRequest) -> bool {
         // A spare follower has waited already. A new stream begins with the current commit index.
         !self.is_spare
             && message.entries.len() >= LOAD_ENTRIES
@@ -159,7 +156,7 @@ impl<S: Stream<Item = Request> + Unpin> FollowerStream<S> {
     }
 
     /// Reports whether `request` advances the commit index. Only then does the follower change its role: it may have caught up since.
-    fn track_commit(&mut self, request: &Request) -> bool {
+    fn track_commit(&mut self, request: &AppendRequest) -> bool {
         let commit = index_of(request.leader_commit);
         let has_advanced = std::mem::replace(&mut self.commit, commit) < commit;
         if has_advanced {
@@ -169,7 +166,7 @@ impl<S: Stream<Item = Request> + Unpin> FollowerStream<S> {
         has_advanced
     }
 
-    async fn merge_later_requests(&mut self, message: &mut Request) {
+    async fn merge_later_requests(&mut self, message: &mut AppendRequest) {
         let (began, delays) = (Instant::now(), self.coalescer.delays);
         let (mut reads, sent_commit) = (self.coalescer.reads.subscribe(), index_of(self.sent_commit));
         let mut released = pin!(async move { drop(reads.wait_for(|reads| reads.highest_index > sent_commit).await) });
@@ -193,20 +190,12 @@ impl<S: Stream<Item = Request> + Unpin> FollowerStream<S> {
     }
 }
 
-fn continues(message: &Request, next: &Request) -> bool {
+fn continues(message: &AppendRequest, next: &AppendRequest) -> bool {
     next.vote == message.vote && next.prev_log_id == last_log_id(message)
 }
 
-fn last_log_id(request: &Request) -> Option<LogId> {
-    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
-}
-
-fn entries_len(request: &Request) -> usize {
+fn entries_len(request: &AppendRequest) -> usize {
     request.entries.iter().map(entry_len).sum()
-}
-
-fn index_of(id: Option<LogId>) -> u64 {
-    id.map_or(0, |id| id.index)
 }
 
 #[cfg(test)]

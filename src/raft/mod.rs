@@ -9,6 +9,7 @@ mod addresses;
 mod announce;
 mod catch_up;
 mod coalescing;
+mod commit_limit;
 mod compaction;
 mod config;
 mod contact;

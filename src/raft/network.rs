@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::future::Future;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -23,12 +22,13 @@ use tokio_util::sync::CancellationToken;
 use super::Member;
 use super::addresses::Addresses;
 use super::coalescing::{AcknowledgedIndex, AppendCoalescer};
+use super::commit_limit::limit_commit;
 use super::contact::{PeerHeartbeats, RoundTrips};
 use super::leader_lease::LeaderLease;
 use super::metrics;
 use super::snapshot::SnapshotFiles;
 use super::transport::{RaftRpc, Transport, TransportError};
-use super::types::{MemberInfo, Snapshot, Types, Vote};
+use super::types::{LogId, MemberInfo, Snapshot, Types, Vote};
 use super::wire::{REMOVED, SnapshotHead, decode, decode_append_response, encode, encode_append};
 use coffer_types::NodeId;
 
@@ -54,8 +54,8 @@ pub struct Network {
     /// Current addresses of the peers.
     pub addresses: Addresses,
     pub coalescer: AppendCoalescer,
-    /// The highest commit index that was sent to a peer.
-    pub sent_commit: Arc<AtomicU64>,
+    /// The last entry that this node has applied.
+    pub applied: watch::Receiver<Option<LogId>>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -207,9 +207,9 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             let (unanswered, acknowledged) = (InFlightAppends::default(), AcknowledgedIndex::default());
             let window = Arc::new(Semaphore::new(WINDOW));
             let messages = {
-                let (unanswered, sent_commit) = (unanswered.clone(), this.network.sent_commit.clone());
-                this.network.coalescer.coalesce(input, acknowledged.clone()).then(move |request| {
-                    sent_commit.fetch_max(request.leader_commit.map_or(0, |id| id.index), Ordering::SeqCst);
+                let unanswered = unanswered.clone();
+                let coalesced = this.network.coalescer.coalesce(input, acknowledged.clone()).boxed();
+                limit_commit(coalesced, this.network.applied.clone()).then(move |request| {
                     let (unanswered, window) = (unanswered.clone(), window.clone());
                     async move {
                         let permit = window.acquire_owned().await.expect("the window is never closed");

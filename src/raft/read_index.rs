@@ -1,12 +1,11 @@
 //! Read index: how far a node must have applied the log so that its state reflects every acknowledged write and every earlier read.
 //!
-//! The leader proves that it leads. It has applied all acknowledged writes, but a follower may have applied more, and served a read of it.
-//! So the leader also waits until it has applied the last commit index that it sent. A follower requests the leader's commit index, with
-//! one message for all reads that wait at that time, and waits until it has applied as much itself.
+//! The leader only proves that it leads: it has applied all acknowledged writes, and no follower is ahead of it (`commit_limit`). A
+//! follower requests the leader's commit index, with one message for all reads that wait at that time, and waits until it has applied as
+//! much itself.
 //!
 //! Not here: how the lease is measured (`leader_lease`).
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ use super::coalescing::AppendCoalescer;
 use super::leader_lease::LeaderLease;
 use super::log::LogControl;
 use super::transport::{RaftRpc, Transport};
-use super::types::Types;
+use super::types::{LogId, Types, index_of};
 use super::wire::{FEATURES_REQUEST, decode, encode};
 use super::{FOLLOWER_READS, StaleReadError, metrics};
 use coffer_types::NodeId;
@@ -40,9 +39,8 @@ const FOLLOWER_PAUSE: Duration = Duration::from_secs(1);
 pub struct LeaderReads {
     pub raft: openraft::Raft<Types, StateMachine>,
     pub followed: LeaderLease,
-    /// Index of the last entry that is applied here, with all caches invalidated.
-    pub applied: watch::Receiver<u64>,
-    pub sent_commit: Arc<AtomicU64>,
+    /// The last entry that is applied here, with all caches invalidated.
+    pub applied: watch::Receiver<Option<LogId>>,
     pub log: LogControl,
     pub coalescer: AppendCoalescer,
 }
@@ -70,17 +68,6 @@ impl LeaderReads {
     pub async fn barrier(&self) -> Result<(), StaleReadError> {
         metrics::verified();
         let began = Instant::now();
-        self.prove_leadership(began).await?;
-        let index = self.sent_commit.load(Ordering::SeqCst);
-        if *self.applied.borrow() >= index {
-            return Ok(());
-        }
-        let mut applied = self.applied.clone();
-        let is_applied = matches!(timeout(READ_WAIT, applied.wait_for(|applied| *applied >= index)).await, Ok(Ok(_)));
-        is_applied.then_some(()).ok_or(StaleReadError)
-    }
-
-    async fn prove_leadership(&self, began: Instant) -> Result<(), StaleReadError> {
         let has_lease = began.checked_sub(self.followed.lease).is_some_and(|since| self.is_followed_since(since));
         if has_lease && self.has_applied_own_entry() {
             return Ok(());
@@ -113,7 +100,7 @@ impl LeaderReads {
         self.barrier().await.map_err(|error| error.to_string())?;
         // Reads on this node see an entry shortly before it counts as applied, but never before the log has recorded its commit.
         let applied = *self.applied.borrow();
-        let index = self.log.committed().map_or(applied, |committed| committed.index.max(applied));
+        let index = index_of(self.log.committed().max(applied));
         self.coalescer.release(index);
         let own = self.raft.metrics().borrow_watched().current_term;
         if own == term { Ok(index) } else { Err(format!("this node is in term {own}, not in {term}")) }
@@ -126,7 +113,7 @@ type Batch = Shared<BoxFuture<'static, Result<u64, StaleReadError>>>;
 pub struct FollowerReads {
     pub raft: openraft::Raft<Types, StateMachine>,
     pub transport: Arc<dyn Transport>,
-    pub applied: watch::Receiver<u64>,
+    pub applied: watch::Receiver<Option<LogId>>,
     state: Mutex<FollowerState>,
     /// Held while a message is under way: reads that arrive then share the next one.
     sending: AsyncMutex<()>,
@@ -144,7 +131,11 @@ struct FollowerState {
 
 impl FollowerReads {
     /// Creates the reads of a node that is not paused.
-    pub fn new(raft: openraft::Raft<Types, StateMachine>, transport: Arc<dyn Transport>, applied: watch::Receiver<u64>) -> Arc<Self> {
+    pub fn new(
+        raft: openraft::Raft<Types, StateMachine>,
+        transport: Arc<dyn Transport>,
+        applied: watch::Receiver<Option<LogId>>,
+    ) -> Arc<Self> {
         Arc::new(Self { raft, transport, applied, state: Mutex::default(), sending: AsyncMutex::default() })
     }
 
@@ -162,7 +153,7 @@ impl FollowerReads {
         }
         let wait = async {
             let index = self.join_batch().await?;
-            self.applied.clone().wait_for(|applied| *applied >= index).await.map(|_| ()).map_err(|_| StaleReadError)
+            self.applied.clone().wait_for(|applied| index_of(*applied) >= index).await.map(|_| ()).map_err(|_| StaleReadError)
         };
         let result = timeout(FOLLOWER_READ_WAIT, wait).await.unwrap_or(Err(StaleReadError));
         if result.is_err() {

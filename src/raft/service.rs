@@ -4,7 +4,7 @@
 //! [`super::Consensus::bootstrap`]. Not here: the running group (`handle`).
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -159,7 +159,7 @@ pub async fn start(
     let catch_up = Arc::new(catch_up);
     let state_machine = StateMachine::open(store.clone(), observer, snapshot_store.clone(), log_control.space.clone());
     let state_machine = state_machine.map_err(io("read the state"))?;
-    let applied_index = state_machine.applied_index();
+    let last_applied = state_machine.watch_applied();
     // The process may have died between installing a snapshot of its leader and taking one of its own. The log doesn't connect an older
     // snapshot to the state, so a node that received that one would request entries that are missing.
     if let (Some(applied), Some(shelved)) = (applied, snapshot_store.current())
@@ -172,7 +172,7 @@ pub async fn start(
     let told_removed = Arc::new(tokio::sync::watch::Sender::new(false));
     let (round_trips, stall) = (RoundTrips::default(), options.heartbeat_interval * 10);
     let (followed, addresses) = (LeaderLease::new(options.election_timeout.1), Addresses::default());
-    let (coalescer, sent_commit) = (AppendCoalescer::default(), Arc::<AtomicU64>::default());
+    let coalescer = AppendCoalescer::default();
     let network = Network {
         transport: transport.clone(),
         me,
@@ -182,7 +182,7 @@ pub async fn start(
         followed: followed.clone(),
         addresses: addresses.clone(),
         coalescer: coalescer.clone(),
-        sent_commit: sent_commit.clone(),
+        applied: last_applied.clone(),
     };
 
     // A leader serves reads under a lease that its followers granted. A follower that restarts has lost the time of its last response, so
@@ -221,14 +221,7 @@ pub async fn start(
         broke: broke.clone(),
         reach: reach.clone(),
         is_sealed: AtomicBool::new(true),
-        reads: LeaderReads {
-            raft: raft.clone(),
-            followed,
-            applied: applied_index.clone(),
-            sent_commit,
-            log: log_control.clone(),
-            coalescer,
-        },
+        reads: LeaderReads { raft: raft.clone(), followed, applied: last_applied.clone(), log: log_control.clone(), coalescer },
         recovery_points: recovery_points(&options.folder),
     };
     let closing = Arc::new(AtomicBool::new(false));
@@ -274,7 +267,7 @@ pub async fn start(
     let mut tasks = vec![elections, watching, beats, lines, quorum, space, tokio::spawn(compaction.run()), tokio::spawn(succession.run())];
     let (counter, unrecovered_writes) = UnrecoveredWrites::new(transport.clone(), status.clone(), log_control.clone(), folder);
     tasks.push(tokio::spawn(counter.run()));
-    let follower_reads = FollowerReads::new(raft.clone(), transport.clone(), applied_index);
+    let follower_reads = FollowerReads::new(raft.clone(), transport.clone(), last_applied);
     if let Some(me) = member {
         let announcer = Announcer { raft: raft.clone(), log: log_control.clone(), transport, status: status.clone(), me };
         tasks.push(tokio::spawn(announcer.run()));

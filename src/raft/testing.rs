@@ -1,6 +1,7 @@
 //! Test group: several nodes in one process, over an in-memory network with failures.
 
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,10 +11,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use openraft::EntryPayload;
 use tempfile::TempDir;
 
 use super::adapter::stored_state;
 use super::transport::{RaftRpc, Receiver, Transport, TransportError};
+use super::types::{AppendRequest, Entry, Vote, index_of, log_id};
 use super::{ApplyObserver, Consensus, Member, Raft, RaftConfig, start};
 use coffer_state_machine::{AppliedEntry, ApplyOutcome, Batch, Command, Op, PageSum};
 use coffer_storage::{MemStore, RocksOptions, RocksStore, StateStore};
@@ -355,4 +358,22 @@ pub fn put(path: &str, value: &str) -> Command {
 pub async fn write(node: &Node, path: &str) {
     let outcome = node.raft().propose(&put(path, path)).await.unwrap();
     assert!(matches!(outcome, ApplyOutcome::Committed(_)));
+}
+
+/// Returns a request of the leader of term 1, with blank entries.
+pub fn append_request(entries: Range<u64>, commit: u64) -> AppendRequest {
+    AppendRequest {
+        vote: Vote::new_committed(1, 1),
+        prev_log_id: Some(log_id(1, entries.start - 1)),
+        entries: entries.map(|index| Entry { log_id: log_id(1, index), payload: EntryPayload::Blank }).collect(),
+        leader_commit: Some(log_id(1, commit)),
+    }
+}
+
+/// Reverses [`append_request`], and checks that the entries are consecutive.
+pub fn entries_and_commit(request: &AppendRequest) -> (Range<u64>, u64) {
+    let first = index_of(request.prev_log_id) + 1;
+    let entries = first..first + request.entries.len() as u64;
+    assert!(request.entries.iter().map(|entry| entry.log_id.index).eq(entries.clone()));
+    (entries, index_of(request.leader_commit))
 }

@@ -57,31 +57,31 @@ async fn a_follower_reads_every_acknowledged_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn no_node_reads_less_than_a_follower_that_is_ahead_of_the_leader() {
+async fn a_leader_that_cannot_apply_serves_reads_and_no_follower_is_ahead_of_it() {
     let group = Group::of_three(StateLocation::Memory, |_| {}).await;
     let at = group.leader(None).await;
     let (leader, follower) = (&group.nodes[at], &group.nodes[(at + 1) % 3]);
     write(leader, "a").await;
+    let first = leader.raft().openraft().metrics().borrow_watched().last_log_index.unwrap();
     leader.held.0.store(true, Ordering::Release);
-    let until_stored = async |node: &super::testing::Node, path| {
-        while !node.has(path) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
     let second_write = async {
         // The gate holds the leader after it has stored `b`.
-        until_stored(leader, "b").await;
+        while !leader.has("b") {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
         write(leader, "c").await;
     };
     let reads = async {
-        until_stored(follower, "c").await;
-        let read = async || leader.raft().read_index().await.is_ok() && !leader.has("c");
-        let was_stale = tokio::time::timeout(Duration::from_millis(200), read()).await.unwrap_or(false);
+        wait_until(leader, |status| status.committed.0 >= first + 2).await;
+        // Heartbeats have a commit index too.
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        let (is_follower_ahead, read) = (follower.has("c"), leader.raft().read_index().await);
         leader.held.0.store(false, Ordering::Release);
-        was_stale
+        (is_follower_ahead, read.is_ok())
     };
-    let ((), (), was_stale) = tokio::join!(write(leader, "b"), second_write, reads);
-    assert!(!was_stale);
+    let ((), (), outcome) = tokio::join!(write(leader, "b"), second_write, reads);
+    assert_eq!(outcome, (false, true));
+    wait_until(follower, |status| status.applied.0 >= first + 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

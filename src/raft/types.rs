@@ -70,6 +70,7 @@ openraft::declare_raft_types!(
 
 pub type LogId = LogIdOf<Types>;
 pub type Entry = EntryOf<Types>;
+pub type AppendRequest = openraft::raft::AppendEntriesRequest<Types>;
 pub type Vote = VoteOf<Types>;
 pub type Membership = StoredMembershipOf<Types>;
 pub type SnapshotMeta = SnapshotMetaOf<Types>;
@@ -78,6 +79,21 @@ pub type Snapshot = SnapshotOf<Types, SnapshotFiles>;
 /// Returns the id of entry `index`, appended by the leader of `term`.
 pub fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderIdOf::<Types>::new(term), index)
+}
+
+/// Returns the index of `id`, or zero.
+pub fn index_of(id: Option<LogId>) -> u64 {
+    id.map_or(0, |id| id.index)
+}
+
+/// Returns the last entry that a follower has once it has accepted `request`.
+pub fn last_log_id(request: &AppendRequest) -> Option<LogId> {
+    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
+}
+
+/// Returns a message without entries that follows `request` and has its commit index.
+pub fn commit_notice_after(request: &AppendRequest) -> AppendRequest {
+    AppendRequest { vote: request.vote, prev_log_id: last_log_id(request), entries: Vec::new(), leader_commit: request.leader_commit }
 }
 
 #[cfg(test)]

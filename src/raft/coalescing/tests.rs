@@ -7,26 +7,18 @@ use futures::channel::mpsc;
 use futures::stream::BoxStream;
 use openraft::EntryPayload;
 
+use super::super::testing::{append_request, entries_and_commit};
 use super::super::types::{Entry, Payload, Vote, log_id};
 use super::*;
 
 const FOREVER: Duration = Duration::from_secs(3600);
 const NO_DEADLINES: Delays = Delays { total: FOREVER, without_commit: FOREVER, after_read: Duration::ZERO };
 
-fn request(entries: Range<u64>, commit: u64) -> Request {
-    Request {
-        vote: Vote::new_committed(1, 1),
-        prev_log_id: Some(log_id(1, entries.start - 1)),
-        entries: entries.map(|index| Entry { log_id: log_id(1, index), payload: EntryPayload::Blank }).collect(),
-        leader_commit: Some(log_id(1, commit)),
-    }
-}
-
 struct TestStream {
     coalescer: AppendCoalescer,
     acknowledged: AcknowledgedIndex,
-    requests: mpsc::UnboundedSender<Request>,
-    messages: BoxStream<'static, Request>,
+    requests: mpsc::UnboundedSender<AppendRequest>,
+    messages: BoxStream<'static, AppendRequest>,
 }
 
 impl TestStream {
@@ -53,7 +45,7 @@ impl TestStream {
     }
 
     fn send(&mut self, entries: Range<u64>, commit: u64) -> Vec<(Range<u64>, u64)> {
-        self.requests.unbounded_send(request(entries, commit)).unwrap();
+        self.requests.unbounded_send(append_request(entries, commit)).unwrap();
         self.ready()
     }
 
@@ -63,13 +55,7 @@ impl TestStream {
 
     /// Returns the entries and the commit index of each message that is ready.
     fn ready(&mut self) -> Vec<(Range<u64>, u64)> {
-        let describe = |message: Request| {
-            let first = index_of(message.prev_log_id) + 1;
-            let entries = first..first + message.entries.len() as u64;
-            assert!(message.entries.iter().map(|entry| entry.log_id.index).eq(entries.clone()));
-            (entries, index_of(message.leader_commit))
-        };
-        std::iter::from_fn(|| self.messages.next().now_or_never().flatten()).map(describe).collect()
+        std::iter::from_fn(|| self.messages.next().now_or_never().flatten()).map(|message| entries_and_commit(&message)).collect()
     }
 }
 
@@ -110,7 +96,7 @@ async fn the_commit_index_is_deferred_for_a_limited_time() {
 
     let mut stream = TestStream::new(Delays { without_commit: Duration::from_millis(1), ..NO_DEADLINES });
     assert_eq!(stream.send(1..11, 0), [(1..11, 0)]);
-    stream.requests.unbounded_send(request(11..21, 10)).unwrap();
+    stream.requests.unbounded_send(append_request(11..21, 10)).unwrap();
     assert_eq!([stream.next_commit().await, stream.next_commit().await], [0, 10]);
 }
 
@@ -141,7 +127,7 @@ async fn a_read_releases_a_commit_index_that_is_requested_later() {
 async fn a_message_ends_at_a_gap_another_vote_its_size_limit_and_the_end_of_the_stream() {
     assert_eq!(TestStream::without_deadlines().spare().send(25..31, 10), [(11..21, 10)]);
 
-    let after = |request: Option<Request>| {
+    let after = |request: Option<AppendRequest>| {
         let mut stream = TestStream::without_deadlines().spare();
         match request {
             Some(request) => stream.requests.unbounded_send(request).unwrap(),
@@ -149,15 +135,35 @@ async fn a_message_ends_at_a_gap_another_vote_its_size_limit_and_the_end_of_the_
         }
         stream.ready()
     };
-    assert_eq!(after(Some(Request { vote: Vote::new_committed(2, 1), ..request(21..31, 10) })), [(11..21, 10)]);
+    assert_eq!(after(Some(AppendRequest { vote: Vote::new_committed(2, 1), ..append_request(21..31, 10) })), [(11..21, 10)]);
     let large = Entry { log_id: log_id(1, 21), payload: EntryPayload::Normal(Payload(vec![0; MESSAGE_BYTES].into())) };
-    assert_eq!(after(Some(Request { entries: vec![large], ..request(21..21, 10) })), [(11..22, 10)]);
+    assert_eq!(after(Some(AppendRequest { entries: vec![large], ..append_request(21..21, 10) })), [(11..22, 10)]);
     assert_eq!(after(None), [(11..21, 10)]);
 }
 
 #[tokio::test]
 async fn a_spare_follower_waits_for_a_limited_time_although_commits_continue() {
     let mut stream = TestStream::new(Delays { total: Duration::ZERO, ..NO_DEADLINES }).spare();
-    stream.requests.unbounded_send(request(21..31, 20)).unwrap();
+    stream.requests.unbounded_send(append_request(21..31, 20)).unwrap();
     assert_eq!(stream.next_commit().await, 20);
+}
+
+#[tokio::test]
+async fn commits_extend_the_wait_of_a_spare_follower() {
+    let without_commit = Duration::from_millis(100);
+    let mut stream = TestStream::new(Delays { without_commit, ..NO_DEADLINES }).spare();
+    tokio::time::sleep(without_commit / 2).await;
+    let committed_at = Instant::now();
+    stream.requests.unbounded_send(append_request(21..31, 20)).unwrap();
+    assert_eq!(stream.next_commit().await, 20);
+    assert!(committed_at.elapsed() >= without_commit, "a timer never fires early");
+}
+
+#[tokio::test]
+async fn followers_are_spare_again_some_time_after_a_read() {
+    let after_read = Duration::from_millis(1);
+    let stream = TestStream::new(Delays { after_read, ..NO_DEADLINES });
+    stream.coalescer.release(0);
+    tokio::time::sleep(after_read).await;
+    stream.spare();
 }
