@@ -10,12 +10,14 @@ use std::{env, fs};
 
 const BUILT_HERE: &str = "built-by-coffer";
 
-/// GCC's points-to analysis takes a fifth of the time for large units.
-const FLAGS: &[&str] = &["-O2", "-fno-tree-pta", "-w", "-include", "cstdint"];
+/// GCC's points-to analysis takes a fifth of the time for large units. Semantic interposition would prevent the inlining of most functions.
+const FLAGS: &[&str] = &["-O2", "-fno-tree-pta", "-fno-semantic-interposition", "-w", "-include", "cstdint"];
 
 /// Definitions of `librocksdb-sys` for the supported operating systems.
 const DEFINES: &[(&str, &[&str])] = &[
     ("", &["NDEBUG", "HAVE_ALIGNED_NEW", "HAVE_UINT128_EXTENSION", "ROCKSDB_PLATFORM_POSIX", "ROCKSDB_LIB_IO_POSIX"]),
+    // Coffer doesn't read these per-thread statistics, which count every comparison of keys.
+    ("", &["NPERF_CONTEXT", "NIOSTATS_CONTEXT"]),
     (
         "linux",
         &[
