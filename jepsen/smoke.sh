@@ -3,7 +3,7 @@
 # bugs that must be found. Ends in "N passed, N failed"; a verdict of "unknown" is a failure. `make smoke` builds what it needs.
 #
 # SMOKE_SEEDS=3..4      seeds of the simulator, besides 1 and 2, which run twice
-# SMOKE_BUGS="14:1 26:1"  planted bugs with the seeds that find them; two others each day otherwise
+# SMOKE_BUGS="14:1 26:1"  planted bugs with the seeds to try first; two others each day otherwise
 # SMOKE_SEED=1           seed of the real runs
 # SMOKE_REAL=auto        real clusters where this machine can break them, but neither the toy that stands for one nor a browser
 # SMOKE_REAL=0           no real clusters either: only what comes out the same on any machine
@@ -59,7 +59,7 @@ else
 fi
 
 echo "smoke: planted bugs"
-# Numbers, each with the seed that finds it; without a bug these seeds were green just now.
+# Numbers, each with the seed that found it last.
 found=()
 for file in jepsen/bugs/*.patch; do
   number=${file#jepsen/bugs/}
@@ -68,8 +68,17 @@ done
 day=$(($(date +%s) / 86400))
 bugs=${SMOKE_BUGS:-${found[$((2 * day % ${#found[@]}))]} ${found[$(((2 * day + 1) % ${#found[@]}))]}}
 turns_red() { # NUMBER SEED
-  COFFER_BUG=$1 simulate SEEDS="$2..$2" | tee "$runs/bug-$1"
-  grep -q '^0 passed, 1 failed' "$runs/bug-$1"
+  local seed green
+  green=$(seq 1 2; seq "${SMOKE_SEEDS%..*}" "${SMOKE_SEEDS#*..}")
+  # Any change of timing in the product can move a bug to another seed.
+  for seed in "$2" $(grep -vx "$2" <<<"$green"); do
+    COFFER_BUG=$1 simulate SEEDS="$seed..$seed" | tee "$runs/bug-$1"
+    grep -q '^0 passed, 1 failed' "$runs/bug-$1" || continue
+    # The seed must pass without the bug.
+    grep -qx "$seed" <<<"$green" || simulate SEEDS="$seed..$seed"
+    return
+  done
+  return 1
 }
 all_turn_red() {
   local bug tries=() missed=0
@@ -78,7 +87,7 @@ all_turn_red() {
   return $missed
 }
 # shellcheck disable=SC2086 # Each word is one.
-step "bugs are found, each by its seed: $bugs" all_turn_red $bugs
+step "bugs are found: $bugs" all_turn_red $bugs
 
 echo "$passed passed, $failed failed"
 if [ "$failed" = 0 ]; then
