@@ -6,8 +6,6 @@ use serde_json::Value;
 const IGNORED: [&str; 3] = ["modify_index", "ocsp_cache_size", "revocation_signature_algorithm"];
 /// Begins the path in URLs of a server's own API.
 const API: &str = "/v1/";
-/// Length of an RFC 3339 time without fractions of a second.
-const SECONDS_CHARS: usize = 19;
 
 /// Returns the fields that both servers return with different values. A field of only one server is not a difference: the servers may have
 /// different versions.
@@ -20,8 +18,13 @@ pub(super) fn different_fields(old: &Value, new: &Value) -> Vec<String> {
 fn compare(old: &Value, new: &Value, path: &str, fields: &mut Vec<String>) {
     match (old, new) {
         (Value::Object(old), Value::Object(new)) => {
-            // The remaining time changes between two requests.
-            let is_ignored = |name: &str| IGNORED.contains(&name) || name == "ttl" && old.contains_key("expire_time");
+            let is_ignored = |name: &str| match name {
+                // The remaining time changes between two requests.
+                "ttl" => old.contains_key("expire_time"),
+                // Vault issues the lease of a token shortly after it creates the token. Coffer has one time for both.
+                "issue_time" => old.contains_key("creation_time"),
+                _ => IGNORED.contains(&name),
+            };
             for (name, value) in old.iter().filter(|(name, _)| !is_ignored(name)) {
                 let Some(other) = new.get(name) else { continue };
                 let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
@@ -46,10 +49,10 @@ fn is_equal(old: &Value, new: &Value) -> bool {
     }
 }
 
-/// Reports whether two texts are times in the same second.
+/// Reports whether two texts are times in the same second. Vault reports some times in the zone of its server.
 fn is_same_second(old: &str, new: &str) -> bool {
-    let is_time = |text: &str| text.as_bytes().get(10) == Some(&b'T') && text.as_bytes().get(4) == Some(&b'-');
-    is_time(old) && is_time(new) && old.get(..SECONDS_CHARS) == new.get(..SECONDS_CHARS)
+    let second = |text: &str| text.parse().ok().map(jiff::Timestamp::as_second);
+    second(old).is_some_and(|old| second(new) == Some(old))
 }
 
 /// Reports whether two texts are URLs of the same endpoint on different servers.
@@ -87,6 +90,12 @@ mod tests {
         let time = |text: &str| json!({ "at": text });
         check(time("2026-01-01T00:00:00.123456789Z"), time("2026-01-01T00:00:00.123Z"), &[]);
         check(time("2026-01-01T00:00:00.9Z"), time("2026-01-01T00:00:01Z"), &["at"]);
+        check(time("2026-01-01T05:30:00.5+05:30"), time("2026-01-01T00:00:00Z"), &[]);
+        check(time("2026-01-01T00:00:00+05:30"), time("2026-01-01T00:00:00Z"), &["at"]);
+        let token = |created: u64, issued: &str| json!({ "creation_time": created, "issue_time": issued });
+        check(token(9, "1970-01-01T00:00:10.001Z"), token(9, "1970-01-01T00:00:09Z"), &[]);
+        check(token(10, "1970-01-01T00:00:10Z"), token(9, "1970-01-01T00:00:09Z"), &["creation_time"]);
+        check(json!({ "issue_time": "1970-01-01T00:00:10Z" }), json!({ "issue_time": "1970-01-01T00:00:09Z" }), &["issue_time"]);
         check(json!({ "a": true }), json!({ "a": null }), &["a"]);
         check(json!({ "ttl": 9, "expire_time": "x" }), json!({ "ttl": 8, "expire_time": "x" }), &[]);
         check(json!({ "ttl": 9 }), json!({ "ttl": 8 }), &["ttl"]);
