@@ -127,6 +127,8 @@ impl Visit for Fields {
             "message" => write!(self.message, "{value:?}"),
             // Omit file offsets: they depend on the length of certificate signatures, which isn't deterministic.
             "found" | "acknowledged" | "bytes" => Ok(()),
+            // The folder of a run contains the process id.
+            "folder" => Ok(()),
             name => write!(self.rest, " {name}={value:?}"),
         };
         added.expect("writing to a string succeeds");
