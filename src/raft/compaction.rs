@@ -16,7 +16,7 @@ use super::adapter::StateMachine;
 use super::contact::followers;
 use super::fatal::stop_process;
 use super::log::LogControl;
-use super::types::Types;
+use super::types::{Types, index_of};
 use coffer_pool::run_blocking;
 use coffer_storage::StateStore;
 
@@ -50,7 +50,7 @@ impl Compaction {
             let (applied, snapshot) = {
                 let metrics = self.raft.metrics();
                 let now = metrics.borrow_watched();
-                (now.last_applied.map_or(0, |id| id.index), now.snapshot.map_or(0, |id| id.index))
+                (index_of(now.last_applied), index_of(now.snapshot))
             };
             let bytes = self.log.counts.bytes.load(Ordering::Relaxed);
             let is_due = applied >= snapshot.saturating_add(entries_max) || bytes - bytes_at_last >= self.options.snapshot_bytes;
@@ -109,7 +109,7 @@ impl Compaction {
 /// responded.
 fn slowest(now: &openraft::RaftMetrics<Types>, patience: Duration) -> Option<u64> {
     let alive = followers(now).filter(|(_, answered, _)| answered.is_some_and(|ago| ago < patience));
-    alive.map(|(_, _, matched)| matched.map_or(0, |last| last.index)).min()
+    alive.map(|(_, _, matched)| index_of(matched)).min()
 }
 
 /// Returns `usual`, lowered to `slowest`, but at least `limit`.

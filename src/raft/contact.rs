@@ -11,7 +11,7 @@ use std::time::Duration;
 use openraft::{Instant as _, RaftMetrics};
 use tokio::time::Instant;
 
-use super::types::{LogId, Types};
+use super::types::{LogId, Types, index_of};
 use coffer_types::{Index, NodeId, Term};
 
 /// Last contact of this leader with a peer.
@@ -172,7 +172,7 @@ pub fn contacts(now: &RaftMetrics<Types>, round_trips: &RoundTrips, leader_last_
         let contact = PeerContact {
             answered,
             round_trip: round_trips.of(id).last(),
-            matched: Index(matched.as_ref().map_or(0, |id| id.index)),
+            matched: Index(index_of(matched)),
             matched_term: Term(matched.as_ref().map_or(0, |id| *id.leader_id)),
             is_sealed: round_trips.of(id).is_sealed(),
         };

@@ -99,13 +99,14 @@ impl Raft {
     /// Returns the first and last entries of the log and the state.
     #[cfg(feature = "sim")]
     pub fn indexes(&self) -> super::Indexes {
+        use super::types::index_of;
+
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
-        let index = |id: Option<super::types::LogId>| id.map_or(0, |id| id.index);
         super::Indexes {
-            purged: index(now.purged),
-            snapshot: index(now.snapshot),
-            applied: index(now.last_applied),
+            purged: index_of(now.purged),
+            snapshot: index_of(now.snapshot),
+            applied: index_of(now.last_applied),
             last: now.last_log_index.unwrap_or(0),
         }
     }

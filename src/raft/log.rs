@@ -24,7 +24,7 @@ use super::log_space::DiskSpace;
 use super::log_state::{IndexedEntry, LogReader, Shared, State};
 use super::log_sync::LogSync;
 use super::log_writer::{CompletionTarget, Job, LogCounts, LogJobSender, LogWriter, create_segment, spawn};
-use super::types::{Entry, LogId, Types, Vote};
+use super::types::{Entry, LogId, Types, Vote, index_of};
 use coffer_chaos::failpoint;
 
 /// Name of the log folder in the `raft` folder.
@@ -146,7 +146,7 @@ pub fn open(disk: &Arc<dyn LogFileSystem>, folder: &Path, applied: Option<LogId>
     if found.end < acknowledged || has_lost_all {
         tracing::error!(found = ?found.end, ?acknowledged, ?applied, "the raft log has lost entries or votes that this node acknowledged");
         let at = found.slots.back().map(|slot| slot.id.index).or(found.purged.map(|id| id.index));
-        return Err(StartError::LogTooShort { found: at.unwrap_or(0), applied: applied.map_or(0, |id| id.index) });
+        return Err(StartError::LogTooShort { found: at.unwrap_or(0), applied: index_of(applied) });
     }
     let Recovered { slots, vote, committed, purged, mut segments, mut end } = found;
     let file = if segments.is_empty() {

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::log_sync::sync_folder;
-use super::types::{Snapshot, SnapshotMeta};
+use super::types::{Snapshot, SnapshotMeta, index_of};
 use coffer_chaos::failpoint;
 use coffer_storage::StateStore;
 
@@ -115,7 +115,7 @@ impl SnapshotStore {
         {
             return Ok((current, None));
         }
-        let index = meta.last_log_id.map_or(0, |id| id.index);
+        let index = index_of(meta.last_log_id);
         let whole = self.folder.join(format!("{index:020}-{}-{}", std::process::id(), self.serial.fetch_add(1, Ordering::Relaxed)));
         let part = whole.with_extension("part");
         if part.exists() {

@@ -23,7 +23,7 @@ use super::fatal::stop_process;
 use super::joint_consensus::StalledChangeDetector;
 use super::membership::{is_committed, is_joint, unchanged_since};
 use super::removal::RemovalNotice;
-use super::types::{LogId, Types};
+use super::types::{LogId, Types, index_of};
 use super::{Peer, RaftStatus, metrics};
 use coffer_types::{Index, NodeId, Term};
 
@@ -222,8 +222,8 @@ fn status_of(
         leader: metrics.current_leader.map(NodeId).filter(|leader| if *leader == me { is_leader } else { is_heard }),
         is_leader,
         term: Term(metrics.current_term),
-        committed: Index(metrics.cluster_committed.map_or(0, |id| id.index)),
-        applied: Index(metrics.last_applied.map_or(0, |id| id.index)),
+        committed: Index(index_of(metrics.cluster_committed)),
+        applied: Index(index_of(metrics.last_applied)),
         is_removed: was_member && !is_joining && !is_member && !goes_on && !peers.is_empty(),
         transfer_target: None,
         is_halfway: is_joint(metrics),
