@@ -1,5 +1,5 @@
-//! Catch-up of a new node: until its log has all entries that were committed when the node joined, the node starts no election, and votes
-//! only for candidates that have them.
+//! Catch-up of a new node: until its log has all entries that the leader had applied when the node joined, the node starts no election,
+//! and votes only for candidates that have them.
 //!
 //! The id of a node is a hash of its name, so a node that lost its data returns with the same id. The old entries that it receives contain
 //! memberships in which that id votes, possibly as the only voter. openraft would elect the node at once, and the node would acknowledge

@@ -1,7 +1,7 @@
 //! Limits the commit index in append messages to the entries that the leader has applied.
 //!
-//! So no follower is ahead of the leader, and a read on the leader never returns less than a follower has served. The leader's reads don't
-//! wait for this: they continue while its state machine is slow or waits for disk space. Entries are never delayed.
+//! No follower applies an entry before the leader, so a read on the leader never returns older data than a follower has served. Such reads
+//! continue while the leader's state machine is slow or waits for disk space. Entries are never delayed.
 
 use futures::{Stream, StreamExt, stream};
 use tokio::sync::watch;

@@ -61,7 +61,7 @@ impl LeaderReads {
         now.state.is_leader() && now.last_applied.is_some_and(|applied| *applied.leader_id == now.current_term)
     }
 
-    /// Returns once this node has proved that it leads, and its state reflects every write and read before the call.
+    /// Returns once this node has proved that it leads, and its state reflects every write and read that completed before the call.
     ///
     /// # Errors
     /// If it can't prove that.
