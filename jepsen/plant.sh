@@ -22,7 +22,7 @@ cp "$bugs/switch.rs" src/chaos/bugs.rs
 for crate in src/*/Cargo.toml; do
   grep -q '^coffer-chaos\|^name = "coffer-chaos"' "$crate" || sed -i 's/^\[dependencies\]$/&\ncoffer-chaos.workspace = true/' "$crate"
 done
-printf '\n#[macro_use]\nmod bugs;\npub use bugs::is_planted;\n' >>src/chaos/mod.rs
+printf '\n#[macro_use]\nmod bugs;\npub use bugs::is_planted;\n' >>src/chaos/lib.rs
 for bug in "$bugs"/*.patch; do
   # Outside any repository, or git would look for the files there.
   GIT_CEILING_DIRECTORIES=$(dirname "$fresh") git apply -C1 "$bug" || { echo "$(basename "$bug") no longer fits: write it anew" >&2; exit 1; }

@@ -7,10 +7,10 @@
 //! | [`types`], [`pool`], [`chaos`] | shared types; blocking work; fault injection, in test builds only |
 //! | [`crypto`], [`state_machine`], [`telemetry`] | cryptography; effects of log entries; logs and metrics |
 //! | [`template`] | the engine for `{{ }}` templates |
-//! | [`snapshot`], [`move_in`], [`config_file`] | snapshot files; backups of Vault and OpenBao; configuration files |
+//! | [`snapshot`], [`migrate`], [`config_file`] | snapshot files; backups of Vault and OpenBao; configuration files |
 //! | [`storage`] | rows: scopes, read views, atomic commit |
 //! | [`barrier`] | encryption of all stored values |
-//! | [`engine`], [`raft`] | the interface of engines; consensus |
+//! | [`sdk`], [`raft`] | the interface of engines; consensus |
 //! | [`engines`], [`auth`], [`audit`], [`replication`] | secrets engines, auth methods, audit devices, replication between clusters |
 //! | [`core`] | the request pipeline: authorization, mounts, tokens, leases |
 //! | [`ui`] | the web page |
@@ -28,13 +28,13 @@ pub use coffer_cluster as cluster;
 pub use coffer_config_file as config_file;
 pub use coffer_core as core;
 pub use coffer_crypto as crypto;
-pub use coffer_engine as engine;
 pub use coffer_engines as engines;
 pub use coffer_http as http;
-pub use coffer_move_in as move_in;
+pub use coffer_migrate as migrate;
 pub use coffer_pool as pool;
 pub use coffer_raft as raft;
 pub use coffer_replication as replication;
+pub use coffer_sdk as sdk;
 pub use coffer_snapshot as snapshot;
 pub use coffer_state_machine as state_machine;
 pub use coffer_storage as storage;

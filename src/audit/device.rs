@@ -111,7 +111,7 @@ mod tests {
 
     use super::super::{Options, Phase};
     use super::*;
-    use coffer_engine::{Caller, ClientConnection, FieldData, Operation, Request};
+    use coffer_sdk::{Caller, ClientConnection, FieldData, Operation, Request};
     use coffer_types::{ApiPath, RequestId, Timestamp};
 
     /// A disk that hangs while a test wants it to.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use coffer_engine::{Caller, Operation, Request};
+use coffer_sdk::{Caller, Operation, Request};
 use coffer_types::{Namespace, Secret, Timestamp};
 
 /// The two records of a request.

@@ -220,7 +220,7 @@ fn response(event: &Event<'_>, hasher: &Hasher, plain: &[String]) -> Map<String,
 }
 
 fn listed_or_hashed(data: &Map<String, Value>, event: &Event<'_>, hasher: &Hasher, plain: &[String]) -> Value {
-    if event.operation != coffer_engine::Operation::List || !hasher.options.elide_list_responses {
+    if event.operation != coffer_sdk::Operation::List || !hasher.options.elide_list_responses {
         return hasher.map(data, plain);
     }
     let count = |value: &Value| match value {
@@ -243,7 +243,7 @@ mod tests {
 
     use super::super::{AuditWrapInfo, Options, ResponseInfo, TokenInfo};
     use super::*;
-    use coffer_engine::{Caller, ClientConnection, FieldData, Operation, Request};
+    use coffer_sdk::{Caller, ClientConnection, FieldData, Operation, Request};
     use coffer_types::{Accessor, ApiPath, RequestId, Secret, Timestamp};
 
     fn asked() -> Request {

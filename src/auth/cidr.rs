@@ -1,6 +1,6 @@
 //! CIDR blocks that limit logins.
 
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::Cidr;
 
 /// Checks that each entry is an address or a CIDR block.

@@ -1,6 +1,6 @@
 //! Rows whose names begin with a time, so that expired ones are found without a full scan.
 
-use coffer_engine::{BarrierError, Page, Storage};
+use coffer_sdk::{BarrierError, Page, Storage};
 use coffer_types::Timestamp;
 
 /// Maximum number of rows that are deleted at once, so that one log entry holds the batch.

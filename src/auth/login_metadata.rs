@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use coffer_engine::{EngineError, FieldData};
+use coffer_sdk::{EngineError, FieldData};
 
 /// Selects the default names.
 const DEFAULT: &str = "default";

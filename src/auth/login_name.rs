@@ -1,6 +1,6 @@
 //! Usernames of logins that an external server verifies.
 
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::limits::LOGIN_NAME_BYTES_MAX;
 
 /// Checks the spelling of a username. Servers accept several spellings of a name, but each spelling would have a lockout of its own, so only one

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::token_fields;
-use coffer_engine::move_in::MountImport;
-use coffer_engine::{BarrierError, Call, EngineError, Field, FieldType, Fields, Reply, Storage};
-use coffer_move_in::BackupError;
+use coffer_migrate::BackupError;
+use coffer_sdk::migrate::MountImport;
+use coffer_sdk::{BarrierError, Call, EngineError, Field, FieldType, Fields, Reply, Storage};
 
 /// Row prefixes of users and groups.
 pub(super) const USERS: &str = "user/";
@@ -95,7 +95,7 @@ struct SourceMapping {
 }
 
 /// Moves in the mappings from Vault and OpenBao, whose rows have the same names.
-pub(super) fn take_in(import: &mut MountImport<'_>, folded: FoldNameFn<'_>) -> Result<(), BackupError> {
+pub(super) fn migrate(import: &mut MountImport<'_>, folded: FoldNameFn<'_>) -> Result<(), BackupError> {
     for (folder, path, objects) in [(USERS, "users/", "users"), (GROUPS, "groups/", "groups of users")] {
         let (backup, rows) = (import.backup, format!("{}{folder}", import.entry.rows));
         for row in backup.scan(&rows) {

@@ -7,13 +7,11 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::token_fields::TokenFields;
-use coffer_engine::Handler::SyncHandler;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::move_in::MountImport;
-use coffer_engine::{
-    BarrierError, Call, Endpoint, EngineError, Field, FieldData, FieldType, Fields, Handler, RenewalRequest, Reply, Storage,
-};
-use coffer_move_in::BackupError;
+use coffer_migrate::BackupError;
+use coffer_sdk::Handler::SyncHandler;
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::migrate::MountImport;
+use coffer_sdk::{BarrierError, Call, Endpoint, EngineError, Field, FieldData, FieldType, Fields, Handler, RenewalRequest, Reply, Storage};
 use coffer_types::text::is_name;
 
 /// Key of the role's name in a token's internal data, and in the metadata of most methods.
@@ -90,7 +88,7 @@ pub(super) trait StoredRole: Default + Serialize + DeserializeOwned {
 
 /// Moves in roles from Vault. They keep their ids, which are the names of entity aliases. `adapt` changes the stored settings to those of the
 /// API, given the path of the role, and returns fields of the row that a request cannot set.
-pub(super) fn take_in(
+pub(super) fn migrate(
     import: &mut MountImport<'_>,
     objects: &'static str,
     adapt: impl Fn(&mut MountImport<'_>, &str, &mut Map<String, Value>) -> Map<String, Value>,

@@ -1,8 +1,8 @@
 //! Parts of task pages that auth methods share.
 
-use coffer_engine::Operation::Update;
-use coffer_engine::task_page::TaskInputKind::List;
-use coffer_engine::task_page::{Column, TaskCall, TaskInput};
+use coffer_sdk::Operation::Update;
+use coffer_sdk::task_page::TaskInputKind::List;
+use coffer_sdk::task_page::{Column, TaskCall, TaskInput};
 
 /// Policies of the issued tokens.
 pub const POLICIES: TaskInput =

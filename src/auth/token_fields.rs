@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::cidr;
-use coffer_engine::{EngineError, Field, FieldData, FieldType, Grant, RenewalRequest, TokenKind};
+use coffer_sdk::{EngineError, Field, FieldData, FieldType, Grant, RenewalRequest, TokenKind};
 use coffer_types::{Cidr, Ttl};
 
 /// `token_policies`.

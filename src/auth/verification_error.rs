@@ -1,8 +1,8 @@
 //! Error of the verification of a token that an identity provider or cloud issued.
 
 use super::jws::JwtError;
-use coffer_engine::EngineError;
-use coffer_engine::external::ExternalError;
+use coffer_sdk::EngineError;
+use coffer_sdk::external::ExternalError;
 
 /// Tells a refusal from an outage: after an outage, the client can try again.
 #[derive(Debug, thiserror::Error)]
@@ -12,7 +12,7 @@ pub(super) enum VerificationError {
     Untrusted(#[from] JwtError),
     /// The server that verifies the token cannot be reached.
     #[error(transparent)]
-    Outside(#[from] ExternalError),
+    External(#[from] ExternalError),
 }
 
 impl VerificationError {
@@ -21,7 +21,7 @@ impl VerificationError {
         tracing::info!(mount = mount_path, role, reason = %self, "refused a login");
         match self {
             Self::Untrusted(_) => untrusted,
-            Self::Outside(_) => EngineError::Unavailable(unreachable.to_owned()),
+            Self::External(_) => EngineError::Unavailable(unreachable.to_owned()),
         }
     }
 }

@@ -78,7 +78,7 @@ mod tests {
             let path = entry.unwrap().path();
             if path.is_dir() {
                 named_in(&path, names);
-            } else if !path.ends_with("chaos/mod.rs") {
+            } else if !path.ends_with("chaos/lib.rs") {
                 let text = std::fs::read_to_string(&path).unwrap();
                 names.extend(text.split("failpoint!(\"").skip(1).filter_map(|rest| rest.split('"').next().map(str::to_owned)));
             }

@@ -10,13 +10,13 @@ use super::wire::replication::from_primary::Kind as ToSecondary;
 use super::wire::replication::from_secondary::Kind as ToPrimary;
 use super::wire::replication::primary_call::Operation as WireOperation;
 use super::wire::replication::{from_primary, from_secondary};
-use coffer_core::replication::fence::{PromotionAck, PromotionNotice, SuccessorCluster};
-use coffer_core::replication::history::HistoryResponse;
+use coffer_core::replication::failover::fence::{PromotionAck, PromotionNotice, SuccessorCluster};
+use coffer_core::replication::failover::history::HistoryResponse;
 use coffer_core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse};
-use coffer_engine::Operation;
 use coffer_replication::link::{FilteredRecords, FromPrimary, FromSecondary};
 use coffer_replication::page_hashes::{Differences, FAN_OUT, PageHashes, PartHash};
 use coffer_replication::{AuditReport, AuditTrial};
+use coffer_sdk::Operation;
 use coffer_state_machine::{DrState, HistoryRange, Op, PAGES, PageId, PageSum, decode_dr_state, encode_dr_state};
 use coffer_types::{Generation, HistoryHash, Position, RowKey, Scope, Secret, SetId, Timestamp, Ttl, WalIndex};
 
@@ -382,32 +382,32 @@ pub(super) fn read_package(reply: wire::BootstrapReply) -> BootstrapPackage {
 }
 
 pub(super) fn encode_promotion_notice(notice: &PromotionNotice) -> wire::FenceRequest {
-    let PromotionNotice { set, generation, successor, parted_wal } = notice.clone();
+    let PromotionNotice { set, generation, successor, last_common_wal } = notice.clone();
     wire::FenceRequest {
         set: set.as_str().to_owned(),
         generation: generation.0,
         cluster_id: successor.cluster_id,
         cluster_addrs: successor.cluster_addrs,
         api_addr: successor.api_addr,
-        parted_wal,
+        parted_wal: last_common_wal,
     }
 }
 
 pub(super) fn read_succession(request: wire::FenceRequest) -> PromotionNotice {
-    let wire::FenceRequest { set, generation, cluster_id, cluster_addrs, api_addr, parted_wal } = request;
+    let wire::FenceRequest { set, generation, cluster_id, cluster_addrs, api_addr, parted_wal: last_common_wal } = request;
     let successor = SuccessorCluster { cluster_id, cluster_addrs, api_addr };
-    PromotionNotice { set: SetId::new(set), generation: Generation(generation), successor, parted_wal }
+    PromotionNotice { set: SetId::new(set), generation: Generation(generation), successor, last_common_wal }
 }
 
 pub(super) fn encode_promotion_ack(ack: PromotionAck) -> wire::FenceReply {
-    let PromotionAck { latest, is_yours, is_settled, position: end, parted_wal } = ack;
-    wire::FenceReply { generation: latest.0, is_yours, is_settled, position: position(end), parted_wal }
+    let PromotionAck { latest, is_yours, is_settled, position: end, last_common_wal } = ack;
+    wire::FenceReply { generation: latest.0, is_yours, is_settled, position: position(end), parted_wal: last_common_wal }
 }
 
 pub(super) fn read_heard(reply: wire::FenceReply) -> Result<PromotionAck, WireError> {
     let position = read_position(reply.position)?;
-    let wire::FenceReply { generation, is_yours, is_settled, parted_wal, .. } = reply;
-    Ok(PromotionAck { latest: Generation(generation), is_yours, is_settled, position, parted_wal })
+    let wire::FenceReply { generation, is_yours, is_settled, parted_wal: last_common_wal, .. } = reply;
+    Ok(PromotionAck { latest: Generation(generation), is_yours, is_settled, position, last_common_wal })
 }
 
 pub(super) fn history_response(response: HistoryResponse) -> wire::HistoryReply {

@@ -13,8 +13,8 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
 use super::{Dialer, Handle, Options, ReplicationServices, Services, start};
-use coffer_core::replication::fence::{FenceError, PromotionAck, PromotionNotice};
-use coffer_core::replication::history::HistoryResponse;
+use coffer_core::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
+use coffer_core::replication::failover::history::HistoryResponse;
 use coffer_core::{
     AuditTrialResponse, BootstrapPackage, NodeState, PeerNodeService, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse,
     RequestServer, SecondaryService,
@@ -155,7 +155,7 @@ impl Receiver for Fakes {
     async fn append(&self, messages: BoxStream<'static, Bytes>) -> Result<BoxStream<'static, Result<Bytes, String>>, String> {
         Ok(messages.map(|message| if message == "bad" { Err("refused".to_owned()) } else { Ok(message) }).boxed())
     }
-    fn broke(&self) {
+    fn leader_disconnected(&self) {
         self.hear("broke");
     }
     async fn stage(&self) -> Result<PathBuf, String> {
@@ -236,7 +236,7 @@ impl SecondaryService for Fakes {
             is_yours: true,
             is_settled: false,
             position: Position { wal: WalIndex(7), ..Position::default() },
-            parted_wal: Some(5),
+            last_common_wal: Some(5),
         })
     }
     fn history(&self, wals: &[WalIndex]) -> Result<HistoryResponse, String> {

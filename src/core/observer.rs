@@ -90,7 +90,7 @@ mod tests {
     use crate::node::seal::rotate::rotate;
     use crate::testing::TestCore;
     use coffer_barrier::Txn;
-    use coffer_engine::{Endpoint, Engine, EngineKind, FieldData, MountClass, Operation, open};
+    use coffer_sdk::{Endpoint, Engine, EngineKind, FieldData, MountClass, Operation, open};
     use coffer_state_machine::Command;
     use coffer_types::{NamespaceId, RowKey, Secret};
 

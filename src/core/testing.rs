@@ -15,7 +15,7 @@ use crate::base::{NodeContext, NodeState, RequestError, Response, RootKey, Unsea
 use crate::node::identity::NodeIdentity;
 use crate::node::seal::join::{JoinClient, JoinTarget};
 use crate::node::seal::{InitRequest, UnsealRequest};
-use crate::replication::fence::{FenceError, PromotionAck, PromotionNotice};
+use crate::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use crate::replication::{
     ForwardError, PortCheckError, PrimaryClient, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse, ReplicationLinks,
     Upstream,
@@ -25,11 +25,11 @@ use crate::{Core, CoreDeps};
 use coffer_barrier::Keyring;
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::SeededEntropy;
-use coffer_engine::external::{ConnectionStream, Connector, ExternalError, TlsTrust};
-use coffer_engine::{ClientConnection, EngineError, EngineKind, FieldData, Operation, Request, Route};
 use coffer_raft::{
     ApplyObserver, CommitError, Consensus, Member, MembershipError, Peer, PeerContact, PeerContacts, RaftStatus, StaleReadError,
 };
+use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, TlsTrust};
+use coffer_sdk::{ClientConnection, EngineError, EngineKind, FieldData, Operation, Request, Route};
 use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, StateOverlay, apply};
 use coffer_storage::restore::restore;
 use coffer_storage::{MemStore, StateStore, StoreStateReader};
@@ -296,16 +296,16 @@ impl TestNode {
     }
 
     /// Like [`Self::new`], with external servers.
-    pub fn connected(outside: Arc<dyn Connector>) -> Self {
-        Self::of_parts(Arc::new(MemStore::new()), 7, outside)
+    pub fn connected(connector: Arc<dyn Connector>) -> Self {
+        Self::of_parts(Arc::new(MemStore::new()), 7, connector)
     }
 
-    fn of_parts(store: Arc<dyn StateStore>, seed: u64, outside: Arc<dyn Connector>) -> Self {
+    fn of_parts(store: Arc<dyn StateStore>, seed: u64, connector: Arc<dyn Connector>) -> Self {
         let raft = SingleNodeLog::new(store.clone());
         let start = Timestamp::parse_rfc3339("2026-01-01T00:00:00Z").unwrap();
         let clock = Arc::new(ManualClock(AtomicU64::new(start.0)));
         let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(seed));
-        let context = Arc::new(NodeContext::new(store.clone(), raft.clone(), clock.clone(), entropy.clone(), outside));
+        let context = Arc::new(NodeContext::new(store.clone(), raft.clone(), clock.clone(), entropy.clone(), connector));
         let root = RootKey::new(Secret::new(vec![7; 32])).unwrap();
         let caches: Arc<dyn ApplyObserver> = context.caches.clone();
         raft.watch(Arc::downgrade(&caches));

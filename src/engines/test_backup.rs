@@ -6,10 +6,10 @@ use std::path::Path;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use serde_json::{Value, json};
 
-use coffer_engine::harness::Harness;
-use coffer_engine::move_in::{ImportSink, MountImport};
-use coffer_engine::{EngineKind, LeaseSpec, Storage, base64};
-use coffer_move_in::{Backup, BackupError, MountEntry, MoveInReport, SealKey};
+use coffer_migrate::{Backup, BackupError, MigrationReport, MountEntry, SealKey};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::migrate::{ImportSink, MountImport};
+use coffer_sdk::{EngineKind, LeaseSpec, Storage, base64};
 use coffer_types::{Secret, object};
 
 /// Unseal key, root key and data key.
@@ -43,7 +43,7 @@ impl ImportSink for HarnessSink<'_> {
 }
 
 /// Moves in `rows`, an object with the rows of a mount by name. Returns the notes of the report, and checks that all rows were read.
-pub fn move_in(harness: &mut Harness, kind: &EngineKind, rows: Value) -> Vec<String> {
+pub fn migrate(harness: &mut Harness, kind: &EngineKind, rows: Value) -> Vec<String> {
     let (folder, key) = (tempfile::tempdir().unwrap(), base64::encode(&KEY));
     let keyring = json!({ "MasterKey": key, "Keys": [{ "Term": 1, "Value": key }] });
     write(folder.path(), "core/seal-config", br#"{"type": "shamir", "secret_shares": 1, "secret_threshold": 1}"#);
@@ -55,8 +55,8 @@ pub fn move_in(harness: &mut Harness, kind: &EngineKind, rows: Value) -> Vec<Str
     let seed = Secret::new(KEY.to_vec());
     let backup = Backup::open(folder.path(), &mut |_| {}).unwrap().unseal(SealKey::Keys(std::slice::from_ref(&seed))).unwrap();
     let (mount, engine, now) = (harness.mount.clone(), harness.engine.clone(), harness.now);
-    let (mut report, connections) = (MoveInReport::default(), harness.outside.called().len());
-    kind.take_in.unwrap()(&mut MountImport {
+    let (mut report, connections) = (MigrationReport::default(), harness.connector.called().len());
+    kind.migrate.unwrap()(&mut MountImport {
         backup: &backup,
         entry: &MountEntry { rows: ROWS.to_owned(), ..MountEntry::default() },
         path: "test/",
@@ -68,12 +68,12 @@ pub fn move_in(harness: &mut Harness, kind: &EngineKind, rows: Value) -> Vec<Str
         sink: &mut HarnessSink(harness, kind),
     })
     .unwrap();
-    assert_eq!(harness.outside.called().len(), connections, "a move contacts no server");
+    assert_eq!(harness.connector.called().len(), connections, "a move contacts no server");
     assert_eq!(backup.unread().map(Result::unwrap).find(|row| row.starts_with(ROWS)), None);
     report.notes.keys().map(|note| format!("{}: {}", note.subject, note.text)).collect()
 }
 
 /// Translates the data of a lease.
 pub fn moved_lease(kind: &EngineKind, secret_type: &str, data: Value) -> Option<LeaseSpec> {
-    kind.take_in_lease.unwrap()(secret_type, object(data)).map(|internal| LeaseSpec { internal, ..LeaseSpec::default() })
+    kind.migrate_lease.unwrap()(secret_type, object(data)).map(|internal| LeaseSpec { internal, ..LeaseSpec::default() })
 }

@@ -13,7 +13,7 @@ use hyper::body::Body;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::response::HttpResponse;
-use coffer_engine::ByteStream;
+use coffer_sdk::ByteStream;
 use coffer_types::limits::{BODIES_KIB_MAX, BODY_BYTES_DISCARDED, BODY_BYTES_FREE};
 
 /// How long the rest of a rejected body is received.

@@ -14,7 +14,7 @@ use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
 use webpki::RawPublicKeyEntity;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use coffer_engine::certificate_path;
+use coffer_sdk::certificate_path;
 use coffer_types::Timestamp;
 
 /// Maximum size in bytes of a client's certificates, because each connection stores them. Four authorities with large keys fit.
@@ -137,7 +137,7 @@ mod tests {
 
     use super::super::{TlsFiles, TlsIdentity};
     use super::*;
-    use coffer_engine::version_1::as_version_1;
+    use coffer_sdk::x509_v1::as_x509_v1;
 
     /// Creates a self-signed certificate with an extension of this size.
     fn made(padding: usize) -> CertifiedKey<KeyPair> {
@@ -155,7 +155,7 @@ mod tests {
             folder.path().join(name)
         };
         let (server, known, stranger, endless) = (made(0), made(0), made(0), made(CHAIN_BYTES_MAX));
-        let old = CertificateDer::from(as_version_1(stranger.cert.der(), &stranger.signing_key));
+        let old = CertificateDer::from(as_x509_v1(stranger.cert.der(), &stranger.signing_key));
         let (cert_file, key_file) = (file("cert", server.cert.pem()), file("key", server.signing_key.serialize_pem()));
         // May issue certificates for servers only.
         let mut params = CertificateParams::new(Vec::new()).unwrap();

@@ -98,7 +98,7 @@ mod tests {
 
     use super::*;
     use coffer_core::testing::TestCore;
-    use coffer_engine::Operation;
+    use coffer_sdk::Operation;
 
     /// A repeated read may consume a second use of the token: the failed node may have counted the first.
     #[tokio::test]

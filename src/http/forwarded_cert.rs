@@ -9,7 +9,7 @@ use percent_encoding::percent_decode_str;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::response::HttpResponse;
-use coffer_engine::base64;
+use coffer_sdk::base64;
 use coffer_types::pem;
 
 /// Maximum number of certificates of one client.

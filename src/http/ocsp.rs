@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use serde_json::{Map, Value};
 
-use coffer_engine::base64;
+use coffer_sdk::base64;
 
 /// Reports whether the body is an OCSP request.
 pub fn is_ocsp_request(content_type: Option<&str>) -> bool {

@@ -1,4 +1,4 @@
-//! Parses a raw request into an [`engine::Request`](coffer_engine::Request): path, operation, headers, query or body.
+//! Parses a raw request into an [`sdk::Request`](coffer_sdk::Request): path, operation, headers, query or body.
 //!
 //! Errors contain nothing of a body or a token. Not here: receiving the body (`listener`), node-local endpoints (`node_local`).
 
@@ -14,7 +14,7 @@ use super::namespace_header::NAMESPACE_HEADER;
 use super::response::HttpResponse;
 use super::{form, ocsp};
 use coffer_core::{RawRequest, takes_snapshot};
-use coffer_engine::{ByteStream, ClientConnection, FieldData, Operation, Request, SnapshotSource};
+use coffer_sdk::{ByteStream, ClientConnection, FieldData, Operation, Request, SnapshotSource};
 use coffer_types::limits::TOKEN_BYTES_MAX;
 use coffer_types::{ApiPath, PathError, RequestId, Secret, Ttl, json_object};
 

@@ -23,7 +23,7 @@ mod tests {
     use crate::{Api, Options};
     use coffer_core::testing::TestCore;
     use coffer_core::{RawRequest, RequestServer as _};
-    use coffer_engine::Operation;
+    use coffer_sdk::Operation;
 
     #[tokio::test]
     async fn whoever_asks_too_often_is_told_when_to_try_again() {

@@ -2,7 +2,7 @@
 
 use super::response::HttpResponse;
 use coffer_core::Response;
-use coffer_engine::Operation;
+use coffer_sdk::Operation;
 
 /// Renders the response to a request for `path`.
 pub fn render_response(operation: Operation, path: &str, mut response: Response) -> HttpResponse {
@@ -52,7 +52,7 @@ mod tests {
 
     use super::*;
     use coffer_core::WrapInfo;
-    use coffer_engine::RawBody;
+    use coffer_sdk::RawBody;
 
     fn object(value: Value) -> Map<String, Value> {
         let Value::Object(map) = value else { panic!("tests pass objects") };

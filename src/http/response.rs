@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use coffer_core::RawResponse;
-use coffer_engine::StreamedBody;
+use coffer_sdk::StreamedBody;
 
 /// An HTTP response. `Debug` doesn't show the body.
 #[derive(Clone)]

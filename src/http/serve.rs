@@ -155,7 +155,7 @@ impl Api {
         let raw = if raw.uri.starts_with("/v1/") {
             raw
         } else {
-            match self.outside(&raw).await {
+            match self.connector(&raw).await {
                 ControlFlow::Break(response) => return response,
                 ControlFlow::Continue(request) => request,
             }
@@ -270,7 +270,7 @@ impl Api {
     }
 
     /// Serves paths outside of the API, or returns the API request that serves them.
-    async fn outside(&self, raw: &RawRequest) -> ControlFlow<RawResponse, RawRequest> {
+    async fn connector(&self, raw: &RawRequest) -> ControlFlow<RawResponse, RawRequest> {
         let path = raw.uri.split('?').next().unwrap_or_default();
         let is_browser = parse::header(raw, "accept").is_some_and(|accept| accept.contains("text/html"));
         ControlFlow::Break(match path {
@@ -295,7 +295,7 @@ impl RequestServer for Api {
 mod tests {
     use super::*;
     use coffer_core::testing::TestCore;
-    use coffer_engine::Operation;
+    use coffer_sdk::Operation;
 
     /// The audit log contains the request, so it must contain the response too.
     #[tokio::test]

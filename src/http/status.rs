@@ -5,7 +5,7 @@
 
 use super::response::HttpResponse;
 use coffer_core::{ForwardError, RequestError, WriteError};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 
 /// Status and texts of an error. `has_token`: whether the request had a token, which changes the text of a 403.
 pub fn error_response(error: &RequestError, has_token: bool) -> HttpResponse {
@@ -16,7 +16,7 @@ pub fn error_response(error: &RequestError, has_token: bool) -> HttpResponse {
     // A failover isn't an internal error, and standbys would log it for every request. Failed audit devices are logged where they fail.
     if status == 500
         && !matches!(error, RequestError::NoActive | RequestError::Audit | RequestError::AuditResponse)
-        && !matches!(error, RequestError::Engine(EngineError::AsFailure(_)) | RequestError::Outside(EngineError::AsFailure(_)))
+        && !matches!(error, RequestError::Engine(EngineError::AsFailure(_)) | RequestError::External(EngineError::AsFailure(_)))
     {
         tracing::error!(error = %chain(error), "request failed");
     }
@@ -31,7 +31,7 @@ pub fn table(error: &RequestError) -> (u16, Vec<String>) {
         RequestError::Denied => (403, vec![listed("permission denied")]),
         RequestError::BadToken => (403, vec!["2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n".to_owned()]),
         RequestError::NoRoute(text) => (404, vec![text.clone()]),
-        RequestError::Engine(error) | RequestError::Outside(error) => engine(error),
+        RequestError::Engine(error) | RequestError::External(error) => engine(error),
         RequestError::Write(error) => write(error),
         RequestError::Audit => (500, vec!["internal error".to_owned()]),
         RequestError::AuditResponse => one(500, error),

@@ -10,7 +10,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
-use coffer_engine::ChunkStream;
+use coffer_sdk::ChunkStream;
 
 /// Largest message from a client, in bytes. Clients only send control messages.
 const MESSAGE_BYTES_MAX: usize = 4096;

@@ -12,14 +12,14 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use super::adapter::StateMachine;
-use super::contact::{LeaderLastSeen, RoundTrips, contacts};
+use super::apply::adapter::StateMachine;
+use super::leader::read_index::FollowerReads;
 use super::log::LogControl;
-use super::log_writer::LogCounts;
+use super::log::writer::LogCounts;
+use super::network::contact::{LeaderLastSeen, RoundTrips, contacts};
+use super::network::receiver::GatedReceiver;
+use super::network::transport::Receiver;
 use super::proposals::{Proposals, RaftStopped};
-use super::read_index::FollowerReads;
-use super::receiver::GatedReceiver;
-use super::transport::Receiver;
 use super::types::{MemberInfo, Payload, Types};
 use super::{CommitError, Consensus, Member, MembershipError, PeerContacts, RaftStatus, StaleReadError, membership, metrics};
 use coffer_pool::run_blocking;
@@ -42,7 +42,7 @@ pub struct Raft {
     store: Arc<dyn StateStore>,
     receiver: Arc<GatedReceiver>,
     round_trips: RoundTrips,
-    heard: Arc<LeaderLastSeen>,
+    leader_last_seen: Arc<LeaderLastSeen>,
     follower_reads: Arc<FollowerReads>,
     status: watch::Receiver<RaftStatus>,
     unrecovered_writes: watch::Receiver<Option<u64>>,
@@ -63,7 +63,7 @@ impl Raft {
         closing: Arc<AtomicBool>,
         tasks: Vec<JoinHandle<()>>,
     ) -> Self {
-        let heard = receiver.heard.clone();
+        let leader_last_seen = receiver.leader_last_seen.clone();
         Self {
             proposals: Proposals::to(raft.clone()),
             raft,
@@ -71,7 +71,7 @@ impl Raft {
             store,
             receiver,
             round_trips,
-            heard,
+            leader_last_seen,
             follower_reads,
             status,
             unrecovered_writes,
@@ -112,7 +112,7 @@ impl Raft {
     }
 
     async fn transfer_leadership(&self, preferred: Option<NodeId>) -> Result<(), MembershipError> {
-        membership::transfer_leadership(&self.raft, preferred, &self.round_trips, &self.receiver.reads.followed).await
+        membership::transfer_leadership(&self.raft, preferred, &self.round_trips, &self.receiver.reads.leader_lease).await
     }
 
     async fn end(&self) {
@@ -203,7 +203,7 @@ impl Consensus for Raft {
     }
 
     fn contacts(&self) -> PeerContacts {
-        contacts(&self.raft.metrics().borrow_watched(), &self.round_trips, &self.heard)
+        contacts(&self.raft.metrics().borrow_watched(), &self.round_trips, &self.leader_last_seen)
     }
 
     fn unrecovered_writes(&self) -> Option<u64> {
@@ -240,11 +240,11 @@ impl Consensus for Raft {
     }
 
     async fn all_know_restore(&self) -> Result<(), String> {
-        self.receiver.reach.check_restore_support().await
+        self.receiver.latency_monitor.check_restore_support().await
     }
 
     async fn require_feature(&self, feature: &str) -> Result<(), String> {
-        self.receiver.reach.check_feature(feature).await
+        self.receiver.latency_monitor.check_feature(feature).await
     }
 
     async fn shutdown(&self) {

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::log_file::{head_frame, put_frame};
-use super::log_recovery::Recovered;
-use super::wire::{decode_append, decode_append_response, encode_append, encode_append_response};
+use super::log::file::{head_frame, put_frame};
+use super::log::recovery::Recovered;
+use super::network::wire::{decode_append, decode_append_response, encode_append, encode_append_response};
 
 /// A valid log stays readable if any part of its end is missing, and contains fewer entries then.
 ///

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc};
 
-use super::adapter::StateMachine;
+use super::apply::adapter::StateMachine;
 use super::config::LOAD_ENTRIES;
 use super::types::{Payload, Types};
 

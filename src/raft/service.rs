@@ -1,6 +1,6 @@
 //! Starts this node's part of the Raft group.
 //!
-//! A node may start before the group exists. Then it serves its [`super::transport::Receiver`], and waits for a leader to add it or for
+//! A node may start before the group exists. Then it serves its [`super::network::transport::Receiver`], and waits for a leader to add it or for
 //! [`super::Consensus::bootstrap`]. Not here: the running group (`handle`).
 
 use std::path::PathBuf;
@@ -13,32 +13,33 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{Mutex as AsyncMutex, Notify, RwLock, watch};
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::adapter::{StateMachine, stored_state};
-use super::addresses::Addresses;
-use super::announce::Announcer;
-use super::catch_up::CatchUp;
-use super::coalescing::AppendCoalescer;
-use super::compaction::Compaction;
+use super::apply::adapter::{StateMachine, stored_state};
+use super::apply::compaction::Compaction;
+use super::apply::snapshot::SnapshotStore;
 use super::config::config;
-use super::contact::{LeaderLastSeen, RoundTrips};
-use super::disk::{LogFileSystem, SystemDisk};
-use super::fast_election::{FastElection, campaign_until_led};
-use super::fence::Fence;
 use super::handle::Raft;
-use super::leader_latency::LatencyMonitor;
-use super::leader_lease::LeaderLease;
+use super::leader::fast_election::{FastElection, campaign_until_led};
+use super::leader::latency::LatencyMonitor;
+use super::leader::lease::LeaderLease;
+use super::leader::quorum::Quorum;
+use super::leader::read_index::{FollowerReads, LeaderReads};
+use super::log::disk::{LogFileSystem, SystemDisk};
+use super::log::file::{FORMAT, unsupported_format};
 use super::log::{self, LOG, LogStore};
-use super::log_file::{FORMAT, unsupported_format};
+use super::membership::announce::Announcer;
+use super::membership::catch_up::CatchUp;
+use super::membership::watcher;
 use super::network::Network;
-use super::quorum::Quorum;
-use super::read_index::{FollowerReads, LeaderReads};
-use super::receiver::GatedReceiver;
+use super::network::addresses::Addresses;
+use super::network::coalescing::AppendCoalescer;
+use super::network::contact::{LeaderLastSeen, RoundTrips};
+use super::network::receiver::GatedReceiver;
+use super::network::transport::Transport;
 use super::recovery::apply_peers_file;
-use super::snapshot::SnapshotStore;
-use super::transport::Transport;
+use super::recovery::fence::Fence;
+use super::recovery::unrecovered_writes::{UnrecoveredWrites, recovery_points};
 use super::types::Types;
-use super::unrecovered_writes::{UnrecoveredWrites, recovery_points};
-use super::{ApplyObserver, Member, RaftStatus, watcher};
+use super::{ApplyObserver, Member, RaftStatus};
 use coffer_pool::run_blocking;
 use coffer_storage::StateStore;
 use coffer_telemetry::LogRateLimit;
@@ -169,17 +170,17 @@ pub async fn start(
         tracing::info!(%applied, "took a snapshot, because the log does not reach back to the last one");
     }
     let me = options.node_id.0;
-    let told_removed = Arc::new(tokio::sync::watch::Sender::new(false));
+    let removal_notice = Arc::new(tokio::sync::watch::Sender::new(false));
     let (round_trips, stall) = (RoundTrips::default(), options.heartbeat_interval * 10);
-    let (followed, addresses) = (LeaderLease::new(options.election_timeout.1), Addresses::default());
+    let (leader_lease, addresses) = (LeaderLease::new(options.election_timeout.1), Addresses::default());
     let coalescer = AppendCoalescer::default();
     let network = Network {
         transport: transport.clone(),
         me,
-        told_removed: told_removed.clone(),
+        removal_notice: removal_notice.clone(),
         stall,
         round_trips: round_trips.clone(),
-        followed: followed.clone(),
+        leader_lease: leader_lease.clone(),
         addresses: addresses.clone(),
         coalescer: coalescer.clone(),
         applied: last_applied.clone(),
@@ -196,8 +197,8 @@ pub async fn start(
     let raft = openraft::Raft::build(me, config, network, log, state_machine).await;
     let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
     raft.run();
-    let (heard, broke) = (Arc::new(LeaderLastSeen::default()), Arc::new(Notify::new()));
-    let reach = Arc::new(LatencyMonitor {
+    let (leader_last_seen, leader_disconnected) = (Arc::new(LeaderLastSeen::default()), Arc::new(Notify::new()));
+    let latency_monitor = Arc::new(LatencyMonitor {
         raft: raft.clone(),
         transport: transport.clone(),
         space: log_control.space.clone(),
@@ -217,11 +218,11 @@ pub async fn start(
         installing: Arc::default(),
         votes_from: Instant::now() + wait,
         promised_to,
-        heard: heard.clone(),
-        broke: broke.clone(),
-        reach: reach.clone(),
+        leader_last_seen: leader_last_seen.clone(),
+        leader_disconnected: leader_disconnected.clone(),
+        latency_monitor: latency_monitor.clone(),
         is_sealed: AtomicBool::new(true),
-        reads: LeaderReads { raft: raft.clone(), followed, applied: last_applied.clone(), log: log_control.clone(), coalescer },
+        reads: LeaderReads { raft: raft.clone(), leader_lease, applied: last_applied.clone(), log: log_control.clone(), coalescer },
         recovery_points: recovery_points(&options.folder),
     };
     let closing = Arc::new(AtomicBool::new(false));
@@ -240,8 +241,8 @@ pub async fn start(
     let succession = FastElection {
         raft: raft.clone(),
         catch_up: catch_up.clone(),
-        broke,
-        heard: heard.clone(),
+        leader_disconnected,
+        leader_last_seen: leader_last_seen.clone(),
         lease: options.election_timeout.1,
         step: options.heartbeat_interval / 2,
     };
@@ -250,21 +251,22 @@ pub async fn start(
         options.node_id,
         options.folder.clone(),
         catch_up,
-        told_removed.subscribe(),
+        removal_notice.subscribe(),
         named,
         closing.clone(),
         options.election_timeout.1,
         round_trips.clone(),
-        heard,
+        leader_last_seen,
         addresses,
     );
     let (member, folder) = (options.member.clone(), options.folder.clone());
     let compaction = Compaction { raft: raft.clone(), store: store.clone(), log: log_control.clone(), options };
     let beats = tokio::spawn(beat(raft.clone(), status.clone(), compaction.options.heartbeat_interval));
-    let lines = tokio::spawn(reach.watch(round_trips.clone(), transfer_target));
+    let latency_task = tokio::spawn(latency_monitor.watch(round_trips.clone(), transfer_target));
     let quorum = tokio::spawn(Quorum { transport: transport.clone(), status: status.clone(), patience: stall }.run());
     let space = tokio::spawn(log_control.space.clone().watch());
-    let mut tasks = vec![elections, watching, beats, lines, quorum, space, tokio::spawn(compaction.run()), tokio::spawn(succession.run())];
+    let mut tasks =
+        vec![elections, watching, beats, latency_task, quorum, space, tokio::spawn(compaction.run()), tokio::spawn(succession.run())];
     let (counter, unrecovered_writes) = UnrecoveredWrites::new(transport.clone(), status.clone(), log_control.clone(), folder);
     tasks.push(tokio::spawn(counter.run()));
     let follower_reads = FollowerReads::new(raft.clone(), transport.clone(), last_applied);

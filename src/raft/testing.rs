@@ -14,8 +14,8 @@ use futures::stream::BoxStream;
 use openraft::EntryPayload;
 use tempfile::TempDir;
 
-use super::adapter::stored_state;
-use super::transport::{RaftRpc, Receiver, Transport, TransportError};
+use super::apply::adapter::stored_state;
+use super::network::transport::{RaftRpc, Receiver, Transport, TransportError};
 use super::types::{AppendRequest, Entry, Vote, index_of, log_id};
 use super::{ApplyObserver, Consensus, Member, Raft, RaftConfig, start};
 use coffer_state_machine::{AppliedEntry, ApplyOutcome, Batch, Command, Op, PageSum};

@@ -9,11 +9,11 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 
-use super::adapter::stored_state;
+use super::apply::adapter::stored_state;
+use super::network::transport::RaftRpc;
+use super::network::wire::encode;
 use super::testing::{Group, MessageDirection, StateLocation, member, options, put, wait_until, write};
-use super::transport::RaftRpc;
 use super::types::{Types, Vote, log_id as id};
-use super::wire::encode;
 use super::{CommitError, Consensus, MembershipError, RaftConfig, StartError};
 use coffer_types::NodeId;
 
@@ -209,7 +209,7 @@ async fn a_disconnected_leader_serves_no_reads_and_commits_nothing() {
 }
 
 /// Simulates a suspended process: responses have queued up, and another node leads. The first response commits an entry, which the leader
-/// announces, and openraft attributes the second response to that message: see `leader_lease`.
+/// announces, and openraft attributes the second response to that message: see `leader::lease`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn old_responses_grant_no_lease_even_if_they_commit_an_entry() {
     // Streams without responses are closed after ten heartbeats, long before another node can lead.
@@ -358,7 +358,7 @@ async fn a_leader_with_broken_connections_is_replaced_when_its_lease_expires() {
     write(&group.nodes[leader], "a").await;
     group.check_same().await;
     let others = [(leader + 1) % 3, (leader + 2) % 3];
-    let broke = |group: &Group| others.iter().for_each(|at| group.nodes[*at].raft().receiver().broke());
+    let broke = |group: &Group| others.iter().for_each(|at| group.nodes[*at].raft().receiver().leader_disconnected());
     for at in others {
         group.nodes[at].raft().openraft().runtime_config().elect(false);
     }
@@ -613,7 +613,7 @@ async fn a_single_node_replays_its_log_when_it_restarts() {
     group.nodes[0].raft().read_barrier().await.unwrap();
     assert!((0..50).all(|number| group.nodes[0].has(&format!("a/{number}"))));
     let last = group.nodes[0].raft().openraft().metrics().borrow_watched().last_log_index;
-    let stored = super::adapter::stored_state(&*group.nodes[0].store).unwrap().0;
+    let stored = super::apply::adapter::stored_state(&*group.nodes[0].store).unwrap().0;
     assert_eq!(stored.map(|id| id.index), last, "the entry with which it began to lead counts, though it has no command");
 }
 
@@ -624,7 +624,7 @@ async fn the_error_for_a_log_of_another_version_names_the_version() {
     group.nodes[0].raft().bootstrap(member(NodeId(1))).await.unwrap();
     group.crash(0).await;
     let node = &group.nodes[0];
-    let segment = super::log_file::segment_path(&node.folder.path().join("raft/log"), 1);
+    let segment = super::log::file::segment_path(&node.folder.path().join("raft/log"), 1);
     let mut bytes = std::fs::read(&segment).unwrap();
     let len = u32::from_be_bytes(bytes[..4].try_into().unwrap()) as usize;
     bytes[9] = 1;
@@ -644,7 +644,7 @@ async fn a_store_contains_the_position_of_its_last_entry() {
     group.nodes[0].raft().bootstrap(member(NodeId(1))).await.unwrap();
     for number in 0..3 {
         write(&group.nodes[0], &format!("a/{number}")).await;
-        let stored = super::adapter::stored_state(&*group.nodes[0].store).unwrap().0.map(|id| id.index);
+        let stored = super::apply::adapter::stored_state(&*group.nodes[0].store).unwrap().0.map(|id| id.index);
         // openraft's metrics lag slightly behind the log.
         let is_last = move |now: &openraft::RaftMetrics<super::types::Types>| now.last_log_index == stored;
         let metrics = group.nodes[0].raft().openraft().wait(Some(Duration::from_secs(20)));
@@ -663,7 +663,7 @@ async fn a_node_whose_log_lost_acknowledged_entries_does_not_start() {
     let at = (leader + 1) % 3;
     group.stop(at).await;
     let folder = group.nodes[at].folder.path().to_owned();
-    let segment = super::log_file::segment_path(&folder.join("raft/log"), 1);
+    let segment = super::log::file::segment_path(&folder.join("raft/log"), 1);
     let len = std::fs::metadata(&segment).unwrap().len();
     std::fs::File::options().write(true).open(&segment).unwrap().set_len(len - 200).unwrap();
     let node = &group.nodes[at];

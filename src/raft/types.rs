@@ -9,7 +9,7 @@ use openraft::alias::{CommittedLeaderIdOf, EntryOf, LogIdOf, SnapshotMetaOf, Sna
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Member;
-use super::snapshot::SnapshotFiles;
+use super::apply::snapshot::SnapshotFiles;
 use coffer_state_machine::ApplyOutcome;
 
 /// The bytes of a command (`state_machine::encode_command`).

@@ -16,9 +16,9 @@ use std::sync::Arc;
 
 use line::ModelLink;
 
-use super::applier::{Applier, ApplyEvent, Phase};
 use super::link::{FromPrimary, FromSecondary};
-use super::shipper::{ShipEvent, Shipper};
+use super::primary::shipper::{ShipEvent, Shipper};
+use super::secondary::applier::{Applier, ApplyEvent, Phase};
 use coffer_state_machine::{ApplyOutcome, Batch, Command, DrCommand, Op, PageId, PageSum, ReplicationRole, StateOverlay, WalLog};
 use coffer_storage::{MemStore, StateStore, StoreStateReader};
 use coffer_types::{Generation, Index, Position, RowKey, Scope, SetId};
@@ -230,7 +230,7 @@ impl World {
             self.sides.iter_mut().for_each(ModelCluster::cut);
         }
         let now = self.sides[at].at();
-        self.ship(1 - at, ShipEvent::Grew(now));
+        self.ship(1 - at, ShipEvent::LogAdvanced(now));
         outcome
     }
 
@@ -379,7 +379,7 @@ impl World {
             }
             ModelEvent::Hear(at) => {
                 let message = self.sides[at].line.as_mut().and_then(|line| line.up.pop_front()).unwrap();
-                self.ship(at, ShipEvent::Said(message));
+                self.ship(at, ShipEvent::Received(message));
                 self.heard_by(at);
             }
             ModelEvent::Tell(at) => {
@@ -392,7 +392,7 @@ impl World {
                         if matches!(message, FromPrimary::Resync { .. }) {
                             self.set_aside(at);
                         }
-                        self.follow(at, ApplyEvent::Said(message));
+                        self.follow(at, ApplyEvent::Received(message));
                     }
                 }
             }
@@ -401,7 +401,7 @@ impl World {
                 let event = match self.apply(at, &command) {
                     ApplyOutcome::Committed(positions) => ApplyEvent::Committed(positions.of(self.sides[at].log)),
                     ApplyOutcome::Refused(refusal) => ApplyEvent::Refused(refusal),
-                    ApplyOutcome::Conflict(key) => ApplyEvent::Lost(format!("{key:?}")),
+                    ApplyOutcome::Conflict(key) => ApplyEvent::ProposalFailed(format!("{key:?}")),
                 };
                 self.follow(at, event);
             }

@@ -9,10 +9,10 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
-use super::applier::Phase;
 use super::audit::AuditReport;
 use super::freshness::LagTracker;
-use super::session::HEARTBEAT;
+use super::primary::session::HEARTBEAT;
+use super::secondary::applier::Phase;
 use coffer_types::{Generation, Position, Timestamp, WalIndex};
 
 /// Silence after which a heartbeat is missing, so the copy may lack newer writes. Half a second longer than the interval, to tolerate

@@ -90,7 +90,7 @@ struct TestRecord {
 }
 
 #[async_trait]
-impl PrimaryRecord for TestRecord {
+impl ControlPlane for TestRecord {
     fn addrs(&self) -> Vec<String> {
         self.known.lock().unwrap().clone()
     }

@@ -17,13 +17,13 @@ use coffer_core::replication::PrimaryClient;
 use coffer_core::snapshots::auto::ObjectStorage;
 use coffer_core::{Core, CoreObserver, NodeContext, NodeService, PrimaryContact, Upstream};
 use coffer_crypto::Entropy;
-use coffer_engine::EngineKind;
-use coffer_engine::external::Connector;
 use coffer_http::{self as http, Api};
 use coffer_raft::transport::Transport;
 use coffer_raft::{Consensus, RaftStatus, StartError};
 use coffer_replication::link::Link;
 use coffer_replication::{Feed, RetentionPolicy};
+use coffer_sdk::EngineKind;
+use coffer_sdk::external::Connector;
 use coffer_state_machine::WalLog;
 use coffer_storage::StateStore;
 use coffer_types::Clock;
@@ -49,7 +49,7 @@ pub struct NodeDeps {
     /// Random number generator.
     pub entropy: Arc<dyn Entropy>,
     /// Connector to external systems.
-    pub outside: Arc<dyn Connector>,
+    pub connector: Arc<dyn Connector>,
     /// Description of this node for others.
     pub me: raft::Member,
     /// Certificate and key of this node.
@@ -100,7 +100,7 @@ impl Assembly {
             dr: (dr_link, dr_contact),
             clock,
             entropy,
-            outside,
+            connector,
             me,
             identity,
             join_client,
@@ -138,7 +138,7 @@ impl Assembly {
         };
         let streams = streams_of(WalLog::Performance, link, &records[0], &feeds[0]);
         let dr_streams = streams_of(WalLog::Dr, dr_link, &records[1], &feeds[1]);
-        let context = Arc::new(NodeContext::new(store, raft.clone(), clock.clone(), entropy, outside));
+        let context = Arc::new(NodeContext::new(store, raft.clone(), clock.clone(), entropy, connector));
         let core = Core::new(core::CoreDeps {
             context: context.clone(),
             kinds: kinds(),

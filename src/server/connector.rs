@@ -17,9 +17,7 @@ use tokio_rustls::TlsConnector;
 
 use super::http_proxy::HttpProxy;
 use super::join_client::trusted_by_system;
-use coffer_engine::external::{
-    ConnectionStream, Connector, ExternalError, HttpConnection, HttpRoute, TlsTrust, TlsVersions, host_and_port,
-};
+use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, HttpConnection, HttpRoute, TlsTrust, TlsVersions, host_and_port};
 use coffer_tls::{self as tls, ClientIdentity, TrustedServers};
 use coffer_types::http_proxy::proxy_for;
 use coffer_types::pem;
@@ -75,7 +73,7 @@ impl Connector for Network {
     async fn shown_certificate(&self, stream: Box<dyn ConnectionStream>, host: &str, protocol: &str) -> Result<Vec<u8>, ExternalError> {
         let failed = |error: &dyn std::fmt::Display| ExternalError::new(format!("TLS to {host}: {error}"));
         let name = ServerName::try_from(host.to_owned()).map_err(|error| failed(&error))?;
-        let mut config = config(&TlsTrust { anybody: true, ..TlsTrust::default() }).map_err(|error| failed(&error))?;
+        let mut config = config(&TlsTrust { insecure_skip_verify: true, ..TlsTrust::default() }).map_err(|error| failed(&error))?;
         config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
         let secured = timeout(CONNECT_MAX, TlsConnector::from(Arc::new(config)).connect(name, stream)).await;
         let secured = secured.map_err(|_| failed(&"handshake timed out"))?.map_err(|error| failed(&error))?;
@@ -112,13 +110,13 @@ fn config(trust: &TlsTrust) -> Result<ClientConfig, String> {
         TlsVersions::Only13 => &[&TLS13],
     };
     let servers = match trust.authorities.as_str() {
-        _ if trust.anybody => TrustedServers::Any,
+        _ if trust.insecure_skip_verify => TrustedServers::Any,
         "" => trusted_by_system()?,
         text => TrustedServers::Certificates(
             pem::certificates(text.as_bytes()).map_err(|error| format!("the configured authorities: {error}"))?,
         ),
     };
-    let identity = match &trust.shown {
+    let identity = match &trust.client_certificate {
         Some((chain, key)) => Some(ClientIdentity {
             chain: pem::certificates(chain.as_bytes()).map_err(|error| format!("the client's certificate: {error}"))?,
             key: pem::private_key(key.expose().as_bytes()).map_err(|error| format!("the client's private key: {error}"))?,
@@ -182,7 +180,7 @@ mod tests {
         let (port, authorities) = echoing(|_| {}).await;
         let named = TlsTrust { authorities, name: "db.example".to_owned(), ..TlsTrust::default() };
         assert_eq!(asked(port, &named).await, Ok(7));
-        assert_eq!(asked(port, &TlsTrust { anybody: true, ..TlsTrust::default() }).await, Ok(7));
+        assert_eq!(asked(port, &TlsTrust { insecure_skip_verify: true, ..TlsTrust::default() }).await, Ok(7));
         let other_name = TlsTrust { name: "other.example".to_owned(), ..named.clone() };
         assert!(asked(port, &other_name).await.is_err());
         let other = rcgen::generate_simple_self_signed(vec!["db.example".to_owned()]).unwrap().cert.pem();
@@ -195,7 +193,11 @@ mod tests {
     fn a_damaged_key_is_not_in_the_error() {
         let certified = rcgen::generate_simple_self_signed(vec!["client".to_owned()]).unwrap();
         let key = certified.signing_key.serialize_pem().replace('\n', " ");
-        let trust = TlsTrust { anybody: true, shown: Some((certified.cert.pem(), Secret::new(key))), ..TlsTrust::default() };
+        let trust = TlsTrust {
+            insecure_skip_verify: true,
+            client_certificate: Some((certified.cert.pem(), Secret::new(key))),
+            ..TlsTrust::default()
+        };
         let expected = format!("the client's private key: {}", pem::PemError::LineEnds);
         assert_eq!(config(&trust).unwrap_err(), expected);
     }

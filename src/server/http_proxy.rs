@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use coffer_engine::external::{ConnectionStream, Connector, ExternalError, HttpConnection, HttpRoute, TlsTrust, host_and_port};
+use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, HttpConnection, HttpRoute, TlsTrust, host_and_port};
 
 /// An HTTP proxy.
 pub(super) struct HttpProxy {
@@ -92,11 +92,11 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use coffer_engine::external::TestOutside;
+    use coffer_sdk::external::TestConnector;
 
     /// Starts a proxy that accepts `user:p@ss`, connects only to `idp.example`, and responds to forwarded requests itself. Returns the
     /// first lines of all requests.
-    fn proxy(network: &TestOutside) -> Arc<Mutex<Vec<String>>> {
+    fn proxy(network: &TestConnector) -> Arc<Mutex<Vec<String>>> {
         let requests = Arc::new(Mutex::new(Vec::new()));
         let log = requests.clone();
         network.listen("proxy.example", 3128, move |mut stream| {
@@ -126,7 +126,7 @@ mod tests {
 
     #[tokio::test]
     async fn servers_with_tls_get_a_tunnel_and_others_a_forwarded_request() {
-        let network = TestOutside::default();
+        let network = TestConnector::default();
         let requests = proxy(&network);
         let connect = async |proxy: &str, url: &str| HttpProxy::parse("HTTPS_PROXY", proxy)?.connect(&network, &url.parse().unwrap()).await;
         let mut tunnel = connect("http://user:p%40ss@proxy.example:3128", "https://idp.example/keys").await.unwrap();

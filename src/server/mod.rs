@@ -1,11 +1,11 @@
 //! Server process: configuration, wiring, startup and shutdown. Depends on all other folders, and handles no requests itself.
 
 mod addresses;
-#[cfg(test)]
-mod aging;
 mod args;
 pub mod assembly;
 mod banner;
+#[cfg(test)]
+mod certificate_expiry_tests;
 #[cfg(feature = "chaos")]
 mod chaos;
 pub mod config;
@@ -21,7 +21,7 @@ mod hsm;
 mod http_proxy;
 mod join_client;
 mod kubernetes_api;
-mod move_in;
+mod migrate;
 mod node;
 mod recover;
 #[cfg(test)]
@@ -50,7 +50,7 @@ use systemd::State;
 use temp_folder::TempFolder;
 
 pub use diagnose::diagnose;
-pub use move_in::translate_backup;
+pub use migrate::translate_backup;
 pub use recover::recover;
 
 use coffer_cli as cli;

@@ -114,7 +114,7 @@ impl Node {
             dr: (Arc::new(cluster::ReplicationLink::new(WalLog::Dr, dr_primary)), dr_contact),
             clock: Arc::new(SystemClock),
             entropy: Arc::new(OsEntropy),
-            outside: Arc::new(super::connector::Network),
+            connector: Arc::new(super::connector::Network),
             me,
             identity: identity.clone(),
             join_client: Arc::new(HttpJoinClient { kubernetes: config.kubernetes.clone() }),

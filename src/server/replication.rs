@@ -11,16 +11,16 @@ use serde_json::{Map, Value, json};
 use super::join_client::{get, post};
 use coffer_cluster as cluster;
 use coffer_core::node::seal::join::JoinTarget;
-use coffer_core::replication::activation::CLAIM;
-use coffer_core::replication::fence::{FenceError, PromotionAck, PromotionNotice};
+use coffer_core::replication::activation::claim::CLAIM;
+use coffer_core::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
+use coffer_core::replication::failover::history::HistoryResponse;
 use coffer_core::replication::filter::SecondaryFilter;
-use coffer_core::replication::history::HistoryResponse;
 use coffer_core::replication::{PortCheckError, PrimaryClient, Replication, ReplicationLinks, SyncStatus};
 use coffer_core::{AuditTrialResponse, BootstrapPackage, Core, CoreObserver};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_raft::ApplyObserver;
-use coffer_replication::filter::RowFilter;
-use coffer_replication::{AuditReport, AuditTrial, AuditTrialResult, Feed, PrimaryRecord, ReplicationHandle};
+use coffer_replication::RowFilter;
+use coffer_replication::{AuditReport, AuditTrial, AuditTrialResult, ControlPlane, Feed, ReplicationHandle};
 use coffer_state_machine::{AppliedEntry, Op, WalLog};
 use coffer_types::{Clock, Generation, Secret, WalIndex};
 
@@ -111,7 +111,7 @@ impl PrimaryRecordAdapter {
 }
 
 #[async_trait]
-impl PrimaryRecord for PrimaryRecordAdapter {
+impl ControlPlane for PrimaryRecordAdapter {
     fn addrs(&self) -> Vec<String> {
         self.replication().map(|replication| replication.primary_addrs()).unwrap_or_default()
     }

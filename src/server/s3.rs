@@ -292,7 +292,7 @@ mod tests {
 
     use super::*;
     use coffer_core::snapshots::auto::{AutoConfig, StorageTarget};
-    use coffer_engine::FieldData;
+    use coffer_sdk::FieldData;
 
     #[track_caller]
     fn check(name: &str, region: &str, expected: &str) {

@@ -79,7 +79,7 @@ pub enum RejectReason {
     },
     /// The promotion would not begin a later generation.
     #[error("a promotion must use a later generation than {ours}, not {theirs}: try again")]
-    NotLater {
+    StaleGeneration {
         /// The generation that it would begin.
         theirs: Generation,
         /// The latest generation that this cluster has accepted.
@@ -90,7 +90,7 @@ pub enum RejectReason {
     NotSecondary,
     /// A secondary cannot restore a snapshot: it would be made equal to its primary again.
     #[error("this cluster is a replication secondary: restore the snapshot on its primary")]
-    Follows,
+    RestoreOnSecondary,
     /// The uploaded snapshot is missing or incomplete.
     #[error("the uploaded snapshot is missing or damaged")]
     BadSnapshot,
@@ -285,7 +285,7 @@ impl<'v, V: StateReader> Change<'v, V> {
         if let (ReplicationRole::Secondary { generation: ours, .. }, ReplicationRole::Primary { generation, .. }) = (self.view.role(), role)
             && *generation <= ours
         {
-            return Ok(Err(ApplyOutcome::Refused(RejectReason::NotLater { theirs: *generation, ours })));
+            return Ok(Err(ApplyOutcome::Refused(RejectReason::StaleGeneration { theirs: *generation, ours })));
         }
         self.write_all(batch)?;
         self.applied.role = Some(match (self.view.role(), role.clone()) {
@@ -319,7 +319,7 @@ impl<'v, V: StateReader> Change<'v, V> {
     /// The effects besides the snapshot's rows, which the caller adds (`storage::restore`).
     fn restore(&mut self, restore: &Restore) -> Result<Verdict, V::Error> {
         let refusal = match self.view.role() {
-            ReplicationRole::Secondary { .. } => Some(RejectReason::Follows),
+            ReplicationRole::Secondary { .. } => Some(RejectReason::RestoreOnSecondary),
             ReplicationRole::Primary { fenced_by: Some(by), .. } => Some(RejectReason::Fenced(by)),
             _ if restore.ops.iter().any(|op| op.key().scope != Scope::Node) => Some(RejectReason::BadRecord),
             _ => None,

@@ -162,7 +162,7 @@ fn a_promoted_copy_takes_the_role_and_the_position_of_its_primary() {
         batch: Batch::default(),
     };
     let refused = pair.secondary.run(&Command::Dr(promote(OURS))).outcome;
-    assert_eq!(refused, ApplyOutcome::Refused(RejectReason::NotLater { theirs: OURS, ours: OURS }));
+    assert_eq!(refused, ApplyOutcome::Refused(RejectReason::StaleGeneration { theirs: OURS, ours: OURS }));
     let dr = pair.secondary.positions.dr;
     assert!(matches!(pair.secondary.run(&Command::Dr(promote(Generation(2)))).outcome, ApplyOutcome::Committed(_)));
     assert_ne!(pair.secondary.positions.dr, dr, "no other cluster has the rows that a promotion changes, so all compare");

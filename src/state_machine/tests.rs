@@ -287,7 +287,7 @@ fn a_promotion_starts_a_new_generation() {
         role: ReplicationRole::Primary { set: set(), generation: Generation(generation), fenced_by: None },
         batch: batch(Vec::new(), Vec::new()),
     };
-    let not_later = |theirs| Expected::Refused(RejectReason::NotLater { theirs: Generation(theirs), ours: Generation(3) });
+    let not_later = |theirs| Expected::Refused(RejectReason::StaleGeneration { theirs: Generation(theirs), ours: Generation(3) });
     check(&secondary(), promote(4), Expected::Committed);
     check(&secondary(), promote(3), not_later(3));
     check(&secondary(), promote(2), not_later(2));
@@ -296,7 +296,7 @@ fn a_promotion_starts_a_new_generation() {
     state.run(&ship(4, Position::default(), Vec::new()));
     assert_eq!(
         state.run(&promote(4)).outcome,
-        ApplyOutcome::Refused(RejectReason::NotLater { theirs: Generation(4), ours: Generation(4) })
+        ApplyOutcome::Refused(RejectReason::StaleGeneration { theirs: Generation(4), ours: Generation(4) })
     );
 }
 
@@ -502,8 +502,8 @@ fn a_snapshot_replaces_all_but_the_clusters_own_rows_and_keeps_the_wal() {
 
 #[test]
 fn secondaries_and_replaced_primaries_reject_a_restore() {
-    check(&secondary(), restore(), Expected::Refused(RejectReason::Follows));
-    check(&filling(), restore(), Expected::Refused(RejectReason::Follows));
+    check(&secondary(), restore(), Expected::Refused(RejectReason::RestoreOnSecondary));
+    check(&filling(), restore(), Expected::Refused(RejectReason::RestoreOnSecondary));
     check(&fenced(), restore(), Expected::Refused(RejectReason::Fenced(Generation(4))));
     let shared = Restore { ops: vec![put(key_of(Scope::Shared))], ..Restore::default() };
     check(&ALONE, Command::Restore(shared), Expected::Refused(RejectReason::BadRecord));

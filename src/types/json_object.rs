@@ -1,7 +1,7 @@
 //! Parser for JSON bodies with limits: depth, strings, items, no duplicate keys. Errors contain a position and nothing of the body.
 //!
 //! Not here: the size of the body (`http` counts it while receiving), integers that would be rounded (`json_integers`), the meaning of fields
-//! (`engine::FieldData`).
+//! (`sdk::FieldData`).
 
 use std::cell::Cell;
 use std::fmt;

@@ -186,7 +186,7 @@ impl ActionForm {
         if self.confirm.as_ref().is_some_and(|word| word != ctx.form.text("~confirm")) {
             return Ok(self.screen(ctx, &["Nothing was changed: the confirmation text doesn't match".to_owned()]).into());
         }
-        let Some(path) = fill(&self.pattern, &values) else { return Err(ScreenError::Nowhere) };
+        let Some(path) = fill(&self.pattern, &values) else { return Err(ScreenError::NotFound) };
         let mut call = self.call(format!("{}{path}", self.base), data);
         if self.has_preview && !ctx.form.has("~sure") {
             call.data.insert("dry_run".to_owned(), true.into());
@@ -209,7 +209,7 @@ impl ActionForm {
         let has_more = parts_of_answer.iter().any(|(_, members)| !members.is_empty());
         if (data.is_empty() || self.is_quiet) && !has_more && !matches!(self.method, "GET" | "LIST") {
             let message = if warnings.is_empty() { format!("Done: {}", self.title) } else { warnings.join(" ") };
-            return ScreenOutcome::Go { to: next.unwrap_or_else(|| self.back().to_owned()), message, cookies: Vec::new() };
+            return ScreenOutcome::Redirect { to: next.unwrap_or_else(|| self.back().to_owned()), message, cookies: Vec::new() };
         }
         let is_once = has_more || parts::has_secret(&Value::Object(data.clone()));
         let body = html! {

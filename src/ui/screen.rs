@@ -19,7 +19,7 @@ pub enum NavSection {
     /// Replication, nodes, seal, audit: reached from the menu `Status`.
     Status,
     /// No section.
-    Outside,
+    External,
 }
 
 /// Content of a page.
@@ -74,7 +74,7 @@ pub enum ScreenOutcome {
     /// Part of a screen, which a script inserts.
     Part(Markup),
     /// Redirect, with a message to show there, and cookies.
-    Go { to: String, message: String, cookies: Vec<String> },
+    Redirect { to: String, message: String, cookies: Vec<String> },
     /// Complete response.
     Raw(Response),
     /// API call whose response is sent to the browser.
@@ -86,7 +86,7 @@ impl ScreenOutcome {
     #[must_use]
     pub fn with_cookie(mut self, cookie: String) -> Self {
         match &mut self {
-            Self::Screen(Screen { cookies, .. }) | Self::Go { cookies, .. } => cookies.push(cookie),
+            Self::Screen(Screen { cookies, .. }) | Self::Redirect { cookies, .. } => cookies.push(cookie),
             Self::Raw(response) => response.headers.push(("set-cookie".to_owned(), cookie.into_bytes())),
             Self::Part(_) | Self::OfApi(_) => {}
         }
@@ -106,7 +106,7 @@ pub enum ScreenError {
     /// The API returned an error.
     Refused(ApiError),
     /// The page does not exist.
-    Nowhere,
+    NotFound,
 }
 
 impl From<ApiError> for ScreenError {

@@ -8,8 +8,8 @@ use futures::executor::block_on;
 use serde_json::{Value, json};
 
 use super::{EngineKindInfo, Node, Peer, PolicyDecision, Request, Response, Ui, UiResponse};
-use coffer_engine::task_page::{Block, List, Start, Tab, Task, TaskCall, TaskInput, TaskInputKind, TaskPage};
-use coffer_engine::{Access, Entity, Field, FieldType, Fields, Operation, Route};
+use coffer_sdk::task_page::{Block, List, Start, Tab, Task, TaskCall, TaskInput, TaskInputKind, TaskPage};
+use coffer_sdk::{Access, Entity, Field, FieldType, Fields, Operation, Route};
 use coffer_types::Timestamp;
 
 const HOSTILE: &str = "<script>alert(1)</script>'\"&amp;";

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use coffer::core::testing::{NoLinks, NoPrimary, TestCore, TestNode};
-use coffer::engine::{self, Operation};
 use coffer::engines;
+use coffer::sdk::{self, Operation};
 use coffer::storage::{RocksOptions, RocksStore};
 use coffer::types::Secret;
 use counting::{AllocationCount, allocated, trace};
@@ -43,7 +43,7 @@ impl Bench {
     }
 
     async fn measure(&self, operation: Operation, path: &str, data: &Value) -> AllocationCount {
-        let request = engine::Request { token: Some(self.token.clone()), ..self.test.request(operation, path, data.clone()) };
+        let request = sdk::Request { token: Some(self.token.clone()), ..self.test.request(operation, path, data.clone()) };
         let before = allocated();
         let served = self.test.core.serve(request).await;
         let after = allocated();

@@ -8,8 +8,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use super::moto::{Moto, between};
 use super::node::{Node, free_ports, wait_until};
+use coffer_testkit::moto::{Moto, between};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ROLE: &str = "arn:aws:iam::123456789012:role/unseal";

@@ -6,32 +6,30 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 
 use super::cluster::Cluster;
-use super::moto::{Moto, between};
 use super::node::wait_until;
+use coffer_testkit::moto::{Moto, between};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLICY: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":["kms:Encrypt","kms:Decrypt"],"Resource":"*"}]}"#;
 
-impl Moto {
-    fn iam(&self, action: &str, parameters: &[(&str, &str)]) -> String {
-        self.try_iam(action, parameters).unwrap()
-    }
+fn iam(moto: &Moto, action: &str, parameters: &[(&str, &str)]) -> String {
+    try_iam(moto, action, parameters).unwrap()
+}
 
-    fn try_iam(&self, action: &str, parameters: &[(&str, &str)]) -> Result<String, ureq::Error> {
-        let form = url::form_urlencoded::Serializer::new(String::new())
-            .extend_pairs([("Action", action), ("Version", "2010-05-08"), ("UserName", "coffer")])
-            .extend_pairs(parameters)
-            .finish();
-        self.try_call("iam", "", "application/x-www-form-urlencoded", &form)
-    }
+fn try_iam(moto: &Moto, action: &str, parameters: &[(&str, &str)]) -> Result<String, ureq::Error> {
+    let form = url::form_urlencoded::Serializer::new(String::new())
+        .extend_pairs([("Action", action), ("Version", "2010-05-08"), ("UserName", "coffer")])
+        .extend_pairs(parameters)
+        .finish();
+    moto.try_call("iam", "", "application/x-www-form-urlencoded", &form)
+}
 
-    /// Calls an IAM action after verification has begun. A request of a node may use up the one that is not verified.
-    fn change_policy(&self, action: &str, parameters: &[(&str, &str)]) {
-        wait_until("the policy is changed", TIMEOUT, || {
-            self.skip_verification(1);
-            self.try_iam(action, parameters).is_ok()
-        });
-    }
+/// Calls an IAM action after verification has begun. A request of a node may use up the one that is not verified.
+fn change_policy(moto: &Moto, action: &str, parameters: &[(&str, &str)]) {
+    wait_until("the policy is changed", TIMEOUT, || {
+        moto.skip_verification(1);
+        try_iam(moto, action, parameters).is_ok()
+    });
 }
 
 #[test]
@@ -40,11 +38,11 @@ fn a_cluster_unseals_itself_with_aws_kms_and_reports_denied_access() {
         eprintln!("skipped: moto_server is not installed (pip install 'moto[server]')");
         return;
     };
-    moto.iam("CreateUser", &[]);
-    let credentials = moto.iam("CreateAccessKey", &[]);
+    iam(&moto, "CreateUser", &[]);
+    let credentials = iam(&moto, "CreateAccessKey", &[]);
     let (access_key, secret_key) =
         (between(&credentials, "<AccessKeyId>", "<"), between(&credentials, "<SecretAccessKey>", "<").to_owned());
-    moto.iam("PutUserPolicy", &[("PolicyName", "unseal"), ("PolicyDocument", POLICY)]);
+    iam(&moto, "PutUserPolicy", &[("PolicyName", "unseal"), ("PolicyDocument", POLICY)]);
     let key = moto.call("kms", "TrentService.CreateKey", "application/x-amz-json-1.1", "{}");
     let seal = format!(
         "seal \"awskms\" {{\n  endpoint = \"http://{}\"\n  region = \"eu-west-1\"\n  access_key = \"{access_key}\"\n  secret_key = \"{secret_key}\"\n  \
@@ -65,7 +63,7 @@ fn a_cluster_unseals_itself_with_aws_kms_and_reports_denied_access() {
     node.start();
     wait_until("the node unseals itself", TIMEOUT, || node.health() == 200);
 
-    moto.change_policy("DeleteUserPolicy", &[("PolicyName", "unseal")]);
+    change_policy(&moto, "DeleteUserPolicy", &[("PolicyName", "unseal")]);
     node.put_ok("sys/tools/random", &root, &json!({}));
     node.kill();
     node.start();
@@ -73,7 +71,7 @@ fn a_cluster_unseals_itself_with_aws_kms_and_reports_denied_access() {
         let warnings = node.get("sys/seal-status", "").unwrap().1["warnings"].to_string();
         warnings.contains("is not authorized to perform: kms:Decrypt") && node.metric("coffer_auto_unseal_failing") == Some(1.0)
     });
-    moto.change_policy("PutUserPolicy", &[("PolicyName", "unseal"), ("PolicyDocument", POLICY)]);
+    change_policy(&moto, "PutUserPolicy", &[("PolicyName", "unseal"), ("PolicyDocument", POLICY)]);
     wait_until("the node unseals itself", TIMEOUT, || node.health() == 200);
 
     // A service that accepts connections and doesn't respond.

@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use super::moto::{Moto, between};
 use coffer_crypto::aws_signature::{AwsSigner, amz_date};
-use coffer_engine::base64::encode;
-use coffer_engine::openssl::OpenSsl;
+use coffer_sdk::base64::encode;
+use coffer_sdk::openssl::OpenSsl;
+use coffer_testkit::moto::{Moto, between};
 use coffer_types::{Clock, SystemClock};
 
 /// Account of Coffer's credentials, and another one.
@@ -18,45 +18,42 @@ const TRUST: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","P
 const LOOKUPS: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Resource":"*",
     "Action":["ec2:DescribeInstances","iam:GetInstanceProfile","iam:GetRole","iam:GetUser","sts:AssumeRole"]}]}"#;
 
-impl Moto {
-    /// Calls an action of a query API in an account, before signatures are verified.
-    fn query(&self, account: &str, service: &str, action: &str, parameters: &[(&str, &str)]) -> String {
-        let scope = format!("AWS4-HMAC-SHA256 Credential=x/20260101/eu-west-1/{service}/aws4_request, SignedHeaders=host, Signature=0");
-        let request = ureq::post(format!("http://{}/", self.address)).header("authorization", scope).header("x-moto-account-id", account);
-        request.send_form([("Action", action)].iter().chain(parameters).copied()).unwrap().body_mut().read_to_string().unwrap()
-    }
+/// Calls an action of a query API in an account, before signatures are verified.
+fn query(moto: &Moto, account: &str, service: &str, action: &str, parameters: &[(&str, &str)]) -> String {
+    let scope = format!("AWS4-HMAC-SHA256 Credential=x/20260101/eu-west-1/{service}/aws4_request, SignedHeaders=host, Signature=0");
+    let request = ureq::post(format!("http://{}/", moto.address)).header("authorization", scope).header("x-moto-account-id", account);
+    request.send_form([("Action", action)].iter().chain(parameters).copied()).unwrap().body_mut().read_to_string().unwrap()
+}
 
-    /// Starts an instance with the IAM role `team/web`, and returns its identity document.
-    fn instance(&self, account: &str) -> Value {
-        let iam = |action, parameters: &[(&str, &str)]| self.query(account, "iam", action, parameters);
-        iam("CreateRole", &[("RoleName", "web"), ("Path", "/team/"), ("AssumeRolePolicyDocument", TRUST)]);
-        iam("CreateInstanceProfile", &[("InstanceProfileName", "web")]);
-        iam("AddRoleToInstanceProfile", &[("InstanceProfileName", "web"), ("RoleName", "web")]);
-        let parameters = [("ImageId", "ami-12c6146b"), ("MinCount", "1"), ("MaxCount", "1"), ("IamInstanceProfile.Name", "web")];
-        let started = self.query(account, "ec2", "RunInstances", &parameters);
-        json!({ "accountId": account, "imageId": "ami-12c6146b", "instanceId": between(&started, "<instanceId>", "<"), "region": "eu-west-1",
-            "pendingTime": "2026-01-01T00:00:00Z", "vpc": between(&started, "<vpcId>", "<") })
-    }
+/// Starts an instance with the IAM role `team/web`, and returns its identity document.
+fn instance(moto: &Moto, account: &str) -> Value {
+    let iam = |action, parameters: &[(&str, &str)]| query(moto, account, "iam", action, parameters);
+    iam("CreateRole", &[("RoleName", "web"), ("Path", "/team/"), ("AssumeRolePolicyDocument", TRUST)]);
+    iam("CreateInstanceProfile", &[("InstanceProfileName", "web")]);
+    iam("AddRoleToInstanceProfile", &[("InstanceProfileName", "web"), ("RoleName", "web")]);
+    let parameters = [("ImageId", "ami-12c6146b"), ("MinCount", "1"), ("MaxCount", "1"), ("IamInstanceProfile.Name", "web")];
+    let started = query(moto, account, "ec2", "RunInstances", &parameters);
+    json!({ "accountId": account, "imageId": "ami-12c6146b", "instanceId": between(&started, "<instanceId>", "<"), "region": "eu-west-1",
+        "pendingTime": "2026-01-01T00:00:00Z", "vpc": between(&started, "<vpcId>", "<") })
+}
 
-    /// Returns the fields of a login with a request that the credentials in a response of moto have signed.
-    fn signed_login(&self, role: &str, credentials: &str) -> Value {
-        const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
-        let (access_key, secret_key) = (between(credentials, "<AccessKeyId>", "<"), between(credentials, "<SecretAccessKey>", "<"));
-        let mut headers = vec![("host", self.address.as_str()), ("content-type", "application/x-www-form-urlencoded")];
-        headers
-            .extend(credentials.contains("<SessionToken>").then(|| ("x-amz-security-token", between(credentials, "<SessionToken>", "<"))));
-        let (signer, date) = (AwsSigner { access_key, secret_key, region: "eu-west-1", service: "sts" }, amz_date(SystemClock.now()));
-        let authorization = signer.authorization(&date, &headers, BODY.as_bytes());
-        headers.extend([("x-amz-date", date.as_str()), ("authorization", &authorization)]);
-        json!({ "role": role, "iam_http_request_method": "POST", "iam_request_url": encode(format!("http://{}/", self.address).as_bytes()),
-            "iam_request_body": encode(BODY.as_bytes()), "iam_request_headers": headers.into_iter().collect::<Value>() })
-    }
+/// Returns the fields of a login with a request that the credentials in a response of moto have signed.
+fn signed_login(moto: &Moto, role: &str, credentials: &str) -> Value {
+    const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
+    let (access_key, secret_key) = (between(credentials, "<AccessKeyId>", "<"), between(credentials, "<SecretAccessKey>", "<"));
+    let mut headers = vec![("host", moto.address.as_str()), ("content-type", "application/x-www-form-urlencoded")];
+    headers.extend(credentials.contains("<SessionToken>").then(|| ("x-amz-security-token", between(credentials, "<SessionToken>", "<"))));
+    let (signer, date) = (AwsSigner { access_key, secret_key, region: "eu-west-1", service: "sts" }, amz_date(SystemClock.now()));
+    let authorization = signer.authorization(&date, &headers, BODY.as_bytes());
+    headers.extend([("x-amz-date", date.as_str()), ("authorization", &authorization)]);
+    json!({ "role": role, "iam_http_request_method": "POST", "iam_request_url": encode(format!("http://{}/", moto.address).as_bytes()),
+        "iam_request_body": encode(BODY.as_bytes()), "iam_request_headers": headers.into_iter().collect::<Value>() })
+}
 
-    /// Verifies signatures from now on, or none of the next requests.
-    fn verify_signatures(&self, verifies: bool) {
-        let request = ureq::post(format!("http://{}/moto-api/reset-auth", self.address)).header("content-type", "text/plain");
-        request.send(if verifies { "0" } else { "1000" }).unwrap();
-    }
+/// Verifies signatures from now on, or none of the next requests.
+fn verify_signatures(moto: &Moto, verifies: bool) {
+    let request = ureq::post(format!("http://{}/moto-api/reset-auth", moto.address)).header("content-type", "text/plain");
+    request.send(if verifies { "0" } else { "1000" }).unwrap();
 }
 
 #[test]
@@ -66,18 +63,18 @@ fn instances_and_principals_of_two_accounts_log_in() {
         return;
     };
     let create_user = |name: &str| {
-        moto.query(OWN, "iam", "CreateUser", &[("UserName", name)]);
-        moto.query(OWN, "iam", "CreateAccessKey", &[("UserName", name)])
+        query(&moto, OWN, "iam", "CreateUser", &[("UserName", name)]);
+        query(&moto, OWN, "iam", "CreateAccessKey", &[("UserName", name)])
     };
     let (own_key, ann) = (create_user("coffer"), create_user("ann"));
-    moto.query(OWN, "iam", "PutUserPolicy", &[("UserName", "coffer"), ("PolicyName", "lookups"), ("PolicyDocument", LOOKUPS)]);
-    moto.query(OTHER, "iam", "CreateRole", &[("RoleName", "lookups"), ("AssumeRolePolicyDocument", TRUST)]);
-    moto.query(OTHER, "iam", "PutRolePolicy", &[("RoleName", "lookups"), ("PolicyName", "lookups"), ("PolicyDocument", LOOKUPS)]);
-    let (own, other) = (moto.instance(OWN), moto.instance(OTHER));
+    query(&moto, OWN, "iam", "PutUserPolicy", &[("UserName", "coffer"), ("PolicyName", "lookups"), ("PolicyDocument", LOOKUPS)]);
+    query(&moto, OTHER, "iam", "CreateRole", &[("RoleName", "lookups"), ("AssumeRolePolicyDocument", TRUST)]);
+    query(&moto, OTHER, "iam", "PutRolePolicy", &[("RoleName", "lookups"), ("PolicyName", "lookups"), ("PolicyDocument", LOOKUPS)]);
+    let (own, other) = (instance(&moto, OWN), instance(&moto, OTHER));
     let instance_id = own["instanceId"].as_str().unwrap();
     let role_arn = |account: &str| format!("arn:aws:iam::{account}:role/team/web");
-    let session = moto.query(OWN, "sts", "AssumeRole", &[("RoleArn", &role_arn(OWN)), ("RoleSessionName", instance_id)]);
-    moto.verify_signatures(true);
+    let session = query(&moto, OWN, "sts", "AssumeRole", &[("RoleArn", &role_arn(OWN)), ("RoleSessionName", instance_id)]);
+    verify_signatures(&moto, true);
 
     let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(folder.path(), "aws-login", 1);
@@ -117,19 +114,19 @@ fn instances_and_principals_of_two_accounts_log_in() {
     let team = format!("arn:aws:iam::{OWN}:role/team/*");
     let inferred = json!({ "bound_iam_principal_arn": team, "inferred_entity_type": "ec2_instance", "inferred_aws_region": "eu-west-1" });
     write("role/team", inferred);
-    let (status, web) = log_in(&moto.signed_login("team", &session));
+    let (status, web) = log_in(&signed_login(&moto, "team", &session));
     assert_eq!((status, renew(&web).0), (200, 200), "{web}");
     write("role/ann", json!({ "bound_iam_principal_arn": format!("arn:aws:iam::{OWN}:user/ann") }));
-    assert_eq!(log_in(&moto.signed_login("ann", &ann)).0, 200);
+    assert_eq!(log_in(&signed_login(&moto, "ann", &ann)).0, 200);
 
-    moto.verify_signatures(false);
-    moto.query(OWN, "ec2", "StopInstances", &[("InstanceId.1", instance_id)]);
-    moto.query(OWN, "iam", "DeleteAccessKey", &[("UserName", "ann"), ("AccessKeyId", between(&ann, "<AccessKeyId>", "<"))]);
-    moto.query(OWN, "iam", "DeleteUser", &[("UserName", "ann")]);
+    verify_signatures(&moto, false);
+    query(&moto, OWN, "ec2", "StopInstances", &[("InstanceId.1", instance_id)]);
+    query(&moto, OWN, "iam", "DeleteAccessKey", &[("UserName", "ann"), ("AccessKeyId", between(&ann, "<AccessKeyId>", "<"))]);
+    query(&moto, OWN, "iam", "DeleteUser", &[("UserName", "ann")]);
     let new_ann = create_user("ann");
-    moto.verify_signatures(true);
+    verify_signatures(&moto, true);
     assert_eq!((renew(&server).0, renew(&web).0), (403, 403), "the instance is stopped");
-    assert_eq!(log_in(&moto.signed_login("ann", &new_ann)).0, 403, "the user is another one");
+    assert_eq!(log_in(&signed_login(&moto, "ann", &new_ann)).0, 403, "the user is another one");
 
     write("config/client", json!({ "secret_key": "wrong" }));
     assert_eq!(log_in(&ec2_login(&other)).0, 503);

@@ -11,7 +11,7 @@ use base64::prelude::BASE64_STANDARD as STANDARD;
 use md5::{Digest, Md5};
 use percent_encoding::percent_decode_str;
 
-use super::moto::Moto;
+use coffer_testkit::moto::Moto;
 
 const BUCKET: &str = "backups";
 

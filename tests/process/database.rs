@@ -8,10 +8,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use super::databases::mongodb::Client;
-use super::databases::{MariaDb, MongoDb, Postgres, Redis};
 use super::node::{Node, wait_until};
 use super::replication::start_pair;
+use coffer_testkit::mongodb::Client;
+use coffer_testkit::{MariaDb, MongoDb, Postgres, Redis};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 pub const CREATION: &str =

@@ -6,10 +6,10 @@ use serde_json::json;
 
 use super::cluster::Cluster;
 use super::database::{CREATION, new_user, set_up};
-use super::databases::Postgres;
 use super::dr::{DR, add_dr_secondary, wait_until_equal};
 use super::node::wait_until;
 use super::roles::{self, TIMEOUT};
+use coffer_testkit::Postgres;
 
 /// TTL of a lease that expires while no primary is available.
 const SHORT: Duration = Duration::from_secs(15);

@@ -18,9 +18,6 @@ mod cluster;
 mod contention;
 mod dashboards;
 mod database;
-#[expect(dead_code, reason = "the engines' own tests use more of it")]
-#[path = "../../src/engines/test_servers/mod.rs"]
-mod databases;
 mod dr;
 mod dr_errors;
 mod dr_keys;
@@ -42,8 +39,7 @@ mod load;
 mod local_rows;
 mod long_list;
 mod members;
-mod moto;
-mod move_in;
+mod migrate;
 mod moving;
 mod namespaces;
 mod node;

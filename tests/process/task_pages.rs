@@ -1,10 +1,10 @@
 //! Task pages in a browser, with real servers.
 
 use super::browser::Browser;
-use super::databases::Postgres;
 use super::node::{Node, free_ports};
 use super::oidc::{self, Provider};
 use super::page::{first_run, picture};
+use coffer_testkit::Postgres;
 
 #[test]
 fn a_postgresql_role_generates_credentials_in_a_browser() {

@@ -13,7 +13,7 @@ use crate::{os_random, run, trace};
 pub const HELP: &str = "sim --seeds=1..20 [--twice] [--jobs=N]   runs seeds 1 to 20, with --twice also compares the traces of two runs; in parallel on all cores, or N at a time
     [--with=force,rotate]                only the seeds that enable all of these faults (tests/sim/plan.rs)
 sim --seed=7 [--trace=FILE] [--debug]    runs one seed in this process
-sim --bank=1..20 [--seeds=1..20]         enables each planted bug and searches for a seed that finds it";
+sim --bugs=1..20 [--seeds=1..20]         enables each planted bug and searches for a seed that finds it";
 
 /// Time limit for a seed, in real time.
 const SEED_TIMEOUT: Duration = Duration::from_secs(600);
@@ -48,13 +48,13 @@ impl Args {
             let number = |text: &str| text.parse::<u64>().map_err(|_| format!("{arg}: not a number"));
             match name {
                 "--seed" => (parsed.seeds, parsed.is_one) = (vec![number(value)?], true),
-                "--seeds" | "--bank" => {
+                "--seeds" | "--bugs" | "--bank" => {
                     let (first, last) = value.split_once("..").unwrap_or((value, value));
                     let numbers: Vec<u64> = (number(first)?..=number(last)?).collect();
                     if numbers.is_empty() {
                         return Err(format!("{arg}: the last number is smaller than the first"));
                     }
-                    if name == "--bank" { parsed.bugs = numbers } else { parsed.seeds = numbers }
+                    if name == "--seeds" { parsed.seeds = numbers } else { parsed.bugs = numbers }
                 }
                 "--jobs" => parsed.jobs = usize::try_from(number(value)?).map_err(|_| "too many jobs")?.max(1),
                 "--with" => parsed.with = value.split(',').map(Fault::named).collect::<Result<_, _>>()?,

@@ -1,8 +1,8 @@
 //! Messages between hosts: the product's own types or encoded bytes. Not here: their delivery (`net`).
 
 use bytes::Bytes;
-use coffer::core::replication::fence::{FenceError, PromotionAck, PromotionNotice};
-use coffer::core::replication::history::HistoryResponse;
+use coffer::core::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
+use coffer::core::replication::failover::history::HistoryResponse;
 use coffer::core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse};
 use coffer::raft::transport::RaftRpc;
 use coffer::replication::link::{FromPrimary, FromSecondary};

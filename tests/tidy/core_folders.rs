@@ -12,10 +12,10 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("mounts", &["base", "access"]),
     ("node", &["base"]),
     ("snapshots", &["base"]),
-    ("move_in", &["base", "access", "audit", "mounts", "node", "snapshots"]),
+    ("migrate", &["base", "access", "audit", "mounts", "node", "snapshots"]),
     ("replication", &["base", "access", "mounts", "node", "snapshots"]),
     ("audit", &["base", "mounts", "replication"]),
-    ("api", &["base", "access", "mounts", "node", "snapshots", "move_in", "replication", "audit"]),
+    ("api", &["base", "access", "mounts", "node", "snapshots", "migrate", "replication", "audit"]),
     ("pipeline", &["base", "access", "mounts", "node", "snapshots", "replication", "audit", "api"]),
 ];
 

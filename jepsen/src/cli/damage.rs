@@ -9,7 +9,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::run::{Program, rand_seed};
 use crate::core::Rng;
-use crate::damage::{Class, FileCorruption, Kind, Outcome, Specimen};
+use crate::damage::{Class, FileCorruption, Kind, Outcome, TargetNode};
 use crate::world::{Options, World, netns, stop};
 
 /// Corrupts files of a stopped node, and reads everything after a restart.
@@ -79,8 +79,8 @@ impl Damage {
         let mut rng = Rng::new(seed).fork("damage");
         let world = World::new(&folder, &options, &rng)?;
         world.bring_up()?;
-        let specimen = Specimen::make(world.first(), &folder)?;
-        specimen.is_sound()?;
+        let target_node = TargetNode::make(world.first(), &folder)?;
+        target_node.is_sound()?;
 
         let style = ProgressStyle::with_template("{bar:40} {pos}/{len}, {eta} left  {msg}").expect("the template is well formed");
         let bar = ProgressBar::new(self.trials as u64).with_style(style);
@@ -93,7 +93,7 @@ impl Damage {
             if done == self.trials {
                 break;
             }
-            let Some((harm, outcome)) = specimen.try_once(class, kind, &mut rng)? else { continue };
+            let Some((corruption, outcome)) = target_node.try_once(class, kind, &mut rng)? else { continue };
             done += 1;
             bar.inc(1);
             let row = rows.entry((class, kind)).or_default();
@@ -104,15 +104,15 @@ impl Damage {
                 Outcome::Whole => row[3] += 1,
                 Outcome::Wrong(why) => {
                     row[4] += 1;
-                    bar.println(format!("WRONG after {harm}: {why}"));
-                    findings.push((harm, why));
+                    bar.println(format!("WRONG after {corruption}: {why}"));
+                    findings.push((corruption, why));
                 }
             }
         }
         bar.finish_and_clear();
         print(&rows);
-        for (harm, why) in &findings {
-            println!("WRONG after {harm}\n  {why}");
+        for (corruption, why) in &findings {
+            println!("WRONG after {corruption}\n  {why}");
         }
         println!("{} passed, {} failed", done - findings.len(), findings.len());
         Ok(findings.len())

@@ -3,13 +3,13 @@
 //! Exit codes: 0 valid, 1 invalid, 2 unknown (which CI treats as invalid), 3 no verdict, because the input is invalid or the run was
 //! stopped.
 
-mod bank;
 mod check;
 mod child_runs;
 mod clean;
 mod damage;
 mod edn;
 mod grid;
+mod planted_bugs;
 mod probe;
 mod profiles;
 mod report;
@@ -36,7 +36,8 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     Check(check::Check),
-    Bank(bank::Bank),
+    #[command(alias = "bank")]
+    PlantedBugs(planted_bugs::PlantedBugs),
     Clean(clean::Clean),
     Damage(damage::Damage),
     Edn(edn::Edn),
@@ -58,7 +59,7 @@ pub fn main() -> ExitCode {
         }
     };
     match arguments.command {
-        Command::Bank(command) => command.run(),
+        Command::PlantedBugs(command) => command.run(),
         Command::Check(command) => command.run(),
         Command::Clean(command) => command.run(),
         Command::Damage(command) => command.run(),

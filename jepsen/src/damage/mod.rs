@@ -4,8 +4,8 @@
 //! old content, and files may be truncated or missing. The node may reject the start or requests. It must not return anything else than it
 //! acknowledged. Not here: disks that fail while a node runs (`world::faultfs`).
 
-mod harm;
-mod specimen;
+mod corruption;
+mod target_node;
 
-pub use harm::{Class, FileCorruption, Kind};
-pub use specimen::{Outcome, Specimen};
+pub use corruption::{Class, FileCorruption, Kind};
+pub use target_node::{Outcome, TargetNode};

@@ -5,7 +5,7 @@
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_secret;
 use coffer_crypto::mac::MacKey;
-use coffer_engine::{BarrierError, Storage};
+use coffer_sdk::{BarrierError, Storage};
 
 pub(super) const ROW: &str = "key";
 

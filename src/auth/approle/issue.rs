@@ -9,7 +9,7 @@ use super::role::{self, Role, seconds, uses};
 use super::secret_id::{BYTES_MAX, SecretId, SecretIds};
 use crate::cidr;
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::{Call, EngineError, FieldData, Reply, Storage};
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage};
 use coffer_types::limits::TOKEN_ROW_BYTES_MAX;
 
 /// Maximum size of the metadata in bytes, because each token of the secret ID's logins stores them.

@@ -7,8 +7,8 @@ use super::hashes::{self, Hashes};
 use super::role::{Role, id_row};
 use super::secret_id::SecretIds;
 use crate::{cidr, roles};
-use coffer_engine::toolkit::RevisionCache;
-use coffer_engine::{Body, Call, EngineError, FieldData, Grant, Reply, Storage};
+use coffer_sdk::toolkit::RevisionCache;
+use coffer_sdk::{Body, Call, EngineError, FieldData, Grant, Reply, Storage};
 use coffer_types::Cidr;
 
 /// Key of the role's name in a token's metadata.

@@ -5,7 +5,7 @@ use serde_json::Map;
 use super::hashes::Hashes;
 use super::role::{self, Role};
 use super::secret_id::{SecretId, SecretIds};
-use coffer_engine::{Body, Call, EngineError, Reply, Storage};
+use coffer_sdk::{Body, Call, EngineError, Reply, Storage};
 
 /// Secret ID with its location.
 type LocatedSecretId = (SecretIds, String, SecretId);

@@ -19,21 +19,21 @@ mod hashes;
 mod issue;
 mod login;
 mod lookup;
+mod migrate;
 mod page;
 mod role;
 mod secret_id;
 mod setting;
 mod sweep;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
 use std::time::Duration;
 
 use super::token_fields;
-use coffer_engine::Handler::SyncHandler;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{
+use coffer_sdk::Handler::SyncHandler;
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, PeriodicContext,
     RenewalRequest, Reply, Storage, WriteScope, open,
 };
@@ -54,7 +54,7 @@ pub static KIND: EngineKind = EngineKind {
     login_role: Some(login::role_name),
     accessor_field: Some(ACCESSOR.name),
     interval: Some(TIDY_EVERY),
-    take_in: Some(take_in::take_in),
+    migrate: Some(migrate::migrate),
     ..EngineKind::new("approle", MountClass::Auth, |_| open(AppRole::default(), ENDPOINTS))
 };
 

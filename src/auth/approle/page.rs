@@ -1,9 +1,9 @@
 //! Task page: logins for programs.
 
 use crate::task_parts::{END_TEST, LOGIN_RESULTS, POLICIES, POLICY_COLUMNS};
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::task_page::TaskInputKind::{Duration, Line, Number, Secret};
-use coffer_engine::task_page::{Block, List, Tab, Task, TaskCall, TaskInput, TaskPage};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::task_page::TaskInputKind::{Duration, Line, Number, Secret};
+use coffer_sdk::task_page::{Block, List, Tab, Task, TaskCall, TaskInput, TaskPage};
 
 const TTL: TaskInput = TaskInput::new("token_ttl", "Lifetime of tokens", Duration);
 const SECRET_ID_TTL: TaskInput = TaskInput::new("secret_id_ttl", "Lifetime of secret IDs", Duration).help("Default: unlimited.").rare();

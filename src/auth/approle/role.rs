@@ -10,7 +10,7 @@ use crate::roles::{name_in_path, row};
 use crate::token_fields::{self, TokenFields};
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::{BarrierError, Call, EngineError, FieldData, Mount, Reply, Storage};
+use coffer_sdk::{BarrierError, Call, EngineError, FieldData, Mount, Reply, Storage};
 
 /// Stored role.
 #[derive(Clone, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::hashes::Hashes;
 use super::role::Role;
 use coffer_crypto::mac::MacKey;
-use coffer_engine::{BarrierError, Page, Storage};
+use coffer_sdk::{BarrierError, Page, Storage};
 use coffer_types::Timestamp;
 
 /// Prefix of rows that are local to the cluster.

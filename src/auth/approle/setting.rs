@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::role::{self, Role};
-use coffer_engine::{Call, EngineError, FieldData, Operation, Reply, Storage};
+use coffer_sdk::{Call, EngineError, FieldData, Operation, Reply, Storage};
 use coffer_types::Ttl;
 
 const OLDER_CIDRS: &str = "The \"bound_cidr_list\" field is deprecated and will be removed. Please use \"secret_id_bound_cidrs\" instead.";

@@ -2,7 +2,7 @@
 
 use super::role::Role;
 use super::secret_id::{LOCAL, SecretIds};
-use coffer_engine::{BarrierError, Body, Call, EngineError, Page, Reply, Storage};
+use coffer_sdk::{BarrierError, Body, Call, EngineError, Page, Reply, Storage};
 use coffer_types::Timestamp;
 
 /// Maximum number of secret IDs per batch, so that one log entry holds the batch.

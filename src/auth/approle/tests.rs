@@ -3,9 +3,9 @@
 use serde_json::{Map, Value, json};
 
 use super::KIND;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, ClientConnection, Grant, RenewalRequest, Reply};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, ClientConnection, Grant, RenewalRequest, Reply};
 use coffer_types::{Scope, Timestamp, Ttl};
 
 /// Creates a role `app` with these settings, and returns its role ID.

@@ -12,7 +12,7 @@ use super::role::Role;
 use crate::expiry_index::{self, BATCH_MAX};
 use crate::roles::StoredRole;
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::{BarrierError, Call, EngineError, Field, FieldType, Reply, Storage};
+use coffer_sdk::{BarrierError, Call, EngineError, Field, FieldType, Reply, Storage};
 use coffer_types::{Timestamp, Ttl};
 
 /// Prefixes of the entries, and of their index by expiration.

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::arn::{Arn, is_account};
-use coffer_engine::toolkit::{FromRequest, StoredObject, with_fields};
-use coffer_engine::{Call, EngineError, Field, FieldType, Storage};
+use coffer_sdk::toolkit::{FromRequest, StoredObject, with_fields};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Storage};
 
 pub(super) const FIELDS: &[Field] = &[
     Field::new("sts_role", FieldType::Text, "ARN of the IAM role to assume in the account. Required."),

@@ -10,10 +10,10 @@ use super::arn::Arn;
 use super::config::Config;
 use super::instance::{Instance, InstanceId};
 use crate::CLOUD_PATIENCE;
-use coffer_engine::external::Connector;
-use coffer_engine::external::aws::{AwsClient, AwsError, AwsRequest, AwsResponse, AwsService};
-use coffer_engine::toolkit::StoredObject;
-use coffer_engine::{BarrierError, EngineError, Storage};
+use coffer_sdk::external::Connector;
+use coffer_sdk::external::aws::{AwsClient, AwsError, AwsRequest, AwsResponse, AwsService};
+use coffer_sdk::toolkit::StoredObject;
+use coffer_sdk::{BarrierError, EngineError, Storage};
 use coffer_types::Timestamp;
 
 /// Error of a lookup.
@@ -50,7 +50,7 @@ pub(super) struct IamEntity {
 
 /// Client for one account.
 pub(super) struct AwsApi<'a> {
-    outside: &'a dyn Connector,
+    connector: &'a dyn Connector,
     config: Config,
     pub(super) account: &'a str,
     access: Option<AccountAccess>,
@@ -60,12 +60,12 @@ pub(super) struct AwsApi<'a> {
 impl<'a> AwsApi<'a> {
     /// Loads the configuration for `account`. Does not connect.
     pub(super) fn load(
-        outside: &'a dyn Connector,
+        connector: &'a dyn Connector,
         storage: &mut Storage<'_>,
         account: &'a str,
         now: Timestamp,
     ) -> Result<Self, BarrierError> {
-        Ok(Self { outside, config: Config::load(storage)?, account, access: AccountAccess::load(storage, account)?, now })
+        Ok(Self { connector, config: Config::load(storage)?, account, access: AccountAccess::load(storage, account)?, now })
     }
 
     /// Returns a running instance of the account.
@@ -139,7 +139,7 @@ impl<'a> AwsApi<'a> {
     async fn send(&self, service: &AwsService, region: &str, request: AwsRequest) -> Result<AwsResponse, AwsError> {
         let Config { access_key, secret_key, sts_endpoint, sts_region, .. } = &self.config;
         let max_retries = self.config.max_retries();
-        let own = AwsClient { outside: self.outside, access_key, secret_key, session_token: None, max_retries, now: self.now };
+        let own = AwsClient { connector: self.connector, access_key, secret_key, session_token: None, max_retries, now: self.now };
         let Some(access) = &self.access else { return own.send(service, request).await };
         let assume = AwsRequest::new("AssumeRole")
             .with("RoleArn", &access.sts_role)

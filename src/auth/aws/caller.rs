@@ -1,7 +1,7 @@
 //! Parses the response to `GetCallerIdentity`: the IAM principal that signed a request. Pure.
 
 use super::arn::Arn;
-use coffer_engine::external::xml::texts;
+use coffer_sdk::external::xml::texts;
 use coffer_types::limits::LOGIN_NAME_BYTES_MAX;
 
 /// IAM user, or session of an IAM role.

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use url::Url;
 
-use coffer_engine::external::aws::endpoint_in;
-use coffer_engine::{BarrierError, Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
+use coffer_sdk::external::aws::endpoint_in;
+use coffer_sdk::{BarrierError, Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
 
 /// Row of the configuration.
 pub(super) const ROW: &str = "config/client";

@@ -7,8 +7,8 @@ use super::config::is_region;
 use super::instance::is_instance_id;
 use super::keys::{Certificate, Digest, DocumentForm, SignedMessage};
 use super::pkcs7;
-use coffer_engine::toolkit::run_cpu_bound;
-use coffer_engine::{EngineError, Field, FieldData, FieldType, Storage, base64};
+use coffer_sdk::toolkit::run_cpu_bound;
+use coffer_sdk::{EngineError, Field, FieldData, FieldType, Storage, base64};
 use coffer_types::Timestamp;
 
 /// Maximum length of each field. Signed documents have less than 2 KB.

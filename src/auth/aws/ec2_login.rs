@@ -9,7 +9,7 @@ use super::role::AuthType;
 use super::{Aws, access_list, load_role};
 use crate::named;
 use crate::roles::{ROLE, StoredRole};
-use coffer_engine::{Body, Call, EngineError, Grant, Reply, Storage};
+use coffer_sdk::{Body, Call, EngineError, Grant, Reply, Storage};
 use coffer_types::fields_of;
 
 pub(super) async fn login(aws: &Aws, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
@@ -19,7 +19,7 @@ pub(super) async fn login(aws: &Aws, call: &Call<'_>, storage: &mut Storage<'_>)
     // Before the lookup, so that a copied document causes no calls of AWS. A login that fails later writes nothing.
     let nonce = access_list::admit(call, storage, &document, &name, &role)?;
     let IdentityDocument { account_id, image_id, instance_id, region, .. } = document;
-    let api = AwsApi::load(aws.outside.as_ref(), storage, &account_id, call.now)?;
+    let api = AwsApi::load(aws.connector.as_ref(), storage, &account_id, call.now)?;
     let instance = InstanceId { id: &instance_id, region: &region };
     role.instances.check(&api, instance).await.map_err(|error| login_error(error, &call.mount.path, &name))?;
 

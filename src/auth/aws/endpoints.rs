@@ -5,10 +5,10 @@ use super::keys::{self, Certificate};
 use super::role::{self, Role};
 use super::{Aws, access_list, config, document, iam_login, identity, instance, login, principals, tidy};
 use crate::{roles, token_fields};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::toolkit::{FromRequest, StoredObject};
-use coffer_engine::{Access, Endpoint, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::toolkit::{FromRequest, StoredObject};
+use coffer_sdk::{Access, Endpoint, Field, FieldType, Fields, Reply, WriteScope};
 
 const OF_ROLES: Fields =
     Fields::Typed(&[role::FIELDS, principals::FIELDS, instance::FIELDS, token_fields::ALL, token_fields::OLD, token_fields::OLD_COUNTS]);

@@ -15,8 +15,8 @@ use crate::jws::JwtError;
 use crate::roles::StoredRole;
 use crate::verification_error::VerificationError;
 use crate::{CLOUD_PATIENCE, named};
-use coffer_engine::external::{self, Connector, ExternalError, ExternalRequest, TlsTrust};
-use coffer_engine::{Body, Call, EngineError, Field, FieldType, Grant, Reply, Storage};
+use coffer_sdk::external::{self, Connector, ExternalError, ExternalRequest, TlsTrust};
+use coffer_sdk::{Body, Call, EngineError, Field, FieldType, Grant, Reply, Storage};
 use coffer_types::fields_of;
 
 pub(super) const FIELDS: &[Field] = &[
@@ -44,7 +44,7 @@ pub(super) async fn login(aws: &Aws, call: &Call<'_>, storage: &mut Storage<'_>)
     let role = if named_role.is_empty() { None } else { Some(load_role(call, storage, &named_role, AuthType::Iam)?) };
     let refused =
         |refusal: VerificationError| refusal.into_client_error(&call.mount.path, &named_role, EngineError::invalid(UNTRUSTED), UNREACHABLE);
-    let caller = caller(aws.outside.as_ref(), request).await.map_err(refused)?;
+    let caller = caller(aws.connector.as_ref(), request).await.map_err(refused)?;
     let (name, role) = match role {
         Some(role) => (named_role, role),
         None => {
@@ -93,7 +93,7 @@ async fn check_role(
     role: &Role,
     caller: &AwsPrincipal,
 ) -> Result<LoginFacts, EngineError> {
-    let api = AwsApi::load(aws.outside.as_ref(), storage, &caller.account, call.now)?;
+    let api = AwsApi::load(aws.connector.as_ref(), storage, &caller.account, call.now)?;
     let failed = |error| login_error(error, &call.mount.path, &name);
     let mut principal = PrincipalNames { canonical_arn: caller.canonical_arn.clone(), unique_id: caller.unique_id.clone(), full_arn: None };
     if role.principals.needs_full_arn(&principal) {
@@ -113,7 +113,7 @@ async fn check_role(
 }
 
 /// Forwards the request to AWS, and returns the principal. Redirects are not followed.
-async fn caller(outside: &dyn Connector, request: SignedRequest) -> Result<AwsPrincipal, VerificationError> {
+async fn caller(connector: &dyn Connector, request: SignedRequest) -> Result<AwsPrincipal, VerificationError> {
     let call = ExternalRequest {
         method: http::Method::POST,
         url: format!("{}/", request.endpoint),
@@ -123,7 +123,7 @@ async fn caller(outside: &dyn Connector, request: SignedRequest) -> Result<AwsPr
         longest: ANSWER_BYTES_MAX,
         ..ExternalRequest::default()
     };
-    let response = external::call(outside, call, &TlsTrust::default()).await?;
+    let response = external::call(connector, call, &TlsTrust::default()).await?;
     let text = String::from_utf8_lossy(&response.body);
     match response.status {
         200 => AwsPrincipal::of(&text).ok_or_else(|| JwtError::new("AWS returned neither an IAM user nor a role").into()),

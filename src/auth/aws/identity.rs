@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::login_metadata::{ChosenMetadata, MetadataNames};
-use coffer_engine::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
 
 const ROW: &str = "config/identity";
 

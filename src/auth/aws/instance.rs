@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::api::{AwsApi, LookupError};
 use super::arn::Arn;
-use coffer_engine::FieldType::List;
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{EngineError, Field, FieldData};
+use coffer_sdk::FieldType::List;
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{EngineError, Field, FieldData};
 use coffer_types::text::glob;
 
 pub(super) const FIELDS: &[Field] = &[

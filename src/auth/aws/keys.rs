@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
-use coffer_engine::toolkit::{FromRequest, StoredObject};
-use coffer_engine::{BarrierError, Call, EngineError, Field, FieldType, Storage, base64};
+use coffer_sdk::toolkit::{FromRequest, StoredObject};
+use coffer_sdk::{BarrierError, Call, EngineError, Field, FieldType, Storage, base64};
 use coffer_types::pem;
 
 pub(super) const FIELDS: &[Field] = &[

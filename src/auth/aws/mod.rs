@@ -24,12 +24,12 @@ mod iam_login;
 mod identity;
 mod instance;
 mod keys;
+mod migrate;
 mod pkcs7;
 mod principals;
 mod renewal;
 mod request;
 mod role;
-mod take_in;
 #[cfg(test)]
 mod tests;
 mod tidy;
@@ -42,8 +42,8 @@ use quick_cache::sync::Cache;
 
 use crate::roles::{load_for_login, role_in};
 use api::{AwsApi, LookupError};
-use coffer_engine::external::Connector;
-use coffer_engine::{
+use coffer_sdk::external::Connector;
+use coffer_sdk::{
     Call, Engine, EngineError, EngineKind, Field, Grant, Mount, MountClass, PeriodicContext, RenewalRequest, Reply, Storage, open,
 };
 use principals::PrincipalNames;
@@ -57,12 +57,12 @@ pub static KIND: EngineKind = EngineKind {
     local: &[access_list::ENTRIES, access_list::EXPIRATIONS],
     interval: Some(Duration::from_secs(3600)),
     login_role: Some(role_in),
-    take_in: Some(take_in::take_in),
+    migrate: Some(migrate::migrate),
     ..EngineKind::new("aws", MountClass::Auth, |mount| open(Aws::new(mount), endpoints::ENDPOINTS))
 };
 
 struct Aws {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
     mount_path: String,
     /// ARNs of IAM roles with their paths, by unique id. IAM has a low rate limit, and the ARN of a role never changes.
     full_arns: Cache<String, String>,
@@ -70,7 +70,7 @@ struct Aws {
 
 impl Aws {
     fn new(mount: Mount) -> Self {
-        Self { outside: mount.outside, mount_path: mount.path, full_arns: Cache::new(FULL_ARNS_MAX) }
+        Self { connector: mount.connector, mount_path: mount.path, full_arns: Cache::new(FULL_ARNS_MAX) }
     }
 
     /// Returns the ARN of an IAM role with its path.

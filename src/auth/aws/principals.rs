@@ -7,8 +7,8 @@ use serde_json::{Map, Value, json};
 
 use super::api::{AwsApi, LookupError};
 use super::arn::Arn;
-use coffer_engine::external::Connector;
-use coffer_engine::{Call, EngineError, Field, FieldData, FieldType, Operation, Storage};
+use coffer_sdk::external::Connector;
+use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Operation, Storage};
 use coffer_types::object;
 use coffer_types::text::glob;
 
@@ -87,7 +87,7 @@ impl BoundPrincipals {
     /// If a principal does not exist, or the lookup fails.
     pub(super) async fn resolve(
         &mut self,
-        outside: &dyn Connector,
+        connector: &dyn Connector,
         call: &Call<'_>,
         storage: &mut Storage<'_>,
         has_credentials: bool,
@@ -106,7 +106,7 @@ impl BoundPrincipals {
         }
         self.unique_ids.clear();
         for arn in exact {
-            let api = AwsApi::load(outside, storage, Arn::parse(arn).map_or("", |arn| arn.account), call.now)?;
+            let api = AwsApi::load(connector, storage, Arn::parse(arn).map_or("", |arn| arn.account), call.now)?;
             let entity = api.entity(arn).await.map_err(|error| match error {
                 LookupError::Aws(error) => error.into(),
                 error => EngineError::Invalid(format!("unable to resolve ARN {arn:?} to internal ID: {error}")),

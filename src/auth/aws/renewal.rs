@@ -9,7 +9,7 @@ use super::principals::PrincipalNames;
 use super::role::{AuthType, Role};
 use super::{Aws, access_list};
 use crate::roles::{self, ROLE, StoredRole};
-use coffer_engine::{EngineError, Grant, RenewalRequest, Storage};
+use coffer_sdk::{EngineError, Grant, RenewalRequest, Storage};
 
 /// Internal data of a token. The aliases are the keys in tokens that were moved in from Vault.
 #[derive(Default, Serialize, Deserialize)]
@@ -65,7 +65,7 @@ pub(super) async fn check_instance(aws: &Aws, holder: &RenewalRequest<'_>, stora
     if role.auth_type == AuthType::Iam && role.inferred_region.is_none() {
         return Ok(());
     }
-    let api = AwsApi::load(aws.outside.as_ref(), storage, &facts.account_id, holder.now)?;
+    let api = AwsApi::load(aws.connector.as_ref(), storage, &facts.account_id, holder.now)?;
     let instance = InstanceId { id: &facts.instance_id, region: &facts.region };
     role.instances.check(&api, instance).await.map_err(|error| login_error(error, &aws.mount_path, &facts.role))
 }

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use url::{Url, form_urlencoded};
 
 use super::config::Config;
-use coffer_engine::FieldData;
+use coffer_sdk::FieldData;
 
 /// Header that binds a signed request to this server.
 const SERVER_ID: &str = "x-vault-aws-iam-server-id";

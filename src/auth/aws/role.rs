@@ -10,8 +10,8 @@ use super::principals::{BoundPrincipals, PrincipalNames};
 use crate::roles::{self, StoredRole};
 use crate::token_fields::TokenFields;
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::FieldType::{Flag, Text};
-use coffer_engine::{Call, EngineError, Field, FieldData, Operation, Reply, Storage};
+use coffer_sdk::FieldType::{Flag, Text};
+use coffer_sdk::{Call, EngineError, Field, FieldData, Operation, Reply, Storage};
 use coffer_types::{fields_of, object};
 
 /// The only value of `inferred_entity_type`.
@@ -167,6 +167,6 @@ pub(super) async fn write(aws: &Aws, call: &Call<'_>, storage: &mut Storage<'_>)
     let mut role: Role = roles::load(storage, &name)?.unwrap_or_default();
     role.update(call)?;
     let has_credentials = Config::load(storage)?.has_credentials();
-    role.principals.resolve(aws.outside.as_ref(), call, storage, has_credentials).await?;
+    role.principals.resolve(aws.connector.as_ref(), call, storage, has_credentials).await?;
     roles::store(call, storage, &name, &role)
 }

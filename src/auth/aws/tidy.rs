@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::access_list;
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{Body, Call, EngineError, Field, FieldType, Reply, Storage};
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{Body, Call, EngineError, Field, FieldType, Reply, Storage};
 use coffer_types::{Timestamp, Ttl};
 
 /// Row of the configuration.

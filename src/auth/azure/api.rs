@@ -9,9 +9,9 @@ use super::resource::Resource;
 use crate::jws::JwtError;
 use crate::provider::discovery;
 use crate::verification_error::VerificationError;
-use coffer_engine::external::json_api::bearer;
-use coffer_engine::external::oauth::ClientCredentials;
-use coffer_engine::external::{self, Connector, ExternalError, ExternalRequest, ExternalResponse, TlsTrust};
+use coffer_sdk::external::json_api::bearer;
+use coffer_sdk::external::oauth::ClientCredentials;
+use coffer_sdk::external::{self, Connector, ExternalError, ExternalRequest, ExternalResponse, TlsTrust};
 use coffer_types::{Secret, Timestamp};
 
 /// API versions of common resource types. For others, Azure is queried.
@@ -26,7 +26,7 @@ const PROVIDERS: &str = "2021-04-01";
 /// Client of Azure Resource Manager for one login.
 pub(super) struct Api<'a> {
     pub(super) opened: &'a LoadedConfig,
-    pub(super) outside: &'a dyn Connector,
+    pub(super) connector: &'a dyn Connector,
     pub(super) now: Timestamp,
 }
 
@@ -94,14 +94,14 @@ impl Api<'_> {
             client_secret: &Secret::new(config.client_secret.clone()),
             scope: &config.management_scope(),
         };
-        credentials.token(self.outside).await
+        credentials.token(self.connector).await
     }
 
     async fn get(&self, path: &str, version: &str) -> Result<(String, ExternalResponse), ExternalError> {
         let token = self.opened.token.get(self.now, false, || self.token()).await?;
         let url = format!("{}{path}?api-version={version}", self.opened.config.management_url());
         let call = ExternalRequest { url: url.clone(), headers: vec![bearer(&token)?], ..ExternalRequest::default() };
-        Ok((url, external::call(self.outside, call, &TlsTrust::default()).await?))
+        Ok((url, external::call(self.connector, call, &TlsTrust::default()).await?))
     }
 
     /// Returns an API version that supports the resource's type.

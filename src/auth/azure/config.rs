@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use coffer_engine::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
 
 /// Row of the configuration.
 pub(super) const ROW: &str = "config";

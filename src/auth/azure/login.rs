@@ -18,8 +18,8 @@ use crate::roles::{LOGIN_ROLE, ROLE, StoredRole, load_from_login_request};
 use crate::validity::{Leeways, check_audience, check_is, check_times};
 use crate::verification_error::VerificationError;
 use crate::{CLOUD_PATIENCE, named};
-use coffer_engine::external::ExternalError;
-use coffer_engine::{Body, Call, EngineError, Field, FieldType, Grant, Reply, Storage};
+use coffer_sdk::external::ExternalError;
+use coffer_sdk::{Body, Call, EngineError, Field, FieldType, Grant, Reply, Storage};
 
 pub(super) const FIELDS: &[Field] = &[
     LOGIN_ROLE,
@@ -139,7 +139,7 @@ async fn location(
     if resource.is_computer() && !identity.runs_on(resource) {
         return Err(JwtError::new("the token was not issued to the resource (xms_mirid, xms_az_rid)").into());
     }
-    let api = Api { opened, outside: azure.outside.as_ref(), now: call.now };
+    let api = Api { opened, connector: azure.connector.as_ref(), now: call.now };
     let result =
         timeout(CLOUD_PATIENCE, api.find(resource)).await.map_err(|_| ExternalError::new("Azure Resource Manager timed out"))??;
     match result.has(identity) {

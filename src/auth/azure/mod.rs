@@ -11,9 +11,9 @@ mod api;
 mod config;
 mod identity;
 mod login;
+mod migrate;
 mod resource;
 mod role;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -22,13 +22,11 @@ use std::sync::Arc;
 use super::{roles, token_fields};
 use crate::provider::{RefreshCache, TokenVerifier};
 use crate::roles::{StoredRole, role_in};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::external::Connector;
-use coffer_engine::toolkit::RevisionCache;
-use coffer_engine::{
-    Access, Endpoint, Engine, EngineError, EngineKind, Fields, Grant, MountClass, RenewalRequest, Storage, WriteScope, open,
-};
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::external::Connector;
+use coffer_sdk::toolkit::RevisionCache;
+use coffer_sdk::{Access, Endpoint, Engine, EngineError, EngineKind, Fields, Grant, MountClass, RenewalRequest, Storage, WriteScope, open};
 use coffer_types::Secret;
 use config::Config;
 use role::Role;
@@ -36,9 +34,9 @@ use role::Role;
 /// Auth method `azure`.
 pub static KIND: EngineKind = EngineKind {
     login_role: Some(role_in),
-    take_in: Some(take_in::take_in),
+    migrate: Some(migrate::migrate),
     ..EngineKind::new("azure", MountClass::Auth, |mount| {
-        open(Azure { outside: mount.outside, opened: RevisionCache::default() }, ENDPOINTS)
+        open(Azure { connector: mount.connector, opened: RevisionCache::default() }, ENDPOINTS)
     })
 };
 
@@ -74,7 +72,7 @@ static ENDPOINTS: &[Endpoint<Azure>] = &[
 ];
 
 struct Azure {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
     opened: RevisionCache<LoadedConfig>,
 }
 
@@ -90,7 +88,7 @@ impl Azure {
     /// Returns the current configuration, if there is one.
     fn open(&self, storage: &mut Storage<'_>) -> Result<Option<Arc<LoadedConfig>>, EngineError> {
         let load = |config: Config| LoadedConfig {
-            provider: TokenVerifier::at(&config.tenant_url(), "", self.outside.clone()),
+            provider: TokenVerifier::at(&config.tenant_url(), "", self.connector.clone()),
             config,
             token: RefreshCache::default(),
         };

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use super::identity::ManagedIdentity;
 use crate::roles::StoredRole;
 use crate::token_fields::TokenFields;
-use coffer_engine::{Call, EngineError, Field, FieldType};
+use coffer_sdk::{Call, EngineError, Field, FieldType};
 use coffer_types::object;
 
 pub(super) const FIELDS: &[Field] = &[

@@ -4,10 +4,10 @@ use serde_json::{Map, Value, json};
 
 use super::KIND;
 use crate::signer::Signer;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::web;
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, ClientConnection, Grant, RenewalRequest, Reply};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::web;
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, ClientConnection, Grant, RenewalRequest, Reply};
 use coffer_types::{Timestamp, Ttl};
 
 const ISSUER: &str = "https://sts.example/tenant-1/";
@@ -21,7 +21,7 @@ fn id(rest: &str) -> String {
 async fn tenant(signer: &Signer) -> Harness {
     let mut harness = Harness::new(&KIND, &[]);
     let jwk = signer.jwk();
-    web::serve(&harness.outside, "login.example", 443, move |requested| match (requested.method.as_str(), requested.path.as_str()) {
+    web::serve(&harness.connector, "login.example", 443, move |requested| match (requested.method.as_str(), requested.path.as_str()) {
         ("GET", "/tenant-1/.well-known/openid-configuration") => {
             (200, json!({ "issuer": ISSUER, "jwks_uri": "https://login.example/keys" }))
         }
@@ -34,7 +34,7 @@ async fn tenant(signer: &Signer) -> Harness {
         }
         _ => (404, Value::Null),
     });
-    web::serve(&harness.outside, "management.example", 443, |requested| {
+    web::serve(&harness.connector, "management.example", 443, |requested| {
         assert_eq!((requested.method.as_str(), requested.authorization.as_str()), ("GET", "Bearer at"));
         let below = format!("/subscriptions/{SUBSCRIPTION}/");
         let own = id("Microsoft.ManagedIdentity/userAssignedIdentities/Shared");
@@ -196,7 +196,7 @@ async fn a_slow_azure_fails_only_logins_that_call_it() {
     let mut harness = tenant(&signer).await;
     harness.call(Update, "role/app", json!({ "bound_subscription_ids": SUBSCRIPTION })).await.unwrap();
     let token = signer.sign(&claims(&harness, &json!({})));
-    harness.outside.listen("management.example", 443, |stream| async move {
+    harness.connector.listen("management.example", 443, |stream| async move {
         tokio::time::sleep(std::time::Duration::from_secs(3600)).await;
         drop(stream);
     });

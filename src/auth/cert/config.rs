@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use coffer_engine::{BarrierError, Call, EngineError, Reply, Storage};
+use coffer_sdk::{BarrierError, Call, EngineError, Reply, Storage};
 
 const ROW: &str = "config";
 /// Maximum of `ocsp_cache_size`, as in Vault.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::identity::{self, ClientCertificate};
-use coffer_engine::{EngineError, FieldData};
+use coffer_sdk::{EngineError, FieldData};
 use coffer_types::text::glob;
 
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -13,8 +13,8 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 use x509_parser::x509::X509Name;
 
 use super::{Cert, role};
-use coffer_engine::external::{ExternalRequest, TlsTrust, call as send};
-use coffer_engine::{Call, EngineError, ExternalTask, PeriodicContext, Reply, Storage, base64};
+use coffer_sdk::external::{ExternalRequest, TlsTrust, call as send};
+use coffer_sdk::{Call, EngineError, ExternalTask, PeriodicContext, Reply, Storage, base64};
 use coffer_types::{Revision, Secret, Timestamp, pem};
 
 pub(super) const ROWS: &str = "crl/";
@@ -186,7 +186,7 @@ pub(super) fn put_unfetched(storage: &mut Storage<'_>, name: &str, url: String) 
 
 async fn fetch(engine: &Cert, url: &str) -> Result<Vec<u8>, String> {
     let request = ExternalRequest { url: url.to_owned(), ..ExternalRequest::default() };
-    let response = send(engine.outside.as_ref(), request, &TlsTrust::default()).await.map_err(|error| error.to_string())?;
+    let response = send(engine.connector.as_ref(), request, &TlsTrust::default()).await.map_err(|error| error.to_string())?;
     match response.status {
         200 => Ok(der(&response.body)),
         status => Err(format!("the server returned status {status}")),

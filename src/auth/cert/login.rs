@@ -15,8 +15,8 @@ use super::identity::ClientCertificate;
 use super::role::{self, Role, certificates};
 use super::{Cert, ocsp};
 use crate::named;
-use coffer_engine::certificate_path::{self, Chain, ChainError};
-use coffer_engine::{Body, Call, ClientConnection, EngineError, Grant, RenewalRequest, Reply, Storage};
+use coffer_sdk::certificate_path::{self, Chain, ChainError};
+use coffer_sdk::{Body, Call, ClientConnection, EngineError, Grant, RenewalRequest, Reply, Storage};
 use coffer_types::Timestamp;
 
 /// Key of the role's name in a token's metadata.

@@ -18,11 +18,11 @@ mod constraints;
 mod crl;
 mod identity;
 mod login;
+mod migrate;
 mod ocsp;
 #[cfg(test)]
 mod ocsp_tests;
 mod role;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -34,10 +34,10 @@ use serde_json::{Map, Value};
 
 use super::roles::name_in_path;
 use super::token_fields;
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::Connector;
-use coffer_engine::{
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::Connector;
+use coffer_sdk::{
     Access, Call, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, FieldType, Fields, Grant, Mount, MountClass,
     PeriodicContext, RenewalRequest, Reply, Storage, WriteScope, open,
 };
@@ -51,7 +51,7 @@ const INTERVAL: Duration = Duration::from_secs(60);
 pub static KIND: EngineKind = EngineKind {
     api_path: |_, row| api_path(row),
     interval: Some(INTERVAL),
-    take_in: Some(take_in::take_in),
+    migrate: Some(migrate::migrate),
     ..EngineKind::new("cert", MountClass::Auth, |mount| open(Cert::new(&mount), ENDPOINTS))
 };
 
@@ -153,7 +153,7 @@ static ENDPOINTS: &[Endpoint<Cert>] = &[
 ];
 
 struct Cert {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
     lists: crl::CrlCache,
     answers: ocsp::OcspCache,
     refusals: LogRateLimit,
@@ -162,7 +162,7 @@ struct Cert {
 impl Cert {
     fn new(mount: &Mount) -> Self {
         let (lists, answers, refusals) = Default::default();
-        Self { outside: mount.outside.clone(), lists, answers, refusals }
+        Self { connector: mount.connector.clone(), lists, answers, refusals }
     }
 }
 

@@ -23,9 +23,9 @@ use super::config::Config;
 use super::login::LoginRejection;
 use super::role::{Role, certificates};
 use coffer_crypto::hash::Hash;
-use coffer_engine::certificate_path::is_valid_at;
-use coffer_engine::external::{ExternalRequest, TlsTrust, call as send};
-use coffer_engine::{EngineError, Storage};
+use coffer_sdk::certificate_path::is_valid_at;
+use coffer_sdk::external::{ExternalRequest, TlsTrust, call as send};
+use coffer_sdk::{EngineError, Storage};
 use coffer_types::Timestamp;
 
 /// Maximum number of servers that a login calls, because the client waits.
@@ -158,7 +158,7 @@ async fn ask_one(engine: &Cert, role: &Role, url: &str, question: &CertId, issue
         ..ExternalRequest::default()
     };
     let trust = TlsTrust { authorities: role.ocsp.authorities.clone(), ..TlsTrust::default() };
-    let reply = send(engine.outside.as_ref(), requested, &trust).await.map_err(|error| error.to_string())?;
+    let reply = send(engine.connector.as_ref(), requested, &trust).await.map_err(|error| error.to_string())?;
     read(&reply.body, question, issuer, now).map_err(|why| format!("{url}: {why}"))
 }
 

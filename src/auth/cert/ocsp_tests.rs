@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use super::tests::{Party, UNMET, authority, log_in, numbered, params, trusting};
-use coffer_engine::harness::Harness;
+use coffer_sdk::harness::Harness;
 use coffer_types::{Clock, SystemClock};
 
 /// Index of certificates: serial number 1 is valid, 2 is revoked. All others are unknown.
@@ -36,7 +36,7 @@ async fn asking(folder: &Path, root: &Party, signer: Option<&Party>, settings: V
         std::fs::write(folder.join(name), text).unwrap();
     }
     let folder = folder.to_owned();
-    harness.outside.listen("ocsp.example", 80, move |mut stream| {
+    harness.connector.listen("ocsp.example", 80, move |mut stream| {
         let folder = folder.clone();
         async move {
             let (mut stream, mut length) = (BufReader::new(&mut stream), 0);
@@ -81,9 +81,9 @@ async fn a_login_requires_a_valid_ocsp_response() {
         let mut harness = asking(folder.path(), &root, signer, settings).await;
         let outcome = log_in(&mut harness, &[certificate], json!({})).await;
         assert_eq!(outcome.err(), (!is_fine).then(|| UNMET.to_owned()), "{case}");
-        let requested = harness.outside.called().len();
+        let requested = harness.connector.called().len();
         let _ = log_in(&mut harness, &[certificate], json!({})).await;
-        let is_remembered = harness.outside.called().len() == requested;
+        let is_remembered = harness.connector.called().len() == requested;
         assert_eq!(
             is_remembered,
             ["good", "revoked"].iter().any(|known| case.starts_with(known)) && case != "good, says another client",

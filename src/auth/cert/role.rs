@@ -12,8 +12,8 @@ use super::constraints::Constraints;
 use super::ocsp::SERVERS_MAX;
 use crate::token_fields::TokenFields;
 use coffer_crypto::hash::Hash;
-use coffer_engine::certificate_path::is_for_clients;
-use coffer_engine::{BarrierError, Call, EngineError, FieldData, Reply, Storage};
+use coffer_sdk::certificate_path::is_for_clients;
+use coffer_sdk::{BarrierError, Call, EngineError, FieldData, Reply, Storage};
 use coffer_types::pem;
 
 pub(super) const ROWS: &str = "cert/";

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::KIND;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::harness::Harness;
-use coffer_engine::version_1::as_version_1;
-use coffer_engine::{Body, ClientConnection, EngineError, Grant, RenewalRequest, Reply};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::x509_v1::as_x509_v1;
+use coffer_sdk::{Body, ClientConnection, EngineError, Grant, RenewalRequest, Reply};
 use coffer_types::Ttl;
 
 const UNKNOWN: &str = "invalid certificate or no client certificate supplied";
@@ -57,7 +57,7 @@ impl Party {
 
     /// Converts the certificate to X.509 version 1, signed by `signer` or by itself.
     fn into_version_1(mut self, signer: Option<&Self>) -> Self {
-        self.der = as_version_1(&self.der, signer.unwrap_or(&self).issuer.key()).into();
+        self.der = as_x509_v1(&self.der, signer.unwrap_or(&self).issuer.key()).into();
         self.pem = pem::encode(&pem::Pem::new("CERTIFICATE", self.der.to_vec()));
         self
     }
@@ -356,7 +356,7 @@ async fn a_fetched_list_replaces_only_an_older_one_of_the_same_issuer() {
     let mut harness = trusting(&root.pem, json!({})).await;
     let served = Arc::new(Mutex::new(String::new()));
     let response = served.clone();
-    harness.outside.listen("pki.example", 80, move |mut stream| {
+    harness.connector.listen("pki.example", 80, move |mut stream| {
         let body = response.lock().unwrap().clone();
         async move {
             let _ = stream.read(&mut [0; 1024]).await;
@@ -386,7 +386,7 @@ async fn a_fetched_list_replaces_only_an_older_one_of_the_same_issuer() {
         assert_eq!(log_in(&mut harness, &[&bad], json!({})).await.is_err(), is_revoked);
     }
     // Unreachable: the stored list stays in use.
-    harness.outside.close("pki.example", 80);
+    harness.connector.close("pki.example", 80);
     harness.now = harness.now.plus(Ttl(3600));
     assert_eq!(harness.run_due_external_tasks().await.unwrap(), 1);
     assert_eq!(harness.run_due_external_tasks().await.unwrap(), 0);

@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use super::config::Config;
 use super::entries::{only, texts, values};
 use super::pool::Pool;
-use coffer_engine::external::ldap::{Connection, Servers, dn, look_at, refused};
-use coffer_engine::external::{Connector, ExternalError};
+use coffer_sdk::external::ldap::{Connection, Servers, dn, look_at, refused};
+use coffer_sdk::external::{Connector, ExternalError};
 
 /// Timeout for the first response on a pooled connection, which may be broken.
 const KEPT_ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -45,8 +45,8 @@ pub(crate) struct Directory {
 
 impl Directory {
     /// Does not connect yet.
-    pub(crate) fn open(config: Config, outside: Arc<dyn Connector>) -> Result<Self, String> {
-        Ok(Self { pool: Pool::new(Servers::new(&config.servers, outside)?), config })
+    pub(crate) fn open(config: Config, connector: Arc<dyn Connector>) -> Result<Self, String> {
+        Ok(Self { pool: Pool::new(Servers::new(&config.servers, connector)?), config })
     }
 
     /// Verifies username and password. The timeout includes waiting for a connection.

@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::DirectoryCache;
 use crate::token_fields::TokenFields;
-use coffer_engine::FieldType::{Flag, Integer, Text};
-use coffer_engine::external::ldap;
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{BarrierError, Call, EngineError, Field, FieldData, Reply, Storage};
+use coffer_sdk::FieldType::{Flag, Integer, Text};
+use coffer_sdk::external::ldap;
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{BarrierError, Call, EngineError, Field, FieldData, Reply, Storage};
 use coffer_types::fields_of;
 
 /// Fields that are never returned.

@@ -2,7 +2,7 @@
 
 use ldap3_proto::proto::LdapSearchResultEntry;
 
-use coffer_engine::external::ExternalError;
+use coffer_sdk::external::ExternalError;
 
 /// Returns the only entry, if there is one.
 pub(super) fn only(mut matched: Vec<LdapSearchResultEntry>) -> Result<Option<LdapSearchResultEntry>, ExternalError> {

@@ -1,12 +1,12 @@
 //! Templates for search filters (RFC 4515), such as `(&(objectClass=person)(uid={{.Username}}))`.
 //!
-//! Values are inserted after the filter is parsed (`engine::toolkit::marked_text`).
+//! Values are inserted after the filter is parsed (`sdk::toolkit::marked_text`).
 
 use ldap3_proto::proto::{LdapFilter, LdapMatchingRuleAssertion, LdapSubstringFilter};
 use serde_json::{Map, Value};
 
-use coffer_engine::external::ldap::is_attribute;
-use coffer_engine::toolkit::marked_text::{MarkedText, NoSideEffects, TextPart, without_markers};
+use coffer_sdk::external::ldap::is_attribute;
+use coffer_sdk::toolkit::marked_text::{MarkedText, NoSideEffects, TextPart, without_markers};
 
 /// Maximum nesting depth.
 const DEPTH_MAX: usize = 16;

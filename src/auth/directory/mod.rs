@@ -1,6 +1,6 @@
 //! LDAP directory with users and their groups, for the auth methods `ldap` and `kerberos`.
 //!
-//! Not here: the protocol (`coffer_engine::external::ldap`), policies of users and groups (`mapping`).
+//! Not here: the protocol (`coffer_sdk::external::ldap`), policies of users and groups (`mapping`).
 
 mod client;
 pub(crate) mod config;
@@ -8,8 +8,6 @@ mod entries;
 mod filter;
 mod pool;
 mod settings;
-#[cfg(test)]
-pub(crate) mod slapd;
 
 use std::sync::Arc;
 
@@ -21,10 +19,10 @@ pub(crate) use client::LoginOutcome;
 
 use crate::mapping::{self, FoldNameFn};
 use client::Directory;
-use coffer_engine::external::{Connector, ExternalError};
-use coffer_engine::move_in::MountImport;
-use coffer_engine::{Call, EngineError, Mount, Reply, Storage};
-use coffer_move_in::BackupError;
+use coffer_migrate::BackupError;
+use coffer_sdk::external::{Connector, ExternalError};
+use coffer_sdk::migrate::MountImport;
+use coffer_sdk::{Call, EngineError, Mount, Reply, Storage};
 use coffer_types::{Revision, RowKey};
 use config::Config;
 
@@ -32,14 +30,14 @@ use config::Config;
 pub(crate) struct DirectoryCache {
     /// Row of the configuration.
     row: &'static str,
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
     /// The directory, and the revision of its configuration.
     directory: ArcSwapOption<(Revision, Directory)>,
 }
 
 impl DirectoryCache {
     pub(crate) fn new(mount: &Mount, row: &'static str) -> Self {
-        Self { row, outside: mount.outside.clone(), directory: ArcSwapOption::empty() }
+        Self { row, connector: mount.connector.clone(), directory: ArcSwapOption::empty() }
     }
 
     /// Returns the directory of the current configuration.
@@ -53,7 +51,7 @@ impl DirectoryCache {
             return Ok(open);
         }
         let config = Config::load(storage, self.row)?.ok_or_else(missing)?;
-        let opened = Directory::open(config, self.outside.clone()).map_err(EngineError::Invalid)?;
+        let opened = Directory::open(config, self.connector.clone()).map_err(EngineError::Invalid)?;
         let opened = Arc::new((revision, opened));
         self.directory.store(Some(opened.clone()));
         Ok(opened)
@@ -91,10 +89,10 @@ pub(crate) fn unavailable(mount: &Mount, error: &ExternalError) -> EngineError {
 }
 
 /// Moves in the configuration in `row`, and the policies of users and groups, from Vault and OpenBao.
-pub(crate) fn take_in(import: &mut MountImport<'_>, row: &str) -> Result<(), BackupError> {
+pub(crate) fn migrate(import: &mut MountImport<'_>, row: &str) -> Result<(), BackupError> {
     // Vault uses the schema only to change the password of `binddn`.
     import.configure(row, |stored| drop(stored.remove("schema")))?;
     let stored: Option<Map<String, Value>> = import.backup.json(&format!("{}{row}", import.entry.rows))?;
     let is_case_sensitive = stored.is_some_and(|stored| stored.get("CaseSensitiveNames") == Some(&Value::Bool(true)));
-    mapping::take_in(import, &|name| if is_case_sensitive { name.to_owned() } else { name.to_lowercase() })
+    mapping::migrate(import, &|name| if is_case_sensitive { name.to_owned() } else { name.to_lowercase() })
 }

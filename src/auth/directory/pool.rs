@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
-use coffer_engine::external::ExternalError;
-use coffer_engine::external::ldap::{Connection, Servers};
+use coffer_sdk::external::ExternalError;
+use coffer_sdk::external::ldap::{Connection, Servers};
 
 /// Maximum number of open connections. Further logins wait.
 const OPEN_MAX: usize = 32;

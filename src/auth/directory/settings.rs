@@ -4,7 +4,7 @@ use ldap3_proto::proto::{LdapDerefAliases, LdapFilter, LdapSearchRequest, LdapSe
 
 use super::config::Config;
 use super::filter;
-use coffer_engine::external::ldap::{dn, is_attribute};
+use coffer_sdk::external::ldap::{dn, is_attribute};
 
 impl Config {
     /// Validates the configuration.
@@ -90,7 +90,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use coffer_engine::FieldData;
+    use coffer_sdk::FieldData;
 
     fn config(fields: Value) -> Config {
         let Value::Object(fields) = fields else { panic!("tests pass objects") };

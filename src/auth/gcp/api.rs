@@ -12,8 +12,8 @@ use super::role::Role;
 use crate::jws::JwtError;
 use crate::provider::discovery;
 use crate::verification_error::VerificationError;
-use coffer_engine::external::json_api::bearer;
-use coffer_engine::external::{self, Connector, ExternalError, ExternalRequest, TlsTrust};
+use coffer_sdk::external::json_api::bearer;
+use coffer_sdk::external::{self, Connector, ExternalError, ExternalRequest, TlsTrust};
 use coffer_types::{Secret, Timestamp};
 
 /// Maximum number of instance groups to read for one login.
@@ -22,7 +22,7 @@ const GROUPS_MAX: usize = 20;
 /// Client of Google Cloud for one login.
 pub(super) struct Api<'a> {
     pub(super) opened: &'a LoadedConfig,
-    pub(super) outside: &'a dyn Connector,
+    pub(super) connector: &'a dyn Connector,
     pub(super) now: Timestamp,
 }
 
@@ -35,7 +35,7 @@ impl Api<'_> {
     async fn token(&self) -> Result<Secret<String>, ExternalError> {
         let credentials = self.opened.config.credentials.as_ref();
         let credentials = credentials.ok_or_else(|| ExternalError::new("credentials are not configured"))?;
-        credentials.token(self.outside, self.now).await
+        credentials.token(self.connector, self.now).await
     }
 
     /// Calls a service. Returns `None` if the resource does not exist.
@@ -46,7 +46,7 @@ impl Api<'_> {
         let body = if method == Method::POST { Bytes::from_static(b"{}") } else { Bytes::new() };
         let headers = vec![bearer(&token)?, (header::CONTENT_TYPE, json)];
         let call = ExternalRequest { method, url: url.clone(), headers, body, ..ExternalRequest::default() };
-        let response = external::call(self.outside, call, &TlsTrust::default()).await?;
+        let response = external::call(self.connector, call, &TlsTrust::default()).await?;
         if response.status == 404 { Ok(None) } else { discovery::json(response, &url).map(Some) }
     }
 

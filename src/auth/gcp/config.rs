@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::login_metadata::{ChosenMetadata, MetadataNames};
-use coffer_engine::external::oauth::ServiceAccount;
-use coffer_engine::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
+use coffer_sdk::external::oauth::ServiceAccount;
+use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
 
 /// Row of the configuration.
 pub(super) const ROW: &str = "config";

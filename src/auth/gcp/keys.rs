@@ -9,7 +9,7 @@ use super::identity::{is_of_google, subject};
 use crate::jws::{Claims, JwtError, UnverifiedToken};
 use crate::provider::TokenVerifier;
 use crate::verification_error::VerificationError;
-use coffer_engine::external::Connector;
+use coffer_sdk::external::Connector;
 use coffer_types::Timestamp;
 
 /// Maximum number of service accounts with cached keys.
@@ -19,7 +19,7 @@ const ALGORITHM: &str = "RS256";
 
 /// Keys that verify tokens.
 pub(super) struct Keys {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
     /// URL that Google publishes keys at.
     url: String,
     google: TokenVerifier,
@@ -29,10 +29,10 @@ pub(super) struct Keys {
 
 impl Keys {
     /// Does not fetch keys yet.
-    pub(super) fn new(config: &Config, outside: Arc<dyn Connector>) -> Self {
+    pub(super) fn new(config: &Config, connector: Arc<dyn Connector>) -> Self {
         let url = config.endpoint("api");
-        let google = TokenVerifier::of_sets([(format!("{url}/oauth2/v3/certs").as_str(), "")], outside.clone());
-        Self { outside, url, google, accounts: Cache::new(ACCOUNTS_MAX) }
+        let google = TokenVerifier::of_sets([(format!("{url}/oauth2/v3/certs").as_str(), "")], connector.clone());
+        Self { connector, url, google, accounts: Cache::new(ACCOUNTS_MAX) }
     }
 
     /// Verifies a token, and returns the claims. Keys are only fetched for service accounts that `may_be` accepts.
@@ -58,7 +58,7 @@ impl Keys {
             return cached;
         }
         let url = format!("{}/service_accounts/v1/jwk/{account}", self.url);
-        let provider = Arc::new(TokenVerifier::of_sets([(url.as_str(), "")], self.outside.clone()));
+        let provider = Arc::new(TokenVerifier::of_sets([(url.as_str(), "")], self.connector.clone()));
         self.accounts.insert(account.to_owned(), provider.clone());
         provider
     }

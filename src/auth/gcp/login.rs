@@ -13,8 +13,8 @@ use crate::roles::{LOGIN_ROLE, ROLE, StoredRole, load_from_login_request};
 use crate::validity::{Leeways, audiences, check_times, ends_within};
 use crate::verification_error::VerificationError;
 use crate::{CLOUD_PATIENCE, named};
-use coffer_engine::external::ExternalError;
-use coffer_engine::{Body, Call, EngineError, Field, FieldType, Grant, Reply, Storage};
+use coffer_sdk::external::ExternalError;
+use coffer_sdk::{Body, Call, EngineError, Field, FieldType, Grant, Reply, Storage};
 
 pub(super) const FIELDS: &[Field] = &[
     LOGIN_ROLE,
@@ -58,7 +58,7 @@ pub(super) async fn login(gcp: &Gcp, call: &Call<'_>, storage: &mut Storage<'_>)
         (Some(instance), RoleType::Gce) => role.check_place(instance).map_err(EngineError::Forbidden)?,
         _ => {}
     }
-    let api = Api { opened: &opened, outside: gcp.outside.as_ref(), now: call.now };
+    let api = Api { opened: &opened, connector: gcp.connector.as_ref(), now: call.now };
     let details = timeout(CLOUD_PATIENCE, more(&api, &role, &claims, instance.as_ref())).await;
     let late = || refused(ExternalError::new("Google's services timed out").into());
     let (account, groups) = details.map_err(|_| late())?.map_err(refused)?;

@@ -12,8 +12,8 @@ mod config;
 mod identity;
 mod keys;
 mod login;
+mod migrate;
 mod role;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -25,10 +25,10 @@ use serde::Deserialize;
 use super::{roles, token_fields};
 use crate::provider::RefreshCache;
 use crate::roles::{StoredRole, role_in};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::external::Connector;
-use coffer_engine::{
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::external::Connector;
+use coffer_sdk::{
     Access, Call, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, MountClass, RenewalRequest, Reply, Storage,
     WriteScope, open,
 };
@@ -41,8 +41,8 @@ use role::{Role, RoleType};
 /// Auth method `gcp`.
 pub static KIND: EngineKind = EngineKind {
     login_role: Some(role_in),
-    take_in: Some(take_in::take_in),
-    ..EngineKind::new("gcp", MountClass::Auth, |mount| open(Gcp { outside: mount.outside, opened: ArcSwapOption::empty() }, ENDPOINTS))
+    migrate: Some(migrate::migrate),
+    ..EngineKind::new("gcp", MountClass::Auth, |mount| open(Gcp { connector: mount.connector, opened: ArcSwapOption::empty() }, ENDPOINTS))
 };
 
 const OF_ROLES: Fields = Fields::Typed(&[role::FIELDS, role::OLD_FIELDS, token_fields::ALL, token_fields::OLD, token_fields::OLD_COUNTS]);
@@ -105,7 +105,7 @@ fn edit(kind: RoleType, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Re
 }
 
 struct Gcp {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
     opened: ArcSwapOption<LoadedConfig>,
 }
 
@@ -125,7 +125,7 @@ impl Gcp {
             return Ok(opened);
         }
         let config = storage.get_json::<Config>(config::ROW)?.unwrap_or_default();
-        let keys = Keys::new(&config, self.outside.clone());
+        let keys = Keys::new(&config, self.connector.clone());
         let opened = Arc::new(LoadedConfig { revision, config, keys, token: RefreshCache::default() });
         self.opened.store(Some(opened.clone()));
         Ok(opened)

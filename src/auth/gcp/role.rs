@@ -9,7 +9,7 @@ use super::identity::{Account, Instance};
 use crate::roles::StoredRole;
 use crate::token_fields::TokenFields;
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::{Call, EngineError, Field, FieldData, FieldType, Operation};
+use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Operation};
 use coffer_types::object;
 
 pub(super) const FIELDS: &[Field] = &[

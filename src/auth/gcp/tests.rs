@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use super::KIND;
 use crate::signer::Signer;
 use coffer_crypto::jws::{Algorithm, SigningKey};
-use coffer_engine::Operation::{List, Read, Update};
-use coffer_engine::external::web;
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, ClientConnection, Grant, RenewalRequest, Reply};
+use coffer_sdk::Operation::{List, Read, Update};
+use coffer_sdk::external::web;
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, ClientConnection, Grant, RenewalRequest, Reply};
 use coffer_types::{Timestamp, Ttl};
 
 const EMAIL: &str = "web@shop-1.iam.gserviceaccount.com";
@@ -38,14 +38,14 @@ async fn cloud(config: Value) -> (Harness, Signers) {
     let mut harness = Harness::new(&KIND, &[]);
     let signers = Signers { google: Signer::new("RS256", "g"), account: Signer::new("RS256", "a") };
     let (google, account) = (signers.google.jwk(), signers.account.jwk());
-    web::serve(&harness.outside, "api.example", 80, move |requested| match requested.path.as_str() {
+    web::serve(&harness.connector, "api.example", 80, move |requested| match requested.path.as_str() {
         "/oauth2/v3/certs" => (200, json!({ "keys": [google] })),
         "/service_accounts/v1/jwk/web@shop-1.iam.gserviceaccount.com" | "/service_accounts/v1/jwk/111" => {
             (200, json!({ "keys": [account] }))
         }
         other => panic!("nobody may be asked for {other}"),
     });
-    web::serve(&harness.outside, "token.example", 80, |requested| {
+    web::serve(&harness.connector, "token.example", 80, |requested| {
         assert!(
             requested.body.starts_with("grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion=ey"),
             "{}",
@@ -53,7 +53,7 @@ async fn cloud(config: Value) -> (Harness, Signers) {
         );
         (200, json!({ "access_token": "at", "expires_in": 3599, "token_type": "Bearer" }))
     });
-    web::serve(&harness.outside, "iam.example", 80, |requested| {
+    web::serve(&harness.connector, "iam.example", 80, |requested| {
         assert_eq!(requested.authorization, "Bearer at");
         match requested.path.as_str() {
             "/v1/projects/-/serviceAccounts/web%40shop%2D1%2Eiam%2Egserviceaccount%2Ecom" | "/v1/projects/-/serviceAccounts/111" => {
@@ -62,7 +62,7 @@ async fn cloud(config: Value) -> (Harness, Signers) {
             _ => (404, json!({ "error": { "code": 404 } })),
         }
     });
-    web::serve(&harness.outside, "compute.example", 80, |requested| {
+    web::serve(&harness.connector, "compute.example", 80, |requested| {
         assert_eq!(requested.authorization, "Bearer at");
         let link = "https://www.googleapis.com/compute/v1/projects/shop-1/zones/europe-west1-b/instances/web";
         let path = requested.path.strip_prefix("/compute/v1/projects/shop%2D1/").unwrap();
@@ -79,7 +79,7 @@ async fn cloud(config: Value) -> (Harness, Signers) {
             _ => (404, Value::Null),
         }
     });
-    web::serve(&harness.outside, "crm.example", 80, |requested| {
+    web::serve(&harness.connector, "crm.example", 80, |requested| {
         assert_eq!((requested.method.as_str(), requested.path.as_str()), ("POST", "/v1/projects/shop%2D1:getAncestry"));
         let one = |kind: &str, id: &str| json!({ "resourceId": { "type": kind, "id": id } });
         (200, json!({ "ancestor": [one("project", "shop-1"), one("organization", "9")] }))
@@ -141,9 +141,9 @@ async fn a_service_account_logs_in_with_a_self_signed_token() {
     harness.call(Update, "role/app/service-accounts", json!({ "add": OTHER, "remove": EMAIL })).await.unwrap();
     assert!(harness.check_renewal(&holder).unwrap_err().to_string().contains("is not authorized for role"));
     // Keys of accounts that can't log in are not fetched.
-    let requested = harness.outside.called().len();
+    let requested = harness.connector.called().len();
     assert!(log_in(&mut harness, &token).await.unwrap_err().starts_with("error validating token"));
-    assert_eq!(harness.outside.called().len(), requested);
+    assert_eq!(harness.connector.called().len(), requested);
 }
 
 #[tokio::test]
@@ -160,7 +160,7 @@ async fn with_credentials_service_accounts_are_read_from_google() {
     assert_eq!(log_in(&mut harness, &token).await.unwrap().alias, "111");
     harness.call(Update, "role/app", json!({ "allow_gce_inference": false })).await.unwrap();
     assert!(log_in(&mut harness, &token).await.unwrap_err().contains("does not allow GCE inference"));
-    harness.outside.close("iam.example", 80);
+    harness.connector.close("iam.example", 80);
     let token = signers.account.sign(&own(&harness, &json!({})));
     let response = log_in(&mut harness, &token).await.unwrap_err();
     assert!(response.contains("Google cannot be reached") && !response.contains("iam.example"), "{response}");
@@ -179,7 +179,7 @@ async fn an_instance_must_meet_the_roles_conditions() {
         (grant.alias.as_str(), grant.display_name.as_str(), grant.metadata["zone"].as_str()),
         ("gce-42", "test-web", "europe-west1-b")
     );
-    assert_eq!(harness.outside.called().iter().filter(|(host, _)| host != "api.example").count(), 0, "the token says all of it");
+    assert_eq!(harness.connector.called().iter().filter(|(host, _)| host != "api.example").count(), 0, "the token says all of it");
     for (change, expected) in [
         (json!({ "bound_labels": "env:prod" }), ""),
         (json!({ "bound_instance_groups": "empty,pool" }), ""),
@@ -253,7 +253,7 @@ async fn a_slow_google_fails_only_logins_that_call_it() {
     let (mut harness, signers) = cloud(json!({ "credentials": credentials() })).await;
     harness.call(Update, "role/app", json!({ "type": "gce", "bound_projects": "shop-1", "bound_labels": "env:prod" })).await.unwrap();
     let token = signers.google.sign(&instance(&harness, &json!({})));
-    harness.outside.listen("compute.example", 80, |stream| async move {
+    harness.connector.listen("compute.example", 80, |stream| async move {
         tokio::time::sleep(std::time::Duration::from_secs(3600)).await;
         drop(stream);
     });

@@ -7,8 +7,8 @@ use url::Url;
 
 use super::GitHub;
 use super::config::Config;
-use coffer_engine::EngineError;
-use coffer_engine::external::{Connector, ExternalRequest, TlsTrust, call};
+use coffer_sdk::EngineError;
+use coffer_sdk::external::{Connector, ExternalRequest, TlsTrust, call};
 use coffer_types::Secret;
 
 const GITHUB: &str = "https://api.github.com/";
@@ -18,7 +18,7 @@ const PAGE: usize = 100;
 const PAGES_MAX: usize = 20;
 
 pub(super) struct Api<'a> {
-    outside: &'a dyn Connector,
+    connector: &'a dyn Connector,
     base: &'a str,
     token: Option<&'a Secret<String>>,
 }
@@ -46,7 +46,7 @@ impl<'a> Api<'a> {
     /// Creates a client. Without a token, GitHub returns public data only.
     pub(super) fn new(github: &'a GitHub, config: &'a Config, token: Option<&'a Secret<String>>) -> Self {
         let base = if config.base_url.is_empty() { GITHUB } else { &config.base_url };
-        Self { outside: github.outside.as_ref(), base, token }
+        Self { connector: github.connector.as_ref(), base, token }
     }
 
     /// Returns the id of an organization.
@@ -98,7 +98,7 @@ impl<'a> Api<'a> {
             headers.push((header::AUTHORIZATION, bearer));
         }
         let response =
-            call(self.outside, ExternalRequest { url: url.into(), headers, ..ExternalRequest::default() }, &TlsTrust::default()).await?;
+            call(self.connector, ExternalRequest { url: url.into(), headers, ..ExternalRequest::default() }, &TlsTrust::default()).await?;
         match response.status {
             // Some compatible servers return an empty body for an empty list.
             200 if response.body.is_empty() => serde_json::from_str("[]").map_err(|_| error("the response is empty")),

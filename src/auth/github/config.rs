@@ -7,7 +7,7 @@ use url::Url;
 use super::GitHub;
 use super::api::Api;
 use crate::token_fields::TokenFields;
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 
 const ROW: &str = "config";
 

@@ -10,7 +10,7 @@ use super::config::Config;
 use super::map::{TEAMS, USERS, policies_of};
 use crate::named;
 use crate::token_fields::check_policies_unchanged;
-use coffer_engine::{Body, Call, ClientConnection, EngineError, Grant, RenewalRequest, Reply, Storage};
+use coffer_sdk::{Body, Call, ClientConnection, EngineError, Grant, RenewalRequest, Reply, Storage};
 use coffer_types::Secret;
 
 /// Key of the personal access token in a token's internal data.

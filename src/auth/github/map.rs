@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 
 pub(super) const TEAMS: &str = "teams/";
 pub(super) const USERS: &str = "users/";

@@ -12,7 +12,7 @@ mod api;
 mod config;
 mod login;
 mod map;
-mod take_in;
+mod migrate;
 #[cfg(test)]
 mod tests;
 
@@ -21,10 +21,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 
 use super::token_fields;
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::Connector;
-use coffer_engine::{
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::Connector;
+use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, MountClass, RenewalRequest, Storage, WriteScope,
     open,
 };
@@ -32,8 +32,8 @@ use coffer_engine::{
 /// Auth method `github`.
 pub static KIND: EngineKind = EngineKind {
     api_path: |_, row| if row == "config" { row.to_owned() } else { format!("map/{row}") },
-    take_in: Some(take_in::take_in),
-    ..EngineKind::new("github", MountClass::Auth, |mount| open(GitHub { outside: mount.outside.clone() }, ENDPOINTS))
+    migrate: Some(migrate::migrate),
+    ..EngineKind::new("github", MountClass::Auth, |mount| open(GitHub { connector: mount.connector.clone() }, ENDPOINTS))
 };
 
 const OF_CONFIG: &[Field] = &[
@@ -118,7 +118,7 @@ static ENDPOINTS: &[Endpoint<GitHub>] = &[
 ];
 
 struct GitHub {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
 }
 
 #[async_trait]

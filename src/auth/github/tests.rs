@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::KIND;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, Grant, RenewalRequest, Reply};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, Grant, RenewalRequest, Reply};
 
 /// Token, name and teams of each member.
 type Members = Arc<Mutex<Vec<(&'static str, &'static str, Vec<Value>)>>>;
@@ -47,7 +47,7 @@ async fn configured() -> (Harness, Members) {
     let mut harness = Harness::new(&KIND, &[]);
     let members = Members::default();
     let known = members.clone();
-    harness.outside.listen("github.example", 80, move |mut stream| {
+    harness.connector.listen("github.example", 80, move |mut stream| {
         let known = known.clone();
         async move {
             let mut request = vec![0; 4096];
@@ -103,7 +103,7 @@ async fn members_get_the_policies_of_their_teams_and_name() {
         assert_eq!(harness.data(Read, path, Value::Null).await, json!({}));
     }
     assert!(harness.call(List, "map/users", Value::Null).await.is_ok_and(|reply| matches!(reply.body, Body::Missing(_))));
-    harness.outside.close("github.example", 80);
+    harness.connector.close("github.example", 80);
     assert_eq!(log_in(&mut harness, "b0b").await.unwrap_err(), "github.example:80: connection refused");
 }
 
@@ -142,8 +142,8 @@ async fn invalid_input_is_refused_with_the_reason() {
         let error = harness.call(Update, path, body).await.unwrap_err().to_string();
         assert!(error.contains(part), "{path}: {error}");
     }
-    assert_eq!((harness.rows(), harness.outside.called().len()), (0, 1));
+    assert_eq!((harness.rows(), harness.connector.called().len()), (0, 1));
     // With an id, GitHub is not called.
     harness.call(Update, "config", json!({ "organization": "a", "organization_id": 1 })).await.unwrap();
-    assert_eq!(harness.outside.called().len(), 1);
+    assert_eq!(harness.connector.called().len(), 1);
 }

@@ -150,7 +150,7 @@ mod tests {
         let mut role: Role = serde_json::from_value(json!({})).unwrap();
         role.user_claim = "sub".to_owned();
         let Value::Object(settings) = settings else { panic!("tests pass objects") };
-        role.update(&coffer_engine::FieldData(settings)).unwrap();
+        role.update(&coffer_sdk::FieldData(settings)).unwrap();
         role
     }
 

@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 
 use crate::jws::{self, VerificationKey};
 use crate::provider::TokenVerifier;
-use coffer_engine::external::{Connector, ExternalError};
-use coffer_engine::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
+use coffer_sdk::external::{Connector, ExternalError};
+use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
 
 /// Row of the configuration.
 pub(super) const ROW: &str = "config";
@@ -131,15 +131,15 @@ impl Config {
     }
 
     /// Creates the verifier, without calling the provider.
-    pub(super) fn provider(&self, outside: Arc<dyn Connector>) -> TokenVerifier {
+    pub(super) fn provider(&self, connector: Arc<dyn Connector>) -> TokenVerifier {
         if !self.oidc_discovery_url.is_empty() {
-            TokenVerifier::called(&self.oidc_discovery_url, &self.oidc_discovery_ca_pem, outside)
+            TokenVerifier::called(&self.oidc_discovery_url, &self.oidc_discovery_ca_pem, connector)
         } else if !self.jwks_url.is_empty() {
-            TokenVerifier::of_sets([(self.jwks_url.as_str(), self.jwks_ca_pem.as_str())], outside)
+            TokenVerifier::of_sets([(self.jwks_url.as_str(), self.jwks_ca_pem.as_str())], connector)
         } else if !self.jwks_pairs.is_empty() {
-            TokenVerifier::of_sets(self.jwks_pairs.iter().map(|pair| (pair.jwks_url.as_str(), pair.jwks_ca_pem.as_str())), outside)
+            TokenVerifier::of_sets(self.jwks_pairs.iter().map(|pair| (pair.jwks_url.as_str(), pair.jwks_ca_pem.as_str())), connector)
         } else {
-            TokenVerifier::of_keys(self.jwt_validation_pubkeys.iter().filter_map(|pem| VerificationKey::from_pem(pem)).collect(), outside)
+            TokenVerifier::of_keys(self.jwt_validation_pubkeys.iter().filter_map(|pem| VerificationKey::from_pem(pem)).collect(), connector)
         }
     }
 
@@ -264,7 +264,7 @@ pub(super) async fn write(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<
     let config = Config::from_request(call.data(), storage.get_json(ROW)?.as_ref())?;
     let of = if config.oidc_discovery_url.is_empty() { "jwks URL" } else { "oidc discovery URL" };
     let unusable = |error: ExternalError| EngineError::Invalid(format!("error checking {of}: {error}"));
-    config.provider(call.mount.outside.clone()).check(call.now).await.map_err(unusable)?;
+    config.provider(call.mount.connector.clone()).check(call.now).await.map_err(unusable)?;
     storage.put_json(ROW, &config);
     Ok(Reply::empty())
 }

@@ -12,7 +12,7 @@ use crate::jws::Claims;
 use crate::roles::ROLE;
 use crate::verification_error::VerificationError;
 use crate::{named, validity};
-use coffer_engine::{Body, Call, EngineError, Grant, Reply, Storage};
+use coffer_sdk::{Body, Call, EngineError, Grant, Reply, Storage};
 
 pub(super) const NO_CONFIGURATION: &str = "could not load configuration";
 

@@ -13,10 +13,10 @@
 mod claims;
 mod config;
 mod login;
+mod migrate;
 mod oidc;
 mod page;
 mod role;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -26,11 +26,11 @@ use std::sync::atomic::AtomicBool;
 use super::token_fields;
 use crate::provider::TokenVerifier;
 use crate::roles::{self, role_in};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::{Connector, ExternalError};
-use coffer_engine::toolkit::RevisionCache;
-use coffer_engine::{
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::{Connector, ExternalError};
+use coffer_sdk::toolkit::RevisionCache;
+use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, Mount, MountClass, RenewalRequest, Storage,
     WriteScope, open,
 };
@@ -42,7 +42,7 @@ use role::Role;
 pub static KIND: EngineKind = EngineKind {
     local: &[oidc::LOCAL],
     login_role: Some(role_in),
-    take_in: Some(take_in::take_in),
+    migrate: Some(migrate::migrate),
     ..EngineKind::new("jwt", MountClass::Auth, opened)
 };
 
@@ -51,12 +51,12 @@ pub static OIDC: EngineKind = EngineKind {
     local: &[oidc::LOCAL],
     login_role: Some(role_in),
     page: Some(&page::PAGE),
-    take_in: Some(take_in::take_in),
+    migrate: Some(migrate::migrate),
     ..EngineKind::new("oidc", MountClass::Auth, opened)
 };
 
-fn opened(mount: Mount) -> Arc<dyn coffer_engine::Backend> {
-    open(Jwt { outside: mount.outside, opened: RevisionCache::default(), exchanged: oidc::CodeExchangeCache::default() }, ENDPOINTS)
+fn opened(mount: Mount) -> Arc<dyn coffer_sdk::Backend> {
+    open(Jwt { connector: mount.connector, opened: RevisionCache::default(), exchanged: oidc::CodeExchangeCache::default() }, ENDPOINTS)
 }
 
 const LOGIN: &[Field] = &[
@@ -165,7 +165,7 @@ static ENDPOINTS: &[Endpoint<Jwt>] = &[
 ];
 
 struct Jwt {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
     opened: RevisionCache<LoadedConfig>,
     exchanged: oidc::CodeExchangeCache,
 }
@@ -182,7 +182,7 @@ impl Jwt {
     /// Returns the current configuration, if there is one.
     fn open(&self, storage: &mut Storage<'_>) -> Result<Option<Arc<LoadedConfig>>, EngineError> {
         let load =
-            |config: Config| LoadedConfig { provider: config.provider(self.outside.clone()), config, uses_post: AtomicBool::new(false) };
+            |config: Config| LoadedConfig { provider: config.provider(self.connector.clone()), config, uses_post: AtomicBool::new(false) };
         Ok(self.opened.get(storage, config::ROW, |storage| Ok(storage.get_json(config::ROW)?.map(load)))?)
     }
 }

@@ -1,9 +1,9 @@
 //! Task page: login with an OpenID Connect provider.
 
 use crate::task_parts::{POLICIES, POLICY_COLUMNS};
-use coffer_engine::Operation::{Delete, Update};
-use coffer_engine::task_page::TaskInputKind::{Line, List as Lines, NameIn, Secret};
-use coffer_engine::task_page::{Block, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
+use coffer_sdk::Operation::{Delete, Update};
+use coffer_sdk::task_page::TaskInputKind::{Line, List as Lines, NameIn, Secret};
+use coffer_sdk::task_page::{Block, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
 
 const REDIRECT: Block = Block::Address {
     title: "Redirect URL",

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use crate::roles::{ROLE, name, row};
 use crate::token_fields::TokenFields;
 use crate::validity::Leeways;
-use coffer_engine::{BarrierError, Call, EngineError, Field, FieldData, FieldError, FieldType, Reply, Storage};
+use coffer_sdk::{BarrierError, Call, EngineError, Field, FieldData, FieldError, FieldType, Reply, Storage};
 
 const GLOB: &str = "glob";
 const CLIENT: &str = "client";

@@ -7,10 +7,10 @@ use serde_json::{Map, Value, json};
 
 use super::{KIND, OIDC};
 use crate::signer::Signer;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::web;
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, ClientConnection, Grant, RenewalRequest, Reply};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::web;
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, ClientConnection, Grant, RenewalRequest, Reply};
 use coffer_types::{Timestamp, Ttl};
 
 const PROVIDER: &str = "https://idp.example";
@@ -103,7 +103,7 @@ async fn all_invalid_tokens_get_the_same_error() {
 fn provider(harness: &Harness, keys: Arc<std::sync::Mutex<Value>>) -> Arc<AtomicU32> {
     let reads = Arc::new(AtomicU32::new(0));
     let counted = reads.clone();
-    web::serve(&harness.outside, "idp.example", 443, move |requested| match requested.path.as_str() {
+    web::serve(&harness.connector, "idp.example", 443, move |requested| match requested.path.as_str() {
         "/.well-known/openid-configuration" => (200, json!({ "issuer": PROVIDER, "jwks_uri": "https://idp.example/keys" })),
         "/keys" => {
             counted.fetch_add(1, Ordering::Relaxed);
@@ -143,7 +143,7 @@ async fn keys_are_fetched_again_for_a_token_with_an_unknown_key() {
     let withdrawn = old.sign(&claims(&harness, &json!({})));
     assert!(log_in(&mut harness, &withdrawn).await.is_err());
     // Cached keys stay valid for a while after the provider becomes unreachable.
-    harness.outside.close("idp.example", 443);
+    harness.connector.close("idp.example", 443);
     harness.now = harness.now.plus(Ttl(1800));
     let token = new.sign(&claims(&harness, &json!({})));
     log_in(&mut harness, &token).await.unwrap();
@@ -158,7 +158,7 @@ async fn any_key_of_several_sets_verifies_by_any_algorithm() {
     let (one, two) = (Signer::new("ES384", "1"), Signer::new("EdDSA", "2"));
     let mut harness = Harness::new(&KIND, &[]);
     for (host, jwk) in [("one.example", one.jwk()), ("two.example", two.jwk())] {
-        web::serve(&harness.outside, host, 80, move |_| (200, json!({ "keys": [{ "kty": "oct", "k": "AAAA" }, jwk] })));
+        web::serve(&harness.connector, host, 80, move |_| (200, json!({ "keys": [{ "kty": "oct", "k": "AAAA" }, jwk] })));
     }
     let pairs = json!([{ "jwks_url": "http://one.example/" }, "{\"jwks_url\": \"http://two.example/\"}"]);
     harness.call(Update, "config", json!({ "jwks_pairs": pairs })).await.unwrap();
@@ -172,7 +172,7 @@ async fn any_key_of_several_sets_verifies_by_any_algorithm() {
     harness.call(Update, "config", json!({ "jwks_pairs": pairs, "jwt_supported_algs": "EdDSA" })).await.unwrap();
     log_in(&mut harness, &tokens[0]).await.unwrap_err();
     log_in(&mut harness, &tokens[1]).await.unwrap();
-    harness.outside.close("one.example", 80);
+    harness.connector.close("one.example", 80);
     harness.now = harness.now.plus(Ttl(30));
     log_in(&mut harness, &tokens[1]).await.unwrap();
 }
@@ -181,7 +181,7 @@ async fn any_key_of_several_sets_verifies_by_any_algorithm() {
 async fn a_configuration_is_verified_before_it_is_stored() {
     let mut harness = Harness::new(&OIDC, &[]);
     provider(&harness, Arc::new(std::sync::Mutex::new(json!([]))));
-    web::serve(&harness.outside, "open.example", 443, |_| {
+    web::serve(&harness.connector, "open.example", 443, |_| {
         (200, json!({ "issuer": "https://open.example", "jwks_uri": "http://open.example/keys" }))
     });
     let pem = Signer::new("ES256", "k").pem();

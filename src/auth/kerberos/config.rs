@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use coffer_engine::FieldType::{Flag, Text};
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{Call, EngineError, Field, Reply, Storage, base64};
 use coffer_kerberos::keytab::{self, KeytabEntry};
+use coffer_sdk::FieldType::{Flag, Text};
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{Call, EngineError, Field, Reply, Storage, base64};
 use coffer_types::{Secret, fields_of};
 
 /// Row of the configuration.

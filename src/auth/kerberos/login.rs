@@ -9,7 +9,7 @@ use super::config::{self, Config, primary_name};
 use super::{Kerberos, replay, ticket};
 use crate::directory::unavailable;
 use crate::{mapping, named};
-use coffer_engine::{Body, Call, EngineError, Field, FieldType, Grant, RawBody, Reply, Storage, base64};
+use coffer_sdk::{Body, Call, EngineError, Field, FieldType, Grant, RawBody, Reply, Storage, base64};
 
 /// Maximum length of an encoded token. Windows limits tokens to 48,000 bytes, which are 64,000 in base64.
 const TOKEN_BYTES_MAX: usize = 64 * 1024;

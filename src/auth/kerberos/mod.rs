@@ -20,14 +20,14 @@ use std::time::Duration;
 use super::directory::{self, DirectoryCache};
 use super::mapping::{self, GROUPS, OF_GROUPS};
 use super::token_fields;
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::ldap;
-use coffer_engine::move_in::MountImport;
-use coffer_engine::{
+use coffer_migrate::BackupError;
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::ldap;
+use coffer_sdk::migrate::MountImport;
+use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Fields, MountClass, PeriodicContext, Reply, Storage, WriteScope, open,
 };
-use coffer_move_in::BackupError;
 use coffer_types::RowKey;
 
 /// Row of the directory's configuration.
@@ -38,7 +38,7 @@ pub static KIND: EngineKind = EngineKind {
     local: &[replay::FOLDER],
     api_path: |_, row| mapping::api_path(row),
     interval: Some(Duration::from_secs(300)),
-    take_in: Some(take_in),
+    migrate: Some(migrate),
     ..EngineKind::new("kerberos", MountClass::Auth, |mount| open(Kerberos { directory: DirectoryCache::new(&mount, DIRECTORY) }, ENDPOINTS))
 };
 
@@ -121,7 +121,7 @@ impl Engine for Kerberos {
 }
 
 /// Moves in the keytab, the directory and the policies of groups from Vault and OpenBao.
-fn take_in(import: &mut MountImport<'_>) -> Result<(), BackupError> {
+fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
     import.configure(config::ROW, |_| {})?;
-    directory::take_in(import, DIRECTORY)
+    directory::migrate(import, DIRECTORY)
 }

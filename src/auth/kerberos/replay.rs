@@ -2,7 +2,7 @@
 
 use super::ticket::{CLOCK_SKEW_MAX, KerberosClient};
 use crate::expiry_index::{self, BATCH_MAX};
-use coffer_engine::{BarrierError, Storage};
+use coffer_sdk::{BarrierError, Storage};
 use coffer_types::Timestamp;
 
 /// Prefix of the rows.

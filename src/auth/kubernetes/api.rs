@@ -9,13 +9,13 @@ use super::account::Account;
 use super::config::Config;
 use crate::jws::JwtError;
 use crate::verification_error::VerificationError;
-use coffer_engine::external::{self, Connector, ExternalError, ExternalRequest};
-use coffer_engine::kubernetes::Labels;
+use coffer_sdk::external::{self, Connector, ExternalError, ExternalRequest};
+use coffer_sdk::kubernetes::Labels;
 
 /// Client of the Kubernetes API for one login.
 pub(super) struct Api<'a> {
     pub(super) config: &'a Config,
-    pub(super) outside: &'a dyn Connector,
+    pub(super) connector: &'a dyn Connector,
     pub(super) token: &'a str,
 }
 
@@ -33,7 +33,7 @@ impl Api<'_> {
             body: if body.is_null() { Bytes::new() } else { body.to_string().into() },
             ..ExternalRequest::default()
         };
-        let response = external::call(self.outside, call, &self.config.trust().await?).await?;
+        let response = external::call(self.connector, call, &self.config.trust().await?).await?;
         match response.status {
             200..=202 => {
                 serde_json::from_slice(&response.body).map_err(|_| ExternalError::new("the Kubernetes API did not return JSON").into())

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::jws::{UnverifiedToken, VerificationKey};
-use coffer_engine::external::{ExternalError, TlsTrust};
-use coffer_engine::kubernetes::{authority_of_pod, token_of_pod};
-use coffer_engine::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
+use coffer_sdk::external::{ExternalError, TlsTrust};
+use coffer_sdk::kubernetes::{authority_of_pod, token_of_pod};
+use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
 use coffer_types::Secret;
 
 /// Row of the configuration.

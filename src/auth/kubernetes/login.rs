@@ -15,8 +15,8 @@ use crate::named;
 use crate::roles::{ROLE, load, load_from_login_request};
 use crate::validity::{Leeways, audiences, check_audience, check_is, check_times};
 use crate::verification_error::VerificationError;
-use coffer_engine::external::Connector;
-use coffer_engine::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage};
+use coffer_sdk::external::Connector;
+use coffer_sdk::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage};
 use coffer_types::Timestamp;
 
 const UNREACHABLE: &str = "the Kubernetes API cannot be reached; see the server's log";
@@ -51,7 +51,7 @@ pub(super) async fn login(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<
     let jwt = call.data().required_text(JWT)?.trim().to_owned();
     let (name, role): (String, Role) = load_from_login_request(call, storage)?;
     let config = Config::load(storage)?;
-    let account = verify(&config, &role, call.mount.outside.as_ref(), &jwt, call.now).await;
+    let account = verify(&config, &role, call.mount.connector.as_ref(), &jwt, call.now).await;
     let account = account.map_err(|rejection| rejection.into_client_error(&call.mount.path, &name))?;
     let (display_name, alias) = (named(call.mount, &format!("{}-{}", account.namespace, account.name)), role.alias(&account));
     let metadata = [
@@ -72,19 +72,19 @@ pub(super) async fn login(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<
 /// Earlier versions did not store the service account's token. Their tokens are renewed while the role exists.
 pub(super) async fn check_renewal(
     mount_path: &str,
-    outside: &dyn Connector,
+    connector: &dyn Connector,
     holder: &RenewalRequest<'_>,
     storage: &mut Storage<'_>,
 ) -> Result<(), EngineError> {
     let Some(jwt) = holder.internal.get(JWT).and_then(Value::as_str) else { return Ok(()) };
     let name = holder.meta.get(ROLE).map_or("", String::as_str);
     let (config, role): (_, Role) = (Config::load(storage)?, load(storage, name)?.unwrap_or_default());
-    let account = verify(&config, &role, outside, jwt, holder.now).await;
+    let account = verify(&config, &role, connector, jwt, holder.now).await;
     account.map(drop).map_err(|rejection| rejection.into_client_error(mount_path, name))
 }
 
 /// Returns the account that `jwt` belongs to, if the role is bound to the account and the Kubernetes API accepts the token.
-async fn verify(config: &Config, role: &Role, outside: &dyn Connector, jwt: &str, now: Timestamp) -> Result<Account, Rejection> {
+async fn verify(config: &Config, role: &Role, connector: &dyn Connector, jwt: &str, now: Timestamp) -> Result<Account, Rejection> {
     let claims = claims(config, role, jwt, now)?;
     let account = Account::of(&claims)?;
     if !role.names(&account) {
@@ -94,7 +94,7 @@ async fn verify(config: &Config, role: &Role, outside: &dyn Connector, jwt: &str
     if selector.is_none() && !role.names_namespace(&account) {
         return Err(Rejection::NotBound("namespace"));
     }
-    let api = Api { config, outside, token: jwt };
+    let api = Api { config, connector, token: jwt };
     let accepted_audiences = if role.audience.is_empty() { audiences(&claims) } else { vec![role.audience.as_str()] };
     api.review(&accepted_audiences, &account).await?;
     match selector {

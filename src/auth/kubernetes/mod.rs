@@ -11,9 +11,9 @@ mod account;
 mod api;
 mod config;
 mod login;
+mod migrate;
 mod page;
 mod role;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -23,10 +23,10 @@ use async_trait::async_trait;
 
 use super::{roles, token_fields};
 use crate::roles::{LOGIN_ROLE, ROLE, role_in};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::external::Connector;
-use coffer_engine::{
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::external::Connector;
+use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, Mount, MountClass, RenewalRequest, Storage,
     WriteScope, open,
 };
@@ -36,7 +36,7 @@ use role::Role;
 pub static KIND: EngineKind = EngineKind {
     page: Some(&page::PAGE),
     login_role: Some(role_in),
-    take_in: Some(take_in::take_in),
+    migrate: Some(migrate::migrate),
     ..EngineKind::new("kubernetes", MountClass::Auth, |mount| open(Kubernetes::new(&mount), ENDPOINTS))
 };
 
@@ -73,12 +73,12 @@ static ENDPOINTS: &[Endpoint<Kubernetes>] = &[
 
 struct Kubernetes {
     mount_path: String,
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
 }
 
 impl Kubernetes {
     fn new(mount: &Mount) -> Self {
-        Self { mount_path: mount.path.clone(), outside: mount.outside.clone() }
+        Self { mount_path: mount.path.clone(), connector: mount.connector.clone() }
     }
 }
 
@@ -95,6 +95,6 @@ impl Engine for Kubernetes {
     }
 
     async fn check_renewal_external(&self, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
-        login::check_renewal(&self.mount_path, self.outside.as_ref(), holder, storage).await
+        login::check_renewal(&self.mount_path, self.connector.as_ref(), holder, storage).await
     }
 }

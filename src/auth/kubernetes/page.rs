@@ -1,9 +1,9 @@
 //! Task page: login for pods.
 
 use crate::task_parts::{END_TEST, LOGIN_RESULTS, POLICIES};
-use coffer_engine::Operation::{Delete, Update};
-use coffer_engine::task_page::TaskInputKind::{Line, List as Lines, NameIn, Secret, Text};
-use coffer_engine::task_page::{Block, Column, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
+use coffer_sdk::Operation::{Delete, Update};
+use coffer_sdk::task_page::TaskInputKind::{Line, List as Lines, NameIn, Secret, Text};
+use coffer_sdk::task_page::{Block, Column, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
 
 const SETTINGS: &[(&str, &str)] = &[
     ("kubernetes_host", "{kubernetes_host}"),

@@ -6,8 +6,8 @@ use serde_json::{Map, Value, json};
 use super::account::Account;
 use crate::roles::StoredRole;
 use crate::token_fields::TokenFields;
-use coffer_engine::kubernetes::Selector;
-use coffer_engine::{Call, EngineError, Field, FieldType};
+use coffer_sdk::kubernetes::Selector;
+use coffer_sdk::{Call, EngineError, Field, FieldType};
 use coffer_types::text::glob;
 
 pub(super) const FIELDS: &[Field] = &[

@@ -6,10 +6,10 @@ use serde_json::{Map, Value, json};
 
 use super::KIND;
 use crate::signer::Signer;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::external::web;
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, ClientConnection, EngineError, Grant, RenewalRequest, Reply};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::external::web;
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, ClientConnection, EngineError, Grant, RenewalRequest, Reply};
 use coffer_types::{Timestamp, Ttl};
 
 const HOST: &str = "https://k8s.example:6443";
@@ -22,7 +22,7 @@ async fn cluster(signer: &Signer) -> (Harness, Accounts, String) {
     let mut harness = Harness::new(&KIND, &[]);
     let (accounts, reviewer) = (Accounts::default(), signer.sign(&json!({ "sub": "reviewer" })));
     let (known, bearer) = (accounts.clone(), format!("Bearer {reviewer}"));
-    web::serve(&harness.outside, "k8s.example", 6443, move |requested| {
+    web::serve(&harness.connector, "k8s.example", 6443, move |requested| {
         if requested.authorization != bearer {
             return (401, json!({ "kind": "Status", "status": "Failure" }));
         }
@@ -158,13 +158,13 @@ async fn the_api_reviews_only_tokens_that_could_log_in() {
     for (token, expected) in invalid {
         assert_eq!(log_in(&mut harness, &token).await.unwrap_err(), expected);
     }
-    assert_eq!(harness.outside.called().len(), 0);
+    assert_eq!(harness.connector.called().len(), 0);
     let token = known(&harness, &signer, &accounts, "default", "web");
     log_in(&mut harness, &token).await.unwrap();
     // A recreated account has the same name and another uid.
     accounts.lock().unwrap()[0].1["uid"] = json!("another");
     assert_eq!(log_in(&mut harness, &token).await.unwrap_err(), "permission denied");
-    harness.outside.close("k8s.example", 6443);
+    harness.connector.close("k8s.example", 6443);
     let error = log_in(&mut harness, &token).await.unwrap_err();
     assert!(error.contains("cannot be reached") && !error.contains("k8s.example"), "{error}");
 }

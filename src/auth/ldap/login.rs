@@ -11,7 +11,7 @@ use crate::login_name::check_login_name;
 use crate::mapping::{self, PolicyMapping, USERS};
 use crate::named;
 use crate::token_fields::check_policies_unchanged;
-use coffer_engine::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage};
+use coffer_sdk::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage};
 
 /// Key of the username in a token's metadata.
 const USERNAME: &str = "username";

@@ -18,10 +18,10 @@ mod tests;
 use super::directory::{self, DirectoryCache, config};
 use super::mapping::{self, GROUPS, OF_GROUPS, OF_USERS, USERS};
 use super::token_fields;
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::ldap;
-use coffer_engine::{
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::ldap;
+use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest, Reply,
     Storage, WriteScope, open,
 };
@@ -37,7 +37,7 @@ pub static KIND: EngineKind = EngineKind {
     page: Some(&page::PAGE),
     api_path: |_, row| mapping::api_path(row),
     login: Some(LOGIN),
-    take_in: Some(|import| directory::take_in(import, CONFIG)),
+    migrate: Some(|import| directory::migrate(import, CONFIG)),
     ..EngineKind::new("ldap", MountClass::Auth, |mount| open(Ldap { directory: DirectoryCache::new(&mount, CONFIG) }, ENDPOINTS))
 };
 

@@ -1,9 +1,9 @@
 //! Task page: login with a directory.
 
 use crate::task_parts::{END_TEST, LOGIN_RESULTS};
-use coffer_engine::Operation::{Delete, Update};
-use coffer_engine::task_page::TaskInputKind::{Line, List as Lines, Secret};
-use coffer_engine::task_page::{Block, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
+use coffer_sdk::Operation::{Delete, Update};
+use coffer_sdk::task_page::TaskInputKind::{Line, List as Lines, Secret};
+use coffer_sdk::task_page::{Block, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
 
 const POLICIES: TaskInput = TaskInput::new("policies", "Policies", Lines).help("Names of policies, one per line.");
 const DIRECTORY: &[TaskInput] = &[

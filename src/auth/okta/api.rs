@@ -6,8 +6,8 @@ use http::{HeaderMap, header};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use coffer_engine::external::ExternalError;
-use coffer_engine::external::okta::OktaClient;
+use coffer_sdk::external::ExternalError;
+use coffer_sdk::external::okta::OktaClient;
 
 /// Maximum number of pages of a user's groups.
 const PAGES_MAX: usize = 20;

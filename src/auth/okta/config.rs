@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::token_fields::TokenFields;
-use coffer_engine::external::Connector;
-use coffer_engine::external::okta::{OktaClient, check_organization};
-use coffer_engine::{Call, EngineError, Field, FieldType, Reply, Storage};
+use coffer_sdk::external::Connector;
+use coffer_sdk::external::okta::{OktaClient, check_organization};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Reply, Storage};
 
 const ROW: &str = "config";
 
@@ -48,8 +48,8 @@ impl Config {
     }
 
     /// Returns a client of the organization.
-    pub(super) fn client<'a>(&'a self, outside: &'a dyn Connector) -> OktaClient<'a> {
-        OktaClient { outside, org_name: &self.org_name, base_url: &self.base_url, api_token: &self.api_token }
+    pub(super) fn client<'a>(&'a self, connector: &'a dyn Connector) -> OktaClient<'a> {
+        OktaClient { connector, org_name: &self.org_name, base_url: &self.base_url, api_token: &self.api_token }
     }
 }
 

@@ -7,8 +7,8 @@ use tokio::time::{Instant, sleep};
 
 use super::api::{Api, Step};
 use super::{LOGIN, Okta};
-use coffer_engine::external::ExternalError;
-use coffer_engine::{EngineError, FieldData};
+use coffer_sdk::external::ExternalError;
+use coffer_sdk::{EngineError, FieldData};
 
 /// Maximum time for the user's approval. Clients time out after a minute.
 const ANSWER_MAX: Duration = Duration::from_secs(50);

@@ -11,7 +11,7 @@ use super::{Okta, folded};
 use crate::mapping::{self, PolicyMapping, USERS};
 use crate::named;
 use crate::token_fields::check_policies_unchanged;
-use coffer_engine::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage};
+use coffer_sdk::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage};
 use coffer_types::limits::LOGIN_NAME_BYTES_MAX;
 
 /// Key of the username in a token's metadata.
@@ -28,7 +28,7 @@ pub(super) async fn login(okta: &Okta, call: &Call<'_>, storage: &mut Storage<'_
     if !config.token.is_address_allowed(call.request.connection.remote.map(|remote| remote.ip())) {
         return Err(EngineError::Denied);
     }
-    let api = Api(config.client(okta.outside.as_ref()));
+    let api = Api(config.client(okta.connector.as_ref()));
     let Step::Next(step) = api.authenticate(&username, &password).await? else {
         return Err(wrong_password(PolicyMapping::load(storage, USERS, &username)?.is_some()));
     };
@@ -73,7 +73,7 @@ async fn earned(config: &Config, api: &Api<'_>, storage: &mut Storage<'_>, usern
 /// Checks that the user is active and would get the same policies. Without `api_token`, only the policies are checked.
 pub(super) async fn ask_renewal(okta: &Okta, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
     let config = Config::required(storage)?;
-    let api = Api(config.client(okta.outside.as_ref()));
+    let api = Api(config.client(okta.connector.as_ref()));
     let id = holder.internal.get(ID).and_then(Value::as_str).unwrap_or_default();
     if !config.api_token.is_empty() && !api.is_active(id).await? {
         return Err(EngineError::invalid("the user is no longer active in Okta"));

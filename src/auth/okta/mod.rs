@@ -11,7 +11,7 @@ mod api;
 mod config;
 mod factor;
 mod login;
-mod take_in;
+mod migrate;
 #[cfg(test)]
 mod tests;
 
@@ -23,10 +23,10 @@ use serde_json::json;
 
 use super::mapping::{self, GROUPS, OF_GROUPS, OF_USERS, USERS};
 use super::token_fields;
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::Connector;
-use coffer_engine::{
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::Connector;
+use coffer_sdk::{
     Access, Call, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest,
     Reply, Storage, WriteScope, open,
 };
@@ -42,10 +42,10 @@ const APPROVALS_MAX: usize = 1000;
 pub static KIND: EngineKind = EngineKind {
     api_path: |_, row| mapping::api_path(row),
     login: Some(LOGIN),
-    take_in: Some(take_in::take_in),
+    migrate: Some(migrate::migrate),
     ..EngineKind::new("okta", MountClass::Auth, |mount| {
         open(
-            Okta { outside: mount.outside.clone(), challenges: Cache::new(CHALLENGES_MAX), approvals: Cache::new(APPROVALS_MAX) },
+            Okta { connector: mount.connector.clone(), challenges: Cache::new(CHALLENGES_MAX), approvals: Cache::new(APPROVALS_MAX) },
             ENDPOINTS,
         )
     })
@@ -148,7 +148,7 @@ fn folded(name: &str) -> String {
 type ApprovalKey = (RequestId, Timestamp, String);
 
 struct Okta {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
     /// Numbers that Okta Verify asks for, by nonce of the login.
     challenges: Cache<String, u64>,
     /// Requests whose second factor Okta has accepted. A request that runs again after a conflict must not send another push, and Okta

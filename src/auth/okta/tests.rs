@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use serde_json::{Value, json};
 
 use super::KIND;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::external::web;
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, Grant, RenewalRequest, Reply};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::external::web;
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, Grant, RenewalRequest, Reply};
 use coffer_types::Ttl;
 
 /// Groups of `ann`, and the number of push requests.
@@ -23,7 +23,7 @@ async fn organization() -> (Harness, Arc<Organization>) {
     let (mut harness, organization) = (Harness::new(&KIND, &[]), Arc::new(Organization::default()));
     *organization.groups.lock().unwrap() = vec!["Everyone", "Ops"];
     let known = organization.clone();
-    web::serve(&harness.outside, "acme.okta.example", 443, move |asked| {
+    web::serve(&harness.connector, "acme.okta.example", 443, move |asked| {
         let body: Value = serde_json::from_str(&asked.body).unwrap_or_default();
         let user = json!({ "user": { "id": "00u1" } });
         let factors = json!([{ "id": "sms1", "factorType": "sms", "provider": "OKTA" }, { "id": "push1", "factorType": "push", "provider": "OKTA" },

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::jws::VerificationKey;
-use coffer_engine::external::{self, Connector, ExternalError, ExternalRequest, ExternalResponse, TlsTrust};
+use coffer_sdk::external::{self, Connector, ExternalError, ExternalRequest, ExternalResponse, TlsTrust};
 
 /// Timeout of a request for metadata or keys.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -59,10 +59,10 @@ struct KeySet {
 ///
 /// # Errors
 /// If the provider cannot be reached, or uses TLS but names an endpoint without TLS.
-pub(crate) async fn document(outside: &dyn Connector, url: &str, trust: &TlsTrust) -> Result<Document, ExternalError> {
+pub(crate) async fn document(connector: &dyn Connector, url: &str, trust: &TlsTrust) -> Result<Document, ExternalError> {
     let call =
         ExternalRequest { url: format!("{}/{WELL_KNOWN}", url.trim_end_matches('/')), patience: PATIENCE, ..ExternalRequest::default() };
-    let document: Document = json(external::call(outside, call, trust).await?, url)?;
+    let document: Document = json(external::call(connector, call, trust).await?, url)?;
     let is_secret = url.starts_with("https://");
     let named = [&document.jwks_uri, &document.authorization_endpoint, &document.token_endpoint];
     let mut named = named
@@ -81,9 +81,9 @@ pub(crate) async fn document(outside: &dyn Connector, url: &str, trust: &TlsTrus
 ///
 /// # Errors
 /// If the request fails, or there are too many keys.
-pub(crate) async fn keys(outside: &dyn Connector, url: &str, trust: &TlsTrust) -> Result<Vec<VerificationKey>, ExternalError> {
+pub(crate) async fn keys(connector: &dyn Connector, url: &str, trust: &TlsTrust) -> Result<Vec<VerificationKey>, ExternalError> {
     let call = ExternalRequest { url: url.to_owned(), patience: PATIENCE, ..ExternalRequest::default() };
-    let set: KeySet = json(external::call(outside, call, trust).await?, url)?;
+    let set: KeySet = json(external::call(connector, call, trust).await?, url)?;
     match set.keys.len() {
         0..=KEYS_MAX => Ok(set.keys.iter().filter_map(VerificationKey::from_jwk).collect()),
         more => Err(ExternalError(format!("{url} has {more} keys, the limit is {KEYS_MAX}"))),

@@ -13,12 +13,12 @@ use self::discovery::Document;
 pub(super) use self::refresh_cache::RefreshCache;
 use super::jws::{Claims, JwtError, UnverifiedToken, VerificationKey};
 use super::verification_error::VerificationError;
-use coffer_engine::external::{Connector, ExternalError, TlsTrust};
+use coffer_sdk::external::{Connector, ExternalError, TlsTrust};
 use coffer_types::Timestamp;
 
 /// Verifies signatures of tokens.
 pub(super) struct TokenVerifier {
-    pub(super) outside: Arc<dyn Connector>,
+    pub(super) connector: Arc<dyn Connector>,
     source: Source,
 }
 
@@ -50,31 +50,31 @@ fn trust(authorities: &str) -> TlsTrust {
 
 impl TokenVerifier {
     /// Creates a verifier with configured keys.
-    pub(super) fn of_keys(keys: Vec<VerificationKey>, outside: Arc<dyn Connector>) -> Self {
-        Self { outside, source: Source::Own(Arc::new(keys)) }
+    pub(super) fn of_keys(keys: Vec<VerificationKey>, connector: Arc<dyn Connector>) -> Self {
+        Self { connector, source: Source::Own(Arc::new(keys)) }
     }
 
     /// Creates a verifier with key sets: the URL of each, and PEM certificates of the server's authority.
-    pub(super) fn of_sets<'s>(sets: impl IntoIterator<Item = (&'s str, &'s str)>, outside: Arc<dyn Connector>) -> Self {
+    pub(super) fn of_sets<'s>(sets: impl IntoIterator<Item = (&'s str, &'s str)>, connector: Arc<dyn Connector>) -> Self {
         let set =
             |(url, authorities): (&str, &str)| KeySet { url: url.to_owned(), trust: trust(authorities), keys: RefreshCache::default() };
-        Self { outside, source: Source::Sets(sets.into_iter().map(set).collect()) }
+        Self { connector, source: Source::Sets(sets.into_iter().map(set).collect()) }
     }
 
     /// Creates a verifier for the provider whose issuer is `url`.
-    pub(super) fn called(url: &str, authorities: &str, outside: Arc<dyn Connector>) -> Self {
-        Self::published(url, authorities, true, outside)
+    pub(super) fn called(url: &str, authorities: &str, connector: Arc<dyn Connector>) -> Self {
+        Self::published(url, authorities, true, connector)
     }
 
     /// Creates a verifier for a provider with metadata at `url` and another issuer.
-    pub(super) fn at(url: &str, authorities: &str, outside: Arc<dyn Connector>) -> Self {
-        Self::published(url, authorities, false, outside)
+    pub(super) fn at(url: &str, authorities: &str, connector: Arc<dyn Connector>) -> Self {
+        Self::published(url, authorities, false, connector)
     }
 
-    fn published(url: &str, authorities: &str, is_its_name: bool, outside: Arc<dyn Connector>) -> Self {
+    fn published(url: &str, authorities: &str, is_its_name: bool, connector: Arc<dyn Connector>) -> Self {
         let (document, keys) = (RefreshCache::default(), RefreshCache::default());
         let published = DiscoveredProvider { url: url.to_owned(), is_its_name, trust: trust(authorities), document, keys };
-        Self { outside, source: Source::Published(Box::new(published)) }
+        Self { connector, source: Source::Published(Box::new(published)) }
     }
 
     /// Returns the trust settings for the provider's servers.
@@ -91,7 +91,7 @@ impl TokenVerifier {
     /// If the provider cannot be reached.
     pub(super) async fn document(&self, now: Timestamp) -> Result<Option<Arc<Document>>, ExternalError> {
         match &self.source {
-            Source::Published(published) => published.document(self.outside.as_ref(), now).await.map(Some),
+            Source::Published(published) => published.document(self.connector.as_ref(), now).await.map(Some),
             _ => Ok(None),
         }
     }
@@ -115,16 +115,16 @@ impl TokenVerifier {
 
     /// Returns the keys of one set.
     async fn keys(&self, at: usize, now: Timestamp, wants_newer: bool) -> Result<Arc<Vec<VerificationKey>>, ExternalError> {
-        let outside = self.outside.as_ref();
+        let connector = self.connector.as_ref();
         match &self.source {
             Source::Own(keys) => Ok(keys.clone()),
             Source::Sets(sets) => match sets.get(at) {
-                Some(set) => set.keys.get(now, wants_newer, || discovery::keys(outside, &set.url, &set.trust)).await,
+                Some(set) => set.keys.get(now, wants_newer, || discovery::keys(connector, &set.url, &set.trust)).await,
                 None => Ok(Arc::default()),
             },
             Source::Published(published) => {
-                let document = published.document(outside, now).await?;
-                published.keys.get(now, wants_newer, || discovery::keys(outside, &document.jwks_uri, &published.trust)).await
+                let document = published.document(connector, now).await?;
+                published.keys.get(now, wants_newer, || discovery::keys(connector, &document.jwks_uri, &published.trust)).await
             }
         }
     }
@@ -143,7 +143,7 @@ impl TokenVerifier {
                     Ok(keys) => match token.verified(&keys) {
                         Ok(claims) => return Ok(claims),
                         Err(back) => {
-                            if !matches!(refusal, VerificationError::Outside(_)) {
+                            if !matches!(refusal, VerificationError::External(_)) {
                                 refusal = back.no_matching_key(&keys).into();
                             }
                             token = *back;
@@ -158,9 +158,9 @@ impl TokenVerifier {
 }
 
 impl DiscoveredProvider {
-    async fn document(&self, outside: &dyn Connector, now: Timestamp) -> Result<Arc<Document>, ExternalError> {
+    async fn document(&self, connector: &dyn Connector, now: Timestamp) -> Result<Arc<Document>, ExternalError> {
         let read = async || {
-            let document = discovery::document(outside, &self.url, &self.trust).await?;
+            let document = discovery::document(connector, &self.url, &self.trust).await?;
             if self.is_its_name {
                 document.check_name(&self.url)?;
             }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::OnceCell;
 
-use coffer_engine::external::ExternalError;
+use coffer_sdk::external::ExternalError;
 use coffer_types::Timestamp;
 
 /// Age in milliseconds after which a value is fetched again. A withdrawn key is accepted for as long.

@@ -8,9 +8,9 @@ use tokio::time::{Instant, timeout_at};
 use super::packet::{AccessRequest, NAS_IDENTIFIER, NAS_PORT, PACKET_BYTES_MAX, USER_NAME, VALUE_BYTES_MAX, Verdict};
 use crate::token_fields::{self, TokenFields};
 use coffer_crypto::Entropy;
-use coffer_engine::external::{Connector, ExternalError};
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{Call, EngineError, Field, FieldType, Reply, Storage};
+use coffer_sdk::external::{Connector, ExternalError};
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{Call, EngineError, Field, FieldType, Reply, Storage};
 use coffer_types::fields_of;
 
 const ROW: &str = "config";
@@ -90,7 +90,7 @@ impl Config {
         &self,
         username: &str,
         password: &str,
-        outside: &dyn Connector,
+        connector: &dyn Connector,
         entropy: &dyn Entropy,
     ) -> Result<Verdict, ExternalError> {
         let port = self.nas_port.to_be_bytes();
@@ -100,7 +100,7 @@ impl Config {
         }
         let request = AccessRequest::new(&self.secret, password, &attributes, entropy);
         let failed = |why: &dyn std::fmt::Display| ExternalError(format!("{}:{}: {why}", self.host, self.port));
-        let socket = outside.connect_udp(&self.host, self.port).await?;
+        let socket = connector.connect_udp(&self.host, self.port).await?;
         let deadline = Instant::now() + Duration::from_secs(self.read_timeout);
         let (mut response, mut reason) = (vec![0; PACKET_BYTES_MAX], failed(&"no response"));
         while Instant::now() < deadline {

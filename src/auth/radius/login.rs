@@ -9,7 +9,7 @@ use crate::login_name::check_login_name;
 use crate::mapping::{PolicyMapping, USERS};
 use crate::named;
 use crate::token_fields::check_policies_unchanged;
-use coffer_engine::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage};
+use coffer_sdk::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage};
 
 /// Name of the username in requests, and in a token's metadata.
 const USERNAME: &str = "username";
@@ -29,7 +29,7 @@ pub(super) async fn login(radius: &Radius, call: &Call<'_>, storage: &mut Storag
     if !config.token.is_address_allowed(call.request.connection.remote.map(|remote| remote.ip())) {
         return Err(EngineError::Denied);
     }
-    let verdict = config.authenticate(&username, &password, radius.outside.as_ref(), call.mount.entropy.as_ref()).await;
+    let verdict = config.authenticate(&username, &password, radius.connector.as_ref(), call.mount.entropy.as_ref()).await;
     let verdict = verdict.map_err(|error| {
         warn!(mount = call.mount.path, %error, "failed to query the RADIUS server");
         EngineError::Unavailable("the RADIUS server cannot be reached; see the server's log".to_owned())

@@ -7,8 +7,8 @@
 
 mod config;
 mod login;
+mod migrate;
 mod packet;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -19,10 +19,10 @@ use serde_json::json;
 
 use super::mapping::{self, OF_GROUPS, PolicyMapping, USERS};
 use super::token_fields;
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::Connector;
-use coffer_engine::{
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::Connector;
+use coffer_sdk::{
     Access, Call, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest,
     Reply, Storage, WriteScope, open,
 };
@@ -33,8 +33,8 @@ const LOGIN: LoginRules = LoginRules { alias: "username", refusal: "access denie
 pub static KIND: EngineKind = EngineKind {
     api_path: |_, row| mapping::api_path(row),
     login: Some(LOGIN),
-    take_in: Some(take_in::take_in),
-    ..EngineKind::new("radius", MountClass::Auth, |mount| open(Radius { outside: mount.outside }, ENDPOINTS))
+    migrate: Some(migrate::migrate),
+    ..EngineKind::new("radius", MountClass::Auth, |mount| open(Radius { connector: mount.connector }, ENDPOINTS))
 };
 
 const USERNAME: Field = Field::new("username", FieldType::Text, "Name of the user. Required.");
@@ -101,7 +101,7 @@ fn read_user(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, Engine
 }
 
 struct Radius {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
 }
 
 #[async_trait]

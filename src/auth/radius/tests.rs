@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::KIND;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, ClientConnection, EngineError, Grant, RenewalRequest};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, ClientConnection, EngineError, Grant, RenewalRequest};
 
 /// The server answers the user `old` without Message-Authenticator, as servers before 2024 do.
 const CONFIG: &str = r#"
@@ -115,7 +115,7 @@ impl Drop for FreeRadius {
 async fn configured() -> Option<(Harness, FreeRadius)> {
     let server = FreeRadius::start()?;
     let mut harness = Harness::new(&KIND, &[]);
-    harness.outside.name("radius.example", "127.0.0.1");
+    harness.connector.name("radius.example", "127.0.0.1");
     let config = json!({
         "host": "radius.example", "port": server.port, "secret": "s3cret", "nas_identifier": "coffer", "nas_port": 7, "read_timeout": 1,
         "unregistered_user_policies": "guest", "token_policies": "all",

@@ -5,16 +5,16 @@
 //!
 //! Not here: user lockout (`core`).
 
+mod migrate;
 mod page;
 mod password;
-mod take_in;
 
 use serde::{Deserialize, Serialize};
 
 use super::token_fields::{self, TokenFields};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{
     Access, Body, Call, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest,
     Reply, Storage, WriteScope, open,
 };
@@ -27,7 +27,7 @@ pub static KIND: EngineKind = EngineKind {
     page: Some(&page::PAGE),
     api_path: |_, row| row.strip_prefix("user/").map_or_else(|| row.to_owned(), |name| format!("users/{name}")),
     login: Some(LOGIN),
-    take_in: Some(take_in::take_in),
+    migrate: Some(migrate::migrate),
     ..EngineKind::new("userpass", MountClass::Auth, |_| open(Userpass, ENDPOINTS))
 };
 
@@ -193,7 +193,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use coffer_engine::harness::Harness;
+    use coffer_sdk::harness::Harness;
 
     async fn login(harness: &mut Harness, name: &str, password: &str) -> Result<Grant, String> {
         match harness.call(Update, &format!("login/{name}"), json!({ "password": password })).await {

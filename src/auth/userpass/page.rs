@@ -1,9 +1,9 @@
 //! Task page: users with their policies.
 
 use crate::task_parts::{POLICIES, POLICY_COLUMNS};
-use coffer_engine::Operation::{Delete, Update};
-use coffer_engine::task_page::TaskInputKind::{Line, Secret};
-use coffer_engine::task_page::{Block, List, Tab, Task, TaskCall, TaskInput, TaskPage};
+use coffer_sdk::Operation::{Delete, Update};
+use coffer_sdk::task_page::TaskInputKind::{Line, Secret};
+use coffer_sdk::task_page::{Block, List, Tab, Task, TaskCall, TaskInput, TaskPage};
 
 const PASSWORD: TaskInput = TaskInput::new("password", "Password", Secret).required();
 

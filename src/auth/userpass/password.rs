@@ -6,8 +6,8 @@
 use std::sync::LazyLock;
 
 use coffer_crypto::{Entropy, entropy};
-use coffer_engine::{EngineError, FieldData};
 use coffer_pool::{CpuPool, CpuPoolError};
+use coffer_sdk::{EngineError, FieldData};
 use coffer_types::Secret;
 use coffer_types::limits::PASSWORD_HASHES_WAITING_MAX;
 

@@ -21,15 +21,15 @@ use super::{
     Forwarder, RaftTransport, ReplicationLink, announce_generation, bootstrap, primary, probe, request_history, send_promotion_notice,
 };
 use coffer_core::replication::PortCheckError;
-use coffer_core::replication::fence::{FenceError, PromotionNotice, SuccessorCluster};
+use coffer_core::replication::failover::fence::{FenceError, PromotionNotice, SuccessorCluster};
 use coffer_core::{AuditTrialResponse, FORWARDED_HEADER, ForwardError, PrimaryContact, PrimaryWriteRequest, RawRequest, Upstream};
 use coffer_crypto::cert::{PeerCredentials, PeerId};
-use coffer_engine::Operation;
 use coffer_raft::Member;
 use coffer_raft::transport::{RaftRpc, Transport, TransportError};
 use coffer_replication::link::{FilteredRecords, FromPrimary, FromSecondary, Link, LinkError};
 use coffer_replication::page_hashes::{Differences, PageHashes};
 use coffer_replication::{AuditReport, AuditTrial};
+use coffer_sdk::Operation;
 use coffer_state_machine::{HISTORY_PROBES_MAX, Op, PAGES, PageId, PageSum, WalLog};
 use coffer_types::{Clock, Generation, HistoryHash, NodeId, Position, RowKey, Scope, SetId, SystemClock, Timestamp, WalIndex};
 
@@ -523,7 +523,7 @@ async fn a_replaced_primary_is_notified_and_an_older_version_gets_a_greeting() {
     let mut rig = ListenerFixture::active(&ours, "a").await;
     let (identity, addrs) = (secondary(&ours, "emea"), [rig.addr.clone()]);
     let successor = SuccessorCluster { cluster_id: "c".to_owned(), cluster_addrs: vec!["s:1".to_owned()], api_addr: "http://s".to_owned() };
-    let said = PromotionNotice { set: SetId::new("set"), generation: Generation(4), successor, parted_wal: Some(7) };
+    let said = PromotionNotice { set: SetId::new("set"), generation: Generation(4), successor, last_common_wal: Some(7) };
     let heard = send_promotion_notice(&addrs, &identity, &said).await.unwrap();
     assert_eq!((heard.latest, heard.is_yours, heard.position.wal), (Generation(4), true, WalIndex(7)));
     assert_eq!(*rig.fakes.heard.lock().unwrap(), [format!("emea tells of {:?}", said.successor)]);

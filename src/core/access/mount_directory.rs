@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::stored_lease::Lease;
 use super::ttl::TtlLimits;
 use coffer_barrier::Txn;
-use coffer_engine::{EngineError, ExternalTask, Grant, RenewalRequest};
+use coffer_sdk::{EngineError, ExternalTask, Grant, RenewalRequest};
 use coffer_types::{Namespace, Timestamp};
 
 /// Properties of a mount.
@@ -42,7 +42,7 @@ pub trait MountDirectory: Send + Sync + 'static {
         let (_, _, _) = (lease, until, txn);
         Ok(())
     }
-    /// Runs an external task through the engine of the mount `mount_id`: see [`coffer_engine::Engine::run_external_task`]. Succeeds if the
+    /// Runs an external task through the engine of the mount `mount_id`: see [`coffer_sdk::Engine::run_external_task`]. Succeeds if the
     /// mount no longer exists.
     ///
     /// # Errors
@@ -64,7 +64,7 @@ pub trait MountDirectory: Send + Sync + 'static {
     }
     /// Reports whether the mount with this id no longer exists. `false` on nodes that aren't active, which don't know their mounts.
     fn is_gone(&self, mount_id: &str) -> bool;
-    /// Checks whether a token from this mount may be renewed: see [`coffer_engine::Engine::check_renewal`].
+    /// Checks whether a token from this mount may be renewed: see [`coffer_sdk::Engine::check_renewal`].
     ///
     /// # Errors
     /// If not, with a text for the client.
@@ -72,7 +72,7 @@ pub trait MountDirectory: Send + Sync + 'static {
         let (_, _, _) = (mount_id, holder, txn);
         Ok(None)
     }
-    /// Checks the same with an external system: see [`coffer_engine::Engine::check_renewal_external`].
+    /// Checks the same with an external system: see [`coffer_sdk::Engine::check_renewal_external`].
     ///
     /// # Errors
     /// As [`Self::check_renewal`].

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::ttl::TtlTerms;
-use coffer_engine::LeaseSpec;
+use coffer_sdk::LeaseSpec;
 use coffer_types::{Timestamp, Ttl};
 
 /// Row of a lease.

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use coffer_engine::{Grant, Mount};
+use coffer_sdk::{Grant, Mount};
 use coffer_types::{Timestamp, Ttl};
 
 /// TTL limits of a mount, resolved against the system's limits.

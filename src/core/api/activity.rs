@@ -9,9 +9,9 @@ use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, keys};
 use crate::mounts::MountTable;
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::{Call, EngineError, Field, FieldType, Fields, HandlerFuture, Reply};
 use coffer_pool::run_blocking;
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, HandlerFuture, Reply};
 use coffer_types::{Month, Timestamp};
 
 /// `sys/internal/counters/activity` and `…/config`.

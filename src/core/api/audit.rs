@@ -12,8 +12,8 @@ use crate::base::{SystemApi, SystemEndpoint, keys};
 use coffer_audit::AuditError;
 use coffer_barrier::Txn;
 use coffer_crypto::Entropy;
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::{Access, Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::{Access, Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 use coffer_types::Scope;
 
 /// `sys/audit` and `sys/audit-hash`.

@@ -10,8 +10,8 @@ use crate::access::token::{TokenError, TokenStore, ValidToken};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::{Call, Caller, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::{Call, Caller, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 use coffer_types::Secret;
 
 type Endpoint = SystemEndpoint<CapabilitiesApi>;

@@ -8,8 +8,8 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler, keys};
 use crate::mounts::Cors;
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{Access, Call, EngineError, Field, FieldType, Fields, Operation, Reply, WriteScope};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{Access, Call, EngineError, Field, FieldType, Fields, Operation, Reply, WriteScope};
 
 /// `sys/config`.
 pub struct ConfigApi(pub CoreOptions);

@@ -6,9 +6,9 @@ use crate::base::SystemHandler::AsyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys, keys};
 use crate::node::usage::count;
 use coffer_barrier::Txn;
-use coffer_engine::Operation::Read;
-use coffer_engine::{EngineError, Reply};
 use coffer_pool::run_blocking;
+use coffer_sdk::Operation::Read;
+use coffer_sdk::{EngineError, Reply};
 use coffer_types::{KeyPrefix, NamespaceId};
 
 type Endpoint = SystemEndpoint<CountersApi>;

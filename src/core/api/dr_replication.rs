@@ -10,8 +10,8 @@ use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
 use crate::node::seal::Seal;
 use crate::replication::Replication;
 use crate::replication::dr::operation_token::{self, OperationTokens};
-use coffer_engine::Operation::Update;
-use coffer_engine::{Access, Call, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::Update;
+use coffer_sdk::{Access, Call, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 use coffer_state_machine::ReplicationRole;
 
 /// `sys/replication/dr/`.

@@ -7,7 +7,7 @@ use super::SpecsApi;
 use crate::access::policy::PolicyStore;
 use crate::base::SystemBackend;
 use crate::mounts::{MountBackend, MountTable};
-use coffer_engine::{Captures, Operation, Route, RouteError};
+use coffer_sdk::{Captures, Operation, Route, RouteError};
 
 /// Areas of the API that belong to the core.
 pub struct CoreEndpoints {

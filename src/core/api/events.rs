@@ -19,8 +19,8 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::Operation::Read;
-use coffer_engine::{Body, ByteStream, Call, Caller, EngineError, Field, FieldType, Fields, Reply, StreamedBody};
+use coffer_sdk::Operation::Read;
+use coffer_sdk::{Body, ByteStream, Call, Caller, EngineError, Field, FieldType, Fields, Reply, StreamedBody};
 use coffer_state_machine::AppliedEntry;
 use coffer_types::text::glob;
 use coffer_types::{Scope, Secret};
@@ -207,13 +207,13 @@ impl Subscription {
 
 #[cfg(test)]
 mod tests {
-    use coffer_engine::Operation::Update;
+    use coffer_sdk::Operation::Update;
 
     use super::*;
     use crate::testing::TestCore;
 
     /// Subscribes with the token and returns the stream of events.
-    async fn subscribe(test: &TestCore, token: &Secret<String>, pattern: &str) -> coffer_engine::ChunkStream {
+    async fn subscribe(test: &TestCore, token: &Secret<String>, pattern: &str) -> coffer_sdk::ChunkStream {
         let response = test.call_as(token, Read, &format!("sys/events/subscribe/{pattern}"), json!({})).await.unwrap();
         response.streamed.unwrap().body.take().unwrap()
     }

@@ -6,8 +6,8 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{NodeContext, SystemApi, SystemEndpoint};
 use crate::node::health;
 use crate::node::lifecycle::Lifecycle;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::{Access, Reply, WriteScope};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::{Access, Reply, WriteScope};
 
 /// `sys/step-down` and `sys/ha-status`.
 pub struct HaApi {

@@ -9,11 +9,11 @@ use serde_json::json;
 use crate::access::lease::lookup::count_due;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{Hold, NodeContext, SystemApi, SystemEndpoint, keys};
+use crate::migrate::update_held_cluster;
 use crate::mounts::MountTable;
-use crate::move_in::update_held_cluster;
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::{Access, Call, EngineError, Reply, WriteScope};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::{Access, Call, EngineError, Reply, WriteScope};
 use coffer_types::Timestamp;
 
 /// `sys/hold`.

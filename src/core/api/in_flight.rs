@@ -7,7 +7,7 @@ use serde_json::{Map, json};
 
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
-use coffer_engine::{Operation, Reply, Request};
+use coffer_sdk::{Operation, Reply, Request};
 use coffer_types::{ApiPath, RequestId, Timestamp};
 
 /// Request in progress.

@@ -13,7 +13,7 @@ use crate::access::policy::PolicyStore;
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
 use crate::mounts::{MountTable, MountedEngine};
-use coffer_engine::{Access, Call, EngineError, Fields, MountClass, Operation, Reply};
+use coffer_sdk::{Access, Call, EngineError, Fields, MountClass, Operation, Reply};
 
 /// `sys/internal/ui/`.
 pub struct InternalUiApi {

@@ -9,8 +9,8 @@ use crate::base::{NodeContext, SystemApi, SystemEndpoint};
 use crate::node::seal::rotate::rotate;
 use crate::node::seal::{KeyStatus, RotateConfig};
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::{Access, Call, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::{Access, Call, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 use coffer_types::Ttl;
 
 /// `sys/rotate` and `sys/key-status`.

@@ -13,8 +13,8 @@ use crate::access::lease::{LeaseManager, TIDY_STARTED};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, keys};
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{List, Read, Update};
-use coffer_engine::{Access, Body, Call, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::{List, Read, Update};
+use coffer_sdk::{Access, Body, Call, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 
 type Endpoint = SystemEndpoint<LeasesApi>;
 

@@ -10,8 +10,8 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, keys};
 use crate::mounts::MountTable;
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::{Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{Namespace, RowKey, Scope};
 

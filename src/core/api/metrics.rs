@@ -3,7 +3,7 @@
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
-use coffer_engine::{Body, Call, EngineError, Field, FieldType, Fields, Operation, RawBody, Reply};
+use coffer_sdk::{Body, Call, EngineError, Field, FieldType, Fields, Operation, RawBody, Reply};
 use coffer_telemetry as telemetry;
 
 /// `sys/metrics`.

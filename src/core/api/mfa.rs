@@ -13,8 +13,8 @@ use crate::base::SystemHandler::AsyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
 use crate::mounts::MountTable;
 use coffer_barrier::Txn;
-use coffer_engine::Operation::Update;
-use coffer_engine::{Access, Body, Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::Update;
+use coffer_sdk::{Access, Body, Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 
 type Endpoint = SystemEndpoint<MfaApi>;
 

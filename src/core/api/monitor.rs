@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::StreamExt;
 
-use coffer_engine::{Body, ByteStream, Call, EngineError, Field, FieldType, Fields, Reply, StreamedBody};
+use coffer_sdk::{Body, ByteStream, Call, EngineError, Field, FieldType, Fields, Reply, StreamedBody};
 use coffer_telemetry::{Level, LogMonitor};
 
 /// Fields of the endpoint.

@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use crate::mounts::{MountConfig, MountEntry, SystemTtls};
-use coffer_engine::{EngineError, Field, FieldData, FieldType, Fields, MountClass};
+use coffer_sdk::{EngineError, Field, FieldData, FieldType, Fields, MountClass};
 
 const DESCRIPTION: Field = Field::new("description", FieldType::Text, "Description of the mount.");
 const OPTIONS: Field = Field::new("options", FieldType::Map, "Options of the engine type, such as version.");

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use crate::mounts::{MountEntry, MountedEngine};
-use coffer_engine::MountClass;
+use coffer_sdk::MountClass;
 
 /// Returns the version of all engines, which are built in.
 pub fn builtin_version() -> String {

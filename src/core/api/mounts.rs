@@ -16,8 +16,8 @@ use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::mounts;
 use crate::mounts::{MountEntry, MountTable, MountTombstone, MountedEngine};
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::{Access, Call, EngineError, Fields, MountClass, Reply, WriteScope};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::{Access, Call, EngineError, Fields, MountClass, Reply, WriteScope};
 use coffer_types::{NamespaceId, Scope};
 
 /// `sys/mounts`, or `sys/auth`.

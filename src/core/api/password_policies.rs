@@ -11,8 +11,8 @@ use crate::base::{SystemApi, SystemEndpoint, keys};
 use crate::mounts;
 use coffer_barrier::Txn;
 use coffer_crypto::Entropy;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{Call, EngineError, Field, FieldType, Fields, Reply};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
 
 /// `sys/policies/password`.
 pub struct PasswordPoliciesApi(pub Arc<PasswordPolicyStore>);

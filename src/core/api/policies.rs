@@ -13,8 +13,8 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, keys};
 use crate::mounts;
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{Call, EngineError, Field, FieldType, Fields, Reply};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
 use coffer_types::NamespaceId;
 
 type Endpoint = SystemEndpoint<PoliciesApi>;

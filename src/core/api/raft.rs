@@ -12,9 +12,9 @@ use crate::node::seal::join::JoinHandler;
 use crate::replication::dr::operation_token;
 use crate::snapshots::{LoadedSnapshots, Snapshots};
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{Access, Body, Call, EngineError, Field, FieldData, FieldType, Fields, Reply, WriteScope};
 use coffer_raft::{Member, MembershipError, RaftStatus};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{Access, Body, Call, EngineError, Field, FieldData, FieldType, Fields, Reply, WriteScope};
 use coffer_types::{NodeId, Secret, Ttl};
 
 /// `sys/storage/raft/`.

@@ -12,8 +12,8 @@ use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, keys};
 use crate::mounts;
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::{Access, Call, EngineError, Field, FieldType, Fields, MountClass, Reply, WriteScope};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::{Access, Call, EngineError, Field, FieldType, Fields, MountClass, Reply, WriteScope};
 use coffer_types::Scope;
 
 /// `sys/remount`.

@@ -8,8 +8,8 @@ use crate::audit::AuditTable;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
 use crate::replication::Replication;
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::{Access, CommitFailpoint, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::{Access, CommitFailpoint, Field, FieldType, Fields, Reply, WriteScope};
 
 /// `sys/replication/`.
 pub struct ReplicationApi {

@@ -8,8 +8,8 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
 use crate::node::seal::{RekeyTarget, Seal, ShareBackup, decode_token};
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::{Access, Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::{Access, Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 
 /// `sys/seal` and `sys/decode-token`.
 pub struct SealApi(pub Arc<Seal>);

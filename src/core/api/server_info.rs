@@ -11,9 +11,9 @@ use crate::base::{SystemApi, SystemEndpoint};
 use crate::mounts::MountTable;
 use coffer_audit as audit;
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{Access, Call, EngineError, Field, FieldType, Fields, HandlerFuture, MountClass, Reply, WriteScope};
 use coffer_pool::run_blocking;
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{Access, Call, EngineError, Field, FieldType, Fields, HandlerFuture, MountClass, Reply, WriteScope};
 use coffer_telemetry as telemetry;
 use coffer_types::{API_VERSION, BUILD_DATE};
 

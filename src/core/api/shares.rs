@@ -18,8 +18,8 @@ use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
 use crate::node::seal::{RekeyRequest, RekeyTarget, Seal, SealError};
 use crate::replication::Replication;
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::{Access, Body, Call, EngineError, Field, FieldType, Fields, HandlerFuture, Operation, Reply, WriteScope};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::{Access, Body, Call, EngineError, Field, FieldType, Fields, HandlerFuture, Operation, Reply, WriteScope};
 
 type Endpoint = SystemEndpoint<KeyShareApi>;
 

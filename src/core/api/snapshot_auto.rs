@@ -8,8 +8,8 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
 use crate::snapshots::auto::{AutoSnapshots, FIELDS};
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{Access, Call, EngineError, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{Access, Call, EngineError, Fields, Reply, WriteScope};
 
 /// `sys/storage/raft/snapshot-auto/`.
 pub struct SnapshotAutoApi(pub Arc<AutoSnapshots>);

@@ -1,6 +1,6 @@
 //! `sys/internal/specs/openapi`: describes the API as an OpenAPI document, from the endpoint tables of the mounts that the caller may use.
 //!
-//! Not here: the description of a table (`engine::openapi`).
+//! Not here: the description of a table (`sdk::openapi`).
 
 use std::sync::{Arc, Weak};
 
@@ -12,9 +12,9 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
 use crate::mounts::{MountBackend, MountTable, MountedEngine};
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::openapi::{Document, RouteBase};
-use coffer_engine::{Access, Body, Call, EngineError, Field, FieldType, Fields, MountClass, RawBody, Reply, WriteScope};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::openapi::{Document, RouteBase};
+use coffer_sdk::{Access, Body, Call, EngineError, Field, FieldType, Fields, MountClass, RawBody, Reply, WriteScope};
 use coffer_types::is_in_namespaces;
 use coffer_types::limits::DESCRIBED_MOUNTS_MAX;
 

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use serde_json::{Value, json};
 
 use crate::testing::{TestCore, bare_request};
-use coffer_engine::{EngineKind, Operation};
+use coffer_sdk::{EngineKind, Operation};
 
 const PATH: &str = "sys/internal/specs/openapi";
 
@@ -17,7 +17,7 @@ static KINDS: LazyLock<Vec<&'static EngineKind>> = LazyLock::new(|| [coffer_engi
 async fn with_mounts() -> TestCore {
     let test = TestCore::new(&KINDS).await;
     for kind in KINDS.iter().filter(|kind| kind.mountable) {
-        let table = if kind.class == coffer_engine::MountClass::Auth { "auth" } else { "mounts" };
+        let table = if kind.class == coffer_sdk::MountClass::Auth { "auth" } else { "mounts" };
         test.call(Operation::Update, &format!("sys/{table}/{}", kind.name), json!({ "type": kind.name })).await.unwrap();
     }
     for (path, kind) in [("team/secret", "kv-v2"), ("other", "kv-v2")] {

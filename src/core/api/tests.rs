@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::UnauthenticatedAccess;
 use crate::mounts::MountBackend;
 use crate::testing::{TestCore, bare_request};
-use coffer_engine::conformance::check_endpoint;
-use coffer_engine::{Access, CommitFailpoint, EngineKind, Fields, Operation, Route, WriteScope};
+use coffer_sdk::conformance::check_endpoint;
+use coffer_sdk::{Access, CommitFailpoint, EngineKind, Fields, Operation, Route, WriteScope};
 use coffer_types::{KeyPrefix, NamespaceId, Scope, sudo};
 
 static KINDS: LazyLock<Vec<&'static EngineKind>> = LazyLock::new(|| [coffer_engines::ALL, coffer_auth::ALL].concat());

@@ -21,8 +21,8 @@ use crate::access::ttl::{TtlLimits, TtlTerms};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler, keys};
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{
     Access, Body, Call, CommitFailpoint, EngineError, Entity, Field, FieldType, Fields, Grant, RenewalRequest, Reply, TokenKind, WriteScope,
 };
 use coffer_types::{KeyPrefix, Scope, Secret, Ttl};

@@ -3,7 +3,7 @@
 use crate::access::token::TokenRole;
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::{Call, EngineError, Field, FieldType, Fields, Reply};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
 use coffer_types::KeyPrefix;
 use coffer_types::limits::PAGE_NAMES_MAX;
 

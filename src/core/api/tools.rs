@@ -1,11 +1,11 @@
-//! `sys/tools`: generates random bytes and hashes. Not here: the handlers (`engine::tools`).
+//! `sys/tools`: generates random bytes and hashes. Not here: the handlers (`sdk::tools`).
 
 use std::sync::Arc;
 
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
 use coffer_crypto::Entropy;
-use coffer_engine::{Operation, WriteScope, tools};
+use coffer_sdk::{Operation, WriteScope, tools};
 
 /// `sys/tools`.
 pub struct ToolsApi(pub Arc<dyn Entropy>);

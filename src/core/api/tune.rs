@@ -6,7 +6,7 @@ use crate::base::keys;
 use crate::mounts;
 use crate::mounts::MountEntry;
 use coffer_barrier::Txn;
-use coffer_engine::{Call, EngineError, FieldData, MountClass, Reply};
+use coffer_sdk::{Call, EngineError, FieldData, MountClass, Reply};
 use coffer_types::Scope;
 
 const UPGRADING: &str =

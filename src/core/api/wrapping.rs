@@ -12,20 +12,17 @@ use crate::access::token::jwt;
 use crate::access::wrapping::{NOT_VALID, ResponseWrapper, WrappedResponse, WrappingToken};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
-use crate::replication::activation;
+use crate::replication::activation::claim;
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::{Access, Body, Call, EngineError, Field, FieldType, Fields, Operation, RawBody, Reply, WriteScope};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::{Access, Body, Call, EngineError, Field, FieldType, Fields, Operation, RawBody, Reply, WriteScope};
 use coffer_types::{Secret, Ttl};
 
 type Endpoint = SystemEndpoint<WrappingApi>;
 
 const TOKEN: Field = Field::new("token", FieldType::Text, "Wrapping token. Default: the token in the request header.");
-const CLAIM: Field = Field::new(
-    activation::CLAIM,
-    FieldType::Text,
-    "Secret of a cluster that unwraps an activation token, which lets it repeat the request.",
-);
+const CLAIM: Field =
+    Field::new(claim::CLAIM, FieldType::Text, "Secret of a cluster that unwraps an activation token, which lets it repeat the request.");
 
 static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("wrapping/wrap", &[Update], "Wraps the data of the request. Requires the header X-Vault-Wrap-TTL.", SyncHandler(wrap))
@@ -127,19 +124,19 @@ impl WrappingApi {
 
     /// Returns the wrapped response, and whether it had status 404.
     fn take_payload(&self, call: &Call<'_>, txn: &mut Txn) -> Result<(Secret<String>, bool), EngineError> {
-        let claim = activation::claim_in(call.data())?;
+        let claim = claim::claim_in(call.data())?;
         if let (Some(claim), Some(own)) = (&claim, &call.request.token)
             && let Some(bare) = jwt::inner(txn, own)?
         {
             let token = self.wrapping.tokens.hash_token(txn, &bare)?;
-            if let Some(payload) = activation::replay_activation(txn, &token, claim, call.now)? {
+            if let Some(payload) = claim::replay_activation(txn, &token, claim, call.now)? {
                 return Ok((payload, false));
             }
         }
         let found = self.wrapping_token(call, txn, false)?;
         let payload = self.wrapping.unwrap(txn, &found, call.now)?;
         let until = (found.key.as_str(), found.entry.expires_ms.unwrap_or(call.now.0));
-        activation::record_unwrap(txn, &found.origin.creation_path, &payload, claim.as_ref(), until)?;
+        claim::record_unwrap(txn, &found.origin.creation_path, &payload, claim.as_ref(), until)?;
         Ok((payload, found.origin.is_missing))
     }
 
@@ -154,7 +151,7 @@ impl WrappingApi {
         let ttl = Ttl(found.origin.creation_ttl);
         let ttl = call.request.wrap_ttl.filter(|requested| requested.0 > 0).map_or(ttl, |requested| requested.min(ttl));
         let expires_ms = call.now.0.saturating_add(ttl.0.saturating_mul(1000));
-        activation::rewrapped(txn, &found.origin.creation_path, &payload, expires_ms)?;
+        claim::rewrapped(txn, &found.origin.creation_path, &payload, expires_ms)?;
         let mut origin = found.origin;
         origin.creation_time = call.now.rfc3339();
         let (namespace, path) = (found.entry.namespace.clone(), found.entry.path.clone());

@@ -11,7 +11,7 @@ use crate::api::identity::oidc::OidcApi;
 use crate::base::SystemBackend;
 use crate::replication::divergence::DivergenceApi;
 use coffer_audit::AuditDeviceKind;
-use coffer_engine::{MountClass, Route};
+use coffer_sdk::{MountClass, Route};
 
 impl Services {
     pub(super) fn endpoints(

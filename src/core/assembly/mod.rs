@@ -34,8 +34,8 @@ use super::snapshots::auto::{AutoSnapshots, ObjectStorage};
 use super::snapshots::{LoadedSnapshots, Snapshots};
 use super::{Core, FirstRowsOfCore};
 use coffer_audit::{AuditDeviceKind, LastResort};
-use coffer_engine::{EngineKind, Route};
 use coffer_raft::Member;
+use coffer_sdk::{EngineKind, Route};
 use coffer_state_machine::WalLog;
 use coffer_types::WalIndex;
 

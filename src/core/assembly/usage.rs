@@ -8,7 +8,7 @@ use crate::access::token::{CountByLabel, TokenStore};
 use crate::base::{Namespaces, NodeContext, identity_keys, keys, namespace_label};
 use crate::mounts::{MountBackend, MountTable, MountedEngine};
 use crate::node::usage::{CountLabelled, LabelledCounts, Labels, count};
-use coffer_engine::MountClass;
+use coffer_sdk::MountClass;
 use coffer_storage::{ReadView, StorageError};
 use coffer_types::{KeyPrefix, Namespace, NamespaceId, Scope};
 

@@ -14,7 +14,7 @@ use super::table::{AuditRow, AuditTable};
 use super::watch::TestEvent;
 use crate::base::NodeContext;
 use crate::replication::{AuditTrialResponse, Replication, Upstream};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::Scope;
 
 /// Time limit for the response of a node: longer than its own limit for a hanging disk.

@@ -16,8 +16,8 @@ use tokio::time::sleep;
 use super::table::AuditTable;
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, keys};
 use coffer_audit::{Event, Phase, show_devices};
-use coffer_engine::{Call, Caller, ClientConnection, FieldData, Operation, Request};
 use coffer_pool::run_blocking;
+use coffer_sdk::{Call, Caller, ClientConnection, FieldData, Operation, Request};
 use coffer_types::{ApiPath, RequestId, Secret, Timestamp};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -13,10 +13,10 @@ use super::row_locks::{RowLockGuard, RowLocks};
 use coffer_barrier::{BarrierError, Keyring, Txn};
 use coffer_crypto::Entropy;
 use coffer_crypto::aead::{AeadKey, DecryptError};
-use coffer_engine::EngineError;
-use coffer_engine::external::Connector;
 use coffer_raft as raft;
 use coffer_raft::CommitError;
+use coffer_sdk::EngineError;
+use coffer_sdk::external::Connector;
 use coffer_state_machine::{ApplyOutcome, Batch, Command, RejectReason, ReplicationRole, WalLog, WalPositions};
 use coffer_storage::StateStore;
 use coffer_types::limits::{CONFLICT_RETRIES_MAX, FAILOVER_WAIT_MAX};
@@ -105,7 +105,7 @@ pub struct NodeContext {
     /// Randomness.
     pub entropy: Arc<dyn Entropy>,
     /// Connections to external systems.
-    pub outside: Arc<dyn Connector>,
+    pub connector: Arc<dyn Connector>,
     /// Row caches, which the apply loop invalidates.
     pub caches: Arc<CacheRegistry>,
     pub(super) namespaces: NamespaceTable,
@@ -156,7 +156,7 @@ impl NodeContext {
         raft: raft::ConsensusHandle,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
-        outside: Arc<dyn Connector>,
+        connector: Arc<dyn Connector>,
     ) -> Self {
         let caches = Arc::<CacheRegistry>::default();
         Self {
@@ -164,7 +164,7 @@ impl NodeContext {
             raft,
             clock,
             entropy,
-            outside,
+            connector,
             namespaces: NamespaceTable::new(&caches),
             caches,
             keys: ArcSwapOption::empty(),

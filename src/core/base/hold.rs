@@ -1,13 +1,13 @@
 //! Hold: after a move from another server, the cluster changes no accounts in external systems, because the old server may still use them.
 //!
 //! The row is replicated, so the hold outlasts restarts and failovers, and applies to secondaries too.
-//! Not here: the API that ends the hold (`api::hold`), the rest of the move (`move_in`).
+//! Not here: the API that ends the hold (`api::hold`), the rest of the move (`migrate`).
 
 use serde::{Deserialize, Serialize};
 
 use super::{NodeContext, keys};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 
 /// Warning of `sys/seal-status`.
 pub const HOLD_WARNING: &str = "this cluster is held after a move: it revokes no leases and rotates no credentials until \

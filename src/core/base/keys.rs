@@ -2,7 +2,7 @@
 //!
 //! Rows marked *raw* are not encrypted by the barrier's keyring: the node needs them to open it.
 
-use coffer_engine::MountClass;
+use coffer_sdk::MountClass;
 use coffer_state_machine::{COPIED, WalLog};
 use coffer_types::{KeyPrefix, Month, NamespaceId, RowKey, Scope};
 

@@ -19,8 +19,8 @@ pub mod row_locks;
 mod row_value;
 
 pub use active_node_service::{ActiveNodeService, BackgroundTask, StartError};
-pub use coffer_engine::system::{SystemApi, SystemBackend, SystemEndpoint, SystemHandler};
 pub use coffer_raft::CommitError;
+pub use coffer_sdk::system::{SystemApi, SystemBackend, SystemEndpoint, SystemHandler};
 pub use context::{NodeContext, RootKey, SealedError, UnsealedKeys, WriteBlockGuard, WriteError};
 pub use hold::{HOLD_WARNING, Hold};
 pub use namespaces::{NamespaceRow, Namespaces, hash_unlock_key, namespace_label};

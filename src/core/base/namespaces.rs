@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::row_cache::{CacheRegistry, DerivedState};
 use super::{NodeContext, SealedError, keys};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{Namespace, NamespaceId, RowKey, Scope};
 

@@ -3,8 +3,8 @@
 use serde_json::{Map, Value};
 
 use super::{CommitError, WriteError};
-pub use coffer_engine::{AuthInfo, WrapInfo};
-use coffer_engine::{EngineError, RawBody, StreamedBody};
+pub use coffer_sdk::{AuthInfo, WrapInfo};
+use coffer_sdk::{EngineError, RawBody, StreamedBody};
 use coffer_state_machine::WalPositions;
 
 /// The envelope of a successful request.
@@ -75,7 +75,7 @@ pub enum RequestError {
     Engine(#[from] EngineError),
     /// The writes of the request are stored, and its external task has failed.
     #[error(transparent)]
-    Outside(EngineError),
+    External(EngineError),
     /// The write failed, or its outcome is unknown.
     #[error(transparent)]
     Write(#[from] WriteError),

@@ -10,7 +10,7 @@ use super::{MountConfig, MountEntry, MountTable, MountedEngine, Router, full_pat
 use crate::base::{WriteError, keys};
 use coffer_barrier::Txn;
 use coffer_crypto::Entropy;
-use coffer_engine::{EngineError, MountClass};
+use coffer_sdk::{EngineError, MountClass};
 use coffer_types::{Namespace, NamespaceId, Scope};
 
 /// Id prefix of built-in mounts without a row.

@@ -16,7 +16,7 @@ use crate::access::lease::LeaseManager;
 use crate::access::{oidc, quota};
 use crate::base::{Namespaces, NodeContext, WriteError, keys};
 use coffer_barrier::Txn;
-use coffer_engine::MountClass;
+use coffer_sdk::MountClass;
 use coffer_types::{KeyPrefix, MountId, Namespace, NamespaceId, RowKey, Scope};
 
 /// Rows deleted in one entry: few enough that requests don't wait for them.
@@ -241,7 +241,7 @@ mod tests {
     use super::*;
     use crate::access::token::testing::TokenFixture;
     use coffer_barrier::Txn;
-    use coffer_engine::{Grant, Mount, MountClass};
+    use coffer_sdk::{Grant, Mount, MountClass};
     use coffer_types::{Secret, Ttl};
 
     /// Reports whether a login of the mount `of` at `auth/up/` stays valid after the cleanup of the disabled mount `old`. The mount `new` has

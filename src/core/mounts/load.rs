@@ -7,7 +7,7 @@ use super::built_in::OF_CORE;
 use super::{MountBackend, MountEntry, MountTable, MountedEngine, Router, all_paths, full_path};
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::{Mount, MountClass};
+use coffer_sdk::{Mount, MountClass};
 use coffer_types::{KeyPrefix, MountId, Namespace, NamespaceId, RowKey, Scope, Ttl};
 
 const CLASHES: &str = "a local (non-replicated) mount already exists: the shared mount is not served here";
@@ -131,7 +131,7 @@ impl MountTable {
             default_ttl,
             max_ttl,
             entropy: self.context.entropy.clone(),
-            outside: self.context.outside.clone(),
+            connector: self.context.connector.clone(),
             passwords: self.passwords.in_namespace(&namespace.id),
         };
         let kind = if namespace.is_root() { &row.kind } else { row.kind.strip_prefix("ns_").unwrap_or(&row.kind) };

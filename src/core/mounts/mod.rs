@@ -10,11 +10,11 @@
 mod built_in;
 mod cleanup;
 mod load;
-mod part;
 mod periodic;
 mod revoker;
 pub mod router;
 mod row;
+mod service;
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,17 +26,17 @@ use arc_swap::ArcSwap;
 pub(crate) use built_in::default_row;
 pub use cleanup::Sweeper;
 use load::MountLocation;
-pub use part::MountTableService;
 pub use periodic::{PeriodicRunner, PeriodicSchedule};
 pub use router::{MountConflict, Router};
 pub use row::{MountBackend, MountConfig, MountEntry, MountTombstone, MountedEngine, SystemTtls};
+pub use service::MountTableService;
 pub use settings::{Cors, RuntimeSettings};
 
 use crate::access::password_policy::PasswordPolicyStore;
 use crate::base::{DerivedState, Namespaces, NodeContext, RowSet, SealedError, WriteError, keys};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::Entropy;
-use coffer_engine::{EngineError, EngineKind, MountClass};
+use coffer_sdk::{EngineError, EngineKind, MountClass};
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{KeyPrefix, MountId, RowKey, Scope};
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::{MountTable, MountedEngine};
 use crate::access::lease::LeaseManager;
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, WriteError};
-use coffer_engine::{MountClass, PeriodicContext};
+use coffer_sdk::{MountClass, PeriodicContext};
 use coffer_types::{MountId, Scope};
 
 /// Interval of the scheduler: no engine has a shorter one.

@@ -10,7 +10,7 @@ use crate::access::Lease;
 use crate::access::ttl::TtlLimits;
 use crate::access::{MountDirectory, MountInfo};
 use coffer_barrier::Txn;
-use coffer_engine::{Backend, EngineError, EngineKind, ExternalTask, Grant, PeriodicContext, RenewalRequest};
+use coffer_sdk::{Backend, EngineError, EngineKind, ExternalTask, Grant, PeriodicContext, RenewalRequest};
 use coffer_types::{Scope, Timestamp};
 
 #[async_trait]
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
     use crate::base::keys;
     use crate::testing::TestNode;
-    use coffer_engine::MountClass;
+    use coffer_sdk::MountClass;
     use coffer_types::NamespaceId;
     use coffer_types::Ttl;
 

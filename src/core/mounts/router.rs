@@ -1,7 +1,7 @@
 //! Router: finds the mount with the longest prefix of a path within a namespace. An immutable table, replaced after each change.
 //!
 //! Copies share their contents, so a change takes equally long whatever the number of namespaces.
-//! Not here: loading the table (`mounts`), finding the namespace (`base::namespaces`) and the endpoint (`engine::find_endpoint`).
+//! Not here: loading the table (`mounts`), finding the namespace (`base::namespaces`) and the endpoint (`sdk::find_endpoint`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

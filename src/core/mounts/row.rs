@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use coffer_engine::{Backend, EngineKind, Mount, MountClass};
+use coffer_sdk::{Backend, EngineKind, Mount, MountClass};
 use coffer_types::{NamespaceId, Scope, Ttl};
 
 /// Row of the mount table: configuration of a mount.

@@ -13,8 +13,8 @@ use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{ActiveNodeService, NodeContext, StartError, WriteError, keys};
 use coffer_barrier::decrypt_value;
 use coffer_crypto::cert::ClusterCa;
-use coffer_engine::EngineError;
 use coffer_pool::run_blocking;
+use coffer_sdk::EngineError;
 use coffer_state_machine::copied_key;
 use coffer_types::{Secret, Timestamp, explain_json_error};
 

@@ -8,7 +8,7 @@ use super::{Pipeline, RequestContext, RequestOrigin};
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{CommitError, NodeState, RequestError, Response, WriteError};
 use crate::replication::dr;
-use coffer_engine::{EngineError, Operation};
+use coffer_sdk::{EngineError, Operation};
 use coffer_state_machine::ReplicationRole;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 
@@ -110,7 +110,7 @@ impl Pipeline {
 pub(super) fn consumes_token_use(error: &RequestError) -> bool {
     let is_counted = matches!(
         error,
-        RequestError::Outside(_)
+        RequestError::External(_)
             | RequestError::Write(WriteError::Commit(CommitError::Unknown))
             | RequestError::Upstream { .. }
             | RequestError::UpstreamUnreachable { .. }

@@ -16,7 +16,7 @@ use crate::base::{RequestError, Response};
 use crate::mounts::{MountTableError, MountedEngine};
 use coffer_audit as audit;
 use coffer_audit::{AuditWrapInfo, Event, IssuedToken, Phase, PolicyDecision, RequestMount, ResponseInfo, TokenInfo};
-use coffer_engine::{Caller, EngineError, MountClass, Operation};
+use coffer_sdk::{Caller, EngineError, MountClass, Operation};
 use coffer_types::{Namespace, Timestamp};
 
 use super::identify::RequestIdentity;

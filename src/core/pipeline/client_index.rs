@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::Pipeline;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{RequestError, Response};
-use coffer_engine::{EngineError, Request};
+use coffer_sdk::{EngineError, Request};
 use coffer_state_machine::WalPositions;
 use coffer_types::WalIndex;
 

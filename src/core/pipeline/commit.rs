@@ -7,8 +7,8 @@ use crate::base::{RequestError, Response, WriteError};
 use coffer_barrier::Txn;
 use coffer_chaos::failpoint;
 #[cfg(feature = "chaos")]
-use coffer_engine::CommitFailpoint;
-use coffer_engine::EngineError;
+use coffer_sdk::CommitFailpoint;
+use coffer_sdk::EngineError;
 use coffer_state_machine::{RejectReason, ReplicationRole};
 use coffer_types::Scope;
 use coffer_types::limits::{FAILOVER_POLL_INTERVAL, FAILOVER_WAIT_MAX};

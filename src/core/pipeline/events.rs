@@ -9,8 +9,8 @@ use super::permit::AuthorizedRequest;
 use crate::api::Event;
 use crate::base::Response;
 use crate::mounts::MountedEngine;
-use coffer_engine::Mount;
-use coffer_engine::Operation::{self, Create, Delete, Patch, Update};
+use coffer_sdk::Mount;
+use coffer_sdk::Operation::{self, Create, Delete, Patch, Update};
 use coffer_state_machine::AppliedEntry;
 use coffer_types::Scope;
 

@@ -7,7 +7,7 @@ use super::permit::AuthorizedRequest;
 use super::wrap::WrapRequest;
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{RequestError, Response};
-use coffer_engine::Reply;
+use coffer_sdk::Reply;
 
 /// Stored external task of a request.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl Pipeline {
         }
         // The task writes to the same rows in transactions of its own: release the locks first, to avoid a deadlock.
         *row_lock = RowLockGuard::default();
-        let result = self.leases.run_task(&task.id).await.map_err(RequestError::Outside)?;
+        let result = self.leases.run_task(&task.id).await.map_err(RequestError::External)?;
         if task.completes_response() {
             response.data.get_or_insert_default().extend(result);
             self.wrap_committed(request, wrapping, response).await?;

@@ -9,7 +9,7 @@ use super::route::TargetHandler;
 use crate::api::identity::check_ids;
 use crate::mounts::MountBackend;
 use coffer_barrier::Txn;
-use coffer_engine::{EngineError, Reply};
+use coffer_sdk::{EngineError, Reply};
 
 impl Pipeline {
     /// Returns the handler's reply. Its writes are in `txn`.

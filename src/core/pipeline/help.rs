@@ -6,7 +6,7 @@ use super::Pipeline;
 use super::route::RoutedRequest;
 use crate::api;
 use crate::base::{RequestError, Response};
-use coffer_engine::{RawBody, Request, help};
+use coffer_sdk::{RawBody, Request, help};
 
 impl Pipeline {
     /// The bare JSON that `vault path-help` prints.

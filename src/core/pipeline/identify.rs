@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::access::token::{TokenError, ValidToken};
 use crate::base::RequestError;
 use coffer_barrier::Txn;
-use coffer_engine::{Access, Caller, EngineError};
+use coffer_sdk::{Access, Caller, EngineError};
 
 use super::audit_trail::AuditTrail;
 use super::permit::AuthorizedRequest;

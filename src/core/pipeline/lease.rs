@@ -7,7 +7,7 @@ use super::permit::AuthorizedRequest;
 use crate::access::lease::NewLease;
 use crate::base::{Hold, Response};
 use coffer_barrier::Txn;
-use coffer_engine::{Body, EngineError, MountClass, Reply};
+use coffer_sdk::{Body, EngineError, MountClass, Reply};
 
 impl Pipeline {
     /// Returns the response, and the external task that runs after the commit. `login`: see [`Self::log_in`].

@@ -69,7 +69,7 @@ use super::mounts::{MountTable, RuntimeSettings};
 use super::node::lifecycle::Lifecycle;
 use super::replication::dr::operation_token::OperationTokens;
 use super::snapshots::LoadedSnapshots;
-use coffer_engine::{Access, Request};
+use coffer_sdk::{Access, Request};
 use coffer_types::Timestamp;
 
 /// Request pipeline with the services that its stages use.
@@ -140,7 +140,7 @@ enum RequestOrigin<'a> {
         /// Id of the secondary.
         id: &'a str,
         /// The client, as authenticated by the secondary.
-        caller: &'a coffer_engine::Caller,
+        caller: &'a coffer_sdk::Caller,
     },
 }
 

@@ -11,7 +11,7 @@ use super::permit::AuthorizedRequest;
 use super::route::RouteTarget;
 use crate::access::token::ttl_range;
 use crate::base::{Response, namespace_label};
-use coffer_engine::{Access, MountClass, Operation};
+use coffer_sdk::{Access, MountClass, Operation};
 
 /// Maximum number of mounts with metrics, because each one adds a series for each operation.
 const MOUNTS_MAX: usize = 500;

@@ -5,7 +5,7 @@
 use super::Pipeline;
 use crate::access::token::id;
 use crate::base::{Namespaces, RequestError};
-use coffer_engine::{EngineError, Operation, Request};
+use coffer_sdk::{EngineError, Operation, Request};
 use coffer_types::{ApiPath, Namespace, NamespaceId};
 
 /// Reports whether a namespace other than root has the endpoint at `path`, which is relative to the namespace.
@@ -97,7 +97,7 @@ mod tests {
 
     use super::*;
     use crate::testing::bare_request;
-    use coffer_engine::FieldData;
+    use coffer_sdk::FieldData;
     use coffer_types::{Secret, object};
 
     #[test]

@@ -4,7 +4,7 @@
 use crate::access::policy::{Decision, PolicyStore};
 use crate::base::{RequestError, Response};
 use coffer_barrier::Txn;
-use coffer_engine::{Access, Caller, FieldData, Operation, Permissions};
+use coffer_sdk::{Access, Caller, FieldData, Operation, Permissions};
 
 use super::identify::RequestIdentity;
 use super::route::{RouteTarget, RoutedRequest, TargetHandler};

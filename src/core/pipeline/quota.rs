@@ -15,7 +15,7 @@ use crate::access::quota::metrics;
 use crate::access::token::entry::{read_entry, write_entry};
 use crate::base::{RequestError, Response, keys};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::{Access, EngineError, Request};
+use coffer_sdk::{Access, EngineError, Request};
 use coffer_types::RowKey;
 
 /// Result of the rate limits for a request.

@@ -4,7 +4,7 @@
 //! the mount was replaced since, the mount of the snapshot is read.
 
 use crate::base::{RequestError, Response};
-use coffer_engine::{Call, EngineError, MountClass, Operation, Reply, Request, SnapshotSource};
+use coffer_sdk::{Call, EngineError, MountClass, Operation, Reply, Request, SnapshotSource};
 use coffer_types::Timestamp;
 
 use super::route::RouteTarget;
@@ -17,7 +17,7 @@ impl Pipeline {
         let read = Request {
             operation: Operation::Read,
             path: source.clone(),
-            data: coffer_engine::FieldData::default(),
+            data: coffer_sdk::FieldData::default(),
             wrap_ttl: None,
             snapshot: Some(SnapshotSource { id: from.id.clone(), source: None }),
             ..request.clone()
@@ -30,7 +30,7 @@ impl Pipeline {
         if let Some(names) = self.route(&write)?.target()?.route.fields.names() {
             data.retain(|field, _| names.contains(&field.as_str()));
         }
-        let write = Request { data: coffer_engine::FieldData(data), ..write };
+        let write = Request { data: coffer_sdk::FieldData(data), ..write };
         self.serve_audited(RequestContext { request: &write, origin: RequestOrigin::Client, now }).await
     }
 

@@ -1,4 +1,4 @@
-//! Cluster reports: data that engines publish to all clusters of a replication set ([`Engine::report`](coffer_engine::Engine::report)).
+//! Cluster reports: data that engines publish to all clusters of a replication set ([`Engine::report`](coffer_sdk::Engine::report)).
 //!
 //! Only the primary writes shared rows, so a secondary sends the report of a mount to the same mount of the primary. Reports have no client
 //! and no audit record. A report that fails, such as while the primary is unreachable, is repeated at a later interval.
@@ -16,7 +16,7 @@ use crate::base::{ActiveNodeService, BackgroundTask, RequestError, StartError};
 use crate::mounts::{MountedEngine, PeriodicSchedule};
 use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_state_machine::ReplicationRole;
 use coffer_types::limits::REPORT_BYTES_MAX;
 use coffer_types::{Scope, object};
@@ -170,9 +170,9 @@ mod tests {
 
     use super::*;
     use crate::testing::TestCore;
-    use coffer_engine::Handler::SyncHandler;
-    use coffer_engine::Operation::{Read, Update};
-    use coffer_engine::{Endpoint, Engine, EngineKind, MountClass, Reply, Storage, WriteScope, open};
+    use coffer_sdk::Handler::SyncHandler;
+    use coffer_sdk::Operation::{Read, Update};
+    use coffer_sdk::{Endpoint, Engine, EngineKind, MountClass, Reply, Storage, WriteScope, open};
     use coffer_types::NamespaceId;
     use coffer_types::{Generation, SetId};
 

@@ -8,7 +8,7 @@ use super::namespace::{check_lock, is_in_namespaces};
 use super::{Pipeline, RequestContext};
 use crate::base::{RequestError, SystemBackend};
 use crate::mounts::{MountBackend, MountTableError, MountedEngine};
-use coffer_engine::{
+use coffer_sdk::{
     Access, Backend, Call, Caller, Captures, EngineError, EngineKind, LoginRules, Operation, Permissions, Request, Route, RouteError,
     WriteScope, field_warnings, reject_unknown_fields,
 };

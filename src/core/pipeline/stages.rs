@@ -8,7 +8,7 @@ use super::{Pipeline, RequestOrigin};
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{RequestError, Response};
 use coffer_barrier::Txn;
-use coffer_engine::{Body, WriteScope};
+use coffer_sdk::{Body, WriteScope};
 use coffer_state_machine::ReplicationRole;
 use coffer_types::Scope;
 

@@ -16,7 +16,7 @@ use crate::access::token::TokenEntry;
 use crate::api::StandbyReads;
 use crate::base::{NodeState, RequestError, Response};
 use coffer_barrier::Txn;
-use coffer_engine::{Body, MountClass, Operation, Reply, Request, WriteScope};
+use coffer_sdk::{Body, MountClass, Operation, Reply, Request, WriteScope};
 use coffer_state_machine::ReplicationRole;
 use coffer_types::Timestamp;
 

@@ -11,12 +11,12 @@ use crate::base::{RequestError, WriteError, keys};
 use crate::mounts::default_row;
 use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
 use crate::testing::TestCore;
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::{
+use coffer_raft::CommitError;
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::{
     Access, AuthInfo, Body, Call, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, FieldType, Fields, Grant, LeaseSpec,
     MountClass, Operation, Reply, Request, Storage, WriteScope, open,
 };
-use coffer_raft::CommitError;
 use coffer_state_machine::ReplicationRole;
 use coffer_types::{Generation, KeyPrefix, Position, RowKey, Scope, SetId, Timestamp, Ttl, WalIndex};
 
@@ -42,7 +42,7 @@ static LINES: &[Endpoint<Numbers>] = &[
     Endpoint::new("add/:name", &[Operation::Update], "Adds one.", AsyncHandler(|_, call, view| Box::pin(add(call, view))))
         .exists(|_, call, view| Ok(view.exists(call.captures.get("name"))?)),
     Endpoint::new("lease", &[Operation::Read], "Returns a leased secret.", SyncHandler(lease)).writes(WriteScope::Local),
-    Endpoint::new("outside/:name", &[Operation::Update], "Adds one now, and one more by an external task.", SyncHandler(outside)),
+    Endpoint::new("outside/:name", &[Operation::Update], "Adds one now, and one more by an external task.", SyncHandler(connector)),
     Endpoint::new("completed", &[Operation::Read], "Returns a leased secret that an external task completes.", SyncHandler(completed))
         .writes(WriteScope::Local),
     Endpoint::new("later/:name", &[Operation::Update], "Adds one now, and one more by a background task.", SyncHandler(later)),
@@ -70,7 +70,7 @@ impl Engine for Numbers {
     }
 }
 
-fn outside(_: &Numbers, call: &Call<'_>, view: &mut Storage<'_>) -> Result<Reply, EngineError> {
+fn connector(_: &Numbers, call: &Call<'_>, view: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let name = call.captures.get("name");
     let number = view.get_json::<i64>(name)?.unwrap_or(0);
     view.put_json(name, &(number + 1));
@@ -78,7 +78,7 @@ fn outside(_: &Numbers, call: &Call<'_>, view: &mut Storage<'_>) -> Result<Reply
 }
 
 fn later(engine: &Numbers, call: &Call<'_>, view: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let intent = outside(engine, call, view)?.intent.expect("it has one");
+    let intent = connector(engine, call, view)?.intent.expect("it has one");
     Ok(Reply::empty().with_background_task(intent.0))
 }
 

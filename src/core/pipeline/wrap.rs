@@ -4,7 +4,7 @@ use super::permit::AuthorizedRequest;
 use super::{Pipeline, RequestOrigin};
 use crate::base::{Response, WriteError};
 use coffer_barrier::Txn;
-use coffer_engine::{Body, EngineError, Reply};
+use coffer_sdk::{Body, EngineError, Reply};
 use coffer_types::Ttl;
 
 /// Response wrapping that the client or the handler requests.

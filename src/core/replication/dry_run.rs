@@ -4,7 +4,7 @@
 
 use serde_json::json;
 
-use coffer_engine::{Call, EngineError, Reply};
+use coffer_sdk::{Call, EngineError, Reply};
 
 /// Reports whether the request is a dry run.
 ///

@@ -1,7 +1,7 @@
 //! The type of replication that an instance of [`Replication`] serves: its role, its rows, and its commands.
 
 use super::{Replication, cannot};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_state_machine::{Batch, Command, DrCommand, ReplicationRole, WalLog};
 
 impl Replication {

@@ -10,32 +10,21 @@
 
 mod acknowledged;
 pub mod activation;
-mod adopt;
 mod audit;
-mod bundle;
 mod check;
 mod circuit_breaker;
 pub mod divergence;
 pub mod dr;
 mod dry_run;
-pub mod fence;
-mod fence_notify;
-#[cfg(test)]
-mod fence_tests;
+pub mod failover;
 pub mod filter;
-mod forget;
-pub mod history;
 mod log_type;
-mod outage_return;
-mod part;
-mod preflight;
 mod primary;
-pub mod promotions;
 #[cfg(any(test, fuzzing))]
 pub mod properties;
-mod public_key;
 mod record;
 mod secondary;
+mod service;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -52,8 +41,8 @@ use serde_json::{Map, Value};
 use tokio::sync::{Notify, watch};
 
 pub use circuit_breaker::PrimaryCircuitBreaker;
-pub use outage_return::{OutageReturnConfig, OutageReturnService};
-pub use part::ReplicationService;
+pub use failover::outage_return::{OutageReturnConfig, OutageReturnService};
+pub use service::ReplicationService;
 pub use upstream::{
     AuditTrialResponse, BootstrapPackage, FORWARDED_HEADER, ForwardError, PeerNodeService, PrimaryContact, PrimaryWriteRequest,
     PrimaryWriteResponse, RawRequest, RawResponse, RequestServer, SecondaryService, Upstream,
@@ -67,13 +56,13 @@ use crate::snapshots::Snapshots;
 use coffer_barrier::Txn;
 use coffer_chaos::failpoint;
 use coffer_crypto::cert::PeerCredentials;
-use coffer_engine::{EngineError, Reply};
 use coffer_pool::run_blocking;
+use coffer_sdk::{EngineError, Reply};
 use coffer_state_machine::{AppliedEntry, ApplyOutcome, Batch, Precondition, ReplicationRole, WalLog, WalPositions};
 use coffer_types::{Generation, Secret, WalIndex};
 use divergence::Divergence;
-use fence::{FenceError, PromotionAck, PromotionNotice};
-use history::HistoryResponse;
+use failover::fence::{FenceError, PromotionAck, PromotionNotice};
+use failover::history::HistoryResponse;
 use record::RoleRecord;
 
 /// Synchronization state of a secondary.
@@ -237,8 +226,8 @@ pub struct Replication {
     dev_root_token: OnceLock<Secret<String>>,
     /// Wakes the task that notifies replaced primaries.
     changed: Notify,
-    told: fence_notify::NotifiedPrimaries,
-    returning: Mutex<Option<outage_return::PendingClusters>>,
+    told: failover::notify::NotifiedPrimaries,
+    returning: Mutex<Option<failover::outage_return::PendingClusters>>,
     /// Time of the last verification of the Merkle trees, in seconds; zero for never.
     checked_at: AtomicU64,
     is_corrupted: AtomicBool,
@@ -269,7 +258,7 @@ impl Replication {
             mounts,
             dev_root_token: OnceLock::new(),
             changed: Notify::new(),
-            told: fence_notify::NotifiedPrimaries::default(),
+            told: failover::notify::NotifiedPrimaries::default(),
             returning: Mutex::default(),
             checked_at: AtomicU64::new(0),
             is_corrupted: AtomicBool::new(false),

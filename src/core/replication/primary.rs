@@ -5,19 +5,21 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use super::adopt::raw_rows;
-use super::bundle::ActivationBundle;
+use super::activation::adopt::raw_rows;
+use super::activation::bundle::ActivationBundle;
+use super::activation::public_key;
 use super::divergence::OwnWrites;
 use super::dr::own_writes;
+use super::failover::promotions;
 use super::record::{RoleRecord, SecondaryRecord};
 use super::secondary::told_addrs;
-use super::{BootstrapPackage, Replication, cannot, dry_run, promotions, public_key};
+use super::{BootstrapPackage, Replication, cannot, dry_run};
 use crate::base::keys;
 use coffer_barrier::Txn;
 use coffer_crypto::cert::{ClusterCa, PeerId, SECONDARY_LIFE};
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::{Body, Call, EngineError, Reply};
 use coffer_raft::DR_REPLICATION;
+use coffer_sdk::{Body, Call, EngineError, Reply};
 use coffer_state_machine::{ReplicationRole, WalLog};
 use coffer_types::limits::SECONDARIES_MAX;
 use coffer_types::{Generation, Secret, SetId, Ttl, explain_json_error, host_and_port};

@@ -1,6 +1,6 @@
 //! Properties of activation tokens and bundles that hold for any input: see `types::properties`.
 
-use super::bundle::{ActivationBundle, ActivationToken};
+use super::activation::bundle::{ActivationBundle, ActivationToken};
 
 /// The primary receives a token unchanged.
 pub fn token(bytes: &[u8]) {

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::fence::SuccessorCluster;
+use super::failover::fence::SuccessorCluster;
+use super::failover::promotions::PromotionRecord;
 use super::filter::PathsFilter;
-use super::promotions::PromotionRecord;
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::cert::PeerCredentials;

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::bundle::{ActivationBundle, ActivationToken};
-use super::fence_notify::PromotionAnnouncement;
+use super::activation::bundle::{ActivationBundle, ActivationToken};
+use super::failover::notify::PromotionAnnouncement;
 use super::filter::FilterMode;
 use super::primary::{DISABLED, forget_secondaries};
 use super::record::{KnownPrimary, Promotion, RoleRecord};
 use super::{Replication, SyncStatus, cannot, dry_run};
 use crate::base::keys;
 use crate::node::seal::join::JoinTarget;
-use coffer_engine::{Call, EngineError, Reply};
+use coffer_sdk::{Call, EngineError, Reply};
 use coffer_state_machine::ReplicationRole;
 use coffer_types::{Generation, SetId, go_duration, host_and_port};
 

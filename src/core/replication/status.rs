@@ -10,7 +10,7 @@ use super::record::{Promotion, RoleRecord};
 use super::{Replication, check, secondary};
 use crate::base::keys;
 use crate::mounts;
-use coffer_engine::MountClass;
+use coffer_sdk::MountClass;
 use coffer_state_machine::ReplicationRole;
 use coffer_storage::{ReadView, StorageError};
 use coffer_types::limits::PAGE_NAMES_MAX;

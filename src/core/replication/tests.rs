@@ -8,16 +8,17 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Map, Value, json};
 
-use super::fence::{FenceError, PromotionAck, PromotionNotice};
-use super::{BootstrapPackage, PortCheckError, PrimaryClient, ReplicationLinks, SecondaryService, SyncStatus, activation};
+use super::activation::claim;
+use super::failover::fence::{FenceError, PromotionAck, PromotionNotice};
+use super::{BootstrapPackage, PortCheckError, PrimaryClient, ReplicationLinks, SecondaryService, SyncStatus};
 use crate::Core;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{NodeState, RequestError, Response, keys};
 use crate::node::seal::join::JoinTarget;
 use crate::testing::{NoLinks, NoPrimary, TestCore};
 use coffer_crypto::cert::PeerCredentials;
-use coffer_engine::{EngineError, Operation};
 use coffer_raft::{Member, Peer};
+use coffer_sdk::{EngineError, Operation};
 use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, WalLog};
 use coffer_storage::StateStore;
 use coffer_types::{Generation, NodeId, Position, RowKey, Secret, Timestamp};
@@ -60,9 +61,9 @@ pub(super) struct Direct(pub(super) Arc<Core>, pub(super) Arc<AtomicBool>);
 impl PrimaryClient for Direct {
     async fn unwrap(&self, target: &JoinTarget, token: &Secret<String>, claim: &Secret<String>) -> Result<Value, String> {
         assert_eq!(target.leader_api_addr, "http://primary");
-        let request = coffer_engine::Request {
+        let request = coffer_sdk::Request {
             token: Some(token.clone()),
-            data: coffer_engine::FieldData(Map::from_iter([(activation::CLAIM.to_owned(), json!(claim.expose()))])),
+            data: coffer_sdk::FieldData(Map::from_iter([(claim::CLAIM.to_owned(), json!(claim.expose()))])),
             ..crate::testing::bare_request(Operation::Update, "sys/wrapping/unwrap")
         };
         let response = self.0.serve(request).await.map_err(|refused| refused.to_string())?;
@@ -87,7 +88,7 @@ impl PrimaryClient for Direct {
             "sys/leader" => return Ok(json!({ "leader_cluster_address": "https://primary:8201" })),
             _ => {}
         }
-        let request = coffer_engine::Request { token: token.cloned(), ..crate::testing::bare_request(Operation::Read, path) };
+        let request = coffer_sdk::Request { token: token.cloned(), ..crate::testing::bare_request(Operation::Read, path) };
         let response = self.0.serve(request).await.map_err(|refused| refused.to_string())?;
         Ok(json!({ "data": response.data }))
     }

@@ -10,11 +10,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
-use super::fence::{FenceError, PromotionAck, PromotionNotice};
-use super::history::HistoryResponse;
+use super::failover::fence::{FenceError, PromotionAck, PromotionNotice};
+use super::failover::history::HistoryResponse;
 use coffer_crypto::cert::PeerCredentials;
-use coffer_engine::{ByteStream, Caller, Operation, Request, StreamedBody};
 use coffer_raft::Member;
+use coffer_sdk::{ByteStream, Caller, Operation, Request, StreamedBody};
 use coffer_types::{Position, Ttl, WalIndex};
 
 /// Marks a forwarded request, which is never forwarded again. A client that sends the header affects only its own request.
@@ -33,7 +33,7 @@ pub struct RawRequest {
     pub body: Bytes,
     /// The client's address, as seen by the first node.
     pub remote: String,
-    /// As in [`ClientConnection`](coffer_engine::ClientConnection), for the connection to the first node.
+    /// As in [`ClientConnection`](coffer_sdk::ClientConnection), for the connection to the first node.
     pub certificates: Arc<[Bytes]>,
     /// A body that is too large for memory. It is never forwarded: clients are redirected to the active node.
     pub upload: Option<ByteStream>,

@@ -10,8 +10,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::Snapshots;
 use crate::base::WriteBlockGuard;
-use coffer_engine::EngineError;
 use coffer_pool::run_blocking;
+use coffer_sdk::EngineError;
 use coffer_snapshot::{list_files, remove_partial_files, write_file};
 use coffer_state_machine::{ApplyOutcome, Batch, Command};
 use coffer_types::{Timestamp, Ttl};

@@ -11,7 +11,7 @@ use crate::base::{NodeState, RequestError, Response, keys};
 use crate::node::seal::UnsealRequest;
 use crate::replication::ReplicationLinks;
 use crate::testing::{NoLinks, NoPrimary, TestCore};
-use coffer_engine::{ByteStream, Operation, Request, SnapshotSource};
+use coffer_sdk::{ByteStream, Operation, Request, SnapshotSource};
 use coffer_snapshot::{SnapshotError, SnapshotRow, read};
 use coffer_state_machine::ReplicationRole;
 use coffer_types::{Generation, RowKey, Scope, SetId};

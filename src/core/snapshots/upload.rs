@@ -7,8 +7,8 @@ use bytes::{Buf, Bytes};
 use futures::StreamExt;
 use tokio::sync::mpsc;
 
-use coffer_engine::{ChunkStream, EngineError};
 use coffer_pool::run_blocking;
+use coffer_sdk::{ChunkStream, EngineError};
 
 /// Parts of an upload that are queued for the reader.
 const PARTS_WAITING: usize = 4;

@@ -1,15 +1,15 @@
 //! Calls of IAM and the Security Token Service (STS) as the configured user.
 
-pub(super) use coffer_engine::external::aws::{AwsError, AwsRequest, AwsResponse};
+pub(super) use coffer_sdk::external::aws::{AwsError, AwsRequest, AwsResponse};
 
 use super::config::Root;
-use coffer_engine::external::Connector;
-use coffer_engine::external::aws::AwsClient;
+use coffer_sdk::external::Connector;
+use coffer_sdk::external::aws::AwsClient;
 use coffer_types::Timestamp;
 
 /// Client that signs requests as the configured user.
 pub(super) struct Client<'c> {
-    pub(super) outside: &'c dyn Connector,
+    pub(super) connector: &'c dyn Connector,
     pub(super) root: &'c Root,
     pub(super) now: Timestamp,
 }
@@ -27,6 +27,6 @@ impl Client<'_> {
 
     fn signing(&self) -> AwsClient<'_> {
         let Root { access_key, secret_key, max_retries, .. } = self.root;
-        AwsClient { outside: self.outside, access_key, secret_key, session_token: None, max_retries: *max_retries, now: self.now }
+        AwsClient { connector: self.connector, access_key, secret_key, session_token: None, max_retries: *max_retries, now: self.now }
     }
 }

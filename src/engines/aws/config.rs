@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::naming;
-use coffer_engine::external::aws::{AwsService, endpoint_in};
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::external::aws::{AwsService, endpoint_in};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::Ttl;
 
 const ROOT: &str = "config/root";

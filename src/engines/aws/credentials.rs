@@ -7,8 +7,8 @@ use super::config::Root;
 use super::naming::{self, NameTarget, USER_MAX};
 use super::role::{CredentialType, Role};
 use super::{Aws, name, users};
-use coffer_engine::toolkit::StoredObject;
-use coffer_engine::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
+use coffer_sdk::toolkit::StoredObject;
+use coffer_sdk::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
 use coffer_types::{Timestamp, Ttl};
 
 /// Default duration of a session.
@@ -65,7 +65,7 @@ pub(super) async fn create(engine: &Aws, call: &Call<'_>, storage: &mut Storage<
             AwsRequest::new("GetSessionToken").with("SerialNumber", &role.mfa_serial_number).with("TokenCode", &text("mfa_code")?)
         }
     };
-    let client = Client { outside: engine.outside.as_ref(), root: &root, now: call.now };
+    let client = Client { connector: engine.connector.as_ref(), root: &root, now: call.now };
     let response = client.sts(request.with("DurationSeconds", &seconds)).await?;
     session(&response, call.now)
 }

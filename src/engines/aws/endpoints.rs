@@ -2,11 +2,11 @@
 
 use super::role::Role;
 use super::{Aws, config, credentials, rotation};
-use coffer_engine::FieldType::{Duration, Integer, List as Texts, Map, Text};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::toolkit::{FromRequest, StoredObject};
-use coffer_engine::{Endpoint, Field, Fields, Operation, WriteScope};
+use coffer_sdk::FieldType::{Duration, Integer, List as Texts, Map, Text};
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::toolkit::{FromRequest, StoredObject};
+use coffer_sdk::{Endpoint, Field, Fields, Operation, WriteScope};
 
 const ROOT: Fields = Fields::Typed(&[&[
     Field::new("access_key", Text, "Access key of the user that creates others. Required."),

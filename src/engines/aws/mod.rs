@@ -8,11 +8,11 @@ mod client;
 mod config;
 mod credentials;
 mod endpoints;
+mod migrate;
 mod naming;
 mod page;
 mod role;
 mod rotation;
-mod take_in;
 #[cfg(test)]
 mod tests;
 mod users;
@@ -28,9 +28,9 @@ use client::Client;
 use config::Root;
 use role::Role;
 
-use coffer_engine::external::Connector;
-use coffer_engine::toolkit::{name_in_path, roles_api_path};
-use coffer_engine::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::external::Connector;
+use coffer_sdk::toolkit::{name_in_path, roles_api_path};
+use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 
 /// Interval between two looks for old keys to delete.
@@ -41,13 +41,13 @@ pub static KIND: EngineKind = EngineKind {
     page: Some(&page::PAGE),
     api_path: roles_api_path,
     interval: Some(INTERVAL),
-    take_in: Some(take_in::take_in),
-    take_in_lease: Some(take_in::take_in_lease),
-    ..EngineKind::new("aws", MountClass::Secret, |mount| open(Aws { outside: mount.outside }, endpoints::ENDPOINTS))
+    migrate: Some(migrate::migrate),
+    migrate_lease: Some(migrate::migrate_lease),
+    ..EngineKind::new("aws", MountClass::Secret, |mount| open(Aws { connector: mount.connector }, endpoints::ENDPOINTS))
 };
 
 struct Aws {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
 }
 
 /// External task: a change in AWS.
@@ -77,7 +77,7 @@ impl Engine for Aws {
         match intent.parse()? {
             AwsTask::CreateUser { username, policy_name, role } => {
                 let root = Root::required(storage)?;
-                let client = Client { outside: self.outside.as_ref(), root: &root, now };
+                let client = Client { connector: self.connector.as_ref(), root: &root, now };
                 Ok(users::ensure_user(&client, &username, &policy_name, &role).await?)
             }
             AwsTask::RotateRoot => rotation::run_root_rotation(self, now, storage).await,
@@ -92,7 +92,7 @@ impl Engine for Aws {
         }
         let leased = lease.parse_internal()?;
         let root = Root::required(storage)?;
-        users::revoke(&Client { outside: self.outside.as_ref(), root: &root, now: due.now }, &leased).await
+        users::revoke(&Client { connector: self.connector.as_ref(), root: &root, now: due.now }, &leased).await
     }
 
     fn next_external_task(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<ExternalTask>, EngineError> {

@@ -1,7 +1,7 @@
 //! Names of users and sessions, which appear in the logs of AWS.
 
-use coffer_engine::toolkit::username_template::{UsernameContext, generate};
-use coffer_engine::{Call, EngineError};
+use coffer_sdk::toolkit::username_template::{UsernameContext, generate};
+use coffer_sdk::{Call, EngineError};
 
 /// Longest name of a user or of a role's session.
 pub(super) const USER_MAX: usize = 64;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use coffer_engine::toolkit::{FromRequest, StoredObject};
-use coffer_engine::{Call, EngineError, FieldData, Storage};
+use coffer_sdk::toolkit::{FromRequest, StoredObject};
+use coffer_sdk::{Call, EngineError, FieldData, Storage};
 use coffer_types::fields_of;
 
 /// Longest path of a user, in characters.

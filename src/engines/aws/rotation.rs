@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::client::{AwsRequest, Client};
 use super::config::{RetiredAccessKey, Root};
 use super::{Aws, AwsTask};
-use coffer_engine::{Call, EngineError, ExternalTask, PeriodicContext, Reply, Storage};
+use coffer_sdk::{Call, EngineError, ExternalTask, PeriodicContext, Reply, Storage};
 use coffer_types::{Timestamp, Ttl, fields_of};
 
 /// How long the old key stays valid.
@@ -17,7 +17,7 @@ const OLD_KEY_TTL: Ttl = Ttl(60);
 /// `POST config/rotate-root`.
 pub(super) async fn rotate(engine: &Aws, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let root = Root::required(storage)?;
-    let client = Client { outside: engine.outside.as_ref(), root: &root, now: call.now };
+    let client = Client { connector: engine.connector.as_ref(), root: &root, now: call.now };
     let keys = client.iam(AwsRequest::new("ListAccessKeys")).await?.all("AccessKeyId");
     if keys.iter().any(|key| *key != root.access_key) {
         let text = "the user has another access key, and AWS allows two: delete the other one, or wait a minute after the last rotation";
@@ -29,7 +29,7 @@ pub(super) async fn rotate(engine: &Aws, call: &Call<'_>, storage: &mut Storage<
 /// External task: creates a new key, which replaces the configured one.
 pub(super) async fn run_root_rotation(engine: &Aws, now: Timestamp, storage: &mut Storage<'_>) -> Result<Map<String, Value>, EngineError> {
     let mut root = Root::required(storage)?;
-    let client = Client { outside: engine.outside.as_ref(), root: &root, now };
+    let client = Client { connector: engine.connector.as_ref(), root: &root, now };
     // The request has found one key, so another one is left over from an interrupted attempt.
     for key in client.iam(AwsRequest::new("ListAccessKeys")).await?.all("AccessKeyId").iter().filter(|key| **key != root.access_key) {
         client.iam(AwsRequest::new("DeleteAccessKey").with("AccessKeyId", key)).await?;
@@ -54,7 +54,7 @@ pub(super) fn next_due(due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> 
 /// External task: deletes the old key.
 pub(super) async fn delete_key(engine: &Aws, key: &str, now: Timestamp, storage: &mut Storage<'_>) -> Result<(), EngineError> {
     let root = Root::required(storage)?;
-    let client = Client { outside: engine.outside.as_ref(), root: &root, now };
+    let client = Client { connector: engine.connector.as_ref(), root: &root, now };
     match client.iam(AwsRequest::new("DeleteAccessKey").with("AccessKeyId", key)).await {
         Err(error) if !error.is_missing() => Err(EngineError::Unavailable(error.to_string())),
         _ => Ok(()),

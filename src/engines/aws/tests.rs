@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use url::form_urlencoded;
 
 use super::KIND;
-use coffer_engine::Operation::{List, Read, Update};
-use coffer_engine::external::web;
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, EngineError, LeaseSpec};
+use coffer_sdk::Operation::{List, Read, Update};
+use coffer_sdk::external::web;
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, EngineError, LeaseSpec};
 use coffer_types::Ttl;
 
 /// Entities of a user, each as `KIND NAME`.
@@ -94,7 +94,7 @@ async fn cloud() -> (Harness, Arc<Mutex<Cloud>>) {
     cloud.lock().unwrap().users.insert("coffer".to_owned(), ["key AKIA0".to_owned()].into());
     for (host, service) in [("iam.example", "iam"), ("sts.example", "sts")] {
         let cloud = cloud.clone();
-        web::serve(&harness.outside, host, 80, move |asked| {
+        web::serve(&harness.connector, host, 80, move |asked| {
             let scope = format!("/20260101/eu-west-1/{service}/aws4_request");
             assert!(asked.authorization.contains(&scope), "{}", asked.authorization);
             cloud.lock().unwrap().answer(&asked.body)

@@ -8,7 +8,7 @@ use super::client::{AwsError, AwsRequest, Client};
 use super::config::LeaseTimes;
 use super::credentials::keys;
 use super::role::Role;
-use coffer_engine::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
+use coffer_sdk::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
 use coffer_types::fields_of;
 
 /// How long after its creation AWS may still report a user as missing.

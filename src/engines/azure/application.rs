@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::client::Client;
-use coffer_engine::external::rest::{RestError, encode, required, retry};
+use coffer_sdk::external::rest::{RestError, encode, required, retry};
 use coffer_types::Timestamp;
 
 /// Key of an application in Microsoft Graph.

@@ -5,10 +5,10 @@ use serde_json::Value;
 use tokio::sync::OnceCell;
 
 use super::config::Config;
-use coffer_engine::external::json_api::bearer;
-use coffer_engine::external::oauth::ClientCredentials;
-use coffer_engine::external::rest::{self, RestError, encode};
-use coffer_engine::external::{Connector, TlsTrust};
+use coffer_sdk::external::json_api::bearer;
+use coffer_sdk::external::oauth::ClientCredentials;
+use coffer_sdk::external::rest::{self, RestError, encode};
+use coffer_sdk::external::{Connector, TlsTrust};
 use coffer_types::Secret;
 
 /// API version of role definitions and role assignments.
@@ -16,7 +16,7 @@ const AUTHORIZATION_VERSION: &str = "2022-04-01";
 
 /// Client for one request or task. Requests each of its two access tokens at the first use.
 pub(super) struct Client<'c> {
-    outside: &'c dyn Connector,
+    connector: &'c dyn Connector,
     pub(super) config: Config,
     graph_token: OnceCell<Secret<String>>,
     management_token: OnceCell<Secret<String>>,
@@ -33,8 +33,8 @@ pub(super) fn filter(property: &str, value: &str) -> String {
 }
 
 impl<'c> Client<'c> {
-    pub(super) fn new(outside: &'c dyn Connector, config: Config) -> Self {
-        Self { outside, config, graph_token: OnceCell::new(), management_token: OnceCell::new() }
+    pub(super) fn new(connector: &'c dyn Connector, config: Config) -> Self {
+        Self { connector, config, graph_token: OnceCell::new(), management_token: OnceCell::new() }
     }
 
     async fn authorization(&self, host: &str, token: &OnceCell<Secret<String>>) -> Result<(HeaderName, HeaderValue), RestError> {
@@ -44,7 +44,7 @@ impl<'c> Client<'c> {
             client_secret: &Secret::new(self.config.client_secret.clone()),
             scope: &format!("https://{host}/.default"),
         };
-        Ok(bearer(token.get_or_try_init(|| credentials.token(self.outside)).await?)?)
+        Ok(bearer(token.get_or_try_init(|| credentials.token(self.connector)).await?)?)
     }
 
     /// Calls Microsoft Graph. `PATCH` creates a missing object.
@@ -54,7 +54,7 @@ impl<'c> Client<'c> {
         if method == Method::PATCH {
             headers.push((HeaderName::from_static("prefer"), HeaderValue::from_static("create-if-missing")));
         }
-        rest::send(self.outside, (method, &format!("https://{host}/v1.0/{path}")), headers, body, &TlsTrust::default()).await
+        rest::send(self.connector, (method, &format!("https://{host}/v1.0/{path}")), headers, body, &TlsTrust::default()).await
     }
 
     /// Reads an object of Microsoft Graph. Returns `None` if it does not exist.
@@ -72,6 +72,6 @@ impl<'c> Client<'c> {
         let (host, separator) = (self.config.cloud().management, if path.contains('?') { '&' } else { '?' });
         let url = format!("https://{host}{path}{separator}api-version={AUTHORIZATION_VERSION}");
         let headers = vec![self.authorization(host, &self.management_token).await?];
-        rest::send(self.outside, (method, &url), headers, body, &TlsTrust::default()).await
+        rest::send(self.connector, (method, &url), headers, body, &TlsTrust::default()).await
     }
 }

@@ -6,8 +6,8 @@ use serde_json::json;
 use super::Azure;
 use super::endpoints::CONFIG;
 use super::rotation::NextPassword;
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::text::is_name;
 use coffer_types::{Timestamp, Ttl};
 

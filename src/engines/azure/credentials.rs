@@ -9,8 +9,8 @@ use super::client::Client;
 use super::config::Config;
 use super::principal::{Principal, Rights};
 use super::role::{Role, unique_name};
-use coffer_engine::toolkit::{StoredObject, name_in_path};
-use coffer_engine::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
+use coffer_sdk::toolkit::{StoredObject, name_in_path};
+use coffer_sdk::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
 use coffer_types::{Timestamp, Ttl, fields_of, object};
 
 /// How long a password outlasts the maximum TTL of its lease, for clocks that differ.

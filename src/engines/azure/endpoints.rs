@@ -2,11 +2,11 @@
 
 use super::role::{self, Role};
 use super::{Azure, config, credentials, rotation};
-use coffer_engine::FieldType::{Duration, Flag, Json, List as Texts, Text};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::toolkit::StoredObject;
-use coffer_engine::{Endpoint, Field, Fields, WriteScope};
+use coffer_sdk::FieldType::{Duration, Flag, Json, List as Texts, Text};
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::toolkit::StoredObject;
+use coffer_sdk::{Endpoint, Field, Fields, WriteScope};
 
 pub(super) const CONFIG: &[Field] = &[
     Field::new("subscription_id", Text, "Id of the subscription whose roles are found by name. Required."),

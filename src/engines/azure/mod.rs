@@ -10,12 +10,12 @@ mod client;
 mod config;
 mod credentials;
 mod endpoints;
+mod migrate;
 mod page;
 mod principal;
 mod rights;
 mod role;
 mod rotation;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -31,8 +31,8 @@ use config::Config;
 use credentials::Credential;
 use principal::Principal;
 
-use coffer_engine::external::Connector;
-use coffer_engine::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::external::Connector;
+use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 
 /// Interval between two checks for a rotation to complete.
@@ -42,18 +42,18 @@ const INTERVAL: Duration = Duration::from_secs(10);
 pub static KIND: EngineKind = EngineKind {
     page: Some(&page::PAGE),
     interval: Some(INTERVAL),
-    take_in: Some(take_in::take_in),
-    take_in_lease: Some(take_in::take_in_lease),
-    ..EngineKind::new("azure", MountClass::Secret, |mount| open(Azure { outside: mount.outside }, endpoints::ENDPOINTS))
+    migrate: Some(migrate::migrate),
+    migrate_lease: Some(migrate::migrate_lease),
+    ..EngineKind::new("azure", MountClass::Secret, |mount| open(Azure { connector: mount.connector }, endpoints::ENDPOINTS))
 };
 
 struct Azure {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
 }
 
 impl Azure {
     fn client(&self, storage: &mut Storage<'_>) -> Result<Client<'_>, EngineError> {
-        Ok(Client::new(self.outside.as_ref(), Config::required(storage)?))
+        Ok(Client::new(self.connector.as_ref(), Config::required(storage)?))
     }
 }
 

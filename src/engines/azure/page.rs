@@ -1,8 +1,8 @@
 //! Task page: Azure credentials on demand.
 
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::task_page::TaskInputKind::{Duration, Line, Secret, Text};
-use coffer_engine::task_page::{Block, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::task_page::TaskInputKind::{Duration, Line, Secret, Text};
+use coffer_sdk::task_page::{Block, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
 
 const CREATE: &[TaskCall] = &[TaskCall::new(Update, "roles/{name}")];
 const TTL: TaskInput = TaskInput::new("ttl", "Lifetime", Duration).value("1h");

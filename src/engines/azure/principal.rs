@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::application::{Application, ApplicationKey};
 use super::client::{Client, resource_path};
-use coffer_engine::external::rest::{RestError, encode, found, required, retry};
+use coffer_sdk::external::rest::{RestError, encode, found, required, retry};
 
 /// Role assignment, whose id Coffer generates.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

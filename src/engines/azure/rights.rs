@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::client::{Client, filter, resource_path};
-use coffer_engine::external::rest::{encode, found, required};
-use coffer_engine::{EngineError, FieldData};
+use coffer_sdk::external::rest::{encode, found, required};
+use coffer_sdk::{EngineError, FieldData};
 use coffer_types::explain_json_error;
 
 /// Most Azure roles, and most groups, of a role. Each needs a request for each lease, within the timeout of an external task.

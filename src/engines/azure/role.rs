@@ -12,8 +12,8 @@ use super::rights::{self, AzureGroup, AzureRole};
 use super::{Azure, AzureTask};
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::toolkit::{StoredObject, name_in_path, with_fields};
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::toolkit::{StoredObject, name_in_path, with_fields};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::{Ttl, fields_of};
 
 const AUDIENCES: [&str; 4] = ["AzureADMyOrg", "AzureADMultipleOrgs", "AzureADandPersonalMicrosoftAccount", "PersonalMicrosoftAccount"];

@@ -9,8 +9,8 @@ use super::client::Client;
 use super::config::Config;
 use super::role::unique_name;
 use super::{Azure, AzureTask};
-use coffer_engine::external::rest::RestError;
-use coffer_engine::{Call, EngineError, ExternalTask, PeriodicContext, Reply, Storage};
+use coffer_sdk::external::rest::RestError;
+use coffer_sdk::{Call, EngineError, ExternalTask, PeriodicContext, Reply, Storage};
 use coffer_types::{Timestamp, Ttl, fields_of};
 
 /// Time between the creation of a password and its first use.

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use super::Consul;
 use super::role::Role;
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::toolkit::{StoredObject, name_in_path};
-use coffer_engine::{Body, Call, EngineError, ExternalTask, LeaseSpec, Reply, Storage};
+use coffer_sdk::toolkit::{StoredObject, name_in_path};
+use coffer_sdk::{Body, Call, EngineError, ExternalTask, LeaseSpec, Reply, Storage};
 use coffer_types::object;
 
 /// `GET creds/:role`: generates the token's ids. An external task creates the token once they are stored.

@@ -4,8 +4,8 @@
 //! A handler generates both ids of the token. An external task creates the token once they are stored.
 
 mod credentials;
+mod migrate;
 mod role;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -17,12 +17,12 @@ use serde_json::{Map, Value, json};
 
 use role::Role;
 
-use coffer_engine::FieldType::{Duration, Flag, List as Texts, Text};
-use coffer_engine::Handler::SyncHandler;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::Connector;
-use coffer_engine::toolkit::{ApiAccess, FromRequest, StoredObject};
-use coffer_engine::{
+use coffer_sdk::FieldType::{Duration, Flag, List as Texts, Text};
+use coffer_sdk::Handler::SyncHandler;
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::Connector;
+use coffer_sdk::toolkit::{ApiAccess, FromRequest, StoredObject};
+use coffer_sdk::{
     Call, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, MountClass, PeriodicContext, Reply, Storage,
     WriteScope, open,
 };
@@ -30,9 +30,9 @@ use coffer_types::Timestamp;
 
 /// Engine type `consul`.
 pub static KIND: EngineKind = EngineKind {
-    take_in: Some(take_in::take_in),
-    take_in_lease: Some(take_in::take_in_lease),
-    ..EngineKind::new("consul", MountClass::Secret, |mount| open(Consul { outside: mount.outside }, ENDPOINTS))
+    migrate: Some(migrate::migrate),
+    migrate_lease: Some(migrate::migrate_lease),
+    ..EngineKind::new("consul", MountClass::Secret, |mount| open(Consul { connector: mount.connector }, ENDPOINTS))
 };
 
 const ADDRESS: &[Field] = &[
@@ -94,13 +94,13 @@ fn write_access(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, Eng
 }
 
 struct Consul {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
 }
 
 impl Consul {
     async fn call(&self, method: Method, path: &str, body: &Value, storage: &mut Storage<'_>) -> Result<Value, EngineError> {
         let access = ApiAccess::required(storage)?;
-        access.call(self.outside.as_ref(), HeaderName::from_static("x-consul-token"), (method, path), body).await
+        access.call(self.connector.as_ref(), HeaderName::from_static("x-consul-token"), (method, path), body).await
     }
 }
 

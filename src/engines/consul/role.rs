@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use coffer_engine::toolkit::{FromRequest, StoredObject, with_fields};
-use coffer_engine::{Call, EngineError, Storage};
+use coffer_sdk::toolkit::{FromRequest, StoredObject, with_fields};
+use coffer_sdk::{Call, EngineError, Storage};
 use coffer_types::{Ttl, fields_of};
 
 /// Stored role.

@@ -6,12 +6,12 @@ use http::{HeaderName, HeaderValue, Method};
 use serde_json::{Value, json};
 
 use super::KIND;
-use crate::test_backup::{move_in, moved_lease};
-use crate::test_servers::consul::{Consul, ROOT};
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::external::{ExternalRequest, TlsTrust, call};
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, LeaseSpec};
+use crate::test_backup::{migrate, moved_lease};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::external::{ExternalRequest, TlsTrust, call};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, LeaseSpec};
+use coffer_testkit::consul::{Consul, ROOT};
 use coffer_types::Ttl;
 
 /// Sends a request to Consul. Returns status and response.
@@ -19,7 +19,7 @@ async fn consul(harness: &Harness, token: &str, method: Method, path: &str, body
     let headers = vec![(HeaderName::from_static("x-consul-token"), HeaderValue::from_str(token).unwrap())];
     let url = format!("http://consul.example:8500/v1/{path}");
     let request = ExternalRequest { method, url, headers, body: body.to_string().into(), ..ExternalRequest::default() };
-    let response = call(harness.outside.as_ref(), request, &TlsTrust::default()).await.unwrap();
+    let response = call(harness.connector.as_ref(), request, &TlsTrust::default()).await.unwrap();
     (response.status, serde_json::from_slice(&response.body).unwrap_or_default())
 }
 
@@ -27,7 +27,7 @@ async fn consul(harness: &Harness, token: &str, method: Method, path: &str, body
 async fn mounted() -> Option<(Harness, Consul)> {
     let server = Consul::start()?;
     let mut harness = Harness::new(&KIND, &[]);
-    harness.outside.forward("consul.example", 8500, server.port);
+    harness.connector.forward("consul.example", 8500, server.port);
     let policy = json!({ "Name": "read-shop", "Rules": "key_prefix \"shop/\" { policy = \"read\" }" });
     while consul(&harness, ROOT, Method::PUT, "acl/policy", policy.clone()).await.0 != 200 {
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -126,7 +126,7 @@ async fn a_moved_mount_issues_and_revokes_tokens() {
         },
         "policy/legacy": { "policy": "key \"\" { policy = \"read\" }", "token_type": "client" },
     });
-    let notes = move_in(&mut harness, &KIND, rows);
+    let notes = migrate(&mut harness, &KIND, rows);
     assert!(matches!(&notes[..], [note] if note.starts_with("test/roles/legacy: ") && note.contains("before 1.4")), "{notes:?}");
     let (token, lease) = leased(&mut harness, "app").await;
     let (_, created) = consul(&harness, &token, Method::GET, "acl/token/self", Value::Null).await;

@@ -5,9 +5,9 @@
 
 use serde_json::{Map, Value};
 
-use coffer_engine::Handler::SyncHandler;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{Call, Endpoint, Engine, EngineError, EngineKind, Fields, MountClass, Reply, Storage, WriteScope, open};
+use coffer_sdk::Handler::SyncHandler;
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{Call, Endpoint, Engine, EngineError, EngineKind, Fields, MountClass, Reply, Storage, WriteScope, open};
 
 /// The kind `cubbyhole`: one mount, created at initialization.
 pub static KIND: EngineKind = EngineKind {
@@ -78,7 +78,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use coffer_engine::harness::Harness;
+    use coffer_sdk::harness::Harness;
 
     #[tokio::test]
     async fn each_token_sees_its_own_secrets_only() {
@@ -91,6 +91,6 @@ mod tests {
         assert!(harness.call(Update, "", json!({"k": "v"})).await.is_err());
         assert!(harness.call(Update, "a", json!({})).await.is_err());
         harness.caller.token_key = Some("two".to_owned());
-        assert!(matches!(harness.call(Read, "a/b", Value::Null).await.unwrap().body, coffer_engine::Body::Missing(None)));
+        assert!(matches!(harness.call(Read, "a/b", Value::Null).await.unwrap().body, coffer_sdk::Body::Missing(None)));
     }
 }

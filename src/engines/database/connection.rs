@@ -5,9 +5,9 @@ use serde_json::{Map, Value, json};
 
 use super::plugin::DatabaseError;
 use super::{Database, connection_url, name, password, plugin, statement};
-use coffer_engine::toolkit::StoredObject;
-use coffer_engine::toolkit::username_template::{self, UsernameContext};
-use coffer_engine::{Call, EngineError, FieldData, Reply, Storage};
+use coffer_sdk::toolkit::StoredObject;
+use coffer_sdk::toolkit::username_template::{self, UsernameContext};
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage};
 use coffer_types::{Secret, object};
 
 /// Fields that are never returned.
@@ -182,8 +182,8 @@ pub(super) async fn write(engine: &Database, call: &Call<'_>, storage: &mut Stor
     let failure = |error: EngineError| EngineError::invalid(format!("error creating database object: {error}"));
     let is_self_managed = connection.is_self_managed();
     // A placeholder user, so that the other settings can be checked.
-    let anybody = is_self_managed.then(|| connection.as_user("user", "password", None));
-    let plugin = engine.plugins.open_new(name, anybody.as_ref().unwrap_or(&connection)).map_err(failure)?;
+    let placeholder_user = is_self_managed.then(|| connection.as_user("user", "password", None));
+    let plugin = engine.plugins.open_new(name, placeholder_user.as_ref().unwrap_or(&connection)).map_err(failure)?;
     connection.check_template(call)?;
     if data.flag("verify_connection")?.unwrap_or(true) && !is_self_managed {
         let verified = plugin.verify().await;

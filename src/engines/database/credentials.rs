@@ -7,9 +7,9 @@ use super::plugin::{self, DatabaseError, NewUser};
 use super::role::Role;
 use super::statement::or_default;
 use super::{Database, DatabaseTask, connection, name, password};
-use coffer_engine::toolkit::StoredObject;
-use coffer_engine::toolkit::username_template::{self, UsernameContext};
-use coffer_engine::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
+use coffer_sdk::toolkit::StoredObject;
+use coffer_sdk::toolkit::username_template::{self, UsernameContext};
+use coffer_sdk::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
 
 use coffer_types::{Timestamp, Ttl, fields_of};
 

@@ -4,10 +4,10 @@ use super::connection::{self, ConnectionConfig};
 use super::role::Role;
 use super::static_role::{self, StaticRole};
 use super::{Database, credentials, fields, rotation};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::toolkit::{FromRequest, PasswordRotation, StoredObject};
-use coffer_engine::{Endpoint, WriteScope};
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::toolkit::{FromRequest, PasswordRotation, StoredObject};
+use coffer_sdk::{Endpoint, WriteScope};
 
 pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
     Endpoint::new("config", &[List], "Lists connections.", SyncHandler(ConnectionConfig::list_page)).fields(fields::LIST),

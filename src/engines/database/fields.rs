@@ -1,7 +1,7 @@
 //! Field schemas of all requests.
 
-use coffer_engine::FieldType::{Duration, Flag, Integer, Json, List, Map, Text};
-use coffer_engine::{Field, Fields};
+use coffer_sdk::FieldType::{Duration, Flag, Integer, Json, List, Map, Text};
+use coffer_sdk::{Field, Fields};
 
 const CREDENTIAL_TYPE: &[Field] = &[
     Field::new("credential_type", Text, "Type of the credentials. Only password is supported. Default: password."),

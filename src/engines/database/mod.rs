@@ -13,6 +13,7 @@ mod credentials;
 mod elasticsearch;
 mod endpoints;
 mod fields;
+mod migrate;
 mod mongodb;
 mod mssql;
 mod mysql;
@@ -28,7 +29,6 @@ mod rotation;
 mod schedule;
 mod statement;
 mod static_role;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -42,9 +42,9 @@ use open_plugins::OpenPlugins;
 use plugin::NewUser;
 use static_role::StaticRole;
 
-use coffer_engine::move_in::same_lease_data;
-use coffer_engine::toolkit::{PasswordRotation, RotationLocks, name_in_path};
-use coffer_engine::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::migrate::same_lease_data;
+use coffer_sdk::toolkit::{PasswordRotation, RotationLocks, name_in_path};
+use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 
 /// Interval between two looks for static roles whose rotation is due.
@@ -56,8 +56,8 @@ pub static KIND: EngineKind = EngineKind {
     api_path: |_, row| api_path(row),
     interval: Some(INTERVAL),
     plugins: plugin::names,
-    take_in: Some(take_in::take_in),
-    take_in_lease: Some(|_, data| same_lease_data(data, "username")),
+    migrate: Some(migrate::migrate),
+    migrate_lease: Some(|_, data| same_lease_data(data, "username")),
     ..EngineKind::new("database", MountClass::Secret, |mount| open(Database::new(&mount), endpoints::ENDPOINTS))
 };
 
@@ -68,7 +68,7 @@ struct Database {
 
 impl Database {
     fn new(mount: &Mount) -> Self {
-        Self { plugins: OpenPlugins::new(mount.outside.clone()), rotation_locks: RotationLocks::default() }
+        Self { plugins: OpenPlugins::new(mount.connector.clone()), rotation_locks: RotationLocks::default() }
     }
 }
 

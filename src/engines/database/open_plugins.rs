@@ -9,9 +9,9 @@ use quick_cache::sync::Cache;
 
 use super::connection::{self, ConnectionConfig};
 use super::plugin::{self, Plugin};
-use coffer_engine::external::Connector;
-use coffer_engine::toolkit::StoredObject;
-use coffer_engine::{EngineError, Storage};
+use coffer_sdk::external::Connector;
+use coffer_sdk::toolkit::StoredObject;
+use coffer_sdk::{EngineError, Storage};
 use coffer_types::Revision;
 
 /// Most databases of one mount in the cache.
@@ -19,12 +19,12 @@ const OPEN_MAX: usize = 1024;
 
 pub(super) struct OpenPlugins {
     cache: Cache<Box<str>, (Revision, Arc<dyn Plugin>)>,
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
 }
 
 impl OpenPlugins {
-    pub(super) fn new(outside: Arc<dyn Connector>) -> Self {
-        Self { cache: Cache::new(OPEN_MAX), outside }
+    pub(super) fn new(connector: Arc<dyn Connector>) -> Self {
+        Self { cache: Cache::new(OPEN_MAX), connector }
     }
 
     /// Returns the database of the connection `name`.
@@ -42,7 +42,7 @@ impl OpenPlugins {
 
     /// Opens a database with settings that may not be stored yet.
     pub(super) fn open_new(&self, name: &str, connection: &ConnectionConfig) -> Result<Arc<dyn Plugin>, EngineError> {
-        let opened = plugin::find(&connection.plugin_name).and_then(|product| (product.open)(connection, self.outside.clone()));
+        let opened = plugin::find(&connection.plugin_name).and_then(|product| (product.open)(connection, self.connector.clone()));
         opened.map_err(|error| error.of(name))
     }
 

@@ -10,8 +10,8 @@ use tokio::time::timeout;
 
 use super::connection::ConnectionConfig;
 use super::{cassandra, elasticsearch, mongodb, mssql, mysql, postgres, redis};
-use coffer_engine::external::Connector;
-use coffer_engine::{EngineError, FieldData, FieldError};
+use coffer_sdk::external::Connector;
+use coffer_sdk::{EngineError, FieldData, FieldError};
 use coffer_types::{Secret, Timestamp};
 
 /// Time limit of one operation, including the wait for a free connection.

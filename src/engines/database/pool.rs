@@ -10,8 +10,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
 use super::plugin::DatabaseError;
-use coffer_engine::FieldData;
-use coffer_engine::external::Connector;
+use coffer_sdk::FieldData;
+use coffer_sdk::external::Connector;
 
 /// Default of `max_open_connections`.
 const OPEN_DEFAULT: usize = 4;
@@ -25,7 +25,7 @@ pub(super) trait Session: Sized + Send + 'static {
     /// Address and credentials.
     type Settings: Send + Sync + 'static;
     /// Connects and logs in.
-    fn open(settings: &Self::Settings, outside: &Arc<dyn Connector>) -> impl Future<Output = Result<Self, DatabaseError>> + Send;
+    fn open(settings: &Self::Settings, connector: &Arc<dyn Connector>) -> impl Future<Output = Result<Self, DatabaseError>> + Send;
     /// Begins a transaction. Also detects that an idle connection has been closed.
     fn begin(&mut self) -> impl Future<Output = Result<(), DatabaseError>> + Send;
     /// Commits the transaction.
@@ -72,7 +72,7 @@ fn locked<S>(shelf: &Mutex<IdleConnections<S>>) -> MutexGuard<'_, IdleConnection
 pub(super) struct Pool<S: Session> {
     pub(super) settings: S::Settings,
     limits: Limits,
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
     places: Semaphore,
     shelf: Arc<Mutex<IdleConnections<S>>>,
 }
@@ -86,9 +86,9 @@ pub(super) struct Transaction<'p, S: Session> {
 }
 
 impl<S: Session> Pool<S> {
-    pub(super) fn new(settings: S::Settings, limits: Limits, outside: Arc<dyn Connector>) -> Self {
+    pub(super) fn new(settings: S::Settings, limits: Limits, connector: Arc<dyn Connector>) -> Self {
         let shelf = IdleConnections { idle: Vec::new(), is_watched: false };
-        Self { places: Semaphore::new(limits.open), settings, limits, outside, shelf: Arc::new(Mutex::new(shelf)) }
+        Self { places: Semaphore::new(limits.open), settings, limits, connector, shelf: Arc::new(Mutex::new(shelf)) }
     }
 
     fn take_idle(&self) -> Option<Idle<S>> {
@@ -116,7 +116,7 @@ impl<S: Session> Pool<S> {
                 return Ok(Transaction { pool: self, session, opened, _place: place });
             }
         }
-        let mut session = S::open(&self.settings, &self.outside).await?;
+        let mut session = S::open(&self.settings, &self.connector).await?;
         session.begin().await?;
         Ok(Transaction { pool: self, session, opened: Instant::now(), _place: place })
     }
@@ -125,7 +125,7 @@ impl<S: Session> Pool<S> {
 impl<S: Session> Pool<S> {
     /// Opens a connection with other settings. The pool neither counts nor keeps it.
     pub(super) async fn open_unpooled(&self, settings: &S::Settings) -> Result<S, DatabaseError> {
-        S::open(settings, &self.outside).await
+        S::open(settings, &self.connector).await
     }
 }
 

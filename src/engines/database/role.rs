@@ -5,8 +5,8 @@ use serde_json::{Map, Value};
 
 use super::statement;
 use super::static_role::StaticRole;
-use coffer_engine::toolkit::{FromRequest, StoredObject};
-use coffer_engine::{Call, EngineError, FieldData, Storage};
+use coffer_sdk::toolkit::{FromRequest, StoredObject};
+use coffer_sdk::{Call, EngineError, FieldData, Storage};
 use coffer_types::fields_of;
 
 /// Stored role.

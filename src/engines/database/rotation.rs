@@ -1,6 +1,6 @@
 //! Password rotation: static roles, and the user that Coffer logs in with.
 //!
-//! Not here: the schedule of rotations, and how no password is lost (`engine::toolkit`).
+//! Not here: the schedule of rotations, and how no password is lost (`sdk::toolkit`).
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use super::connection::ConnectionConfig;
 use super::plugin::Plugin;
 use super::static_role::StaticRole;
 use super::{Database, DatabaseTask, connection, name, password};
-use coffer_engine::toolkit::{PasswordRotation, StoredObject};
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::toolkit::{PasswordRotation, StoredObject};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::{Timestamp, fields_of};
 
 /// Opens the database to change the password of a static role: as Coffer's user, or as the role's own.

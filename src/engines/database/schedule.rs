@@ -7,7 +7,7 @@ use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use coffer_engine::{EngineError, FieldData};
+use coffer_sdk::{EngineError, FieldData};
 
 /// Shortest time between two rotations, in seconds: the interval of the periodic function.
 const PERIOD_MIN: u64 = 5;

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde_json::Value;
 
 use super::plugin::DatabaseError;
-use coffer_engine::{EngineError, FieldData, base64};
+use coffer_sdk::{EngineError, FieldData, base64};
 use coffer_types::Secret;
 
 /// Reads a field with statements: a list, or one text. Unlike other lists it is not split at commas, which SQL is full of.

@@ -7,8 +7,8 @@ use super::connection::ConnectionConfig;
 use super::role::{self, Role};
 use super::schedule::Schedule;
 use super::{Database, DatabaseTask, connection, name, password, rotation, statement};
-use coffer_engine::toolkit::{PasswordRotation, RotationTrigger, StoredObject};
-use coffer_engine::{Call, EngineError, FieldData, Mount, Reply, Storage};
+use coffer_sdk::toolkit::{PasswordRotation, RotationTrigger, StoredObject};
+use coffer_sdk::{Call, EngineError, FieldData, Mount, Reply, Storage};
 use coffer_types::{Timestamp, object};
 
 /// Stored static role.

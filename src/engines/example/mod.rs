@@ -13,11 +13,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use coffer_crypto::entropy::random_base62;
-use coffer_engine::FieldType::{Duration, Integer, Text};
-use coffer_engine::Handler::SyncHandler;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::toolkit::{FromRequest, StoredObject, name_in_path, with_fields};
-use coffer_engine::{
+use coffer_sdk::FieldType::{Duration, Integer, Text};
+use coffer_sdk::Handler::SyncHandler;
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::toolkit::{FromRequest, StoredObject, name_in_path, with_fields};
+use coffer_sdk::{
     Body, Call, Endpoint, Engine, EngineError, EngineKind, Field, Fields, LeaseSpec, MountClass, PeriodicContext, Reply, Storage,
     WriteScope, open,
 };

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::KIND;
-use coffer_engine::Body;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::harness::Harness;
+use coffer_sdk::Body;
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::harness::Harness;
 
 #[tokio::test]
 async fn a_login_is_valid_until_its_lease_is_revoked() {

@@ -10,8 +10,8 @@ use super::client::{SigningKey, account_name};
 use super::config::Config;
 use super::{Gcp, GcpTask};
 use coffer_crypto::entropy::{random, random_base62};
-use coffer_engine::toolkit::name_in_path;
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::toolkit::name_in_path;
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::fields_of;
 use coffer_types::text::is_name;
 

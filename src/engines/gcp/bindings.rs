@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::resource::Resource;
-use coffer_engine::base64;
+use coffer_sdk::base64;
 use coffer_types::hcl::{self, HclValue};
 
 /// Most resources of an account. Each needs two requests, within the timeout of an external task.

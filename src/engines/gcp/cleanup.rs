@@ -1,7 +1,7 @@
 //! Queue of removals. An external task that replaces an account or a key cannot return another task, so it stores one here.
 
 use super::GcpTask;
-use coffer_engine::{EngineError, ExternalTask, Page, PeriodicContext, Storage};
+use coffer_sdk::{EngineError, ExternalTask, Page, PeriodicContext, Storage};
 use coffer_types::{Timestamp, fields_of};
 
 /// Prefix of the rows, which are sorted by time.

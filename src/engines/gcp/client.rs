@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
-use coffer_engine::base64;
-use coffer_engine::external::json_api::bearer;
-use coffer_engine::external::oauth::{AccessToken, GOOGLE_SCOPE, ServiceAccount};
-use coffer_engine::external::rest::{self, RestError, encode, required, retry};
-use coffer_engine::external::{Connector, ExternalError, TlsTrust};
+use coffer_sdk::base64;
+use coffer_sdk::external::json_api::bearer;
+use coffer_sdk::external::oauth::{AccessToken, GOOGLE_SCOPE, ServiceAccount};
+use coffer_sdk::external::rest::{self, RestError, encode, required, retry};
+use coffer_sdk::external::{Connector, ExternalError, TlsTrust};
 use coffer_types::{Timestamp, Ttl};
 
 /// How long after its creation Google may still report a key as missing.
@@ -35,9 +35,9 @@ impl SigningKey {
     }
 
     /// Requests an access token. Retries while the key may be too new.
-    pub(super) async fn token(&self, outside: &dyn Connector, now: Timestamp, scope: &str) -> Result<AccessToken, RestError> {
+    pub(super) async fn token(&self, connector: &dyn Connector, now: Timestamp, scope: &str) -> Result<AccessToken, RestError> {
         let is_new = now < Timestamp(self.created_ms).plus(REPLICATION_DELAY);
-        let request = || async { Ok(self.file.scoped_token(outside, now, scope).await?) };
+        let request = || async { Ok(self.file.scoped_token(connector, now, scope).await?) };
         retry(|error| is_new && error.text.contains("invalid_grant"), request).await
     }
 }
@@ -54,15 +54,15 @@ pub(super) fn path_of(name: &str) -> String {
 
 /// Client for one request or task. Requests its access token at the first use.
 pub(super) struct Client<'c> {
-    outside: &'c dyn Connector,
+    connector: &'c dyn Connector,
     pub(super) key: SigningKey,
     pub(super) now: Timestamp,
     token: OnceCell<AccessToken>,
 }
 
 impl<'c> Client<'c> {
-    pub(super) fn new(outside: &'c dyn Connector, key: SigningKey, now: Timestamp) -> Self {
-        Self { outside, key, now, token: OnceCell::new() }
+    pub(super) fn new(connector: &'c dyn Connector, key: SigningKey, now: Timestamp) -> Self {
+        Self { connector, key, now, token: OnceCell::new() }
     }
 
     /// Calls `https://SERVICE.googleapis.com/PATH`, with a further header if there is one.
@@ -73,10 +73,10 @@ impl<'c> Client<'c> {
         header: Option<(HeaderName, HeaderValue)>,
         body: &Value,
     ) -> Result<Value, RestError> {
-        let token = self.token.get_or_try_init(|| self.key.token(self.outside, self.now, GOOGLE_SCOPE)).await?;
+        let token = self.token.get_or_try_init(|| self.key.token(self.connector, self.now, GOOGLE_SCOPE)).await?;
         let (url, headers) =
             (format!("https://{service}.googleapis.com/{path}"), header.into_iter().chain([bearer(&token.token)?]).collect());
-        rest::send(self.outside, (method, &url), headers, body, &TlsTrust::default()).await
+        rest::send(self.connector, (method, &url), headers, body, &TlsTrust::default()).await
     }
 
     /// Calls IAM for the resource `name`.

@@ -6,8 +6,8 @@ use serde_json::{Map, Value, json};
 
 use super::client::{Client, REPLICATION_DELAY, SigningKey, account_name};
 use super::{Gcp, GcpTask, cleanup};
-use coffer_engine::external::oauth::ServiceAccount;
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::external::oauth::ServiceAccount;
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::{Ttl, fields_of, object};
 
 pub(super) const ROW: &str = "config";

@@ -8,8 +8,8 @@ use super::client::{Client, JSON_KEY, REPLICATION_DELAY};
 use super::config::Config;
 use super::{Gcp, GcpTask};
 use coffer_crypto::entropy::random_base62;
-use coffer_engine::external::rest::required;
-use coffer_engine::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
+use coffer_sdk::external::rest::required;
+use coffer_sdk::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
 use coffer_types::{Timestamp, Ttl, fields_of, object};
 
 /// Prefix of the rows of [`LeasedKey`]s.
@@ -64,7 +64,7 @@ pub(super) async fn token(engine: &Gcp, call: &Call<'_>, storage: &mut Storage<'
     let (row, account) = Account::required(call, storage)?;
     let wrong_type = || EngineError::invalid(format!("{row} cannot generate access tokens (has secret type service_account_key)"));
     let key = account.key.ok_or_else(wrong_type)?;
-    let token = key.token(engine.outside.as_ref(), call.now, &account.token_scopes.join(" ")).await?;
+    let token = key.token(engine.connector.as_ref(), call.now, &account.token_scopes.join(" ")).await?;
     Ok(token_reply(token.token.expose(), call.now, token.ttl))
 }
 

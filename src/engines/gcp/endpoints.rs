@@ -2,11 +2,11 @@
 
 use super::impersonation::{self, ImpersonatedAccount};
 use super::{Gcp, account, config, credentials};
-use coffer_engine::FieldType::{Duration, List as Texts, Text};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::toolkit::StoredObject;
-use coffer_engine::{Endpoint, Field, Fields, WriteScope};
+use coffer_sdk::FieldType::{Duration, List as Texts, Text};
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::toolkit::StoredObject;
+use coffer_sdk::{Endpoint, Field, Fields, WriteScope};
 
 const CONFIG: &[Field] = &[
     Field::new("credentials", Text, "JSON key file of the service account that Coffer logs in as. Never returned. Required."),

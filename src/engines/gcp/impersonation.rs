@@ -9,9 +9,9 @@ use super::account::{immutable, token_scopes};
 use super::client::{account_name, path_of};
 use super::config::Config;
 use super::credentials::token_reply;
-use coffer_engine::external::rest::required;
-use coffer_engine::toolkit::StoredObject;
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::external::rest::required;
+use coffer_sdk::toolkit::StoredObject;
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::{Timestamp, Ttl};
 
 /// Longest lifetime of a token that needs no organization policy.

@@ -18,11 +18,11 @@ mod config;
 mod credentials;
 mod endpoints;
 mod impersonation;
+mod migrate;
 mod page;
 mod policy;
 mod provision;
 mod resource;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -38,8 +38,8 @@ use client::Client;
 use config::Config;
 use credentials::KeyRequest;
 
-use coffer_engine::external::Connector;
-use coffer_engine::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::external::Connector;
+use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 
 /// Interval between two checks for replaced accounts and keys.
@@ -51,18 +51,18 @@ pub static KIND: EngineKind = EngineKind {
     local: &[credentials::LEASED_KEYS],
     api_path: |_, row| if row.starts_with(cleanup::QUEUE) { config::ROW } else { row }.to_owned(),
     interval: Some(INTERVAL),
-    take_in: Some(take_in::take_in),
-    take_in_lease: Some(take_in::take_in_lease),
-    ..EngineKind::new("gcp", MountClass::Secret, |mount| open(Gcp { outside: mount.outside }, endpoints::ENDPOINTS))
+    migrate: Some(migrate::migrate),
+    migrate_lease: Some(migrate::migrate_lease),
+    ..EngineKind::new("gcp", MountClass::Secret, |mount| open(Gcp { connector: mount.connector }, endpoints::ENDPOINTS))
 };
 
 struct Gcp {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
 }
 
 impl Gcp {
     fn client(&self, now: Timestamp, storage: &mut Storage<'_>) -> Result<Client<'_>, EngineError> {
-        Ok(Client::new(self.outside.as_ref(), Config::root_key(storage)?, now))
+        Ok(Client::new(self.connector.as_ref(), Config::root_key(storage)?, now))
     }
 }
 

@@ -1,8 +1,8 @@
 //! Task page: access tokens and keys of Google Cloud.
 
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::task_page::TaskInputKind::{Choice, Line, List as Lines, Text};
-use coffer_engine::task_page::{Block, Column, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::task_page::TaskInputKind::{Choice, Line, List as Lines, Text};
+use coffer_sdk::task_page::{Block, Column, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
 
 const EMAIL: TaskInput = TaskInput::new("service_account_email", "Email address of the service account", Line).required();
 const SECRET_TYPE: TaskInput =

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::client::Client;
 use super::resource::{PolicyApi, Resource};
-use coffer_engine::external::rest::{RestError, retry};
+use coffer_sdk::external::rest::{RestError, retry};
 
 /// Names that BigQuery returns for some roles.
 const DATASET_ROLES: [(&str, &str); 3] =

@@ -11,8 +11,8 @@ use super::client::Client;
 use super::policy::{self, Change};
 use super::resource::Resource;
 use super::{GcpTask, cleanup};
-use coffer_engine::external::rest::{RestError, found};
-use coffer_engine::{EngineError, Storage};
+use coffer_sdk::external::rest::{RestError, found};
+use coffer_sdk::{EngineError, Storage};
 
 /// Longest display name of a service account, in bytes.
 const DISPLAY_NAME_MAX: usize = 100;

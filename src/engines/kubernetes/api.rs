@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 use super::config::Config;
 use super::objects::TokenRequest;
-use coffer_engine::EngineError;
-use coffer_engine::external::{self, Connector};
-use coffer_engine::kubernetes::Labels;
+use coffer_sdk::EngineError;
+use coffer_sdk::external::{self, Connector};
+use coffer_sdk::kubernetes::Labels;
 
 /// A created token.
 #[derive(Deserialize)]
@@ -21,7 +21,7 @@ pub(super) struct Token {
 /// Client that uses the configured service account.
 pub(super) struct Api<'a> {
     pub(super) config: &'a Config,
-    pub(super) outside: &'a dyn Connector,
+    pub(super) connector: &'a dyn Connector,
 }
 
 impl Api<'_> {
@@ -32,7 +32,7 @@ impl Api<'_> {
         if !body.is_null() {
             call.body = body.to_string().into();
         }
-        let response = external::call(self.outside, call, &trust).await?;
+        let response = external::call(self.connector, call, &trust).await?;
         let message: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         match response.status {
             200..=202 => Ok(Some(message)),

@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use url::Url;
 
-use coffer_engine::external::{ExternalError, ExternalRequest, TlsTrust};
-use coffer_engine::kubernetes::{authority_of_pod, token_of_pod};
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::external::{ExternalError, ExternalRequest, TlsTrust};
+use coffer_sdk::kubernetes::{authority_of_pod, token_of_pod};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 
 const ROW: &str = "config";
 /// Address of the API within its cluster.

@@ -2,11 +2,11 @@
 
 use super::role::{self, Role};
 use super::{Kubernetes, config, credentials};
-use coffer_engine::FieldType::{Duration, Flag, List as Texts, Map, Text};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::toolkit::{FromRequest, StoredObject};
-use coffer_engine::{Endpoint, Field, Fields, WriteScope};
+use coffer_sdk::FieldType::{Duration, Flag, List as Texts, Map, Text};
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::toolkit::{FromRequest, StoredObject};
+use coffer_sdk::{Endpoint, Field, Fields, WriteScope};
 
 const CONFIG: Fields = Fields::Typed(&[&[
     Field::new("kubernetes_host", Text, "URL of the cluster's API. Default: the cluster that this node runs in."),

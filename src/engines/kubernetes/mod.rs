@@ -8,10 +8,10 @@ mod api;
 mod config;
 mod credentials;
 mod endpoints;
+mod migrate;
 mod naming;
 mod objects;
 mod role;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -24,21 +24,21 @@ use api::Api;
 use config::Config;
 use objects::{CreatedObjects, ObjectSpec};
 
-use coffer_engine::external::Connector;
-use coffer_engine::toolkit::{name_in_path, roles_api_path};
-use coffer_engine::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::external::Connector;
+use coffer_sdk::toolkit::{name_in_path, roles_api_path};
+use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 
 /// Engine type `kubernetes`.
 pub static KIND: EngineKind = EngineKind {
     api_path: roles_api_path,
-    take_in: Some(take_in::take_in),
-    take_in_lease: Some(take_in::take_in_lease),
-    ..EngineKind::new("kubernetes", MountClass::Secret, |mount| open(Kubernetes { outside: mount.outside }, endpoints::ENDPOINTS))
+    migrate: Some(migrate::migrate),
+    migrate_lease: Some(migrate::migrate_lease),
+    ..EngineKind::new("kubernetes", MountClass::Secret, |mount| open(Kubernetes { connector: mount.connector }, endpoints::ENDPOINTS))
 };
 
 struct Kubernetes {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
 }
 
 #[async_trait]
@@ -55,7 +55,7 @@ impl Engine for Kubernetes {
         storage: &mut Storage<'_>,
     ) -> Result<Map<String, Value>, EngineError> {
         let objects: ObjectSpec = intent.parse()?;
-        objects.ensure(&Api { config: &Config::load(storage)?, outside: self.outside.as_ref() }).await
+        objects.ensure(&Api { config: &Config::load(storage)?, connector: self.connector.as_ref() }).await
     }
 
     async fn revoke(&self, lease: &LeaseSpec, _: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
@@ -64,7 +64,7 @@ impl Engine for Kubernetes {
             return Ok(());
         }
         let created: CreatedObjects = lease.parse_internal()?;
-        created.remove(&Api { config: &Config::load(storage)?, outside: self.outside.as_ref() }).await
+        created.remove(&Api { config: &Config::load(storage)?, connector: self.connector.as_ref() }).await
     }
 }
 

@@ -1,8 +1,8 @@
 //! Names of created objects.
 
 use super::role::Role;
-use coffer_engine::toolkit::username_template::{UsernameContext, generate_by};
-use coffer_engine::{Call, EngineError};
+use coffer_sdk::toolkit::username_template::{UsernameContext, generate_by};
+use coffer_sdk::{Call, EngineError};
 
 /// Longest name. Kubernetes allows 63 characters in a label.
 const MAX: usize = 62;

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::api::Api;
 use super::role::RoleKind;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 
 /// API path of roles and bindings.
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";

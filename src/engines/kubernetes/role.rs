@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::naming;
-use coffer_engine::kubernetes::Selector;
-use coffer_engine::toolkit::{FromRequest, StoredObject};
-use coffer_engine::{Call, EngineError, FieldData, Reply, Storage};
+use coffer_sdk::kubernetes::Selector;
+use coffer_sdk::toolkit::{FromRequest, StoredObject};
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage};
 use coffer_types::Ttl;
 
 /// Stored role. Exactly one of service account, Kubernetes role and rules is set.

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use serde_json::{Value, json};
 
 use super::KIND;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::external::web;
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, LeaseSpec};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::external::web;
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, LeaseSpec};
 use coffer_types::Ttl;
 
 /// Objects by their path.
@@ -22,7 +22,7 @@ async fn cluster() -> (Harness, Cluster) {
     cluster.lock().unwrap().insert("/api/v1/namespaces/shop".to_owned(), json!({ "metadata": { "labels": { "env": "prod" } } }));
     cluster.lock().unwrap().insert("/api/v1/namespaces/shop/serviceaccounts/web".to_owned(), json!({}));
     let known = cluster.clone();
-    web::serve(&harness.outside, "k8s.example", 6443, move |requested| {
+    web::serve(&harness.connector, "k8s.example", 6443, move |requested| {
         let status = |code: u16, message: &str| (code, json!({ "kind": "Status", "message": message }));
         if requested.authorization != "Bearer reviewer" {
             return status(401, "Unauthorized");

@@ -1,7 +1,7 @@
 //! `kv`: static secrets. Version 1 stores one JSON object per path; version 2 stores versions of it, with compare-and-set.
 
+mod migrate;
 mod search;
-mod take_in;
 mod v1;
 mod v1_upgrade;
 mod v2;
@@ -10,14 +10,14 @@ mod walk;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coffer_engine::{Backend, EngineKind, Mount, MountClass, open};
+use coffer_sdk::{Backend, EngineKind, Mount, MountClass, open};
 
 /// The kind `kv`. The mount option `version` selects the version.
 pub static KIND: EngineKind = EngineKind {
     api_path,
     former_name: Some("generic"),
     secrets: Some(|mount| if is_version_2(mount) { "metadata/" } else { PLAIN }),
-    take_in: Some(take_in::take_in),
+    migrate: Some(migrate::migrate),
     ..EngineKind::new("kv", MountClass::Secret, open_version)
 };
 
@@ -62,7 +62,7 @@ fn as_folder(path: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_engine::harness::Harness;
+    use coffer_sdk::harness::Harness;
 
     #[test]
     fn rows_have_the_api_path_of_their_secret() {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::walk::{Layout, Walk, WalkItem};
-use coffer_engine::{Call, EngineError, Field, FieldType, Operation, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Operation, Reply, Storage};
 
 /// Fields of recursive listings.
 pub(super) const DEEP: &[Field] = &[
@@ -112,8 +112,8 @@ fn places(
 mod tests {
     use super::super::KIND;
     use super::*;
-    use coffer_engine::Operation::{List, Update};
-    use coffer_engine::harness::Harness;
+    use coffer_sdk::Operation::{List, Update};
+    use coffer_sdk::harness::Harness;
 
     /// Mounts of both versions with the same secrets, and the paths that list them.
     async fn both() -> [(Harness, &'static str); 2] {
@@ -149,7 +149,7 @@ mod tests {
                 assert_eq!(got, all, "{limit}");
             }
             let end = kv.call(List, root, json!({ "recursive": true, "after": "c/d/e/f" })).await.unwrap();
-            assert!(matches!(end.body, coffer_engine::Body::Missing(None)));
+            assert!(matches!(end.body, coffer_sdk::Body::Missing(None)));
         }
     }
 
@@ -165,7 +165,7 @@ mod tests {
 
     async fn keys_or_none(kv: &mut Harness, path: &str, after: &str) -> Vec<String> {
         match kv.call(List, path, json!({ "recursive": true, "after": after })).await.unwrap().body {
-            coffer_engine::Body::Data(data) => serde_json::from_value(data["keys"].clone()).unwrap(),
+            coffer_sdk::Body::Data(data) => serde_json::from_value(data["keys"].clone()).unwrap(),
             _ => Vec::new(),
         }
     }
@@ -175,7 +175,7 @@ mod tests {
         for (mut kv, root) in both().await {
             assert_eq!(keys(&mut kv, root, json!({ "search": "PASS" })).await.0, ["b/Password"]);
             let none = kv.call(List, root, json!({ "recursive": true, "search": "zzz" })).await.unwrap();
-            assert!(matches!(none.body, coffer_engine::Body::Missing(None)));
+            assert!(matches!(none.body, coffer_sdk::Body::Missing(None)));
             kv.denied.0 = vec!["test/app/db", "test/data/app/db"];
             let result = kv.data(List, &format!("{root}app"), json!({ "recursive": true, "search": "token" })).await;
             assert_eq!(result["keys"], json!(["web/tls"]), "what it holds is for those who may read it");

@@ -5,9 +5,9 @@ use serde_json::{Map, Value};
 use super::search::{self, SearchableSecret};
 use super::walk::Layout;
 use super::{PLAIN, as_folder, plain_name, v1_upgrade};
-use coffer_engine::Handler::SyncHandler;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{Call, Endpoint, Engine, EngineError, Field, FieldType, Fields, Page, Reply, Storage};
+use coffer_sdk::Handler::SyncHandler;
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{Call, Endpoint, Engine, EngineError, Field, FieldType, Fields, Page, Reply, Storage};
 use coffer_types::Ttl;
 
 pub(super) struct KvV1;
@@ -107,8 +107,8 @@ mod tests {
 
     use super::super::KIND;
     use super::*;
-    use coffer_engine::Body;
-    use coffer_engine::harness::Harness;
+    use coffer_sdk::Body;
+    use coffer_sdk::harness::Harness;
 
     #[tokio::test]
     async fn a_secret_is_read_as_it_was_written() {

@@ -5,7 +5,7 @@
 //! version 2.
 
 use super::{PLAIN, plain_name};
-use coffer_engine::{EngineError, Page, Storage};
+use coffer_sdk::{EngineError, Page, Storage};
 use coffer_types::Timestamp;
 
 /// Row with the time of the upgrade, in milliseconds since 1970.
@@ -39,8 +39,8 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::super::KIND;
-    use coffer_engine::Operation::{Read, Update};
-    use coffer_engine::harness::Harness;
+    use coffer_sdk::Operation::{Read, Update};
+    use coffer_sdk::harness::Harness;
 
     #[tokio::test]
     async fn a_concurrent_version_1_request_fails_after_the_upgrade() {

@@ -2,7 +2,7 @@
 
 use std::vec::IntoIter;
 
-use coffer_engine::{Call, EngineError, Operation, Page, Storage};
+use coffer_sdk::{Call, EngineError, Operation, Page, Storage};
 
 /// Number of names per read of a folder.
 const PART: usize = 256;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Ldap;
 use super::directory::Session;
-use coffer_engine::{EngineError, Storage};
+use coffer_sdk::{EngineError, Storage};
 
 /// Longest username, in bytes. It is part of row names.
 const USERNAME_BYTES_MAX: usize = 256;

@@ -10,7 +10,7 @@ use super::account::Account;
 use super::library::{self, LibrarySet};
 use super::{Ldap, LdapLease, LdapTask, config, name, password};
 use coffer_crypto::entropy::random_base62;
-use coffer_engine::{Body, Call, Caller, EngineError, LeaseSpec, PeriodicContext, Reply, Storage};
+use coffer_sdk::{Body, Call, Caller, EngineError, LeaseSpec, PeriodicContext, Reply, Storage};
 use coffer_types::{Ttl, fields_of};
 
 const ID_CHARS: usize = 20;

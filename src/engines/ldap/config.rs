@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{fields, password};
-use coffer_engine::external::ldap::{self, is_attribute};
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{Call, EngineError, Field, FieldData, Reply, Storage};
+use coffer_sdk::external::ldap::{self, is_attribute};
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{Call, EngineError, Field, FieldData, Reply, Storage};
 use coffer_types::{Timestamp, fields_of};
 
 /// Row of the configuration.

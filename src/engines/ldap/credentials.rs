@@ -9,9 +9,9 @@ use super::ldif::{self, LdifChange};
 use super::role::Role;
 use super::template::TemplateValues;
 use super::{Ldap, LdapLease, LdapTask, config, name, password};
-use coffer_engine::toolkit::StoredObject;
-use coffer_engine::toolkit::username_template::UsernameContext;
-use coffer_engine::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
+use coffer_sdk::toolkit::StoredObject;
+use coffer_sdk::toolkit::username_template::UsernameContext;
+use coffer_sdk::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
 
 use coffer_types::{Ttl, fields_of};
 

@@ -11,9 +11,9 @@ use tokio::time::{Instant, timeout_at};
 use super::Ldap;
 use super::account::Account;
 use super::config::{self, Config};
-use coffer_engine::external::ExternalError;
-use coffer_engine::external::ldap::{Connection, Servers, look_at};
-use coffer_engine::{EngineError, Storage};
+use coffer_sdk::external::ExternalError;
+use coffer_sdk::external::ldap::{Connection, Servers, look_at};
+use coffer_sdk::{EngineError, Storage};
 
 /// Time limit of all operations of one request, a little shorter than that of an external task.
 const SESSION_MAX: Duration = Duration::from_secs(20);
@@ -43,7 +43,7 @@ impl Ldap {
             return Err(EngineError::invalid("config needs binddn and bindpass, the account that changes passwords"));
         }
         let until = Instant::now() + config.servers.request_timeout().min(SESSION_MAX);
-        let servers = Servers::new(&config.servers, self.outside.clone()).map_err(EngineError::Invalid)?;
+        let servers = Servers::new(&config.servers, self.connector.clone()).map_err(EngineError::Invalid)?;
         let mut connection = in_time(until, servers.connect()).await?;
         let name = config.login_name();
         let mut refusal = String::new();
@@ -66,7 +66,7 @@ impl Ldap {
             return Ok(false);
         }
         let dn = session.find(&account.username, &account.dn).await?;
-        let servers = Servers::new(&session.config.servers, self.outside.clone()).map_err(EngineError::Invalid)?;
+        let servers = Servers::new(&session.config.servers, self.connector.clone()).map_err(EngineError::Invalid)?;
         let mut connection = in_time(session.until, servers.connect()).await?;
         for password in [next, &account.password] {
             if in_time(session.until, connection.bind(&dn, password)).await?.code == LdapResultCode::Success {

@@ -4,10 +4,10 @@ use super::library::{self, LibrarySet};
 use super::role::Role;
 use super::static_role::{self, StaticRole};
 use super::{Ldap, check_out, config, credentials, fields, rotation};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::toolkit::{FromRequest, PasswordRotation, StoredObject};
-use coffer_engine::{Endpoint, WriteScope};
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::toolkit::{FromRequest, PasswordRotation, StoredObject};
+use coffer_sdk::{Endpoint, WriteScope};
 
 pub(super) static ENDPOINTS: &[Endpoint<Ldap>] = &[
     Endpoint::new(

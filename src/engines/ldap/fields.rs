@@ -1,8 +1,8 @@
 //! Field schemas of all requests.
 
-use coffer_engine::FieldType::{Duration, Flag, List, Text};
-use coffer_engine::external::ldap;
-use coffer_engine::{Field, Fields};
+use coffer_sdk::FieldType::{Duration, Flag, List, Text};
+use coffer_sdk::external::ldap;
+use coffer_sdk::{Field, Fields};
 
 /// Settings besides those of the directory's servers.
 pub(super) const CONFIG: &[Field] = &[

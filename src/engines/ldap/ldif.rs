@@ -6,9 +6,9 @@
 use ldap3_proto::proto::{LdapAddRequest, LdapModify, LdapModifyRequest, LdapModifyType, LdapOp, LdapPartialAttribute};
 
 use super::template::{RenderedLdif, TemplateValues};
-use coffer_engine::base64;
-use coffer_engine::external::ldap::{dn, is_attribute};
-use coffer_engine::toolkit::marked_text::without_markers;
+use coffer_sdk::base64;
+use coffer_sdk::external::ldap::{dn, is_attribute};
+use coffer_sdk::toolkit::marked_text::without_markers;
 
 /// One change.
 #[derive(Clone, Debug, PartialEq)]

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::account::{self, Account};
 use super::check_out::{self, CheckOut, ServiceAccount};
 use super::{Ldap, LdapTask, name, password};
-use coffer_engine::toolkit::StoredObject;
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::toolkit::StoredObject;
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::fields_of;
 
 /// Most accounts of one set: a new set rotates all their passwords at once.

@@ -10,7 +10,7 @@
 //! | `role/NAME` | a dynamic role |
 //!
 //! All are shared. Handlers only search the directory. Changes there are external tasks ([`LdapTask`]), which run once they are stored.
-//! Not here: the protocol (`engine::external::ldap`).
+//! Not here: the protocol (`sdk::external::ldap`).
 
 mod account;
 mod check_out;
@@ -21,11 +21,11 @@ mod endpoints;
 mod fields;
 mod ldif;
 mod library;
+mod migrate;
 mod password;
 mod role;
 mod rotation;
 mod static_role;
-mod take_in;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -38,9 +38,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use check_out::CheckOut;
-use coffer_engine::external::Connector;
-use coffer_engine::toolkit::{PasswordRotation, RotationLocks, name_in_path};
-use coffer_engine::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::external::Connector;
+use coffer_sdk::toolkit::{PasswordRotation, RotationLocks, name_in_path};
+use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 use credentials::{CreatedAccount, NewAccount};
 use static_role::StaticRole;
@@ -53,19 +53,19 @@ pub static KIND: EngineKind = EngineKind {
     former_name: Some("openldap"),
     api_path: |_, row| api_path(row),
     interval: Some(INTERVAL),
-    take_in: Some(take_in::take_in),
-    take_in_lease: Some(take_in::take_in_lease),
+    migrate: Some(migrate::migrate),
+    migrate_lease: Some(migrate::migrate_lease),
     ..EngineKind::new("ldap", MountClass::Secret, |mount| open(Ldap::new(&mount), endpoints::ENDPOINTS))
 };
 
 struct Ldap {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
     rotation_locks: RotationLocks,
 }
 
 impl Ldap {
     fn new(mount: &Mount) -> Self {
-        Self { outside: mount.outside.clone(), rotation_locks: RotationLocks::default() }
+        Self { connector: mount.connector.clone(), rotation_locks: RotationLocks::default() }
     }
 }
 

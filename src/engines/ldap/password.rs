@@ -2,7 +2,7 @@
 
 use super::config::Config;
 use coffer_crypto::entropy::random_base62;
-use coffer_engine::{EngineError, Mount};
+use coffer_sdk::{EngineError, Mount};
 
 const CHARS: usize = 64;
 

@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::ldif;
 use super::template::TemplateValues;
-use coffer_engine::toolkit::username_template::{self, UsernameContext};
-use coffer_engine::toolkit::{FromRequest, StoredObject};
-use coffer_engine::{Call, EngineError, Storage, base64};
+use coffer_sdk::toolkit::username_template::{self, UsernameContext};
+use coffer_sdk::toolkit::{FromRequest, StoredObject};
+use coffer_sdk::{Call, EngineError, Storage, base64};
 
 /// Default of `username_template`.
 const USERNAME: &str = "v_{{.DisplayName}}_{{.RoleName}}_{{random 10}}_{{unix_time}}";

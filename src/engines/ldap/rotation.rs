@@ -4,8 +4,8 @@ use super::account::Account;
 use super::config::Config;
 use super::static_role::StaticRole;
 use super::{Ldap, LdapTask, config, password};
-use coffer_engine::toolkit::{PasswordRotation, StoredObject};
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::toolkit::{PasswordRotation, StoredObject};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::{Timestamp, fields_of};
 
 /// External task: sets the next password of a static role.

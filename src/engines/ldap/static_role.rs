@@ -5,8 +5,8 @@ use serde_json::{Map, Value, json};
 
 use super::account::{self, Account};
 use super::{Ldap, LdapTask, config, name, password};
-use coffer_engine::toolkit::{PasswordRotation, RotationTrigger, StoredObject};
-use coffer_engine::{Call, EngineError, Mount, Reply, Storage};
+use coffer_sdk::toolkit::{PasswordRotation, RotationTrigger, StoredObject};
+use coffer_sdk::{Call, EngineError, Mount, Reply, Storage};
 use coffer_types::{Timestamp, object};
 
 /// Shortest time between two rotations, in seconds: the interval of the periodic function.

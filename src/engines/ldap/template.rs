@@ -1,12 +1,12 @@
 //! LDIF of an operator as a template: `{{.Username}}`, `{{ printf "%q" .Password | utf16le | base64 }}`.
 //!
-//! Values are inserted after the LDIF is parsed (`engine::toolkit::marked_text`).
+//! Values are inserted after the LDIF is parsed (`sdk::toolkit::marked_text`).
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use coffer_crypto::entropy::OsEntropy;
-use coffer_engine::toolkit::marked_text::{MarkedText, TextPart};
+use coffer_sdk::toolkit::marked_text::{MarkedText, TextPart};
 use coffer_template::Host;
 use coffer_template::credentials::CredentialHost;
 use coffer_types::Timestamp;

@@ -7,9 +7,9 @@ use serde_json::{Map, Value, json};
 
 use super::Nomad;
 use super::role::Role;
-use coffer_engine::toolkit::username_template::{self, UsernameContext};
-use coffer_engine::toolkit::{StoredObject, name_in_path};
-use coffer_engine::{Body, Call, EngineError, ExternalTask, LeaseSpec, Reply, Storage};
+use coffer_sdk::toolkit::username_template::{self, UsernameContext};
+use coffer_sdk::toolkit::{StoredObject, name_in_path};
+use coffer_sdk::{Body, Call, EngineError, ExternalTask, LeaseSpec, Reply, Storage};
 use coffer_types::{Ttl, object};
 
 const LEASE_CONFIG: &str = "config/lease";

@@ -4,8 +4,8 @@
 //! Nomad generates the ids of a token, so a handler generates only its name, and the response is complete after the external task.
 
 mod credentials;
+mod migrate;
 mod role;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -17,13 +17,13 @@ use serde_json::{Map, Value, json};
 
 use role::Role;
 
-use coffer_engine::FieldType::{Duration, Flag, List as Texts, Text};
-use coffer_engine::Handler::SyncHandler;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::Connector;
-use coffer_engine::move_in::same_lease_data;
-use coffer_engine::toolkit::{ApiAccess, FromRequest, StoredObject};
-use coffer_engine::{
+use coffer_sdk::FieldType::{Duration, Flag, List as Texts, Text};
+use coffer_sdk::Handler::SyncHandler;
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::Connector;
+use coffer_sdk::migrate::same_lease_data;
+use coffer_sdk::toolkit::{ApiAccess, FromRequest, StoredObject};
+use coffer_sdk::{
     Call, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, MountClass, PeriodicContext, Reply, Storage,
     WriteScope, open,
 };
@@ -31,9 +31,9 @@ use coffer_types::Timestamp;
 
 /// Engine type `nomad`.
 pub static KIND: EngineKind = EngineKind {
-    take_in: Some(take_in::take_in),
-    take_in_lease: Some(|_, data| same_lease_data(data, "accessor_id")),
-    ..EngineKind::new("nomad", MountClass::Secret, |mount| open(Nomad { outside: mount.outside }, ENDPOINTS))
+    migrate: Some(migrate::migrate),
+    migrate_lease: Some(|_, data| same_lease_data(data, "accessor_id")),
+    ..EngineKind::new("nomad", MountClass::Secret, |mount| open(Nomad { connector: mount.connector }, ENDPOINTS))
 };
 
 const ADDRESS: &[Field] = &[Field::new("address", Text, "URL of Nomad's HTTP API: https://HOST:4646. Required.")];
@@ -117,13 +117,13 @@ fn write_access(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, Eng
 }
 
 struct Nomad {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
 }
 
 impl Nomad {
     async fn call(&self, method: Method, path: &str, body: &Value, storage: &mut Storage<'_>) -> Result<Value, EngineError> {
         let access = ApiAccess::required(storage)?;
-        access.call(self.outside.as_ref(), HeaderName::from_static("x-nomad-token"), (method, path), body).await
+        access.call(self.connector.as_ref(), HeaderName::from_static("x-nomad-token"), (method, path), body).await
     }
 }
 

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use coffer_engine::toolkit::{FromRequest, StoredObject, with_fields};
-use coffer_engine::{Call, EngineError, Storage};
+use coffer_sdk::toolkit::{FromRequest, StoredObject, with_fields};
+use coffer_sdk::{Call, EngineError, Storage};
 
 /// Stored role.
 #[derive(Clone, Serialize, Deserialize)]

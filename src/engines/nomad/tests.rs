@@ -6,12 +6,12 @@ use http::{HeaderName, HeaderValue, Method};
 use serde_json::{Value, json};
 
 use super::KIND;
-use crate::test_backup::{move_in, moved_lease};
-use crate::test_servers::nomad::Nomad;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::{ExternalRequest, TlsTrust, call};
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, LeaseSpec};
+use crate::test_backup::{migrate, moved_lease};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::{ExternalRequest, TlsTrust, call};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, LeaseSpec};
+use coffer_testkit::nomad::Nomad;
 use coffer_types::Ttl;
 
 /// Token with all rights.
@@ -22,7 +22,7 @@ async fn nomad(harness: &Harness, token: &str, method: Method, path: &str, body:
     let headers = vec![(HeaderName::from_static("x-nomad-token"), HeaderValue::from_str(token).unwrap())];
     let url = format!("http://nomad.example:4646/v1/{path}");
     let request = ExternalRequest { method, url, headers, body: body.to_string().into(), ..ExternalRequest::default() };
-    let response = call(harness.outside.as_ref(), request, &TlsTrust::default()).await.unwrap();
+    let response = call(harness.connector.as_ref(), request, &TlsTrust::default()).await.unwrap();
     (response.status, serde_json::from_slice(&response.body).unwrap_or_default())
 }
 
@@ -30,7 +30,7 @@ async fn nomad(harness: &Harness, token: &str, method: Method, path: &str, body:
 async fn mounted() -> Option<(Harness, Nomad)> {
     let server = Nomad::start()?;
     let mut harness = Harness::new(&KIND, &[]);
-    harness.outside.forward("nomad.example", 4646, server.port);
+    harness.connector.forward("nomad.example", 4646, server.port);
     while nomad(&harness, "", Method::POST, "acl/bootstrap", json!({ "BootstrapSecret": ROOT })).await.0 != 200 {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -115,7 +115,7 @@ async fn a_moved_mount_issues_and_revokes_tokens() {
         "config/lease": { "TTL": 600_000_000_000_i64, "MaxTTL": 0 },
         "role/app": { "policies": ["reader"], "type": "client", "global": false },
     });
-    assert_eq!(move_in(&mut harness, &KIND, rows), [""; 0]);
+    assert_eq!(migrate(&mut harness, &KIND, rows), [""; 0]);
     let (token, lease) = leased(&mut harness, "app").await;
     let status = async |harness: &Harness| nomad(harness, token["secret_id"].as_str().unwrap(), Method::GET, "jobs", Value::Null).await.0;
     assert_eq!((lease.ttl, status(&harness).await), (Ttl(600), 200));

@@ -166,7 +166,7 @@ mod tests {
     #[track_caller]
     fn check(role: &Value, allowed: &[&str], refused: &[&str]) {
         let Value::Object(fields) = role.clone() else { panic!("tests pass objects") };
-        let role = Role::default().changed(&coffer_engine::FieldData(fields)).unwrap();
+        let role = Role::default().changed(&coffer_sdk::FieldData(fields)).unwrap();
         for (names, expected) in [(allowed, true), (refused, false)] {
             for name in names {
                 assert_eq!(is_common_name_allowed(&role, name), expected, "{name}");

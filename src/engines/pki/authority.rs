@@ -22,9 +22,9 @@ use super::x509::key_type::KeyType;
 use super::x509::subject::Subject;
 use super::x509::{pem, serial};
 use super::{certs, fields, issuers, keys, urls};
-use coffer_engine::toolkit::run_cpu_bound;
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{Call, EngineError, FieldData, Reply, Storage};
+use coffer_sdk::toolkit::run_cpu_bound;
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage};
 
 /// Warning for certificates without URLs: clients cannot check their revocation.
 pub(super) const NO_URLS: &str = "This mount hasn't configured any authority information access (AIA) fields; this may make it harder for \

@@ -5,7 +5,7 @@
 
 use super::role;
 use super::x509::certificate::ParsedCertificate;
-use coffer_engine::{BarrierError, Call, EngineError, Page, Reply, Storage};
+use coffer_sdk::{BarrierError, Call, EngineError, Page, Reply, Storage};
 use coffer_types::Secret;
 
 pub(super) const CERTS: &str = "certs/";

@@ -8,7 +8,7 @@ use super::issuer_cache::LoadedIssuer;
 use super::names::CertificateNames;
 use super::urls::{self, Urls};
 use super::x509::extensions::{self, extension};
-use coffer_engine::{EngineError, Storage};
+use coffer_sdk::{EngineError, Storage};
 
 /// Extensions with the URLs of the issuer, its revocation lists and its OCSP server.
 pub(super) fn places(urls: &Urls) -> Result<Vec<Extension>, EngineError> {

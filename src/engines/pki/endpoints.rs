@@ -7,9 +7,9 @@ use super::{
     Pki, acme, authority, certs, crl, fetch, fields, import, intermediate, issue, issuers, keys, ocsp, revocation_queue, revoke, role,
     tidy, unified, urls,
 };
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Patch, Read, Update};
-use coffer_engine::{Access, Endpoint, WriteScope};
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Patch, Read, Update};
+use coffer_sdk::{Access, Endpoint, WriteScope};
 
 /// Publishing a new complete list stores its number, which stays in the cluster.
 const fn revocation_list(pattern: &'static str, help: &'static str) -> Endpoint<Pki> {

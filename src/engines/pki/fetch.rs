@@ -6,7 +6,7 @@ use serde_json::json;
 use super::crl::{self, CrlSelector};
 use super::x509::{pem, serial};
 use super::{Pki, certs, issuers, revoke};
-use coffer_engine::{Body, Call, EngineError, RawBody, Reply, Storage};
+use coffer_sdk::{Body, Call, EngineError, RawBody, Reply, Storage};
 use coffer_types::Timestamp;
 
 const DER_CERTIFICATE: &str = "application/pkix-cert";

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use super::x509::key_pair::KeyPair;
 use super::x509::key_type::KeyType;
 use super::x509::pem;
-use coffer_engine::{EngineError, FieldData, base64};
+use coffer_sdk::{EngineError, FieldData, base64};
 
 /// The field `format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

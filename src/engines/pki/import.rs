@@ -7,7 +7,7 @@ use super::x509::certificate::ParsedCertificate;
 use super::x509::key_pair::KeyPair;
 use super::x509::pem;
 use super::{issuers, keys, urls};
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 
 /// Shorter than any certificate or key: the client has sent a file name.
 const LEN_MIN: usize = 75;

@@ -18,8 +18,8 @@ use super::x509::key_type::KeyType;
 use super::x509::request::{self, SigningRequest};
 use super::x509::{pem, serial};
 use super::{Pki, certs, urls};
-use coffer_engine::toolkit::run_cpu_bound;
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::toolkit::run_cpu_bound;
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 
 /// `POST intermediate/generate/:exported`, `intermediate/cross-sign` and `issuers/generate/intermediate/:exported`: a certificate signing
 /// request for another authority.

@@ -24,8 +24,8 @@ use super::x509::key_type::KeyType;
 use super::x509::request::SigningRequest;
 use super::x509::{pem, policies, serial, usages};
 use super::{Pki, certs, fields, keys};
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{Body, Call, EngineError, FieldData, LeaseSpec, Reply, Storage};
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{Body, Call, EngineError, FieldData, LeaseSpec, Reply, Storage};
 use coffer_types::Ttl;
 
 /// The field of a lease with the certificate that is revoked with it.

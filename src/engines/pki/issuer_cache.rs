@@ -14,8 +14,8 @@ use super::x509::certificate::{ParsedCertificate, Template};
 use super::x509::key_pair::KeyPair;
 use super::x509::key_type::KeyType;
 use super::x509::pem;
-use coffer_engine::toolkit::run_cpu_bound;
-use coffer_engine::{EngineError, Storage};
+use coffer_sdk::toolkit::run_cpu_bound;
+use coffer_sdk::{EngineError, Storage};
 use coffer_types::Revision;
 
 /// Maximum number of cached issuers per mount.

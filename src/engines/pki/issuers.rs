@@ -13,8 +13,8 @@ use super::x509::certificate::ParsedCertificate;
 use super::x509::pem;
 use super::{chain, fields, keys};
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{BarrierError, Call, EngineError, Field, FieldData, Reply, Storage};
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{BarrierError, Call, EngineError, Field, FieldData, Reply, Storage};
 use coffer_types::Timestamp;
 
 /// A permitted use of an issuer.
@@ -240,7 +240,7 @@ pub(super) fn read(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, 
 pub(super) fn read_public(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let issuer = find(storage, call.captures.get("ref"))?;
     let Reply { body, .. } = issuer.described(storage)?;
-    let coffer_engine::Body::Data(mut fields) = body else { return Ok(Reply::not_found()) };
+    let coffer_sdk::Body::Data(mut fields) = body else { return Ok(Reply::not_found()) };
     fields.retain(|name, _| ["ca_chain", "certificate", "issuer_id", "issuer_name"].contains(&name.as_str()));
     Ok(Reply::data(fields))
 }

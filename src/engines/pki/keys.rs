@@ -12,8 +12,8 @@ use super::x509::key_pair::KeyPair;
 use super::x509::key_type::KeyType;
 use super::x509::pem;
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::toolkit::run_cpu_bound;
-use coffer_engine::{BarrierError, Call, EngineError, FieldData, Reply, Storage};
+use coffer_sdk::toolkit::run_cpu_bound;
+use coffer_sdk::{BarrierError, Call, EngineError, FieldData, Reply, Storage};
 
 /// `PRIVATE ID`: a private key, in PKCS#8.
 pub(super) const PRIVATE: &str = "private/";

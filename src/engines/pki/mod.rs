@@ -24,6 +24,7 @@ mod issue;
 mod issuer_cache;
 mod issuers;
 mod keys;
+mod migrate;
 mod names;
 mod ocsp;
 mod page;
@@ -31,7 +32,6 @@ mod references;
 mod revocation_queue;
 mod revoke;
 mod role;
-mod take_in;
 mod templates;
 #[cfg(test)]
 mod tests;
@@ -46,8 +46,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde_json::{Map, Value};
 
-use coffer_engine::move_in::same_lease_data;
-use coffer_engine::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::migrate::same_lease_data;
+use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
 use coffer_types::{RowKey, Timestamp};
 
 /// Interval of tidying, and of revocations that other clusters request.
@@ -59,8 +59,8 @@ pub static KIND: EngineKind = EngineKind {
     api_path,
     interval: Some(INTERVAL),
     page: Some(&page::PAGE),
-    take_in: Some(take_in::take_in),
-    take_in_lease: Some(|_, data| same_lease_data(data, issue::SERIAL)),
+    migrate: Some(migrate::migrate),
+    migrate_lease: Some(|_, data| same_lease_data(data, issue::SERIAL)),
     ..EngineKind::new("pki", MountClass::Secret, |mount| open(Pki::new(&mount), endpoints::ENDPOINTS))
 };
 

@@ -9,7 +9,7 @@ use super::x509::alt_names::{AltNames, Utf8OtherName};
 use super::x509::extensions;
 use super::x509::request::SigningRequest;
 use super::x509::subject::{COMMON_NAME, SERIAL_NUMBER, Subject, part};
-use coffer_engine::{EngineError, FieldData};
+use coffer_sdk::{EngineError, FieldData};
 use coffer_types::Cidr;
 use x509_cert::ext::pkix::SubjectAltName;
 

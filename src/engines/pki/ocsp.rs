@@ -19,8 +19,8 @@ use super::references::ISSUERS;
 use super::x509::serial;
 use super::{Pki, revoke, unified};
 use coffer_crypto::hash::Hash;
-use coffer_engine::toolkit::run_cpu_bound;
-use coffer_engine::{Call, EngineError, Reply, Storage, base64};
+use coffer_sdk::toolkit::run_cpu_bound;
+use coffer_sdk::{Call, EngineError, Reply, Storage, base64};
 use coffer_types::Timestamp;
 
 const CONTENT_TYPE: &str = "application/ocsp-response";

@@ -4,9 +4,9 @@ use serde_json::{Map, Value};
 
 use super::x509::certificate::ParsedCertificate;
 use super::x509::{pem, subject};
-use coffer_engine::Operation::{Delete, Patch, Read, Update};
-use coffer_engine::task_page::TaskInputKind::{Choice, Duration, Flag, Line, List as Lines, NameIn, OtherMount, Text};
-use coffer_engine::task_page::{Block, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
+use coffer_sdk::Operation::{Delete, Patch, Read, Update};
+use coffer_sdk::task_page::TaskInputKind::{Choice, Duration, Flag, Line, List as Lines, NameIn, OtherMount, Text};
+use coffer_sdk::task_page::{Block, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
 use coffer_types::Timestamp;
 
 /// Lifetime of a root: ten years.

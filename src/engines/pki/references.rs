@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use coffer_engine::{BarrierError, EngineError, Storage};
+use coffer_sdk::{BarrierError, EngineError, Storage};
 use coffer_types::text::is_name;
 
 /// The reference to the default issuer or key.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::revoke;
-use coffer_engine::{BarrierError, EngineError, Page, PeriodicContext, Reply, Storage};
+use coffer_sdk::{BarrierError, EngineError, Page, PeriodicContext, Reply, Storage};
 use coffer_types::{Secret, Timestamp};
 
 const QUEUE: &str = "revocation-queue/";

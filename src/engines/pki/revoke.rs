@@ -14,7 +14,7 @@ use super::x509::key_pair::KeyPair;
 use super::x509::{pem, serial};
 use super::{certs, crl, revocation_queue};
 use coffer_crypto::hash::Hash;
-use coffer_engine::{BarrierError, Call, EngineError, LeaseSpec, Reply, Storage};
+use coffer_sdk::{BarrierError, Call, EngineError, LeaseSpec, Reply, Storage};
 use coffer_types::{Secret, Timestamp};
 
 pub(super) const REVOKED: &str = "revoked/";

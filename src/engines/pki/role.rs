@@ -7,8 +7,8 @@ use super::x509::alt_names::Utf8OtherName;
 use super::x509::key_type::KeyType;
 use super::x509::{policies, usages};
 use super::{fields, references};
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{BarrierError, Call, EngineError, FieldData, Page, Reply, Storage};
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{BarrierError, Call, EngineError, FieldData, Page, Reply, Storage};
 use coffer_types::Cidr;
 
 pub(super) const ROWS: &str = "role/";

@@ -1,8 +1,8 @@
 //! Templates in roles, such as `{{identity.entity.name}}.example.com`. Pure.
 
 use super::role::Role;
-use coffer_engine::Entity;
-use coffer_engine::entity::fill_name;
+use coffer_sdk::Entity;
+use coffer_sdk::entity::fill_name;
 
 impl Role {
     /// Returns the role with templates filled in for `entity`. A template without a value allows nothing.

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use super::certs::{CERTS, EXPIRES, time_name};
 use super::references::ISSUERS;
 use super::{acme, crl, fields, issuers, revocation_queue, revoke, unified};
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{Body, Call, EngineError, Page, PeriodicContext, Reply, Storage};
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{Body, Call, EngineError, Page, PeriodicContext, Reply, Storage};
 use coffer_types::{Timestamp, fields_of};
 
 const CONFIG: &str = "config/auto-tidy";

@@ -14,7 +14,7 @@ use super::certs;
 use super::crl::Config;
 use super::revoke::{LISTED, RevocationEntry};
 use super::x509::serial;
-use coffer_engine::{BarrierError, Body, Call, EngineError, Page, Reply, Storage};
+use coffer_sdk::{BarrierError, Body, Call, EngineError, Page, Reply, Storage};
 use coffer_types::{Secret, fields_of};
 
 pub(super) const CERTS: &str = "unified/certs/";

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::fields;
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{BarrierError, Call, EngineError, Reply, Storage};
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{BarrierError, Call, EngineError, Reply, Storage};
 
 pub(super) const ROW: &str = "config/urls";
 /// Row with the URLs of the mount on this cluster.

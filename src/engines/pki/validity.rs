@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use x509_cert::der::DateTime;
 
 use super::role::Role;
-use coffer_engine::{EngineError, FieldData, Mount};
+use coffer_sdk::{EngineError, FieldData, Mount};
 use coffer_types::{Timestamp, Ttl};
 
 /// Rule for certificates that would expire after their issuer.

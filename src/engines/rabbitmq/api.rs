@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 
 use super::connection::ConnectionConfig;
 use super::credentials::NewUser;
-use coffer_engine::external::{Connector, ExternalError, ExternalRequest, TlsTrust, call};
-use coffer_engine::{EngineError, base64};
+use coffer_sdk::external::{Connector, ExternalError, ExternalRequest, TlsTrust, call};
+use coffer_sdk::{EngineError, base64};
 
 /// Client for the server of a connection.
 pub(super) struct Api<'a> {
-    pub(super) outside: &'a dyn Connector,
+    pub(super) connector: &'a dyn Connector,
     pub(super) connection: &'a ConnectionConfig,
 }
 
@@ -61,7 +61,7 @@ impl Api<'_> {
         let body = if sent.is_null() { String::new() } else { sent.to_string() };
         let requested =
             ExternalRequest { method: method.clone(), url: url.clone(), headers, body: body.into(), ..ExternalRequest::default() };
-        let response = call(self.outside, requested, &TlsTrust::default()).await.map_err(|error| {
+        let response = call(self.connector, requested, &TlsTrust::default()).await.map_err(|error| {
             EngineError::Unavailable(format!("RabbitMQ cannot be reached: {error}; connection_uri must be the URL of its management API"))
         })?;
         if (200..300).contains(&response.status) {

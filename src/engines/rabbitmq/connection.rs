@@ -5,8 +5,8 @@ use url::Url;
 
 use super::RabbitMq;
 use coffer_crypto::entropy::random_base62;
-use coffer_engine::toolkit::username_template::{self, UsernameContext};
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::toolkit::username_template::{self, UsernameContext};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 
 const ROW: &str = "config/connection";
 

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use super::RabbitMq;
 use super::connection::ConnectionConfig;
 use super::role::Role;
-use coffer_engine::toolkit::{StoredObject, name_in_path};
-use coffer_engine::{Body, Call, EngineError, ExternalTask, LeaseSpec, Reply, Storage};
+use coffer_sdk::toolkit::{StoredObject, name_in_path};
+use coffer_sdk::{Body, Call, EngineError, ExternalTask, LeaseSpec, Reply, Storage};
 use coffer_types::{Ttl, object};
 
 const LEASE_CONFIG: &str = "config/lease";

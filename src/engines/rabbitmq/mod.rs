@@ -6,8 +6,8 @@
 mod api;
 mod connection;
 mod credentials;
+mod migrate;
 mod role;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -20,13 +20,13 @@ use api::Api;
 use connection::ConnectionConfig;
 use role::Role;
 
-use coffer_engine::FieldType::{Duration, Flag, Text};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::Connector;
-use coffer_engine::move_in::same_lease_data;
-use coffer_engine::toolkit::{FromRequest, StoredObject};
-use coffer_engine::{
+use coffer_sdk::FieldType::{Duration, Flag, Text};
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::Connector;
+use coffer_sdk::migrate::same_lease_data;
+use coffer_sdk::toolkit::{FromRequest, StoredObject};
+use coffer_sdk::{
     Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, MountClass, PeriodicContext, Storage, WriteScope,
     open,
 };
@@ -34,9 +34,9 @@ use coffer_types::Timestamp;
 
 /// Engine type `rabbitmq`.
 pub static KIND: EngineKind = EngineKind {
-    take_in: Some(take_in::take_in),
-    take_in_lease: Some(|_, data| same_lease_data(data, "username")),
-    ..EngineKind::new("rabbitmq", MountClass::Secret, |mount| open(RabbitMq { outside: mount.outside.clone() }, ENDPOINTS))
+    migrate: Some(migrate::migrate),
+    migrate_lease: Some(|_, data| same_lease_data(data, "username")),
+    ..EngineKind::new("rabbitmq", MountClass::Secret, |mount| open(RabbitMq { connector: mount.connector.clone() }, ENDPOINTS))
 };
 
 const OF_CONNECTION: Fields = Fields::Typed(&[&[
@@ -102,12 +102,12 @@ static ENDPOINTS: &[Endpoint<RabbitMq>] = &[
 ];
 
 struct RabbitMq {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
 }
 
 impl RabbitMq {
     fn api<'a>(&'a self, connection: &'a ConnectionConfig) -> Api<'a> {
-        Api { outside: self.outside.as_ref(), connection }
+        Api { connector: self.connector.as_ref(), connection }
     }
 }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use coffer_engine::toolkit::{FromRequest, StoredObject};
-use coffer_engine::{Call, EngineError, FieldError, Storage};
+use coffer_sdk::toolkit::{FromRequest, StoredObject};
+use coffer_sdk::{Call, EngineError, FieldError, Storage};
 use coffer_types::explain_json_error;
 
 /// Stored role.

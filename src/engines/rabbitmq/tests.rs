@@ -7,10 +7,10 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use super::KIND;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::web;
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, EngineError, ExternalTask, LeaseSpec, base64};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::web;
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, EngineError, ExternalTask, LeaseSpec, base64};
 use coffer_types::Ttl;
 
 /// Users by name, with their passwords, tags and permissions.
@@ -59,7 +59,7 @@ fn connection() -> Value {
 async fn connected() -> (Harness, Users) {
     let (mut harness, users) = (Harness::new(&KIND, &[]), Users::default());
     let known = users.clone();
-    web::serve(&harness.outside, "rabbit.example", 15672, move |requested| answer(&known, requested));
+    web::serve(&harness.connector, "rabbit.example", 15672, move |requested| answer(&known, requested));
     harness.caller.display_name = "token-app".to_owned();
     harness.call(Update, "config/connection", connection()).await.unwrap();
     (harness, users)
@@ -137,10 +137,10 @@ async fn errors_of_rabbitmq_are_returned_without_the_password() {
     let error = refused(&mut harness, "creds/weak", Value::Null).await;
     assert!(error.ends_with(": 400 no reason given"), "{error}");
 
-    web::serve(&harness.outside, "rabbit.example", 15672, |_| (404, json!("default backend")));
+    web::serve(&harness.connector, "rabbit.example", 15672, |_| (404, json!("default backend")));
     let error = harness.revoke(&lease).await.unwrap_err().to_string();
     assert!(error.ends_with(": 404 no reason given"), "{error}");
-    harness.outside.close("rabbit.example", 15672);
+    harness.connector.close("rabbit.example", 15672);
     let error = harness.revoke(&lease).await.unwrap_err();
     assert!(matches!(error, EngineError::Unavailable(_)), "it is tried again");
     let text = "RabbitMQ cannot be reached: rabbit.example:15672: connection refused; connection_uri must be the URL of its management API";

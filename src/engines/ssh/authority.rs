@@ -10,8 +10,8 @@ use ssh_key::{HashAlg, PublicKey, Signature};
 
 use super::Ssh;
 use super::key::{KeyType, PrivateKey};
-use coffer_engine::toolkit::run_cpu_bound;
-use coffer_engine::{Body, Call, EngineError, RawBody, Reply, Storage, base64};
+use coffer_sdk::toolkit::run_cpu_bound;
+use coffer_sdk::{Body, Call, EngineError, RawBody, Reply, Storage, base64};
 use coffer_types::{Revision, Secret};
 
 /// Row of the authority.

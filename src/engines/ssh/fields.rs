@@ -1,7 +1,7 @@
 //! Fields of all requests, with their help texts.
 
-use coffer_engine::FieldType::{Duration, Flag, Integer, Json, List, Map, Text};
-use coffer_engine::{Field, Fields};
+use coffer_sdk::FieldType::{Duration, Flag, Integer, Json, List, Map, Text};
+use coffer_sdk::{Field, Fields};
 
 const KEY_TYPE: Field = Field::new("key_type", Text, "The type of the generated key: rsa, ec or ed25519.").with_default("rsa");
 const KEY_BITS: Field = Field::new("key_bits", Integer, "The length of the generated key. Default: 4096 for rsa, 256 for ec.");

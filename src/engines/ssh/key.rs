@@ -18,8 +18,8 @@ use x509_parser::num_bigint::BigUint;
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_secret;
 use coffer_crypto::hash::Hash;
-use coffer_engine::EngineError;
-use coffer_engine::toolkit::der;
+use coffer_sdk::EngineError;
+use coffer_sdk::toolkit::der;
 use coffer_types::{Secret, pem};
 
 /// The type of a generated key.

@@ -12,12 +12,12 @@
 mod authority;
 mod fields;
 mod key;
+mod migrate;
 mod otp;
 mod page;
 mod role;
 mod rules;
 mod sign;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -26,9 +26,9 @@ use async_trait::async_trait;
 use serde_json::Map;
 
 use authority::Authority;
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, LeaseSpec, MountClass, PeriodicContext, Reply, Storage, WriteScope, open,
 };
 use coffer_types::RowKey;
@@ -43,9 +43,9 @@ pub static KIND: EngineKind = EngineKind {
         None => row.to_owned(),
     },
     local: &[otp::OTPS],
-    take_in: Some(take_in::take_in),
+    migrate: Some(migrate::migrate),
     // One-time passwords are not carried, so a lease has nothing to revoke.
-    take_in_lease: Some(|_, _| Some(Map::new())),
+    migrate_lease: Some(|_, _| Some(Map::new())),
     ..EngineKind::new("ssh", MountClass::Secret, |_| open(Ssh { authority: ArcSwapOption::empty() }, ENDPOINTS))
 };
 

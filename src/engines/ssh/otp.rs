@@ -10,8 +10,8 @@ use serde_json::{Map, Value, json};
 use super::role::{OtpRole, ROLES, Role, parts};
 use coffer_crypto::entropy::random_uuid;
 use coffer_crypto::mac::sha256;
-use coffer_engine::toolkit::name_in_path;
-use coffer_engine::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
+use coffer_sdk::toolkit::name_in_path;
+use coffer_sdk::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
 use coffer_types::Cidr;
 
 /// Prefix of the rows of passwords, which are local to their cluster.

@@ -1,8 +1,8 @@
 //! Task page: signed SSH keys.
 
-use coffer_engine::Operation::{Delete, Update};
-use coffer_engine::task_page::TaskInputKind::{Duration, Line, Map, NameIn, Text};
-use coffer_engine::task_page::{Block, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
+use coffer_sdk::Operation::{Delete, Update};
+use coffer_sdk::task_page::TaskInputKind::{Duration, Line, Map, NameIn, Text};
+use coffer_sdk::task_page::{Block, List, Start, Tab, Task, TaskCall, TaskInput, TaskPage};
 
 const ROLE: &[(&str, &str)] = &[
     ("key_type", "ca"),

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::otp;
-use coffer_engine::toolkit::name_in_path;
-use coffer_engine::{Call, EngineError, FieldData, Reply, Storage};
+use coffer_sdk::toolkit::name_in_path;
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage};
 use coffer_types::Cidr;
 
 /// Prefix of the rows of roles.

@@ -8,8 +8,8 @@ use ssh_key::certificate::CertType;
 
 use super::key::Kind;
 use super::role::{CaRole, parts};
-use coffer_engine::entity::{fill_name, render_template};
-use coffer_engine::{EngineError, Entity, FieldData};
+use coffer_sdk::entity::{fill_name, render_template};
+use coffer_sdk::{EngineError, Entity, FieldData};
 
 /// Warning if extensions are left out because the caller has no identity entity.
 pub(super) const WITHOUT_ENTITY: &str = "default_extension templating enabled with at least one extension requiring identity templating. \

@@ -13,8 +13,8 @@ use super::role::{CaRole, Role};
 use super::rules::{KeyRejection, WITHOUT_ENTITY};
 use coffer_crypto::entropy::random;
 use coffer_crypto::mac::sha256;
-use coffer_engine::toolkit::{name_in_path, run_cpu_bound};
-use coffer_engine::{Body, Call, EngineError, Reply, Storage};
+use coffer_sdk::toolkit::{name_in_path, run_cpu_bound};
+use coffer_sdk::{Body, Call, EngineError, Reply, Storage};
 use coffer_types::Ttl;
 
 /// `POST sign/:role`.

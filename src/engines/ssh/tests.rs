@@ -6,9 +6,9 @@ use ssh_key::certificate::{CertType, Certificate};
 use ssh_key::{Algorithm, HashAlg};
 
 use super::KIND;
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, Reply};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, Reply};
 use coffer_types::{Scope, Ttl};
 
 const KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIPNRqHtz7nDVd7u1uKHTZECSoFDEiFEDKT8Y3hrFMhwZ me@home";

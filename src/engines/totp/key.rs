@@ -9,9 +9,9 @@ use url::Url;
 
 use super::{KEYS, Totp};
 use coffer_crypto::entropy::random_secret;
-use coffer_engine::toolkit::name_in_path;
-use coffer_engine::totp::{Algorithm, TotpKey, picture};
-use coffer_engine::{Call, EngineError, FieldData, Reply, Storage, base64};
+use coffer_sdk::toolkit::name_in_path;
+use coffer_sdk::totp::{Algorithm, TotpKey, picture};
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage, base64};
 use coffer_types::Secret;
 
 /// Maximum length of key, issuer and account name, in bytes.

@@ -8,8 +8,8 @@
 //! A code is valid once in a cluster: its use is stored before the response.
 
 mod key;
+mod migrate;
 mod page;
-mod take_in;
 #[cfg(test)]
 mod tests;
 
@@ -17,12 +17,12 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use coffer_engine::FieldType::{Duration as Period, Flag, Integer, Text};
-use coffer_engine::Handler::SyncHandler;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::toolkit::name_in_path;
-use coffer_engine::totp::TotpKey;
-use coffer_engine::{
+use coffer_sdk::FieldType::{Duration as Period, Flag, Integer, Text};
+use coffer_sdk::Handler::SyncHandler;
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::toolkit::name_in_path;
+use coffer_sdk::totp::TotpKey;
+use coffer_sdk::{
     Call, Endpoint, Engine, EngineError, EngineKind, Field, Fields, MountClass, Page, PeriodicContext, Reply, Storage, WriteScope, open,
 };
 use coffer_types::Ttl;
@@ -41,7 +41,7 @@ pub static KIND: EngineKind = EngineKind {
     api_path: |_, row| row.strip_prefix(KEYS).map_or_else(|| row.to_owned(), |name| format!("keys/{name}")),
     local: &[USED],
     interval: Some(INTERVAL),
-    take_in: Some(take_in::take_in),
+    migrate: Some(migrate::migrate),
     ..EngineKind::new("totp", MountClass::Secret, |_| open(Totp, ENDPOINTS))
 };
 

@@ -1,8 +1,8 @@
 //! Task page: codes like those of an authenticator app.
 
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::task_page::TaskInputKind::{Line, Secret};
-use coffer_engine::task_page::{Block, List, Tab, Task, TaskCall, TaskInput, TaskPage};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::task_page::TaskInputKind::{Line, Secret};
+use coffer_sdk::task_page::{Block, List, Tab, Task, TaskCall, TaskInput, TaskPage};
 
 pub(super) static PAGE: TaskPage = TaskPage {
     title: "TOTP",

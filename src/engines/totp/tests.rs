@@ -5,9 +5,9 @@ use std::io::Read as _;
 use serde_json::{Value, json};
 
 use super::KIND;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::base64;
-use coffer_engine::harness::Harness;
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::base64;
+use coffer_sdk::harness::Harness;
 use coffer_types::{Scope, Ttl};
 
 const KEY: &str = "Y64VEVMBTSXCYIWRSHRNDZW62MPGVU2G";

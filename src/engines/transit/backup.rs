@@ -4,8 +4,8 @@ use serde_json::json;
 
 use super::transit_key::{self, Restored, TransitKey, VERSIONS_MAX};
 use super::{backup_form, is_key_name, key_name};
-use coffer_engine::toolkit::run_cpu_bound;
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::toolkit::run_cpu_bound;
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 
 /// `GET backup/:name`.
 pub(super) fn backup(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {

@@ -11,8 +11,8 @@ use super::transit_key::{Kdf, TransitKey, VERSIONS_MAX, Version};
 use super::{ecdsa, ed25519, rsa};
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_secret;
-use coffer_engine::toolkit::der;
-use coffer_engine::{EngineError, base64};
+use coffer_sdk::toolkit::der;
+use coffer_sdk::{EngineError, base64};
 use coffer_types::{Secret, Timestamp};
 
 /// Durations in backups are in nanoseconds.

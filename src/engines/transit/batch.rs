@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use serde_json::{Map, Value, json};
 
-use coffer_engine::toolkit::run_cpu_bound;
-use coffer_engine::{Body, EngineError, FieldData, Reply, base64};
+use coffer_sdk::toolkit::run_cpu_bound;
+use coffer_sdk::{Body, EngineError, FieldData, Reply, base64};
 use coffer_types::Secret;
 
 /// Batches with more items run on the CPU pool.

@@ -18,8 +18,8 @@ use super::rsa::{MessageHash, Padding};
 use super::transit_key::{self, TransitKey};
 use super::{Transit, ed25519, key_name, material};
 use coffer_crypto::hash::Hash;
-use coffer_engine::toolkit::{der, run_cpu_bound};
-use coffer_engine::{Call, EngineError, FieldData, Reply, Storage, base64};
+use coffer_sdk::toolkit::{der, run_cpu_bound};
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage, base64};
 use coffer_types::pem;
 
 /// Maximum number of certificates in a chain.

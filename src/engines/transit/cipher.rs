@@ -11,7 +11,7 @@ use super::key_type::KeyType;
 use super::transit_key::{Kdf, TransitKey};
 use coffer_crypto::Entropy;
 use coffer_crypto::mac::MacKey;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::Secret;
 
 /// Maximum length of a nonce, in bytes.

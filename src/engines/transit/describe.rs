@@ -5,8 +5,8 @@ use serde_json::{Map, Value, json};
 use super::key_type::KeyType;
 use super::transit_key::{self, Kdf, TransitKey, Version};
 use super::{cipher, ecdsa, ed25519};
-use coffer_engine::toolkit::der;
-use coffer_engine::{EngineError, Storage, base64};
+use coffer_sdk::toolkit::der;
+use coffer_sdk::{EngineError, Storage, base64};
 use coffer_types::Timestamp;
 
 /// Maximum number of versions in a response, the newest ones. Each is a precondition of a write that returns them.

@@ -12,8 +12,8 @@ use aws_lc_rs::signature::{
 use super::key_type::KeyType;
 use super::material;
 use super::material::Pair;
-use coffer_engine::EngineError;
-use coffer_engine::toolkit::der;
+use coffer_sdk::EngineError;
+use coffer_sdk::toolkit::der;
 use coffer_types::Secret;
 
 /// A curve. The library has one algorithm for each hash and signature encoding.

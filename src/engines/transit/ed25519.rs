@@ -10,8 +10,8 @@ use super::material;
 use super::material::Pair;
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_secret;
-use coffer_engine::EngineError;
-use coffer_engine::toolkit::der;
+use coffer_sdk::EngineError;
+use coffer_sdk::toolkit::der;
 use coffer_types::Secret;
 
 pub(super) const SEED_BYTES: usize = 32;

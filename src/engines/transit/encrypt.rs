@@ -12,8 +12,8 @@ use super::transit_key::TransitKey;
 use super::{Transit, key_name, manage, settings};
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_secret;
-use coffer_engine::toolkit::run_cpu_bound;
-use coffer_engine::{Call, EngineError, Operation, Reply, Storage, base64};
+use coffer_sdk::toolkit::run_cpu_bound;
+use coffer_sdk::{Call, EngineError, Operation, Reply, Storage, base64};
 use coffer_types::Secret;
 
 const NO_KEY: &str = "encryption key not found";

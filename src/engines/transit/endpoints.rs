@@ -1,9 +1,9 @@
 //! Endpoints of the engine.
 
 use super::{Transit, backup, certificates, encrypt, export, fields, hmac, import, key_name, manage, settings, sign, transit_key};
-use coffer_engine::Handler::{AsyncHandler, SyncHandler};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{Endpoint, WriteScope, tools};
+use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{Endpoint, WriteScope, tools};
 
 pub(super) static ENDPOINTS: &[Endpoint<Transit>] = &[
     Endpoint::new("keys", &[List], "Lists keys.", SyncHandler(|_, call, storage| manage::list(call, storage))).fields(fields::LIST),

@@ -5,8 +5,8 @@ use serde_json::{Map, Value, json};
 use super::key_type::KeyType;
 use super::transit_key::{self, TransitKey, VERSIONS_MAX, Version};
 use super::{ecdsa, import, key_name, rsa};
-use coffer_engine::toolkit::{der, run_cpu_bound};
-use coffer_engine::{Call, EngineError, Reply, Storage, base64};
+use coffer_sdk::toolkit::{der, run_cpu_bound};
+use coffer_sdk::{Call, EngineError, Reply, Storage, base64};
 use coffer_types::Secret;
 
 /// `GET export/:kind/:name` and `GET export/:kind/:name/:version`.

@@ -1,7 +1,7 @@
 //! Fields of all requests, with their help texts.
 
-use coffer_engine::FieldType::{Duration, Flag, Integer, Json, Text};
-use coffer_engine::{Field, Fields};
+use coffer_sdk::FieldType::{Duration, Flag, Integer, Json, Text};
+use coffer_sdk::{Field, Fields};
 
 const CONTEXT: Field =
     Field::new("context", Text, "The context that a key is derived for, in base64. Required for keys with derived=true.");

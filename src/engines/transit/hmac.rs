@@ -11,7 +11,7 @@ use super::sign::{self, input_of, named_hash};
 use super::transit_key::TransitKey;
 use super::{Transit, key_name};
 use coffer_crypto::hash::Hash;
-use coffer_engine::{Call, EngineError, Reply, Storage, base64};
+use coffer_sdk::{Call, EngineError, Reply, Storage, base64};
 use coffer_types::Secret;
 
 const MISSING: &str = "missing input for HMAC";

@@ -14,8 +14,8 @@ use super::transit_key::{self, Kdf, TransitKey, Version};
 use super::{ed25519, key_name, manage};
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_secret;
-use coffer_engine::toolkit::{der, run_cpu_bound};
-use coffer_engine::{Call, EngineError, FieldData, Reply, Storage, base64};
+use coffer_sdk::toolkit::{der, run_cpu_bound};
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage, base64};
 use coffer_types::Secret;
 
 /// Row of the wrapping key.

@@ -4,7 +4,7 @@ use super::key_type::KeyType;
 use super::material::Material;
 use super::transit_key::{self, Kdf, TransitKey};
 use super::{describe, key_name, material};
-use coffer_engine::{Call, EngineError, FieldData, Page, Reply, Storage, base64};
+use coffer_sdk::{Call, EngineError, FieldData, Page, Reply, Storage, base64};
 use coffer_types::{Secret, Timestamp};
 
 /// `LIST keys`.

@@ -8,8 +8,8 @@ use super::key_type::KeyType;
 use super::{ecdsa, ed25519, rsa};
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_secret;
-use coffer_engine::toolkit::run_cpu_bound;
-use coffer_engine::{EngineError, base64};
+use coffer_sdk::toolkit::run_cpu_bound;
+use coffer_sdk::{EngineError, base64};
 use coffer_types::{Secret, pem};
 
 /// Length of the HMAC key of a version, in bytes. Keys of type `hmac` have a chosen length.

@@ -23,13 +23,13 @@ mod import;
 mod key_type;
 mod manage;
 mod material;
+mod migrate;
 mod open_keys;
 mod page;
 mod payload_format;
 mod rsa;
 mod settings;
 mod sign;
-mod take_in;
 #[cfg(test)]
 mod tests;
 mod transit_key;
@@ -38,8 +38,8 @@ use std::time::Duration;
 
 use open_keys::OpenKeys;
 
-use coffer_engine::{Call, Engine, EngineError, EngineKind, MountClass, Page, PeriodicContext, Storage, open};
 use coffer_pool::run_blocking_in_place;
+use coffer_sdk::{Call, Engine, EngineError, EngineKind, MountClass, Page, PeriodicContext, Storage, open};
 use coffer_types::RowKey;
 use coffer_types::text::is_name;
 
@@ -49,7 +49,7 @@ const INTERVAL: Duration = Duration::from_secs(60);
 /// The kind `transit`.
 pub static KIND: EngineKind = EngineKind {
     page: Some(&page::PAGE),
-    take_in: Some(take_in::take_in),
+    migrate: Some(migrate::migrate),
     api_path: |_, row| transit_key::api_path(row),
     interval: Some(INTERVAL),
     ..EngineKind::new("transit", MountClass::Secret, |_| open(Transit { keys: OpenKeys::new() }, endpoints::ENDPOINTS))

@@ -16,7 +16,7 @@ use super::material::Material;
 use super::rsa::RsaKey;
 use super::settings;
 use super::transit_key::{self, TransitKey};
-use coffer_engine::{EngineError, Storage};
+use coffer_sdk::{EngineError, Storage};
 use coffer_types::Revision;
 
 /// Maximum number of cached keys per mount. `cache-config` can lower it.

@@ -1,8 +1,8 @@
 //! Task page: keys that encrypt and sign without leaving the engine.
 
-use coffer_engine::Operation::Update;
-use coffer_engine::task_page::TaskInputKind::{Choice, Duration, Encoded, Text};
-use coffer_engine::task_page::{Block, List, Tab, Task, TaskCall, TaskInput, TaskPage};
+use coffer_sdk::Operation::Update;
+use coffer_sdk::task_page::TaskInputKind::{Choice, Duration, Encoded, Text};
+use coffer_sdk::task_page::{Block, List, Tab, Task, TaskCall, TaskInput, TaskPage};
 
 const INPUT: TaskInput = TaskInput::new("input", "Text", Encoded).required();
 

@@ -1,7 +1,7 @@
 //! The format of ciphertexts, signatures and HMACs: `vault:v3:` with the version of the key, and base64.
 
 use super::transit_key::TransitKey;
-use coffer_engine::{EngineError, base64};
+use coffer_sdk::{EngineError, base64};
 
 /// The kind of a payload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -20,8 +20,8 @@ use super::material;
 use super::material::Pair;
 use coffer_crypto::hash::Hash;
 use coffer_crypto::with_digest;
-use coffer_engine::EngineError;
-use coffer_engine::toolkit::der;
+use coffer_sdk::EngineError;
+use coffer_sdk::toolkit::der;
 use coffer_types::Secret;
 
 fn size(key_type: KeyType) -> (KeySize, usize) {

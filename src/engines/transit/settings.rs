@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::open_keys::KEYS_MAX;
-use coffer_engine::{BarrierError, Call, EngineError, Reply, Storage};
+use coffer_sdk::{BarrierError, Call, EngineError, Reply, Storage};
 
 pub(super) const CACHE: &str = "config/cache";
 pub(super) const KEYS: &str = "config/keys";

@@ -17,7 +17,7 @@ use super::rsa::{MessageHash, Padding, Salt};
 use super::transit_key::TransitKey;
 use super::{Transit, cipher, key_name};
 use coffer_crypto::hash::Hash;
-use coffer_engine::{Call, EngineError, FieldData, Reply, Storage, base64 as lenient};
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage, base64 as lenient};
 use coffer_types::Secret;
 
 /// The signature scheme of a request.

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::key_type::KeyType;
 use super::material::Material;
-use coffer_engine::toolkit::der;
-use coffer_engine::{BarrierError, EngineError, Storage, base64};
+use coffer_sdk::toolkit::der;
+use coffer_sdk::{BarrierError, EngineError, Storage, base64};
 use coffer_types::Timestamp;
 
 /// Minimum interval of automatic rotation, in seconds.

@@ -5,7 +5,7 @@ use crate::parse::{self, RequestHead};
 use crate::response::HttpResponse;
 use crate::status;
 use coffer_core::{RawRequest, RawResponse, log_stream};
-use coffer_engine::Operation;
+use coffer_sdk::Operation;
 use coffer_telemetry as telemetry;
 
 /// Returns all metrics of this node.

@@ -20,9 +20,9 @@ use super::response::HttpResponse;
 use super::serve::RequestSource;
 use coffer_core::node::seal::SealError;
 use coffer_core::{Core, RawRequest};
-use coffer_engine::Operation::{self, Read, Update};
-use coffer_engine::openapi::RouteBase;
-use coffer_engine::{self as engine, Access, EndpointOf, Field, FieldType, Fields, Route, RouteError, WriteScope, find_endpoint};
+use coffer_sdk::Operation::{self, Read, Update};
+use coffer_sdk::openapi::RouteBase;
+use coffer_sdk::{self as engine, Access, EndpointOf, Field, FieldType, Fields, Route, RouteError, WriteScope, find_endpoint};
 use coffer_types::json_object;
 use coffer_types::limits::BODY_BYTES_FREE;
 

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::serve::{Api, RequestSource};
 use coffer_core::access::policy::{Acl, Explanation, Policy};
 use coffer_core::{NodeState, RawRequest, RawResponse};
-use coffer_engine::{EngineKind, Entity, Fields, Mount, MountClass, Operation, Route};
+use coffer_sdk::{EngineKind, Entity, Fields, Mount, MountClass, Operation, Route};
 use coffer_types::{MountId, NamespaceId, Scope, Timestamp, Ttl};
 use coffer_ui::{EngineKindInfo, Node, Peer, PolicyDecision, Request, Response, UiResponse};
 
@@ -101,7 +101,7 @@ impl Node for Api {
             default_ttl: Ttl::ZERO,
             max_ttl: Ttl::ZERO,
             entropy: self.core.context().entropy.clone(),
-            outside: self.core.context().outside.clone(),
+            connector: self.core.context().connector.clone(),
             passwords: self.core.mounts().passwords().in_namespace(&NamespaceId::ROOT),
         });
         table.routes().into_iter().map(|route| (route, route.fields)).collect()

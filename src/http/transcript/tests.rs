@@ -11,7 +11,7 @@ use super::*;
 use crate::{Api, Options};
 use coffer_core::NodeState;
 use coffer_core::testing::TestCore;
-use coffer_engine::EngineKind;
+use coffer_sdk::EngineKind;
 use coffer_types::{Clock, SystemClock};
 
 static KINDS: LazyLock<Vec<&'static EngineKind>> =

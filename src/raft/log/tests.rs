@@ -10,9 +10,9 @@ use openraft::type_config::TypeConfigExt;
 use openraft::{EntryPayload, RaftLogReader};
 
 use super::super::CommitError;
-use super::super::disk::{DiskFile, SystemDisk};
-use super::super::log_file::FRAME_HEAD;
 use super::super::types::{Payload, log_id as id};
+use super::disk::{DiskFile, SystemDisk};
+use super::file::FRAME_HEAD;
 use super::*;
 
 fn reopen(folder: &Path, applied: Option<LogId>) -> Result<LogStore, StartError> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{ModelBudget, ModelEvent, Play, World, explore};
-use crate::filter::{self, RowFilter};
+use crate::primary::filter::{self, RowFilter};
 use coffer_state_machine::{Op, PAGES, PageSum, WalLog};
 use coffer_storage::{ReadView, StateStore};
 use coffer_types::{Position, Scope};

@@ -7,11 +7,11 @@ use bytes::Bytes;
 
 use super::filters::{self, filtered};
 use super::{ModelCluster, World};
-use crate::applier::{Applier, ApplyAction, ApplyEvent};
-use crate::filter::{self, RowFilter};
 use crate::link::{FromPrimary, FromSecondary};
+use crate::primary::filter::{self, RowFilter};
+use crate::primary::shipper::{ShipAction, ShipEvent, Shipper};
 use crate::rows::{copied_rows, rows_to_copy, state_of};
-use crate::shipper::{ShipAction, ShipEvent, Shipper};
+use crate::secondary::applier::{Applier, ApplyAction, ApplyEvent};
 use coffer_state_machine::{Command, ReplicationRole, WalLog};
 use coffer_storage::{MemStore, ReadView, StateStore};
 use coffer_types::{Scope, Timestamp};

@@ -1,7 +1,7 @@
 //! A secondary with a filter, and changes of the filter.
 
 use super::*;
-use crate::filter::RowFilter;
+use crate::primary::filter::RowFilter;
 
 /// Excludes rows with a prefix. A record that writes the row `moved` cannot be reduced.
 struct Without(&'static str);

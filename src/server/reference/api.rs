@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::documented;
 use coffer_core::testing::{NoLinks, NoPrimary, TestCore, TestNode};
-use coffer_engine::{EngineKind, MountClass, Operation};
+use coffer_sdk::{EngineKind, MountClass, Operation};
 
 static KINDS: LazyLock<Vec<&'static EngineKind>> = LazyLock::new(|| [coffer_engines::ALL, coffer_auth::ALL].concat());
 

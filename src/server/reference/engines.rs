@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::fs;
 
 use super::documented;
-use coffer_engine::EngineKind;
+use coffer_sdk::EngineKind;
 
 /// Start of the generated part of `README.md`.
 const START: &str = "<!-- Written by `make docs`, from the folders of engines. -->\n";

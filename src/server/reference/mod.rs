@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use crate::{agent, cli, telemetry};
 use coffer_config_file::reference::tables;
-use coffer_engine::EngineKind;
+use coffer_sdk::EngineKind;
 
 /// Folder of the generated pages. It contains nothing else.
 const FOLDER: &str = "docs/reference";

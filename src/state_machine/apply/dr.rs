@@ -138,7 +138,7 @@ impl<V: StateReader> Change<'_, V> {
         if let (ReplicationRole::Secondary { generation: ours, .. }, ReplicationRole::Primary { generation, .. }) = (&before, role)
             && generation <= ours
         {
-            return Ok(Err(ApplyOutcome::Refused(RejectReason::NotLater { theirs: *generation, ours: *ours })));
+            return Ok(Err(ApplyOutcome::Refused(RejectReason::StaleGeneration { theirs: *generation, ours: *ours })));
         }
         self.put_all(&batch.ops)?;
         self.applied.key_uses = self.applied.key_uses.and(batch.encrypted);

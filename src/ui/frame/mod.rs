@@ -81,7 +81,7 @@ pub async fn handle(ui: &Ui, node: &dyn Node, request: &Request) -> UiResponse {
         ScreenOutcome::OfApi(call) => return UiResponse::OfApi(ctx.request_of(&call)),
         ScreenOutcome::Raw(response) => response,
         ScreenOutcome::Part(part) => html_page(200, part, &ctx.namespace),
-        ScreenOutcome::Go { to, message, cookies } => {
+        ScreenOutcome::Redirect { to, message, cookies } => {
             // Scripts cannot read the address of a redirect.
             let status = if request.header("x-coffer-script").is_some() { 204 } else { 303 };
             let go = Response::new(status, "text/plain", "").with("location", namespace::in_address(&to, &ctx.namespace));
@@ -146,13 +146,13 @@ async fn renew(ctx: &mut PageContext<'_>) -> Option<String> {
 fn sign_in_again(ctx: &PageContext<'_>) -> ScreenOutcome {
     let to = url("/ui/sign-in", &[("to", if ctx.is_sent() { "" } else { &ctx.request.uri })]);
     let message = if ctx.session.is_some() { "Your session has expired. Sign in again to continue." } else { "" };
-    ScreenOutcome::Go { to, message: message.to_owned(), cookies: vec![Session::forget(ctx.request, ctx.cluster_id())] }
+    ScreenOutcome::Redirect { to, message: message.to_owned(), cookies: vec![Session::forget(ctx.request, ctx.cluster_id())] }
 }
 
 /// Renders the error page.
 async fn stopped(ctx: &PageContext<'_>, stop: ScreenError) -> ScreenOutcome {
     let error = match stop {
-        ScreenError::Nowhere => ApiError { status: 404, errors: vec!["This page does not exist.".to_owned()], ..ApiError::default() },
+        ScreenError::NotFound => ApiError { status: 404, errors: vec!["This page does not exist.".to_owned()], ..ApiError::default() },
         ScreenError::Refused(error) => error,
     };
     if error.status == 403 && ctx.is_over().await {
@@ -178,7 +178,7 @@ async fn stopped(ctx: &PageContext<'_>, stop: ScreenError) -> ScreenOutcome {
             div.actions { (parts::button(&url("/ui/", &[(namespace::PARAMETER, home)]), "To the start")) }
         }
     };
-    let mut screen = Screen::new(NavSection::Outside, title, body);
+    let mut screen = Screen::new(NavSection::External, title, body);
     screen.status = error.status;
     screen.into()
 }
@@ -189,7 +189,7 @@ pub fn change_theme(ctx: &PageContext<'_>) -> ScreenOutcome {
     let is_valid = ["light", "dark"].contains(&theme);
     let theme_cookie = cookie(THEME, if is_valid { theme } else { "" }, ctx.request);
     let cookies = vec![format!("{theme_cookie}; Max-Age={}", if is_valid { 31_536_000 } else { 0 })];
-    ScreenOutcome::Go { to: own_address(ctx.form.text("to")), message: String::new(), cookies }
+    ScreenOutcome::Redirect { to: own_address(ctx.form.text("to")), message: String::new(), cookies }
 }
 
 /// Returns `to` if it is an address of the web interface.

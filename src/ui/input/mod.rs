@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 pub use self::show::{show, show_all};
 use super::browser::FormData;
-use coffer_engine::{Field, FieldType, Fields};
+use coffer_sdk::{Field, FieldType, Fields};
 
 /// Name of a field whose members become fields of the request.
 pub const ANY: &str = "~fields";

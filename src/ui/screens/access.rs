@@ -28,7 +28,7 @@ pub fn tabs(current: &str) -> Markup {
 pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, ScreenError> {
     let mounts = mounts::all(ctx, true).await?;
     if !rest.is_empty() {
-        let (mount, below) = mounts::find(&mounts, rest).ok_or(ScreenError::Nowhere)?;
+        let (mount, below) = mounts::find(&mounts, rest).ok_or(ScreenError::NotFound)?;
         return if mount.kind == "token" { Ok(super::go("/ui/tokens/")) } else { engine::show(ctx, mount, &below).await };
     }
     let rights = ctx.rights(&["sys/auth/new"]).await;

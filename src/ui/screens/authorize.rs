@@ -49,7 +49,7 @@ pub fn provider_of(rest: &str) -> Option<(&str, &str)> {
 /// # Errors
 /// If the page does not exist, or the API is unavailable.
 pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, ScreenError> {
-    let (_, name) = provider_of(rest).ok_or(ScreenError::Nowhere)?;
+    let (_, name) = provider_of(rest).ok_or(ScreenError::NotFound)?;
     let call = ApiCall::read(format!("identity/oidc/provider/{name}/authorize"));
     let call = PARAMETERS.iter().fold(call, |call, name| call.with(name, ctx.query.text(name)));
     let (address, state) = (ctx.query.text("redirect_uri"), ctx.query.text("state"));
@@ -63,7 +63,7 @@ pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, Sc
                 "" => return Err(api_error.into()),
                 MAX_AGE_VIOLATION => {
                     let to = crate::browser::url("/ui/sign-in", &[("to", &ctx.request.uri)]);
-                    return Ok(ScreenOutcome::Go {
+                    return Ok(ScreenOutcome::Redirect {
                         to,
                         message: "The application requires you to sign in again.".to_owned(),
                         cookies: Vec::new(),
@@ -87,7 +87,7 @@ pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, Sc
             div.actions { (parts::button("/ui/", "To the start")) }
         }
     };
-    let mut screen = Screen::new(NavSection::Outside, "You are not signed in to the application", body);
+    let mut screen = Screen::new(NavSection::External, "You are not signed in to the application", body);
     screen.status = 400;
     Ok(screen.into())
 }

@@ -27,7 +27,7 @@ pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, Sc
     match rest {
         "" => {}
         "snapshot" => return Ok(ScreenOutcome::OfApi(ApiCall::read(SNAPSHOT))),
-        _ => return Err(ScreenError::Nowhere),
+        _ => return Err(ScreenError::NotFound),
     }
     let deeds = ["sys/rotate/keyring", "sys/step-down", "sys/seal"];
     let rights = ctx.rights(&[&[STATE, NODES, KEY, METRICS, SNAPSHOT, REMOVE, REKEY, RECOVERY, ROOT][..], &deeds[..]].concat()).await;

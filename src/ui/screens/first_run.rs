@@ -53,7 +53,7 @@ pub async fn init(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
             }
         }
     };
-    Ok(Screen::new(NavSection::Outside, "Set up Coffer", body)
+    Ok(Screen::new(NavSection::External, "Set up Coffer", body)
         .call(ApiCall::write("sys/init", json!({ "secret_shares": 5, "secret_threshold": 3 })))
         .into())
 }
@@ -106,7 +106,7 @@ pub async fn join(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
             }
         }
     };
-    Ok(Screen::new(NavSection::Outside, "Set up Coffer", body)
+    Ok(Screen::new(NavSection::External, "Set up Coffer", body)
         .call(ApiCall::write("sys/storage/raft/join", json!({ "leader_api_addr": "https://10.0.0.1:8200" })))
         .into())
 }

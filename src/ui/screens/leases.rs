@@ -54,7 +54,7 @@ async fn one(ctx: &PageContext<'_>, id: &str) -> Result<ScreenOutcome, ScreenErr
         let what = if is_end { "sys/leases/revoke" } else { "sys/leases/renew" };
         ctx.call_api(&ApiCall::write(what, json!({ "lease_id": id }))).await?;
         let (to, message) = if is_end { ("/ui/leases/".to_owned(), "The lease is revoked.") } else { (here, "The lease is renewed.") };
-        return Ok(ScreenOutcome::Go { to, message: message.to_owned(), cookies: Vec::new() });
+        return Ok(ScreenOutcome::Redirect { to, message: message.to_owned(), cookies: Vec::new() });
     }
     let call = ApiCall::write("sys/leases/lookup", json!({ "lease_id": id }));
     let data = data_of(ctx.call_api(&call).await?);

@@ -48,7 +48,7 @@ pub fn namespace_of(path: &str, query: &FormData, form: &FormData) -> Option<Str
 }
 
 fn go(to: &str) -> ScreenOutcome {
-    ScreenOutcome::Go { to: to.to_owned(), message: String::new(), cookies: Vec::new() }
+    ScreenOutcome::Redirect { to: to.to_owned(), message: String::new(), cookies: Vec::new() }
 }
 
 /// Shows the requested screen, or the step that must come first: initialize the cluster, unseal it, sign in.
@@ -103,6 +103,6 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         "do" if rest == "enable-mounts" && !ctx.query.has("type") => Ok(actions::mounts::choice(ctx, false).into()),
         "do" if rest == "enable-auth" && !ctx.query.has("type") => Ok(actions::mounts::choice(ctx, true).into()),
         "do" => actions::run(rest, ctx).await,
-        _ => Err(ScreenError::Nowhere),
+        _ => Err(ScreenError::NotFound),
     }
 }

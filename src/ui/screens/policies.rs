@@ -49,7 +49,7 @@ pub async fn show(ctx: &PageContext<'_>, name: &str) -> Result<ScreenOutcome, Sc
 async fn save(ctx: &PageContext<'_>, name: &str) -> Result<ScreenOutcome, String> {
     let text = ctx.form.text("policy");
     match ctx.call_api(&ApiCall::write(path_of(name), json!({ "policy": text }))).await {
-        Ok(_) => Ok(ScreenOutcome::Go {
+        Ok(_) => Ok(ScreenOutcome::Redirect {
             to: at(&format!("policies/{}", name.to_lowercase())),
             message: "Saved.".to_owned(),
             cookies: Vec::new(),
@@ -100,7 +100,7 @@ async fn one(ctx: &PageContext<'_>, name: &str) -> Result<ScreenOutcome, ScreenE
         if ctx.form.has("delete") {
             match ctx.call_api(&ApiCall::delete(&path)).await {
                 Ok(_) => {
-                    return Ok(ScreenOutcome::Go {
+                    return Ok(ScreenOutcome::Redirect {
                         to: "/ui/policies/".to_owned(),
                         message: format!("The policy {name} is deleted."),
                         cookies: Vec::new(),

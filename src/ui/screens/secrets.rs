@@ -23,7 +23,7 @@ pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, Sc
     if rest.is_empty() {
         return Ok(list(ctx, &mounts).await.into());
     }
-    let (mount, below) = mounts::find(&mounts, rest).ok_or(ScreenError::Nowhere)?;
+    let (mount, below) = mounts::find(&mounts, rest).ok_or(ScreenError::NotFound)?;
     let is_kv = ["kv", "generic", "cubbyhole"].contains(&mount.kind.as_str());
     if is_kv && !ctx.query.has("do") { kv::show(ctx, mount, &below).await } else { engine::show(ctx, mount, &below).await }
 }

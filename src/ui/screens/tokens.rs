@@ -43,11 +43,11 @@ pub async fn own(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         if ctx.form.has("revoke") {
             ctx.call_api(&ApiCall::write("auth/token/revoke-self", Value::Null)).await?;
             let cookies = vec![Session::forget(ctx.request, ctx.cluster_id())];
-            return Ok(ScreenOutcome::Go { to: "/ui/sign-in".to_owned(), message: "Your token is revoked.".to_owned(), cookies });
+            return Ok(ScreenOutcome::Redirect { to: "/ui/sign-in".to_owned(), message: "Your token is revoked.".to_owned(), cookies });
         }
         let response = ctx.call_api(&ApiCall::write("auth/token/renew-self", Value::Null)).await?;
         let message = format!("Your token expires in {}.", parts::span(response["auth"]["lease_duration"].as_u64().unwrap_or(0)));
-        return Ok(ScreenOutcome::Go { to: "/ui/you".to_owned(), message, cookies: Vec::new() });
+        return Ok(ScreenOutcome::Redirect { to: "/ui/you".to_owned(), message, cookies: Vec::new() });
     }
     let call = ApiCall::read("auth/token/lookup-self");
     let data = ctx.data(&call.path).await?;
@@ -60,7 +60,7 @@ pub async fn own(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
             button.button.danger type="submit" name="revoke" value="yes" data-sure="This revokes your token, its child tokens and their leases. Revoke it?" { "Revoke" }
         }
     };
-    Ok(Screen::new(NavSection::Outside, "Your token", body).call(call).into())
+    Ok(Screen::new(NavSection::External, "Your token", body).call(call).into())
 }
 
 /// Shows the list of accessors, or one token.
@@ -117,7 +117,11 @@ async fn record(ctx: &PageContext<'_>, accessor: &str) -> Option<Record> {
 async fn one(ctx: &PageContext<'_>, accessor: &str) -> Result<ScreenOutcome, ScreenError> {
     if ctx.is_sent() {
         ctx.call_api(&ApiCall::write("auth/token/revoke-accessor", json!({ "accessor": accessor }))).await?;
-        return Ok(ScreenOutcome::Go { to: "/ui/tokens/".to_owned(), message: "The token is revoked.".to_owned(), cookies: Vec::new() });
+        return Ok(ScreenOutcome::Redirect {
+            to: "/ui/tokens/".to_owned(),
+            message: "The token is revoked.".to_owned(),
+            cookies: Vec::new(),
+        });
     }
     let call = ApiCall::write("auth/token/lookup-accessor", json!({ "accessor": accessor }));
     let data = data_of(ctx.call_api(&call).await?);

@@ -2,5 +2,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    coffer::move_in::properties::backup(bytes);
+    coffer::migrate::properties::backup(bytes);
 });

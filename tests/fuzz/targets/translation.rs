@@ -3,10 +3,10 @@
 
 use std::sync::LazyLock;
 
-use coffer::engine::EngineKind;
+use coffer::sdk::EngineKind;
 
 static KINDS: LazyLock<Vec<&'static EngineKind>> = LazyLock::new(|| [coffer::engines::ALL, coffer::auth::ALL].concat());
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    coffer::core::move_in::properties::translation(bytes, &KINDS);
+    coffer::core::migrate::properties::translation(bytes, &KINDS);
 });

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::database::CREATION;
-use crate::databases::Postgres;
+use coffer_testkit::Postgres;
 
 /// Reports whether the log of a node names the end of the cleanup of the namespace `id`.
 fn is_cleaned_up(node: &Node, id: &str) -> bool {

@@ -39,9 +39,9 @@ pub fn cells(places: &[&str], hits: &[u32], topology: &Topology, rng: &mut Rng) 
     cells
 }
 
-/// Divides cells into as few chapters as possible, with at most `most` cells each. All chapters have about the same size, because each one
+/// Divides cells into as few batches as possible, with at most `most` cells each. All batches have about the same size, because each one
 /// needs a run.
-pub fn chapters(cells: &[Cell], most: usize) -> Vec<&[Cell]> {
+pub fn batches(cells: &[Cell], most: usize) -> Vec<&[Cell]> {
     let count = cells.len().div_ceil(most.max(1));
     (0..count).map(|n| &cells[n * cells.len() / count..(n + 1) * cells.len() / count]).collect()
 }
@@ -58,13 +58,13 @@ mod tests {
     fn check(count: usize, most: usize, expected: &[usize]) {
         let cell = all("1", &["wipe.begin"], 1)[0].clone();
         let cells: Vec<Cell> = (0..count).map(|n| Cell { hit: n as u32, ..cell.clone() }).collect();
-        let chapters = chapters(&cells, most);
-        assert_eq!(chapters.iter().map(|chapter| chapter.len()).collect::<Vec<_>>(), expected);
-        assert_eq!(chapters.concat(), cells);
+        let batches = batches(&cells, most);
+        assert_eq!(batches.iter().map(|batch| batch.len()).collect::<Vec<_>>(), expected);
+        assert_eq!(batches.concat(), cells);
     }
 
     #[test]
-    fn chapters_are_few_and_equally_long_and_miss_no_cell() {
+    fn batches_are_few_and_equally_long_and_miss_no_cell() {
         check(288, 24, &[24; 12]);
         check(25, 24, &[12, 13]);
         check(24, 24, &[24]);

@@ -1,10 +1,10 @@
 //! `jepsen grid`: kills the active node and a standby at each failpoint of the product, at the first and at later hits.
 //!
-//! The grid is divided into chapters. Each is a run in a process and a folder of its own, with its own verdict: memory grows with the
-//! length of a run, and a lost cluster only affects its chapter.
+//! The grid is divided into batches. Each is a run in a process and a folder of its own, with its own verdict: memory grows with the
+//! length of a run, and a lost cluster only affects its batch.
 
+mod batch;
 mod cells;
-mod chapter;
 mod plan;
 mod table;
 
@@ -22,12 +22,12 @@ use crate::nemesis::fault::Fault;
 use crate::work::run::RunConfig;
 use crate::world::chaos::failpoints;
 use crate::world::topo::Topology;
+use batch::Batch;
 use cells::Cell;
-use chapter::Chapter;
 
 /// Failpoints of the initialization, which cannot be armed before it.
 const NOT_WHILE_RUNNING: &[&str] = &["init-commit.before", "init-commit.after"];
-/// Maximum number of cells in a chapter. `set` lists all of its elements repeatedly, so history and checking time grow with the square of
+/// Maximum number of cells in a batch. `set` lists all of its elements repeatedly, so history and checking time grow with the square of
 /// the run's length. Two clusters, one of which is filled again, take five minutes for this number.
 const CELLS: usize = 24;
 
@@ -59,23 +59,23 @@ pub struct Grid {
     /// Operations per second.
     #[arg(long, default_value_t = 200.0)]
     rate: f64,
-    /// Folder for all files, with one folder per chapter.
+    /// Folder for all files, with one folder per batch.
     #[arg(long, default_value = "jepsen-runs/grid")]
     out: PathBuf,
-    /// Maximum number of cells in a chapter. Memory and checking time grow with its square.
+    /// Maximum number of cells in a batch. Memory and checking time grow with its square.
     #[arg(long, default_value_t = CELLS)]
-    chapter: usize,
-    /// Continues an interrupted grid with this chapter. All other arguments must be the same.
+    batch: usize,
+    /// Continues an interrupted grid with this batch. All other arguments must be the same.
     #[arg(long, value_name = "K", default_value_t = 1)]
     from: usize,
-    /// Runs only this chapter, and prints its complete verdict.
+    /// Runs only this batch, and prints its complete verdict.
     #[arg(long, value_name = "K")]
     alone: Option<usize>,
     #[command(flatten)]
     program: Program,
 }
 
-/// The chapters of a grid.
+/// The batches of a grid.
 struct GridPlan {
     topology: Topology,
     meanwhile: Vec<Fault>,
@@ -109,17 +109,17 @@ impl Grid {
         let topology: Topology = self.topo.parse()?;
         let meanwhile = plan::meanwhile(&self.with, &topology)?;
         let cells = cells::cells(&places, &self.hits, &topology, &mut Rng::new(self.seed).fork("grid"));
-        let last = cells::chapters(&cells, self.chapter).len();
+        let last = cells::batches(&cells, self.batch).len();
         match [Some(self.from), self.alone].into_iter().flatten().find(|number| !(1..=last).contains(number)) {
-            Some(number) => Err(format!("there is no chapter {number}: {} cells make {last}", cells.len())),
+            Some(number) => Err(format!("there is no batch {number}: {} cells make {last}", cells.len())),
             None => Ok(GridPlan { topology, meanwhile, cells }),
         }
     }
 
-    /// Runs a chapter in this process.
+    /// Runs a batch in this process.
     fn one(&self, ready: &GridPlan, number: usize) -> Result<ExitCode, String> {
-        let rng = Rng::new(self.seed).fork(&format!("chapter {number}"));
-        let cells = cells::chapters(&ready.cells, self.chapter)[number - 1];
+        let rng = Rng::new(self.seed).fork(&format!("batch {number}"));
+        let cells = cells::batches(&ready.cells, self.batch)[number - 1];
         let plan = plan::plan(cells, &ready.meanwhile, &ready.topology, rng.fork("plan"));
         let seconds = plan.hands[0].last().map_or(0, |act| (act.at_ms + act.for_ms) / 1000 + 1);
         let config = RunConfig {
@@ -131,7 +131,7 @@ impl Grid {
             plan: Some(plan),
             hands: 1,
             seconds,
-            // Each chapter has another seed for its clients.
+            // Each batch has another seed for its clients.
             seed: rng.fork("run").below(1_000_000_000),
             rate: self.rate,
             deadline: Duration::from_secs(5),
@@ -149,46 +149,46 @@ impl Grid {
         self.out.join(format!("{number:03}"))
     }
 
-    /// Returns an error if a chapter has been run already.
+    /// Returns an error if a batch has been run already.
     fn must_be_free(&self, count: usize) -> Result<(), String> {
-        let has_verdict = |number: &usize| chapter::has_verdict(&self.folder(*number));
+        let has_verdict = |number: &usize| batch::has_verdict(&self.folder(*number));
         let Some(taken) = (self.from..=count).find(has_verdict) else { return Ok(()) };
         let next = (taken..=count).find(|number| !has_verdict(number));
         let way = next.map(|next| format!("go on with --from {next}, or ")).unwrap_or_default();
         Err(format!("{} has its verdict already: {way}choose another --out", self.folder(taken).display()))
     }
 
-    /// Runs each chapter in a process of its own, and prints the result of all.
+    /// Runs each batch in a process of its own, and prints the result of all.
     fn all(&self, ready: &GridPlan) -> Result<ExitCode, String> {
         self.program.find()?;
-        let parts = cells::chapters(&ready.cells, self.chapter);
+        let parts = cells::batches(&ready.cells, self.batch);
         let (count, child_runs) = (parts.len(), ChildRuns::new()?);
         self.must_be_free(count)?;
-        println!("seed {}: {} cells in {count} chapters in {}", self.seed, ready.cells.len(), self.out.display());
+        println!("seed {}: {} cells in {count} batches in {}", self.seed, ready.cells.len(), self.out.display());
         let before = parts.iter().take(self.from - 1).enumerate();
-        let mut chapters: Vec<Chapter> = before.map(|(n, cells)| Chapter::read(n + 1, &self.folder(n + 1), cells)).collect();
+        let mut batches: Vec<Batch> = before.map(|(n, cells)| Batch::read(n + 1, &self.folder(n + 1), cells)).collect();
         let begin = Instant::now();
         for (number, cells) in (1..).zip(parts).skip(self.from - 1) {
-            chapter::make_room(&self.folder(number))?;
+            batch::make_room(&self.folder(number))?;
             let began = Instant::now();
             // The folder has the output. Progress and errors are printed.
             child_runs
                 .run(ChildRuns::itself()?.args(std::env::args_os().skip(1)).args(["--alone", &number.to_string()]).stdout(Stdio::null()))?;
-            let chapter = Chapter::read(number, &self.folder(number), cells);
+            let batch = Batch::read(number, &self.folder(number), cells);
             let left = begin.elapsed().as_secs_f64() / (number + 1 - self.from) as f64 * (count - number) as f64 / 60.0;
-            println!("{chapter}  {:>4} s, {left:.0} minutes left", began.elapsed().as_secs());
-            let has_verdict = chapter.valid.is_some();
-            chapters.push(chapter);
+            println!("{batch}  {:>4} s, {left:.0} minutes left", began.elapsed().as_secs());
+            let has_verdict = batch.valid.is_some();
+            batches.push(batch);
             if child_runs.is_interrupted() {
                 let next = number + usize::from(has_verdict);
                 println!("stopped{}", if next > count { String::new() } else { format!(": --from {next} goes on") });
                 break;
             }
             if number == self.from && !has_verdict {
-                return Err("the first chapter has no verdict: the others would have none either".to_owned());
+                return Err("the first batch has no verdict: the others would have none either".to_owned());
             }
         }
-        print!("{}", table::table(&chapters));
-        Ok(ExitCode::from(chapter::code(&chapters)))
+        print!("{}", table::table(&batches));
+        Ok(ExitCode::from(batch::code(&batches)))
     }
 }

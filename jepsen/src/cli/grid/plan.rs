@@ -1,4 +1,4 @@
-//! Plan of a chapter: one sequence with its cells, and another with faults that lead to their failpoints.
+//! Plan of a batch: one sequence with its cells, and another with faults that lead to their failpoints.
 
 use crate::core::Rng;
 use crate::nemesis::fault::Fault;

@@ -4,10 +4,10 @@ use serde_json::{Value, json};
 
 use super::stand_in::{INSTANCE, account, certificate, document, identity, pkcs7};
 use super::{ACCOUNT, log_in, renew, signed};
-use coffer_engine::Body;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::base64::encode;
-use coffer_engine::harness::Harness;
+use coffer_sdk::Body;
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::base64::encode;
+use coffer_sdk::harness::Harness;
 use coffer_types::Ttl;
 
 /// Creates the role `web` again, with one setting besides the account.
@@ -109,7 +109,7 @@ async fn only_running_instances_of_the_account_log_in_and_renew() {
     account.lock().unwrap().instance_state = "running";
     account.lock().unwrap().owner = "210987654321";
     assert!(log_in(&mut harness, login.clone()).await.unwrap_err().contains("need config/sts"));
-    harness.outside.close("aws.example", 443);
+    harness.connector.close("aws.example", 443);
     assert_eq!(log_in(&mut harness, login).await.unwrap_err(), "the lookup in AWS failed; see the server's log");
 }
 

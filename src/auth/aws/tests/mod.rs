@@ -9,10 +9,10 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
 use super::KIND;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::external::web;
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, ClientConnection, Grant, RenewalRequest, Reply};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::external::web;
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, ClientConnection, Grant, RenewalRequest, Reply};
 use coffer_types::Ttl;
 
 const ACCOUNT: &str = "123456789012";
@@ -20,7 +20,7 @@ const ACCOUNT: &str = "123456789012";
 /// Configures a mount that uses the mock at `sts.example`, which accepts the signatures `web` and `ann`.
 async fn cloud() -> Harness {
     let mut harness = Harness::new(&KIND, &[]);
-    web::serve(&harness.outside, "sts.example", 8443, |requested| {
+    web::serve(&harness.connector, "sts.example", 8443, |requested| {
         assert_eq!((requested.method.as_str(), requested.path.as_str()), ("POST", "/"));
         assert_eq!(requested.body, "Action=GetCallerIdentity&Version=2011-06-15");
         let response = |arn: &str, id: &str| {
@@ -114,7 +114,7 @@ async fn requests_that_aws_refuses_cannot_log_in() {
         assert!(response.contains(expected) && !response.contains("sts.example"), "{signature}: {response}");
     }
     // AWS is not called for requests that can't log in, or that were signed for another server.
-    let requested = harness.outside.called().len();
+    let requested = harness.connector.called().len();
     let mut other = signed("web");
     other["role"] = "none".into();
     assert_eq!(log_in(&mut harness, other).await.unwrap_err(), "invalid role name \"none\"");
@@ -123,14 +123,14 @@ async fn requests_that_aws_refuses_cannot_log_in() {
     assert!(log_in(&mut harness, other).await.unwrap_err().contains("which is not an endpoint of AWS STS"));
     harness.call(Update, "config/client", json!({ "iam_server_id_header_value": "coffer.example" })).await.unwrap();
     assert!(log_in(&mut harness, signed("web")).await.unwrap_err().contains("X-Vault-AWS-IAM-Server-ID"));
-    assert_eq!(harness.outside.called().len(), requested);
+    assert_eq!(harness.connector.called().len(), requested);
 }
 
 #[tokio::test]
 async fn a_slow_aws_fails_only_its_own_logins() {
     let mut harness = cloud().await;
     harness.call(Update, "role/web", json!({ "bound_iam_principal_arn": format!("arn:aws:iam::{ACCOUNT}:*") })).await.unwrap();
-    harness.outside.listen("sts.example", 8443, |stream| async move {
+    harness.connector.listen("sts.example", 8443, |stream| async move {
         tokio::time::sleep(std::time::Duration::from_secs(3600)).await;
         drop(stream);
     });

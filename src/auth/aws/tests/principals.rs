@@ -4,9 +4,9 @@ use serde_json::{Value, json};
 
 use super::stand_in::{INSTANCE, account};
 use super::{ACCOUNT, KIND, log_in, renew, signed};
-use coffer_engine::Grant;
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::harness::Harness;
+use coffer_sdk::Grant;
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::harness::Harness;
 use coffer_types::object;
 
 fn arn(resource: &str) -> String {
@@ -21,7 +21,7 @@ async fn bind(harness: &mut Harness, resource: &str, resolves_ids: Option<bool>)
 }
 
 fn lookups(harness: &Harness) -> usize {
-    harness.outside.called().iter().filter(|(host, _)| host == "aws.example").count()
+    harness.connector.called().iter().filter(|(host, _)| host == "aws.example").count()
 }
 
 #[tokio::test]

@@ -8,11 +8,11 @@ use std::sync::{Arc, LazyLock, Mutex};
 use serde_json::{Value, json};
 
 use super::{ACCOUNT, cloud};
-use coffer_engine::Operation::Update;
-use coffer_engine::base64::encode;
-use coffer_engine::external::web;
-use coffer_engine::harness::Harness;
-use coffer_engine::openssl::OpenSsl;
+use coffer_sdk::Operation::Update;
+use coffer_sdk::base64::encode;
+use coffer_sdk::external::web;
+use coffer_sdk::harness::Harness;
+use coffer_sdk::openssl::OpenSsl;
 
 pub const INSTANCE: &str = "i-0123456789abcdef0";
 
@@ -69,7 +69,7 @@ pub async fn account() -> (Harness, Arc<Mutex<Account>>) {
     let mut harness = cloud().await;
     let account = Arc::new(Mutex::new(Account { owner: ACCOUNT, instance_state: "running", role_id: "AROA1" }));
     let shared = account.clone();
-    web::serve(&harness.outside, "aws.example", 443, move |request| {
+    web::serve(&harness.connector, "aws.example", 443, move |request| {
         let form: HashMap<String, String> = url::form_urlencoded::parse(request.body.as_bytes()).into_owned().collect();
         let (status, xml) = respond(&shared.lock().unwrap(), &form);
         (status, Value::String(xml))

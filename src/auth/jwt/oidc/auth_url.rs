@@ -13,7 +13,7 @@ use crate::jwt::role::Role;
 use crate::jwt::{Jwt, login};
 use crate::provider::discovery::Document;
 use coffer_crypto::mac::sha256;
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 
 /// Maximum length in bytes of values that the client sends and the server stores.
 const TEXT_BYTES_MAX: usize = 2048;

@@ -15,7 +15,7 @@ use crate::jws::Claims;
 use crate::jwt::role::Role;
 use crate::jwt::{Jwt, login};
 use crate::verification_error::VerificationError;
-use coffer_engine::{Body, Call, EngineError, RawBody, Reply, Storage};
+use coffer_sdk::{Body, Call, EngineError, RawBody, Reply, Storage};
 
 /// Maximum number of cached results.
 const CODES_MAX: usize = 1024;
@@ -125,7 +125,7 @@ fn finish(
         login::note(call, &pending.role, &refusal);
         match refusal {
             VerificationError::Untrusted(_) => EngineError::invalid("Token verification failed. See the server's log."),
-            VerificationError::Outside(_) => EngineError::Unavailable("No response from provider. See the server's log.".to_owned()),
+            VerificationError::External(_) => EngineError::Unavailable("No response from provider. See the server's log.".to_owned()),
         }
     })?;
     if role.verbose_oidc_logging {

@@ -20,7 +20,7 @@ use crate::jwt::role::Role;
 use crate::provider::discovery::{self, Document};
 use crate::validity;
 use crate::verification_error::VerificationError;
-use coffer_engine::external::{self, ExternalError, ExternalRequest};
+use coffer_sdk::external::{self, ExternalError, ExternalRequest};
 use coffer_types::Timestamp;
 
 const CLIENT_ID: &str = "client_id";
@@ -194,7 +194,7 @@ impl Exchange<'_> {
         let mut refusal = NoTokens { error: String::new() };
         for authentication in attempts {
             let response =
-                external::call(provider.outside.as_ref(), call(config, authentication, url, parameters)?, &provider.trust()).await?;
+                external::call(provider.connector.as_ref(), call(config, authentication, url, parameters)?, &provider.trust()).await?;
             let error = serde_json::from_slice::<NoTokens>(&response.body).ok().map(|refusal| refusal.error);
             match (response.status, error) {
                 (401, None) => refusal.error = INVALID_CLIENT.to_owned(),
@@ -227,7 +227,7 @@ impl Exchange<'_> {
         let headers = vec![(header::AUTHORIZATION, bearer(access_token)?), (header::ACCEPT, HeaderValue::from_static("application/json"))];
         let call = ExternalRequest { url: url.to_owned(), headers, ..ExternalRequest::default() };
         let provider = &self.opened.provider;
-        let userinfo: Claims = discovery::json(external::call(provider.outside.as_ref(), call, &provider.trust()).await?, url)?;
+        let userinfo: Claims = discovery::json(external::call(provider.connector.as_ref(), call, &provider.trust()).await?, url)?;
         match userinfo.get("sub").is_some_and(|subject| claims.get("sub") == Some(subject)) {
             true => Ok(userinfo),
             false => Err(ExternalError::new("userinfo belongs to another user")),

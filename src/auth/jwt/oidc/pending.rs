@@ -9,7 +9,7 @@ use subtle::ConstantTimeEq;
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_base62;
 use coffer_crypto::mac::sha256;
-use coffer_engine::{BarrierError, Storage};
+use coffer_sdk::{BarrierError, Storage};
 use coffer_types::{Timestamp, Ttl};
 
 /// Prefix of rows that are local to the cluster.

@@ -11,10 +11,10 @@ use url::Url;
 use crate::jwt::OIDC;
 use crate::signer::Signer;
 use coffer_crypto::mac::sha256;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::external::web;
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, Grant, Reply};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::external::web;
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, Grant, Reply};
 use coffer_types::{Scope, Ttl};
 
 const PROVIDER: &str = "https://idp.example";
@@ -50,7 +50,7 @@ fn id_token(signer: &Signer, now: u64, asked: &HashMap<String, String>, claims: 
 async fn mount(config: Value, role: Value) -> (Harness, Shared, Arc<Signer>) {
     let (mut harness, provider, signer) = (Harness::new(&OIDC, &[]), Shared::default(), Arc::new(Signer::new("RS256", "k")));
     let (shared, signs, now) = (provider.clone(), signer.clone(), harness.now.0 / 1000);
-    web::serve(&harness.outside, "idp.example", 443, move |asked| {
+    web::serve(&harness.connector, "idp.example", 443, move |asked| {
         let mut provider = shared.lock().unwrap();
         let client = match provider.wants_post {
             true => pairs(&asked.body).get("client_secret").cloned().unwrap_or_default() == "hunter2&",
@@ -337,7 +337,7 @@ async fn a_forbidden_redirect_uri_returns_an_empty_url() {
     assert_eq!(refused, json!({ "auth_url": "" }));
     let error = harness.call(Update, "oidc/auth_url", asked("")).await.unwrap_err().to_string();
     assert_eq!(error, "missing redirect_uri");
-    harness.outside.close("idp.example", 443);
+    harness.connector.close("idp.example", 443);
     harness.now = harness.now.plus(Ttl(7200));
     let error = harness.call(Update, "oidc/auth_url", asked(REDIRECT)).await.unwrap_err().to_string();
     assert!(error.starts_with("the identity provider cannot be reached"), "{error}");

@@ -1,9 +1,9 @@
 //! The client of `coffer login` against MIT Kerberos. This method verifies its tokens.
 
 use super::AES256;
-use super::kdc::{Kdc, REALM, SERVICE};
 use crate::kerberos::ticket::verify;
 use coffer_kerberos::{KeytabLogin, keytab};
+use coffer_testkit::kdc::{Kdc, REALM, SERVICE};
 use coffer_types::{Clock, Secret, SystemClock};
 
 #[test]

@@ -1,19 +1,18 @@
 //! Logins with tickets of MIT Kerberos and groups of OpenLDAP.
 
 mod client;
-mod kdc;
 mod tickets;
 
 use serde_json::{Value, json};
 
 use super::KIND;
-use crate::directory::slapd::Slapd;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::base64::encode;
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, Grant};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::base64::encode;
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, Grant};
+use coffer_testkit::kdc::{Kdc, SERVICE};
+use coffer_testkit::slapd::Slapd;
 use coffer_types::{Clock, SystemClock, Ttl};
-use kdc::{Kdc, SERVICE};
 
 const AES256: &str = "aes256-cts-hmac-sha1-96";
 const REFUSED: &str = "Kerberos authentication failed; see the server's log";
@@ -22,7 +21,7 @@ const REFUSED: &str = "Kerberos authentication failed; see the server's log";
 async fn realm() -> Option<(Harness, Kdc, Slapd)> {
     let (kdc, slapd) = (Kdc::start(&["alice", "alice/admin", "bob"])?, Slapd::start()?);
     let mut harness = Harness::new(&KIND, &[]);
-    harness.outside.forward("ldap.example", 389, slapd.port);
+    harness.connector.forward("ldap.example", 389, slapd.port);
     let keytab = encode(&kdc.new_service_key(AES256));
     harness.call(Update, "config", json!({ "keytab": keytab, "service_account": SERVICE })).await.unwrap();
     let directory = json!({ "url": "ldap://ldap.example", "binddn": "cn=reader,dc=example,dc=org", "bindpass": "of-the-reader",

@@ -4,10 +4,10 @@ use picky_krb::constants::key_usages::{AP_REQ_AUTHENTICATOR, TICKET_REP};
 use picky_krb::data_types::EncTicketPart;
 
 use super::AES256;
-use super::kdc::Kdc;
 use crate::kerberos::ticket::{TicketError, verify};
-use coffer_engine::base64::decode;
 use coffer_kerberos::{keytab, spnego};
+use coffer_sdk::base64::decode;
+use coffer_testkit::kdc::Kdc;
 use coffer_types::{Clock, SystemClock, Timestamp, Ttl};
 
 fn token(kdc: &Kdc, kinit: &[&str]) -> Vec<u8> {

@@ -12,10 +12,10 @@ use tokio::io::copy_bidirectional;
 use tokio::net::TcpStream;
 
 use super::KIND;
-use crate::directory::slapd::Slapd;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, ClientConnection, EngineError, Grant, Mount, RenewalRequest, Reply};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, ClientConnection, EngineError, Grant, Mount, RenewalRequest, Reply};
+use coffer_testkit::slapd::Slapd;
 use coffer_types::{Timestamp, Ttl};
 
 const WRONG: &str = "ldap operation failed: failed to bind as user";
@@ -28,7 +28,7 @@ fn mounted() -> Option<(Harness, Slapd, OpenConnections)> {
     let server = Slapd::start()?;
     let (harness, port, open) = (Harness::new(&KIND, &[]), server.port, OpenConnections::default());
     let counted = open.clone();
-    harness.outside.listen("ldap.example", 389, move |mut stream| {
+    harness.connector.listen("ldap.example", 389, move |mut stream| {
         let open = counted.clone();
         async move {
             open.fetch_add(1, Ordering::SeqCst);
@@ -156,7 +156,7 @@ async fn connections_are_reused_until_the_configuration_changes() {
         assert!(log_in(&mut harness, "alice", "of-alice").await.is_ok());
         assert_eq!(log_in(&mut harness, "alice", "wrong").await.unwrap_err(), WRONG);
     }
-    assert_eq!((harness.outside.called().len(), open.load(Ordering::SeqCst)), (1, 1));
+    assert_eq!((harness.connector.called().len(), open.load(Ordering::SeqCst)), (1, 1));
     set(&mut harness, "config", json!({ "groupdn": "" })).await;
     let deadline = Instant::now() + Duration::from_secs(10);
     while open.load(Ordering::SeqCst) > 0 && Instant::now() < deadline {
@@ -173,7 +173,7 @@ async fn connections_are_reused_until_the_configuration_changes() {
 #[tokio::test]
 async fn tls_verifies_the_server() {
     let Some((mut harness, server, _)) = mounted() else { return };
-    harness.engine = (KIND.open)(Mount { outside: Arc::new(network::Loopback), ..harness.mount.clone() });
+    harness.engine = (KIND.open)(Mount { connector: Arc::new(network::Loopback), ..harness.mount.clone() });
     let (plain, tls) = (format!("ldap://ldap.example:{}", server.port), format!("ldaps://ldap.example:{}", server.tls_port));
     let with = |url: &str, more: Value| {
         let mut config = config(json!({
@@ -199,11 +199,11 @@ async fn tls_verifies_the_server() {
 #[tokio::test]
 async fn logins_time_out_if_the_directory_does_not_respond() {
     let mut harness = Harness::new(&KIND, &[]);
-    harness.outside.listen("silent", 389, |stream| async move {
+    harness.connector.listen("silent", 389, |stream| async move {
         tokio::time::sleep(Duration::from_secs(3600)).await;
         drop(stream);
     });
-    harness.outside.listen("corp.example", 389, active_directory::serve);
+    harness.connector.listen("corp.example", 389, active_directory::serve);
     assert_eq!(log_in(&mut harness, "alice", "x").await.unwrap_err(), "ldap backend not configured");
     assert_eq!(harness.data(Read, "config", Value::Null).await["userattr"], "cn", "what it would begin with is shown");
     for url in ["ldap://away", "ldap://silent", "ldap://away,ldap://silent"] {
@@ -216,18 +216,18 @@ async fn logins_time_out_if_the_directory_does_not_respond() {
     // One reachable server is enough, and is tried first from then on.
     let url = "ldap://away,ldap://corp.example";
     set(&mut harness, "config", json!({ "url": url, "binddn": "", "upndomain": "corp.example", "userattr": "sAMAccountName", "userdn": "DC=corp,DC=example", "groupdn": "" })).await;
-    let before = harness.outside.called().len();
+    let before = harness.connector.called().len();
     for _ in 0..2 {
         log_in(&mut harness, "bob", "of-bob").await.unwrap();
     }
-    let called: Vec<_> = harness.outside.called().drain(before..).map(|(host, _)| host).collect();
+    let called: Vec<_> = harness.connector.called().drain(before..).map(|(host, _)| host).collect();
     assert_eq!(called, ["away", "corp.example", "corp.example"]);
 }
 
 #[tokio::test]
 async fn active_directory_uses_principal_names_and_token_groups() {
     let mut harness = Harness::new(&KIND, &[]);
-    harness.outside.listen("corp.example", 389, active_directory::serve);
+    harness.connector.listen("corp.example", 389, active_directory::serve);
     let config = json!({
         "url": "ldap://corp.example", "upndomain": "corp.example", "userattr": "sAMAccountName", "userdn": "DC=corp,DC=example",
         "use_token_groups": true,

@@ -9,7 +9,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use coffer_engine::external::{ConnectionStream, Connector, ExternalError, TlsTrust};
+use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, TlsTrust};
 
 pub struct Loopback;
 
@@ -30,7 +30,7 @@ impl Connector for Loopback {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
         let config = config.with_root_certificates(roots);
-        let config = match &trust.shown {
+        let config = match &trust.client_certificate {
             None => config.with_no_client_auth(),
             Some((certificate, key)) => {
                 let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap();

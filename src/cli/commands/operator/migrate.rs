@@ -2,7 +2,7 @@
 //!
 //! The name is that of their command to copy one storage to another, which people try first; Coffer has one storage, so `-config` is
 //! rejected with a hint.
-//! Not here: reading backups (`move_in`), their translation (`core::move_in`), keys of the old server (`source_keys`), the cluster
+//! Not here: reading backups (`migrate`), their translation (`core::migrate`), keys of the old server (`source_keys`), the cluster
 //! (`install`), the comparison of both servers (`verify`), the end of the hold (`go_live`).
 
 mod go_live;
@@ -23,7 +23,7 @@ use crate::args::Flag;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
 use crate::invocation::Invocation;
-use coffer_move_in::{Backup, BackupError, UnsealedBackup, unnamed_file};
+use coffer_migrate::{Backup, BackupError, UnsealedBackup, unnamed_file};
 use progress::{Operation, with_progress};
 
 pub const COMMANDS: &[Command] = &[Command {

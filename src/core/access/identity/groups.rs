@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::rows::{GroupRow, all_below, put_group, set_member};
 use crate::base::identity_keys as keys;
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::limits::JSON_ITEMS_MAX;
 use coffer_types::{NamespaceId, Timestamp};
 

@@ -11,7 +11,7 @@ use super::{IdentityStore, resolve};
 use crate::base::identity_keys as keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::entity::Metadata;
+use coffer_sdk::entity::Metadata;
 use coffer_types::{NamespaceId, Scope, Timestamp};
 
 /// Identity that an auth method reports for a login.

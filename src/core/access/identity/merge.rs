@@ -5,7 +5,7 @@ use super::rows::{AliasRow, EntityRow, aliases_of, delete_alias, forget_mfa_keys
 use crate::access::policy::sanitize;
 use crate::base::identity_keys as keys;
 use coffer_barrier::Txn;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::{NamespaceId, Timestamp};
 
 /// Parameters of a merge.

@@ -23,7 +23,7 @@ pub use resolve::{ResolvedEntity, resolve};
 
 use crate::base::identity_keys::{AffectedIdentity, affected_identity};
 use crate::base::{NodeContext, RowCache, RowSet, WriteError, identity_keys};
-use coffer_engine::{Caller, EngineError};
+use coffer_sdk::{Caller, EngineError};
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope};
 

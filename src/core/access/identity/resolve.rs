@@ -7,8 +7,8 @@ use super::rows::{EntityRow, GroupRow, aliases_of, groups_of};
 use crate::access::policy::sanitize;
 use crate::base::identity_keys as keys;
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::Entity;
-use coffer_engine::entity::{EntityAlias, EntityGroup};
+use coffer_sdk::Entity;
+use coffer_sdk::entity::{EntityAlias, EntityGroup};
 use coffer_types::NamespaceId;
 
 /// Maximum number of consecutive merges that an old id is followed through.

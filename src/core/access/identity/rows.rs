@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::base::identity_keys as keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::Entropy;
-use coffer_engine::entity::Metadata;
+use coffer_sdk::entity::Metadata;
 use coffer_types::{KeyPrefix, NamespaceId, Scope, Timestamp};
 
 /// Stored entity.

@@ -4,7 +4,7 @@ use crate::access::identity::login::Login;
 use crate::access::identity::rows::{AliasRow, GroupRow, put_group};
 use crate::access::token::testing::TokenFixture;
 use coffer_barrier::Txn;
-use coffer_engine::Caller;
+use coffer_sdk::Caller;
 use coffer_types::NamespaceId;
 use coffer_types::Scope;
 

@@ -15,7 +15,7 @@ use super::sweep::{ExpirationEntry, ExpiringItem};
 use crate::access::lockout;
 use crate::base::{ActiveNodeService, StartError, keys};
 use coffer_barrier::BarrierError;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::{Scope, Timestamp};
 
 /// Number of queue entries that are read at once.

@@ -17,7 +17,7 @@ use crate::base::row_locks::RowLockGuard;
 use crate::base::{WriteError, keys};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
-use coffer_engine::{EngineError, ExternalTask, Mount};
+use coffer_sdk::{EngineError, ExternalTask, Mount};
 use coffer_types::Timestamp;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 

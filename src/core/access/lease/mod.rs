@@ -32,7 +32,7 @@ use super::MountDirectory;
 use super::token::TokenStore;
 use crate::base::{Namespaces, NodeContext};
 use coffer_barrier::Txn;
-use coffer_engine::{Caller, EngineError};
+use coffer_sdk::{Caller, EngineError};
 use coffer_types::NamespaceId;
 use queue_head::QueueHead;
 

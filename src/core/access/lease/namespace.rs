@@ -7,7 +7,7 @@ use super::revoke::PAGE;
 use super::{LeaseManager, OnFailure};
 use crate::base::keys;
 use coffer_barrier::BarrierError;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::{Namespace, NamespaceId};
 
 /// Maximum number of failures in one call, separately for irrevocable leases and for others: each may wait for a timeout.

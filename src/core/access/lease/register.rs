@@ -8,7 +8,7 @@ use crate::access::{Lease, StoredLease};
 use crate::base::keys;
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
-use coffer_engine::{EngineError, LeaseSpec, Mount};
+use coffer_sdk::{EngineError, LeaseSpec, Mount};
 use coffer_types::{Timestamp, Ttl};
 
 /// Lease to register.

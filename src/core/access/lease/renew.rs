@@ -7,7 +7,7 @@ use crate::access::ttl;
 use crate::access::{Lease, StoredLease};
 use crate::base::keys;
 use coffer_barrier::Txn;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::{Timestamp, Ttl};
 
 impl LeaseManager {

@@ -10,7 +10,7 @@ use crate::access::{Lease, StoredLease};
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{Hold, WriteError, keys};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 use coffer_types::{KeyPrefix, MountId, RowKey, Scope};
 

@@ -9,7 +9,7 @@ use crate::access::token::revoke::{children, orphan};
 use crate::access::{Lease, StoredLease};
 use crate::base::{WriteError, keys};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::{RowKey, Scope, Timestamp};
 
 /// Number of rows of one kind that a step deletes.

@@ -11,8 +11,8 @@ use crate::access::token::TokenSpec;
 use crate::access::token::testing::TokenFixture;
 use crate::base::{ActiveNodeService as _, Hold, keys};
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{List, Read, Update};
-use coffer_engine::{ExternalTask, LeaseSpec};
+use coffer_sdk::Operation::{List, Read, Update};
+use coffer_sdk::{ExternalTask, LeaseSpec};
 use coffer_types::{Secret, Ttl};
 
 async fn lease(world: &TokenFixture, token: &Secret<String>, path: &str, ttl: u64) -> RegisteredLease {

@@ -24,7 +24,7 @@ use name_budget::NameBudget;
 
 use crate::base::{ActiveNodeService, StartError, keys};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::Mount;
+use coffer_sdk::Mount;
 use coffer_types::limits::LOCKOUT_NAMES_MAX;
 use coffer_types::{RowKey, Timestamp};
 

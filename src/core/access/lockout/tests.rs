@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{FailedLogin, LockoutConfig, LockoutConfigs, LockoutState, LockoutTracker, clear_failures, lock};
 use crate::access::token::testing::TokenFixture;
 use crate::testing::TestCore;
-use coffer_engine::{EngineKind, Operation};
+use coffer_sdk::{EngineKind, Operation};
 
 struct LockoutFixture {
     world: TokenFixture,

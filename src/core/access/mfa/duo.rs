@@ -9,9 +9,9 @@ use super::providers::{APPROVAL_MAX, Challenge, Verdict, encoded};
 use super::rows::DuoAccount;
 use crate::base::NodeContext;
 use coffer_crypto::hash::Hash;
-use coffer_engine::base64;
-use coffer_engine::external::json_api::secret_header;
-use coffer_engine::external::{ExternalError, ExternalRequest, TlsTrust, call};
+use coffer_sdk::base64;
+use coffer_sdk::external::json_api::secret_header;
+use coffer_sdk::external::{ExternalError, ExternalRequest, TlsTrust, call};
 
 /// Maximum length of a text from Duo, in characters.
 const TEXT_MAX: usize = 400;
@@ -63,7 +63,7 @@ async fn post(
     ];
     let url = format!("https://{}{path}", account.api_hostname);
     let request = ExternalRequest { method: Method::POST, url, headers, body: form.into(), ..limits };
-    let response = call(ctx.outside.as_ref(), request, &TlsTrust::default()).await?;
+    let response = call(ctx.connector.as_ref(), request, &TlsTrust::default()).await?;
     let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
     if response.status != 200 || body["stat"] != "OK" {
         return Err(ExternalError(format!("Duo returned status {}: {}", response.status, text(&body["message"]))));

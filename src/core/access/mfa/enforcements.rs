@@ -9,7 +9,7 @@ use super::rows::LoginEnforcement;
 use crate::access::MountInfo;
 use crate::base::keys::split_namespace;
 use crate::base::{CacheRegistry, RowCache, identity_keys as keys};
-use coffer_engine::{EngineError, Entity};
+use coffer_sdk::{EngineError, Entity};
 use coffer_types::{NamespaceId, RowKey};
 
 /// Maximum number of namespaces whose enforcements are cached.

@@ -25,7 +25,7 @@ pub use totp::UsedPasscode;
 use crate::base::{NodeContext, identity_keys as keys};
 use attempts::Attempts;
 use coffer_barrier::Txn;
-use coffer_engine::{EngineError, Entity};
+use coffer_sdk::{EngineError, Entity};
 use coffer_types::{Namespace, Timestamp};
 use enforcements::EnforcementCache;
 use providers::ProviderCalls;

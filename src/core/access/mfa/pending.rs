@@ -6,7 +6,7 @@ use super::rows::LoginEnforcement;
 use crate::access::token::TokenStore;
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::{EngineError, Grant, Mount};
+use coffer_sdk::{EngineError, Grant, Mount};
 use coffer_types::{Namespace, Timestamp, Ttl};
 
 /// Lifetime of a waiting login.

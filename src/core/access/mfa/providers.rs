@@ -15,8 +15,8 @@ use tokio::time::{Instant, timeout_at};
 use super::rows::{MfaMethod, Provider, ProviderMethod};
 use super::{Mfa, MfaLogin, duo, okta, passcode};
 use coffer_barrier::Txn;
-use coffer_engine::entity::render_template;
-use coffer_engine::{EngineError, Entity, Request};
+use coffer_sdk::entity::render_template;
+use coffer_sdk::{EngineError, Entity, Request};
 
 /// Maximum time for all verdicts of a request. Clients time out after a minute.
 pub(super) const APPROVAL_MAX: Duration = Duration::from_secs(if cfg!(test) { 15 } else { 50 });
@@ -163,7 +163,7 @@ impl Mfa {
         let challenge = Challenge { username: &username, passcode, address: request.connection.remote.map(|remote| remote.ip()) };
         Ok(match &method.provider {
             Provider::Duo(account) => duo::verify(&self.ctx, account, &challenge).await?,
-            Provider::Okta(account) => okta::verify(self.ctx.outside.as_ref(), account, &challenge).await?,
+            Provider::Okta(account) => okta::verify(self.ctx.connector.as_ref(), account, &challenge).await?,
         })
     }
 }

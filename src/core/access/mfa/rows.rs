@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::access::MountInfo;
-use coffer_engine::totp::Algorithm;
-use coffer_engine::{Entity, base64};
+use coffer_sdk::totp::Algorithm;
+use coffer_sdk::{Entity, base64};
 use coffer_types::Secret;
 
 /// Stored MFA method.

@@ -8,9 +8,9 @@ use crate::access::MountInfo;
 use crate::access::token::testing::TokenFixture;
 use crate::base::identity_keys as keys;
 use coffer_barrier::Txn;
-use coffer_engine::Entity;
-use coffer_engine::entity::EntityGroup;
-use coffer_engine::totp::{Algorithm, TotpKey};
+use coffer_sdk::Entity;
+use coffer_sdk::entity::EntityGroup;
+use coffer_sdk::totp::{Algorithm, TotpKey};
 use coffer_types::{Namespace, NamespaceId, Secret};
 
 fn key() -> TotpKey {

@@ -9,8 +9,8 @@ use super::Mfa;
 use super::rows::TotpMethod;
 use crate::base::identity_keys as keys;
 use coffer_barrier::Txn;
-use coffer_engine::EngineError;
-use coffer_engine::totp::TotpKey;
+use coffer_sdk::EngineError;
+use coffer_sdk::totp::TotpKey;
 use coffer_types::{RowKey, Timestamp};
 
 /// A passcode that a login used.

@@ -3,8 +3,8 @@
 use base64::Engine as _;
 use serde_json::{Map, Value, json};
 
-use coffer_engine::Entity;
-use coffer_engine::entity::EntityAlias;
+use coffer_sdk::Entity;
+use coffer_sdk::entity::EntityAlias;
 use coffer_types::{Timestamp, Ttl};
 
 /// Claims of the protocol, which templates can't set.
@@ -124,7 +124,7 @@ fn of_alias(alias: &EntityAlias, name: &str) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_engine::entity::EntityGroup;
+    use coffer_sdk::entity::EntityGroup;
 
     fn claimed(template: &str) -> Result<Value, String> {
         let entity = Entity {

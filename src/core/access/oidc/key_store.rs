@@ -6,7 +6,7 @@ use crate::base::identity_keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::Entropy;
 use coffer_crypto::jws::Algorithm;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::{NamespaceId, Timestamp};
 
 /// Returns the key `name`.

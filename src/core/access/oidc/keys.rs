@@ -6,8 +6,8 @@ use serde_json::{Map, Value, json};
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_uuid;
 use coffer_crypto::jws::{Algorithm, SigningKey, SigningKeyError};
-use coffer_engine::{EngineError, base64};
 use coffer_pool::run_blocking_in_place;
+use coffer_sdk::{EngineError, base64};
 use coffer_types::{Secret, Timestamp, Ttl};
 
 /// Maximum number of previous public keys that requests can add to a key. They are part of the key's row, which each rotation writes.

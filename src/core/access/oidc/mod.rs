@@ -17,7 +17,7 @@ pub use rotation::{OidcKeyRotation, delete_keys};
 
 use crate::base::{NodeContext, identity_keys};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::{EngineError, Entity};
+use coffer_sdk::{EngineError, Entity};
 use coffer_types::{Namespace, NamespaceId};
 
 /// Determines the issuer of identity tokens.

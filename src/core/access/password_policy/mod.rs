@@ -14,7 +14,7 @@ pub use policy::{PasswordPolicy, PasswordPolicyError};
 
 use crate::base::{NodeContext, RowCache, keys};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::{EngineError, PasswordGenerator};
+use coffer_sdk::{EngineError, PasswordGenerator};
 use coffer_types::{NamespaceId, RowKey, Secret};
 
 /// Maximum number of cached policies.

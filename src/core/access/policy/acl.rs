@@ -6,8 +6,8 @@ use std::sync::OnceLock;
 use super::capability::{Capabilities, Capability};
 use super::parse::Policy;
 use super::rules::{Rule, RuleSet};
-use coffer_engine::entity::render_template;
-use coffer_engine::{Entity, FieldData, Operation};
+use coffer_sdk::entity::render_template;
+use coffer_sdk::{Entity, FieldData, Operation};
 use coffer_types::Ttl;
 use coffer_types::text::glob;
 

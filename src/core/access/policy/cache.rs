@@ -13,7 +13,7 @@ use super::builtin::{DEFAULT, DEFAULT_TEXT, RESPONSE_WRAPPING, RESPONSE_WRAPPING
 use super::{Acl, Policy, sanitize};
 use crate::base::{NodeContext, RowCache, keys};
 use coffer_barrier::{BarrierError, decrypt_value};
-use coffer_engine::{Caller, EngineError, Entity, union};
+use coffer_sdk::{Caller, EngineError, Entity, union};
 use coffer_types::{Namespace, NamespaceId, RowKey};
 
 /// Maximum number of cached ACLs. Clients with the same policies share one.
@@ -260,7 +260,7 @@ mod tests {
 
     use super::*;
     use crate::access::token::testing::TokenFixture;
-    use coffer_engine::{FieldData, Operation};
+    use coffer_sdk::{FieldData, Operation};
     use coffer_state_machine::Command;
 
     #[tokio::test]

@@ -1,6 +1,6 @@
 //! Capabilities of a policy rule.
 
-use coffer_engine::Operation;
+use coffer_sdk::Operation;
 
 /// Capability in a policy rule.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -4,7 +4,7 @@ use super::acl::Acl;
 use super::capability::Capability;
 use super::parameters::Constraints;
 use super::rules::Rule;
-use coffer_engine::Operation;
+use coffer_sdk::Operation;
 
 /// Decision with the rule behind it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl Acl {
 mod tests {
     use super::super::Policy;
     use super::*;
-    use coffer_engine::{Entity, FieldData};
+    use coffer_sdk::{Entity, FieldData};
 
     const TEAM: &str = r#"
         path "secret/data/*" { capabilities = ["read"] }

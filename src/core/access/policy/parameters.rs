@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use serde_json::Value;
 
-use coffer_engine::FieldData;
+use coffer_sdk::FieldData;
 use coffer_types::Ttl;
 use coffer_types::text::glob;
 

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::capability::{Capabilities, Capability};
 use super::parameters::{Constraints, Values};
-use coffer_engine::entity::is_template;
+use coffer_sdk::entity::is_template;
 use coffer_types::hcl::{HclItem, HclValue};
 use coffer_types::{Ttl, hcl};
 

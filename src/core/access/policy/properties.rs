@@ -1,7 +1,7 @@
 //! Properties of all policies (see `types::properties`), and a comparison with a second implementation of the documented rules.
 
 use super::{Acl, Policy};
-use coffer_engine::{FieldData, Operation};
+use coffer_sdk::{FieldData, Operation};
 use coffer_types::ApiPath;
 
 /// Any parsed policy decides on any path, consistently with the capabilities that it reports. A zero byte separates the text from the path.

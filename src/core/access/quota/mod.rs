@@ -8,8 +8,8 @@
 pub mod clients;
 pub mod leases;
 pub mod metrics;
-mod part;
 pub mod rules;
+mod service;
 
 use std::fmt;
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ use arc_swap::Guard;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub use part::LeaseCountService;
+pub use service::LeaseCountService;
 
 use crate::base::{NodeContext, RowValue, VersionedValue, keys};
 use clients::{Client, ClientWindows, Limit, RateLimitResult};

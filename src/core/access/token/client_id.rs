@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use coffer_crypto::mac::sha256;
-use coffer_engine::Caller;
+use coffer_sdk::Caller;
 
 /// Separates policies.
 const BETWEEN: u8 = 0x7f;

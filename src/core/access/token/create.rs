@@ -9,7 +9,7 @@ use crate::access::ttl;
 use crate::access::ttl::{TtlLimits, TtlTerms};
 use crate::base::keys;
 use coffer_barrier::Txn;
-use coffer_engine::{EngineError, Grant, Mount, TokenKind};
+use coffer_sdk::{EngineError, Grant, Mount, TokenKind};
 use coffer_types::limits::TOKEN_ROW_BYTES_MAX;
 use coffer_types::{Timestamp, Ttl};
 

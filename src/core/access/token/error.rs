@@ -2,7 +2,7 @@
 
 use crate::base::SealedError;
 use coffer_barrier::BarrierError;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 
 /// Reason why a token is rejected.
 #[derive(Debug, thiserror::Error)]

@@ -3,7 +3,7 @@
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_base62;
 use coffer_crypto::mac::MacKey;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::{NamespaceId, Secret};
 
 /// Prefix of service tokens.

@@ -6,7 +6,7 @@ use super::entry::{TokenEntry, write_entry};
 use super::{TokenError, TokenStore, id};
 use crate::base::{SealedError, keys};
 use coffer_barrier::Txn;
-use coffer_engine::{Caller, ClientConnection};
+use coffer_sdk::{Caller, ClientConnection};
 use coffer_types::limits::TOKEN_BYTES_MAX;
 use coffer_types::{Accessor, Cidr, Secret, Timestamp};
 

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::base::keys;
 use coffer_barrier::Txn;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::Secret;
 
 /// Length of a P-521 coordinate, in bytes.

@@ -10,7 +10,7 @@ use super::id::SERVICE_PREFIX;
 use super::{TokenSpec, TokenStore};
 use crate::base::keys;
 use coffer_barrier::Txn;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::{Namespace, Secret, Timestamp, Ttl};
 
 /// Returns the token that holds the data. Only ids with the prefix of service tokens can have the suffix of a namespace.

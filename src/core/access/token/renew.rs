@@ -9,7 +9,7 @@ use crate::access::ttl;
 use crate::access::ttl::TtlLimits;
 use crate::base::keys;
 use coffer_barrier::Txn;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::{Timestamp, Ttl};
 
 impl TokenStore {

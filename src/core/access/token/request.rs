@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::TokenEntry;
 use super::role::TokenRole;
 use crate::access::policy::{RESPONSE_WRAPPING, sanitize};
-use coffer_engine::{EngineError, FieldData, TokenKind};
+use coffer_sdk::{EngineError, FieldData, TokenKind};
 use coffer_types::Ttl;
 
 /// Fields of a create request.

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use super::token_type::TokenType;
 use crate::access::policy::sanitize;
 use crate::access::ttl::TtlTerms;
-use coffer_engine::{EngineError, FieldData};
+use coffer_sdk::{EngineError, FieldData};
 use coffer_types::Cidr;
 use coffer_types::text::glob;
 

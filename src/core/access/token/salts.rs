@@ -79,7 +79,7 @@ mod tests {
     use serde_json::json;
 
     use crate::testing::TestCore;
-    use coffer_engine::Operation;
+    use coffer_sdk::Operation;
 
     /// The memory of a sealed node must contain no keys that create tokens.
     #[tokio::test]

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::entry::TokenEntry;
 use crate::access::ttl::TtlTerms;
-use coffer_engine::{AuthInfo, Entity, TokenKind, union};
+use coffer_sdk::{AuthInfo, Entity, TokenKind, union};
 use coffer_types::{NamespaceId, Secret, Timestamp, Ttl};
 
 /// Specification of a new token, after all permission checks.

@@ -19,8 +19,8 @@ use crate::api::{CapabilitiesApi, LeasesApi, PoliciesApi, TokenApi, WrappingApi}
 use crate::base::{SystemBackend, WriteError};
 use crate::testing::TestNode;
 use coffer_barrier::Txn;
-use coffer_engine::harness::DeniedPaths;
-use coffer_engine::{
+use coffer_sdk::harness::DeniedPaths;
+use coffer_sdk::{
     Access, Body, Call, Caller, ClientConnection, EngineError, ExternalTask, FieldData, Mount, Operation, Reply, Request, TestPasswords,
 };
 use coffer_types::{ApiPath, MountId, RequestId, RowKey, Scope, Secret, Timestamp, Ttl};
@@ -122,7 +122,7 @@ impl TokenFixture {
             default_ttl: Ttl(3600),
             max_ttl: Ttl(36_000),
             entropy: self.node.entropy.clone(),
-            outside: self.node.context.outside.clone(),
+            connector: self.node.context.connector.clone(),
             passwords: Arc::new(TestPasswords::default()),
         }
     }

@@ -6,8 +6,8 @@ use super::testing::TokenFixture;
 use super::{TokenEntry, TokenSpec};
 use crate::access::ttl::TtlTerms;
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{Body, EngineError, Grant, TokenKind};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{Body, EngineError, Grant, TokenKind};
 use coffer_types::{Secret, Ttl};
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use coffer_engine::TokenKind;
+use coffer_sdk::TokenKind;
 
 /// Type of the tokens that a role or an auth method issues.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

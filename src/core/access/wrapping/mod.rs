@@ -19,7 +19,7 @@ use super::token::{TokenEntry, TokenSpec, TokenStore, jwt};
 use super::ttl::TtlTerms;
 use crate::base::{NodeContext, Response, keys};
 use coffer_barrier::Txn;
-use coffer_engine::{EngineError, WrapInfo};
+use coffer_sdk::{EngineError, WrapInfo};
 use coffer_types::{Namespace, NamespaceId, Secret, Timestamp, Ttl};
 
 /// Error for every invalid wrapping token.

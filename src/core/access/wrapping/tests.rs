@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use crate::access::token::testing::TokenFixture;
 use crate::base::Response;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::{Body, EngineError, WrapInfo};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::{Body, EngineError, WrapInfo};
 use coffer_types::{Namespace, Secret, Ttl};
 
 async fn wrap(world: &TokenFixture, data: Value, is_jwt: bool) -> WrapInfo {

@@ -9,8 +9,8 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 use coffer_types::{NamespaceId, Scope};
 
 type Endpoint = SystemEndpoint<EntityAliasApi>;
@@ -53,7 +53,7 @@ static ENDPOINTS: &[Endpoint] = &[
 
 const fn endpoint(
     pattern: &'static str,
-    operations: &'static [coffer_engine::Operation],
+    operations: &'static [coffer_sdk::Operation],
     help: &'static str,
     handler: fn(&EntityAliasApi, &Call<'_>, &mut Txn) -> Result<Reply, EngineError>,
 ) -> Endpoint {

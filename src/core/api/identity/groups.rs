@@ -9,8 +9,8 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{Call, EngineError, Field, FieldType, Fields, Reply};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
 use coffer_types::{NamespaceId, Timestamp, object};
 
 type Endpoint = SystemEndpoint<GroupApi>;

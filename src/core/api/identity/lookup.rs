@@ -5,8 +5,8 @@ use crate::access::identity::rows::AliasPlace;
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::Txn;
-use coffer_engine::Operation::Update;
-use coffer_engine::{Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::Update;
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 use coffer_types::Scope;
 
 type Endpoint = SystemEndpoint<LookupApi>;

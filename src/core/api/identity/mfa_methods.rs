@@ -11,8 +11,8 @@ use crate::access::mfa::rows::{LoginEnforcement, MfaMethod, Provider, ProviderMe
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::Txn;
-use coffer_engine::Operation::{List, Read};
-use coffer_engine::{Call, EngineError, Field, FieldType, Reply};
+use coffer_sdk::Operation::{List, Read};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Reply};
 use coffer_types::{NamespaceId, object};
 
 type Endpoint = SystemEndpoint<MfaMethodApi>;

@@ -9,11 +9,11 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::entity::is_template;
-use coffer_engine::external::is_of_hostname;
-use coffer_engine::external::okta::check_organization;
-use coffer_engine::{Call, EngineError, Field, FieldType, Fields, Reply};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::entity::is_template;
+use coffer_sdk::external::is_of_hostname;
+use coffer_sdk::external::okta::check_organization;
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
 
 type Endpoint = SystemEndpoint<ProviderMethodApi>;
 

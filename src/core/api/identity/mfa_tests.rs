@@ -10,13 +10,13 @@ use serde_json::{Value, json};
 
 use crate::base::RequestError;
 use crate::testing::{NoLinks, NoPrimary, TestCore, TestNode};
-use coffer_engine::Operation::Update;
-use coffer_engine::external::TestOutside;
-use coffer_engine::{AuthInfo, Request};
+use coffer_sdk::Operation::Update;
+use coffer_sdk::external::TestConnector;
+use coffer_sdk::{AuthInfo, Request};
 
-/// Creates a core that reaches only the servers of `outside`.
-async fn core(outside: &Arc<TestOutside>) -> TestCore {
-    TestCore::on(TestNode::connected(outside.clone()), coffer_auth::ALL, Arc::new(NoLinks), Arc::new(NoPrimary)).await
+/// Creates a core that reaches only the servers of `connector`.
+async fn core(connector: &Arc<TestConnector>) -> TestCore {
+    TestCore::on(TestNode::connected(connector.clone()), coffer_auth::ALL, Arc::new(NoLinks), Arc::new(NoPrimary)).await
 }
 
 /// Creates the user `ann` in a namespace, and returns the id of her entity, which has the same name.

@@ -9,9 +9,9 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::{random_secret, random_uuid};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::totp::{Algorithm, TotpKey, picture};
-use coffer_engine::{Access, Call, EngineError, Field, FieldType, Fields, Reply, base64};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::totp::{Algorithm, TotpKey, picture};
+use coffer_sdk::{Access, Call, EngineError, Field, FieldType, Fields, Reply, base64};
 use coffer_types::NamespaceId;
 
 type Endpoint = SystemEndpoint<TotpMethodApi>;

@@ -29,8 +29,8 @@ use crate::access::mfa::Mfa;
 use crate::access::policy::sanitize;
 use crate::base::SystemBackend;
 use crate::mounts::MountTable;
-use coffer_engine::entity::Metadata;
-use coffer_engine::{Call, EngineError, Field, FieldType};
+use coffer_sdk::entity::Metadata;
+use coffer_sdk::{Call, EngineError, Field, FieldType};
 use coffer_types::{NamespaceId, Timestamp, object};
 
 /// Metadata limits: number of entries, length of a value, length of a key.
@@ -146,12 +146,12 @@ fn list_or_null(list: &[String]) -> Value {
 }
 
 /// Returns a list response with information about each id.
-fn listing(key_info: Map<String, Value>) -> coffer_engine::Reply {
+fn listing(key_info: Map<String, Value>) -> coffer_sdk::Reply {
     if key_info.is_empty() {
-        return coffer_engine::Reply::not_found();
+        return coffer_sdk::Reply::not_found();
     }
     let keys: Vec<&String> = key_info.keys().collect();
-    coffer_engine::Reply::json(json!({ "keys": keys, "key_info": key_info }))
+    coffer_sdk::Reply::json(json!({ "keys": keys, "key_info": key_info }))
 }
 
 /// Reads the `name` field.

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use crate::base::RequestError;
 use crate::testing::TestCore;
 use crate::{PrimaryWriteRequest, PrimaryWriteResponse};
-use coffer_engine::EngineError;
-use coffer_engine::Operation::{Delete, Read, Update};
+use coffer_sdk::EngineError;
+use coffer_sdk::Operation::{Delete, Read, Update};
 use coffer_state_machine::ReplicationRole;
 use coffer_types::{Generation, Secret, SetId, object};
 
@@ -129,11 +129,11 @@ async fn tokens_of_a_merged_entity_belong_to_the_other() {
 }
 
 /// Creates a TOTP method with a key for an entity.
-async fn second_factor(test: &TestCore, id: &str) -> (Value, coffer_engine::totp::TotpKey) {
+async fn second_factor(test: &TestCore, id: &str) -> (Value, coffer_sdk::totp::TotpKey) {
     let method =
         test.data(Update, "identity/mfa/method/totp", json!({ "issuer": "Us", "method_name": "phone" })).await["method_id"].clone();
     let key = test.data(Update, "identity/mfa/method/totp/admin-generate", json!({ "method_id": method, "entity_id": id })).await;
-    let key: coffer_engine::totp::TotpKey = {
+    let key: coffer_sdk::totp::TotpKey = {
         let mut txn = test.core.context().begin().unwrap();
         let row = crate::base::identity_keys::mfa_key(id, method.as_str().unwrap());
         assert!(key["url"].as_str().unwrap().starts_with("otpauth://totp/Us:"));

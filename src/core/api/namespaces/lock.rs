@@ -6,7 +6,7 @@ use super::{NamespacesApi, complete, stored};
 use crate::base::{NamespaceRow, hash_unlock_key, keys};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
-use coffer_engine::{Call, EngineError, Reply};
+use coffer_sdk::{Call, EngineError, Reply};
 
 const UNLOCK_KEY_CHARS: usize = 24;
 

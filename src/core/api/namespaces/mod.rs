@@ -18,9 +18,9 @@ use crate::mounts::MountTable;
 use crate::replication::Replication;
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
-use coffer_engine::Operation::{Delete, List, Patch, Read, Update};
-use coffer_engine::{Call, EngineError, Field, FieldType, Fields, Reply};
 use coffer_raft::NAMESPACES;
+use coffer_sdk::Operation::{Delete, List, Patch, Read, Update};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
 use coffer_types::{Namespace, NamespaceId, Scope};
 
 type Endpoint = SystemEndpoint<NamespacesApi>;

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::access::quota::rules::QuotaConfig;
 use crate::base::keys;
 use coffer_barrier::Txn;
-use coffer_engine::{Call, EngineError, Field, FieldType, Reply};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Reply};
 
 /// Maximum number of exempt paths: each request is compared with all of them.
 const EXEMPT_MAX: usize = 100;

@@ -8,7 +8,7 @@ use crate::access::quota::read_rules;
 use crate::access::quota::rules::LeaseCount;
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::{Call, EngineError, Field, FieldType, Reply};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Reply};
 
 pub(super) const FIELDS: &[Field] =
     &[Field::new("max_leases", FieldType::Integer, "Maximum number of leases that exist at the same time. Required.")];

@@ -7,7 +7,7 @@ use crate::access::quota::read_rules;
 use crate::access::quota::rules::{GroupBy, RateLimit};
 use crate::base::keys;
 use coffer_barrier::Txn;
-use coffer_engine::{Call, EngineError, Field, FieldData, FieldType, Reply};
+use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply};
 
 pub(super) const FIELDS: &[Field] = &[
     Field::new("rate", FieldType::Json, "Maximum number of requests of a client in an interval. Required."),

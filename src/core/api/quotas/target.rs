@@ -2,7 +2,7 @@
 
 use super::QuotasApi;
 use crate::access::quota::rules::QuotaTarget;
-use coffer_engine::{EngineError, FieldData, MountClass};
+use coffer_sdk::{EngineError, FieldData, MountClass};
 
 /// Reads `path` and `role`.
 ///

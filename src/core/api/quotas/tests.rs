@@ -10,8 +10,8 @@ use crate::access::quota::QuotaManager;
 use crate::base::{RequestError, Response};
 use crate::testing::TestCore;
 use crate::{RateLimitDecision, RateLimitResult};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{EngineError, EngineKind, Operation};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{EngineError, EngineKind, Operation};
 use coffer_types::Secret;
 
 static KINDS: LazyLock<Vec<&'static EngineKind>> = LazyLock::new(|| [coffer_engines::ALL, coffer_auth::ALL].concat());
@@ -188,7 +188,7 @@ async fn rejected_requests_are_audited_only_if_configured() {
 
 async fn login(test: &TestCore, name: &str) -> Result<Response, RequestError> {
     let path = format!("auth/up/login/{name}");
-    test.core.serve(coffer_engine::Request { token: None, ..test.request(Update, &path, json!({ "password": "right" })) }).await
+    test.core.serve(coffer_sdk::Request { token: None, ..test.request(Update, &path, json!({ "password": "right" })) }).await
 }
 
 async fn counter(test: &TestCore, name: &str) -> u64 {
@@ -256,8 +256,8 @@ async fn leases_can_be_counted_for_one_role() {
     test.call(Update, "sys/quotas/lease-count/mount", json!({ "max_leases": 2, "path": "auth/approle" })).await.unwrap();
     let login = async |role_id: &str| {
         let request = test.request(Update, "auth/approle/login", json!({ "role_id": role_id }));
-        let connection = coffer_engine::ClientConnection { remote: "10.0.0.1:1".parse().ok(), ..Default::default() };
-        test.core.serve(coffer_engine::Request { token: None, connection, ..request }).await
+        let connection = coffer_sdk::ClientConnection { remote: "10.0.0.1:1".parse().ok(), ..Default::default() };
+        test.core.serve(coffer_sdk::Request { token: None, connection, ..request }).await
     };
     let first = token(login("web-id").await.unwrap());
     assert!(login("web-id").await.is_err());

@@ -3,7 +3,7 @@
 use super::{Seal, SealError};
 use crate::base::{WriteError, keys};
 use coffer_crypto::entropy;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::Secret;
 
 /// Number of random characters, as in a root token.

@@ -1,8 +1,8 @@
 //! Errors of the seal. Texts are Vault's where clients match on them.
 
 use crate::base::WriteError;
-use coffer_engine::EngineError;
 use coffer_raft::CommitError;
+use coffer_sdk::EngineError;
 use coffer_storage::StorageError;
 
 /// Error of a request to the seal.

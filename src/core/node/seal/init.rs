@@ -18,7 +18,7 @@ use coffer_chaos::failpoint;
 use coffer_crypto::aead::KEY_BYTES;
 use coffer_crypto::cert::{ClusterCa, PeerId};
 use coffer_crypto::{entropy, shamir};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_state_machine::{ApplyOutcome, Command};
 use coffer_types::limits::COMMIT_TIMEOUT;
 use coffer_types::{Secret, Timestamp};

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::stored::internal;
 use crate::base::{NodeContext, SealedError, keys};
 use coffer_barrier::{Keyring, TermInfo, Txn};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_state_machine::KeyTerm;
 use coffer_types::{Secret, Timestamp, Ttl};
 

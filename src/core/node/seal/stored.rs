@@ -7,7 +7,7 @@ use crate::base::{RootKey, WriteError, keys};
 use coffer_barrier::{Keyring, KeyringError};
 use coffer_crypto::aead::{AeadKey, KEY_BYTES};
 use coffer_crypto::{Entropy, entropy, kdf};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_state_machine::{Ciphertext, copied_key};
 use coffer_types::Secret;
 

@@ -15,9 +15,9 @@ use crate::node::seal::join::{JoinClient, JoinHandler, JoinResponse, JoinTarget}
 use crate::testing::SingleNodeLog;
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::{OsEntropy, random_base62};
-use coffer_engine::EngineError;
-use coffer_engine::external::TestOutside;
 use coffer_raft::{ApplyObserver, Member, Peer};
+use coffer_sdk::EngineError;
+use coffer_sdk::external::TestConnector;
 use coffer_state_machine::{Batch, Command, Op};
 use coffer_storage::{MemStore, StateStore};
 use coffer_types::{Clock, KeyPrefix, NodeId, RowKey, Scope, Secret, SystemClock, Timestamp};
@@ -146,7 +146,7 @@ impl Node {
             raft.clone(),
             Arc::new(SystemClock),
             Arc::new(OsEntropy),
-            Arc::new(TestOutside::default()),
+            Arc::new(TestConnector::default()),
         ));
         let seal = Seal::new(SealParts {
             context: ctx.clone(),

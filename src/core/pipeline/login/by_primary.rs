@@ -5,7 +5,7 @@ use crate::pipeline::Pipeline;
 use crate::pipeline::permit::AuthorizedRequest;
 use crate::pipeline::primary::partly_done;
 use crate::pipeline::wrap::WrapRequest;
-use coffer_engine::{Body, Reply};
+use coffer_sdk::{Body, Reply};
 
 use super::entity::LoginEntity;
 

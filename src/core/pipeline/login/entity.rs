@@ -14,7 +14,7 @@ use crate::pipeline::route::TargetHandler;
 use crate::pipeline::{Pipeline, RequestContext};
 use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_barrier::Txn;
-use coffer_engine::{AuthInfo, EngineError, Grant};
+use coffer_sdk::{AuthInfo, EngineError, Grant};
 use coffer_types::{NamespaceId, Scope, object};
 
 /// Internal path of a secondary's request for an entity. No endpoint has this path, so clients cannot call it.

@@ -8,7 +8,7 @@ use crate::base::RequestError;
 use crate::pipeline::permit::AuthorizedRequest;
 use crate::pipeline::{Pipeline, RequestOrigin};
 use coffer_barrier::Txn;
-use coffer_engine::{Body, EngineError, Reply};
+use coffer_sdk::{Body, EngineError, Reply};
 
 /// User name of a login, whose failures are counted.
 struct LoginName {

@@ -14,7 +14,7 @@ use crate::access::identity::ResolvedEntity;
 use crate::access::token::TokenType;
 use crate::base::RequestError;
 use coffer_barrier::Txn;
-use coffer_engine::{AuthInfo, Body, EngineError, Grant, Reply};
+use coffer_sdk::{AuthInfo, Body, EngineError, Grant, Reply};
 
 pub(super) use entity::ADMIT;
 pub(super) use passcodes::USE_PASSCODES;

@@ -10,7 +10,7 @@ use crate::base::RequestError;
 use crate::pipeline::{Pipeline, RequestContext};
 use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_barrier::Txn;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::object;
 
 /// Internal path of a secondary's list of passcodes. No endpoint has this path, so clients cannot call it.

@@ -9,7 +9,7 @@ use crate::access::mfa::{Mfa, MfaLogin, SubmittedCodes, Verdicts, VisibleMethod}
 use crate::pipeline::permit::AuthorizedRequest;
 use crate::pipeline::{Pipeline, RequestOrigin};
 use coffer_barrier::Txn;
-use coffer_engine::{AuthInfo, EngineError, Grant, Request};
+use coffer_sdk::{AuthInfo, EngineError, Grant, Request};
 use coffer_types::{Secret, object};
 
 const HEADER: &str = "x-vault-mfa";

@@ -13,7 +13,7 @@ use crate::pipeline::reports::REPORT;
 use crate::pipeline::route::RoutedRequest;
 use crate::pipeline::{Pipeline, RequestContext, RequestOrigin};
 use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
-use coffer_engine::{Caller, ClientConnection, EngineError, FieldData, Request, WriteScope};
+use coffer_sdk::{Caller, ClientConnection, EngineError, FieldData, Request, WriteScope};
 use coffer_types::limits::TOKEN_BYTES_MAX;
 use coffer_types::{Accessor, ApiPath, NamespaceId, RequestId, Scope};
 

@@ -6,7 +6,7 @@ use crate::pipeline::wrap::WrapRequest;
 use crate::pipeline::{Pipeline, RequestOrigin};
 use crate::replication::PrimaryWriteRequest;
 use coffer_barrier::Txn;
-use coffer_engine::{Body, EngineError, Reply, WriteScope};
+use coffer_sdk::{Body, EngineError, Reply, WriteScope};
 use coffer_state_machine::WalPositions;
 use coffer_types::Scope;
 

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use super::refused;
 use crate::base::{RequestError, keys};
 use crate::testing::TestCore;
-use coffer_engine::Operation::{self, Delete, List, Patch, Read, Update};
-use coffer_engine::{EngineError, EngineKind, Request};
+use coffer_sdk::Operation::{self, Delete, List, Patch, Read, Update};
+use coffer_sdk::{EngineError, EngineKind, Request};
 use coffer_types::{KeyPrefix, NamespaceId, Scope, Secret};
 
 async fn core() -> TestCore {
@@ -185,8 +185,8 @@ async fn locked_users_are_listed_by_namespace() {
         test.call(Update, &format!("{namespace}auth/userpass/users/ann"), json!({ "password": "p" })).await.unwrap();
         for _ in 0..5 {
             let login = crate::testing::bare_request(Update, &format!("{namespace}auth/userpass/login/ann"));
-            let login = coffer_engine::Request {
-                data: coffer_engine::FieldData(serde_json::Map::from_iter([("password".to_owned(), json!("no"))])),
+            let login = coffer_sdk::Request {
+                data: coffer_sdk::FieldData(serde_json::Map::from_iter([("password".to_owned(), json!("no"))])),
                 ..login
             };
             assert!(test.core.serve(login).await.is_err());

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::mounted;
 use crate::base::NodeState;
-use coffer_engine::{Operation, Request};
+use coffer_sdk::{Operation, Request};
 use coffer_types::{NodeId, Ttl};
 
 /// A rejected request must leave no changes, so that the active node can run it.

@@ -10,8 +10,8 @@ use super::{Divergence, LeftRow, left};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::{Keyring, Txn};
-use coffer_engine::Operation::{List, Read, Update};
-use coffer_engine::{Access, Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::{List, Read, Update};
+use coffer_sdk::{Access, Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{Timestamp, object};
 

@@ -3,7 +3,7 @@
 use super::Divergence;
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Keyring, decrypt_value, encrypt_value};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_state_machine::{Op, WalRecord, decode_record, encode_record};
 use coffer_types::RowKey;
 use coffer_types::limits::BATCH_BYTES_MAX;

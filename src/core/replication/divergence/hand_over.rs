@@ -11,7 +11,7 @@ use super::{Divergence, left};
 use crate::base::keys;
 use crate::replication::PrimaryWriteRequest;
 use coffer_barrier::Txn;
-use coffer_engine::{Call, EngineError, Operation, Reply};
+use coffer_sdk::{Call, EngineError, Operation, Reply};
 use coffer_types::limits::FRAME_BYTES_MAX;
 
 /// Maximum number of paths in one request to the primary.

@@ -27,12 +27,12 @@ use serde::{Deserialize, Serialize};
 pub use api::DivergenceApi;
 
 use super::Upstream;
-use super::history::LastCommonRecord;
-use super::promotions::{self, PromotionRecord};
+use super::failover::history::LastCommonRecord;
+use super::failover::promotions::{self, PromotionRecord};
 use crate::base::{NodeContext, keys};
 use crate::mounts::MountTable;
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::{Position, WalIndex};
 
 /// Sets aside diverged writes, and serves the endpoints that deal with them.

@@ -2,7 +2,7 @@
 
 use crate::base::{identity_keys, keys};
 use crate::mounts::router::Router;
-use coffer_engine::MountClass;
+use coffer_sdk::MountClass;
 use coffer_types::{KeyPrefix, NamespaceId, Scope};
 
 /// The core's own rows that clients write through the API, with their paths.

@@ -4,10 +4,10 @@ use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
 
-use crate::replication::fence_tests::{primary, promote, secondary, write};
+use crate::replication::failover::tests::{primary, promote, secondary, write};
 use crate::replication::tests::{active, post};
 use crate::testing::TestCore;
-use coffer_engine::Operation;
+use coffer_sdk::Operation;
 use coffer_types::WalIndex;
 
 const DIVERGENCE: &str = "sys/replication/performance/divergence";

@@ -2,7 +2,7 @@
 //! too, so its DR secondaries begin again with the new keys.
 
 use crate::replication::Replication;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 
 impl Replication {
     /// Compares the root key with that of the DR primary, before any rows are fetched that this one can't decrypt.

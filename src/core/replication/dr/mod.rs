@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use super::record::RoleRecord;
 use super::{Replication, cannot};
-use coffer_engine::{EngineError, Operation};
+use coffer_sdk::{EngineError, Operation};
 use coffer_state_machine::{ReplicationRole, WalLog};
 use coffer_storage::StateStore;
 

@@ -10,7 +10,7 @@ use crate::access::token::id::is_batch;
 use crate::access::token::{TokenError, TokenStore};
 use crate::base::NodeContext;
 use crate::node::seal::Seal;
-use coffer_engine::{EngineError, Operation, Request};
+use coffer_sdk::{EngineError, Operation, Request};
 use coffer_types::{Secret, Timestamp};
 
 /// Field with the token.

@@ -3,9 +3,9 @@
 
 use crate::replication::Replication;
 use crate::replication::divergence::OwnWrites;
-use crate::replication::promotions::{PromotionRecord, divergence_point};
+use crate::replication::failover::promotions::{PromotionRecord, divergence_point};
 use crate::replication::record::SavedWrites;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_state_machine::{ReplicationRole, WalLog, decode_dr_record, decode_shipped_dr_record};
 use coffer_storage::{StateStore, StorageError};
 use coffer_types::limits::FRAME_BYTES_MAX;

@@ -2,8 +2,8 @@
 
 use async_trait::async_trait;
 
-use crate::replication::fence::{FenceError, PromotionAck, PromotionNotice};
-use crate::replication::history::HistoryResponse;
+use crate::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
+use crate::replication::failover::history::HistoryResponse;
 use crate::replication::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse, Replication, SecondaryService};
 use coffer_types::WalIndex;
 

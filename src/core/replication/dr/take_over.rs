@@ -2,12 +2,12 @@
 
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::keys;
-use crate::replication::promotions::PromotionRecord;
+use crate::replication::failover::promotions::PromotionRecord;
 use crate::replication::record::{Promotion, RoleRecord};
 use crate::replication::{Replication, primary};
 use coffer_barrier::{BarrierError, Txn, decrypt_value};
 use coffer_crypto::cert::ClusterCa;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_state_machine::{COPIED, Ciphertext, ReplicationRole, WalLog, copied_key, copied_role, decode_role, encode_role};
 use coffer_types::{Generation, KeyPrefix, RowKey, Scope, Secret};
 

@@ -10,8 +10,8 @@ use crate::base::keys;
 use crate::replication::record::SecondaryRecord;
 use crate::replication::{PrimaryWriteRequest, cannot};
 use coffer_barrier::Txn;
-use coffer_engine::{Call, EngineError, Reply};
 use coffer_raft::PATHS_FILTERS;
+use coffer_sdk::{Call, EngineError, Reply};
 use coffer_state_machine::WalLog;
 use coffer_types::Scope;
 

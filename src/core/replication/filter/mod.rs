@@ -18,7 +18,7 @@ pub use rules::{FilterMode, PathsFilter};
 use super::Replication;
 use crate::base::{NodeContext, identity_keys, keys};
 use crate::mounts::{MountTable, MountTombstone, full_path};
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_state_machine::Op;
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{NamespaceId, Scope};
@@ -197,7 +197,7 @@ impl Replication {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_engine::MountClass;
+    use coffer_sdk::MountClass;
     use coffer_types::RowKey;
 
     #[test]

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::{EngineError, Field, FieldData, FieldType};
+use coffer_sdk::{EngineError, Field, FieldData, FieldType};
 use coffer_types::{Secret, Ttl};
 
 /// The supported fields, besides those of other storage types.

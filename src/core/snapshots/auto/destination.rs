@@ -131,7 +131,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use coffer_engine::FieldData;
+    use coffer_sdk::FieldData;
 
     /// A bucket in memory.
     #[derive(Default)]

@@ -7,16 +7,16 @@ use std::sync::{Arc, Mutex};
 use serde_json::{Value, json};
 
 use super::KIND;
-use crate::test_backup::{move_in, moved_lease};
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, LeaseSpec};
+use crate::test_backup::{migrate, moved_lease};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, LeaseSpec};
 use coffer_types::Ttl;
 use tenant::{READER, Tenant};
 
 async fn mounted() -> (Harness, Arc<Mutex<Tenant>>) {
     let mut harness = Harness::new(&KIND, &[]);
-    let tenant = Tenant::serve(&harness.outside);
+    let tenant = Tenant::serve(&harness.connector);
     let config = json!({ "subscription_id": "sub", "tenant_id": "tenant", "client_id": "coffer-client", "client_secret": "first" });
     harness.call(Update, "config", config).await.unwrap();
     (harness, tenant)
@@ -192,7 +192,7 @@ async fn invalid_settings_are_rejected() {
 #[tokio::test]
 async fn a_moved_mount_issues_and_revokes_credentials() {
     let mut harness = Harness::new(&KIND, &[]);
-    let (tenant, assignment) = (Tenant::serve(&harness.outside), "/a/providers/Microsoft.Authorization/roleAssignments/1");
+    let (tenant, assignment) = (Tenant::serve(&harness.connector), "/a/providers/Microsoft.Authorization/roleAssignments/1");
     let azure_roles = json!([{ "role_name": "Reader", "role_id": READER, "scope": "/a" }]);
     let rows = json!({
         "config": {
@@ -211,7 +211,7 @@ async fn a_moved_mount_issues_and_revokes_credentials() {
             "sp_object_id": "p", "managed_application_object_id": "existing",
         },
     });
-    assert_eq!(move_in(&mut harness, &KIND, rows), ["test/config: Coffer has no setting rotation_schedule"]);
+    assert_eq!(migrate(&mut harness, &KIND, rows), ["test/config: Coffer has no setting rotation_schedule"]);
     assert_eq!(harness.run_due_external_tasks().await.unwrap(), 1, "the rotation continues");
     let (client_id, secret, lease) = leased(&mut harness, "new").await;
     assert_eq!((lease.ttl, leased(&mut harness, "persisted").await.0.as_str()), (Ttl(3600), "existing-client"));

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
-use coffer_engine::external::TestOutside;
-use coffer_engine::external::web::{RecordedRequest, serve};
+use coffer_sdk::external::TestConnector;
+use coffer_sdk::external::web::{RecordedRequest, serve};
 
 pub const READER: &str = "/subscriptions/sub/providers/Microsoft.Authorization/roleDefinitions/reader";
 const GRAPH: &str = "graph.microsoft.com";
@@ -46,7 +46,7 @@ fn quoted(text: &str, before: &str) -> Option<String> {
 
 impl Tenant {
     /// Serves a tenant with the applications `coffer` and `existing`.
-    pub fn serve(outside: &TestOutside) -> Arc<Mutex<Self>> {
+    pub fn serve(connector: &TestConnector) -> Arc<Mutex<Self>> {
         let mut tenant = Self::default();
         for name in ["coffer", "existing"] {
             let passwords = [json!({ "keyId": "key-0", "displayName": null, "secretText": "first" })];
@@ -56,7 +56,7 @@ impl Tenant {
         let tenant = Arc::new(Mutex::new(tenant));
         for host in ["login.microsoftonline.com", GRAPH, MANAGEMENT] {
             let tenant = tenant.clone();
-            serve(outside, host, 443, move |request| tenant.lock().unwrap().respond(host, request));
+            serve(connector, host, 443, move |request| tenant.lock().unwrap().respond(host, request));
         }
         tenant
     }

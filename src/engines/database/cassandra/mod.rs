@@ -20,9 +20,9 @@ pub(super) static PRODUCTS: [Product; 1] = [Product {
     username_template: r#"{{ printf "v_%s_%s_%s_%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time) | truncate 100 | replace "-" "_" | lowercase }}"#,
     username_max: 100,
     usual_creation: Some("CREATE USER '{{username}}' WITH PASSWORD '{{password}}' NOSUPERUSER"),
-    open: |connection, outside| {
+    open: |connection, connector| {
         let (settings, limits) = (Settings::read(connection)?, Limits::read(&connection.details())?);
-        Ok(Arc::new(Cassandra(Pool::new(settings, limits, outside))))
+        Ok(Arc::new(Cassandra(Pool::new(settings, limits, connector))))
     },
 }];
 

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::super::plugin::{DatabaseError, broken};
 use super::super::pool;
 use super::settings::Settings;
-use coffer_engine::external::{ConnectionStream, Connector};
+use coffer_sdk::external::{ConnectionStream, Connector};
 
 /// Longest response, in bytes.
 const RESPONSE_BYTES_MAX: u32 = 1024 * 1024;
@@ -75,11 +75,11 @@ fn read_error(flags: u8, mut body: &[u8]) -> Option<DatabaseError> {
 impl pool::Session for Session {
     type Settings = Settings;
 
-    async fn open(settings: &Settings, outside: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
+    async fn open(settings: &Settings, connector: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
         let mut reason = String::new();
         for (host, port) in &settings.servers {
             for password in &settings.passwords {
-                match Self::log_in(settings, outside.as_ref(), (host, *port), password.expose()).await {
+                match Self::log_in(settings, connector.as_ref(), (host, *port), password.expose()).await {
                     Ok(session) => return Ok(session),
                     // The other password may be valid.
                     Err(DatabaseError::Refused(text)) => reason = format!("{host}:{port}: {text}"),
@@ -105,14 +105,14 @@ impl pool::Session for Session {
 impl Session {
     async fn log_in(
         settings: &Settings,
-        outside: &dyn Connector,
+        connector: &dyn Connector,
         (host, port): (&str, u16),
         password: &str,
     ) -> Result<Self, DatabaseError> {
-        let connected = timeout(CONNECT_TIMEOUT, outside.connect(host, port)).await;
+        let connected = timeout(CONNECT_TIMEOUT, connector.connect(host, port)).await;
         let mut stream = connected.map_err(|_| broken(format!("{host}:{port}: connecting timed out")))?.map_err(broken)?;
         if let Some(trust) = &settings.trust {
-            stream = outside.secure(stream, host, trust).await.map_err(broken)?;
+            stream = connector.secure(stream, host, trust).await.map_err(broken)?;
         }
         let mut session = Self { stream, consistency: settings.consistency };
         // A map with one entry.

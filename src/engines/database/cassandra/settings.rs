@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::super::connection::ConnectionConfig;
 use super::super::plugin::DatabaseError;
-use coffer_engine::external::{TlsTrust, TlsVersions};
+use coffer_sdk::external::{TlsTrust, TlsVersions};
 use coffer_types::{Secret, pem};
 
 const PORT: u16 = 9042;
@@ -74,10 +74,10 @@ fn trust(connection: &ConnectionConfig) -> Result<Option<TlsTrust>, DatabaseErro
         return Err(invalid("pem_bundle or pem_json has no certificate"));
     }
     let trust = TlsTrust {
-        shown: (!key.is_empty()).then(|| (format!("{certificate}\n{authorities}"), Secret::new(key))),
+        client_certificate: (!key.is_empty()).then(|| (format!("{certificate}\n{authorities}"), Secret::new(key))),
         authorities,
         name: connection.text("tls_server_name").to_owned(),
-        anybody: details.flag("insecure_tls")?.unwrap_or(false),
+        insecure_skip_verify: details.flag("insecure_tls")?.unwrap_or(false),
         versions: if connection.text("tls_min_version") == "tls13" { TlsVersions::Only13 } else { TlsVersions::All },
     };
     Ok((has_certificates || details.flag("tls")?.unwrap_or(false)).then_some(trust))
@@ -128,10 +128,12 @@ mod tests {
         let issued = json!({ "data": { "certificate": own, "private_key": key, "ca_chain": [authority] } });
         for fields in [json!({ "pem_bundle": format!("{key}{own}{authority}") }), json!({ "pem_json": issued.to_string() })] {
             let trust = read(fields).unwrap().trust.unwrap();
-            let (chain, private_key) = trust.shown.unwrap();
-            assert!(chain.starts_with(&own) && *private_key.expose() == key && trust.authorities == authority && !trust.anybody);
+            let (chain, private_key) = trust.client_certificate.unwrap();
+            assert!(
+                chain.starts_with(&own) && *private_key.expose() == key && trust.authorities == authority && !trust.insecure_skip_verify
+            );
         }
-        assert!(read(json!({ "pem_bundle": authority })).unwrap().trust.is_some_and(|trust| trust.shown.is_none()));
+        assert!(read(json!({ "pem_bundle": authority })).unwrap().trust.is_some_and(|trust| trust.client_certificate.is_none()));
         assert!(read(json!({})).unwrap().trust.is_none() && read(json!({ "tls": true })).unwrap().trust.is_some());
         assert!(read(json!({ "pem_bundle": key })).is_err() && read(json!({ "pem_bundle": "ca.pem" })).is_err());
     }

@@ -9,10 +9,10 @@ use url::Url;
 
 use super::super::connection::ConnectionConfig;
 use super::super::plugin::DatabaseError;
-use coffer_engine::base64;
-use coffer_engine::external::json_api::secret_header;
-use coffer_engine::external::rest::{self, RestError};
-use coffer_engine::external::{Connector, TlsTrust};
+use coffer_sdk::base64;
+use coffer_sdk::external::json_api::secret_header;
+use coffer_sdk::external::rest::{self, RestError};
+use coffer_sdk::external::{Connector, TlsTrust};
 use coffer_types::Secret;
 
 pub(super) struct SecurityApi {
@@ -21,7 +21,7 @@ pub(super) struct SecurityApi {
     /// Values of the `Authorization` header: two during a rotation.
     credentials: Vec<Secret<String>>,
     trust: TlsTrust,
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
 }
 
 fn trust(connection: &ConnectionConfig) -> Result<TlsTrust, DatabaseError> {
@@ -35,15 +35,15 @@ fn trust(connection: &ConnectionConfig) -> Result<TlsTrust, DatabaseError> {
     }
     Ok(TlsTrust {
         authorities: pem("ca_cert")?,
-        shown: (!key.is_empty()).then(|| (certificate, Secret::new(key))),
+        client_certificate: (!key.is_empty()).then(|| (certificate, Secret::new(key))),
         name: connection.text("tls_server_name").to_owned(),
-        anybody: connection.details().flag("insecure")?.unwrap_or(false),
+        insecure_skip_verify: connection.details().flag("insecure")?.unwrap_or(false),
         ..TlsTrust::default()
     })
 }
 
 impl SecurityApi {
-    pub(super) fn new(connection: &ConnectionConfig, outside: Arc<dyn Connector>) -> Result<Self, DatabaseError> {
+    pub(super) fn new(connection: &ConnectionConfig, connector: Arc<dyn Connector>) -> Result<Self, DatabaseError> {
         // URLs appear in logs and errors, so they must not contain a password.
         let is_plain = |url: &Url| ["http", "https"].contains(&url.scheme()) && !url.authority().contains('@') && url.query().is_none();
         let url = Url::parse(connection.text("url")).ok().filter(is_plain);
@@ -56,7 +56,7 @@ impl SecurityApi {
             url: format!("{}/{prefix}", url.as_str().trim_end_matches('/')),
             credentials: connection.passwords()?.iter().map(basic).map(Secret::new).collect(),
             trust: trust(connection)?,
-            outside,
+            connector,
         })
     }
 
@@ -64,7 +64,7 @@ impl SecurityApi {
         let (url, mut result) = (format!("{}/{path}", self.url), Ok(Value::Null));
         for credentials in &self.credentials {
             let headers = vec![secret_header(AUTHORIZATION, "the password", credentials.expose())?];
-            result = rest::send(self.outside.as_ref(), (method.clone(), &url), headers, body, &self.trust).await;
+            result = rest::send(self.connector.as_ref(), (method.clone(), &url), headers, body, &self.trust).await;
             // After a rejected password, the other one may be valid.
             if !result.as_ref().is_err_and(|error| error.is(401)) {
                 break;

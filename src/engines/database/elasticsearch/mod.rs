@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use super::plugin::{DatabaseError, NewUser, Plugin, Product, with_timeout};
 use super::statement;
 use api::SecurityApi;
-use coffer_engine::external::rest::{RestError, encode, found};
+use coffer_sdk::external::rest::{RestError, encode, found};
 use coffer_types::{Timestamp, explain_json_error};
 
 /// The plugin `elasticsearch-database-plugin`.
@@ -23,7 +23,7 @@ pub(super) static PRODUCTS: [Product; 1] = [Product {
     username_template: r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time) | truncate 100 }}"#,
     username_max: 100,
     usual_creation: None,
-    open: |connection, outside| Ok(Arc::new(Elasticsearch(SecurityApi::new(connection, outside)?))),
+    open: |connection, connector| Ok(Arc::new(Elasticsearch(SecurityApi::new(connection, connector)?))),
 }];
 
 struct Elasticsearch(SecurityApi);

@@ -17,7 +17,7 @@ const ITERATIONS_MAX: u32 = 200_000;
 const EXTERNAL: &str = "$external";
 
 pub(super) async fn run(session: &mut Session, settings: &Settings) -> Result<(), DatabaseError> {
-    if settings.trust.as_ref().is_some_and(|trust| trust.shown.is_some()) {
+    if settings.trust.as_ref().is_some_and(|trust| trust.client_certificate.is_some()) {
         // The server reads the name from the certificate.
         return session.call(EXTERNAL, doc! { "authenticate": 1, "mechanism": "MONGODB-X509" }).await.map(drop);
     }

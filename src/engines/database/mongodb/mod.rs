@@ -25,9 +25,9 @@ pub(super) static PRODUCTS: [Product; 1] = [Product {
     username_template: r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time) | replace "." "-" | truncate 100 }}"#,
     username_max: 100,
     usual_creation: None,
-    open: |connection, outside| {
+    open: |connection, connector| {
         let (settings, limits) = (Settings::read(connection)?, Limits::read(&connection.details())?);
-        Ok(Arc::new(MongoDb(Pool::new(settings, limits, outside))))
+        Ok(Arc::new(MongoDb(Pool::new(settings, limits, connector))))
     },
 }];
 
@@ -186,7 +186,7 @@ mod tests {
         };
         let text = r#"{"db": "shop", "roles": [{"role": "read"}, {"role": "dbAdmin", "db": "other"}]}"#;
         assert_eq!(parse(&[text]).unwrap(), expected);
-        assert_eq!(parse(&[&coffer_engine::base64::encode(text.as_bytes())]).unwrap(), expected);
+        assert_eq!(parse(&[&coffer_sdk::base64::encode(text.as_bytes())]).unwrap(), expected);
         assert_eq!(parse(&["{}"]).unwrap(), Statement::default());
         for (statements, part) in [
             (&["{}", "{}"][..], "there are 2 statements"),

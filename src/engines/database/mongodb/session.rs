@@ -9,7 +9,7 @@ use super::super::plugin::{DatabaseError, broken};
 use super::super::pool;
 use super::login;
 use super::settings::Settings;
-use coffer_engine::external::{ConnectionStream, Connector};
+use coffer_sdk::external::{ConnectionStream, Connector};
 
 /// Longest response, in bytes. Responses here describe a server or a few users.
 const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
@@ -26,12 +26,12 @@ impl pool::Session for Session {
     type Settings = Settings;
 
     /// Logs in to the primary. Other servers of a replica set name it.
-    async fn open(settings: &Settings, outside: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
+    async fn open(settings: &Settings, connector: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
         let (mut servers, mut tried) = (settings.servers.clone(), 0);
         let mut reason = broken("connection_url names no server");
         while let Some((host, port)) = servers.get(tried).cloned() {
             tried += 1;
-            let mut session = match connect(&host, port, settings, outside).await {
+            let mut session = match connect(&host, port, settings, connector).await {
                 Ok(session) => session,
                 Err(error) => {
                     reason = error;
@@ -70,10 +70,10 @@ impl pool::Session for Session {
     }
 }
 
-async fn connect(host: &str, port: u16, settings: &Settings, outside: &Arc<dyn Connector>) -> Result<Session, DatabaseError> {
-    let mut stream = outside.connect(host, port).await.map_err(broken)?;
+async fn connect(host: &str, port: u16, settings: &Settings, connector: &Arc<dyn Connector>) -> Result<Session, DatabaseError> {
+    let mut stream = connector.connect(host, port).await.map_err(broken)?;
     if let Some(trust) = &settings.trust {
-        stream = outside.secure(stream, host, trust).await.map_err(broken)?;
+        stream = connector.secure(stream, host, trust).await.map_err(broken)?;
     }
     Ok(Session(BufStream::new(stream)))
 }

@@ -4,8 +4,8 @@ use percent_encoding::percent_decode_str;
 
 use super::super::connection::ConnectionConfig;
 use super::super::plugin::{DatabaseError, client_certificate};
-use coffer_engine::FieldData;
-use coffer_engine::external::TlsTrust;
+use coffer_sdk::FieldData;
+use coffer_sdk::external::TlsTrust;
 use coffer_types::Secret;
 
 const PORT: u16 = 27017;
@@ -81,8 +81,8 @@ impl<'u> Address<'u> {
             }
         }
         let text = |field: &str| details.text(field).map(Option::unwrap_or_default);
-        let (authorities, name, shown) = (text("tls_ca")?, text("tls_server_name")?, client_certificate(details)?);
-        let is_configured = !authorities.is_empty() || shown.is_some();
+        let (authorities, name, client_certificate) = (text("tls_ca")?, text("tls_server_name")?, client_certificate(details)?);
+        let is_configured = !authorities.is_empty() || client_certificate.is_some();
         let has_tls = match self.option(&["tls", "ssl"]) {
             Some("true") => true,
             Some("false") if is_configured => {
@@ -92,8 +92,8 @@ impl<'u> Address<'u> {
             None => is_configured,
             Some(other) => return Err(invalid(format!("connection_url has tls={other}, which must be true or false"))),
         };
-        let anybody = self.option(&["tlsinsecure", "tlsallowinvalidcertificates"]) == Some("true");
-        Ok(has_tls.then(|| TlsTrust { authorities, shown, name, anybody, ..TlsTrust::default() }))
+        let insecure_skip_verify = self.option(&["tlsinsecure", "tlsallowinvalidcertificates"]) == Some("true");
+        Ok(has_tls.then(|| TlsTrust { authorities, client_certificate, name, insecure_skip_verify, ..TlsTrust::default() }))
     }
 }
 
@@ -112,7 +112,7 @@ impl Settings {
         let address = Address::parse(&url)?;
         let trust = address.trust(&details)?;
         let username = decode(address.username).replace("{{username}}", connection.text("username"));
-        let has_certificate = trust.as_ref().is_some_and(|trust| trust.shown.is_some());
+        let has_certificate = trust.as_ref().is_some_and(|trust| trust.client_certificate.is_some());
         if username.is_empty() && !has_certificate {
             return Err(invalid("connection_url names no user: it needs {{username}}:{{password}}@"));
         }
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn certificates_are_verified_unless_an_option_disables_it() {
         let verifies = |options: &str, fields: Value| {
-            read(&format!("mongodb://a@db/?{options}"), fields).map(|settings| settings.trust.map(|trust| !trust.anybody))
+            read(&format!("mongodb://a@db/?{options}"), fields).map(|settings| settings.trust.map(|trust| !trust.insecure_skip_verify))
         };
         for (options, fields, expected) in [
             ("", json!({}), None),

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::wire::{HEADER_BYTES, PRELOGIN, data_length, packets};
-use coffer_engine::external::ConnectionStream;
+use coffer_sdk::external::ConnectionStream;
 
 /// Ends the framing of a [`HandshakeStream`], which the TLS stream owns by then.
 pub struct HandshakeHandle(Arc<AtomicBool>);

@@ -9,7 +9,7 @@ use super::super::pool;
 use super::handshake::HandshakeStream;
 use super::settings::{Encryption, Settings};
 use super::wire::{self, ENCRYPT_NOT_SUPPORTED, ENCRYPT_ON, LOGIN, PRELOGIN, RESET_CONNECTION, Response, SQL_BATCH, malformed};
-use coffer_engine::external::{ConnectionStream, Connector};
+use coffer_sdk::external::{ConnectionStream, Connector};
 
 /// Numbers of syntax errors. Their texts quote parts of the statement, which may be parts of a password.
 const SYNTAX_ERRORS: [u32; 4] = [102, 103, 105, 156];
@@ -23,10 +23,10 @@ pub(super) struct Session {
 impl pool::Session for Session {
     type Settings = Settings;
 
-    async fn open(settings: &Settings, outside: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
+    async fn open(settings: &Settings, connector: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
         let mut reason = String::new();
         for password in &settings.passwords {
-            match Self::log_in(settings, outside.as_ref(), password.expose()).await {
+            match Self::log_in(settings, connector.as_ref(), password.expose()).await {
                 // The other password may be valid.
                 Err(DatabaseError::Refused(text)) => reason = text,
                 result => return result,
@@ -48,8 +48,8 @@ impl pool::Session for Session {
 
 impl Session {
     /// Connects and negotiates TLS, which then protects everything, not only the login.
-    async fn connect(settings: &Settings, outside: &dyn Connector, host: &str, port: u16) -> Result<Self, DatabaseError> {
-        let mut session = Self { stream: outside.connect(host, port).await.map_err(broken)?, transaction: 0 };
+    async fn connect(settings: &Settings, connector: &dyn Connector, host: &str, port: u16) -> Result<Self, DatabaseError> {
+        let mut session = Self { stream: connector.connect(host, port).await.map_err(broken)?, transaction: 0 };
         let requested = if settings.encryption == Encryption::Disabled { ENCRYPT_NOT_SUPPORTED } else { ENCRYPT_ON };
         let offered = wire::encryption_of(&session.exchange(PRELOGIN, 0, &wire::prelogin(requested)).await?).ok_or_else(malformed)?;
         match (settings.encryption, offered) {
@@ -58,7 +58,7 @@ impl Session {
             (Encryption::Disabled, _) => Err(broken(format!("{host}:{port} requires TLS, but connection_url has encrypt=disable"))),
             _ => {
                 let (stream, handshake) = HandshakeStream::new(session.stream);
-                let stream = outside.secure(Box::new(stream), host, &settings.trust).await.map_err(broken)?;
+                let stream = connector.secure(Box::new(stream), host, &settings.trust).await.map_err(broken)?;
                 handshake.finish();
                 Ok(Self { stream, transaction: 0 })
             }
@@ -66,11 +66,11 @@ impl Session {
     }
 
     /// Logs in. Follows one redirection, as the gateways of Azure SQL send it.
-    async fn log_in(settings: &Settings, outside: &dyn Connector, password: &str) -> Result<Self, DatabaseError> {
+    async fn log_in(settings: &Settings, connector: &dyn Connector, password: &str) -> Result<Self, DatabaseError> {
         let (mut server, mut port) = (settings.host.clone(), settings.port);
         for _ in 0..2 {
             let login = wire::login(&settings.username, password, &server, &settings.database)?;
-            let mut session = Self::connect(settings, outside, server.split('\\').next().unwrap_or_default(), port).await?;
+            let mut session = Self::connect(settings, connector, server.split('\\').next().unwrap_or_default(), port).await?;
             match session.request(LOGIN, 0, &login).await? {
                 Response { route: Some(route), .. } => (server, port) = route,
                 Response { is_logged_in: true, .. } => return Ok(session),

@@ -6,7 +6,7 @@ use percent_encoding::percent_decode_str;
 
 use super::super::connection::ConnectionConfig;
 use super::super::plugin::DatabaseError;
-use coffer_engine::external::{TlsTrust, TlsVersions};
+use coffer_sdk::external::{TlsTrust, TlsVersions};
 use coffer_types::Secret;
 
 const PORT: u16 = 1433;
@@ -101,16 +101,16 @@ impl Settings {
             "" | "false" | "no" | "optional" => Encryption::IfSupported,
             _ => return Err(invalid("must have encrypt=true, false or disable")),
         };
-        let anybody = match option("trustservercertificate").to_lowercase().as_str() {
+        let insecure_skip_verify = match option("trustservercertificate").to_lowercase().as_str() {
             "" => encrypt.is_empty(),
             value => matches!(value, "true" | "yes" | "1"),
         };
         let name = [connection.text("tls_server_name"), option("hostnameincertificate")].into_iter().find(|name| !name.is_empty());
         let trust = TlsTrust {
-            anybody: anybody && authorities.is_empty(),
+            insecure_skip_verify: insecure_skip_verify && authorities.is_empty(),
             authorities,
             name: name.unwrap_or_default().to_owned(),
-            shown: None,
+            client_certificate: None,
             // TLS 1.3 needs version 8 of the protocol.
             versions: TlsVersions::Only12,
         };
@@ -157,7 +157,7 @@ mod tests {
             ("TrustServerCertificate=true", "pem", Encryption::Required, true),
         ] {
             let settings = read(&format!("sqlserver://a@db?{query}"), tls_ca).unwrap();
-            assert_eq!((settings.encryption, !settings.trust.anybody), (encryption, is_verified), "{query}");
+            assert_eq!((settings.encryption, !settings.trust.insecure_skip_verify), (encryption, is_verified), "{query}");
         }
         assert!(read("sqlserver://a@db?encrypt=disable", "pem").is_err());
     }

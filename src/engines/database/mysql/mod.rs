@@ -38,9 +38,9 @@ const fn product(name: &'static str, username_template: &'static str, username_m
         username_template,
         username_max,
         usual_creation: None,
-        open: |connection, outside| {
+        open: |connection, connector| {
             let (settings, limits) = (Settings::read(connection)?, Limits::read(&connection.details())?);
-            Ok(Arc::new(MySql(Pool::new(settings, limits, outside))))
+            Ok(Arc::new(MySql(Pool::new(settings, limits, connector))))
         },
     }
 }

@@ -11,7 +11,7 @@ use super::super::pool;
 use super::login::{self, Login};
 use super::settings::{Settings, Tls};
 use super::wire::{PACKET_BYTES_MAX, Wire, parse, refusal};
-use coffer_engine::external::Connector;
+use coffer_sdk::external::Connector;
 
 /// Capabilities of the client. With multiple statements, the server splits a text.
 const ABLE: CapabilityFlags = CapabilityFlags::CLIENT_PROTOCOL_41
@@ -36,10 +36,10 @@ pub(super) struct Session(Wire);
 impl pool::Session for Session {
     type Settings = Settings;
 
-    async fn open(settings: &Settings, outside: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
+    async fn open(settings: &Settings, connector: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
         let mut reason = broken("there is no password");
         for password in &settings.passwords {
-            reason = match log_in(settings, password.expose(), outside).await {
+            reason = match log_in(settings, password.expose(), connector).await {
                 Ok(session) => return Ok(session),
                 // The other password may be valid.
                 Err(DatabaseError::Refused(text)) => broken(format!("{}:{}: {text}", settings.host, settings.port)),
@@ -58,8 +58,8 @@ impl pool::Session for Session {
     }
 }
 
-async fn log_in(settings: &Settings, password: &str, outside: &Arc<dyn Connector>) -> Result<Session, DatabaseError> {
-    let mut wire = Wire::new(outside.connect(&settings.host, settings.port).await.map_err(broken)?);
+async fn log_in(settings: &Settings, password: &str, connector: &Arc<dyn Connector>) -> Result<Session, DatabaseError> {
+    let mut wire = Wire::new(connector.connect(&settings.host, settings.port).await.map_err(broken)?);
     let greeting = wire.receive().await?;
     if greeting.first() == Some(&0xff) {
         return Err(refusal(&greeting, CapabilityFlags::empty()));
@@ -76,7 +76,7 @@ async fn log_in(settings: &Settings, password: &str, outside: &Arc<dyn Connector
     if is_secure {
         able |= CapabilityFlags::CLIENT_SSL;
         wire.send_made(&SslRequest::new(able, PACKET_BYTES_MAX as u32, COLLATION)).await?;
-        wire.secure(outside, &settings.host, &settings.trust).await?;
+        wire.secure(connector, &settings.host, &settings.trust).await?;
     }
     let database = settings.database.as_deref();
     let login = Login { username: &settings.username, password, database, is_secure, nonce: greeting.nonce() };

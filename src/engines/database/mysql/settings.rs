@@ -2,8 +2,8 @@
 
 use super::super::connection::ConnectionConfig;
 use super::super::plugin::{DatabaseError, client_certificate};
-use coffer_engine::FieldData;
-use coffer_engine::external::TlsTrust;
+use coffer_sdk::FieldData;
+use coffer_sdk::external::TlsTrust;
 use coffer_types::Secret;
 
 const PORT: u16 = 3306;
@@ -74,7 +74,7 @@ fn trust(details: &FieldData, requested: Option<&str>) -> Result<(Tls, TlsTrust)
     let (authorities, name, client) = (text("tls_ca")?, text("tls_server_name")?, client_certificate(details)?);
     let is_configured = !authorities.is_empty() || client.is_some();
     let skips = details.flag("tls_skip_verify")?.unwrap_or(false);
-    let (tls, anybody) = match requested {
+    let (tls, insecure_skip_verify) = match requested {
         Some("false") if is_configured => {
             return Err(wrong("connection_url has tls=false, but tls_ca or a certificate is set: leave out one"));
         }
@@ -85,7 +85,7 @@ fn trust(details: &FieldData, requested: Option<&str>) -> Result<(Tls, TlsTrust)
         None | Some("preferred") => (Tls::Always, skips),
         Some(other) => return Err(wrong(format!("connection_url has tls={other}, which must be true, false, skip-verify or preferred"))),
     };
-    Ok((tls, TlsTrust { authorities, shown: client, name, anybody, ..TlsTrust::default() }))
+    Ok((tls, TlsTrust { authorities, client_certificate: client, name, insecure_skip_verify, ..TlsTrust::default() }))
 }
 
 impl Settings {
@@ -136,7 +136,7 @@ mod tests {
     fn certificates_are_checked_if_authorities_are_set() {
         let checked = |requested, fields: &[&str]| {
             let details = fields.iter().map(|field| ((*field).to_owned(), serde_json::json!("true"))).collect();
-            trust(&FieldData(details), requested).map(|(tls, trust)| (tls, !trust.anybody))
+            trust(&FieldData(details), requested).map(|(tls, trust)| (tls, !trust.insecure_skip_verify))
         };
         for (requested, fields, expected) in [
             (None, &[] as &[&str], (Tls::IfOffered, false)),

@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use super::super::plugin::{DatabaseError, broken};
-use coffer_engine::external::{ConnectionStream, Connector, TlsTrust};
+use coffer_sdk::external::{ConnectionStream, Connector, TlsTrust};
 
 /// Largest packet, in bytes. Results here have a few rows.
 pub(super) const PACKET_BYTES_MAX: usize = 1024 * 1024;
@@ -61,12 +61,12 @@ impl Wire {
     }
 
     /// Starts TLS.
-    pub(super) async fn secure(&mut self, outside: &Arc<dyn Connector>, host: &str, trust: &TlsTrust) -> Result<(), DatabaseError> {
+    pub(super) async fn secure(&mut self, connector: &Arc<dyn Connector>, host: &str, trust: &TlsTrust) -> Result<(), DatabaseError> {
         if !self.received.is_empty() {
             return Err(broken("the server has sent data before TLS"));
         }
         let plain = std::mem::replace(&mut self.stream, Box::new(empty()));
-        self.stream = outside.secure(plain, host, trust).await.map_err(broken)?;
+        self.stream = connector.secure(plain, host, trust).await.map_err(broken)?;
         Ok(())
     }
 

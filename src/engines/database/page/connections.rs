@@ -1,8 +1,8 @@
 //! Tasks for connections: one form for each product, with only its fields.
 
-use coffer_engine::Operation::{Delete, Update};
-use coffer_engine::task_page::TaskInputKind::{Choice, Line, Number, Secret};
-use coffer_engine::task_page::{Task, TaskCall, TaskInput};
+use coffer_sdk::Operation::{Delete, Update};
+use coffer_sdk::task_page::TaskInputKind::{Choice, Line, Number, Secret};
+use coffer_sdk::task_page::{Task, TaskCall, TaskInput};
 
 const HOST: TaskInput = TaskInput::new("host", "Host", Line).required();
 const USERNAME: TaskInput = TaskInput::new("username", "Username", Line).required().help("User that may create other users.");

@@ -4,7 +4,7 @@ mod connections;
 mod roles;
 mod static_roles;
 
-use coffer_engine::task_page::{Block, List, Start, Tab, TaskPage};
+use coffer_sdk::task_page::{Block, List, Start, Tab, TaskPage};
 
 pub(super) static PAGE: TaskPage = TaskPage {
     title: "Databases",

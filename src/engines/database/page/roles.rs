@@ -1,8 +1,8 @@
 //! Tasks for roles: one form for each product, with statements that work unchanged.
 
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::task_page::TaskInputKind::{Duration, Line, NameIn, Statements};
-use coffer_engine::task_page::{Task, TaskCall, TaskInput};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::task_page::TaskInputKind::{Duration, Line, NameIn, Statements};
+use coffer_sdk::task_page::{Task, TaskCall, TaskInput};
 
 pub(super) const CONNECTION: TaskInput = TaskInput::new("db_name", "Connection", NameIn("config")).required();
 const TTL: TaskInput = TaskInput::new("default_ttl", "Lifetime", Duration)

@@ -1,8 +1,8 @@
 //! Tasks for static roles, which rotate the password of an existing user.
 
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::task_page::TaskInputKind::{Duration, Line};
-use coffer_engine::task_page::{Task, TaskCall, TaskInput};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::task_page::TaskInputKind::{Duration, Line};
+use coffer_sdk::task_page::{Task, TaskCall, TaskInput};
 
 use super::roles::CONNECTION;
 

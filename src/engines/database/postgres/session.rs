@@ -12,7 +12,7 @@ use super::super::plugin::DatabaseError;
 use super::super::pool;
 use super::settings::{Settings, chain};
 use super::wire::{PostgresStream, Tls};
-use coffer_engine::external::Connector;
+use coffer_sdk::external::Connector;
 
 /// Begins a transaction with UTC and a time limit, whatever the server's settings are.
 const BEGIN: &str = "BEGIN; SET LOCAL TIME ZONE 'UTC'; SET LOCAL statement_timeout = '10s'";
@@ -29,10 +29,10 @@ impl pool::Session for Session {
     type Settings = Settings;
 
     /// Connects to the first server that accepts the login and writes.
-    async fn open(settings: &Settings, outside: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
+    async fn open(settings: &Settings, connector: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
         let mut reason = DatabaseError::Unreachable("connection_url names no server".to_owned());
         for (host, port) in &settings.servers {
-            match Self::open_to(host, *port, settings, outside).await {
+            match Self::open_to(host, *port, settings, connector).await {
                 Ok(session) if settings.servers.len() == 1 || session.takes_writes().await => return Ok(session),
                 Ok(_) => reason = DatabaseError::Unreachable(format!("{host}:{port} accepts no writes")),
                 Err(error) => reason = error,
@@ -51,11 +51,11 @@ impl pool::Session for Session {
 }
 
 impl Session {
-    async fn open_to(host: &str, port: u16, settings: &Settings, outside: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
+    async fn open_to(host: &str, port: u16, settings: &Settings, connector: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
         let mut reason = DatabaseError::Unreachable("there is no password".to_owned());
         for login in &settings.logins {
-            let stream = outside.connect(host, port).await.map_err(|error| DatabaseError::Unreachable(error.0))?;
-            let tls = Tls { outside: outside.clone(), host: host.to_owned(), trust: settings.trust.clone() };
+            let stream = connector.connect(host, port).await.map_err(|error| DatabaseError::Unreachable(error.0))?;
+            let tls = Tls { connector: connector.clone(), host: host.to_owned(), trust: settings.trust.clone() };
             let failed = match connect(login, PostgresStream(stream), tls).await {
                 Ok(session) => return Ok(session),
                 Err(error) => error,

@@ -7,7 +7,7 @@ use super::super::connection::ConnectionConfig;
 use super::super::connection_url;
 use super::super::plugin::DatabaseError;
 use super::parameters::Parameters;
-use coffer_engine::external::TlsTrust;
+use coffer_sdk::external::TlsTrust;
 use coffer_types::Secret;
 
 /// Largest file that `connection_url` may name.
@@ -46,7 +46,7 @@ impl Settings {
         let authorities = file("tls_ca", "sslrootcert", &root)?;
         // As with libpq, authorities imply that the certificate is checked.
         let checks = !authorities.is_empty() || parameters.checks_certificate || parameters.root_certificate.is_some();
-        let mut trust = TlsTrust { authorities, name: text("tls_server_name")?, anybody: !checks, ..TlsTrust::default() };
+        let mut trust = TlsTrust { authorities, name: text("tls_server_name")?, insecure_skip_verify: !checks, ..TlsTrust::default() };
         let (username, as_is) = (text("username")?, details.flag("disable_escaping")?.unwrap_or(false));
         // The parser repeats unknown parameters, and takes parts of an unescaped password for such.
         let has_plain_password = as_is || connection_url::password(&parameters.url).is_some();
@@ -87,7 +87,7 @@ impl Settings {
         if certificate.is_empty() != key.is_empty() {
             return Err(wrong("tls_certificate and private_key belong together: set both or none"));
         }
-        trust.shown = (!key.is_empty()).then(|| (certificate, Secret::new(key)));
+        trust.client_certificate = (!key.is_empty()).then(|| (certificate, Secret::new(key)));
         let hashes_passwords = match text("password_authentication")?.as_str() {
             "" | "password" => false,
             "scram-sha-256" => true,
@@ -171,11 +171,14 @@ mod tests {
         });
         let url = |parameters: &str| format!("postgresql://{{{{username}}}}:{{{{password}}}}@db/app?{parameters}");
         let settings = read(&url(&format!("sslrootcert={pem}&search_path=app"))).unwrap();
-        assert_eq!((settings.trust.authorities.as_str(), settings.trust.anybody), ("-----BEGIN CERTIFICATE-----", false));
+        assert_eq!((settings.trust.authorities.as_str(), settings.trust.insecure_skip_verify), ("-----BEGIN CERTIFICATE-----", false));
         let login = &settings.in_database("other").logins[0];
         assert_eq!((login.get_options(), login.get_dbname()), (Some("-c search_path=app"), Some("other")));
         assert_eq!((login.get_ssl_mode(), login.get_password()), (SslMode::Require, Some(b"hunter2".as_slice())));
-        assert!(!read(&url("sslrootcert=system")).unwrap().trust.anybody && read(&url("sslmode=allow")).unwrap().trust.anybody);
+        assert!(
+            !read(&url("sslrootcert=system")).unwrap().trust.insecure_skip_verify
+                && read(&url("sslmode=allow")).unwrap().trust.insecure_skip_verify
+        );
         for path in [other.as_str(), "/no/such/file", "/dev/zero"] {
             let error = read(&url(&format!("sslrootcert={path}"))).map(drop).unwrap_err().to_string();
             assert!(error.contains("sslrootcert") && !error.contains("hunter"), "{error}");

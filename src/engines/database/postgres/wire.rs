@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
-use coffer_engine::external::{ConnectionStream, Connector, ExternalError, TlsTrust};
+use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, TlsTrust};
 
 /// A stream with a type of its own: the compiler cannot tell that a future is `Send` which has a bare trait object in this place.
 pub(super) struct PostgresStream(pub(super) Box<dyn ConnectionStream>);
@@ -40,7 +40,7 @@ impl TlsStream for PostgresStream {
 
 /// Begins TLS once the server has agreed to it.
 pub(super) struct Tls {
-    pub(super) outside: Arc<dyn Connector>,
+    pub(super) connector: Arc<dyn Connector>,
     pub(super) host: String,
     pub(super) trust: TlsTrust,
 }
@@ -51,6 +51,6 @@ impl TlsConnect<PostgresStream> for Tls {
     type Future = BoxFuture<'static, Result<PostgresStream, ExternalError>>;
 
     fn connect(self, stream: PostgresStream) -> Self::Future {
-        Box::pin(async move { self.outside.secure(stream.0, &self.host, &self.trust).await.map(PostgresStream) })
+        Box::pin(async move { self.connector.secure(stream.0, &self.host, &self.trust).await.map(PostgresStream) })
     }
 }

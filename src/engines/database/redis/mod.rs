@@ -28,9 +28,9 @@ const fn product(name: &'static str) -> Product {
         username_template: TEMPLATE,
         username_max: 200,
         usual_creation: Some(r#"["~*", "+@read"]"#),
-        open: |connection, outside| {
+        open: |connection, connector| {
             let (settings, limits) = (Settings::read(connection)?, Limits::read(&connection.details())?);
-            Ok(Arc::new(Redis(Pool::new(settings, limits, outside))))
+            Ok(Arc::new(Redis(Pool::new(settings, limits, connector))))
         },
     }
 }

@@ -7,7 +7,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use super::super::plugin::{DatabaseError, broken};
 use super::super::pool;
 use super::settings::Settings;
-use coffer_engine::external::{ConnectionStream, Connector};
+use coffer_sdk::external::{ConnectionStream, Connector};
 
 /// Longest response, in bytes. Responses here are a line, or the rules of one user.
 const RESPONSE_BYTES_MAX: u64 = 1024 * 1024;
@@ -17,11 +17,11 @@ pub(super) struct Session(BufReader<Box<dyn ConnectionStream>>);
 impl pool::Session for Session {
     type Settings = Settings;
 
-    async fn open(settings: &Settings, outside: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
+    async fn open(settings: &Settings, connector: &Arc<dyn Connector>) -> Result<Self, DatabaseError> {
         let (host, port) = (&settings.host, settings.port);
-        let mut stream = outside.connect(host, port).await.map_err(broken)?;
+        let mut stream = connector.connect(host, port).await.map_err(broken)?;
         if let Some(trust) = &settings.trust {
-            stream = outside.secure(stream, host, trust).await.map_err(broken)?;
+            stream = connector.secure(stream, host, trust).await.map_err(broken)?;
         }
         let mut session = Self(BufReader::new(stream));
         let mut reason = broken("there is no password");

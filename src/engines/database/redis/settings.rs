@@ -2,7 +2,7 @@
 
 use super::super::connection::ConnectionConfig;
 use super::super::plugin::DatabaseError;
-use coffer_engine::external::TlsTrust;
+use coffer_sdk::external::TlsTrust;
 use coffer_types::Secret;
 
 const PORT: u16 = 6379;
@@ -26,13 +26,13 @@ impl Settings {
         if !has_tls && !authorities.is_empty() {
             return Err(invalid("there is a ca_cert, but tls is false: leave out one of them"));
         }
-        let anybody = details.flag("insecure_tls")?.unwrap_or(false);
+        let insecure_skip_verify = details.flag("insecure_tls")?.unwrap_or(false);
         Ok(Self {
             host: connection.required_text("host")?,
             port: connection.port(PORT)?,
             username: connection.required_text("username")?,
             passwords: connection.passwords()?,
-            trust: has_tls.then(|| TlsTrust { authorities, anybody, ..TlsTrust::default() }),
+            trust: has_tls.then(|| TlsTrust { authorities, insecure_skip_verify, ..TlsTrust::default() }),
         })
     }
 }

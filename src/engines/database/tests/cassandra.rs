@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use super::{KIND, created, refused};
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::harness::Harness;
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::harness::Harness;
 
 /// Password and granted statements by name.
 pub(super) type Users = Arc<Mutex<BTreeMap<String, (String, Vec<String>)>>>;
@@ -75,7 +75,7 @@ async fn session(mut stream: DuplexStream, users: Users) {
 pub(super) fn cassandra(harness: &Harness) -> Users {
     let users = Arc::new(Mutex::new(BTreeMap::from(["manager", "legacy"].map(|name| (name.to_owned(), ("first".to_owned(), Vec::new()))))));
     let served = users.clone();
-    harness.outside.listen("db.example", 9042, move |stream| session(stream, served.clone()));
+    harness.connector.listen("db.example", 9042, move |stream| session(stream, served.clone()));
     users
 }
 

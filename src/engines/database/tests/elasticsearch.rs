@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use serde_json::{Value, json};
 
 use super::{KIND, created, refused};
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::base64;
-use coffer_engine::external::web::{RecordedRequest, serve};
-use coffer_engine::harness::Harness;
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::base64;
+use coffer_sdk::external::web::{RecordedRequest, serve};
+use coffer_sdk::harness::Harness;
 
 /// Users and roles by path, such as `user/manager`.
 pub(super) type Objects = Arc<Mutex<BTreeMap<String, Value>>>;
@@ -42,7 +42,7 @@ pub(super) fn elasticsearch(harness: &Harness) -> Objects {
     let users = ["user/manager", "user/legacy"].map(|path| (path.to_owned(), json!({ "password": "first" })));
     let objects = Arc::new(Mutex::new(BTreeMap::from(users)));
     let served = objects.clone();
-    serve(&harness.outside, "db.example", 9200, move |request| respond(&mut served.lock().unwrap(), request));
+    serve(&harness.connector, "db.example", 9200, move |request| respond(&mut served.lock().unwrap(), request));
     objects
 }
 

@@ -2,8 +2,8 @@
 
 mod cassandra;
 mod elasticsearch;
+mod migrate;
 mod mongodb;
-mod move_in;
 mod mssql;
 mod mssql_server;
 mod mysql;
@@ -12,10 +12,10 @@ mod redis;
 use serde_json::{Value, json};
 
 use super::KIND;
-use crate::test_servers::Postgres;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, LeaseSpec, base64};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, LeaseSpec, base64};
+use coffer_testkit::Postgres;
 use coffer_types::Ttl;
 
 const URL: &str = "postgresql://{{username}}:{{password}}@db.example/postgres";
@@ -23,7 +23,7 @@ const URL: &str = "postgresql://{{username}}:{{password}}@db.example/postgres";
 /// Mounts the engine, which reaches the server at `port` as `db.example` on its default port.
 fn mounted_at(port: u16, usual: u16) -> Harness {
     let harness = Harness::new(&KIND, &[]);
-    harness.outside.forward("db.example", usual, port);
+    harness.connector.forward("db.example", usual, port);
     harness
 }
 
@@ -235,11 +235,11 @@ async fn the_pool_limits_and_replaces_connections() {
     harness.call(Update, "config/pg", connection()).await.unwrap();
     let creation = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
     harness.call(Update, "roles/app", json!({"db_name": "pg", "creation_statements": creation})).await.unwrap();
-    let before = harness.outside.called().len();
+    let before = harness.connector.called().len();
     for _ in 0..5 {
         created(&mut harness, "app").await;
     }
-    assert_eq!(harness.outside.called().len(), before + 1);
+    assert_eq!(harness.connector.called().len(), before + 1);
     // The idle connection is closed, which the pool finds out at its next use.
     server.stop();
     let error = refused(&mut harness, "creds/app", Value::Null).await;

@@ -6,10 +6,10 @@ use bson::doc;
 use serde_json::{Value, json};
 
 use super::{created, mounted_at, refused};
-use crate::test_servers::MongoDb;
-use crate::test_servers::mongodb::Client;
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::harness::Harness;
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::harness::Harness;
+use coffer_testkit::MongoDb;
+use coffer_testkit::mongodb::Client;
 use coffer_types::Ttl;
 
 const CREATION: &str = r#"{"roles": [{"role": "read", "db": "shop"}]}"#;
@@ -42,7 +42,7 @@ async fn a_user_has_its_roles_until_its_lease_is_revoked() {
     let Some((mut harness, server)) = mounted().await else { return };
     let role = |creation: &str| json!({"db_name": "mongo", "creation_statements": creation, "default_ttl": "1h"});
     harness.call(Update, "roles/app", role(CREATION)).await.unwrap();
-    let dialled = harness.outside.called().len();
+    let dialled = harness.connector.called().len();
     let (name, password, lease) = created(&mut harness, "app").await;
     assert!(name.starts_with("v--app-"), "{name}");
     let mut session = server.log_in(&name, &password).unwrap();
@@ -61,7 +61,7 @@ async fn a_user_has_its_roles_until_its_lease_is_revoked() {
     harness.revoke(&lease).await.unwrap();
     assert!(session.call("shop", find).is_err(), "an open session has no rights after the revocation");
     assert!(server.log_in(&name, &password).is_err() && users(&server, "first").is_empty());
-    assert_eq!(harness.outside.called().len(), dialled + 1, "all over one connection");
+    assert_eq!(harness.connector.called().len(), dialled + 1, "all over one connection");
 }
 
 #[tokio::test]
@@ -136,7 +136,7 @@ async fn the_primary_of_a_replica_set_is_found() {
 
     // The URL names the secondary only.
     let mut harness = mounted_at(second.port, 27017);
-    harness.outside.forward("127.0.0.1", first.port, first.port);
+    harness.connector.forward("127.0.0.1", first.port, first.port);
     harness.call(Update, "config/mongo", connection()).await.unwrap();
     harness.call(Update, "roles/app", json!({"db_name": "mongo", "creation_statements": CREATION})).await.unwrap();
     let (name, password, _) = created(&mut harness, "app").await;

@@ -14,15 +14,15 @@ use tokio_rustls::TlsConnector;
 
 use super::mssql_server::{SqlServer, tls};
 use super::{KIND, created, refused};
-use crate::test_servers::find;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::external::{ConnectionStream, Connector, ExternalError, TestOutside, TlsTrust};
-use coffer_engine::harness::Harness;
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, TestConnector, TlsTrust};
+use coffer_sdk::harness::Harness;
+use coffer_testkit::find;
 
 pub(super) fn serve(harness: &Harness, port: u16, server: SqlServer) -> Arc<SqlServer> {
     let server = Arc::new(server);
     let served = server.clone();
-    harness.outside.listen("db.example", port, move |stream| {
+    harness.connector.listen("db.example", port, move |stream| {
         let connection = served.clone().serve(Box::new(stream));
         async { _ = connection.await }
     });
@@ -37,10 +37,10 @@ fn connection(password: &str, options: &str) -> Value {
 }
 
 /// Connects to in-memory servers with real TLS, and trusts one certificate.
-struct TlsOutside(Arc<TestOutside>, CertificateDer<'static>);
+struct TrustingConnector(Arc<TestConnector>, CertificateDer<'static>);
 
 #[async_trait]
-impl Connector for TlsOutside {
+impl Connector for TrustingConnector {
     async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn ConnectionStream>, ExternalError> {
         self.0.connect(host, port).await
     }
@@ -62,7 +62,7 @@ impl Connector for TlsOutside {
 #[tokio::test]
 async fn logins_are_created_in_a_transaction_after_tls_and_a_redirection() {
     let (mut harness, (acceptor, certificate)) = (Harness::new(&KIND, &[]), tls());
-    harness.mount.outside = Arc::new(TlsOutside(harness.outside.clone(), certificate));
+    harness.mount.connector = Arc::new(TrustingConnector(harness.connector.clone(), certificate));
     harness.upgrade(&KIND, &[]);
     let server = serve(&harness, 11_000, SqlServer { tls: Some(acceptor.clone()), ..SqlServer::new() });
     serve(&harness, 1433, SqlServer { tls: Some(acceptor), route: Some(("db.example\\instance", 11_000)), ..SqlServer::new() });

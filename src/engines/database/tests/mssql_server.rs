@@ -12,7 +12,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::super::mssql::handshake::HandshakeStream;
 use super::super::mssql::wire::{self, ENCRYPT_NOT_SUPPORTED, ENCRYPT_ON, LOGIN, PRELOGIN, RESET_CONNECTION, SQL_BATCH, utf16};
-use coffer_engine::external::ConnectionStream;
+use coffer_sdk::external::ConnectionStream;
 
 const RESPONSE: u8 = 4;
 const TRANSACTION: [u8; 8] = [1, 2, 3, 4, 5, 6, 7, 8];

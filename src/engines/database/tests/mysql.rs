@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::{created, mounted_at, refused};
-use crate::test_servers::MariaDb;
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::harness::Harness;
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::harness::Harness;
+use coffer_testkit::MariaDb;
 use coffer_types::Ttl;
 
 const CREATION: &str = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'; GRANT SELECT, INSERT ON shop.* TO '{{name}}'@'%';";
@@ -26,7 +26,7 @@ async fn mounted() -> Option<(Harness, MariaDb)> {
 async fn an_account_exists_until_its_lease_is_revoked() {
     let Some((mut harness, server)) = mounted().await else { return };
     harness.call(Update, "roles/app", json!({"db_name": "my", "creation_statements": CREATION, "default_ttl": "1h"})).await.unwrap();
-    let dialled = harness.outside.called().len();
+    let dialled = harness.connector.called().len();
     let (name, password, lease) = created(&mut harness, "app").await;
     assert!(name.starts_with("v--app-") && name.len() == 32, "{name}");
     assert_eq!(server.sql_as(&name, &password, "INSERT INTO shop.things VALUES (7); SELECT n FROM shop.things").unwrap(), "7");
@@ -50,7 +50,7 @@ async fn an_account_exists_until_its_lease_is_revoked() {
     harness.call(Delete, "roles/app", Value::Null).await.unwrap();
     harness.revoke(&lease).await.unwrap();
     harness.revoke(&lease).await.unwrap();
-    assert_eq!((server.user_count(), harness.outside.called().len()), (1, dialled + 1), "all over one connection");
+    assert_eq!((server.user_count(), harness.connector.called().len()), (1, dialled + 1), "all over one connection");
 }
 
 #[tokio::test]

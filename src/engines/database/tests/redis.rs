@@ -6,8 +6,8 @@ use std::net::TcpStream;
 use serde_json::{Value, json};
 
 use super::{created, mounted_at, refused};
-use crate::test_servers::Redis;
-use coffer_engine::Operation::{Read, Update};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_testkit::Redis;
 use coffer_types::Ttl;
 
 #[tokio::test]

@@ -6,10 +6,10 @@ use std::sync::{Arc, LazyLock, Mutex};
 use serde_json::{Map, Value, json};
 
 use coffer_crypto::jws::{self, Algorithm, SigningKey};
-use coffer_engine::base64;
-use coffer_engine::external::TestOutside;
-use coffer_engine::external::oauth::GOOGLE_SCOPE;
-use coffer_engine::external::web::{RecordedRequest, serve};
+use coffer_sdk::base64;
+use coffer_sdk::external::TestConnector;
+use coffer_sdk::external::oauth::GOOGLE_SCOPE;
+use coffer_sdk::external::web::{RecordedRequest, serve};
 use coffer_types::pem;
 
 pub const ROOT: &str = "coffer@shop.iam.gserviceaccount.com";
@@ -69,11 +69,11 @@ fn error(status: u16, code: &str) -> (u16, Value) {
 }
 
 impl Cloud {
-    pub fn serve(outside: &TestOutside) -> Arc<Mutex<Self>> {
+    pub fn serve(connector: &TestConnector) -> Arc<Mutex<Self>> {
         let cloud = Arc::new(Mutex::new(Self { accounts: [ROOT, EXISTING].map(str::to_owned).into(), ..Self::default() }));
         for service in POLICIES.iter().map(|(service, _, _)| *service).chain(["oauth2", "iamcredentials"]) {
             let cloud = cloud.clone();
-            serve(outside, &format!("{service}.googleapis.com"), 443, move |request| cloud.lock().unwrap().respond(service, request));
+            serve(connector, &format!("{service}.googleapis.com"), 443, move |request| cloud.lock().unwrap().respond(service, request));
         }
         cloud
     }

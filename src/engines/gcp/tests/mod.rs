@@ -1,7 +1,7 @@
 //! Tests with a stand-in for Google Cloud.
 
 mod cloud;
-mod move_in;
+mod migrate;
 
 use std::sync::{Arc, Mutex};
 
@@ -9,16 +9,16 @@ use serde_json::{Value, json};
 
 use super::KIND;
 use cloud::{Cloud, EXISTING, ROOT};
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, EngineError, LeaseSpec, base64};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, EngineError, LeaseSpec, base64};
 use coffer_types::Ttl;
 
 const PROJECT: &str = "//cloudresourcemanager.googleapis.com/projects/shop";
 
 async fn mounted() -> (Harness, Arc<Mutex<Cloud>>) {
     let mut harness = Harness::new(&KIND, &[]);
-    let cloud = Cloud::serve(&harness.outside);
+    let cloud = Cloud::serve(&harness.connector);
     let (_, file) = cloud.lock().unwrap().create_key(ROOT);
     harness.call(Update, "config", json!({ "credentials": file, "ttl": "2h", "max_ttl": "3h" })).await.unwrap();
     (harness, cloud)

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::data::value_of;
 use super::record::KeyRecord;
 use super::{count, load};
-use coffer_engine::{Call, EngineError, Operation, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Operation, Reply, Storage};
 
 /// `GET diff/:path`: by default, compares the newest version with the one before it.
 pub(super) fn diff(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Reply, EngineError> {
@@ -63,9 +63,9 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::super::super::KIND;
-    use coffer_engine::EngineError;
-    use coffer_engine::Operation::{Read, Update};
-    use coffer_engine::harness::Harness;
+    use coffer_sdk::EngineError;
+    use coffer_sdk::Operation::{Read, Update};
+    use coffer_sdk::harness::Harness;
 
     #[tokio::test]
     async fn two_versions_differ_in_what_was_added_changed_and_removed() {

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::record::{Config, KeyRecord, OTHER_VERSION, Version};
 use super::{load, load_config, missing_with, save, value_name, version_name};
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 
 /// Maximum depth of objects for `subkeys` and patches. The HTTP layer accepts no deeper body.
 const DEPTH_MAX: usize = coffer_types::limits::JSON_DEPTH_MAX;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::super::{as_folder, plain_name, search, v1};
 use super::record::{Config, DeleteAfter, KeyRecord};
 use super::{LAYOUT, contents, count, delete_after, load, load_config, record_name, save, value_name};
-use coffer_engine::{Body, Call, EngineError, Reply, Storage};
+use coffer_sdk::{Body, Call, EngineError, Reply, Storage};
 
 /// `LIST metadata/:path`.
 pub(super) fn list(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Reply, EngineError> {

@@ -6,9 +6,9 @@
 mod compare;
 mod data;
 mod metadata;
+pub(super) mod migrate;
 mod record;
 mod restore;
-pub(super) mod take_in;
 mod versions;
 
 use serde_json::{Map, Value, json};
@@ -17,9 +17,9 @@ use self::record::{Config, DeleteAfter, KeyRecord};
 use super::search::SearchableSecret;
 use super::walk::Layout;
 use super::{PLAIN, plain_name, v1, v1_upgrade};
-use coffer_engine::Handler::SyncHandler;
-use coffer_engine::Operation::{Delete, List, Patch, Read, Update};
-use coffer_engine::{Body, Call, Endpoint, Engine, EngineError, Field, FieldData, FieldType, Fields, Reply, Storage, WriteScope};
+use coffer_sdk::Handler::SyncHandler;
+use coffer_sdk::Operation::{Delete, List, Patch, Read, Update};
+use coffer_sdk::{Body, Call, Endpoint, Engine, EngineError, Field, FieldData, FieldType, Fields, Reply, Storage, WriteScope};
 use coffer_types::{Timestamp, Ttl};
 
 pub(super) struct KvV2;

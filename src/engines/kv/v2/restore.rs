@@ -10,7 +10,7 @@ use super::super::walk::{Walk, WalkItem};
 use super::data::{add, value_of};
 use super::record::{Config, PastState};
 use super::{LAYOUT, load, load_config, save};
-use coffer_engine::{Call, EngineError, Operation, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Operation, Reply, Storage};
 use coffer_types::{Timestamp, Ttl};
 
 /// Maximum number of secrets that one request visits.
@@ -134,8 +134,8 @@ fn one(
 #[cfg(test)]
 mod tests {
     use super::super::super::KIND;
-    use coffer_engine::Operation::{Delete, Read, Update};
-    use coffer_engine::harness::Harness;
+    use coffer_sdk::Operation::{Delete, Read, Update};
+    use coffer_sdk::harness::Harness;
     use coffer_types::Ttl;
     use serde_json::{Value, json};
 
@@ -146,7 +146,7 @@ mod tests {
     /// Returns the value; `None` if the secret is deleted.
     async fn get(kv: &mut Harness, path: &str) -> Option<String> {
         match kv.call(Read, &format!("data/{path}"), Value::Null).await.unwrap().body {
-            coffer_engine::Body::Data(data) => Some(data["data"]["k"].as_str().unwrap().to_owned()),
+            coffer_sdk::Body::Data(data) => Some(data["data"]["k"].as_str().unwrap().to_owned()),
             _ => None,
         }
     }

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use super::super::KIND;
 use super::*;
-use coffer_engine::Operation;
-use coffer_engine::harness::Harness;
+use coffer_sdk::Operation;
+use coffer_sdk::harness::Harness;
 use coffer_types::Timestamp;
 
 fn mounted() -> Harness {

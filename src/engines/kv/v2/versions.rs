@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{load, load_config, save, value_name};
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 
 fn asked_versions(call: &Call<'_>, missing: &str) -> Result<Vec<u64>, EngineError> {
     let error = || EngineError::invalid("Field validation failed: versions must be a list of version numbers");

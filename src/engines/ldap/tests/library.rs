@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::{ALICE, mounted, refused};
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, EngineError, LeaseSpec, Reply};
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, EngineError, LeaseSpec, Reply};
 use coffer_types::Ttl;
 
 const BOB: &str = "cn=bob,ou=people,dc=x";
@@ -72,12 +72,12 @@ async fn an_account_stays_checked_out_while_the_directory_is_unreachable() {
     let (mut harness, directory) = mounted().await;
     with_set(&mut harness, "alice").await;
     let (_, password, lease) = check_out(&mut harness).await;
-    harness.outside.close("ldap.example", 389);
+    harness.connector.close("ldap.example", 389);
     assert!(matches!(harness.revoke(&lease).await, Err(EngineError::Unavailable(_))));
     assert!(matches!(harness.call(Update, "library/ops/check-in", json!({})).await, Err(EngineError::Unavailable(_))));
     assert!(refused(&mut harness, "library/ops/check-out", json!({})).await.contains("No service accounts available"));
     let served = directory.clone();
-    harness.outside.listen("ldap.example", 389, move |stream| served.clone().serve(stream));
+    harness.connector.listen("ldap.example", 389, move |stream| served.clone().serve(stream));
     assert_eq!(harness.data(Update, "library/ops/check-in", json!({})).await, json!({ "check_ins": ["alice"] }));
     assert!(!directory.lets_in(ALICE, &password));
 }

@@ -8,9 +8,9 @@ use ldap3_proto::proto::LdapResultCode;
 use serde_json::{Value, json};
 
 use super::KIND;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, EngineError};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, EngineError};
 use coffer_types::Ttl;
 use directory::Directory;
 
@@ -24,7 +24,7 @@ async fn mounted() -> (Harness, Directory) {
     // The directory refuses the current password as a new one. The engine then rotates to another one.
     harness.repeats_tasks = false;
     let served = directory.clone();
-    harness.outside.listen("ldap.example", 389, move |stream| served.clone().serve(stream));
+    harness.connector.listen("ldap.example", 389, move |stream| served.clone().serve(stream));
     harness.caller.token_key = Some("token".to_owned());
     let config = json!({ "url": "ldap://ldap.example", "binddn": ROOT, "bindpass": "first", "userdn": "ou=people,dc=x" });
     harness.call(Update, "config", config).await.unwrap();
@@ -128,7 +128,7 @@ async fn requests_to_an_unavailable_directory_are_retried() {
     let first = password(&mut harness, "app").await;
     assert!(first.starts_with("by-policy-"), "{first}");
 
-    harness.outside.close("ldap.example", 389);
+    harness.connector.close("ldap.example", 389);
     let away = harness.call(Update, "rotate-role/app", json!({})).await.unwrap_err();
     assert!(matches!(&away, EngineError::Unavailable(text) if text.contains("connection refused; check its url")), "{away}");
     assert!(directory.lets_in(ALICE, &first) && password(&mut harness, "app").await == first);

@@ -4,8 +4,8 @@ use ldap3_proto::proto::LdapResultCode;
 use serde_json::{Value, json};
 
 use super::{mounted, refused};
-use coffer_engine::Body;
-use coffer_engine::Operation::{Delete, Read, Update};
+use coffer_sdk::Body;
+use coffer_sdk::Operation::{Delete, Read, Update};
 
 fn role() -> Value {
     json!({

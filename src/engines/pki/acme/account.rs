@@ -16,7 +16,7 @@ use super::problem::{
 use super::{AccountRequest, JSON};
 use crate::pki::role;
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::Timestamp;
 
 pub const ACCOUNTS: &str = "acme/account/";

@@ -9,7 +9,7 @@ use super::identifier::Identifier;
 use super::problem::{AcmeError, MALFORMED, Problem, RATE_LIMITED, refused};
 use super::{AccountRequest, JSON, jws};
 use coffer_crypto::entropy::random_base62;
-use coffer_engine::{Reply, Storage};
+use coffer_sdk::{Reply, Storage};
 use coffer_types::Timestamp;
 
 pub const ROWS: &str = "acme/authorization/";

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::pki::references::ISSUERS;
 use crate::pki::role::{self, Role};
 use crate::pki::{fields, urls};
-use coffer_engine::toolkit::with_fields;
-use coffer_engine::{BarrierError, Call, EngineError, FieldData, Reply, Storage};
+use coffer_sdk::toolkit::with_fields;
+use coffer_sdk::{BarrierError, Call, EngineError, FieldData, Reply, Storage};
 use coffer_types::Cidr;
 
 /// Row of the configuration.

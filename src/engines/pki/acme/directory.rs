@@ -10,7 +10,7 @@ use crate::pki::issuer_cache::LoadedIssuer;
 use crate::pki::issuers::Usage;
 use crate::pki::role::Role;
 use crate::pki::{Pki, urls};
-use coffer_engine::{Call, EngineError, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Reply, Storage};
 
 /// The directory of a request.
 pub struct Directory {

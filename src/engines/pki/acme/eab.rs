@@ -11,7 +11,7 @@ use super::jws::{self, Jws};
 use super::problem::{AcmeError, MALFORMED, UNAUTHORIZED, refused};
 use crate::pki::role;
 use coffer_crypto::entropy::{random_base62, random_uuid};
-use coffer_engine::{Call, EngineError, Page, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Page, Reply, Storage};
 use coffer_types::{Secret, Timestamp};
 
 const ROWS: &str = "acme/eab/";

@@ -30,7 +30,7 @@ use self::jws::Jws;
 use self::nonces::Nonces;
 use self::problem::{ACCOUNT_DOES_NOT_EXIST, AcmeError, BAD_NONCE, MALFORMED, Problem, UNAUTHORIZED, refused};
 use super::{Pki, fetch};
-use coffer_engine::{Call, EngineError, ExternalTask, Mount, Reply, Storage};
+use coffer_sdk::{Call, EngineError, ExternalTask, Mount, Reply, Storage};
 use coffer_types::Timestamp;
 
 /// Prefix of all rows that ACME clients create.
@@ -74,7 +74,7 @@ fn decode(text: &str) -> Option<Vec<u8>> {
 
 impl Acme {
     pub(super) fn new(mount: &Mount) -> Self {
-        Self { nonces: Nonces::new(mount.entropy.as_ref()), checks: ChallengeValidator::new(mount.outside.clone()) }
+        Self { nonces: Nonces::new(mount.entropy.as_ref()), checks: ChallengeValidator::new(mount.connector.clone()) }
     }
 
     /// Validates a challenge.

@@ -22,7 +22,7 @@ use crate::pki::x509::request::SigningRequest;
 use crate::pki::x509::subject::{COMMON_NAME, part};
 use crate::pki::x509::{extensions, pem};
 use coffer_crypto::entropy::random_uuid;
-use coffer_engine::{FieldData, Page, Reply, Storage};
+use coffer_sdk::{FieldData, Page, Reply, Storage};
 use coffer_types::Ttl;
 
 pub const ORDERS: &str = "acme/order/";

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::json;
-use coffer_engine::{BarrierError, EngineError, FieldError, Reply};
+use coffer_sdk::{BarrierError, EngineError, FieldError, Reply};
 
 /// A type of problem, with its HTTP status.
 #[derive(Clone, Copy, Debug)]

@@ -8,7 +8,7 @@ use super::problem::{ALREADY_REVOKED, AcmeError, BAD_REVOCATION_REASON, MALFORME
 use super::{JSON, RequestSigner, decode};
 use crate::pki::x509::certificate::ParsedCertificate;
 use crate::pki::{certs, fetch, revoke};
-use coffer_engine::{Call, Reply, Storage};
+use coffer_sdk::{Call, Reply, Storage};
 
 pub fn revoke(call: &Call<'_>, storage: &mut Storage<'_>, request: &Jws, by: &RequestSigner) -> Result<Reply, AcmeError> {
     #[derive(Deserialize)]

@@ -3,7 +3,7 @@
 use super::account::{self, ACCOUNTS};
 use super::order;
 use super::problem::AcmeError;
-use coffer_engine::{EngineError, Page, Storage};
+use coffer_sdk::{EngineError, Page, Storage};
 use coffer_types::Timestamp;
 
 /// Maximum number of orders or accounts per transaction.

@@ -15,7 +15,7 @@ use super::super::x509::revocation_list::RevocationList;
 use super::super::x509::serial;
 use super::config::{Config, length};
 use super::published::CrlVersion;
-use coffer_engine::{EngineError, Page, Storage};
+use coffer_sdk::{EngineError, Page, Storage};
 
 /// Delta lists repeat revocations from shortly before their base: a request may have stored a revocation after the base was created, with the
 /// time at which the request began.

@@ -24,8 +24,8 @@ use super::issuer_cache::LoadedIssuer;
 use super::issuers;
 use super::references::ISSUERS;
 use super::revoke;
-use coffer_engine::{BarrierError, Call, EngineError, Reply, Storage};
 use coffer_pool::run_blocking_in_place;
+use coffer_sdk::{BarrierError, Call, EngineError, Reply, Storage};
 use coffer_types::{Revision, Timestamp};
 
 /// Row that is written to have all lists built again.

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::super::unified;
-use coffer_engine::{BarrierError, Storage};
+use coffer_sdk::{BarrierError, Storage};
 use coffer_types::{Revision, Timestamp};
 
 /// Identifies a list and what it includes.

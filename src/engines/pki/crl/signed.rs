@@ -21,8 +21,8 @@ use super::super::x509::algorithm::is_signed_by;
 use super::super::x509::certificate::{ParsedCertificate, signed_part, time};
 use super::super::x509::revocation_list::RevocationList;
 use super::super::x509::{pem, serial};
-use coffer_engine::toolkit::run_cpu_bound;
-use coffer_engine::{Call, EngineError, FieldData, Reply, Storage, base64};
+use coffer_sdk::toolkit::run_cpu_bound;
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage, base64};
 
 /// How long a list is valid by default.
 const NEXT_UPDATE: Duration = Duration::from_secs(72 * 3600);

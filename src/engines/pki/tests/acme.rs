@@ -15,7 +15,7 @@ async fn with_acme(settings: Value) -> (Harness, String) {
     write(&mut harness, "config/cluster", json!({ "path": MOUNT })).await;
     write(&mut harness, "config/acme", json!({ "enabled": true })).await;
     write(&mut harness, "config/acme", settings).await;
-    harness.outside.name("a.example.com", SERVER);
+    harness.connector.name("a.example.com", SERVER);
     (harness, root)
 }
 
@@ -85,7 +85,7 @@ async fn a_server_gets_a_certificate_after_a_challenge() {
 
 /// Starts a server at 10.0.0.6 that redirects all requests to `location`.
 fn redirecting(harness: &Harness, location: &'static str) {
-    harness.outside.listen("10.0.0.6", 80, move |mut stream| async move {
+    harness.connector.listen("10.0.0.6", 80, move |mut stream| async move {
         assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0);
         let response = format!("HTTP/1.1 302 Found\r\nlocation: {location}\r\ncontent-length: 0\r\n\r\n");
         stream.write_all(response.as_bytes()).await.unwrap();
@@ -104,9 +104,9 @@ async fn http_01_follows_redirects_to_other_hosts_after_the_same_address_check()
     ] {
         let (mut harness, _) = with_acme(json!({})).await;
         let output = showing(&harness);
-        harness.outside.name("old.example.com", "10.0.0.6");
-        harness.outside.name("here.example.com", "127.0.0.1");
-        harness.outside.listen("127.0.0.1", 80, |_| async { panic!("this machine must not be called") });
+        harness.connector.name("old.example.com", "10.0.0.6");
+        harness.connector.name("here.example.com", "127.0.0.1");
+        harness.connector.listen("127.0.0.1", 80, |_| async { panic!("this machine must not be called") });
         redirecting(&harness, location);
         let mut client = Client::with_account(&mut harness, DIRECTORY).await;
         let (url, _) = ordered(&mut client, &mut harness, &output, "old.example.com", "http-01").await;
@@ -126,8 +126,8 @@ async fn http_01_follows_redirects_to_other_hosts_after_the_same_address_check()
 async fn a_failed_challenge_gets_no_certificate() {
     let (mut harness, _) = with_acme(json!({})).await;
     let output = showing(&harness);
-    harness.outside.name("here.example.com", "127.0.0.1");
-    harness.outside.listen("127.0.0.1", 80, |_| async { panic!("nobody is to call this machine") });
+    harness.connector.name("here.example.com", "127.0.0.1");
+    harness.connector.listen("127.0.0.1", 80, |_| async { panic!("nobody is to call this machine") });
     let mut client = Client::with_account(&mut harness, DIRECTORY).await;
     for (name, by, expected, text) in [
         ("a.example.com", "http-01", "incorrectResponse", "not the key authorization"),
@@ -150,7 +150,7 @@ async fn a_failed_challenge_gets_no_certificate() {
         let finalized = client.follow(&mut harness, &order["finalize"], json!({ "csr": "" })).await;
         assert_eq!((finalized.status, finalized.problem()), (403, "orderNotReady"));
     }
-    assert!(harness.outside.called().iter().all(|(host, _)| host == SERVER), "{:?}", harness.outside.called());
+    assert!(harness.connector.called().iter().all(|(host, _)| host == SERVER), "{:?}", harness.connector.called());
 }
 
 #[tokio::test]

@@ -151,7 +151,7 @@ pub(super) type ChallengeContent = Arc<Mutex<String>>;
 pub(super) fn showing(harness: &Harness) -> ChallengeContent {
     let output = ChallengeContent::default();
     let copy = output.clone();
-    harness.outside.listen(SERVER, 80, move |mut stream| {
+    harness.connector.listen(SERVER, 80, move |mut stream| {
         let body = copy.lock().unwrap().clone();
         async move {
             let mut request = [0; 1024];
@@ -163,12 +163,12 @@ pub(super) fn showing(harness: &Harness) -> ChallengeContent {
         }
     });
     let copy = output.clone();
-    harness.outside.listen(SERVER, 443, move |mut stream| {
+    harness.connector.listen(SERVER, 443, move |mut stream| {
         let certificate = certificate("a.example.com", &copy.lock().unwrap());
         async move { stream.write_all(&certificate).await.unwrap() }
     });
     let copy = output.clone();
-    harness.outside.listen(RESOLVER, 53, move |mut stream| {
+    harness.connector.listen(RESOLVER, 53, move |mut stream| {
         let digest = encode(sha256(copy.lock().unwrap().as_bytes()));
         async move {
             let mut question = vec![0; usize::from(stream.read_u16().await.unwrap())];

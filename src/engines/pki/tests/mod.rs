@@ -10,10 +10,10 @@ mod unified;
 use serde_json::{Value, json};
 
 use super::KIND;
-use coffer_engine::Body;
-use coffer_engine::Operation::{self, Delete, List, Patch, Read};
-use coffer_engine::harness::Harness;
-use coffer_engine::openssl::OpenSsl;
+use coffer_sdk::Body;
+use coffer_sdk::Operation::{self, Delete, List, Patch, Read};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::openssl::OpenSsl;
 use coffer_types::{Clock, Scope, SystemClock, Ttl};
 
 /// Returns a mount at the time that OpenSSL knows.

@@ -2,7 +2,7 @@
 
 use super::super::revocation_queue;
 use super::*;
-use coffer_engine::base64;
+use coffer_sdk::base64;
 use coffer_types::Timestamp;
 
 /// Verifies `leaf.pem` with the current revocation list.

@@ -7,7 +7,7 @@ use super::super::revoke::{self, LISTED};
 use super::super::x509::certificate::ParsedCertificate;
 use super::super::x509::pem;
 use super::*;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::Secret;
 
 const UNIFIED: fn() -> Value = || json!({ "auto_rebuild": true, "enable_delta": true, "unified_crl": true });
@@ -92,7 +92,7 @@ async fn existing_paths_can_return_the_unified_list() {
     openssl.write("leaf.pem", text(&there, "certificate"));
     tell(&mut secondary, "b", &mut primary);
     openssl.run("ocsp -no_nonce -issuer root.pem -cert leaf.pem -reqout request.der");
-    let request = coffer_engine::base64::encode(&openssl.read_bytes("request.der"));
+    let request = coffer_sdk::base64::encode(&openssl.read_bytes("request.der"));
     let check = async |primary: &mut Harness, path: &str, expected: &str| {
         let Body::Raw(response) = primary.call(Operation::Update, path, json!({ "request": request })).await.unwrap().body else {
             panic!("it has no envelope")

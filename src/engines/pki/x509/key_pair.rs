@@ -14,7 +14,7 @@ use x509_cert::spki::SubjectPublicKeyInfoOwned;
 use super::algorithm::Algorithm;
 use super::key_type::{Curve, KeyType};
 use super::pem;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_types::Secret;
 
 /// A key pair.

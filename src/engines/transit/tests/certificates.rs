@@ -1,7 +1,7 @@
 //! Certificate signing requests and certificate chains of keys, as OpenSSL reads them.
 
 use super::*;
-use coffer_engine::openssl::OpenSsl;
+use coffer_sdk::openssl::OpenSsl;
 
 #[tokio::test]
 async fn a_key_gets_a_certificate_without_being_exported() {

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{KIND, Operation, Read, refused, write};
-use coffer_engine::base64;
-use coffer_engine::harness::Harness;
+use coffer_sdk::base64;
+use coffer_sdk::harness::Harness;
 
 #[tokio::test]
 async fn a_wrapped_key_is_imported_by_another_mount() {

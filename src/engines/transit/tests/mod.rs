@@ -7,9 +7,9 @@ mod openbao;
 use serde_json::{Value, json};
 
 use super::{KIND, is_key_name};
-use coffer_engine::Operation::{self, Delete, Read};
-use coffer_engine::harness::Harness;
-use coffer_engine::{Body, base64};
+use coffer_sdk::Operation::{self, Delete, Read};
+use coffer_sdk::harness::Harness;
+use coffer_sdk::{Body, base64};
 
 /// Returns the response to a write.
 async fn write(harness: &mut Harness, path: &str, data: Value) -> Value {

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::{KIND, Operation, write};
 use crate::transit::big_number::quote;
-use coffer_engine::base64;
-use coffer_engine::harness::Harness;
+use coffer_sdk::base64;
+use coffer_sdk::harness::Harness;
 
 const GOLDEN: &str = include_str!("../../../../tests/golden/transit-openbao.json");
 

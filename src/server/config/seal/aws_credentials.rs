@@ -2,8 +2,8 @@
 
 use super::ConfigError;
 use super::settings::Settings;
-use coffer_engine::external::aws::AwsService;
-use coffer_engine::external::credentials::{AwsCredentials, AwsRole, AwsSource, ContainerToken};
+use coffer_sdk::external::aws::AwsService;
+use coffer_sdk::external::credentials::{AwsCredentials, AwsRole, AwsSource, ContainerToken};
 use coffer_types::Secret;
 
 const ROLE_ARN: &str = "AWS_ROLE_ARN";

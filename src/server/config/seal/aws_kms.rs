@@ -7,7 +7,7 @@ use super::{Config, ConfigError, aws_credentials};
 use crate::server::connector::Network;
 use crate::server::s3::aws_domain;
 use coffer_core::node::seal::{AwsKms, Unsealer};
-use coffer_engine::external::credentials::CredentialCache;
+use coffer_sdk::external::credentials::CredentialCache;
 use coffer_types::SystemClock;
 
 pub(super) const KEYS: &[&str] = &[
@@ -40,7 +40,7 @@ pub(super) fn aws_kms(settings: &Settings<'_>) -> Result<AwsKms, ConfigError> {
         region,
         key_id: settings.needed(settings.env_first("kms_key_id", &[KEY_ID]), "kms_key_id", KEY_ID)?,
         clock: Arc::new(SystemClock),
-        outside: Arc::new(Network),
+        connector: Arc::new(Network),
     })
 }
 
@@ -48,7 +48,7 @@ pub(super) fn aws_kms(settings: &Settings<'_>) -> Result<AwsKms, ConfigError> {
 mod tests {
     use super::*;
     use crate::server::config::seal::testing::with_settings;
-    use coffer_engine::external::credentials::AwsSource;
+    use coffer_sdk::external::credentials::AwsSource;
 
     /// Environment with all variables.
     fn all(name: &str) -> Option<String> {

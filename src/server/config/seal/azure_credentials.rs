@@ -2,7 +2,7 @@
 
 use super::ConfigError;
 use super::settings::Settings;
-use coffer_engine::external::credentials::AzureSource;
+use coffer_sdk::external::credentials::AzureSource;
 use coffer_types::Secret;
 
 const CLIENT_ID: &str = "AZURE_CLIENT_ID";

@@ -6,7 +6,7 @@ use super::settings::Settings;
 use super::{Config, ConfigError, azure_credentials};
 use crate::server::connector::Network;
 use coffer_core::node::seal::{AzureKeyVault, Unsealer};
-use coffer_engine::external::credentials::{AzureIdentity, CredentialCache};
+use coffer_sdk::external::credentials::{AzureIdentity, CredentialCache};
 use coffer_types::SystemClock;
 
 pub(super) const KEYS: &[&str] = &["tenant_id", "client_id", "client_secret", "environment", "resource", "vault_name", "key_name"];
@@ -43,7 +43,7 @@ fn azure_key_vault(settings: &Settings<'_>) -> Result<AzureKeyVault, ConfigError
             resource: format!("https://{resource}"),
         }),
         clock: Arc::new(SystemClock),
-        outside: Arc::new(Network),
+        connector: Arc::new(Network),
     })
 }
 
@@ -51,7 +51,7 @@ fn azure_key_vault(settings: &Settings<'_>) -> Result<AzureKeyVault, ConfigError
 mod tests {
     use super::*;
     use crate::server::config::seal::testing::with_settings;
-    use coffer_engine::external::credentials::AzureSource;
+    use coffer_sdk::external::credentials::AzureSource;
 
     fn all(name: &str) -> Option<String> {
         let value = match name {

@@ -6,8 +6,8 @@ use super::settings::Settings;
 use super::{Config, ConfigError};
 use crate::server::connector::Network;
 use coffer_core::node::seal::{GcpCkms, Unsealer};
-use coffer_engine::external::credentials::{CredentialCache, GoogleSource};
-use coffer_engine::external::oauth::ServiceAccount;
+use coffer_sdk::external::credentials::{CredentialCache, GoogleSource};
+use coffer_sdk::external::oauth::ServiceAccount;
 use coffer_types::SystemClock;
 
 pub(super) const KEYS: &[&str] = &["credentials", "project", "region", "key_ring", "crypto_key"];
@@ -34,7 +34,7 @@ fn gcp_ckms(settings: &Settings<'_>) -> Result<GcpCkms, ConfigError> {
         value("key_ring", settings.env_first("key_ring", &[KEY_RING]), KEY_RING)?,
         value("crypto_key", settings.env_first("crypto_key", &[CRYPTO_KEY]), CRYPTO_KEY)?,
     );
-    Ok(GcpCkms { key, credentials: CredentialCache::new(source(settings)?), clock: Arc::new(SystemClock), outside: Arc::new(Network) })
+    Ok(GcpCkms { key, credentials: CredentialCache::new(source(settings)?), clock: Arc::new(SystemClock), connector: Arc::new(Network) })
 }
 
 /// Selects the key file, or else the metadata server. Opens no connection.

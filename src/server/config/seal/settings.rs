@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 use super::{ConfigError, Env, SealStanza};
 use coffer_config_file::parse_bool;
-use coffer_engine::external::host_and_port;
+use coffer_sdk::external::host_and_port;
 use coffer_types::{Secret, split_credentials, without_credentials};
 
 /// Address at which the agent of EKS Pod Identity listens on each node.

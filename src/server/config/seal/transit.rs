@@ -6,7 +6,7 @@ use super::settings::Settings;
 use super::{Config, ConfigError};
 use crate::server::connector::Network;
 use coffer_core::node::seal::{Transit, Unsealer};
-use coffer_engine::external::TlsTrust;
+use coffer_sdk::external::TlsTrust;
 
 pub(super) const KEYS: &[&str] = &[
     "address",
@@ -46,9 +46,9 @@ pub(super) fn transit(settings: &Settings<'_>, config: &Config) -> Result<Transi
     };
     let trust = TlsTrust {
         authorities: pem("tls_ca_cert", "VAULT_CACERT")?.map(|pem| pem.expose().clone()).unwrap_or_default(),
-        shown: client_certificate,
+        client_certificate,
         name: own_first("tls_server_name", "VAULT_TLS_SERVER_NAME").unwrap_or_default(),
-        anybody: settings.flag(own_first("tls_skip_verify", "VAULT_SKIP_VERIFY"), "tls_skip_verify")?,
+        insecure_skip_verify: settings.flag(own_first("tls_skip_verify", "VAULT_SKIP_VERIFY"), "tls_skip_verify")?,
         ..TlsTrust::default()
     };
     let (name, mount) = ("VAULT_TRANSIT_SEAL_KEY_NAME", "VAULT_TRANSIT_SEAL_MOUNT_PATH");
@@ -60,7 +60,7 @@ pub(super) fn transit(settings: &Settings<'_>, config: &Config) -> Result<Transi
         namespace: env_first("namespace", "VAULT_NAMESPACE"),
         trust,
         renews_token: !settings.flag(env_first("disable_renewal", "VAULT_TRANSIT_SEAL_DISABLE_RENEWAL"), "disable_renewal")?,
-        outside: Arc::new(Network),
+        connector: Arc::new(Network),
     };
     let url = format!("{}/v1/{}/{}", transit.address, transit.mount_path, transit.key_name);
     url.parse::<http::Uri>().map_err(|_| settings.wrong(format!("address, mount_path and key_name form an invalid URL: {url}")))?;

@@ -73,7 +73,7 @@ pub fn choices(all: &[(&str, &str)]) -> InputKind {
 pub async fn run(id: &str, ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     match find(id, ctx).await {
         Some(form) => form.show(ctx).await,
-        None => Err(ScreenError::Nowhere),
+        None => Err(ScreenError::NotFound),
     }
 }
 

@@ -9,7 +9,7 @@ use crate::browser::url;
 use crate::input::Input;
 use crate::input::InputKind::{self, Duration, Flag, Line};
 use crate::page_context::{NavSection, PageContext, Screen};
-use coffer_engine::task_page::TaskPage;
+use coffer_sdk::task_page::TaskPage;
 
 /// Kind of engine in the list of kinds to enable.
 struct MountKind {

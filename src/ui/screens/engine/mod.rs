@@ -15,7 +15,7 @@ use crate::call::{ApiCall, ApiError};
 use crate::input::{self, Input, InputKind};
 use crate::page_context::{NavSection, PageContext, PathCapabilities, Screen, ScreenError, ScreenOutcome};
 use crate::parts::{self, Icon, StatusStyle, icon};
-use coffer_engine::Operation;
+use coffer_sdk::Operation;
 
 /// Maximum number of names shown in one folder.
 const NAMES_MAX: usize = 200;
@@ -46,7 +46,7 @@ pub async fn show(ctx: &PageContext<'_>, mount: Mount, path: &str) -> Result<Scr
     match ctx.query.get("do") {
         Some(pattern) => engine_path.form(ctx, pattern).await,
         None if path.is_empty() || engine_path.table.has(path) => Ok(engine_path.screen(ctx).await?.into()),
-        None => Err(ScreenError::Nowhere),
+        None => Err(ScreenError::NotFound),
     }
 }
 
@@ -190,7 +190,7 @@ impl EnginePath<'_> {
             let operation = route.operations.iter().find(|operation| route.pattern == pattern && operation.name() == operation_name)?;
             Some((*route, *fields, *operation))
         });
-        let (route, fields, operation) = line.ok_or(ScreenError::Nowhere)?;
+        let (route, fields, operation) = line.ok_or(ScreenError::NotFound)?;
         let captures: Captures = names(pattern).filter_map(|name| Some((name.to_owned(), ctx.query.get(name)?.to_owned()))).collect();
         let captured = names(pattern)
             .map(|name| Input::new(name.to_owned(), input::label(name), InputKind::Line).value(ctx.query.text(name)).in_path());

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::action_form::fill;
-use coffer_engine::{Access, Fields, Operation, Route, WriteScope};
+use coffer_sdk::{Access, Fields, Operation, Route, WriteScope};
 
 /// Names of placeholders with their values.
 pub type Captures = Vec<(String, String)>;

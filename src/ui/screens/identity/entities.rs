@@ -25,7 +25,7 @@ pub async fn show(ctx: &PageContext<'_>, id: &str) -> Result<ScreenOutcome, Scre
         } else {
             "The entity is enabled and can log in again."
         };
-        return Ok(ScreenOutcome::Go { to: ENTITIES.at(id), message: message.to_owned(), cookies: Vec::new() });
+        return Ok(ScreenOutcome::Redirect { to: ENTITIES.at(id), message: message.to_owned(), cookies: Vec::new() });
     }
     let call = ApiCall::read(&path);
     let data = ctx.data(&path).await?;

@@ -162,7 +162,7 @@ async fn write(ctx: &PageContext<'_>, kv: &Kv, path: &str, data: Map<String, Val
                 Some(version) => format!("Saved as version {version}."),
                 None => "Saved.".to_owned(),
             };
-            Ok(ScreenOutcome::Go { to: kv.mount.at(path), message, cookies: Vec::new() })
+            Ok(ScreenOutcome::Redirect { to: kv.mount.at(path), message, cookies: Vec::new() })
         }
         Err(api_error) if api_error.text().contains("check-and-set") && is_new => {
             Err("a secret already exists at this path: open it to change it".to_owned())

@@ -24,7 +24,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
             (ApiCall::delete(&data), kv.mount.at(path), "The newest version is deleted. You can restore it.".to_owned())
         };
         match ctx.call_api(&call).await {
-            Ok(_) => return Ok(ScreenOutcome::Go { to, message, cookies: Vec::new() }),
+            Ok(_) => return Ok(ScreenOutcome::Redirect { to, message, cookies: Vec::new() }),
             Err(api_error) => error = Some(api_error.text()),
         }
     }

@@ -57,7 +57,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
     if let Some(version) = ctx.form.get("undelete").and_then(|version| version.parse().ok()) {
         ctx.call_api(&remove::versions(kv, "undelete", path, version)).await?;
         let message = format!("Version {version} is restored.");
-        return Ok(ScreenOutcome::Go { to: ctx.request.uri.clone(), message, cookies: Vec::new() });
+        return Ok(ScreenOutcome::Redirect { to: ctx.request.uri.clone(), message, cookies: Vec::new() });
     }
     if ctx.is_sent() {
         return if ctx.form.has("restore") { restore(ctx, kv, path, number).await } else { wrap(ctx, kv, path, call).await };
@@ -131,11 +131,11 @@ fn gone(version: &Version, may_undelete: bool) -> maud::Markup {
 /// Saves the data of an older version as the newest one, unless the secret changes at the same time.
 async fn restore(ctx: &PageContext<'_>, kv: &Kv, path: &str, number: &str) -> Result<ScreenOutcome, ScreenError> {
     let (old, newest) = (read(ctx, kv, path, number).await?, read(ctx, kv, path, "").await?);
-    let data = old.data.ok_or(ScreenError::Nowhere)?;
+    let data = old.data.ok_or(ScreenError::NotFound)?;
     let call = ApiCall::write(kv.api("data", path), json!({ "data": data, "options": { "cas": newest.number() } }));
     let response = ctx.call_api(&call).await?;
     let message = format!("Version {number} is restored as version {}.", response["data"]["version"]);
-    Ok(ScreenOutcome::Go { to: kv.mount.at(path), message, cookies: Vec::new() })
+    Ok(ScreenOutcome::Redirect { to: kv.mount.at(path), message, cookies: Vec::new() })
 }
 
 /// Response wrapping: creates a one-time token for the secret.

@@ -21,7 +21,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
     const ACTIONS: [(&str, &str); 3] = [("undelete", "Undelete"), ("delete", "Delete"), ("destroy", "Destroy")];
     if ctx.is_sent() {
         let Some((what, version)) = ACTIONS.iter().find_map(|(what, _)| Some((*what, ctx.form.get(what)?.parse().ok()?))) else {
-            return Err(ScreenError::Nowhere);
+            return Err(ScreenError::NotFound);
         };
         ctx.call_api(&remove::versions(kv, what, path, version)).await?;
         let message = match what {
@@ -29,7 +29,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
             "delete" => format!("Version {version} is deleted. You can restore it."),
             _ => format!("Version {version} is destroyed."),
         };
-        return Ok(ScreenOutcome::Go { to: kv.at(path, "versions"), message, cookies: Vec::new() });
+        return Ok(ScreenOutcome::Redirect { to: kv.at(path, "versions"), message, cookies: Vec::new() });
     }
     let call = ApiCall::read(kv.api("metadata", path));
     let metadata = ctx.data(&call.path).await?;

@@ -7,8 +7,8 @@ use serde_json::{Map, Value, json};
 use crate::call::{ApiCall, ApiError};
 use crate::page_context::{PageContext, data_of, texts};
 use crate::screens::mounts::Mount;
-use coffer_engine::entity::{EntityAlias, EntityGroup, Metadata};
-use coffer_engine::{Entity, Operation};
+use coffer_sdk::entity::{EntityAlias, EntityGroup, Metadata};
+use coffer_sdk::{Entity, Operation};
 
 /// The signed-in user.
 const SELF: &str = "";
@@ -36,7 +36,7 @@ pub struct Caller {
 /// Folder of an auth method with users or roles that have policies: `users`, `role`.
 fn folders(ctx: &PageContext<'_>, kind: &str) -> Vec<&'static str> {
     let lines = ctx.node.lines(kind, true, "");
-    let has_policies = |fields: &coffer_engine::Fields| fields.declared().any(|field| ["token_policies", "policies"].contains(&field.name));
+    let has_policies = |fields: &coffer_sdk::Fields| fields.declared().any(|field| ["token_policies", "policies"].contains(&field.name));
     let of_objects = lines.iter().filter(|(route, fields)| route.operations.contains(&Operation::Update) && has_policies(fields));
     of_objects
         .filter_map(|(route, _)| route.pattern.split_once("/:"))

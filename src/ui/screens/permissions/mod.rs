@@ -15,7 +15,7 @@ use crate::browser::url;
 use crate::input::{self, Input, InputKind};
 use crate::page_context::{NavSection, PageContext, Screen, ScreenOutcome};
 use crate::parts::{self, StatusStyle};
-use coffer_engine::Operation;
+use coffer_sdk::Operation;
 use coffer_types::sudo;
 
 /// Address of the screen, without its query.

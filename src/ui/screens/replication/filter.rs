@@ -46,7 +46,7 @@ async fn known_paths(ctx: &PageContext<'_>) -> Result<BTreeSet<String>, ApiError
 pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let (replication, id) = (ReplicationStatus::read(ctx).await, ctx.query.text("id"));
     if !replication.known_secondaries().iter().any(|known| known == id) {
-        return Err(ScreenError::Nowhere);
+        return Err(ScreenError::NotFound);
     }
     let path = format!("{API}{id}");
     let stored = match replication.filter_of(id) {
@@ -68,7 +68,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
                 Ok(response) => {
                     let message = [format!("The paths filter of {id} is changed.")].into_iter().chain(texts(&response["warnings"]));
                     let message = message.collect::<Vec<_>>().join(" ");
-                    return Ok(ScreenOutcome::Go { to: "/ui/replication".to_owned(), message, cookies: Vec::new() });
+                    return Ok(ScreenOutcome::Redirect { to: "/ui/replication".to_owned(), message, cookies: Vec::new() });
                 }
                 Err(api_error) => error = api_error.text(),
             }

@@ -132,7 +132,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
 /// If the page does not exist.
 pub async fn below(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, ScreenError> {
     if rest != "switch" {
-        return Err(ScreenError::Nowhere);
+        return Err(ScreenError::NotFound);
     }
     let is_dr = ctx.query.text("type") == "dr";
     let (kind, prefix) = if is_dr { ("dr", DR) } else { ("performance", "") };

@@ -32,7 +32,7 @@ pub fn keys(response: &Value, next: (&str, &str)) -> Screen {
             (parts::stored(next.0, next.1))
         }
     };
-    Screen::new(NavSection::Outside, "Keep these keys", body)
+    Screen::new(NavSection::External, "Keep these keys", body)
 }
 
 fn inputs(ctx: &PageContext<'_>) -> [Input; 3] {
@@ -64,11 +64,15 @@ async fn sent(ctx: &PageContext<'_>, base: &str, status: &Value) -> Result<Scree
             ..ApiCall::delete(format!("{base}/init"))
         })
         .await?;
-        return Ok(ScreenOutcome::Go { to: SERVER.1.to_owned(), message: "The key shares are unchanged.".to_owned(), cookies: Vec::new() });
+        return Ok(ScreenOutcome::Redirect {
+            to: SERVER.1.to_owned(),
+            message: "The key shares are unchanged.".to_owned(),
+            cookies: Vec::new(),
+        });
     }
     let share = json!({ "key": ctx.form.text("key").trim(), "nonce": ctx.form.text("nonce") });
     let response = ctx.call_api(&ApiCall::write(format!("{base}/{}", if is_new { "verify" } else { "update" }), share)).await?;
-    let done = |message: &str| ScreenOutcome::Go { to: SERVER.1.to_owned(), message: message.to_owned(), cookies: Vec::new() };
+    let done = |message: &str| ScreenOutcome::Redirect { to: SERVER.1.to_owned(), message: message.to_owned(), cookies: Vec::new() };
     Ok(match (response["complete"] == true, is_new) {
         (false, _) => go(&here),
         (true, true) => done("The new key shares are valid now. The old ones are invalid."),

@@ -46,7 +46,7 @@ async fn sent(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ApiError> {
     }
     if form.has("cancel") {
         ctx.call_api(&ApiCall { data: coffer_types::object(json!({ "nonce": form.text("nonce") })), ..ApiCall::delete(ATTEMPT) }).await?;
-        return Ok(ScreenOutcome::Go { to: SERVER.1.to_owned(), message: "No token was created.".to_owned(), cookies: Vec::new() });
+        return Ok(ScreenOutcome::Redirect { to: SERVER.1.to_owned(), message: "No token was created.".to_owned(), cookies: Vec::new() });
     }
     if let Some(token) = form.get("encoded") {
         let sent = json!({ "encoded_token": token, "otp": form.text("otp").trim() });

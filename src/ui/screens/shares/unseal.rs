@@ -95,5 +95,5 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         div data-live="/ui/unseal?part=progress" data-every="3" { (live) }
     };
     let title = if peers.is_empty() { "Unseal this node" } else { "Unseal the nodes" };
-    Ok(Screen::new(NavSection::Outside, title, body).call(ApiCall::write("sys/unseal", json!({ "key": "…" }))).into())
+    Ok(Screen::new(NavSection::External, title, body).call(ApiCall::write("sys/unseal", json!({ "key": "…" }))).into())
 }

@@ -6,7 +6,7 @@ use crate::call::ApiCall;
 use crate::input::{self, Input, InputKind};
 use crate::page_context::PageContext;
 use crate::screens::mounts;
-use coffer_engine::{Access, Operation, Route};
+use coffer_sdk::{Access, Operation, Route};
 
 /// Sign-in method.
 #[derive(Clone)]

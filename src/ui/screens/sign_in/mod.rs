@@ -100,7 +100,7 @@ async fn form(ctx: &PageContext<'_>, method_name: Option<&str>, to: &str, error:
             @if replication.is_secondary() { p.help { "This cluster is a secondary: sign in with the same password as on the primary." } }
         }
     };
-    let mut screen = Screen::new(NavSection::Outside, title(ctx), body);
+    let mut screen = Screen::new(NavSection::External, title(ctx), body);
     if error.is_some() {
         screen.status = 403;
     }
@@ -171,7 +171,7 @@ async fn enter(ctx: &PageContext<'_>, token: Secret<String>, is_own: bool, to: &
     let session_cookie = session.cookie(ctx.node, ctx.request, ctx.cluster_id());
     let session_cookie =
         session_cookie.ok_or_else(|| ApiError::because("this token is too long for a browser cookie: use it with the command line"))?;
-    Ok(ScreenOutcome::Go { to, message: String::new(), cookies: vec![session_cookie] })
+    Ok(ScreenOutcome::Redirect { to, message: String::new(), cookies: vec![session_cookie] })
 }
 
 /// Signs out. Revokes a token that the sign-in created.
@@ -184,5 +184,5 @@ pub async fn end(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         let _ = ctx.call_api(&ApiCall::write("auth/token/revoke-self", Value::Null)).await;
     }
     let cookies = vec![Session::forget(ctx.request, ctx.cluster_id())];
-    Ok(ScreenOutcome::Go { to: "/ui/sign-in".to_owned(), message: "You are signed out.".to_owned(), cookies })
+    Ok(ScreenOutcome::Redirect { to: "/ui/sign-in".to_owned(), message: "You are signed out.".to_owned(), cookies })
 }

@@ -103,7 +103,7 @@ async fn tested(ctx: &PageContext<'_>, result: Result<Value, ApiError>, back: &s
 /// # Errors
 /// If the page does not exist.
 pub async fn come_back(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, ScreenError> {
-    let mount = mount_of(rest).ok_or(ScreenError::Nowhere)?;
+    let mount = mount_of(rest).ok_or(ScreenError::NotFound)?;
     if ctx.is_sent() {
         return Ok(keep(ctx, mount).await);
     }

@@ -86,7 +86,7 @@ pub fn ask(ctx: &PageContext<'_>, requirement: &Value, to: &str, error: Option<&
             }
         }
     };
-    let mut screen = Screen::new(NavSection::Outside, title(ctx), body);
+    let mut screen = Screen::new(NavSection::External, title(ctx), body);
     if error.is_some() {
         screen.status = 403;
     }

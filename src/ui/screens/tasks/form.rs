@@ -10,8 +10,8 @@ use crate::input::{self, Input, InputKind};
 use crate::page_context::{Screen, ScreenOutcome, data_of, texts};
 use crate::parts::{self, StatusStyle};
 use crate::screens::{mounts, sign_in};
-use coffer_engine::Operation;
-use coffer_engine::task_page::{Task, TaskCall, TaskInput, TaskInputKind};
+use coffer_sdk::Operation;
+use coffer_sdk::task_page::{Task, TaskCall, TaskInput, TaskInputKind};
 
 /// Outcome of a task's API calls.
 struct TaskResult {
@@ -220,7 +220,7 @@ impl TaskScreen<'_> {
         let home = self.home_of(task);
         if task.results.is_empty() {
             let message = [format!("Done: {}", self.title(task))].into_iter().chain(result.warnings).collect::<Vec<_>>().join(". ");
-            return ScreenOutcome::Go { to: home, message, cookies: Vec::new() };
+            return ScreenOutcome::Redirect { to: home, message, cookies: Vec::new() };
         }
         let fields = task.results.iter().map(|(field, _)| field.strip_prefix("base64:").unwrap_or(field));
         let shown: Values = fields.filter_map(|field| Some((field.to_owned(), result.values.get(field)?.clone()))).collect();

@@ -11,7 +11,7 @@ use crate::page_context::{Screen, ScreenError, ScreenOutcome, data_of, texts};
 use crate::parts;
 use crate::record_table::{Cell, Record, Window};
 use crate::screens::permissions;
-use coffer_engine::task_page::{Block, List};
+use coffer_sdk::task_page::{Block, List};
 use coffer_types::Timestamp;
 
 /// Maximum number of names to list.

@@ -16,8 +16,8 @@ use crate::call::ApiCall;
 use crate::namespace;
 use crate::page_context::{NavSection, PageContext, PathCapabilities, Screen, ScreenError, ScreenOutcome};
 use crate::parts::{self, StatusStyle};
-use coffer_engine::Operation;
-use coffer_engine::task_page::{Block, Column, Tab, Task, TaskPage};
+use coffer_sdk::Operation;
+use coffer_sdk::task_page::{Block, Column, Tab, Task, TaskPage};
 
 /// Query parameter of the generic list of API calls.
 pub const ALL_CALLS: &str = "api";
@@ -45,7 +45,7 @@ pub async fn show(ctx: &PageContext<'_>, mount: &Mount, path: &str) -> Result<Op
     let Some(page) = page_of(ctx, mount).filter(|_| !ctx.query.has("do") && !ctx.query.has(ALL_CALLS)) else { return Ok(None) };
     let screen = TaskScreen { ctx, mount, page };
     if let Some(id) = ctx.query.get("task") {
-        let task = screen.task(id).ok_or(ScreenError::Nowhere)?;
+        let task = screen.task(id).ok_or(ScreenError::NotFound)?;
         return Ok(Some(screen.form(task).await));
     }
     if path.is_empty() {
@@ -186,7 +186,7 @@ impl TaskScreen<'_> {
             "" => self.page.tabs.first(),
             given => self.page.tabs.iter().find(|tab| slug(tab.title) == given),
         };
-        let tab = tab.ok_or(ScreenError::Nowhere)?;
+        let tab = tab.ok_or(ScreenError::NotFound)?;
         let rights = self.rights(&tasks_of(tab).collect::<Vec<_>>(), &[""]).await;
         let mut blocks = Vec::new();
         for block in tab.blocks {

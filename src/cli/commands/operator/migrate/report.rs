@@ -4,9 +4,9 @@ use serde_json::{Map, Value, json};
 
 use crate::invocation::Invocation;
 use crate::output::table;
-use coffer_move_in::{MoveInReport, NoteKind, Survey};
+use coffer_migrate::{MigrationReport, NoteKind, Survey};
 
-pub(super) fn print(run: &Invocation, survey: &Survey, report: &MoveInReport) {
+pub(super) fn print(run: &Invocation, survey: &Survey, report: &MigrationReport) {
     if run.is_structured() {
         run.print_structured(&structured(survey, report));
     } else {
@@ -14,7 +14,7 @@ pub(super) fn print(run: &Invocation, survey: &Survey, report: &MoveInReport) {
     }
 }
 
-fn structured(survey: &Survey, report: &MoveInReport) -> Value {
+fn structured(survey: &Survey, report: &MigrationReport) -> Value {
     let notes = |kind: NoteKind| -> Vec<Value> {
         let notes = report.notes.iter().filter(|(note, _)| note.kind == kind);
         notes.map(|(note, count)| json!({ "subject": note.subject, "text": note.text, "count": count })).collect()
@@ -44,7 +44,7 @@ pub(super) fn quantity(count: u64, plural: &str) -> String {
     }
 }
 
-fn text(survey: &Survey, report: &MoveInReport) -> String {
+fn text(survey: &Survey, report: &MigrationReport) -> String {
     let carried: Vec<String> = report.carried.iter().map(|(name, count)| quantity(*count, name)).collect();
     let mut out = format!("{}: {} rows, and the keys decrypt all of them.\nCarried: {}.", survey.server, survey.rows, carried.join(", "));
     for (kind, heading) in [(NoteKind::Decision, "Needs a decision"), (NoteKind::Change, "Changes")] {
@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn the_report_begins_with_what_is_carried() {
         let survey = Survey { server: "OpenBao 2.6.1".to_owned(), rows: 300, ..Survey::default() };
-        let mut report = MoveInReport::default();
+        let mut report = MigrationReport::default();
         [(); 3].iter().for_each(|()| report.carry("secrets"));
         report.carry("mounts");
         [(); 2].iter().for_each(|()| report.lose("auth/radius/", "no such engine"));

@@ -8,7 +8,7 @@ use super::failed;
 use crate::failure::Failure;
 use crate::invocation::Invocation;
 use crate::prompt;
-use coffer_move_in::{Backup, SealConfig, SealKey, UnsealedBackup, parse_key};
+use coffer_migrate::{Backup, SealConfig, SealKey, UnsealedBackup, parse_key};
 use coffer_types::Secret;
 use data_encoding::BASE64;
 

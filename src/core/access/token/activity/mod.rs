@@ -26,7 +26,7 @@ use super::{TokenEntry, client_id};
 use crate::access::policy::RESPONSE_WRAPPING;
 use crate::base::{NodeContext, keys};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_engine::Caller;
+use coffer_sdk::Caller;
 use coffer_storage::{ReadView, StorageError};
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{Month, RowKey, Term, Timestamp};

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::ActivityLog;
 use crate::testing::TestCore;
-use coffer_engine::Operation::{Read, Update};
+use coffer_sdk::Operation::{Read, Update};
 
 const DAY: u64 = 86400;
 

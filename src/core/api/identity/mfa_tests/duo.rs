@@ -9,9 +9,9 @@ use aws_lc_rs::hmac;
 
 use super::*;
 use crate::base::identity_keys;
-use coffer_engine::Operation::Read;
-use coffer_engine::base64;
-use coffer_engine::external::web::{self, RecordedRequest};
+use coffer_sdk::Operation::Read;
+use coffer_sdk::base64;
+use coffer_sdk::external::web::{self, RecordedRequest};
 use coffer_state_machine::{Batch, Command, Op};
 use coffer_types::Timestamp;
 
@@ -70,7 +70,7 @@ fn settings() -> Value {
 
 struct Fixture {
     test: TestCore,
-    outside: Arc<TestOutside>,
+    connector: Arc<TestConnector>,
     duo: Arc<Duo>,
     entity: String,
     method: String,
@@ -78,13 +78,13 @@ struct Fixture {
 
 /// Requires Duo for the logins of `ann`.
 async fn fixture() -> Fixture {
-    let (outside, duo) = (Arc::new(TestOutside::default()), Arc::new(Duo::default()));
+    let (connector, duo) = (Arc::new(TestConnector::default()), Arc::new(Duo::default()));
     let server = duo.clone();
-    web::serve(&outside, HOST, 443, move |request| server.respond(request));
-    let test = core(&outside).await;
+    web::serve(&connector, HOST, 443, move |request| server.respond(request));
+    let test = core(&connector).await;
     let (entity, method) = (add_ann(&test, "").await, add_method(&test, "", "duo", settings()).await);
     enforce(&test, "", "all", &[&method]).await.unwrap();
-    Fixture { test, outside, duo, entity, method }
+    Fixture { test, connector, duo, entity, method }
 }
 
 #[tokio::test]
@@ -122,12 +122,12 @@ async fn duos_policy_decides_before_a_factor() {
 
 #[tokio::test]
 async fn a_login_that_runs_again_after_a_conflict_sends_one_push_notification() {
-    let Fixture { test, outside, duo, method, .. } = fixture().await;
+    let Fixture { test, connector, duo, method, .. } = fixture().await;
     enforce(&test, "", "second", &[&method]).await.unwrap();
     // While the user decides, a row that the login has read gets a new revision.
     let (server, raft, ctx) = (duo.clone(), test.node.raft.clone(), test.node.context.clone());
     let key = identity_keys::mfa_method(&coffer_types::NamespaceId::ROOT, &method);
-    web::serve(&outside, HOST, 443, move |request| {
+    web::serve(&connector, HOST, 443, move |request| {
         let value = ctx.begin().unwrap().get_raw(&key).unwrap().unwrap();
         raft.apply(&Command::Write(Batch { ops: vec![Op::Put { key: key.clone(), value }], ..Batch::default() }));
         server.respond(request)
@@ -144,11 +144,11 @@ async fn a_login_that_runs_again_after_a_conflict_sends_one_push_notification() 
 
 #[tokio::test]
 async fn a_user_has_one_waiting_login_until_it_times_out() {
-    let Fixture { test, outside, duo, .. } = fixture().await;
+    let Fixture { test, connector, duo, .. } = fixture().await;
     let (first, second) = (begin(&test, "").await, begin(&test, "").await);
     // The first connection gets the result of `preauth`, and later ones no response.
-    let (server, silent) = (duo.clone(), outside.clone());
-    web::serve(&outside, HOST, 443, move |request| {
+    let (server, silent) = (duo.clone(), connector.clone());
+    web::serve(&connector, HOST, 443, move |request| {
         silent.listen(HOST, 443, |stream| async move {
             tokio::time::sleep(Duration::from_secs(3600)).await;
             drop(stream);
@@ -156,20 +156,20 @@ async fn a_user_has_one_waiting_login_until_it_times_out() {
         server.respond(request)
     });
     let concurrent = async {
-        while outside.called().len() < 2 {
+        while connector.called().len() < 2 {
             tokio::task::yield_now().await;
         }
         refused(validate(&test, "", &second, json!({ "duo": [] })).await, "another login of this user waits");
     };
     let (waited, ()) = tokio::join!(validate(&test, "", &first, json!({ "duo": [] })), concurrent);
     refused(waited, "timed out");
-    web::serve(&outside, HOST, 443, move |request| duo.respond(request));
+    web::serve(&connector, HOST, 443, move |request| duo.respond(request));
     has_token(validate(&test, "", &second, json!({ "duo": [] })).await);
 }
 
 #[tokio::test]
 async fn settings_are_checked_and_credentials_never_returned() {
-    let Fixture { test, outside, method, .. } = fixture().await;
+    let Fixture { test, connector, method, .. } = fixture().await;
     let path = format!("identity/mfa/method/duo/{method}");
     let stored = test.data(Read, &path, Value::Null).await;
     assert!(stored["api_hostname"] == HOST && !["s3cret", "DI1"].iter().any(|secret| stored.to_string().contains(secret)), "{stored}");
@@ -186,6 +186,6 @@ async fn settings_are_checked_and_credentials_never_returned() {
     refused(validate(&test, "", &begin(&test, "").await, json!({ "duo": [] })).await, "lacks a value");
     update("secret_key", "wrong").await.unwrap();
     refused(log_in(&test, "", &["duo"]).await, "Duo returned status 401: Invalid signature");
-    outside.close(HOST, 443);
+    connector.close(HOST, 443);
     refused(log_in(&test, "", &["duo"]).await, "connection refused");
 }

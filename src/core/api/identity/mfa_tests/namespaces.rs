@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::base::identity_keys;
-use coffer_engine::Operation::{Delete, List, Read};
-use coffer_engine::totp::TotpKey;
+use coffer_sdk::Operation::{Delete, List, Read};
+use coffer_sdk::totp::TotpKey;
 use coffer_state_machine::ReplicationRole;
 use coffer_types::{Generation, SetId};
 

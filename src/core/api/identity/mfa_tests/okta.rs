@@ -3,8 +3,8 @@
 use std::sync::Mutex;
 
 use super::*;
-use coffer_engine::Operation::Read;
-use coffer_engine::external::web::{self, RecordedRequest};
+use coffer_sdk::Operation::Read;
+use coffer_sdk::external::web::{self, RecordedRequest};
 
 const HOST: &str = "acme.okta.example";
 
@@ -59,11 +59,11 @@ impl Okta {
 
 #[tokio::test]
 async fn okta_verifies_push_notifications_and_passcodes() {
-    let outside = Arc::new(TestOutside::default());
+    let connector = Arc::new(TestConnector::default());
     let okta = Arc::new(Mutex::new(Okta { result: "SUCCESS", status_host: HOST, pushes: 0, polls: 0 }));
     let server = okta.clone();
-    web::serve(&outside, HOST, 443, move |request| server.lock().unwrap().respond(request));
-    let test = core(&outside).await;
+    web::serve(&connector, HOST, 443, move |request| server.lock().unwrap().respond(request));
+    let test = core(&connector).await;
     test.data(Update, "sys/namespaces/a", json!({})).await;
     let mut settings = json!({ "method_name": "okta", "org_name": "acme", "base_url": "okta.example", "api_token": "t0ken" });
     let (entity, method) = (add_ann(&test, "a/").await, add_method(&test, "", "okta", settings.clone()).await);
@@ -82,7 +82,7 @@ async fn okta_verifies_push_notifications_and_passcodes() {
     }
     okta.lock().unwrap().status_host = "other.example";
     refused(verify(&[]).await, "no status link on its own server");
-    assert!(outside.called().iter().all(|(host, _)| host == HOST));
+    assert!(connector.called().iter().all(|(host, _)| host == HOST));
 
     for (name, error) in [("twins", "more than one user"), ("new", "no active factor"), ("a\"nn", "unknown in Okta")] {
         rename(&test, "a/", &entity, name).await;

@@ -10,8 +10,8 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::{Call, EngineError, Entity, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::{Call, EngineError, Entity, Field, FieldType, Fields, Reply, WriteScope};
 use coffer_types::{Ttl, object};
 
 type Endpoint = SystemEndpoint<AuthorizeApi>;

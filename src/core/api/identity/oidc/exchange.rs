@@ -16,8 +16,8 @@ use coffer_barrier::Txn;
 use coffer_crypto::hash::Hash;
 use coffer_crypto::jws::Algorithm;
 use coffer_crypto::mac::sha256;
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::{Access, Call, EngineError, Entity, Field, FieldType, Fields, Reply, TokenKind, WriteScope};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::{Access, Call, EngineError, Entity, Field, FieldType, Fields, Reply, TokenKind, WriteScope};
 use coffer_types::{Secret, Ttl, object};
 
 type Endpoint = SystemEndpoint<OidcTokenApi>;

@@ -9,8 +9,8 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
 use coffer_crypto::jws::{ALGORITHMS, verify};
-use coffer_engine::Operation::{Read, Update};
-use coffer_engine::{Access, Body, Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::{Access, Body, Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 use coffer_types::object;
 
 type Endpoint = SystemEndpoint<IssuerApi>;

@@ -11,8 +11,8 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
 use coffer_crypto::jws::Algorithm;
-use coffer_engine::Operation::{Delete, List, Read, Update};
-use coffer_engine::{Call, EngineError, Field, FieldType, Fields, Reply};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
 use coffer_types::Ttl;
 
 type Endpoint = SystemEndpoint<Keys>;

@@ -26,7 +26,7 @@ use crate::access::oidc::Oidc;
 use crate::access::token::TokenStore;
 use crate::base::{SystemBackend, identity_keys};
 use coffer_barrier::Txn;
-use coffer_engine::{Body, Call, EngineError, RawBody, Reply};
+use coffer_sdk::{Body, Call, EngineError, RawBody, Reply};
 use coffer_types::{KeyPrefix, RowKey, object};
 
 /// Dependencies of the APIs at `identity/oidc`.

@@ -7,7 +7,7 @@ use crate::access::oidc::rotate_due;
 use crate::base::identity_keys;
 use crate::testing::TestCore;
 use coffer_crypto::jws::verify;
-use coffer_engine::Operation::{Delete, Read, Update};
+use coffer_sdk::Operation::{Delete, Read, Update};
 use coffer_types::Secret;
 
 /// Creates the namespaces `a` and `b`. Each has the key `k`, and the role `r`, whose tokens name the groups of the user.

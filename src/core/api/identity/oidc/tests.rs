@@ -5,8 +5,8 @@ use serde_json::{Map, Value, json};
 use crate::Response;
 use crate::testing::TestCore;
 use coffer_crypto::jws::verify;
-use coffer_engine::Operation::{Delete, Read, Update};
-use coffer_engine::Request;
+use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::Request;
 use coffer_types::Secret;
 
 async fn with_ann() -> (TestCore, Secret<String>, String) {

@@ -14,7 +14,7 @@ use crate::node::seal::{Seal, SealError};
 use coffer_barrier::{BarrierError, Keyring, Txn};
 use coffer_crypto::Entropy;
 use coffer_crypto::aead::AeadKey;
-use coffer_engine::EngineError;
+use coffer_sdk::EngineError;
 use coffer_state_machine::{Ciphertext, Op};
 use coffer_types::Secret;
 

@@ -14,8 +14,8 @@ use crate::base::{NodeContext, keys};
 use crate::node::seal::Seal;
 use coffer_crypto::cert::{ClusterCa, PeerId};
 use coffer_crypto::entropy;
-use coffer_engine::EngineError;
 use coffer_raft::{Member, MembershipError};
+use coffer_sdk::EngineError;
 use coffer_types::limits::{JOIN_ADD_MAX, JOIN_NAME_BYTES_MAX, JOIN_REMOVE_MAX};
 use coffer_types::{NodeId, Timestamp, explain_json_error};
 

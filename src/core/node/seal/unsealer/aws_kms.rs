@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 
 use super::{Unsealer, WrappedKey};
 use coffer_crypto::aws_signature::{AwsSigner, amz_date};
-use coffer_engine::external::credentials::{AwsCredentials, AwsSource, CredentialCache};
-use coffer_engine::external::json_api::{post, secret_header};
-use coffer_engine::external::{Connector, ExternalError, TlsTrust};
+use coffer_sdk::external::credentials::{AwsCredentials, AwsSource, CredentialCache};
+use coffer_sdk::external::json_api::{post, secret_header};
+use coffer_sdk::external::{Connector, ExternalError, TlsTrust};
 use coffer_types::{Clock, Secret};
 
 const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
@@ -33,7 +33,7 @@ pub struct AwsKms {
     /// Time for signatures.
     pub clock: Arc<dyn Clock>,
     /// Connections to the service.
-    pub outside: Arc<dyn Connector>,
+    pub connector: Arc<dyn Connector>,
 }
 
 impl fmt::Debug for AwsKms {
@@ -46,7 +46,7 @@ impl AwsKms {
     /// Calls an action, and returns a field of the response.
     async fn call(&self, action: &str, request: &Value, field: &str) -> Result<(String, Value), ExternalError> {
         let (_, host) = self.endpoint.split_once("://").ok_or_else(|| ExternalError::new("the endpoint is no URL"))?;
-        let credentials: AwsCredentials = self.credentials.get(&self.outside, self.clock.now()).await?;
+        let credentials: AwsCredentials = self.credentials.get(&self.connector, self.clock.now()).await?;
         let (target, date) = (format!("TrentService.{action}"), amz_date(self.clock.now()));
         let body = request.to_string();
         let mut signed = vec![("host", host), ("content-type", CONTENT_TYPE), ("x-amz-target", &target)];
@@ -64,7 +64,7 @@ impl AwsKms {
         for (name, value) in signed {
             headers.push(secret_header(HeaderName::from_static(name), name, value)?);
         }
-        let response = post(self.outside.as_ref(), format!("{}/", self.endpoint), headers, body.into(), &TlsTrust::default()).await;
+        let response = post(self.connector.as_ref(), format!("{}/", self.endpoint), headers, body.into(), &TlsTrust::default()).await;
         let response = response.inspect_err(|_| self.credentials.invalidate())?;
         let text = response[field].as_str().map(str::to_owned);
         text.map(|text| (text, response)).ok_or_else(|| ExternalError(format!("the response of {} has no {field}", self.endpoint)))
@@ -101,7 +101,7 @@ impl Unsealer for AwsKms {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_engine::external::{TestOutside, web};
+    use coffer_sdk::external::{TestConnector, web};
     use coffer_types::Timestamp;
 
     struct NewYear;
@@ -112,7 +112,7 @@ mod tests {
         }
     }
 
-    fn kms(outside: TestOutside) -> AwsKms {
+    fn kms(connector: TestConnector) -> AwsKms {
         AwsKms {
             endpoint: "http://kms:8080".into(),
             region: "eu-west-1".into(),
@@ -123,15 +123,15 @@ mod tests {
                 session_token: Some(Secret::new("session".to_owned())),
             })),
             clock: Arc::new(NewYear),
-            outside: Arc::new(outside),
+            connector: Arc::new(connector),
         }
     }
 
     /// The signature was calculated with botocore.
     #[tokio::test]
     async fn a_key_is_encrypted_with_a_signed_request_and_decrypted_with_the_arn() {
-        let outside = TestOutside::default();
-        web::serve(&outside, "kms", 8080, |request| match request.body.as_str() {
+        let connector = TestConnector::default();
+        web::serve(&connector, "kms", 8080, |request| match request.body.as_str() {
             r#"{"KeyId":"alias/coffer","Plaintext":"a2V5"}"# => {
                 assert_eq!((request.method.as_str(), request.path.as_str()), ("POST", "/"));
                 assert_eq!(
@@ -145,7 +145,7 @@ mod tests {
             r#"{"CiphertextBlob":"AA==","KeyId":"arn:1"}"# => (200, json!({ "KeyId": "arn:1", "Plaintext": "a2V5" })),
             other => panic!("{other}"),
         });
-        let kms = kms(outside);
+        let kms = kms(connector);
         let wrapped = kms.encrypt(&Secret::new(b"key".to_vec())).await.unwrap().unwrap();
         assert_eq!(wrapped, WrappedKey { key_id: "arn:1".into(), ciphertext: "AA==".into() });
         assert!(kms.decrypt(&wrapped).await.unwrap().unwrap().ct_eq(b"key"));
@@ -153,9 +153,9 @@ mod tests {
 
     #[tokio::test]
     async fn errors_contain_the_text_of_the_service_and_no_secret() {
-        let outside = TestOutside::default();
-        web::serve(&outside, "kms", 8080, |_| (400, json!({ "__type": "AccessDeniedException", "Message": "not authorized" })));
-        let error = kms(outside).encrypt(&Secret::new(b"key".to_vec())).await.unwrap_err();
+        let connector = TestConnector::default();
+        web::serve(&connector, "kms", 8080, |_| (400, json!({ "__type": "AccessDeniedException", "Message": "not authorized" })));
+        let error = kms(connector).encrypt(&Secret::new(b"key".to_vec())).await.unwrap_err();
         assert_eq!(error, "http://kms:8080/ returned 400: AccessDeniedException not authorized");
     }
 }

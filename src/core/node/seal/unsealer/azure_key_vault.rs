@@ -9,9 +9,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
 use super::{Unsealer, WrappedKey};
-use coffer_engine::external::credentials::{AzureIdentity, CredentialCache};
-use coffer_engine::external::json_api::{bearer, post_json};
-use coffer_engine::external::{Connector, TlsTrust};
+use coffer_sdk::external::credentials::{AzureIdentity, CredentialCache};
+use coffer_sdk::external::json_api::{bearer, post_json};
+use coffer_sdk::external::{Connector, TlsTrust};
 use coffer_types::{Clock, Secret};
 
 const API_VERSION: &str = "7.4";
@@ -28,7 +28,7 @@ pub struct AzureKeyVault {
     /// Time for the expiration of tokens.
     pub clock: Arc<dyn Clock>,
     /// Connections to the service.
-    pub outside: Arc<dyn Connector>,
+    pub connector: Arc<dyn Connector>,
 }
 
 impl fmt::Debug for AzureKeyVault {
@@ -40,11 +40,11 @@ impl fmt::Debug for AzureKeyVault {
 impl AzureKeyVault {
     /// Calls an operation of a key, which is `NAME/VERSION`, or `NAME/` for the newest version.
     async fn call(&self, key: &str, operation: &str, value: &str) -> Result<Value, String> {
-        let token = self.credentials.get(&self.outside, self.clock.now()).await.map_err(|error| error.to_string())?;
+        let token = self.credentials.get(&self.connector, self.clock.now()).await.map_err(|error| error.to_string())?;
         let headers = vec![bearer(&token).map_err(|error| error.to_string())?];
         let url = format!("{}/keys/{key}/{operation}?api-version={API_VERSION}", self.vault_url);
         let body = json!({ "alg": ALGORITHM, "value": value });
-        let response = post_json(self.outside.as_ref(), url, headers, &body, &TlsTrust::default()).await;
+        let response = post_json(self.connector.as_ref(), url, headers, &body, &TlsTrust::default()).await;
         response.inspect_err(|_| self.credentials.invalidate()).map_err(|error| error.to_string())
     }
 }
@@ -79,14 +79,14 @@ impl Unsealer for AzureKeyVault {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_engine::external::credentials::AzureSource;
-    use coffer_engine::external::{TestOutside, web};
+    use coffer_sdk::external::credentials::AzureSource;
+    use coffer_sdk::external::{TestConnector, web};
     use coffer_types::SystemClock;
 
     #[tokio::test]
     async fn a_key_is_wrapped_by_the_newest_version_and_unwrapped_by_the_same() {
-        let outside = TestOutside::default();
-        web::serve(&outside, "login.example", 443, |request| {
+        let connector = TestConnector::default();
+        web::serve(&connector, "login.example", 443, |request| {
             assert_eq!(request.path, "/tenant/oauth2/v2.0/token");
             assert_eq!(
                 request.body,
@@ -94,7 +94,7 @@ mod tests {
             );
             (200, json!({ "access_token": "t", "expires_in": 3599 }))
         });
-        web::serve(&outside, "v.vault.example", 443, |request| {
+        web::serve(&connector, "v.vault.example", 443, |request| {
             assert_eq!((request.method.as_str(), request.authorization.as_str()), ("POST", "Bearer t"));
             let body: Value = serde_json::from_str(&request.body).unwrap();
             let (kid, response) = ("https://v.vault.example/keys/unseal/v7", |value| json!({ "kid": "https://x/v7", "value": value }));
@@ -104,7 +104,7 @@ mod tests {
                 _ => (403, json!({ "error": { "code": "Forbidden", "message": "no access" } })),
             }
         });
-        let outside = Arc::new(outside);
+        let connector = Arc::new(connector);
         let source = AzureSource::ClientSecret {
             token_url: "https://login.example/tenant/oauth2/v2.0/token".into(),
             client_id: "app".into(),
@@ -115,7 +115,7 @@ mod tests {
             key_name: "unseal".into(),
             credentials: CredentialCache::new(AzureIdentity { source, resource: "https://vault.example".into() }),
             clock: Arc::new(SystemClock),
-            outside: outside.clone(),
+            connector: connector.clone(),
         };
         let wrapped = seal.encrypt(&Secret::new(b"key??".to_vec())).await.unwrap().unwrap();
         assert_eq!(wrapped, WrappedKey { key_id: "unseal/v7".into(), ciphertext: "AA-_".into() });
@@ -124,7 +124,7 @@ mod tests {
         assert!(error.ends_with("returned 403: Forbidden no access"), "{error}");
 
         // The token is reused until a call fails.
-        let logins = || outside.called().iter().filter(|(host, _)| host == "login.example").count();
+        let logins = || connector.called().iter().filter(|(host, _)| host == "login.example").count();
         assert_eq!(logins(), 1);
         seal.encrypt(&Secret::new(b"key??".to_vec())).await.unwrap();
         assert_eq!(logins(), 2);

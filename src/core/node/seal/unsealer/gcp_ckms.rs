@@ -9,9 +9,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::{Unsealer, WrappedKey};
-use coffer_engine::external::credentials::{CredentialCache, GoogleSource};
-use coffer_engine::external::json_api::{bearer, post_json};
-use coffer_engine::external::{Connector, TlsTrust};
+use coffer_sdk::external::credentials::{CredentialCache, GoogleSource};
+use coffer_sdk::external::json_api::{bearer, post_json};
+use coffer_sdk::external::{Connector, TlsTrust};
 use coffer_types::{Clock, Secret};
 
 const ENDPOINT: &str = "https://cloudkms.googleapis.com/v1";
@@ -25,7 +25,7 @@ pub struct GcpCkms {
     /// Time for signatures and the expiration of tokens.
     pub clock: Arc<dyn Clock>,
     /// Connections to Google.
-    pub outside: Arc<dyn Connector>,
+    pub connector: Arc<dyn Connector>,
 }
 
 impl fmt::Debug for GcpCkms {
@@ -36,10 +36,10 @@ impl fmt::Debug for GcpCkms {
 
 impl GcpCkms {
     async fn call(&self, key: &str, operation: &str, request: &Value) -> Result<Value, String> {
-        let token = self.credentials.get(&self.outside, self.clock.now()).await.map_err(|error| error.to_string())?;
+        let token = self.credentials.get(&self.connector, self.clock.now()).await.map_err(|error| error.to_string())?;
         let headers = vec![bearer(&token).map_err(|error| error.to_string())?];
         let url = format!("{ENDPOINT}/{key}:{operation}");
-        let response = post_json(self.outside.as_ref(), url, headers, request, &TlsTrust::default()).await;
+        let response = post_json(self.connector.as_ref(), url, headers, request, &TlsTrust::default()).await;
         response.inspect_err(|_| self.credentials.invalidate()).map_err(|error| error.to_string())
     }
 }
@@ -75,8 +75,8 @@ impl Unsealer for GcpCkms {
 mod tests {
     use super::*;
     use coffer_crypto::jws::{self, Algorithm, SigningKey};
-    use coffer_engine::external::oauth::ServiceAccount;
-    use coffer_engine::external::{TestOutside, web};
+    use coffer_sdk::external::oauth::ServiceAccount;
+    use coffer_sdk::external::{TestConnector, web};
     use coffer_types::SystemClock;
 
     const KEY: &str = "projects/p/locations/global/keyRings/r/cryptoKeys/k";
@@ -88,16 +88,16 @@ mod tests {
             "client_email": "coffer@p.iam.example", "private_key_id": "k1", "token_uri": "https://token.example/token",
             "private_key": format!("-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----\n", STANDARD.encode(pkcs8.expose())),
         });
-        let outside = TestOutside::default();
+        let connector = TestConnector::default();
         let mut public = signing_key.public().unwrap();
         public.insert("kid".to_owned(), "k1".into());
-        web::serve(&outside, "token.example", 443, move |request| {
+        web::serve(&connector, "token.example", 443, move |request| {
             let (_, assertion) = request.body.split_once("&assertion=").unwrap();
             let claims = jws::verify(assertion, std::slice::from_ref(&public)).unwrap();
             assert_eq!((&claims["iss"], &claims["aud"]), (&json!("coffer@p.iam.example"), &json!("https://token.example/token")));
             (200, json!({ "access_token": "t" }))
         });
-        web::serve(&outside, "cloudkms.googleapis.com", 443, |request| {
+        web::serve(&connector, "cloudkms.googleapis.com", 443, |request| {
             assert_eq!(request.authorization, "Bearer t");
             let operation = request.path.strip_prefix(&format!("/v1/{KEY}:")).unwrap();
             match (operation, request.body.as_str()) {
@@ -109,7 +109,7 @@ mod tests {
             }
         });
         let credentials = CredentialCache::new(GoogleSource::KeyFile(ServiceAccount::parse(&file.to_string()).unwrap()));
-        let seal = GcpCkms { key: KEY.into(), credentials, clock: Arc::new(SystemClock), outside: Arc::new(outside) };
+        let seal = GcpCkms { key: KEY.into(), credentials, clock: Arc::new(SystemClock), connector: Arc::new(connector) };
         let wrapped = seal.encrypt(&Secret::new(b"key".to_vec())).await.unwrap().unwrap();
         assert_eq!(wrapped, WrappedKey { key_id: format!("{KEY}/cryptoKeyVersions/3"), ciphertext: "AA==".into() });
         assert!(seal.decrypt(&wrapped).await.unwrap().unwrap().ct_eq(b"key"));

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 
 use super::{Unsealer, WrappedKey};
 use coffer_crypto::oci_signature::OciSigner;
-use coffer_engine::external::json_api::{post, secret_header};
-use coffer_engine::external::{Connector, TlsTrust};
+use coffer_sdk::external::json_api::{post, secret_header};
+use coffer_sdk::external::{Connector, TlsTrust};
 use coffer_types::{Clock, Secret};
 
 /// The key, and a user who may use it.
@@ -27,7 +27,7 @@ pub struct OciKms {
     /// Time for signatures.
     pub clock: Arc<dyn Clock>,
     /// Connections to the service.
-    pub outside: Arc<dyn Connector>,
+    pub connector: Arc<dyn Connector>,
 }
 
 impl fmt::Debug for OciKms {
@@ -45,7 +45,7 @@ impl OciKms {
         let headers = headers.map(|(name, value)| secret_header(HeaderName::from_static(name), name, &value)).collect::<Result<_, _>>();
         let headers = headers.map_err(|error| error.to_string())?;
         let url = format!("{}{path}", self.endpoint);
-        post(self.outside.as_ref(), url, headers, body.into(), &TlsTrust::default()).await.map_err(|error| error.to_string())
+        post(self.connector.as_ref(), url, headers, body.into(), &TlsTrust::default()).await.map_err(|error| error.to_string())
     }
 }
 
@@ -79,14 +79,14 @@ impl Unsealer for OciKms {
 mod tests {
     use super::*;
     use coffer_crypto::jws::{Algorithm, SigningKey};
-    use coffer_engine::external::{TestOutside, web};
+    use coffer_sdk::external::{TestConnector, web};
     use coffer_types::SystemClock;
 
     /// The signature itself is tested in `coffer_crypto::oci_signature`.
     #[tokio::test]
     async fn a_key_is_encrypted_and_decrypted_with_signed_requests() {
-        let outside = TestOutside::default();
-        web::serve(&outside, "v-crypto.kms.example", 443, |request| {
+        let connector = TestConnector::default();
+        web::serve(&connector, "v-crypto.kms.example", 443, |request| {
             assert!(request.authorization.contains("keyId=\"tenancy/user/print\",algorithm=\"rsa-sha256\""), "{}", request.authorization);
             match (request.path.as_str(), request.body.as_str()) {
                 ("/20180608/encrypt", r#"{"keyId":"ocid1.key","plaintext":"a2V5"}"#) => {
@@ -103,7 +103,7 @@ mod tests {
             key_id: "ocid1.key".into(),
             signer: Arc::new(OciSigner::parse("tenancy/user/print".into(), pem.as_bytes()).unwrap()),
             clock: Arc::new(SystemClock),
-            outside: Arc::new(outside),
+            connector: Arc::new(connector),
         };
         let wrapped = seal.encrypt(&Secret::new(b"key".to_vec())).await.unwrap().unwrap();
         assert_eq!(wrapped, WrappedKey { key_id: "ocid1.key/v2".into(), ciphertext: "AA==".into() });

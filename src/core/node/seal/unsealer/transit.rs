@@ -10,8 +10,8 @@ use http::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
 
 use super::{Unsealer, WrappedKey};
-use coffer_engine::external::json_api::{post_json, secret_header};
-use coffer_engine::external::{Connector, ExternalError, TlsTrust};
+use coffer_sdk::external::json_api::{post_json, secret_header};
+use coffer_sdk::external::{Connector, ExternalError, TlsTrust};
 use coffer_types::Secret;
 
 const TOKEN: HeaderName = HeaderName::from_static("x-vault-token");
@@ -37,7 +37,7 @@ pub struct Transit {
     /// Whether to renew the token regularly.
     pub renews_token: bool,
     /// Connections to the server.
-    pub outside: Arc<dyn Connector>,
+    pub connector: Arc<dyn Connector>,
 }
 
 impl fmt::Debug for Transit {
@@ -59,7 +59,7 @@ impl Transit {
         if let Some(namespace) = &self.namespace {
             headers.push(secret_header(NAMESPACE, "namespace", namespace)?);
         }
-        post_json(self.outside.as_ref(), format!("{}/v1/{path}", self.address), headers, body, &self.trust).await
+        post_json(self.connector.as_ref(), format!("{}/v1/{path}", self.address), headers, body, &self.trust).await
     }
 }
 
@@ -101,14 +101,14 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use coffer_engine::external::TestOutside;
+    use coffer_sdk::external::TestConnector;
 
     /// Calls a server that returns these responses. Returns the received requests and the result.
     async fn encrypted(answer: &'static str) -> (String, Result<Option<WrappedKey>, String>) {
         let (told, heard) = tokio::sync::oneshot::channel();
         let told = std::sync::Mutex::new(Some(told));
-        let outside = TestOutside::default();
-        outside.listen("keys", 8200, move |mut stream| {
+        let connector = TestConnector::default();
+        connector.listen("keys", 8200, move |mut stream| {
             let told = told.lock().unwrap().take();
             async move {
                 let mut request = String::new();
@@ -129,7 +129,7 @@ mod tests {
             namespace: Some("ns1/".into()),
             trust: TlsTrust::default(),
             renews_token: false,
-            outside: Arc::new(outside),
+            connector: Arc::new(connector),
         };
         let made = transit.encrypt(&Secret::new(b"key".to_vec())).await;
         (heard.await.unwrap(), made)

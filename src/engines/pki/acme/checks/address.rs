@@ -18,7 +18,7 @@ impl Check<'_> {
         let mut result = match identifier {
             Identifier::Ip(address) => vec![*address],
             Identifier::Dns(host) if self.config.resolver().is_some() => self.addresses_of(host).await?,
-            Identifier::Dns(host) => self.outside.resolve(host).await.map_err(|error| Problem::new(DNS, error.0))?,
+            Identifier::Dns(host) => self.connector.resolve(host).await.map_err(|error| Problem::new(DNS, error.0))?,
         };
         let name = identifier.text();
         if result.is_empty() {

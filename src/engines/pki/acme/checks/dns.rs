@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::Check;
 use crate::pki::acme::problem::{DNS, INCORRECT_RESPONSE, Problem};
 use coffer_crypto::mac::sha256;
-use coffer_engine::external::{Connector, ExternalError};
+use coffer_sdk::external::{Connector, ExternalError};
 
 /// Id of the query. A connection has only one.
 const ID: u16 = 1;
@@ -51,11 +51,11 @@ fn answer(bytes: &[u8]) -> Result<Vec<Record>, String> {
     Ok(packet.answers.into_iter().filter_map(|answer| record(answer.rdata)).collect())
 }
 
-async fn ask(outside: &dyn Connector, server: SocketAddr, name: &str, of: TYPE) -> Result<Vec<Record>, ExternalError> {
+async fn ask(connector: &dyn Connector, server: SocketAddr, name: &str, of: TYPE) -> Result<Vec<Record>, ExternalError> {
     let failed = |error: &dyn std::fmt::Display| ExternalError::new(format!("asking {server} for {name}: {error}"));
     let question = question(name, of).map_err(|error| failed(&error))?;
     let len = u16::try_from(question.len()).map_err(|error| failed(&error))?;
-    let mut stream = outside.connect(&server.ip().to_string(), server.port()).await?;
+    let mut stream = connector.connect(&server.ip().to_string(), server.port()).await?;
     stream.write_all(&[&len.to_be_bytes()[..], &question].concat()).await.map_err(|error| failed(&error))?;
     let len = stream.read_u16().await.map_err(|error| failed(&error))?;
     let mut bytes = vec![0; usize::from(len)];
@@ -66,10 +66,10 @@ async fn ask(outside: &dyn Connector, server: SocketAddr, name: &str, of: TYPE) 
 impl Check<'_> {
     /// Returns the records from the first resolver that responds.
     async fn records(&self, name: &str, of: TYPE) -> Result<Vec<Record>, Problem> {
-        let servers = self.config.resolver().map_or_else(|| self.outside.name_servers(), |server| vec![server]);
+        let servers = self.config.resolver().map_or_else(|| self.connector.name_servers(), |server| vec![server]);
         let mut last = Problem::new(DNS, "this server knows no resolver: set dns_resolver of its configuration");
         for server in servers {
-            match ask(self.outside, server, name, of).await {
+            match ask(self.connector, server, name, of).await {
                 Ok(records) => return Ok(records),
                 Err(error) => last = Problem::new(DNS, error.0),
             }

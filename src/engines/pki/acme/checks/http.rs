@@ -9,7 +9,7 @@ use url::{Host, Url};
 use super::Check;
 use crate::pki::acme::identifier::Identifier;
 use crate::pki::acme::problem::{CONNECTION, INCORRECT_RESPONSE, Problem};
-use coffer_engine::external::{ExternalRequest, ExternalResponse, TlsTrust, call};
+use coffer_sdk::external::{ExternalRequest, ExternalResponse, TlsTrust, call};
 
 const REDIRECTS_MAX: usize = 5;
 /// Maximum length of a response. A key authorization has about a hundred characters.
@@ -66,7 +66,7 @@ impl Check<'_> {
 
     /// Returns the response of the first address that has one.
     async fn get(&self, url: &Url, addresses: &[IpAddr]) -> Result<ExternalResponse, Problem> {
-        let trust = TlsTrust { anybody: true, ..TlsTrust::default() };
+        let trust = TlsTrust { insecure_skip_verify: true, ..TlsTrust::default() };
         let mut last = Problem::new(CONNECTION, "there is no address");
         for at in addresses {
             let requested = ExternalRequest {
@@ -76,7 +76,7 @@ impl Check<'_> {
                 patience: PATIENCE,
                 ..ExternalRequest::default()
             };
-            match call(self.outside, requested, &trust).await {
+            match call(self.connector, requested, &trust).await {
                 Ok(response) => return Ok(response),
                 Err(error) => last = Problem::new(CONNECTION, error.0),
             }

@@ -19,8 +19,8 @@ use super::authorization::{self, Authorization, Challenge, State};
 use super::config::Config;
 use super::identifier::Identifier;
 use super::problem::{CONNECTION, Problem};
-use coffer_engine::external::Connector;
-use coffer_engine::{EngineError, ExternalTask, Storage};
+use coffer_sdk::external::Connector;
+use coffer_sdk::{EngineError, ExternalTask, Storage};
 use coffer_types::Timestamp;
 
 /// Maximum number of concurrent validations per mount.
@@ -33,13 +33,13 @@ const MOMENT: Duration = if cfg!(test) { Duration::from_millis(1) } else { Durat
 const TRY_MAX: Duration = Duration::from_secs(6);
 
 pub struct ChallengeValidator {
-    outside: Arc<dyn Connector>,
+    connector: Arc<dyn Connector>,
     room: Semaphore,
 }
 
 /// A validation of one challenge.
 struct Check<'c> {
-    outside: &'c dyn Connector,
+    connector: &'c dyn Connector,
     config: &'c Config,
     identifier: &'c Identifier,
     token: &'c str,
@@ -48,8 +48,8 @@ struct Check<'c> {
 }
 
 impl ChallengeValidator {
-    pub fn new(outside: Arc<dyn Connector>) -> Self {
-        Self { outside, room: Semaphore::new(AT_ONCE) }
+    pub fn new(connector: Arc<dyn Connector>) -> Self {
+        Self { connector, room: Semaphore::new(AT_ONCE) }
     }
 
     pub fn has_room(&self) -> bool {
@@ -69,7 +69,7 @@ impl ChallengeValidator {
         let busy = |_| EngineError::Unavailable("many challenges are being checked".to_owned());
         let _place = self.room.try_acquire().map_err(busy)?;
         let check = Check {
-            outside: self.outside.as_ref(),
+            connector: self.connector.as_ref(),
             config: &config,
             identifier: &authorization.identifier,
             token: &authorization.token,

@@ -35,14 +35,14 @@ impl Check<'_> {
         let (host, digest) = (self.identifier.text(), sha256(self.key_authorization.as_bytes()));
         let mut last = Problem::new(CONNECTION, "there is no address");
         for address in self.addresses(self.identifier).await? {
-            let stream = match self.outside.connect(&address.to_string(), PORT).await {
+            let stream = match self.connector.connect(&address.to_string(), PORT).await {
                 Ok(stream) => stream,
                 Err(error) => {
                     last = Problem::new(CONNECTION, error.0);
                     continue;
                 }
             };
-            let output = self.outside.shown_certificate(stream, &host, PROTOCOL).await.map_err(|error| Problem::new(TLS, error.0))?;
+            let output = self.connector.shown_certificate(stream, &host, PROTOCOL).await.map_err(|error| Problem::new(TLS, error.0))?;
             let is_met = ParsedCertificate::new(output).is_ok_and(|certificate| shows(&certificate, &host, &digest));
             let text = || format!("the certificate that {host} shows for {PROTOCOL} is not the one for this challenge");
             return if is_met { Ok(()) } else { Err(Problem::new(INCORRECT_RESPONSE, text())) };

@@ -1,0 +1,289 @@
+//! Core of a node: authorizes requests, serves them, and runs the services of the active node. The layers above use [`Core`].
+//!
+//! `assembly` connects the services, and `pipeline` runs requests through its stages. Endpoints of the core (`sys/`, `auth/token/`,
+//! `identity/`) access all rows in the transaction, engines only those of their mount.
+//!
+//! Not here: HTTP statuses (`http`), gRPC (`cluster`), the kinds of engines (passed in by `server`).
+
+pub mod access;
+pub mod api;
+mod assembly;
+pub mod audit;
+pub mod base;
+pub mod migrate;
+pub mod mounts;
+pub mod node;
+mod node_service;
+mod observer;
+mod pipeline;
+pub mod replication;
+pub mod snapshots;
+#[cfg(any(test, feature = "testing"))]
+#[allow(clippy::unwrap_used, reason = "tests")]
+pub mod testing;
+
+pub use access::quota::clients::RateLimitResult;
+pub use api::{CoreOptions, StandbyReads, UnauthenticatedAccess, log_stream, takes_snapshot};
+pub use assembly::CoreDeps;
+pub use base::{AuthInfo, CommitError, NodeContext, NodeState, RequestError, Response, WrapInfo, WriteError};
+pub use coffer_raft::Peer as ActiveNode;
+pub use mounts::Cors;
+pub use node_service::NodeService;
+pub use observer::CoreObserver;
+pub use pipeline::RateLimitDecision;
+pub use replication::{
+    AuditTrialResponse, BootstrapPackage, FORWARDED_HEADER, ForwardError, PeerNodeService, PrimaryContact, PrimaryWriteRequest,
+    PrimaryWriteResponse, RawRequest, RawResponse, RequestServer, SecondaryService, Upstream,
+};
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use futures::FutureExt as _;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use access::lockout::{LockoutConfigs, LockoutTracker};
+use access::token::{TokenSpec, TokenStore};
+use api::{CoreEndpoints, UnauthenticatedAccessSwitch};
+use audit::{AuditTable, AuditTrials};
+use base::{ActiveNodeService, SealedError};
+use coffer_audit::AuditHealth;
+use coffer_barrier::Txn;
+use coffer_sdk::{EngineError, Request, Route};
+use coffer_types::{Secret, Timestamp, WalIndex};
+use mounts::{MountTable, RuntimeSettings};
+use node::health::{Health, HealthKind, LeaderStatus, rejects_clients};
+use node::lifecycle::Lifecycle;
+use node::seal::join::JoinHandler;
+use node::seal::{InitRows, Seal};
+use pipeline::Pipeline;
+use replication::Replication;
+use replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
+use replication::failover::history::HistoryResponse;
+use snapshots::Snapshots;
+
+/// Services of one node, for the layers above.
+pub struct Core {
+    context: Arc<NodeContext>,
+    options: CoreOptions,
+    upstream: Arc<dyn Upstream>,
+    mounts: Arc<MountTable>,
+    audit: Arc<AuditTable>,
+    audit_trials: AuditTrials,
+    tokens: Arc<TokenStore>,
+    lockouts: Arc<LockoutTracker>,
+    seal: Arc<Seal>,
+    lifecycle: Arc<Lifecycle>,
+    joins: Arc<JoinHandler>,
+    replication: Arc<Replication>,
+    dr_replication: Arc<Replication>,
+    snapshots: Arc<Snapshots>,
+    settings: Arc<RuntimeSettings>,
+    unauthenticated_access: UnauthenticatedAccessSwitch,
+    endpoints: Arc<CoreEndpoints>,
+    pipeline: Arc<Pipeline>,
+    /// Services that run on the active node only, in the order in which they start.
+    active_services: Vec<Arc<dyn ActiveNodeService>>,
+    /// WAL index up to which shared writes are applied on this node.
+    applied: watch::Sender<WalIndex>,
+}
+
+impl fmt::Debug for Core {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Core({:?})", self.node_state())
+    }
+}
+
+impl Core {
+    /// Runs the node until `shutdown`, then transfers leadership: unseals it if auto-unseal is configured, and starts and stops the services
+    /// of the active node.
+    pub async fn run(self: Arc<Self>, shutdown: CancellationToken) {
+        let unsealing = self.seal.clone().keep_unsealed(shutdown.clone());
+        tokio::select! {
+            () = self.lifecycle.clone().run(self.active_services.clone(), shutdown) => {}
+            // Stops immediately at a shutdown, while the lifecycle still transfers leadership.
+            () = unsealing.then(|()| std::future::pending()) => {}
+        }
+    }
+
+    /// Serves one request on the active node.
+    ///
+    /// # Errors
+    /// See [`RequestError`].
+    pub fn serve(&self, request: Request) -> impl Future<Output = Result<Response, RequestError>> + Send {
+        self.pipeline.serve(request)
+    }
+    /// Reports whether this node serves reads while it is a standby.
+    pub fn has_standby_reads(&self) -> bool {
+        self.pipeline.has_standby_reads()
+    }
+    /// Serves a request on a standby. Returns `None` if the active node must run it; nothing has happened then.
+    pub fn serve_on_standby<'a>(&'a self, request: &'a Request) -> impl Future<Output = Option<Result<Response, RequestError>>> + Send {
+        self.pipeline.serve_on_standby(request)
+    }
+    /// Reports whether the endpoint of `request` needs no token.
+    pub fn needs_no_token(&self, request: &Request) -> bool {
+        self.pipeline.needs_no_token(request)
+    }
+    /// Counts a request from `remote` to `path` for its rate limit. `request` is the parsed request; `None` if it is malformed.
+    pub fn admit<'a>(
+        &'a self,
+        path: &'a str,
+        remote: Option<IpAddr>,
+        request: Option<&'a Request>,
+    ) -> impl Future<Output = RateLimitDecision> + Send {
+        self.pipeline.admit(path, remote, request)
+    }
+    /// Returns the routes of the endpoints at `identity/`.
+    pub fn identity_routes(&self) -> Vec<&'static Route> {
+        self.endpoints.identity_routes()
+    }
+
+    /// Returns the state of this node.
+    pub fn node_state(&self) -> NodeState {
+        self.lifecycle.node_state()
+    }
+    /// Returns the response of `sys/health`.
+    pub fn health(&self) -> Health {
+        Health::of(&self.context, &self.node_state(), &self.audit.health())
+    }
+    /// Returns the part of the health that decides the status of probes.
+    pub fn health_kind(&self) -> HealthKind {
+        HealthKind::of(&self.node_state(), rejects_clients(self.context.store.as_ref()), self.audit.health().is_total)
+    }
+    /// Returns the response of `sys/leader`.
+    ///
+    /// # Errors
+    /// While sealed.
+    pub fn leader(&self) -> Result<LeaderStatus, SealedError> {
+        LeaderStatus::of(&self.context, &self.node_state(), self.lifecycle.active_since())
+    }
+
+    /// Sets which operations with unseal shares need no token, after the configuration was reloaded.
+    pub fn set_unauthenticated_access(&self, access: UnauthenticatedAccess) {
+        if **self.unauthenticated_access.load() != access {
+            tracing::info!(generate_root = access.generate_root, rekey = access.rekey, "unauthenticated access has changed");
+        }
+        self.unauthenticated_access.store(Arc::new(access));
+    }
+    /// Sets the lockout settings, after the configuration was reloaded.
+    pub fn set_lockout_configs(&self, by_kind: LockoutConfigs) {
+        self.lockouts.configure(by_kind);
+    }
+    /// Reopens the files of audit devices after a log rotation.
+    pub async fn reopen_audit(&self) {
+        self.audit.reopen().await;
+    }
+    /// Returns the health of the audit devices.
+    pub fn audit_health(&self) -> AuditHealth {
+        self.audit.health()
+    }
+    /// Returns the service that has nodes try an audit device.
+    pub fn audit_trials(&self) -> &AuditTrials {
+        &self.audit_trials
+    }
+
+    /// Returns the seal of this node.
+    pub fn seal(&self) -> &Arc<Seal> {
+        &self.seal
+    }
+    /// Returns the settings that are changed through the API.
+    pub fn settings(&self) -> &RuntimeSettings {
+        &self.settings
+    }
+    /// Returns the service that starts and stops the services of the active node.
+    pub fn lifecycle(&self) -> &Arc<Lifecycle> {
+        &self.lifecycle
+    }
+    /// Returns the service that adds nodes to the cluster.
+    pub fn joins(&self) -> &Arc<JoinHandler> {
+        &self.joins
+    }
+    /// Returns performance replication.
+    pub fn replication(&self) -> &Arc<Replication> {
+        &self.replication
+    }
+    /// Returns disaster recovery replication.
+    pub fn dr_replication(&self) -> &Arc<Replication> {
+        &self.dr_replication
+    }
+    /// Returns the snapshots for backups.
+    pub fn snapshots(&self) -> &Arc<Snapshots> {
+        &self.snapshots
+    }
+    /// Returns the mount table.
+    pub fn mounts(&self) -> &Arc<MountTable> {
+        &self.mounts
+    }
+    /// Returns store, log, clock, entropy and keys.
+    pub fn context(&self) -> &Arc<NodeContext> {
+        &self.context
+    }
+    /// Reports whether a request with `token` may consume a use of it. True for unknown tokens: a standby may lack a new one.
+    pub fn may_count_uses(&self, token: &Secret<String>) -> bool {
+        let now = self.context.now();
+        let found = self.context.begin().ok().and_then(|mut txn| self.tokens.find(&mut txn, token, now).ok());
+        found.is_none_or(|found| found.entry.num_uses > 0)
+    }
+    /// Reports whether `token` is valid, from any address.
+    pub fn is_token_valid(&self, token: &Secret<String>) -> bool {
+        let now = self.context.now();
+        self.context.begin().is_ok_and(|mut txn| self.tokens.find(&mut txn, token, now).is_ok())
+    }
+    /// Returns the connections to other nodes.
+    pub fn upstream(&self) -> &Arc<dyn Upstream> {
+        &self.upstream
+    }
+    /// Returns the options of the core.
+    pub fn options(&self) -> &CoreOptions {
+        &self.options
+    }
+}
+
+#[async_trait]
+impl SecondaryService for Core {
+    fn admits(&self, secondary_id: &str, certificate: &str) -> Result<(), &'static str> {
+        self.replication.admits(secondary_id, certificate)
+    }
+    async fn note_use(&self, secondary_id: &str) -> Result<(), String> {
+        self.replication.note_use(secondary_id).await.map_err(|error| error.to_string())
+    }
+    async fn serve_call(&self, secondary_id: &str, call: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
+        self.pipeline.serve_secondary(secondary_id, call).await
+    }
+    async fn bootstrap(&self, secondary_id: &str) -> Result<BootstrapPackage, String> {
+        self.context.raft.read_barrier().await.map_err(|error| error.to_string())?;
+        self.replication.note_use(secondary_id).await.map_err(|error| error.to_string())?;
+        self.replication.bootstrap(secondary_id)
+    }
+    fn is_in_service(&self) -> bool {
+        self.replication.is_in_service()
+    }
+    fn configured_cluster_addrs(&self) -> Option<Vec<String>> {
+        self.replication.configured_cluster_addrs()
+    }
+    async fn fence(&self, secondary_id: &str, certificate: &str, notice: PromotionNotice) -> Result<PromotionAck, FenceError> {
+        self.replication.handle_promotion_notice(secondary_id, certificate, notice).await
+    }
+    fn history(&self, wals: &[WalIndex]) -> Result<HistoryResponse, String> {
+        self.replication.history(wals).map_err(|error| error.to_string())
+    }
+}
+
+/// Rows of a new cluster, besides its keys.
+struct FirstRowsOfCore {
+    mounts: Arc<MountTable>,
+    tokens: Arc<TokenStore>,
+}
+
+impl InitRows for FirstRowsOfCore {
+    fn mounts(&self, txn: &mut Txn, _: Timestamp) -> Result<(), EngineError> {
+        self.mounts.put_defaults(txn)
+    }
+    fn root_token(&self, txn: &mut Txn, now: Timestamp, id: Option<&Secret<String>>) -> Result<Secret<String>, EngineError> {
+        Ok(self.tokens.create(txn, TokenSpec::root(id.cloned()), now)?.token)
+    }
+}

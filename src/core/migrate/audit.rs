@@ -1,0 +1,29 @@
+//! Audit devices with their salts, so that equal values have equal hashes in old and new records.
+
+use super::snapshot_sink::SnapshotSink;
+use crate::audit::AuditRow;
+use crate::base::keys;
+use coffer_migrate::{BackupError, MigrationReport, MountTable, Namespace, UnsealedBackup};
+use coffer_types::Scope;
+
+pub(super) fn migrate(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, report: &mut MigrationReport) -> Result<(), BackupError> {
+    for device in backup.mounts(&Namespace::ROOT, MountTable::Audit)? {
+        let subject = format!("sys/audit/{}", device.path);
+        let salt = backup.get(&format!("{}salt", device.rows))?;
+        let (Some(salt), true) = (salt, coffer_audit::ALL.iter().any(|kind| kind.name == device.kind)) else {
+            report.lose(subject, format!("Coffer has no audit device of type {:?}", device.kind));
+            continue;
+        };
+        let row = AuditRow {
+            kind: device.kind,
+            description: device.description,
+            options: device.options.unwrap_or_default(),
+            salt: hex::encode(salt.expose()),
+        };
+        let scope = if device.local { Scope::Local } else { Scope::Shared };
+        sink.write(|txn| txn.put_json(keys::audit_device(scope, device.path.trim_end_matches('/')), &row))?;
+        report.carry("audit devices");
+        report.change(subject, "all nodes must be able to open the device: if none can be opened, the cluster rejects requests");
+    }
+    Ok(())
+}

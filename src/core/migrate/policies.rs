@@ -1,0 +1,80 @@
+//! ACL policies and password policies, with their texts.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::Deserialize;
+
+use super::namespaces::id_of;
+use super::offline::BackupPasswords;
+use super::snapshot_sink::SnapshotSink;
+use crate::access::password_policy::{PasswordPolicy, StoredPasswordPolicy};
+use crate::access::policy::Policy;
+use crate::access::policy::cache::StoredPolicy;
+use crate::base::keys;
+use coffer_migrate::{BackupError, MigrationReport, Namespace, UnsealedBackup, timestamp};
+use coffer_sdk::PasswordGenerator;
+
+const ACL_POLICIES: &str = "sys/policy/";
+const PASSWORD_POLICIES: &str = "sys/password_policy/";
+/// Policies that every cluster has.
+const RESPONSE_WRAPPING: &str = "response-wrapping";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct SourcePolicy {
+    raw: String,
+    /// OpenBao only.
+    #[serde(default)]
+    expiration: String,
+}
+
+#[derive(Deserialize)]
+struct SourcePasswordPolicy {
+    policy: String,
+}
+
+/// Carries the policies of a namespace. Returns the carried password policies: engines check settings with them.
+pub(super) fn migrate(
+    backup: &UnsealedBackup,
+    namespace: &Namespace,
+    sink: &mut SnapshotSink<'_>,
+    report: &mut MigrationReport,
+) -> Result<Arc<dyn PasswordGenerator>, BackupError> {
+    let (id, folder) = (id_of(namespace), namespace.row(ACL_POLICIES));
+    for row in backup.scan(&folder) {
+        let row = row?;
+        let name = row.key[folder.len()..].to_owned();
+        let policy: SourcePolicy = row.json()?;
+        let subject = namespace.complete(&format!("sys/policies/acl/{name}"));
+        if name == RESPONSE_WRAPPING {
+            continue;
+        }
+        if timestamp(&policy.expiration).is_some() {
+            report.lose(&subject, "the policy expires in OpenBao, and would never expire in Coffer");
+            continue;
+        }
+        match Policy::parse(&policy.raw) {
+            Ok(_) => {
+                sink.write(|txn| txn.put_json(keys::policy(&id, &name), &StoredPolicy { text: policy.raw }))?;
+                report.carry("policies");
+            }
+            Err(error) => report.lose(&subject, error.to_string()),
+        }
+    }
+    let (mut passwords, folder) = (BTreeMap::new(), namespace.row(PASSWORD_POLICIES));
+    for row in backup.scan(&folder) {
+        let row = row?;
+        let name = row.key[folder.len()..].to_owned();
+        let SourcePasswordPolicy { policy: text } = row.json()?;
+        match PasswordPolicy::parse(&text) {
+            Ok(policy) => {
+                sink.write(|txn| txn.put_json(keys::password_policy(&id, &name), &StoredPasswordPolicy { text }))?;
+                passwords.insert(name, policy);
+                report.carry("password policies");
+            }
+            Err(error) => report.lose(namespace.complete(&format!("sys/policies/password/{name}")), error.to_string()),
+        }
+    }
+    Ok(Arc::new(BackupPasswords { policies: passwords, entropy: sink.entropy.clone() }))
+}

@@ -1,0 +1,58 @@
+//! Rate limits with their settings.
+
+use serde::Deserialize;
+
+use super::snapshot_sink::SnapshotSink;
+use crate::access::quota::rules::{QuotaConfig, QuotaTarget, RateLimit};
+use crate::base::keys;
+use coffer_migrate::{BackupError, MigrationReport, UnsealedBackup, seconds};
+
+const RATE_LIMITS: &str = "sys/quotas/rate-limit/";
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SourceRateLimit {
+    name: String,
+    namespace_path: String,
+    mount_path: String,
+    path_suffix: String,
+    role: String,
+    rate: f64,
+    /// In nanoseconds.
+    interval: u64,
+    block_interval: u64,
+    inheritable: bool,
+}
+
+#[derive(Deserialize)]
+struct SourceConfig {
+    enable_rate_limit_audit_logging: bool,
+    enable_rate_limit_response_headers: bool,
+    rate_limit_exempt_paths: Option<Vec<String>>,
+}
+
+pub(super) fn migrate(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, report: &mut MigrationReport) -> Result<(), BackupError> {
+    for row in backup.scan(RATE_LIMITS) {
+        let source: SourceRateLimit = row?.json()?;
+        let quota = RateLimit {
+            place: QuotaTarget { mount: source.namespace_path + &source.mount_path, suffix: source.path_suffix, role: source.role },
+            rate: source.rate,
+            interval_secs: seconds(source.interval).max(1),
+            block_secs: seconds(source.block_interval),
+            inheritable: source.inheritable,
+            ..RateLimit::default()
+        };
+        sink.write(|txn| txn.put_json(keys::rate_limit(&source.name), &quota))?;
+        report.carry("rate limits");
+    }
+    if let Some(source) = backup.json::<SourceConfig>("sys/quotas/config")? {
+        let config = QuotaConfig {
+            audits: source.enable_rate_limit_audit_logging,
+            tells: source.enable_rate_limit_response_headers,
+            exempt_paths: source.rate_limit_exempt_paths.unwrap_or_default(),
+            ..QuotaConfig::default()
+        };
+        sink.write(|txn| txn.put_json(keys::quota_config(), &config))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! Rows that are not carried: each kind is named in the report with its number.
+
+use super::mounts::mount_paths;
+use coffer_migrate::{BackupError, MigrationReport, Namespace, UnsealedBackup};
+
+/// Objects whose loss weakens or breaks something, as (rows, subject, consequence).
+const LOSSES: &[(&str, &str, &str)] = &[
+    ("sys/policy-rgp/", "sys/policies/rgp/", "Coffer has no Sentinel policies, so what they forbid is allowed"),
+    ("sys/policy-egp/", "sys/policies/egp/", "Coffer has no Sentinel policies, so what they forbid is allowed"),
+];
+
+/// Settings that have to be made again.
+const SETTINGS: &[(&str, &str, &str)] = &[
+    ("sys/quotas/lease-count/", "sys/quotas/lease-count/", "create the quota again"),
+    ("core/login/lockedUsers/", "locked users", "they can log in again"),
+];
+
+/// Rows that a new cluster doesn't need: keys, which the snapshot replaces, indexes, and the state of the old servers.
+const WITHOUT_EQUIVALENT: &[&str] = &[
+    "core/autoloaded-license",
+    "core/canary-keyring",
+    "core/cluster/",
+    "core/hsm/",
+    "core/initialize-lock",
+    "core/keyring",
+    "core/leader/",
+    "core/local-",
+    "core/lock",
+    "core/master",
+    "core/migration",
+    "core/plugin-catalog/",
+    "core/raft/",
+    "core/recovery-",
+    "core/root-key",
+    "core/seal-",
+    "core/shamir-kek",
+    "core/unseal-keys-backup",
+    "core/upgrade/",
+    "core/versions/",
+    "core/wrapping/",
+    "sys/counters/",
+    "sys/expire/",
+    "sys/quotas/default_rate_limit_exempt_paths_toggle",
+    "sys/token/",
+    "sys/uiconfig_plaintext",
+];
+
+/// Prefix of the rows in namespaces other than root.
+const NAMESPACES: &str = "namespaces/";
+/// Part of a mount with work that was not completed.
+const TASKS: &str = "wal/";
+
+pub(super) fn report(backup: &UnsealedBackup, namespaces: &[Namespace], report: &mut MigrationReport) -> Result<(), BackupError> {
+    for namespace in namespaces {
+        for (rows, subject, text) in LOSSES {
+            (0..backup.count(&namespace.row(rows))?).for_each(|_| report.lose(namespace.complete(subject), *text));
+        }
+        for (rows, subject, text) in SETTINGS {
+            (0..backup.count(&namespace.row(rows))?).for_each(|_| report.change(namespace.complete(subject), *text));
+        }
+        WITHOUT_EQUIVALENT.iter().for_each(|prefix| backup.skip(&namespace.row(prefix)));
+    }
+    for (row, reason) in backup.damaged() {
+        report.change(row, format!("the damaged row is left out: {reason}"));
+    }
+    report.change("batch tokens", "they stop working: their holders log in again");
+    report_unread(backup, namespaces, report)
+}
+
+/// Names the rows that no other part has read, so that data of newer servers isn't lost without a note.
+fn report_unread(backup: &UnsealedBackup, namespaces: &[Namespace], report: &mut MigrationReport) -> Result<(), BackupError> {
+    let mounts = mount_paths(backup, namespaces)?;
+    for key in backup.unread() {
+        let key = key?;
+        // Namespaces that are not carried are in the report.
+        if key.starts_with(NAMESPACES) && !namespaces.iter().any(|namespace| !namespace.is_root() && key.starts_with(&namespace.rows)) {
+            continue;
+        }
+        let mount = mounts.range(..=key.clone()).next_back().and_then(|(rows, path)| Some((path, key.strip_prefix(rows.as_str())?)));
+        match mount {
+            Some((path, rest)) if rest.starts_with(TASKS) => {
+                report.change(path, "tasks that the old server had not completed are not carried")
+            }
+            Some((path, rest)) => {
+                let folder = rest.split_inclusive('/').next().unwrap_or_default();
+                report.lose(path, format!("the rows at {folder:?} are unknown to this version of Coffer"));
+            }
+            None => report.lose(key, "the row is unknown to this version of Coffer"),
+        }
+    }
+    Ok(())
+}

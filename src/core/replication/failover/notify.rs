@@ -1,0 +1,311 @@
+//! Notifies replaced primaries of a promotion, to prevent split brain.
+//!
+//! The first notice is sent before the promotion, so that the old primary acknowledges nothing that the new one will lack. After that, the
+//! active node repeats the notice until the old primary follows another one. That primary may return from an outage, be restored from a
+//! backup, or be promoted again; its response contains later promotions too. A secondary that was pointed to another primary notifies its
+//! former one in the same way.
+//!
+//! Not here: handling a notice (`fence`).
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
+
+use super::fence::{FenceError, PromotionAck, PromotionNotice, SuccessorCluster};
+use crate::base::cluster_identity::ClusterIdentity;
+use crate::replication::Replication;
+use crate::replication::record::{KnownPrimary, LastCommonWal, RoleRecord};
+use coffer_sdk::EngineError;
+use coffer_state_machine::ReplicationRole;
+use coffer_types::{Generation, Position};
+
+/// Time limits for notifying the primary before a promotion. The limit is shorter without a link, because the primary has probably failed.
+const HERALD_LINKED_MAX: Duration = Duration::from_secs(5);
+const HERALD_UNLINKED_MAX: Duration = Duration::from_secs(1);
+/// Time limit for receiving the records that the primary acknowledged before the notice.
+const DRAIN_MAX: Duration = Duration::from_secs(5);
+const DRAIN_EVERY: Duration = Duration::from_millis(10);
+/// Delay after a cluster was not reached. A cluster that returns is notified within this time, plus the time to connect.
+const UNREACHED_PAUSE: Duration = Duration::from_secs(2);
+/// Delay after a cluster has acknowledged the notice.
+const KNOWS_PAUSE: Duration = Duration::from_secs(10);
+/// Delay after a cluster has rejected the notice, or does not support it.
+const DEAF_PAUSE: Duration = Duration::from_secs(60);
+/// Maximum number of stored replaced primaries. The latest ones are kept.
+const REPLACED_MAX: usize = 8;
+/// Maximum number of attempts to begin a later generation than other clusters that are promoted at the same time.
+const RAISES_MAX: u32 = 3;
+
+/// On the active node: number of replaced primaries that have not acknowledged the promotion.
+const UNTOLD: &str = "coffer_replication_untold_primaries";
+
+/// The latest responses of replaced primaries since this node became active, by their certificate authority.
+pub(in crate::replication) type NotifiedPrimaries = Mutex<HashMap<String, NotifyResult>>;
+
+/// Result of the latest notice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::replication) enum NotifyResult {
+    /// The cluster has acknowledged the notice and accepts no shared writes.
+    Knows,
+    /// The cluster was not reached, or has rejected the notice.
+    Not(String),
+}
+
+/// Result of notifying the primary before a promotion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::replication) struct PromotionAnnouncement {
+    /// The generation that the promotion begins.
+    pub generation: Generation,
+    /// Whether the primary accepts no more shared writes.
+    pub is_heard: bool,
+}
+
+impl KnownPrimary {
+    /// Reports whether both are the same cluster: its certificate authority never changes.
+    fn is_of(&self, other: &Self) -> bool {
+        self.identity.ca_pem == other.identity.ca_pem
+    }
+}
+
+impl RoleRecord {
+    /// Follows `primary` from now on, and keeps notifying the former one.
+    pub(in crate::replication) fn follow(&mut self, primary: KnownPrimary) {
+        self.promotions.clear();
+        self.replaced.retain(|known| !known.is_of(&primary));
+        if let Some(former) = self.primary.replace(primary) {
+            self.remember_replaced(former);
+        }
+    }
+
+    /// Adds `former` to the primaries that must be notified.
+    fn remember_replaced(&mut self, former: KnownPrimary) {
+        if former.cluster_addrs.is_empty() || self.primary.as_ref().is_some_and(|primary| primary.is_of(&former)) {
+            return;
+        }
+        self.replaced.retain(|known| !known.is_of(&former));
+        self.replaced.push(former);
+        let surplus = self.replaced.len().saturating_sub(REPLACED_MAX);
+        self.replaced.drain(..surplus);
+    }
+}
+
+impl Replication {
+    /// Notifies the primary that this cluster is about to begin `generation`, and waits for the records that it acknowledged before. If the
+    /// primary cannot be reached, it is notified after the promotion.
+    pub(in crate::replication) async fn announce_promotion(&self, generation: Generation, is_linked: bool) -> PromotionAnnouncement {
+        let mut announcement = PromotionAnnouncement { generation, is_heard: false };
+        let (Some(set), Some(primary)) = (self.role().set().cloned(), self.known_record().ok().and_then(|record| record.primary)) else {
+            return announcement;
+        };
+        if primary.cluster_addrs.is_empty() {
+            return announcement;
+        }
+        let exchange = async {
+            for _ in 0..RAISES_MAX {
+                // The primary may commit more records until the promotion is committed.
+                let notice = PromotionNotice {
+                    set: set.clone(),
+                    generation: announcement.generation,
+                    successor: self.as_successor(),
+                    last_common_wal: None,
+                };
+                match self.primary_client.fence(&primary.cluster_addrs, &primary.identity, &notice).await? {
+                    PromotionAck { is_yours: true, position, .. } => return Ok(position),
+                    PromotionAck { latest, .. } => announcement.generation = Generation(latest.0.max(announcement.generation.0) + 1),
+                }
+            }
+            Err(FenceError::Unreachable("other clusters are being promoted at the same time".to_owned()))
+        };
+        let told = timeout(if is_linked { HERALD_LINKED_MAX } else { HERALD_UNLINKED_MAX }, exchange).await;
+        match told.unwrap_or_else(|_| Err(FenceError::Unreachable("no response in time".to_owned()))) {
+            Ok(end) => {
+                announcement.is_heard = true;
+                self.wait_for_tail(end).await;
+            }
+            Err(error) => tracing::warn!(%error, "failed to notify the primary before the promotion"),
+        }
+        announcement
+    }
+
+    async fn wait_for_tail(&self, end: Position) {
+        let arrived = async {
+            while self.ctx.store.positions().of(self.log).wal < end.wal {
+                sleep(DRAIN_EVERY).await;
+            }
+        };
+        if timeout(DRAIN_MAX, arrived).await.is_err() {
+            tracing::warn!(end = %end.wal, "promoting without all records that the primary has acknowledged");
+        }
+    }
+
+    /// This cluster's description in notices.
+    fn as_successor(&self) -> SuccessorCluster {
+        let cluster_id = ClusterIdentity::of(&self.ctx).map(|identity| identity.id).unwrap_or_default();
+        SuccessorCluster { cluster_id, cluster_addrs: self.cluster_addrs(), api_addr: self.api_addr.clone() }
+    }
+
+    /// The role record after this cluster stops following its primary, which must then be notified.
+    ///
+    /// # Errors
+    /// If this node is sealed, or the record cannot be read.
+    pub(in crate::replication) fn without_primary(&self) -> Result<RoleRecord, EngineError> {
+        let RoleRecord { primary, replaced, .. } = self.known_record()?;
+        let mut record = RoleRecord { replaced, ..RoleRecord::default() };
+        primary.into_iter().for_each(|former| record.remember_replaced(former));
+        Ok(record)
+    }
+
+    pub(in crate::replication) fn known_record(&self) -> Result<RoleRecord, EngineError> {
+        let mut txn = self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
+        Ok(RoleRecord::read(&mut txn, self.log)?)
+    }
+
+    fn told(&self) -> MutexGuard<'_, HashMap<String, NotifyResult>> {
+        self.told.lock().expect("no holder of this lock panics")
+    }
+
+    /// Clears the responses when this node is no longer active.
+    pub(in crate::replication) fn reset_notifications(&self) {
+        self.told().clear();
+        metrics::gauge!(UNTOLD).set(f64::NAN);
+    }
+
+    /// Addresses of replaced primaries that have not acknowledged the promotion since this node became active.
+    pub(in crate::replication) fn unheard_replaced(&self) -> Vec<String> {
+        let record = self.known_record().unwrap_or_default();
+        let told = self.told();
+        let unheard = record.replaced.iter().filter(|former| told.get(&former.identity.ca_pem) != Some(&NotifyResult::Knows));
+        unheard.filter_map(|former| former.cluster_addrs.first().cloned()).collect()
+    }
+
+    /// The replaced primaries, for the status.
+    pub(in crate::replication) fn replaced_shown(&self, record: &RoleRecord) -> Value {
+        let told = self.told();
+        let shown = |former: &KnownPrimary| {
+            let answer = told.get(&former.identity.ca_pem);
+            let why = match answer {
+                Some(NotifyResult::Not(why)) => Some(why.as_str()),
+                _ => None,
+            };
+            json!({ "cluster_addrs": former.cluster_addrs, "knows": answer == Some(&NotifyResult::Knows), "last_error": why })
+        };
+        record.replaced.iter().map(shown).collect()
+    }
+
+    /// Notifies all replaced primaries repeatedly, each until it follows another primary. Runs on the active node until it is dropped.
+    pub(in crate::replication) async fn notify_replaced_primaries(self: Arc<Self>) {
+        loop {
+            if let Err(error) = self.retain_promotions().await {
+                tracing::warn!(%error, "failed to store the promotions of this history, retrying");
+            }
+            let record = self.known_record().unwrap_or_default();
+            let pauses = join_all(record.replaced.iter().map(|former| self.tell_one(&record, former))).await;
+            metrics::gauge!(UNTOLD).set(f64::from(u32::try_from(self.unheard_replaced().len()).unwrap_or(u32::MAX)));
+            let next = pauses.into_iter().flatten().min();
+            tokio::select! {
+                () = self.changed.notified() => {}
+                () = sleep(next.unwrap_or_default()), if next.is_some() => {}
+            }
+        }
+    }
+
+    /// Notifies one replaced primary. Returns the delay before the next notice.
+    async fn tell_one(&self, record: &RoleRecord, former: &KnownPrimary) -> Option<Duration> {
+        let (answer, pause) = match self.ask_one(record, former).await {
+            Ok(None) => return None,
+            Ok(Some(answer)) => (answer, KNOWS_PAUSE),
+            Err((pause, why)) => (NotifyResult::Not(why), pause),
+        };
+        let addrs = &former.cluster_addrs;
+        let before = self.told().insert(former.identity.ca_pem.clone(), answer.clone());
+        // Log only when the result changes: the error may differ between addresses.
+        if before.is_none_or(|before| (before == NotifyResult::Knows) != (answer == NotifyResult::Knows)) {
+            match answer {
+                NotifyResult::Knows => tracing::info!(?addrs, "a replaced primary acknowledged the promotion"),
+                NotifyResult::Not(why) => tracing::warn!(why, ?addrs, "failed to notify a replaced primary, retrying"),
+            }
+        }
+        Some(pause)
+    }
+
+    /// Sends the notice. Returns `None` if the cluster needs no more notices.
+    async fn ask_one(&self, record: &RoleRecord, former: &KnownPrimary) -> Result<Option<NotifyResult>, (Duration, String)> {
+        let role = self.role();
+        let Some(set) = role.set().cloned() else { return Ok(None) };
+        let generation = role.latest();
+        let successor = match (&role, &record.primary) {
+            (ReplicationRole::Primary { fenced_by: None, .. }, _) => self.as_successor(),
+            (_, Some(primary)) => SuccessorCluster { cluster_addrs: primary.cluster_addrs.clone(), ..SuccessorCluster::default() },
+            _ => SuccessorCluster::default(),
+        };
+        let is_latest = matches!(role, ReplicationRole::Primary { fenced_by: None, .. });
+        let promotion =
+            record.promotion.as_ref().filter(|promotion| is_latest && promotion.generation == generation.0 && promotion.revision.is_some());
+        let notice = PromotionNotice { set, generation, successor, last_common_wal: promotion.map(|promotion| promotion.wal) };
+        let later = |error: EngineError| (UNREACHED_PAUSE, error.to_string());
+        match self.primary_client.fence(&former.cluster_addrs, &former.identity, &notice).await {
+            Ok(ack) => {
+                if !ack.is_yours && ack.latest >= generation {
+                    self.be_replaced(ack.latest).await.map_err(later)?;
+                }
+                if let Some(wal) = ack.last_common_wal {
+                    self.compare_with_successor(ack.latest, wal).await.map_err(later)?;
+                }
+                if ack.is_settled {
+                    self.forget_replaced(former).await.map_err(later)?;
+                    return Ok(None);
+                }
+                if ack.is_yours {
+                    return Ok(Some(NotifyResult::Knows));
+                }
+                Err((UNREACHED_PAUSE, format!("it holds generation {} for the latest", ack.latest)))
+            }
+            Err(FenceError::Older) => {
+                let greeted = self.primary_client.greet(&former.cluster_addrs, &former.identity, generation).await;
+                Err((DEAF_PAUSE, greeted.err().unwrap_or_else(|| "its version does not acknowledge notices".to_owned())))
+            }
+            Err(FenceError::Refused(why)) => Err((DEAF_PAUSE, why)),
+            Err(FenceError::Unreachable(why)) => Err((UNREACHED_PAUSE, why)),
+        }
+    }
+
+    async fn forget_replaced(&self, former: &KnownPrimary) -> Result<(), EngineError> {
+        self.change_record(|_, record| {
+            record.replaced.retain(|known| !known.is_of(former));
+            Ok(())
+        })
+        .await
+    }
+
+    /// Handles the last record that the successor has in common with the former primary, `wal`. This cluster has the same records up to its
+    /// own promotion. So the earlier one of both is the last record that this cluster and its successor have in common.
+    async fn compare_with_successor(&self, by: Generation, wal: u64) -> Result<(), EngineError> {
+        let ReplicationRole::Primary { generation, fenced_by: Some(latest), .. } = self.role() else { return Ok(()) };
+        let promotion = self.known_record()?.promotion.filter(|promotion| promotion.generation == generation.0);
+        match promotion {
+            Some(promotion) if latest == by => {
+                self.learn_last_common(LastCommonWal { generation: by.0, wal: wal.min(promotion.wal) }).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Fences this primary after the generation `by` has begun elsewhere. It may be the same generation, if the other cluster was the first
+    /// to notify.
+    async fn be_replaced(&self, by: Generation) -> Result<(), EngineError> {
+        let changed = self.shift_role(|role, _| match role {
+            ReplicationRole::Primary { set, generation, fenced_by } if *generation <= by && fenced_by.is_none_or(|known| known < by) => {
+                Some(ReplicationRole::Primary { set: set.clone(), generation: *generation, fenced_by: Some(by) })
+            }
+            _ => None,
+        });
+        if changed.await? {
+            tracing::error!(%by, "another cluster was promoted, this primary rejects shared writes");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,175 @@
+//! Prevents split brain after an outage of the whole cluster: a primary accepts no shared writes until it knows whether it was replaced.
+//!
+//! The check runs when a node becomes active that was neither active nor a standby of an active node within [`OUTAGE_MIN`]. After a
+//! failover in a healthy cluster there is such a node; after an outage or a restart of all nodes there is none. The primary waits for its
+//! secondaries, which reconnect and report their generation, and queries the primaries that it replaced. A promoted secondary sends a
+//! notice (`notify`). Only shared writes wait for this.
+//!
+//! For DR replication, all writes wait, because the DR secondary takes over all of them. Not here: how a write waits (`core::base::context`).
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use serde_json::Value;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+use crate::base::{ActiveNodeService, StartError, keys};
+use crate::node::lifecycle::Lifecycle;
+use crate::replication::Replication;
+use crate::replication::record::SecondaryRecord;
+use coffer_state_machine::ReplicationRole;
+use coffer_types::limits::SECONDARIES_MAX;
+
+/// A cluster that had an active node within this time had no outage: no operator promotes another cluster that fast.
+const OUTAGE_MIN: Duration = Duration::from_secs(30);
+/// Interval of checks while shared writes wait, and afterwards.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+const LOOK_LATER: Duration = Duration::from_secs(1);
+
+/// `replication`: behavior of a primary after an outage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OutageReturnConfig {
+    /// Time limit for the responses of known clusters; zero disables the check.
+    pub wait: Duration,
+    /// Whether to accept shared writes if none has responded in time.
+    pub writes_unheard: bool,
+}
+
+impl Default for OutageReturnConfig {
+    fn default() -> Self {
+        Self { wait: Duration::from_secs(10), writes_unheard: true }
+    }
+}
+
+/// Clusters without a response, and whether shared writes wait for them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::replication) struct PendingClusters {
+    names: Vec<String>,
+    is_waiting: bool,
+}
+
+/// Runs the check on the active node, before any other service starts.
+pub struct OutageReturnService {
+    replication: Arc<Replication>,
+    lifecycle: Arc<Lifecycle>,
+    options: OutageReturnConfig,
+    asking: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl OutageReturnService {
+    /// Creates the service. It does nothing until it is started.
+    pub fn new(replication: Arc<Replication>, lifecycle: Arc<Lifecycle>, options: OutageReturnConfig) -> Self {
+        Self { replication, lifecycle, options, asking: Mutex::default() }
+    }
+
+    fn asking(&self) -> MutexGuard<'_, Option<JoinHandle<()>>> {
+        self.asking.lock().expect("no holder of this lock panics")
+    }
+}
+
+#[async_trait]
+impl ActiveNodeService for OutageReturnService {
+    fn name(&self) -> &'static str {
+        "return"
+    }
+
+    async fn start(&self) -> Result<(), StartError> {
+        let was_away = self.lifecycle.active_seen_ago().is_none_or(|ago| ago >= OUTAGE_MIN);
+        if was_away && !self.options.wait.is_zero() {
+            *self.asking() = self.replication.check_for_promotions(self.options);
+        }
+        Ok(())
+    }
+
+    async fn stop(&self) {
+        let asking = self.asking().take();
+        if let Some(asking) = asking {
+            asking.abort();
+            let _ = asking.await;
+        }
+        self.replication.ctx.pause_writes(self.replication.log, false);
+        *self.replication.returning() = None;
+    }
+}
+
+impl Replication {
+    /// Blocks shared writes and starts the check, if there are clusters that could have replaced this one.
+    pub(in crate::replication) fn check_for_promotions(self: &Arc<Self>, options: OutageReturnConfig) -> Option<JoinHandle<()>> {
+        let names = self.unheard();
+        if names.is_empty() {
+            return None;
+        }
+        tracing::warn!(?names, "returned from an outage, shared writes wait until these clusters report whether one was promoted");
+        self.ctx.pause_writes(self.log, true);
+        *self.returning() = Some(PendingClusters { names, is_waiting: true });
+        Some(tokio::spawn(self.clone().ask(options)))
+    }
+
+    fn returning(&self) -> MutexGuard<'_, Option<PendingClusters>> {
+        self.returning.lock().expect("no holder of this lock panics")
+    }
+
+    /// Clusters that could know of a promotion and have not responded since this node became active.
+    fn unheard(&self) -> Vec<String> {
+        if !matches!(self.role(), ReplicationRole::Primary { fenced_by: None, .. }) {
+            return Vec::new();
+        }
+        let Ok(mut txn) = self.ctx.begin() else { return Vec::new() };
+        let linked = self.linked();
+        let mut names = txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX).unwrap_or_default();
+        names.retain(|id| {
+            !linked.contains(id) && matches!(SecondaryRecord::read(&mut txn, self.log, id), Ok(Some(record)) if record.was_activated())
+        });
+        names.extend(self.unheard_replaced());
+        names
+    }
+
+    /// Secondaries that have a stream and follow this primary.
+    fn linked(&self) -> BTreeSet<String> {
+        let links = self.links.describe();
+        let secondaries = links.get("secondaries").and_then(Value::as_array).into_iter().flatten();
+        secondaries.filter(|one| one["state"] != "idle").filter_map(|one| one["node_id"].as_str().map(str::to_owned)).collect()
+    }
+
+    /// Unblocks shared writes once all clusters have responded, or the time limit has passed.
+    async fn ask(self: Arc<Self>, options: OutageReturnConfig) {
+        let (began, all) = (Instant::now(), self.unheard().len());
+        let mut is_waiting = true;
+        loop {
+            let names = self.unheard();
+            let is_over = began.elapsed() >= options.wait;
+            if is_waiting && (names.is_empty() || is_over && (options.writes_unheard || names.len() < all)) {
+                is_waiting = false;
+                if names.is_empty() {
+                    tracing::info!("all known clusters have responded after the outage");
+                } else {
+                    tracing::warn!(?names, "accepting shared writes, although these clusters have not responded after the outage");
+                }
+                self.ctx.pause_writes(self.log, false);
+            }
+            let is_done = names.is_empty();
+            *self.returning() = (!is_done).then_some(PendingClusters { names, is_waiting });
+            if is_done {
+                return;
+            }
+            sleep(if is_over { LOOK_LATER } else { LOOK_EVERY }).await;
+        }
+    }
+
+    /// State and reason for the status.
+    pub(in crate::replication) fn returning_shown(&self) -> Option<(&'static str, String)> {
+        let PendingClusters { names, is_waiting } = self.returning().clone()?;
+        let names = names.join(", ");
+        Some(if is_waiting {
+            let text =
+                "this primary is back after an outage: shared writes wait until it has heard whether another cluster was promoted, from";
+            ("idle", format!("{text} {names}; primary/revoke-secondary takes one that is gone off the list"))
+        } else {
+            let text = "this primary is back after an outage and takes shared writes, but has not heard whether another cluster was promoted, from";
+            ("running", format!("{text} {names}"))
+        })
+    }
+}

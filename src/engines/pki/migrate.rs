@@ -1,0 +1,272 @@
+//! Moves in authorities, roles and certificates from Vault and OpenBao. Revocation lists are created again; their numbers go on rising,
+//! because Coffer's are times.
+
+use std::collections::{BTreeSet, HashMap};
+
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+use super::issuers::{self, Issuer, Usage};
+use super::references::{Defaults, ISSUERS, KEYS};
+use super::revoke::{self, RevocationEntry};
+use super::role::{ROWS as ROLES, Role};
+use super::urls::{self, Urls};
+use super::validity::LeafNotAfter;
+use super::x509::certificate::ParsedCertificate;
+use super::x509::key_pair::KeyPair;
+use super::x509::pem;
+use super::{acme, certs, chain, crl, keys};
+use coffer_migrate::{BackupError, timestamp};
+use coffer_sdk::migrate::{MountImport, rename};
+use coffer_types::{Secret, Timestamp};
+
+/// Bits of an issuer's `usage`.
+const USAGES: [(u32, Usage); 3] = [(2, Usage::IssuingCertificates), (4, Usage::CrlSigning), (8, Usage::OcspSigning)];
+
+/// Names of a role's fields in rows, and in the API.
+const ROLE_FIELDS: [(&str, &str); 8] = [
+    ("allowed_domains_list", "allowed_domains"),
+    ("key_usage_list", "key_usage"),
+    ("extended_key_usage_list", "ext_key_usage"),
+    ("ou_list", "ou"),
+    ("organization_list", "organization"),
+    ("ttl_duration", "ttl"),
+    ("max_ttl_duration", "max_ttl"),
+    ("issuer", "issuer_ref"),
+];
+
+/// Revocation lists, which are created again, ACME orders, which take minutes, and records of completed work.
+const WITHOUT_EQUIVALENT: [&str; 5] = ["acme/account-thumbprints/", "acme/orders", "config/legacyMigrationBundleLog", "crl", "delta-wal/"];
+
+/// Value of `not_before_bound` without an effect. Coffer doesn't have the others.
+const DEFAULT_BOUND: &str = "permit";
+
+/// Names of the ACME settings in the row, and in the API.
+const ACME_FIELDS: [(&str, &str); 2] = [("allowed_issuers=", "allowed_issuers"), ("eab_policy_name", "eab_policy")];
+
+/// Settings that only change how fast the old server tidies, and its metrics.
+const TIDY_PACE: [&str; 5] = [
+    "maintain_stored_certificate_counts",
+    "page_size",
+    "pause_duration",
+    "publish_stored_certificate_count_metrics",
+    "tidy_move_legacy_ca_bundle",
+];
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SourceIssuer {
+    id: String,
+    name: String,
+    key_id: String,
+    certificate: String,
+    manual_chain: Option<Vec<String>>,
+    not_after_behavior: u8,
+    usage: u32,
+    revoked: bool,
+    /// In seconds since 1970.
+    revocation_time: u64,
+    aia_uris: Option<Urls>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SourceKey {
+    name: String,
+    private_key_type: String,
+    private_key: String,
+}
+
+/// Key for an external ACME account.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct SourceAccountKey {
+    private_bytes: String,
+    acme_directory: String,
+    created_on: String,
+}
+
+#[derive(Deserialize)]
+struct SourceRevocation {
+    /// In seconds since 1970.
+    revocation_time: u64,
+    /// `revocation_time` in RFC 3339 format, with fractions of a second.
+    #[serde(default)]
+    revocation_time_utc: String,
+    #[serde(default)]
+    issuer_id: String,
+}
+
+pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
+    let (backup, rows) = (import.backup, &import.entry.rows);
+    take_keys(import)?;
+    let authorities = take_issuers(import)?;
+    for (row, references) in [("config/issuers", &ISSUERS), ("config/keys", &KEYS)] {
+        if let Some(defaults) = backup.json::<Defaults>(&format!("{rows}{row}"))? {
+            import.write(|storage| references.set_defaults(storage, &defaults))?;
+        }
+    }
+    if let Some(urls) = backup.json::<Urls>(&format!("{rows}urls"))? {
+        import.write(|storage| storage.put_json(urls::ROW, &urls))?;
+    }
+    if let Some(path) = backup.json::<Value>(&format!("{rows}config/cluster"))? {
+        import.write(|storage| storage.put_json(urls::CLUSTER, &path))?;
+    }
+    if let Some(config) = backup.json::<crl::Config>(&format!("{rows}config/crl"))? {
+        import.write(|storage| storage.put_json(crl::CONFIG_ROW, &config))?;
+    }
+    take_roles(import)?;
+    take_certificates(import)?;
+    take_revocations(import, &authorities)?;
+    import.configure("config/auto-tidy", |stored| TIDY_PACE.iter().for_each(|name| drop(stored.remove(*name))))?;
+    take_acme(import)?;
+    import.skip(&WITHOUT_EQUIVALENT);
+    Ok(())
+}
+
+/// Carries the configuration and the keys for external accounts. Clients register their accounts again.
+fn take_acme(import: &mut MountImport<'_>) -> Result<(), BackupError> {
+    let (backup, rows) = (import.backup, &import.entry.rows);
+    import.store_config(acme::config::ROW, &ACME_FIELDS, |fields| acme::config::Config::default().updated(fields))?;
+    let folder = format!("{rows}acme/eab/");
+    for stored in backup.scan(&folder) {
+        let stored = stored?;
+        let id = stored.key[folder.len()..].to_owned();
+        let key: SourceAccountKey = stored.json()?;
+        // The API has the same bytes in the URL-safe form.
+        let text = key.private_bytes.trim_end_matches('=').replace('+', "-").replace('/', "_");
+        let created = timestamp(&key.created_on).unwrap_or(import.now);
+        import.write(|storage| acme::eab::save(storage, &id, text, key.acme_directory, created))?;
+        import.report.carry("ACME account keys");
+    }
+    if backup.count(&format!("{rows}acme/accounts/"))? > 0 {
+        import.report.change(format!("{}acme/", import.path), "clients register their ACME accounts again");
+    }
+    Ok(())
+}
+
+fn take_keys(import: &mut MountImport<'_>) -> Result<(), BackupError> {
+    let (backup, folder) = (import.backup, format!("{}config/key/", import.entry.rows));
+    for stored in backup.scan(&folder) {
+        let stored = stored?;
+        let id = stored.key[folder.len()..].to_owned();
+        let source: SourceKey = stored.json()?;
+        let private = Secret::new(source.private_key);
+        let blocks = pem::blocks(private.expose()).unwrap_or_default();
+        let Some(key) = blocks.iter().find_map(|(label, der)| KeyPair::of_pem(label, der)) else {
+            import.lose(
+                &format!("key/{id}"),
+                format!("keys of type {:?} are not supported, or are outside of the old server", source.private_key_type),
+            );
+            continue;
+        };
+        let saved = import.write(|storage| keys::save(storage, &id, &source.name, &key))?;
+        match saved {
+            Ok(()) => import.report.carry("PKI keys"),
+            Err(error) => import.lose(&format!("key/{id}"), error),
+        }
+    }
+    Ok(())
+}
+
+/// Returns the authority of each issuer.
+fn take_issuers(import: &mut MountImport<'_>) -> Result<HashMap<String, String>, BackupError> {
+    let (backup, folder) = (import.backup, format!("{}config/issuer/", import.entry.rows));
+    let (mut sources, mut certificates) = (Vec::new(), Vec::new());
+    for stored in backup.scan(&folder) {
+        let stored = stored?;
+        let (row, source) = (stored.key.clone(), stored.json::<SourceIssuer>()?);
+        let der = pem::find(pem::CERTIFICATE, &source.certificate).unwrap_or_default();
+        certificates.push(ParsedCertificate::new(der).map_err(|_| BackupError::row(&row, "its certificate is invalid"))?);
+        sources.push(source);
+    }
+    let mut authorities = HashMap::new();
+    for (at, chain) in chain::chains(&certificates).into_iter().enumerate() {
+        let (source, certificate) = (&sources[at], &certificates[at]);
+        let authority = revoke::authority(certificate).map_err(|error| BackupError::row(&folder, error))?;
+        authorities.insert(source.id.clone(), authority);
+        let mut usage: BTreeSet<Usage> = USAGES.into_iter().filter(|(bit, _)| source.usage & bit != 0).map(|(_, usage)| usage).collect();
+        usage.insert(Usage::ReadOnly);
+        let issuer = Issuer {
+            issuer_id: source.id.clone(),
+            issuer_name: source.name.clone(),
+            key_id: source.key_id.clone(),
+            certificate: pem::encode(pem::CERTIFICATE, &certificate.der),
+            chain: chain.into_iter().map(|at| sources[at].id.clone()).collect(),
+            manual_chain: source.manual_chain.clone().unwrap_or_default(),
+            leaf_not_after_behavior: match source.not_after_behavior {
+                0 => LeafNotAfter::Err,
+                1 => LeafNotAfter::Truncate,
+                _ => LeafNotAfter::Permit,
+            },
+            usage,
+            revocation_signature_algorithm: String::new(),
+            revoked_ms: if source.revoked { Timestamp::from_secs(source.revocation_time).0 } else { 0 },
+            urls: source.aia_uris.clone().unwrap_or_default(),
+        };
+        let named = import.write(|storage| {
+            issuers::save(storage, &issuer);
+            ISSUERS.rename(storage, &issuer.issuer_id, "", &issuer.issuer_name)
+        })?;
+        if let Err(error) = named {
+            import.lose(&format!("issuer/{}", source.id), format!("the issuer has no name: {error}"));
+        }
+        import.report.carry("issuers");
+    }
+    Ok(authorities)
+}
+
+fn take_roles(import: &mut MountImport<'_>) -> Result<(), BackupError> {
+    let (backup, folder) = (import.backup, format!("{}role/", import.entry.rows));
+    for stored in backup.scan(&folder) {
+        let stored = stored?;
+        let name = stored.key[folder.len()..].to_owned();
+        let mut settings: Map<String, Value> = stored.json()?;
+        rename(&mut settings, &ROLE_FIELDS);
+        if settings.get("not_before_bound").is_some_and(|bound| *bound == DEFAULT_BOUND) {
+            settings.remove("not_before_bound");
+        }
+        let role = import.fields(&format!("roles/{name}"), settings).and_then(|fields| Role::default().changed(&fields));
+        match role {
+            Ok(role) => {
+                import.write(|storage| storage.put_json(&[ROLES, &name].concat(), &role))?;
+                import.report.carry("PKI roles");
+            }
+            Err(error) => import.lose(&format!("roles/{name}"), error),
+        }
+    }
+    Ok(())
+}
+
+fn take_certificates(import: &mut MountImport<'_>) -> Result<(), BackupError> {
+    let (backup, folder) = (import.backup, format!("{}certs/", import.entry.rows));
+    for stored in backup.scan(&folder) {
+        let stored = stored?;
+        let Ok(certificate) = ParsedCertificate::new(stored.value.expose().clone()) else {
+            import.lose(&format!("cert/{}", &stored.key[folder.len()..]), "the certificate is invalid");
+            continue;
+        };
+        import.write(|storage| certs::store(storage, &certificate.serial(), &certificate.der, certificate.not_after()))?;
+        import.report.carry("certificates");
+    }
+    Ok(())
+}
+
+fn take_revocations(import: &mut MountImport<'_>, authorities: &HashMap<String, String>) -> Result<(), BackupError> {
+    let (backup, folder) = (import.backup, format!("{}revoked/", import.entry.rows));
+    for stored in backup.scan(&folder) {
+        let stored = stored?;
+        let serial = stored.key[folder.len()..].replace('-', ":");
+        let source: SourceRevocation = stored.json()?;
+        let Some(authority) = authorities.get(&source.issuer_id) else {
+            import.lose(&format!("cert/{serial}"), "the certificate was revoked, but its issuer is unknown, so no list contains it");
+            continue;
+        };
+        let exact = Timestamp::parse_rfc3339(&source.revocation_time_utc).filter(|at| at.secs() == source.revocation_time);
+        let at = exact.unwrap_or_else(|| Timestamp::from_secs(source.revocation_time));
+        let revoked = RevocationEntry { at_ms: at.0, authority: authority.clone() };
+        import.write(|storage| revoke::put(storage, &serial, &revoked))?;
+        import.report.carry("revocations");
+    }
+    Ok(())
+}

@@ -1,0 +1,43 @@
+//! The HTTP API at its edge: bytes in, an [`sdk::Request`](coffer_sdk::Request), a response, bytes out.
+//!
+//! Every request, from a client or from another node, becomes a `RawRequest` and goes through `Api::respond`. Node-local endpoints are
+//! served first (`node_local`), then a standby forwards the rest (`forward`), and the active node parses and serves.
+//!
+//! Not here: authorization (`core`), the cluster's port (`cluster`).
+
+mod body_budget;
+mod client_certs;
+mod connection_limit;
+mod cors;
+mod form;
+mod forward;
+mod forwarded_cert;
+mod forwarded_for;
+mod listener;
+mod metrics;
+mod namespace_header;
+mod node_local;
+mod ocsp;
+mod page;
+mod parse;
+#[cfg(any(test, fuzzing))]
+pub mod properties;
+mod rate_limit;
+mod render;
+mod response;
+mod serve;
+mod status;
+mod timeout_stream;
+mod tls;
+#[cfg(test)]
+mod transcript;
+mod websocket;
+
+pub use client_certs::ClientCerts;
+pub use forwarded_cert::{Decoder, ForwardedCert};
+pub use forwarded_for::ForwardedFor;
+pub use listener::{BoundListener, Limits, ListenError, bind};
+pub use node_local::routes as node_routes;
+pub use serve::{Api, Options};
+pub use status::table as refusal;
+pub use tls::{TlsFiles, TlsIdentity};

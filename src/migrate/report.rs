@@ -1,0 +1,92 @@
+//! Report of a move: what is carried, what changes, and what needs a decision.
+
+use std::collections::BTreeMap;
+
+/// Most different notes. Further ones are only counted.
+const NOTES_MAX: usize = 10_000;
+
+/// Importance of a note.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum NoteKind {
+    /// Something is lost. The operator accepts it by the subject.
+    Decision,
+    /// Something works otherwise than before.
+    Change,
+}
+
+/// Note about something that is not carried as it was.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Note {
+    /// Importance.
+    pub kind: NoteKind,
+    /// API path, or the name of a kind of objects.
+    pub subject: String,
+    /// Reason, and the consequence.
+    pub text: String,
+}
+
+/// Report of a move.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MigrationReport {
+    /// Number of carried objects by name, in plural.
+    pub carried: BTreeMap<&'static str, u64>,
+    /// Notes, each with the number of objects it concerns.
+    pub notes: BTreeMap<Note, u64>,
+    /// Number of objects whose notes are omitted.
+    pub omitted: u64,
+}
+
+impl MigrationReport {
+    /// Counts a carried object.
+    pub fn carry(&mut self, objects: &'static str) {
+        *self.carried.entry(objects).or_default() += 1;
+    }
+
+    /// Adds a loss, which the operator must accept.
+    pub fn lose(&mut self, subject: impl Into<String>, text: impl Into<String>) {
+        self.note(Note { kind: NoteKind::Decision, subject: subject.into(), text: text.into() });
+    }
+
+    /// Adds a change without a loss.
+    pub fn change(&mut self, subject: impl Into<String>, text: impl Into<String>) {
+        self.note(Note { kind: NoteKind::Change, subject: subject.into(), text: text.into() });
+    }
+
+    fn note(&mut self, note: Note) {
+        if self.notes.len() < NOTES_MAX || self.notes.contains_key(&note) {
+            *self.notes.entry(note).or_default() += 1;
+        } else {
+            self.omitted += 1;
+        }
+    }
+
+    /// Returns the subjects of losses that `accepted` doesn't contain. A folder, such as `auth/radius/`, accepts everything below.
+    pub fn undecided(&self, accepted: &[String]) -> Vec<&Note> {
+        let is_accepted = |note: &Note| {
+            accepted.iter().any(|accepted| {
+                accepted == "all" || *accepted == note.subject || accepted.ends_with('/') && note.subject.starts_with(accepted.as_str())
+            })
+        };
+        self.notes.keys().filter(|note| note.kind == NoteKind::Decision && !is_accepted(note)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn losses_are_accepted_by_subject_or_folder() {
+        let mut report = MigrationReport::default();
+        report.lose("auth/radius/", "no such method");
+        report.lose("kv/a/b", "too large");
+        report.change("batch tokens", "log in again");
+        let undecided = |accepted: &[&str]| {
+            let accepted: Vec<String> = accepted.iter().map(|text| (*text).to_owned()).collect();
+            report.undecided(&accepted).iter().map(|note| note.subject.clone()).collect::<Vec<_>>()
+        };
+        assert_eq!(undecided(&[]), ["auth/radius/", "kv/a/b"]);
+        assert_eq!(undecided(&["kv/", "auth/other/"]), ["auth/radius/"]);
+        assert!(undecided(&["all"]).is_empty());
+    }
+}

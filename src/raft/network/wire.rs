@@ -1,0 +1,149 @@
+//! Encoding of openraft's messages between nodes. Appends are binary and contain commands unchanged; other messages are rare and use JSON.
+
+use bytes::{Buf, BufMut, Bytes};
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::log::entry::{
+    DecodeError, entry_len, get_entry, get_log_id, get_log_id_opt, get_vote, put_entry, put_log_id, put_log_id_opt, put_vote,
+};
+use crate::types::{SnapshotMeta, Types, Vote};
+
+const VERSION: u8 = 2;
+
+/// Sent before the files of a snapshot.
+#[derive(Serialize, Deserialize)]
+pub struct SnapshotHead {
+    /// The leader's vote.
+    pub vote: Vote,
+    /// Position of the snapshot.
+    pub meta: SnapshotMeta,
+}
+
+/// Response to a ping from a node that can apply restored snapshots. The response of earlier versions is empty.
+pub const KNOWS_RESTORE: &[u8] = b"restore";
+
+/// A ping with this body requests the features that a node supports. Earlier versions return an error.
+pub const FEATURES_REQUEST: &[u8] = b"features";
+
+/// Features that this version supports, and earlier ones don't.
+pub const FEATURES: &[&str] = &[crate::DR_REPLICATION, crate::FOLLOWER_READS, crate::NAMESPACES];
+
+/// Response to a candidate that was removed from the group by an entry that its log lacks, instead of a vote.
+pub const REMOVED: &[u8] = b"removed";
+
+pub fn encode<T: Serialize>(message: &T) -> Bytes {
+    serde_json::to_vec(message).expect("raft messages consist of maps of numbers and strings").into()
+}
+
+pub fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, String> {
+    serde_json::from_slice(bytes).map_err(|error| format!("malformed raft message: {error}"))
+}
+
+pub fn encode_append(request: &AppendEntriesRequest<Types>) -> Bytes {
+    let mut out = Vec::with_capacity(128 + request.entries.iter().map(entry_len).sum::<usize>());
+    out.put_u8(VERSION);
+    put_vote(&mut out, &request.vote);
+    put_log_id_opt(&mut out, request.prev_log_id.as_ref());
+    put_log_id_opt(&mut out, request.leader_commit.as_ref());
+    out.put_u32(u32::try_from(request.entries.len()).expect("messages are at most APPEND_BYTES_MAX long"));
+    for entry in &request.entries {
+        put_entry(&mut out, entry);
+    }
+    out.into()
+}
+
+pub fn decode_append(mut from: Bytes) -> Result<AppendEntriesRequest<Types>, DecodeError> {
+    if from.try_get_u8()? != VERSION {
+        return Err(DecodeError::Unknown("message version"));
+    }
+    let vote = get_vote(&mut from)?;
+    let prev_log_id = get_log_id_opt(&mut from)?;
+    let leader_commit = get_log_id_opt(&mut from)?;
+    let count = from.try_get_u32()?;
+    let mut entries = Vec::with_capacity((count as usize).min(from.len() / 21));
+    for _ in 0..count {
+        entries.push(get_entry(&mut from)?);
+    }
+    Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
+}
+
+/// Response of a follower to an append message.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AppendResponse {
+    /// Whether the entries match the follower's log.
+    pub result: StreamAppendResult<Types>,
+    /// Whether the follower is sealed. `None` from versions that don't report it.
+    pub is_sealed: Option<bool>,
+}
+
+pub fn encode_append_response(response: &AppendResponse) -> Bytes {
+    let mut out = Vec::with_capacity(32);
+    match &response.result {
+        Ok(matched) => {
+            out.put_u8(0);
+            put_log_id_opt(&mut out, matched.as_ref());
+        }
+        Err(StreamAppendError::Conflict(at)) => {
+            out.put_u8(1);
+            put_log_id(&mut out, at);
+        }
+        Err(StreamAppendError::HigherVote(vote)) => {
+            out.put_u8(2);
+            put_vote(&mut out, vote);
+        }
+    }
+    // Last, because earlier versions ignore what follows the result.
+    out.extend(response.is_sealed.map(u8::from));
+    out.into()
+}
+
+pub fn decode_append_response(mut from: Bytes) -> Result<AppendResponse, DecodeError> {
+    let result = match from.try_get_u8()? {
+        0 => Ok(get_log_id_opt(&mut from)?),
+        1 => Err(StreamAppendError::Conflict(get_log_id(&mut from)?)),
+        2 => Err(StreamAppendError::HigherVote(get_vote(&mut from)?)),
+        _ => return Err(DecodeError::Unknown("append result")),
+    };
+    Ok(AppendResponse { result, is_sealed: from.first().map(|sealed| *sealed != 0) })
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::EntryPayload;
+
+    use super::*;
+    use crate::types::{Entry, LogId, Payload, log_id};
+
+    fn id(index: u64) -> LogId {
+        log_id(3, index)
+    }
+
+    #[test]
+    fn append_messages_round_trip() {
+        let entries = vec![
+            Entry { log_id: id(5), payload: EntryPayload::Blank },
+            Entry { log_id: id(6), payload: EntryPayload::Normal(Payload(Bytes::from_static(b"command"))) },
+        ];
+        let request = AppendEntriesRequest { vote: Vote::new_committed(3, 7), prev_log_id: Some(id(4)), entries, leader_commit: None };
+        let bytes = encode_append(&request);
+        let back = decode_append(bytes.clone()).unwrap();
+        assert_eq!(format!("{request:?}"), format!("{back:?}"));
+        assert_eq!(back.entries, request.entries);
+        for cut in 0..bytes.len() {
+            assert!(decode_append(bytes.slice(..cut)).is_err(), "cut at {cut}");
+        }
+    }
+
+    #[test]
+    fn append_responses_round_trip() {
+        let higher = StreamAppendError::HigherVote(Vote::new(9, 1));
+        for result in [Ok(None), Ok(Some(id(8))), Err(StreamAppendError::Conflict(id(2))), Err(higher)] {
+            for is_sealed in [None, Some(false), Some(true)] {
+                let response = AppendResponse { result: result.clone(), is_sealed };
+                assert_eq!(decode_append_response(encode_append_response(&response)).unwrap(), response);
+            }
+        }
+    }
+}

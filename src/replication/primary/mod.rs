@@ -1,0 +1,8 @@
+//! The primary's side of log shipping: accepts streams, ships records, and retains them for disconnected secondaries.
+
+mod accept;
+pub(crate) mod feed;
+pub(crate) mod filter;
+pub(crate) mod retention;
+pub(crate) mod session;
+pub(crate) mod shipper;

@@ -1,0 +1,95 @@
+//! Credentials for the APIs of clouds: configured ones, or the identity of this pod or machine.
+//!
+//! A source never falls back to another one: a pod whose own identity fails must not use that of its node.
+//! Not here: which source is selected, and all default addresses (`server::config`).
+
+mod aws;
+mod azure;
+mod google;
+mod local;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use async_trait::async_trait;
+
+pub use aws::{AwsCredentials, AwsRole, AwsSource, ContainerToken};
+pub use azure::{AzureIdentity, AzureSource};
+pub use google::GoogleSource;
+
+use super::{Connector, ExternalError};
+use coffer_types::{Timestamp, Ttl};
+
+/// Credentials are renewed this long before they expire, which covers a request and the skew of clocks.
+const RENEWAL_MARGIN: Ttl = Ttl(5 * 60);
+/// Maximum time in the cache. Some tokens are valid for a day, and would hide that their source has stopped working.
+const CACHED_MAX: Ttl = Ttl(60 * 60);
+
+/// Issues credentials.
+#[async_trait]
+pub trait CredentialSource: fmt::Debug + Send + Sync {
+    /// An access key or an access token.
+    type Credentials: Clone + Send;
+
+    /// Describes the source for errors. A default source also names the sources that are not configured.
+    fn describe(&self) -> String;
+
+    /// Requests credentials, and returns them with their expiration.
+    ///
+    /// # Errors
+    /// If the source is unreachable, or issues no credentials.
+    async fn fetch(&self, connector: &Arc<dyn Connector>, now: Timestamp) -> Result<(Self::Credentials, Timestamp), ExternalError>;
+}
+
+/// Caches the credentials of a source until shortly before they expire.
+pub struct CredentialCache<S: CredentialSource> {
+    source: S,
+    /// Credentials, and the time to renew them.
+    cached: Mutex<Option<(S::Credentials, Timestamp)>>,
+}
+
+impl<S: CredentialSource> fmt::Debug for CredentialCache<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "CredentialCache({})", self.source.describe())
+    }
+}
+
+impl<S: CredentialSource> CredentialCache<S> {
+    /// Creates an empty cache. Opens no connection.
+    pub fn new(source: S) -> Self {
+        Self { source, cached: Mutex::new(None) }
+    }
+
+    /// Returns the source.
+    pub fn source(&self) -> &S {
+        &self.source
+    }
+
+    /// Returns cached or new credentials.
+    ///
+    /// # Errors
+    /// With a text for the operator that names the source.
+    pub async fn get(&self, connector: &Arc<dyn Connector>, now: Timestamp) -> Result<S::Credentials, ExternalError> {
+        let cached = self.cached().clone();
+        if let Some((credentials, _)) = cached.filter(|(_, renew_at)| now < *renew_at) {
+            return Ok(credentials);
+        }
+        let fetched = self.source.fetch(connector, now).await;
+        let (credentials, expiration) =
+            fetched.map_err(|error| ExternalError(format!("no credentials from {}: {error}", self.source.describe())))?;
+        let renew_at = Timestamp::from_secs(expiration.secs().saturating_sub(RENEWAL_MARGIN.0)).min(now.plus(CACHED_MAX));
+        *self.cached() = Some((credentials.clone(), renew_at));
+        Ok(credentials)
+    }
+
+    /// Clears the cache after a failed call: the credentials may be revoked, or lack a permission that new ones have.
+    pub fn invalidate(&self) {
+        *self.cached() = None;
+    }
+
+    fn cached(&self) -> MutexGuard<'_, Option<(S::Credentials, Timestamp)>> {
+        self.cached.lock().expect("no holder of this lock panics")
+    }
+}

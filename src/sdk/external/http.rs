@@ -1,0 +1,193 @@
+//! HTTP client for external servers: one request with a time and size limit. Does not follow redirects.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use ::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use tokio::time::timeout;
+
+use super::{ConnectionStream, Connector, ExternalError, TlsTrust};
+
+/// Default timeout of a request.
+const CALL_MAX: Duration = Duration::from_secs(10);
+/// Default maximum size of a response, in bytes.
+const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// HTTP request to an external server.
+#[derive(Clone, Debug)]
+pub struct ExternalRequest {
+    /// HTTP method.
+    pub method: Method,
+    /// Complete URL, as configured. Secrets belong in a header or the body.
+    pub url: String,
+    /// Names and values. `Host` defaults to the URL's host.
+    pub headers: Vec<(HeaderName, HeaderValue)>,
+    /// Body of the request.
+    pub body: Bytes,
+    /// Timeout, from connecting to the last byte.
+    pub patience: Duration,
+    /// Maximum size of the response, in bytes.
+    pub longest: usize,
+    /// The address to connect to, if the caller has resolved the host. No proxy is used then.
+    pub at: Option<IpAddr>,
+}
+
+impl Default for ExternalRequest {
+    fn default() -> Self {
+        let (method, url, headers, body) = Default::default();
+        Self { method, url, headers, body, patience: CALL_MAX, longest: ANSWER_BYTES_MAX, at: None }
+    }
+}
+
+/// Connection for one HTTP request.
+pub struct HttpConnection {
+    /// To the server, or to a proxy.
+    pub stream: Box<dyn ConnectionStream>,
+    /// Receiver of the request.
+    pub route: HttpRoute,
+}
+
+/// First receiver of an HTTP request.
+pub enum HttpRoute {
+    /// The server, also through a tunnel.
+    Direct,
+    /// A proxy, which forwards the request. The request names the complete URL (RFC 9112, 3.2.2).
+    ForwardingProxy {
+        /// For `Proxy-Authorization`.
+        credentials: Option<HeaderValue>,
+    },
+}
+
+/// HTTP response of an external server.
+#[derive(Clone, Debug)]
+pub struct ExternalResponse {
+    /// HTTP status, which may be a redirect.
+    pub status: u16,
+    /// Headers of the response.
+    pub headers: HeaderMap,
+    /// Complete body.
+    pub body: Bytes,
+}
+
+/// Sends one request and returns the response.
+///
+/// # Errors
+/// If the URL is invalid, or no complete response arrives in time.
+pub async fn call(connector: &dyn Connector, call: ExternalRequest, trust: &TlsTrust) -> Result<ExternalResponse, ExternalError> {
+    let uri: Uri = call.url.parse().map_err(|_| ExternalError::new(format!("{:?} is no URL", call.url)))?;
+    let host = uri.host().ok_or_else(|| ExternalError::new(format!("{:?} names no host", call.url)))?;
+    let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+    let (is_tls, usual) = match uri.scheme_str() {
+        Some("https") => (true, 443),
+        Some("http") => (false, 80),
+        _ => return Err(ExternalError::new(format!("{:?} must begin with http:// or https://", call.url))),
+    };
+    let named = format!("{host}:{}", uri.port_u16().unwrap_or(usual));
+    let failed = |error: &dyn std::fmt::Display| ExternalError::new(format!("{named}: {error}"));
+    let asked = async {
+        let HttpConnection { mut stream, route } = match call.at {
+            Some(address) => {
+                let stream = connector.connect(&address.to_string(), uri.port_u16().unwrap_or(usual)).await?;
+                HttpConnection { stream, route: HttpRoute::Direct }
+            }
+            None => connector.connect_http(&uri).await?,
+        };
+        if is_tls {
+            stream = connector.secure(stream, &host, trust).await?;
+        }
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| failed(&error))?;
+        let running = tokio::spawn(connection);
+        let target = match route {
+            HttpRoute::Direct => uri.path_and_query().map_or("/", |path| path.as_str()).to_owned(),
+            HttpRoute::ForwardingProxy { .. } => uri.to_string(),
+        };
+        let mut request = Request::builder().method(call.method).uri(target);
+        if let HttpRoute::ForwardingProxy { credentials: Some(credentials) } = route {
+            request = request.header(header::PROXY_AUTHORIZATION, credentials);
+        }
+        if !call.headers.iter().any(|(name, _)| name == header::HOST) {
+            request = request.header(header::HOST, uri.authority().map_or("", |authority| authority.as_str()));
+        }
+        request = request.header(header::USER_AGENT, concat!("coffer/", env!("CARGO_PKG_VERSION")));
+        for (name, value) in call.headers {
+            request = request.header(name, value);
+        }
+        let request = request.body(Full::new(call.body)).map_err(|error| failed(&error))?;
+        let answer = sender.send_request(request).await.map_err(|error| failed(&error))?;
+        let (head, body) = answer.into_parts();
+        let body = Limited::new(body, call.longest).collect().await.map_err(|error| failed(&error))?.to_bytes();
+        running.abort();
+        Ok(ExternalResponse { status: head.status.as_u16(), headers: head.headers, body })
+    };
+    timeout(call.patience, asked).await.unwrap_or_else(|_| Err(failed(&"no whole answer in time")))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+
+    use super::super::TestConnector;
+    use super::*;
+
+    async fn said(stream: &mut DuplexStream) -> String {
+        let mut bytes = vec![0; 4096];
+        let len = stream.read(&mut bytes).await.unwrap();
+        String::from_utf8_lossy(&bytes[..len]).into_owned()
+    }
+
+    #[tokio::test]
+    async fn redirects_are_returned_and_not_followed() {
+        let connector = TestConnector::default();
+        connector.listen("idp.example", 80, |mut stream| async move {
+            let request = said(&mut stream).await;
+            assert!(request.starts_with("GET /keys?a=1 HTTP/1.1\r\nhost: idp.example\r\n"), "{request}");
+            stream.write_all(b"HTTP/1.1 302 Found\r\nlocation: http://10.0.0.1/\r\ncontent-length: 2\r\n\r\nno").await.unwrap();
+        });
+        let asked = |url: &str| ExternalRequest { url: url.to_owned(), ..ExternalRequest::default() };
+        let answer = call(&connector, asked("http://idp.example/keys?a=1"), &TlsTrust::default()).await.unwrap();
+        assert_eq!((answer.status, answer.body.as_ref()), (302, b"no".as_slice()));
+        assert_eq!(connector.called(), [("idp.example".to_owned(), 80)]);
+    }
+
+    #[tokio::test]
+    async fn a_signed_request_is_sent_with_its_host_header() {
+        let connector = TestConnector::default();
+        connector.listen("proxy.example", 80, |mut stream| async move {
+            let request = said(&mut stream).await;
+            assert!(request.contains("host: sts.example\r\n") && !request.contains("proxy.example"), "{request}");
+            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
+        });
+        let headers = vec![(header::HOST, HeaderValue::from_static("sts.example"))];
+        let asked = ExternalRequest { url: "http://proxy.example/".to_owned(), headers, ..ExternalRequest::default() };
+        assert_eq!(call(&connector, asked, &TlsTrust::default()).await.unwrap().status, 200);
+    }
+
+    #[tokio::test]
+    async fn silent_and_endless_responses_are_limited_in_time_and_size() {
+        let connector = TestConnector::default();
+        connector.listen("slow", 80, |stream| async move {
+            tokio::time::sleep(Duration::from_secs(3600)).await;
+            drop(stream);
+        });
+        connector.listen("endless", 80, |mut stream| async move {
+            said(&mut stream).await;
+            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            while stream.write_all(&[b'x'; 4096]).await.is_ok() {}
+        });
+        let asked = |url: &str| ExternalRequest { url: url.to_owned(), patience: Duration::from_millis(500), ..ExternalRequest::default() };
+        for (url, part) in [
+            ("http://slow/", "slow:80: no whole answer in time"),
+            ("http://endless/", "endless:80: length limit exceeded"),
+            ("http://nobody/", "nobody:80"),
+            ("ftp://a/", "must begin with http:// or https://"),
+            ("no url", "is no URL"),
+        ] {
+            let error = call(&connector, asked(url), &TlsTrust::default()).await.unwrap_err();
+            assert!(error.0.contains(part), "{url}: {error}");
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Connections to external servers: databases, directories, identity providers. One trait, so that timeouts and trust are decided in one
+//! place, and tests use in-memory servers.
+//!
+//! Not here: sockets and TLS (`server::connector`), protocols.
+
+pub mod aws;
+pub mod credentials;
+mod http;
+pub mod json_api;
+pub mod ldap;
+pub mod oauth;
+pub mod okta;
+pub mod rest;
+#[cfg(any(test, feature = "sim", feature = "testing"))]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod testing;
+#[cfg(any(test, feature = "testing"))]
+#[allow(clippy::unwrap_used, reason = "tests")]
+pub mod web;
+pub mod xml;
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+
+use ::http::Uri;
+use async_trait::async_trait;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::UdpSocket;
+
+pub use self::http::{ExternalRequest, ExternalResponse, HttpConnection, HttpRoute, call};
+#[cfg(any(test, feature = "sim", feature = "testing"))]
+pub use testing::TestConnector;
+
+use super::EngineError;
+use coffer_types::Secret;
+
+/// TLS trust settings for a server.
+#[derive(Clone, Debug, Default)]
+pub struct TlsTrust {
+    /// Trusted certificate authorities as PEM; empty for the operating system's.
+    pub authorities: String,
+    /// Client certificate as PEM, and its private key.
+    pub client_certificate: Option<(String, Secret<String>)>,
+    /// Expected name in the server's certificate, if it differs from the host.
+    pub name: String,
+    /// Whether to accept any certificate. Operators can disable verification.
+    pub insecure_skip_verify: bool,
+    /// Allowed TLS versions.
+    pub versions: TlsVersions,
+}
+
+/// Allowed TLS versions; older ones are insecure.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TlsVersions {
+    /// TLS 1.2 and 1.3.
+    #[default]
+    All,
+    /// TLS 1.2 only.
+    Only12,
+    /// TLS 1.3 only.
+    Only13,
+}
+
+/// Byte stream to and from a server.
+pub trait ConnectionStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> ConnectionStream for S {}
+
+/// Error of a connection to an external server. The text is for operators and contains no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ExternalError(pub String);
+
+impl ExternalError {
+    /// Creates an error with its text.
+    pub fn new(text: impl fmt::Display) -> Self {
+        Self(text.to_string())
+    }
+}
+
+impl From<ExternalError> for EngineError {
+    fn from(error: ExternalError) -> Self {
+        Self::Unavailable(error.0)
+    }
+}
+
+/// Returns the host of a URL, without the brackets of an IPv6 address, and its port or that of its scheme.
+pub fn host_and_port(url: &Uri) -> (String, u16) {
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+    (host, url.port_u16().unwrap_or(if url.scheme_str() == Some("https") { 443 } else { 80 }))
+}
+
+/// Reports whether a text can be a hostname, or a part of one.
+pub fn is_of_hostname(text: &str) -> bool {
+    text.chars().all(|c| c.is_ascii_alphanumeric() || ".-".contains(c)) && !text.starts_with('.')
+}
+
+/// Connects to servers that operators configured. The caller checks any other address first.
+#[async_trait]
+pub trait Connector: Send + Sync + 'static {
+    /// Connects to `host`, with a timeout.
+    ///
+    /// # Errors
+    /// If the server cannot be reached.
+    async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn ConnectionStream>, ExternalError>;
+    /// Opens a UDP socket that sends to `host` and receives only from it.
+    ///
+    /// # Errors
+    /// If `host` does not resolve.
+    async fn connect_udp(&self, host: &str, port: u16) -> Result<UdpSocket, ExternalError> {
+        Err(ExternalError::new(format!("{host}:{port}: there is no UDP here")))
+    }
+    /// Opens a connection for one HTTP request to `url`, without TLS to that server. Uses the proxy that the environment names for the URL.
+    ///
+    /// # Errors
+    /// If the server or the proxy cannot be reached, or the proxy refuses.
+    async fn connect_http(&self, url: &Uri) -> Result<HttpConnection, ExternalError> {
+        let (host, port) = host_and_port(url);
+        Ok(HttpConnection { stream: self.connect(&host, port).await?, route: HttpRoute::Direct })
+    }
+    /// Starts TLS on a connection: immediately, or when the protocol requires it.
+    ///
+    /// # Errors
+    /// If `host` has no trusted certificate, or does not support TLS.
+    async fn secure(
+        &self,
+        stream: Box<dyn ConnectionStream>,
+        host: &str,
+        trust: &TlsTrust,
+    ) -> Result<Box<dyn ConnectionStream>, ExternalError>;
+    /// Returns the certificate, in DER, that a server presents for `host` to a client that offers only `protocol` (ALPN). The certificate
+    /// is not verified.
+    ///
+    /// # Errors
+    /// If the server does not support the protocol, or presents more than one certificate.
+    async fn shown_certificate(&self, stream: Box<dyn ConnectionStream>, host: &str, protocol: &str) -> Result<Vec<u8>, ExternalError> {
+        let (_, _) = (stream, protocol);
+        Err(ExternalError::new(format!("TLS to {host}: there is none here")))
+    }
+    /// Resolves `host` to its addresses, with the operating system's resolver.
+    ///
+    /// # Errors
+    /// If there are no addresses.
+    async fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, ExternalError> {
+        Err(ExternalError::new(format!("{host}: there are no names here")))
+    }
+    /// Returns the operating system's DNS servers.
+    fn name_servers(&self) -> Vec<SocketAddr> {
+        Vec::new()
+    }
+}

@@ -1,0 +1,17 @@
+//! `operator migrate`: translates a backup of Vault or OpenBao with all engines of this build.
+
+use std::io::Write;
+use std::sync::Arc;
+
+use super::assembly::kinds;
+use coffer_crypto::OsEntropy;
+use coffer_migrate::{BackupError, MigrationReport, UnsealedBackup};
+use coffer_types::{Clock as _, SystemClock};
+
+/// Translates `backup`, and writes the snapshot to `snapshot`.
+///
+/// # Errors
+/// If the backup is damaged, or the snapshot cannot be written.
+pub fn translate_backup(backup: &UnsealedBackup, snapshot: &mut dyn Write) -> Result<MigrationReport, BackupError> {
+    coffer_core::migrate::translate(backup, kinds(), Arc::new(OsEntropy), SystemClock.now(), snapshot)
+}
