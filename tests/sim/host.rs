@@ -15,7 +15,6 @@ use coffer::raft::transport::{IncomingAppends, Receiver};
 use coffer::raft::{Consensus, Member};
 use coffer::replication::RetentionPolicy;
 use coffer::replication::link::{Duplex, LinkError, StreamAcceptor};
-use coffer::sdk::external::TestConnector;
 use coffer::server::assembly::{Assembly, NodeDeps};
 use coffer::state_machine::WalLog;
 use coffer::types::{NodeId, Ttl};
@@ -130,7 +129,7 @@ fn node_deps(world: &Arc<Simulation>, id: HostId) -> Result<NodeDeps, String> {
         dr: (Arc::new(ToPrimary { wire: wire.clone(), contact: dr_primary }), dr_contact),
         clock: slot.clock.clone(),
         entropy: Arc::new(SeededEntropy::new(Rng::new(plan.seed, &format!("entropy {name} {starts}")).number())),
-        connector: Arc::new(TestConnector::default()),
+        connector: world.connector.clone(),
         identity: Arc::new(NodeIdentity::open(&slot.folder).map_err(|error| error.to_string())?),
         join_client: Arc::new(wire),
         primary_client: Arc::new(to_primary),

@@ -16,8 +16,8 @@ use crate::net::HostId;
 use crate::rng::Rng;
 use crate::trace;
 
-/// Time of one step.
-const STEP: Duration = Duration::from_millis(1);
+/// Resolution of tokio's timers.
+const TICK: Duration = Duration::from_millis(1);
 
 /// Main task of a host's process. Returns an error if the process failed unexpectedly.
 pub type Running = Pin<Box<dyn Future<Output = Result<(), String>>>>;
@@ -37,6 +37,8 @@ pub fn now() -> Duration {
 pub struct Hosts {
     hosts: Vec<Host>,
     order: Rng,
+    /// Time of one step.
+    step: Duration,
     elapsed: Duration,
 }
 
@@ -57,9 +59,9 @@ struct Process {
 
 impl Hosts {
     /// Creates an empty list. `order` determines the order of the hosts in each step.
-    pub fn new(order: Rng) -> Self {
+    pub fn new(order: Rng, step: Duration) -> Self {
         NOW.set((Duration::ZERO, None));
-        Self { hosts: Vec::new(), order, elapsed: Duration::ZERO }
+        Self { hosts: Vec::new(), order, step, elapsed: Duration::ZERO }
     }
 
     /// Adds a host that is not running.
@@ -101,13 +103,13 @@ impl Hosts {
         for at in order {
             let Host { id, process: Some(process), .. } = &mut self.hosts[at] else { continue };
             if is_held(*id) {
-                process.suspended_for += STEP;
+                process.suspended_for += self.step;
                 continue;
             }
-            let done = trace::as_host(*id, || process.step(self.elapsed));
+            let done = trace::as_host(*id, || process.step(self.elapsed, self.step));
             failures.extend(done.err().map(|reason| format!("{}: {reason}", trace::name(*id))));
         }
-        self.elapsed += STEP;
+        self.elapsed += self.step;
         NOW.set((self.elapsed, None));
         failures
     }
@@ -121,13 +123,13 @@ impl Process {
             .build()
             .expect("a runtime without I/O needs no system resources");
         // The clock ran until it was paused. Round it up to a full millisecond, the resolution of timers.
-        runtime.block_on(async { tokio::time::sleep(STEP).await });
+        runtime.block_on(async { tokio::time::sleep(TICK).await });
         let main_set = LocalSet::new();
         let main = main_set.spawn_local(software());
         Self { runtime, main_set, main: Some(main), suspended_for: Duration::ZERO }
     }
 
-    fn step(&mut self, elapsed: Duration) -> Result<(), String> {
+    fn step(&mut self, elapsed: Duration, step: Duration) -> Result<(), String> {
         let suspended_for = std::mem::take(&mut self.suspended_for);
         let clock = {
             let _inside = self.runtime.enter();
@@ -138,7 +140,7 @@ impl Process {
             if !suspended_for.is_zero() {
                 tokio::time::advance(suspended_for).await;
             }
-            tokio::time::sleep(STEP).await;
+            tokio::time::sleep(step).await;
         };
         self.runtime.block_on(self.main_set.run_until(passes));
         NOW.set((elapsed, None));

@@ -34,6 +34,7 @@ mod nemesis;
 mod net;
 mod node_replacement;
 mod operator;
+mod operators;
 mod os_random;
 mod patches;
 mod pipe;

@@ -97,11 +97,16 @@ impl FaultRun {
     }
 
     async fn run(mut self, fault: Fault) {
+        let cluster = self.cluster();
+        self.run_in(cluster, fault).await;
+    }
+
+    /// Injects a fault into `cluster`, and ends it after a while.
+    pub async fn run_in(mut self, cluster: usize, fault: Fault) {
         // The last fault may be spawned just when everything is repaired.
         if self.world.is_healed.load(Ordering::Relaxed) {
             return;
         }
-        let cluster = self.cluster();
         let world = self.world.clone();
         match fault {
             Fault::Kill | Fault::PowerLoss => {

@@ -133,7 +133,7 @@ pub async fn create_cluster(world: &Arc<Simulation>, cluster: usize) -> Result<(
     let first = members[0];
     let response = send_until_ok(world, &[first], "PUT", "sys/init", "", &json!({ "secret_shares": 1, "secret_threshold": 1 })).await?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    world.add_unseal_keys(vec![text(&response["keys_base64"][0])]);
+    world.set_initial_shares(cluster, vec![text(&response["keys_base64"][0])]);
     world.set_root_token(cluster, text(&response["root_token"]));
     seal::unseal(world, first).await?;
     for member in &members[1..] {

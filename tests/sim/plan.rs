@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::net::HostId;
+use crate::operators::script::Script;
 use crate::rng::Rng;
 
 /// Faults and operations of a run.
@@ -204,6 +205,8 @@ pub struct Plan {
     pub audits: bool,
     /// Whether row locks are enabled. Without them, only the preconditions of a write protect its rows.
     pub has_row_locks: bool,
+    /// Steps of random operators, which replace the scripted scenario.
+    pub script: Option<Script>,
 }
 
 impl Plan {
@@ -263,6 +266,7 @@ impl Plan {
             client_delay_max: Duration::from_millis(rng.between(20, 300)),
             audits: rng.permille(400),
             has_row_locks: true,
+            script: None,
             apply_micros: *rng.pick(&[(0, 0), (0, 0), (50, 3000), (1000, 60_000)]),
             apply_stall_times: *rng.pick(&[10, 50]),
             sizes,
@@ -276,6 +280,42 @@ impl Plan {
         }
         plan.has_row_locks = rng.permille(600);
         plan
+    }
+
+    /// Creates the plan of `seed` for random operators. Most sites have one node: `of` tests what happens within a cluster.
+    pub fn of_operators(seed: u64, script: Script) -> Self {
+        let mut rng = Rng::new(seed, "sites");
+        let with_standbys = rng.permille(250).then(|| rng.index(2));
+        let sizes: Vec<usize> = (0..script.sites.len()).map(|site| if with_standbys == Some(site) { 3 } else { 1 }).collect();
+        let hosts: Vec<Host> = (sizes.iter().zip('a'..).enumerate())
+            .flat_map(|(cluster, (size, letter))| (1..=*size).map(move |number| Host { name: format!("{letter}{number}"), cluster }))
+            .collect();
+        let clusters = Arc::new(hosts.iter().map(|host| host.cluster).collect());
+        Self {
+            conditions: NetworkConditions {
+                near: (300, 1500),
+                far: *rng.pick(&[(1000, 4000), (10_000, 40_000)]),
+                loss_permille: 0,
+                clusters,
+            },
+            heartbeat: Duration::from_millis(200),
+            election: (Duration::from_millis(800), Duration::from_millis(1600)),
+            keep_bytes: *rng.pick(&[20_000, 64 << 20, 64 << 20, 64 << 20]),
+            sync_micros: (100, 600),
+            apply_micros: (0, 0),
+            faults: BTreeSet::new(),
+            dr_nodes: None,
+            audits: false,
+            script: Some(script),
+            sizes,
+            hosts,
+            ..Self::of(seed)
+        }
+    }
+
+    /// Returns the time that passes in one step. Order matters between sites, not microseconds, and long steps are cheap.
+    pub fn step(&self) -> Duration {
+        Duration::from_millis(if self.script.is_some() { 10 } else { 1 })
     }
 
     /// Number of the first cluster's DR secondary.
@@ -301,7 +341,7 @@ impl Plan {
     /// Reports whether a secondary may be promoted while a primary exists. That is always the second cluster: writes that only the first
     /// cluster has acknowledged may be lost.
     pub fn forces(&self) -> bool {
-        self.may(Fault::Force)
+        self.may(Fault::Force) || self.script.is_some()
     }
 
     /// Returns all clusters except `excluded`.

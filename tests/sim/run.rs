@@ -10,13 +10,16 @@ use crate::disk::CrashLoss;
 use crate::failpoints::PlannedCrash;
 use crate::hosts::Hosts;
 use crate::net::HostId;
+use crate::operators::script::Action;
 use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::world::{HostCommand, Simulation};
-use crate::{audits, check, disaster_recovery, health, host, lag_accuracy, liveness, local_data, nemesis, operator, roles, seal, trace};
+use crate::{
+    audits, check, disaster_recovery, health, host, lag_accuracy, liveness, local_data, nemesis, operator, operators, roles, seal, trace,
+};
 
 /// Time limit of a simulation, in simulated time.
-const SIMULATED_TIME_MAX: Duration = Duration::from_secs(600);
+const SIMULATED_TIME_MAX: Duration = Duration::from_secs(900);
 /// Delay before a crashed process is restarted.
 const RESTART_DELAY: Duration = Duration::from_millis(1500);
 
@@ -27,6 +30,8 @@ pub struct Report {
     pub elapsed: Duration,
     pub operations: usize,
     pub faults: String,
+    /// Actions of random operators that took effect.
+    pub actions: Vec<Action>,
 }
 
 thread_local! {
@@ -71,7 +76,7 @@ pub fn run(plan: Plan, folder: &std::path::Path) -> Report {
         coffer::chaos::set_delays(move |_| world.apply_delay());
     }
 
-    let mut hosts = Hosts::new(Rng::new(world.plan.seed, "order"));
+    let mut hosts = Hosts::new(Rng::new(world.plan.seed, "order"), world.plan.step());
     for slot in &world.slots {
         let (world, id) = (world.clone(), slot.id);
         hosts.add(id, move || Box::pin(host::run(world.clone(), id)));
@@ -109,7 +114,7 @@ pub fn run(plan: Plan, folder: &std::path::Path) -> Report {
             world.fail(format!("the simulation did not finish within {} s", SIMULATED_TIME_MAX.as_secs()));
         }
     }
-    if world.failures().is_empty() {
+    if world.failures().is_empty() && world.plan.script.is_none() {
         for workload in WORKLOADS {
             if let Err(reason) = check::history(workload, &clients.histories.of(workload), clients.histories.is_closed(workload)) {
                 world.fail(reason);
@@ -124,6 +129,7 @@ pub fn run(plan: Plan, folder: &std::path::Path) -> Report {
     let report = Report {
         failures: world.failures(),
         elapsed,
+        actions: world.actions.lock().expect("no holder of this lock panics").clone(),
         operations: clients.histories.len() / 2,
         faults: format!("{:?}", world.fault_counts.lock().expect("no holder of this lock panics")),
     };
@@ -195,7 +201,11 @@ fn install_panic_hook() {
 /// The scenario, on the clients' host.
 async fn run_scenario(world: Arc<Simulation>, clients: Arc<Clients>, done: Arc<AtomicBool>) -> Result<(), String> {
     let _inbox = world.net.listen(world.plan.clients_host());
-    if let Err(reason) = run_steps(&world, &clients).await {
+    let result = match world.plan.script.clone() {
+        Some(script) => operators::run(&world, script).await,
+        None => run_steps(&world, &clients).await,
+    };
+    if let Err(reason) = result {
         world.fail(reason);
     }
     done.store(true, Ordering::Relaxed);

@@ -1,6 +1,6 @@
 //! Unseal keys and root tokens, and the operator's scripts that use them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ pub struct SealSecrets {
     roots: Vec<String>,
     /// For every seal that is or may be in force: enough key shares to unseal. The newest is last.
     seals: Vec<Vec<String>>,
+    /// The first key shares of each cluster.
+    initial: BTreeMap<usize, Vec<String>>,
 }
 
 impl Simulation {
@@ -44,8 +46,19 @@ impl Simulation {
     }
 
     /// Returns the key shares of each seal, the newest first.
-    fn seals(&self) -> Vec<Vec<String>> {
+    pub fn seals(&self) -> Vec<Vec<String>> {
         self.seal_secrets().seals.iter().rev().cloned().collect()
+    }
+
+    /// Records the key shares with which a cluster was initialized.
+    pub fn set_initial_shares(&self, cluster: usize, shares: Vec<String>) {
+        self.seal_secrets().initial.insert(cluster, shares.clone());
+        self.add_unseal_keys(shares);
+    }
+
+    /// Returns the key shares with which a cluster was initialized.
+    pub fn initial_shares(&self, cluster: usize) -> Vec<String> {
+        self.seal_secrets().initial[&cluster].clone()
     }
 
     /// Returns all key shares that ever existed.
@@ -96,6 +109,8 @@ pub async fn unseal_continuously(world: Arc<Simulation>) {
         for slot in &world.slots {
             let Some(running) = slot.running() else { continue };
             let (world, host, shares) = (world.clone(), slot.id, rng.pick(&world.seals()).clone());
+            // With many sites, one random seal would rarely be the right one.
+            let seals = if world.plan.script.is_some() { world.seals() } else { vec![shares] };
             let leader = match running.core.node_state() {
                 NodeState::Sealed => None,
                 // The node crashed before it was a member, and must join again.
@@ -115,8 +130,10 @@ pub async fn unseal_continuously(world: Arc<Simulation>) {
                     Some(leader) => matches!(send_join(&world, host, leader).await, Ok((200, _))),
                     None => true,
                 };
-                if has_joined {
-                    submit_shares(&world, host, &shares).await;
+                for (number, shares) in seals.iter().enumerate() {
+                    if has_joined && (number == 0 || !is_unsealed(&world, host)) {
+                        submit_shares(&world, host, shares).await;
+                    }
                 }
                 busy.lock().expect("no holder of this lock panics").remove(&host);
             });

@@ -4,8 +4,12 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::operators::script::Script;
+use crate::operators::search::{self, ACTIONS_LINE, Coverage};
 use crate::plan::{Fault, Plan};
 use crate::{os_random, run, trace};
 
@@ -13,6 +17,9 @@ use crate::{os_random, run, trace};
 pub const HELP: &str = "sim --seeds=1..20 [--twice] [--jobs=N]   runs seeds 1 to 20, with --twice also compares the traces of two runs; in parallel on all cores, or N at a time
     [--with=force,rotate]                only the seeds that enable all of these faults (tests/sim/plan.rs)
 sim --seed=7 [--trace=FILE] [--debug]    runs one seed in this process
+sim --operators --seeds=1..20            random operators instead of the scripted scenario; also with --seed and --bugs
+    [--seed=7 --shrink[=TEXT]]           finds the shortest script that breaks the first promise of a seed, or the one with this text
+    [--seed=7 --steps=3,10,11]           runs only these steps of a seed
 sim --bugs=1..20 [--seeds=1..20]         enables each planted bug and searches for a seed that finds it";
 
 /// Time limit for a seed, in real time.
@@ -34,6 +41,12 @@ pub struct Args {
     with: Vec<Fault>,
     /// Planted bugs to search for.
     bugs: Vec<u64>,
+    /// Whether random operators replace the scripted scenario.
+    has_operators: bool,
+    /// The steps of their script that run; all by default.
+    steps: Option<Vec<usize>>,
+    /// Part of the text of the promise for which the script is shrunk.
+    shrink: Option<String>,
 }
 
 impl Args {
@@ -58,6 +71,12 @@ impl Args {
                 }
                 "--jobs" => parsed.jobs = usize::try_from(number(value)?).map_err(|_| "too many jobs")?.max(1),
                 "--with" => parsed.with = value.split(',').map(Fault::named).collect::<Result<_, _>>()?,
+                "--operators" => parsed.has_operators = true,
+                "--shrink" => parsed.shrink = Some(value.to_owned()),
+                "--steps" => {
+                    let steps = value.split_terminator(',').map(|step| step.parse().map_err(|_| format!("{arg}: not a number")));
+                    parsed.steps = Some(steps.collect::<Result<_, _>>()?);
+                }
                 "--twice" => parsed.is_twice = true,
                 "--debug" => parsed.is_debug = true,
                 "--trace" => parsed.trace = Some(PathBuf::from(value)),
@@ -71,6 +90,12 @@ impl Args {
         }
         if !parsed.bugs.is_empty() && !Path::new(PLANTED_BUGS_FILE).is_file() {
             return Err("this source tree has no planted bugs: create one with jepsen/plant.sh".to_owned());
+        }
+        if (parsed.steps.is_some() || parsed.shrink.is_some()) && !(parsed.has_operators && parsed.is_one) {
+            return Err("--steps and --shrink need --operators and --seed".to_owned());
+        }
+        if parsed.has_operators && !parsed.with.is_empty() {
+            return Err("--with selects seeds of the scripted scenario, not of --operators".to_owned());
         }
         let with = std::mem::take(&mut parsed.with);
         parsed.seeds.retain(|seed| {
@@ -87,6 +112,7 @@ impl Args {
 /// Runs the seeds, or searches for planted bugs.
 pub fn main(args: &Args) -> ExitCode {
     match (args.is_one, args.bugs.is_empty()) {
+        (true, _) if args.shrink.is_some() => shrink(args),
         (true, _) => run_one(args),
         (false, true) => run_many(args),
         (false, false) => bugs(args),
@@ -98,7 +124,13 @@ fn run_one(args: &Args) -> ExitCode {
     let seed = args.seeds[0];
     os_random::seed_with(seed);
     let file = args.trace.as_ref().map(|path| File::create(path).expect("the trace file can be created"));
-    let plan = Plan::of(seed);
+    let plan = if args.has_operators {
+        let mut script = Script::of(seed);
+        script.steps.retain(|step| args.steps.as_ref().is_none_or(|steps| steps.contains(&step.number)));
+        Plan::of_operators(seed, script)
+    } else {
+        Plan::of(seed)
+    };
     trace::begin(file, plan.names(), if args.is_debug { tracing::Level::DEBUG } else { tracing::Level::INFO });
     trace::line(format_args!("{plan:?}"));
     let folder = folder_of(seed);
@@ -113,13 +145,16 @@ fn run_one(args: &Args) -> ExitCode {
         "seed {seed} {state} trace {hash} ({lines} lines), {seconds:.1} s in {cost:.1} s CPU, {} operations, {}",
         report.operations, report.faults
     );
+    if args.has_operators {
+        println!("{ACTIONS_LINE} {}", report.actions.iter().map(|action| format!("{action:?}")).collect::<Vec<_>>().join(" "));
+    }
     if report.failures.is_empty() {
         return ExitCode::SUCCESS;
     }
     for reason in &report.failures {
         println!("  {reason}");
     }
-    if args.trace.is_none() {
+    if args.trace.is_none() && !args.has_operators {
         trace::last().iter().for_each(|line| print!("    {line}"));
     }
     ExitCode::FAILURE
@@ -157,9 +192,10 @@ struct SeedResult {
     trace: String,
 }
 
-fn start(seed: u64, bug: Option<u64>) -> Started {
+fn start(args: &Args, seed: u64, bug: Option<u64>, steps: Option<&[usize]>) -> Started {
     let mut command = Command::new(std::env::current_exe().expect("the path of the executable is available"));
     command.arg(format!("--seed={seed}")).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+    command.args(args.has_operators.then_some("--operators")).args(steps.map(steps_flag));
     if let Some(bug) = bug {
         command.env("COFFER_BUG", bug.to_string());
     }
@@ -189,31 +225,74 @@ impl Started {
 
 /// Runs each seed in a process of its own.
 fn run_many(args: &Args) -> ExitCode {
-    let (mut passed, mut failed) = (0, Vec::new());
-    for batch in args.seeds.chunks(args.jobs.max(1)) {
-        let run_all = || -> Vec<SeedResult> {
-            let started: Vec<Started> = batch.iter().map(|seed| start(*seed, None)).collect();
-            started.into_iter().map(Started::wait).collect()
-        };
-        let first = run_all();
-        let again = if args.is_twice { run_all().into_iter().map(Some).collect() } else { first.iter().map(|_| None).collect::<Vec<_>>() };
-        for (first, again) in first.iter().zip(again) {
-            let is_same = again.as_ref().is_none_or(|again| again.trace == first.trace);
-            let has_passed = first.has_passed && again.as_ref().is_none_or(|again| again.has_passed);
-            println!("{}{}", first.text, if again.is_some() && is_same { ", same trace twice" } else { "" });
-            if let Some(again) = again.filter(|_| !is_same) {
-                println!("  seed {} is not deterministic: the traces of two runs are {} and {}", first.seed, first.trace, again.trace);
-            }
-            if has_passed && is_same {
-                passed += 1;
-            } else {
-                println!("  repeat: make sim SEED={} ARGS=--trace=/tmp/sim.trace", first.seed);
-                failed.push(first.seed);
+    let (next, results) = (AtomicUsize::new(0), Mutex::new((Vec::new(), Coverage::default())));
+    let work = || {
+        while let Some(seed) = args.seeds.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let first = start(args, *seed, None, None).wait();
+            let again = args.is_twice.then(|| start(args, *seed, None, None).wait());
+            let (failed, coverage) = &mut *results.lock().expect("no holder of this lock panics");
+            coverage.add(&first.text);
+            if !report(args, &first, again.as_ref()) {
+                failed.push(*seed);
             }
         }
+    };
+    std::thread::scope(|scope| (0..args.jobs).for_each(|_| drop(scope.spawn(work))));
+    let (mut failed, coverage) = results.into_inner().expect("no holder of this lock panics");
+    failed.sort_unstable();
+    if args.has_operators {
+        println!("{}", coverage.summary());
     }
+    let passed = args.seeds.len() - failed.len();
     println!("{passed} passed, {} failed{}", failed.len(), if failed.is_empty() { String::new() } else { format!(": {failed:?}") });
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Prints the result of a seed. Returns whether it has passed, with the same trace if it ran `again`.
+fn report(args: &Args, first: &SeedResult, again: Option<&SeedResult>) -> bool {
+    let is_same = again.is_none_or(|again| again.trace == first.trace);
+    let has_passed = first.has_passed && again.is_none_or(|again| again.has_passed) && is_same;
+    let text = if has_passed { first.text.lines().next().unwrap_or_default() } else { &first.text };
+    println!("{text}{}", if again.is_some() && is_same { ", same trace twice" } else { "" });
+    if let Some(again) = again.filter(|_| !is_same) {
+        println!("  seed {} is not deterministic: the traces of two runs are {} and {}", first.seed, first.trace, again.trace);
+    }
+    if !has_passed {
+        println!(
+            "  repeat: make sim SEED={} ARGS={}",
+            first.seed,
+            if args.has_operators { "'--operators --shrink'" } else { "--trace=/tmp/sim.trace" }
+        );
+    }
+    has_passed
+}
+
+fn steps_flag(steps: &[usize]) -> String {
+    format!("--steps={}", steps.iter().map(usize::to_string).collect::<Vec<_>>().join(","))
+}
+
+/// Prints the shortest script of a seed that breaks one of its promises.
+fn shrink(args: &Args) -> ExitCode {
+    let (seed, text) = (args.seeds[0], args.shrink.as_deref().unwrap_or_default());
+    let complete = start(args, seed, None, None).wait();
+    let Some(promise) = search::broken_promises(&complete.text).find(|promise| promise.contains(text)) else {
+        println!("{}\nnothing to shrink: the seed breaks no such promise", complete.text);
+        return ExitCode::SUCCESS;
+    };
+    println!("shrinking seed {seed} for {promise}");
+    let mut shortest = complete.text.clone();
+    let steps = search::shrink(|steps| {
+        let result = start(args, seed, None, Some(steps)).wait();
+        let fails = search::broken_promises(&result.text).any(|other| other == promise);
+        if fails {
+            println!("  {} steps", steps.len());
+            shortest = result.text;
+        }
+        fails
+    });
+    println!("sites: {:?}\n{shortest}", Script::of(seed).sites);
+    println!("  repeat: make sim SEED={seed} ARGS='--operators {} --trace=/tmp/sim.trace'", steps_flag(&steps));
+    ExitCode::FAILURE
 }
 
 /// Enables each planted bug in turn, and runs seeds until one fails. Bugs that no seed finds are reported but aren't an error: many are in
@@ -222,12 +301,12 @@ fn bugs(args: &Args) -> ExitCode {
     let mut found_count = 0;
     for bug in &args.bugs {
         let began = Instant::now();
-        let failing = args.seeds.iter().map(|seed| start(*seed, Some(*bug)).wait()).find(|result| !result.has_passed);
+        let failing = args.seeds.iter().map(|seed| start(args, *seed, Some(*bug), None).wait()).find(|result| !result.has_passed);
         let seconds = began.elapsed().as_secs();
         match failing {
             Some(result) => {
                 found_count += 1;
-                let reason = result.text.lines().nth(1).unwrap_or_default().trim();
+                let reason = result.text.lines().nth(1 + usize::from(args.has_operators)).unwrap_or_default().trim();
                 println!("bug {bug}: found by seed {} after {seconds} s: {reason}", result.seed);
             }
             None => println!("bug {bug}: not found by {} seeds in {seconds} s", args.seeds.len()),

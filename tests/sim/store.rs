@@ -61,6 +61,9 @@ impl StateStore for SimStore {
             let cluster = self.world.slot(self.host).cluster;
             self.world.highest_wal[cluster].fetch_max(last.positions.performance.wal.0, Ordering::Relaxed);
         }
+        if let Some(observer) = self.world.commit_observer.get() {
+            observer(self.world.slot(self.host).cluster, &self.store, applied);
+        }
         let violations = self.world.invariants.lock().expect("no holder of this lock panics").committed(self.host, &self.store, applied);
         for reason in violations {
             self.world.fail(reason);

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use coffer::core::Core;
 use coffer::raft::Raft;
+use coffer::sdk::external::TestConnector;
+use coffer::state_machine::AppliedEntry;
 use coffer::storage::{MemStore, StateStore};
 use coffer::types::{Clock, Timestamp};
 
@@ -15,6 +17,7 @@ use crate::disk::{CrashLoss, Faults, LogFiles, SimDisk};
 use crate::failpoints::FailpointPlan;
 use crate::invariants::Invariants;
 use crate::net::{HostId, Net, now};
+use crate::operators::script::Action;
 use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::seal::SealSecrets;
@@ -219,6 +222,12 @@ pub struct Simulation {
     failures: Mutex<Vec<String>>,
     /// Number of injected faults, by kind.
     pub fault_counts: Mutex<BTreeMap<&'static str, u64>>,
+    /// Actions of random operators that took effect, in order.
+    pub actions: Mutex<Vec<Action>>,
+    /// External systems, which all hosts reach.
+    pub connector: Arc<TestConnector>,
+    /// Receives the cluster, the store and the entries of each commit.
+    pub commit_observer: OnceLock<Box<dyn Fn(usize, &MemStore, &[AppliedEntry]) + Send + Sync>>,
 }
 
 impl Simulation {
@@ -273,6 +282,9 @@ impl Simulation {
             failpoint_plans: Mutex::default(),
             failures: Mutex::default(),
             fault_counts: Mutex::default(),
+            actions: Mutex::default(),
+            connector: Arc::default(),
+            commit_observer: OnceLock::new(),
         })
     }
 
@@ -381,6 +393,16 @@ impl Simulation {
         if let Some(at) = revoked.filter(|at| now() > *at + REVOKED_WITHIN) {
             self.fail(format!("secondary {id} was admitted, although it was revoked at {} ms", at.as_millis()));
         }
+    }
+
+    /// Records that an action of a random operator took effect.
+    pub fn record_action(&self, action: Action) {
+        self.actions.lock().expect("no holder of this lock panics").push(action);
+    }
+
+    /// Sets the observer of commits, once.
+    pub fn observe_commits(&self, observer: impl Fn(usize, &MemStore, &[AppliedEntry]) + Send + Sync + 'static) {
+        assert!(self.commit_observer.set(Box::new(observer)).is_ok(), "a simulation has one observer");
     }
 
     /// Counts an injected fault.

@@ -98,7 +98,7 @@ pub struct Invariants {
 impl Invariants {
     /// Creates the invariants for the hosts of `plan`.
     pub fn new(plan: &Plan) -> Self {
-        let all: Vec<Box<dyn Invariant>> = vec![
+        let mut all: Vec<Box<dyn Invariant>> = vec![
             Box::<leaders::OneLeaderPerTerm>::default(),
             Box::<apply::SameEntriesSameChanges>::default(),
             Box::<terms::TermsNeverDecrease>::default(),
@@ -106,14 +106,17 @@ impl Invariants {
             Box::<voters::WipedVotersAreRemoved>::default(),
             Box::<completeness::LeadersAreComplete>::default(),
             Box::<order::IndexesAreInOrder>::default(),
-            Box::<primaries::OnePrimaryPerGeneration>::default(),
-            Box::<prefix::SecondariesFollow>::default(),
             Box::<fenced::FencedPrimariesRejectWrites>::default(),
             Box::<shipped::LocalRowsAreNotShipped>::default(),
             Box::<nonces::NoncesAreUsedOnce>::default(),
-            Box::<roots::EqualPositionsEqualRoots>::default(),
-            Box::new(readable::ActiveNodesCanRead::new(plan.forces())),
+            Box::new(readable::ActiveNodesCanRead::new(plan.forces(), plan.step())),
         ];
+        // Random operators promote sites that can't reach each other, filter secondaries, and restore snapshots.
+        if plan.script.is_none() {
+            all.push(Box::<primaries::OnePrimaryPerGeneration>::default());
+            all.push(Box::<prefix::SecondariesFollow>::default());
+            all.push(Box::<roots::EqualPositionsEqualRoots>::default());
+        }
         Self { clusters: plan.hosts.iter().map(|host| host.cluster).collect(), all, broken: BTreeMap::new() }
     }
 

@@ -2,6 +2,7 @@
 //! swapped on the disk.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use coffer::barrier::{Keyring, decrypt_value};
 use coffer::core::NodeState;
@@ -13,15 +14,16 @@ use coffer::types::{KeyPrefix, RowKey, Scope};
 use super::{Invariant, Node};
 use crate::trace;
 
-/// Number of steps between two checks, because each one decrypts all changed rows.
-const STEPS: u64 = 500;
+/// Time between two checks, because each one decrypts all changed rows.
+const INTERVAL: Duration = Duration::from_millis(500);
 const ENVELOPE: u8 = 1;
 /// Rows that protect the keyring, so the keyring can't decrypt them.
 const RAW: [fn() -> RowKey; 5] = [keys::seal_config, keys::root_key, keys::keyring, keys::former_keys, keys::root_key_handover];
 
 /// Checks active nodes periodically, and skips rows that were checked before.
 pub struct ActiveNodesCanRead {
-    steps: u64,
+    step: Duration,
+    since_check: Duration,
     /// Hashes of checked rows, by keyring.
     read: Vec<(Keyring, HashSet<blake3::Hash>)>,
     /// After a forced promotion, shared rows may be encrypted with keys that only the replaced primary had.
@@ -29,8 +31,8 @@ pub struct ActiveNodesCanRead {
 }
 
 impl ActiveNodesCanRead {
-    pub fn new(has_forced_promotion: bool) -> Self {
-        Self { steps: 0, read: Vec::new(), has_forced_promotion }
+    pub fn new(has_forced_promotion: bool, step: Duration) -> Self {
+        Self { step, since_check: Duration::ZERO, read: Vec::new(), has_forced_promotion }
     }
 }
 
@@ -39,10 +41,11 @@ impl Invariant for ActiveNodesCanRead {
         "an active node can decrypt every row, at its own path only"
     }
     fn after_step(&mut self, nodes: &[Node]) -> Result<(), String> {
-        self.steps += 1;
-        if !self.steps.is_multiple_of(STEPS) {
+        self.since_check += self.step;
+        if self.since_check < INTERVAL {
             return Ok(());
         }
+        self.since_check = Duration::ZERO;
         for node in nodes.iter().filter(|node| node.running.core.node_state() == NodeState::Active) {
             let Ok(keys) = node.running.core.context().keys() else { continue };
             let known = match self.read.iter().position(|(keyring, _)| *keyring == *keys.keyring) {

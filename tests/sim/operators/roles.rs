@@ -1,0 +1,167 @@
+//! Actions that change roles in performance and DR replication.
+
+use std::time::Duration;
+
+use coffer::state_machine::ReplicationRole;
+use coffer::storage::StateStore;
+use coffer::types::Scope;
+use serde_json::{Value, json};
+
+use super::Sites;
+use super::api::{DR, PERFORMANCE, Response, text};
+use super::ledger::Filter;
+use crate::rng::Rng;
+
+/// Time for a site to catch up in a planned switch.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Sites {
+    /// Returns the name under which primaries know the site.
+    pub async fn secondary_id(&self, site: usize) -> String {
+        let id = text(&self.status(site, PERFORMANCE).await["secondary_id"]);
+        if id.is_empty() { format!("site-{}", self.lineage(site)) } else { id }
+    }
+
+    /// Returns an activation token of `primary`. Revokes the id first if it is in use.
+    pub async fn activation_token(&self, primary: usize, api: &str, id: &str) -> Option<Value> {
+        let request = async || self.post(primary, &format!("{api}/primary/secondary-token"), json!({ "id": id })).await;
+        let mut response = request().await;
+        if response.status == 400 {
+            self.post(primary, &format!("{api}/primary/revoke-secondary"), json!({ "id": id })).await;
+            response = request().await;
+        }
+        response.is_ok().then(|| response.body["wrap_info"]["token"].take())
+    }
+
+    /// Calls an endpoint that changes a role, in half of the cases after a dry run.
+    async fn change_role(&self, rng: &mut Rng, site: usize, path: &str, body: Value) -> Option<()> {
+        let response = if rng.permille(500) { self.after_dry_run(site, path, body).await } else { self.post(site, path, body).await };
+        response.is_ok().then_some(())
+    }
+
+    /// Records that a site leaves the set, or loses its disks: secrets that no other site has are gone.
+    pub fn release_secrets_of(&self, site: usize) {
+        let others = self.all().filter(|other| *other != site && self.dr_role(*other).set().or(self.role(*other).set()).is_some());
+        let elsewhere: Vec<_> = others.map(|other| self.secrets(other, &Scope::ALL)).collect();
+        self.ledger().discard(|number, secret| !secret.holders.contains(&site) || elsewhere.iter().any(|held| held.contains(&number)));
+    }
+
+    pub async fn leave(&self, rng: &mut Rng) -> Option<()> {
+        let site = self.pick(rng, |site| self.role(site).is_secondary() && self.dr_peer(site).is_none())?;
+        self.ledger().strangers.insert(site);
+        let result = self.change_role(rng, site, &format!("{PERFORMANCE}/secondary/disable"), json!({})).await;
+        self.release_secrets_of(site);
+        result
+    }
+
+    pub async fn activate(&self, rng: &mut Rng) -> Option<()> {
+        let site = self.pick(rng, |site| self.role(site) == ReplicationRole::Alone && self.dr_peer(site).is_none())?;
+        self.join(site, self.pick_primary(rng)?).await
+    }
+
+    /// Makes `site` a secondary of `primary`, which deletes its data.
+    pub async fn join(&self, site: usize, primary: usize) -> Option<()> {
+        let token = self.activation_token(primary, PERFORMANCE, &format!("site-{site}")).await?;
+        {
+            let mut ledger = self.ledger();
+            ledger.filters.entry(site).or_default().insert(0, Filter::NONE);
+            ledger.mounts.iter_mut().for_each(|mount| mount.is_disabled |= mount.local_to == Some(site));
+            ledger.credentials.retain(|credential| credential.lineage != site);
+        }
+        self.post(site, &format!("{PERFORMANCE}/secondary/enable"), json!({ "token": token })).await.is_ok().then_some(())
+    }
+
+    pub async fn revoke(&self, rng: &mut Rng) -> Option<()> {
+        let (primary, site) = (self.pick_primary(rng)?, self.pick(rng, |site| self.role(site).is_secondary())?);
+        self.ledger().strangers.insert(self.lineage(site));
+        let body = json!({ "id": self.secondary_id(site).await });
+        self.post(primary, &format!("{PERFORMANCE}/primary/revoke-secondary"), body).await.is_ok().then_some(())
+    }
+
+    pub async fn demote(&self, rng: &mut Rng) -> Option<()> {
+        let site = self.pick(rng, |site| self.role(site).is_primary() && self.is_in_service(site))?;
+        self.change_role(rng, site, &format!("{PERFORMANCE}/primary/demote"), json!({})).await
+    }
+
+    pub async fn promote(&self, rng: &mut Rng, force: bool) -> Option<()> {
+        let may_be_filtered = rng.permille(100);
+        let fits = |site| self.role(site).is_secondary() && self.is_in_service(site) && (may_be_filtered || self.is_complete(site));
+        let site = self.pick(rng, fits)?;
+        self.ledger().has_promoted_filtered |= force && !self.is_complete(site);
+        self.change_role(rng, site, &format!("{PERFORMANCE}/secondary/promote"), json!({ "force": force })).await
+    }
+
+    /// Reports whether the site has all shared data, and no filter is on its way there.
+    pub fn is_complete(&self, site: usize) -> bool {
+        let lineage = self.lineage(site);
+        !self.is_filtered(site)
+            && self.ledger().filters.get(&lineage).and_then(|filters| filters.last()).is_none_or(|last| *last == Filter::NONE)
+    }
+
+    pub async fn update_primary(&self, rng: &mut Rng) -> Option<()> {
+        let primary = self.pick_primary(rng)?;
+        let site = self.pick(rng, |site| site != primary && self.role(site).set().is_some() && self.is_in_service(site))?;
+        let id = if rng.permille(250) { self.ledger().new_name("renamed-") } else { self.secondary_id(site).await };
+        self.follow(site, primary, &id).await.is_ok().then_some(())
+    }
+
+    /// Points `site` at `primary` with a new activation token. Demotes the site first if it is a primary.
+    pub async fn follow(&self, site: usize, primary: usize, id: &str) -> Response {
+        self.ledger().strangers.insert(self.lineage(site));
+        if self.role(site).is_primary() {
+            self.post(site, &format!("{PERFORMANCE}/primary/demote"), json!({})).await;
+            self.wait_until_up(site).await;
+        }
+        let Some(token) = self.activation_token(primary, PERFORMANCE, id).await else { return Response::default() };
+        self.post(site, &format!("{PERFORMANCE}/secondary/update-primary"), json!({ "token": token })).await
+    }
+
+    pub async fn switch_sites(&self, rng: &mut Rng) -> Option<()> {
+        let old = self.pick_primary(rng)?;
+        let new = self.pick(rng, |site| self.role(site).is_secondary() && self.is_in_service(site) && self.is_complete(site))?;
+        self.change_role(rng, old, &format!("{PERFORMANCE}/primary/demote"), json!({})).await?;
+        let wal = |site| self.store(site).positions().performance.wal;
+        self.world.wait("the secondary has caught up", CATCH_UP_TIMEOUT, || wal(new) == wal(old)).await.ok()?;
+        self.change_role(rng, new, &format!("{PERFORMANCE}/secondary/promote"), json!({})).await?;
+        self.wait_until_up(new).await;
+        self.follow(old, new, &self.secondary_id(old).await).await;
+        Some(())
+    }
+
+    pub async fn promote_dr(&self, rng: &mut Rng) -> Option<()> {
+        let site = self.pick(rng, |site| self.dr_role(site).is_secondary())?;
+        let body = json!({ "force": rng.permille(500) });
+        self.change_role(rng, site, &format!("{DR}/secondary/promote"), body).await
+    }
+
+    pub async fn switch_to_dr(&self, rng: &mut Rng) -> Option<()> {
+        let new = self.pick(rng, |site| self.dr_role(site).is_secondary())?;
+        let old = self.dr_peer(new)?;
+        self.change_role(rng, old, &format!("{DR}/primary/demote"), json!({})).await?;
+        let wal = |site| self.store(site).positions().dr.wal;
+        self.world.wait("the DR secondary has caught up", CATCH_UP_TIMEOUT, || wal(new) == wal(old)).await.ok()?;
+        self.change_role(rng, new, &format!("{DR}/secondary/promote"), json!({})).await
+    }
+
+    pub async fn rejoin_dr(&self, rng: &mut Rng) -> Option<()> {
+        let site = self.pick(rng, |site| !self.is_in_service(site) && self.dr_peer(site).is_some_and(|peer| self.is_in_service(peer)))?;
+        self.follow_dr(site, self.dr_peer(site)?).await.is_ok().then_some(())
+    }
+
+    /// Makes `site` the DR secondary of `primary`, with a new activation token.
+    pub async fn follow_dr(&self, site: usize, primary: usize) -> Response {
+        if self.dr_role(site).is_primary() {
+            self.post(site, &format!("{DR}/primary/demote"), json!({})).await;
+            self.wait_until_up(site).await;
+        }
+        let Some(token) = self.activation_token(primary, DR, &format!("copy-{site}")).await else { return Response::default() };
+        self.post(site, &format!("{DR}/secondary/update-primary"), json!({ "token": token })).await
+    }
+
+    /// Waits until the services of a site have restarted after a role change.
+    pub async fn wait_until_up(&self, site: usize) {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        // A fault may keep the site down.
+        let _ = self.world.wait("the site is up", CATCH_UP_TIMEOUT, || self.is_up(site)).await;
+    }
+}

@@ -1,0 +1,98 @@
+//! Creates the sites of a script, with the data that its actions work on.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use serde_json::{Value, json};
+
+use super::Sites;
+use super::api::{DR, PERFORMANCE, text};
+use super::clients::USERS;
+use super::ledger::{Filter, Token};
+use super::mounts::FIXED_MOUNTS;
+use super::script::SiteKind;
+use crate::operator::{self, PASSWORD, STEP, active};
+use crate::rng::Rng;
+use crate::seal;
+use crate::transport::raw;
+
+/// The mount that filtered secondaries don't get at first.
+const DENIED: &str = "payroll/";
+
+impl Sites {
+    /// # Errors
+    /// With the step that failed.
+    pub async fn set_up(self: &Arc<Self>) -> Result<(), String> {
+        try_join_all(self.all().map(|site| operator::create_cluster(&self.world, site))).await?;
+        self.ledger().root_tokens = self.all().map(|site| self.world.root(site)).collect();
+        tokio::spawn(seal::unseal_continuously(self.world.clone()));
+        self.create_data().await?;
+        self.require(0, &format!("{PERFORMANCE}/primary/enable"), json!({})).await?;
+        self.wait_until_up(0).await;
+        let (copies, secondaries): (Vec<usize>, Vec<usize>) = self.all().skip(1).partition(|site| self.lineage(*site) != *site);
+        try_join_all(secondaries.into_iter().map(|site| self.add_secondary(site))).await?;
+        try_join_all(copies.into_iter().map(|site| self.add_dr_secondary(site))).await?;
+        self.world.wait("the set is healthy", STEP, || self.is_converged(0)).await?;
+        self.save_snapshot(&mut Rng::new(0, "snapshot")).await.ok_or("the first snapshot was not saved")?;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        Ok(())
+    }
+
+    async fn create_data(self: &Arc<Self>) -> Result<(), String> {
+        self.require(0, "sys/mounts/transit", json!({ "type": "transit" })).await?;
+        self.require(0, "transit/keys/app", json!({})).await?;
+        self.require(0, "sys/auth/up", json!({ "type": "userpass" })).await?;
+        for user in USERS {
+            self.require(0, &format!("auth/up/users/{user}"), json!({ "password": PASSWORD })).await?;
+        }
+        self.require(0, "sys/namespaces/team0", json!({})).await?;
+        self.ledger().namespaces.push("team0/".to_owned());
+        for path in [FIXED_MOUNTS[0], DENIED, "team0/kv/"] {
+            let mount = self.enable_at(0, path, false).await.ok_or("a mount was not enabled")?;
+            self.write_to(0, mount).await.ok_or("a secret was not written")?;
+        }
+        self.start_broker().await
+    }
+
+    async fn add_secondary(&self, site: usize) -> Result<(), String> {
+        let id = format!("site-{site}");
+        if self.script.sites[site] == SiteKind::FilteredSecondary {
+            self.require(0, &format!("{PERFORMANCE}/primary/paths-filter/{id}"), json!({ "mode": "deny", "paths": [DENIED] })).await?;
+            self.ledger().filters.insert(site, vec![Filter { is_deny: true, paths: vec![DENIED.to_owned()] }]);
+        }
+        let token = self.activation_token(0, PERFORMANCE, &id).await.ok_or("no activation token")?;
+        let standby = self.world.plan.all_of(site).into_iter().find(|host| active(&self.world, site) != Some(*host));
+        let own_shares = self.world.initial_shares(site);
+        self.require(site, &format!("{PERFORMANCE}/secondary/enable"), json!({ "token": token })).await?;
+        self.world.wait("the secondary has its data", STEP, || self.role(site).mode() == "secondary" && self.is_up(site)).await?;
+        if let Some(standby) = standby {
+            self.check_unseal_advice(standby, &own_shares).await;
+        }
+        Ok(())
+    }
+
+    async fn add_dr_secondary(&self, site: usize) -> Result<(), String> {
+        let primary = self.lineage(site);
+        for _ in 0..4 {
+            let body = json!({ "policies": ["default"], "no_parent": true, "num_uses": 1, "ttl": "1h" });
+            let id = text(&self.require(primary, "auth/token/create", body).await?["auth"]["client_token"]);
+            self.ledger().tokens.push(Token { id, lineage: primary, is_revoked: false });
+        }
+        self.require(primary, &format!("{DR}/primary/enable"), json!({})).await?;
+        let token = self.activation_token(primary, DR, &format!("copy-{site}")).await.ok_or("no DR activation token")?;
+        self.require(site, &format!("{DR}/secondary/enable"), json!({ "token": token })).await.map(drop)
+    }
+
+    /// Restarts a standby of a new secondary, and offers it the keys that its cluster had before.
+    async fn check_unseal_advice(&self, host: crate::net::HostId, shares: &[String]) {
+        self.world.restart_host(host, crate::disk::CrashLoss::Process, Duration::from_millis(50)).await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let response = operator::send(&self.world, host, raw("PUT", "sys/unseal", None, &json!({ "key": shares[0] }))).await;
+        if let Ok((400, Value::Object(body))) = response
+            && !body["errors"].to_string().contains("primary")
+        {
+            self.violate("9: a secondary names the unseal keys that it needs", body["errors"].to_string());
+        }
+    }
+}
