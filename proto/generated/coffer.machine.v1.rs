@@ -109,7 +109,7 @@ pub struct Role {
     pub set: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
     pub generation: u64,
-    /// Of a replaced primary: the later generation.
+    /// Of a replaced primary: the generation of its successor. During a demotion: its own.
     #[prost(uint64, optional, tag = "4")]
     pub fenced_by: ::core::option::Option<u64>,
     /// Of a secondary: the first synchronization has not finished.
@@ -118,6 +118,9 @@ pub struct Role {
     /// Of a secondary: a comparison has changed some of the rows.
     #[prost(bool, tag = "6")]
     pub mixed: bool,
+    /// Of a primary whose `fenced_by` is its own generation: another cluster has begun that generation too, and this is no demotion.
+    #[prost(bool, tag = "7")]
+    pub lost_tie: bool,
 }
 /// Nested message and enum types in `Role`.
 pub mod role {

@@ -19,7 +19,7 @@ use super::primary::{self, Primary};
 use super::wire::cluster as wire;
 use super::wire::cluster::forward_client::ForwardClient;
 use coffer_core::{
-    AuditTrialResponse, FORWARDED_HEADER, ForwardError, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse,
+    AuditTrialResult, FORWARDED_HEADER, ForwardError, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse,
     Upstream,
 };
 use coffer_raft::{Member, Peer, RaftStatus};
@@ -106,16 +106,16 @@ impl Upstream for Forwarder {
         response.map(|response| raw_response(response.into_inner())).map_err(|status| outcome_of(&status))
     }
 
-    async fn try_audit(&self, node: &Member, kind: &str, options: &BTreeMap<String, String>) -> AuditTrialResponse {
+    async fn try_audit(&self, node: &Member, kind: &str, options: &BTreeMap<String, String>) -> AuditTrialResult {
         let request = wire::TryAuditRequest { kind: kind.to_owned(), options: options.clone().into_iter().collect() };
         let connection = match self.dialer.connect(&node.cluster_addr, Some(&node.name), ConnectionLane::Forward).await {
             Ok(connection) => connection,
-            Err(error) => return AuditTrialResponse::Unknown(error.to_string()),
+            Err(error) => return AuditTrialResult::Unknown(error.to_string()),
         };
         match ForwardClient::with_origin(connection, origin()).try_audit(request).await {
-            Ok(response) => response.into_inner().problem.map_or(AuditTrialResponse::Works, AuditTrialResponse::Fails),
-            Err(status) if status.code() == Code::Unimplemented => AuditTrialResponse::Unknown("unsupported by its version".to_owned()),
-            Err(status) => AuditTrialResponse::Unknown(Failure::of(&status).to_string()),
+            Ok(response) => response.into_inner().problem.map_or(AuditTrialResult::Works, AuditTrialResult::Fails),
+            Err(status) if status.code() == Code::Unimplemented => AuditTrialResult::Unknown("unsupported by its version".to_owned()),
+            Err(status) => AuditTrialResult::Unknown(Failure::of(&status).to_string()),
         }
     }
 }

@@ -13,7 +13,7 @@ use super::listener::PeerInfo;
 use super::wire::cluster::forward_server::{Forward, ForwardServer};
 use super::wire::cluster::renewal_server::{Renewal, RenewalServer};
 use super::wire::cluster::{Header, RawRequest, RawResponse, RenewReply, RenewRequest, TryAuditReply, TryAuditRequest};
-use coffer_core::{self as core, AuditTrialResponse, FORWARDED_HEADER, PeerNodeService, RequestServer};
+use coffer_core::{self as core, AuditTrialResult, FORWARDED_HEADER, PeerNodeService, RequestServer};
 use coffer_crypto::cert::PeerId;
 use coffer_raft::RaftStatus;
 use coffer_types::limits::BODY_BYTES_MAX;
@@ -92,9 +92,9 @@ impl Forward for ForwardService {
     async fn try_audit(&self, request: Request<TryAuditRequest>) -> Result<Response<TryAuditReply>, Status> {
         let TryAuditRequest { kind, options } = request.into_inner();
         match self.node.try_audit(kind, options.into_iter().collect()).await {
-            AuditTrialResponse::Works => Ok(Response::new(TryAuditReply { problem: None })),
-            AuditTrialResponse::Fails(why) => Ok(Response::new(TryAuditReply { problem: Some(why) })),
-            AuditTrialResponse::Unknown(why) => Err(Status::unavailable(why)),
+            AuditTrialResult::Works => Ok(Response::new(TryAuditReply { problem: None })),
+            AuditTrialResult::Fails(why) => Ok(Response::new(TryAuditReply { problem: Some(why) })),
+            AuditTrialResult::Unknown(why) => Err(Status::unavailable(why)),
         }
     }
 }
@@ -153,8 +153,8 @@ mod tests {
         async fn issue(&self, _: &str) -> Result<PeerCredentials, String> {
             Err(String::new())
         }
-        async fn try_audit(&self, _: String, _: BTreeMap<String, String>) -> AuditTrialResponse {
-            AuditTrialResponse::Works
+        async fn try_audit(&self, _: String, _: BTreeMap<String, String>) -> AuditTrialResult {
+            AuditTrialResult::Works
         }
         async fn keep(&self, _: PeerCredentials) -> Result<(), String> {
             Err(String::new())

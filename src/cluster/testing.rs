@@ -16,7 +16,7 @@ use super::{Dialer, Handle, Options, ReplicationServices, Services, start};
 use coffer_core::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use coffer_core::replication::failover::history::HistoryResponse;
 use coffer_core::{
-    AuditTrialResponse, BootstrapPackage, NodeState, PeerNodeService, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse,
+    AuditTrialResult, BootstrapPackage, NodeState, PeerNodeService, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse,
     RequestServer, SecondaryService,
 };
 use coffer_crypto::cert::{ClusterCa, NODE_LIFE, PeerCredentials, PeerId, SECONDARY_LIFE};
@@ -192,8 +192,8 @@ impl PeerNodeService for Fakes {
         let later = Timestamp(SystemClock.now().0 + 1000);
         self.authority.issue(&PeerId::Node(name.to_owned()), later, NODE_LIFE).map_err(|error| error.to_string())
     }
-    async fn try_audit(&self, kind: String, options: BTreeMap<String, String>) -> AuditTrialResponse {
-        if kind == "file" { AuditTrialResponse::Works } else { AuditTrialResponse::Fails(format!("{kind} with {options:?}")) }
+    async fn try_audit(&self, kind: String, options: BTreeMap<String, String>) -> AuditTrialResult {
+        if kind == "file" { AuditTrialResult::Works } else { AuditTrialResult::Fails(format!("{kind} with {options:?}")) }
     }
     async fn keep(&self, identity: PeerCredentials) -> Result<(), String> {
         self.kept.send(identity).map_err(|error| error.to_string())
@@ -205,6 +205,12 @@ impl SecondaryService for Fakes {
     fn admits(&self, _: &str, certificate: &str) -> Result<(), &'static str> {
         let admits = certificate.len() == 64 && self.admits.load(Ordering::SeqCst);
         admits.then_some(()).ok_or("this secondary was revoked")
+    }
+    async fn note_use(&self, _: &str) -> Result<(), String> {
+        Ok(())
+    }
+    fn is_in_service(&self) -> bool {
+        true
     }
     async fn serve_call(&self, secondary_id: &str, call: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
         Some(PrimaryWriteResponse {

@@ -27,13 +27,14 @@ pub use api::{CoreOptions, StandbyReads, UnauthenticatedAccess, log_stream, take
 pub use assembly::CoreDeps;
 pub use base::{AuthInfo, CommitError, NodeContext, NodeState, RequestError, Response, WrapInfo, WriteError};
 pub use coffer_raft::Peer as ActiveNode;
+pub use coffer_replication::AuditTrialResult;
 pub use mounts::Cors;
 pub use node_service::NodeService;
 pub use observer::CoreObserver;
 pub use pipeline::RateLimitDecision;
 pub use replication::{
-    AuditTrialResponse, BootstrapPackage, FORWARDED_HEADER, ForwardError, PeerNodeService, PrimaryContact, PrimaryWriteRequest,
-    PrimaryWriteResponse, RawRequest, RawResponse, RequestServer, SecondaryService, Upstream,
+    BootstrapPackage, FORWARDED_HEADER, ForwardError, PeerNodeService, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,
+    RawRequest, RawResponse, RequestServer, SecondaryService, Upstream,
 };
 
 use std::fmt;
@@ -55,7 +56,7 @@ use coffer_barrier::Txn;
 use coffer_sdk::{EngineError, Request, Route};
 use coffer_types::{Secret, Timestamp, WalIndex};
 use mounts::{MountTable, RuntimeSettings};
-use node::health::{Health, HealthKind, LeaderStatus, rejects_clients};
+use node::health::{Health, HealthKind, LeaderStatus};
 use node::lifecycle::Lifecycle;
 use node::seal::join::JoinHandler;
 use node::seal::{InitRows, Seal};
@@ -152,7 +153,7 @@ impl Core {
     }
     /// Returns the part of the health that decides the status of probes.
     pub fn health_kind(&self) -> HealthKind {
-        HealthKind::of(&self.node_state(), rejects_clients(self.context.store.as_ref()), self.audit.health().is_total)
+        HealthKind::of(&self.node_state(), !self.context.store.capabilities().is_ready, self.audit.health().is_total)
     }
     /// Returns the response of `sys/leader`.
     ///

@@ -13,7 +13,7 @@ use crate::audit::AuditTrials;
 use crate::base::{NodeContext, NodeState, keys};
 use crate::node::authority::follow_authority;
 use crate::node::identity::NodeIdentity;
-use crate::replication::{AuditTrialResponse, PeerNodeService};
+use crate::replication::{AuditTrialResult, PeerNodeService};
 use coffer_crypto::cert::{ClusterCa, PeerCredentials, PeerId};
 use coffer_pool::run_blocking;
 use coffer_types::explain_json_error;
@@ -70,7 +70,7 @@ impl PeerNodeService for NodeService {
         }
     }
 
-    async fn try_audit(&self, kind: String, options: BTreeMap<String, String>) -> AuditTrialResponse {
+    async fn try_audit(&self, kind: String, options: BTreeMap<String, String>) -> AuditTrialResult {
         self.trials.here(kind, options).await
     }
 

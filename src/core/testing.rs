@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,205 +11,29 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::{CoreOptions, StandbyReads};
-use crate::base::{NodeContext, NodeState, RequestError, Response, RootKey, UnsealedKeys};
+use crate::base::{NodeContext, NodeState, RequestError, Response, RootKey, UnsealedKeys, keys};
 use crate::node::identity::NodeIdentity;
 use crate::node::seal::join::{JoinClient, JoinTarget};
 use crate::node::seal::{InitRequest, UnsealRequest};
 use crate::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
+use crate::replication::failover::history::HistoryResponse;
 use crate::replication::{
-    ForwardError, PortCheckError, PrimaryClient, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse, ReplicationLinks,
-    Upstream,
+    ForwardError, PortCheckError, PrimaryClient, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse, Upstream,
 };
 use crate::snapshots::auto::{Bucket, ObjectStorage, SnapshotFile};
 use crate::{Core, CoreDeps};
 use coffer_barrier::Keyring;
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::SeededEntropy;
-use coffer_raft::{
-    ApplyObserver, CommitError, Consensus, Member, MembershipError, Peer, PeerContact, PeerContacts, RaftStatus, StaleReadError,
-};
+pub use coffer_raft::SingleNodeLog;
+use coffer_raft::{ApplyObserver, Member};
+use coffer_replication::link::{Duplex, FromPrimary, FromSecondary, Link, LinkError};
+use coffer_replication::{Feed, ReplicationHandle, RetentionPolicy, StreamDeps};
 use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, TlsTrust};
 use coffer_sdk::{ClientConnection, EngineError, EngineKind, FieldData, Operation, Request, Route};
-use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, StateOverlay, apply};
-use coffer_storage::restore::restore;
-use coffer_storage::{MemStore, StateStore, StoreStateReader};
-use coffer_types::limits::BATCH_BYTES_MAX;
-use coffer_types::{ApiPath, Clock, Generation, Index, NodeId, RequestId, Secret, Timestamp};
-
-/// A single-node log: entries are committed and applied when they are proposed.
-pub struct SingleNodeLog {
-    store: Arc<dyn StateStore>,
-    observer: Mutex<Option<Weak<dyn ApplyObserver>>>,
-    applying: Mutex<u64>,
-    status: watch::Sender<RaftStatus>,
-    /// The next proposal is applied but returns [`CommitError::Unknown`], as if the response was lost.
-    pub loses_next_response: AtomicBool,
-    /// Number of proposed entries.
-    pub proposed: AtomicU64,
-    /// Duration of a commit, in milliseconds.
-    pub commit_ms: AtomicU64,
-    /// Peers whose removal was requested.
-    pub removed: Mutex<Vec<NodeId>>,
-    /// Removals are rejected.
-    pub rejects_removals: AtomicBool,
-    /// All peers report recent contact.
-    pub has_peer_contact: AtomicBool,
-}
-
-impl SingleNodeLog {
-    /// Creates a log that applies entries to `store`.
-    pub fn new(store: Arc<dyn StateStore>) -> Arc<Self> {
-        let me = Peer { id: NodeId(1), member: Member::default(), is_voter: true };
-        let status = RaftStatus { id: NodeId(1), leader: Some(NodeId(1)), is_leader: true, peers: vec![me], ..RaftStatus::default() };
-        Arc::new(Self {
-            store,
-            observer: Mutex::default(),
-            applying: Mutex::new(0),
-            status: watch::Sender::new(status),
-            loses_next_response: AtomicBool::new(false),
-            proposed: AtomicU64::new(0),
-            commit_ms: AtomicU64::new(0),
-            removed: Mutex::default(),
-            rejects_removals: AtomicBool::new(false),
-            has_peer_contact: AtomicBool::new(false),
-        })
-    }
-
-    /// Notifies only `observer` of every entry from now on. Doesn't keep it alive.
-    pub fn watch(&self, observer: Weak<dyn ApplyObserver>) {
-        *self.observer.lock().unwrap() = Some(observer);
-    }
-
-    fn observer(&self) -> Option<Arc<dyn ApplyObserver>> {
-        self.observer.lock().unwrap().as_ref().and_then(Weak::upgrade)
-    }
-
-    /// Adds a member to the group.
-    pub fn seat(&self, peer: Peer) {
-        self.status.send_modify(|status| status.peers.push(peer));
-    }
-
-    /// Gains or loses leadership.
-    pub fn lead(&self, leads: bool) {
-        self.status.send_modify(|status| {
-            status.is_leader = leads;
-            status.leader = leads.then_some(NodeId(1));
-        });
-    }
-
-    /// Makes another node the leader.
-    pub fn follow(&self, leader: NodeId) {
-        self.status.send_modify(|status| (status.is_leader, status.leader) = (false, Some(leader)));
-    }
-
-    /// Sets the target of a leadership transfer.
-    pub fn name_transfer_target(&self, target: Option<NodeId>) {
-        self.status.send_modify(|status| status.transfer_target = target);
-    }
-
-    /// Changes the id of this node.
-    pub fn call_it(&self, id: NodeId) {
-        self.status.send_modify(|status| status.id = id);
-    }
-
-    /// Sets the id of this node, and removes it from its group.
-    pub fn leave_group(&self, id: NodeId) {
-        self.call_it(id);
-        self.status.send_modify(|status| status.peers.clear());
-    }
-
-    /// Applies `command` as if it came from the log.
-    pub fn apply(&self, command: &Command) -> ApplyOutcome {
-        let mut index = self.applying.lock().unwrap();
-        *index += 1;
-        let view = StoreStateReader(self.store.as_ref());
-        if let Command::Restore(named) = command {
-            let applied = apply(&view, Index(*index), command).unwrap();
-            let scratch = tempfile::tempdir().unwrap();
-            let restored = restore(self.store.as_ref(), &named.upload, &applied, &Vec::new(), scratch.path()).unwrap();
-            assert!(restored.is_some(), "the upload was validated before");
-            if let Some(observer) = self.observer() {
-                observer.replaced();
-            }
-            return applied.outcome;
-        }
-        let mut stage = StateOverlay::new(&view);
-        let outcome = stage.apply(Index(*index), command).unwrap().outcome.clone();
-        let applied = stage.into_applied();
-        self.store.commit(&applied, &Vec::new()).unwrap();
-        if let Some(observer) = self.observer() {
-            applied.iter().for_each(|applied| observer.applied(applied));
-        }
-        outcome
-    }
-}
-
-/// Returns the approximate size of an entry, which is limited as in a real log.
-fn size(command: &Command) -> usize {
-    let Command::Write(batch) = command else { return 0 };
-    batch.ops.iter().map(|op| op.key().path.len() + op.value().map_or(0, |value| value.len())).sum()
-}
-
-#[async_trait]
-impl Consensus for SingleNodeLog {
-    async fn propose(&self, command: &Command) -> Result<ApplyOutcome, CommitError> {
-        // Yield to other requests, as a real log does.
-        match self.commit_ms.load(Ordering::Relaxed) {
-            0 => tokio::task::yield_now().await,
-            commit_ms => tokio::time::sleep(Duration::from_millis(commit_ms)).await,
-        }
-        if !self.status.borrow().is_leader {
-            return Err(CommitError::NotLeader { leader: None });
-        }
-        let bytes = size(command);
-        if bytes > BATCH_BYTES_MAX {
-            return Err(CommitError::TooLarge { bytes });
-        }
-        self.proposed.fetch_add(1, Ordering::Relaxed);
-        let outcome = self.apply(command);
-        if self.loses_next_response.swap(false, Ordering::Relaxed) { Err(CommitError::Unknown) } else { Ok(outcome) }
-    }
-    async fn read_barrier(&self) -> Result<(), StaleReadError> {
-        if self.status.borrow().is_leader { Ok(()) } else { Err(StaleReadError) }
-    }
-    async fn read_index(&self) -> Result<(), StaleReadError> {
-        if self.status.borrow().leader.is_some() { Ok(()) } else { Err(StaleReadError) }
-    }
-    fn status(&self) -> watch::Receiver<RaftStatus> {
-        self.status.subscribe()
-    }
-    fn contacts(&self) -> PeerContacts {
-        let contact =
-            PeerContact { answered: self.has_peer_contact.load(Ordering::Relaxed).then_some(Duration::ZERO), ..PeerContact::default() };
-        PeerContacts { peers: self.status.borrow().peers.iter().map(|peer| (peer.id, contact)).collect(), ..PeerContacts::default() }
-    }
-    async fn bootstrap(&self, member: Member) -> Result<(), MembershipError> {
-        // Yield to other tasks, as a real bootstrap does.
-        tokio::task::yield_now().await;
-        let id = self.status.borrow().id;
-        if !self.status.borrow().peers.iter().any(|peer| peer.id == id) {
-            self.seat(Peer { id, member, is_voter: true });
-        }
-        Ok(())
-    }
-    async fn add_peer(&self, _: NodeId, _: Member, _: bool) -> Result<(), MembershipError> {
-        Err(MembershipError::Busy("one node".to_owned()))
-    }
-    async fn remove_peer(&self, id: NodeId) -> Result<(), MembershipError> {
-        if self.rejects_removals.load(Ordering::Relaxed) {
-            return Err(MembershipError::Busy("removals are rejected".to_owned()));
-        }
-        self.removed.lock().unwrap().push(id);
-        Err(MembershipError::Unknown)
-    }
-    async fn hand_over(&self) -> Result<(), MembershipError> {
-        Err(MembershipError::Busy("one node".to_owned()))
-    }
-    async fn all_know_restore(&self) -> Result<(), String> {
-        Ok(())
-    }
-    async fn shutdown(&self) {}
-}
+use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, WalLog};
+use coffer_storage::{MemStore, StateStore};
+use coffer_types::{ApiPath, Clock, Generation, RequestId, Secret, Timestamp, WalIndex};
 
 /// A clock that only advances manually.
 pub struct ManualClock(AtomicU64);
@@ -376,20 +200,26 @@ impl JoinClient for NoLeader {
     }
 }
 
-/// No replication streams.
-pub struct NoLinks;
+/// Streams that never reach a primary.
+fn unconnected_streams(node: &TestNode, log: WalLog) -> ReplicationHandle {
+    let deps = StreamDeps {
+        log,
+        store: node.store.clone(),
+        raft: node.raft.clone(),
+        link: Arc::new(NoPrimary),
+        clock: node.clock.clone(),
+        me: Member::default(),
+        role_key: keys::replication_role(log),
+        keys_first: Vec::new(),
+        keep: RetentionPolicy::default(),
+    };
+    ReplicationHandle::new(deps, Feed::new(node.store.clone(), log))
+}
 
 #[async_trait]
-impl ReplicationLinks for NoLinks {
-    fn start(&self) {}
-    async fn stop(&self) {}
-    fn look_again(&self) {}
-    fn cut(&self, _: &str) {}
-    fn describe(&self) -> serde_json::Map<String, Value> {
-        serde_json::Map::new()
-    }
-    fn wholeness(&self) -> crate::replication::SyncStatus {
-        crate::replication::SyncStatus::default()
+impl Link for NoPrimary {
+    async fn connect(&self, _: &[String]) -> Result<Duplex<FromSecondary, FromPrimary>, LinkError> {
+        Err(LinkError::Unreachable("there is no primary".to_owned()))
     }
 }
 
@@ -432,6 +262,9 @@ impl PrimaryClient for NoPrimary {
     async fn fence(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: &PromotionNotice) -> Result<PromotionAck, FenceError> {
         Err(FenceError::Unreachable("there is no primary".to_owned()))
     }
+    async fn history(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
+        Err(FenceError::Unreachable("there is no primary".to_owned()))
+    }
     async fn greet(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: Generation) -> Result<(), String> {
         Err("there is no primary".to_owned())
     }
@@ -469,26 +302,16 @@ pub fn bare_request(operation: Operation, path: &str) -> Request {
 impl TestCore {
     /// Creates a core with these kinds of engines, and all audit devices.
     pub async fn new(kinds: &'static [&'static EngineKind]) -> Self {
-        Self::linked(kinds, 7, Arc::new(NoLinks), Arc::new(NoPrimary)).await
+        Self::linked(kinds, 7, Arc::new(NoPrimary)).await
     }
 
-    /// Like [`Self::new`], with another seed, replication streams and primary.
-    pub async fn linked(
-        kinds: &'static [&'static EngineKind],
-        seed: u64,
-        links: Arc<dyn ReplicationLinks>,
-        primary_client: Arc<dyn PrimaryClient>,
-    ) -> Self {
-        Self::on(TestNode::seeded(seed), kinds, links, primary_client).await
+    /// Like [`Self::new`], with another seed and primary.
+    pub async fn linked(kinds: &'static [&'static EngineKind], seed: u64, primary_client: Arc<dyn PrimaryClient>) -> Self {
+        Self::on(TestNode::seeded(seed), kinds, primary_client).await
     }
 
     /// Like [`Self::linked`], on an existing node.
-    pub async fn on(
-        node: TestNode,
-        kinds: &'static [&'static EngineKind],
-        links: Arc<dyn ReplicationLinks>,
-        primary_client: Arc<dyn PrimaryClient>,
-    ) -> Self {
+    pub async fn on(node: TestNode, kinds: &'static [&'static EngineKind], primary_client: Arc<dyn PrimaryClient>) -> Self {
         node.context.drop_keys();
         let upstream = Arc::new(FakeUpstream::default());
         let core = Core::new(CoreDeps {
@@ -499,8 +322,8 @@ impl TestCore {
             me: Member { name: "node".to_owned(), ..Member::default() },
             identity: Arc::new(NodeIdentity::in_memory()),
             join_client: Arc::new(NoLeader),
-            links,
-            dr: (Arc::new(NoLinks), watch::Sender::new(None)),
+            streams: unconnected_streams(&node, WalLog::Performance),
+            dr: (unconnected_streams(&node, WalLog::Dr), watch::Sender::new(None)),
             primary_client,
             objects: Arc::new(NoObjects),
             primary_contact: watch::Sender::new(None),

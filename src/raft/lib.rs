@@ -18,6 +18,9 @@ pub mod properties;
 mod proposals;
 mod recovery;
 mod service;
+#[cfg(feature = "testing")]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod single_node;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -40,6 +43,8 @@ pub use network::contact::{PeerContact, PeerContacts};
 pub use network::transport;
 pub use recovery::{StoppedNodeState, inspect, recover_as_only_member};
 pub use service::{RaftConfig, StartError, start};
+#[cfg(feature = "testing")]
+pub use single_node::SingleNodeLog;
 
 use coffer_state_machine::{AppliedEntry, ApplyOutcome, Command};
 use coffer_types::limits::BATCH_BYTES_MAX;
@@ -190,9 +195,7 @@ pub trait Consensus: Send + Sync + 'static {
     ///
     /// # Errors
     /// If the leader can't be reached, runs an earlier version, or this node is too far behind.
-    async fn read_index(&self) -> Result<(), StaleReadError> {
-        self.read_barrier().await
-    }
+    async fn read_index(&self) -> Result<(), StaleReadError>;
     /// Returns the status of the group. The receiver is notified of changes.
     fn status(&self) -> watch::Receiver<RaftStatus>;
     /// Returns the last contacts with the other nodes. Costs a lock and a copy, so don't call it for each request.
@@ -238,10 +241,7 @@ pub trait Consensus: Send + Sync + 'static {
     ///
     /// # Errors
     /// With a text for the operator that names a node that doesn't, or that doesn't respond.
-    async fn require_feature(&self, feature: &str) -> Result<(), String> {
-        let _ = feature;
-        Ok(())
-    }
+    async fn require_feature(&self, feature: &str) -> Result<(), String>;
     /// Leaves the group's communication cleanly. The node stays a member.
     async fn shutdown(&self);
 }

@@ -40,15 +40,24 @@ pub struct AuditReport {
     pub tried: Option<(u64, Option<String>)>,
 }
 
-/// Result of a test on one secondary.
+/// Result of a test on one node or secondary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuditTrialResult {
     /// The device can be enabled.
     Works,
     /// The device cannot be enabled, with the reason.
     Fails(String),
-    /// The secondary's version cannot test devices.
-    Older,
+    /// The device was not tested, with the reason.
+    Unknown(String),
+}
+
+/// The audit devices of a secondary.
+#[async_trait::async_trait]
+pub trait AuditProbe: Send + Sync + 'static {
+    /// Returns the state of the enabled devices.
+    fn report(&self) -> AuditReport;
+    /// Checks whether a device could be enabled in this cluster.
+    async fn run_trial(&self, trial: &AuditTrial) -> AuditTrialResult;
 }
 
 /// Sends tests to all connected secondaries.
@@ -114,7 +123,10 @@ impl PendingAuditTrials {
         // The channel has capacity for a result of each secondary. The receiver may have stopped waiting.
         let respond = |request: AuditTrialRequest, result| drop(request.results.try_send((secondary.to_owned(), result)));
         match report {
-            None => self.open.drain().for_each(|(_, request)| respond(request, AuditTrialResult::Older)),
+            None => self
+                .open
+                .drain()
+                .for_each(|(_, request)| respond(request, AuditTrialResult::Unknown("unsupported by its version".to_owned()))),
             Some(report) => {
                 let Some((id, problem)) = &report.tried else { return };
                 let Some(request) = self.open.remove(id) else { return };
@@ -157,7 +169,7 @@ mod tests {
         let name = |name: &str, tried| (name.to_owned(), tried);
         let both = run([report(None), report(Some("no such folder"))]).await;
         assert_eq!(both, [name("a", AuditTrialResult::Works), name("b", AuditTrialResult::Fails("no such folder".to_owned()))].into());
-        assert_eq!(run([Some(None), None]).await, [name("a", AuditTrialResult::Older)].into());
+        assert_eq!(run([Some(None), None]).await, [name("a", AuditTrialResult::Unknown("unsupported by its version".to_owned()))].into());
         assert!(AuditTrialBroadcast::default().run("file", &BTreeMap::new()).await.is_empty(), "no secondary is connected");
     }
 }

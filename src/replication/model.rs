@@ -19,7 +19,10 @@ use line::ModelLink;
 use super::link::{FromPrimary, FromSecondary};
 use super::primary::shipper::{ShipEvent, Shipper};
 use super::secondary::applier::{Applier, ApplyEvent, Phase};
-use coffer_state_machine::{ApplyOutcome, Batch, Command, DrCommand, Op, PageId, PageSum, ReplicationRole, StateOverlay, WalLog};
+use crate::{RoleEvent, SyncStatus, transition};
+use coffer_state_machine::{
+    ApplyOutcome, Batch, Command, DrCommand, Op, PageId, PageSum, PrimaryState, ReplicationRole, StateOverlay, SyncState, WalLog,
+};
 use coffer_storage::{MemStore, StateStore, StoreStateReader};
 use coffer_types::{Generation, Index, Position, RowKey, Scope, SetId};
 
@@ -145,11 +148,11 @@ impl Clone for ModelCluster {
 /// The replication set.
 const SET: &str = "set";
 
-fn primary(generation: u64, fenced_by: Option<u64>) -> ReplicationRole {
-    ReplicationRole::Primary { set: SetId::new(SET), generation: Generation(generation), fenced_by: fenced_by.map(Generation) }
+fn primary(generation: u64) -> ReplicationRole {
+    ReplicationRole::Primary { set: SetId::new(SET), generation: Generation(generation), state: PrimaryState::Active }
 }
 fn secondary(generation: u64) -> ReplicationRole {
-    ReplicationRole::Secondary { set: SetId::new(SET), generation: Generation(generation), filling: false, mixed: false }
+    ReplicationRole::Secondary { set: SetId::new(SET), generation: Generation(generation), sync: SyncState::Streaming }
 }
 
 /// Key of the row that a client writes: DR replication copies local rows too.
@@ -212,7 +215,7 @@ impl World {
     fn new(log: WalLog, play: Play, left: ModelBudget) -> Self {
         let mut world =
             Self { sides: [ModelCluster::new(log), ModelCluster::new(log)], acknowledged: Vec::new(), left, play, is_filtered: false };
-        world.set_role(0, primary(1, None));
+        world.set_role(0, primary(1));
         world.set_role(1, secondary(1));
         (world.sides[0].admits, world.sides[1].follows) = (true, true);
         world
@@ -234,6 +237,13 @@ impl World {
         outcome
     }
 
+    /// Changes the role as the product would, if it would.
+    fn change_role(&mut self, at: usize, event: &RoleEvent) {
+        if let Ok(next) = transition(&self.sides[at].role(), &SyncStatus::default(), event) {
+            self.set_role(at, next.role);
+        }
+    }
+
     fn set_role(&mut self, at: usize, role: ReplicationRole) {
         let batch = Batch::default();
         let command = match self.sides[at].log {
@@ -241,7 +251,7 @@ impl World {
             WalLog::Dr => {
                 // The DR primary is the performance primary too. Its successor takes over that role, and it gives it up with its demotion.
                 let performance = match &role {
-                    ReplicationRole::Primary { fenced_by: None, .. } => Some(role.clone()),
+                    ReplicationRole::Primary { state: PrimaryState::Active, .. } => Some(role.clone()),
                     ReplicationRole::Secondary { .. } => Some(ReplicationRole::Alone),
                     _ => None,
                 };
@@ -339,21 +349,18 @@ impl World {
             }
             ModelEvent::Fence(at) => {
                 self.left.demotions -= 1;
-                let generation = self.sides[at].role().generation().0;
                 self.sides[at].is_demoting = true;
-                self.set_role(at, primary(generation, Some(generation)));
+                self.change_role(at, &RoleEvent::BeginDemotion);
             }
             ModelEvent::Demote(at) => {
-                let generation = self.sides[at].role().generation().0;
                 (self.sides[at].follows, self.sides[at].is_demoting) = (false, false);
-                self.set_role(at, secondary(generation));
+                self.change_role(at, &RoleEvent::CompleteDemotion);
             }
             ModelEvent::Promote(at) => {
                 self.left.promotions -= 1;
-                let generation = self.sides[at].role().generation().0;
                 self.sides[at].replaced = self.sides[at].follows && self.fences();
                 (self.sides[at].follows, self.sides[at].admits) = (false, false);
-                self.set_role(at, primary(generation + 1, None));
+                self.change_role(at, &RoleEvent::RequestPromotion { force: true });
             }
             ModelEvent::Follow(at) => {
                 self.sides.iter_mut().for_each(ModelCluster::cut);

@@ -13,6 +13,7 @@ use super::audit::AuditReport;
 use super::freshness::LagTracker;
 use super::primary::session::HEARTBEAT;
 use super::secondary::applier::Phase;
+use crate::SyncStatus;
 use coffer_types::{Generation, Position, Timestamp, WalIndex};
 
 /// Silence after which a heartbeat is missing, so the copy may lack newer writes. Half a second longer than the interval, to tolerate
@@ -86,6 +87,19 @@ pub struct PeerStatus {
     pub features: Vec<String>,
 }
 
+/// The link of a secondary, as its primary sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SecondaryLink {
+    /// Name of the secondary.
+    pub id: String,
+    /// Whether the link works, and the secondary has accepted this primary's generation.
+    pub is_following: bool,
+    /// Number of records that the secondary has not acknowledged.
+    pub lag_records: u64,
+    /// `https://host:port` of its active node; of a DR secondary, of all nodes.
+    pub cluster_addrs: Vec<String>,
+}
+
 /// State of a secondary's link to its primary.
 #[derive(Clone, Debug, Default)]
 struct PrimaryLinkState {
@@ -98,7 +112,7 @@ struct PrimaryLinkState {
     started: Timestamp,
     /// When the link was lost, if one is wanted.
     lost: Option<Instant>,
-    times_linked: u64,
+    link_count: u64,
 }
 
 #[derive(Debug, Default)]
@@ -185,7 +199,7 @@ impl Status {
         match connection {
             ChannelState::Ready => {
                 (following.started, following.lost, following.primary.listened) = (now, None, now);
-                following.times_linked += 1;
+                following.link_count += 1;
             }
             ChannelState::TransientFailure => following.lost = following.lost.or_else(|| Some(Instant::now())),
             ChannelState::Idle => following.lost = None,
@@ -219,34 +233,40 @@ impl Status {
         *self.inner() = Inner::default();
     }
 
-    /// Of a secondary: whether it is comparing with its primary, and the number of records that it knows to be missing.
-    pub fn catching_up(&self) -> (bool, u64) {
+    /// Of a secondary: its distance from the primary, as far as the link tells.
+    pub fn sync_status(&self, now: Timestamp) -> SyncStatus {
         let inner = self.inner();
-        let following = &inner.following;
-        let is_comparing = following.connection == ChannelState::Ready && matches!(following.phase, Phase::Comparing | Phase::Fetching(_));
-        (is_comparing, following.primary.freshness.records_behind())
+        let PrimaryLinkState { connection, phase, primary, .. } = &inner.following;
+        SyncStatus {
+            is_connected: primary.is_heard_within(QUIET_MS, now),
+            is_primary_inactive: primary.is_demoted,
+            is_comparing: *connection == ChannelState::Ready && matches!(phase, Phase::Comparing | Phase::Fetching(_)),
+            is_filtered: false,
+            records_behind: primary.freshness.records_behind(),
+            behind_ms: primary.lag_ms(now),
+            generation: primary.generation,
+        }
     }
 
-    /// Of a secondary: whether it has a link without missing heartbeats, and the age of its data in milliseconds.
-    pub fn last_whole(&self, now: Timestamp) -> (bool, Option<u64>) {
-        let inner = self.inner();
-        let primary = &inner.following.primary;
-        (primary.is_heard_within(QUIET_MS, now), primary.lag_ms(now))
-    }
-
-    /// Of a secondary: the latest generation that the primary has reported since this node became active.
-    pub fn told_generation(&self) -> Generation {
-        self.inner().following.primary.generation
+    /// Of a primary: the links of its secondaries.
+    pub fn secondaries(&self, now: Timestamp) -> Vec<SecondaryLink> {
+        let link = |(id, peer): (&String, &PeerStatus)| SecondaryLink {
+            id: id.clone(),
+            is_following: peer.is_linked(now) && peer.word != "idle",
+            lag_records: peer.freshness.records_behind(),
+            cluster_addrs: peer.cluster_addrs.clone(),
+        };
+        self.inner().secondaries.iter().map(link).collect()
     }
 
     /// Of a secondary: time since the link was lost.
-    pub fn lost_for(&self) -> Option<Duration> {
+    pub fn disconnected_for(&self) -> Option<Duration> {
         self.inner().following.lost.map(|since| since.elapsed())
     }
 
     /// Of a secondary: number of links since this node became active.
-    pub fn times_linked(&self) -> u64 {
-        self.inner().following.times_linked
+    pub fn link_count(&self) -> u64 {
+        self.inner().following.link_count
     }
 
     /// Of a primary: whether all connected secondaries have acknowledged `at`.
@@ -290,7 +310,7 @@ impl Status {
     /// Of a primary: number of writes that each secondary has and this cluster lacks. NaN without a working link.
     pub(super) fn diverged_writes(&self, now: Timestamp) -> Vec<(String, f64)> {
         let count = |peer: &PeerStatus| {
-            if peer.is_linked(now) { super::to_f64(peer.diverged_writes) } else { f64::NAN }
+            if peer.is_linked(now) { coffer_types::to_f64(peer.diverged_writes) } else { f64::NAN }
         };
         self.inner().secondaries.iter().map(|(id, peer)| (id.clone(), count(peer))).collect()
     }
@@ -521,7 +541,7 @@ mod tests {
             let reported = (&peer["lag_seconds"], &peer["connection_status"], &peer["state"]);
             assert_eq!(reported, (&json!(lag), &json!(peer_state), &json!(state)), "{now:?}");
             assert!(status.lags(now).iter().all(|(_, ms, _)| ms.map(seconds) == Some(lag)), "metrics say the same");
-            assert_eq!(status.last_whole(now).0, lag == 0.0, "a promotion now may miss something");
+            assert_eq!(status.sync_status(now).is_connected, lag == 0.0, "a promotion now may miss something");
             assert_eq!(status.linked(now), usize::from(peer_state == "connected"));
         }
         let shown = status.describe_secondary(Position::default(), Timestamp(16_000));
@@ -550,9 +570,9 @@ mod tests {
         assert_eq!((&output["state"], &output["connection_state"]), (&json!("idle"), &json!("transient_failure")));
         assert_eq!((&output["last_error"], &output["state_reason"]), (&json!("no route"), &json!("no route")));
         status.connection(ChannelState::Connecting, None, Timestamp(3));
-        assert!(status.lost_for().is_some(), "until there is a link again");
+        assert!(status.disconnected_for().is_some(), "until there is a link again");
         status.connection(ChannelState::Ready, None, Timestamp(4));
         assert_eq!(status.describe_secondary(Position::default(), Timestamp(5))["state"], "stream-wals");
-        assert_eq!((status.lost_for(), status.times_linked()), (None, 1));
+        assert_eq!((status.disconnected_for(), status.link_count()), (None, 1));
     }
 }

@@ -14,10 +14,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::link::*;
 use super::*;
-use coffer_core::testing::SingleNodeLog;
-use coffer_raft::{ApplyObserver, Consensus, Member};
+use crate::AuditProbe;
+use bytes::Bytes;
+use coffer_raft::{ApplyObserver, Consensus, Member, SingleNodeLog};
 use coffer_state_machine::{ApplyOutcome, Batch, Command, KeyUse, Op, WalLog};
+use coffer_state_machine::{PrimaryState, SyncState};
 use coffer_storage::MemStore;
+use coffer_types::Timestamp;
 use coffer_types::{Generation, KeyPrefix, Position, Scope, SetId, SystemClock, WalIndex};
 
 mod parking {
@@ -91,10 +94,10 @@ struct TestRecord {
 
 #[async_trait]
 impl ControlPlane for TestRecord {
-    fn addrs(&self) -> Vec<String> {
+    fn primary_addrs(&self) -> Vec<String> {
         self.known.lock().unwrap().clone()
     }
-    async fn learned(&self, addrs: Vec<String>) {
+    async fn store_primary_addrs(&self, addrs: Vec<String>) {
         *self.known.lock().unwrap() = addrs;
     }
     fn configured_addrs(&self) -> Option<Vec<String>> {
@@ -103,13 +106,13 @@ impl ControlPlane for TestRecord {
     fn filter(&self, _: &str) -> Result<Option<Arc<dyn RowFilter>>, String> {
         Ok(self.filter.lock().unwrap().map(filtered::filter_without))
     }
-    async fn learned_filter(&self, filter: Bytes) {
+    async fn store_own_filter(&self, filter: Bytes) {
         *self.learned_filter.lock().unwrap() = filter;
     }
-    fn promotions(&self) -> Bytes {
+    fn encoded_promotions(&self) -> Bytes {
         Bytes::from_static(b"promotions")
     }
-    async fn set_aside(&self, promotions: Bytes, _: WalIndex) -> Result<(), String> {
+    async fn prepare_resync(&self, promotions: Bytes, _: WalIndex) -> Result<(), String> {
         assert_eq!(promotions, b"promotions"[..]);
         self.comparisons.fetch_add(1, Ordering::Relaxed);
         let refusal = self.keeps_nothing.lock().unwrap().take();
@@ -118,11 +121,15 @@ impl ControlPlane for TestRecord {
     fn diverged_writes(&self) -> u64 {
         0
     }
-    fn audit_report(&self) -> AuditReport {
+}
+
+#[async_trait]
+impl AuditProbe for TestRecord {
+    fn report(&self) -> AuditReport {
         self.audit.lock().unwrap().clone()
     }
-    async fn try_audit(&self, trial: &AuditTrial) -> Result<(), String> {
-        if trial.kind == "file" { Ok(()) } else { Err("no such kind".to_owned()) }
+    async fn run_trial(&self, trial: &AuditTrial) -> AuditTrialResult {
+        if trial.kind == "file" { AuditTrialResult::Works } else { AuditTrialResult::Fails("no such kind".to_owned()) }
     }
 }
 
@@ -155,7 +162,6 @@ impl Cluster {
             raft: raft.clone(),
             link: link.clone(),
             clock: Arc::new(SystemClock),
-            primary: record.clone(),
             me: Member { name: "n".to_owned(), cluster_addr: "n:2".to_owned(), api_addr: "http://n:1".to_owned() },
             role_key: RowKey::node("role"),
             keys_first: Vec::new(),
@@ -163,6 +169,10 @@ impl Cluster {
         };
         let handle = ReplicationHandle::new(parts, feed.clone());
         Self { store, raft, feed, link, record, handle }
+    }
+
+    fn start(&self) {
+        self.handle.start(crate::ActiveServices { control: self.record.clone(), audit: self.record.clone() });
     }
 
     fn propose(&self, command: &Command) -> ApplyOutcome {
@@ -197,7 +207,7 @@ impl Cluster {
         let (mut mine, mut theirs) = (self.feed.position(), other.feed.position());
         async move {
             let equal = async {
-                while self.at() != other.at() || matches!(self.store.role(), ReplicationRole::Secondary { filling: true, .. }) {
+                while self.at() != other.at() || matches!(self.store.role(), ReplicationRole::Secondary { sync: SyncState::Initial, .. }) {
                     tokio::select! {
                         _ = mine.changed() => {}
                         _ = theirs.changed() => {}
@@ -206,7 +216,7 @@ impl Cluster {
                     }
                 }
             };
-            let status = || format!("{caller}: {:?} {:?}", self.at(), self.handle.describe(Timestamp(0)));
+            let status = || format!("{caller}: {:?} {:?}", self.at(), self.handle.describe());
             tokio::time::timeout(Duration::from_secs(20), equal).await.unwrap_or_else(|_| panic!("{}", status()));
             assert_eq!(self.rows(), other.rows());
             assert_eq!(self.store.reader().pages(Scope::Shared), other.store.reader().pages(Scope::Shared));
@@ -215,10 +225,14 @@ impl Cluster {
 }
 
 fn primary_role(generation: u64) -> ReplicationRole {
-    ReplicationRole::Primary { set: SetId::new("set"), generation: Generation(generation), fenced_by: None }
+    ReplicationRole::Primary { set: SetId::new("set"), generation: Generation(generation), state: PrimaryState::Active }
 }
 fn secondary_role(generation: u64, filling: bool) -> ReplicationRole {
-    ReplicationRole::Secondary { set: SetId::new("set"), generation: Generation(generation), filling, mixed: false }
+    ReplicationRole::Secondary {
+        set: SetId::new("set"),
+        generation: Generation(generation),
+        sync: if filling { SyncState::Initial } else { SyncState::Streaming },
+    }
 }
 
 /// A primary with some rows, and a secondary that has just adopted its keys.
@@ -234,8 +248,8 @@ fn pair() -> (Cluster, Cluster) {
     primary.set_role(primary_role(1));
     let adopted = secondary.propose(&Command::Adopt { role: secondary_role(1, true), ops: Vec::new(), encrypted: KeyUse::default() });
     assert!(matches!(adopted, ApplyOutcome::Committed(_)));
-    primary.handle.start();
-    secondary.handle.start();
+    primary.start();
+    secondary.start();
     (primary, secondary)
 }
 
@@ -280,7 +294,7 @@ async fn a_secondary_without_the_required_records_fetches_the_differences() {
     primary.propose(&Command::Write(Batch { ops: vec![Op::Delete { key: RowKey::shared("m/4") }], ..Batch::default() }));
     primary.store.trim_records(WalLog::Performance, primary.at().wal).unwrap();
     primary.write("m/5", "changed");
-    secondary.handle.start();
+    secondary.start();
     secondary.becomes(&primary).await;
     assert_eq!(secondary.store.records_kept(WalLog::Performance).last, WalIndex(0), "it compared");
 }
@@ -298,8 +312,8 @@ async fn a_diverged_history_is_overwritten_by_the_new_primary() {
     new.write("m/2", "after promotion");
     old.set_role(secondary_role(1, false));
     *old.link.to.lock().unwrap() = Some(new.handle.clone());
-    new.handle.start();
-    old.handle.start();
+    new.start();
+    old.start();
     old.becomes(&new).await;
     assert!(old.rows().iter().all(|(path, _)| path != "tail"));
     assert_eq!(old.store.role().generation(), Generation(2));
@@ -316,18 +330,18 @@ async fn a_demoted_cluster_ships_remaining_records_until_it_follows_another_one(
     old.set_role(secondary_role(1, false));
     *new.link.is_down.lock().unwrap() = false;
     new.becomes(&old).await;
-    assert_eq!(old.handle.describe(Timestamp(0))["secondaries"][0]["lag_records"], 0);
+    assert_eq!(old.handle.describe()["secondaries"][0]["lag_records"], 0);
 
     *old.record.known.lock().unwrap() = vec!["https://other:1".to_owned()];
     *old.link.is_down.lock().unwrap() = true;
     old.handle.reconnect();
     let cut = async {
-        while new.handle.last_in_sync(Timestamp(0)).0 {
+        while new.handle.sync_status().is_connected {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(10), cut).await.expect("its stream ends");
-    assert!(old.handle.describe(Timestamp(0)).get("secondaries").is_none());
+    assert!(old.handle.describe().get("secondaries").is_none());
 }
 
 #[tokio::test]
@@ -336,9 +350,10 @@ async fn a_primary_is_fenced_by_a_later_generation() {
     newer.becomes(&stale).await;
     newer.handle.stop().await;
     newer.set_role(secondary_role(5, false));
-    newer.handle.start();
+    newer.start();
     let mut roles = stale.feed.roles();
-    let fenced = roles.wait_for(|_| matches!(stale.store.role(), ReplicationRole::Primary { fenced_by: Some(Generation(5)), .. }));
+    let fenced =
+        roles.wait_for(|_| matches!(stale.store.role(), ReplicationRole::Primary { state: PrimaryState::Fenced(Generation(5)), .. }));
     tokio::time::timeout(Duration::from_secs(10), fenced).await.unwrap().unwrap();
     let op = Op::Put { key: RowKey::shared("m"), value: Vec::new().into() };
     let refused = stale.propose(&Command::Write(Batch { ops: vec![op], ..Batch::default() }));
@@ -377,10 +392,10 @@ async fn a_new_link_commits_its_own_entry_before_a_comparison() {
         }
     };
     tokio::time::timeout(Duration::from_secs(10), again).await.expect("it tries again");
-    assert_ne!(secondary.handle.describe(Timestamp(0))["state"], "stream-wals");
+    assert_ne!(secondary.handle.describe()["state"], "stream-wals");
     secondary.raft.lead(true);
     let streams = async {
-        while secondary.handle.describe(Timestamp(0))["state"] != "stream-wals" {
+        while secondary.handle.describe()["state"] != "stream-wals" {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
@@ -417,8 +432,8 @@ async fn both_sides_report_each_other_and_the_lag() {
     secondary.becomes(&primary).await;
     let both_connected = async {
         loop {
-            let status = Value::Object(primary.handle.describe(SystemClock.now()));
-            let back = Value::Object(secondary.handle.describe(SystemClock.now()));
+            let status = Value::Object(primary.handle.describe());
+            let back = Value::Object(secondary.handle.describe());
             let peer = &status["secondaries"][0];
             let is_known = peer["lag_seconds"] == 0.0 && peer["state"] == "stream-wals" && peer["cluster_address"] == "https://n:2";
             if is_known && back["primaries"][0]["lag_records"] == 0 && back["state"] == "stream-wals" && back["connection_state"] == "ready"
@@ -429,11 +444,12 @@ async fn both_sides_report_each_other_and_the_lag() {
         }
     };
     tokio::time::timeout(Duration::from_secs(10), both_connected).await.unwrap();
-    assert_eq!(secondary.handle.catching_up(), (false, 0));
+    let status = secondary.handle.sync_status();
+    assert_eq!((status.is_comparing, status.records_behind), (false, 0));
     // One node of the primary has an empty address in this test, which must not replace a known one.
-    assert!(!secondary.record.addrs().is_empty());
+    assert!(!secondary.record.primary_addrs().is_empty());
     primary.handle.cut("eu");
-    assert_eq!(Value::Object(primary.handle.describe(SystemClock.now()))["secondaries"], serde_json::json!([]));
+    assert_eq!(Value::Object(primary.handle.describe())["secondaries"], serde_json::json!([]));
 }
 
 #[tokio::test]
@@ -443,7 +459,7 @@ async fn a_secondary_tests_an_audit_device_and_reports_its_failing_ones() {
     let ask = async |kind: &str| primary.handle.try_audit(kind, &BTreeMap::new()).await;
     assert_eq!(ask("file").await, [("eu".to_owned(), AuditTrialResult::Works)].into());
     assert_eq!(ask("pigeon").await, [("eu".to_owned(), AuditTrialResult::Fails("no such kind".to_owned()))].into());
-    let status = || primary.handle.describe(SystemClock.now())["secondaries"][0].clone();
+    let status = || primary.handle.describe()["secondaries"][0].clone();
     assert!(status()["failing_audit_devices"].is_null());
     let failing = [("file/".to_owned(), "no space".to_owned())].into();
     *secondary.record.audit.lock().unwrap() = AuditReport { failing, is_blocked: true, tried: None };
@@ -459,11 +475,11 @@ async fn a_secondary_tests_an_audit_device_and_reports_its_failing_ones() {
 #[tokio::test]
 async fn a_secondary_learns_the_addresses_of_new_primary_nodes() {
     let (primary, secondary) = pair();
-    let before = secondary.record.addrs();
+    let before = secondary.record.primary_addrs();
     let now: Vec<String> = before.iter().map(|addr| format!("{addr}9")).collect();
     *primary.record.configured_addrs.lock().unwrap() = Some(now.clone());
     let addresses_arrived = async {
-        while secondary.record.addrs() != now {
+        while secondary.record.primary_addrs() != now {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -489,7 +505,7 @@ async fn a_node_that_is_not_active_serves_no_streams() {
 fn serving() -> Cluster {
     let primary = Cluster::new();
     primary.set_role(primary_role(1));
-    primary.handle.start();
+    primary.start();
     primary
 }
 
@@ -504,7 +520,7 @@ async fn opened(primary: &Cluster) -> (BoxFuture<'_, ()>, impl Sized + use<>) {
 
 /// Connection status of that secondary.
 fn stands(primary: &Cluster) -> Value {
-    primary.handle.describe(Timestamp(0))["secondaries"][0]["connection_status"].clone()
+    primary.handle.describe()["secondaries"][0]["connection_status"].clone()
 }
 
 #[tokio::test]

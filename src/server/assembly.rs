@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::replication::{Observers, PrimaryRecordAdapter, Streams};
+use super::replication::Observers;
 use crate::{audit, auth, core, engines, raft, replication};
 use coffer_core::node::identity::NodeIdentity;
 use coffer_core::node::seal::join::JoinClient;
@@ -115,15 +115,13 @@ impl Assembly {
         let observers = Arc::new(Observers { core: observer.clone(), feeds: feeds.clone() });
         let raft_options = raft::RaftConfig { member: Some(me.clone()), ..raft_options };
         let raft = Arc::new(raft::start(raft_options, store.clone(), transport, observers).await?);
-        let records = [WalLog::Performance, WalLog::Dr].map(|log| Arc::new(PrimaryRecordAdapter::new(log)));
-        let streams_of = |log, link, primary: &Arc<PrimaryRecordAdapter>, feed: &Arc<Feed>| {
+        let streams_of = |log, link, feed: &Arc<Feed>| {
             let deps = replication::StreamDeps {
                 log,
                 store: store.clone(),
                 raft: raft.clone(),
                 link,
                 clock: clock.clone(),
-                primary: primary.clone(),
                 me: me.clone(),
                 role_key: core::base::keys::replication_role(log),
                 keys_first: vec![
@@ -136,9 +134,9 @@ impl Assembly {
             };
             replication::ReplicationHandle::new(deps, feed.clone())
         };
-        let streams = streams_of(WalLog::Performance, link, &records[0], &feeds[0]);
-        let dr_streams = streams_of(WalLog::Dr, dr_link, &records[1], &feeds[1]);
-        let context = Arc::new(NodeContext::new(store, raft.clone(), clock.clone(), entropy, connector));
+        let streams = streams_of(WalLog::Performance, link, &feeds[0]);
+        let dr_streams = streams_of(WalLog::Dr, dr_link, &feeds[1]);
+        let context = Arc::new(NodeContext::new(store, raft.clone(), clock, entropy, connector));
         let core = Core::new(core::CoreDeps {
             context: context.clone(),
             kinds: kinds(),
@@ -150,13 +148,12 @@ impl Assembly {
             me,
             identity: identity.clone(),
             join_client,
-            links: Arc::new(Streams { handle: streams.clone(), clock: clock.clone() }),
-            dr: (Arc::new(Streams { handle: dr_streams.clone(), clock }), dr_contact),
+            streams: streams.clone(),
+            dr: (dr_streams.clone(), dr_contact),
             primary_client,
             objects,
             primary_contact: contact,
         });
-        records.iter().for_each(|record| record.attach(&core));
         observer.attach(&core);
         let api = Api::new(core.clone(), api);
         let node = Arc::new(NodeService::new(context, identity, core.lifecycle().follow_node_state(), core.audit_trials().clone()));

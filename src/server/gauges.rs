@@ -14,6 +14,7 @@ use coffer_crypto::cert::PeerCredentials;
 use coffer_http::TlsIdentity;
 use coffer_pool::run_blocking;
 use coffer_telemetry::FileSystemUsage;
+use coffer_types::to_f64;
 use coffer_types::{Clock, Timestamp};
 
 /// Seconds until a certificate of this node expires. Negative after the expiration. Asks: will others reject this node soon? Labels:
@@ -76,11 +77,6 @@ impl Gauges {
 
 fn seconds_left(end: Timestamp, now: Timestamp) -> f64 {
     (to_f64(end.0) - to_f64(now.0)) / 1000.0
-}
-
-#[expect(clippy::cast_precision_loss, reason = "gauges are rounded above 2^52")]
-fn to_f64(value: u64) -> f64 {
-    value as f64
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ fn status(kind: HealthKind) -> &'static str {
         HealthKind::Removed => "STATUS=removed from its cluster",
         HealthKind::Sealed => "STATUS=sealed: waiting for `operator unseal`",
         HealthKind::Unhealthy => "STATUS=standby, without an active node",
-        HealthKind::Closed => "STATUS=replica of another cluster, rejecting clients",
+        HealthKind::Closed => "STATUS=replica of another cluster or replaced by one, not ready",
         HealthKind::Unaudited => "STATUS=rejecting requests: all audit devices have failed",
         HealthKind::Standby => "STATUS=standby",
         HealthKind::Active => "STATUS=active",

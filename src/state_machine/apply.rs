@@ -11,8 +11,8 @@ mod dr;
 use std::collections::BTreeMap;
 
 use super::{
-    Batch, Ciphertext, Command, KeyUse, KeyUses, Op, PageId, PageSum, Precondition, ReplicationRole, Restore, WalPositions, codec,
-    decode_lease_count, encode_lease_count, item_hash, lease_count, lease_counts, page_of,
+    Batch, Ciphertext, Command, KeyUse, KeyUses, Op, PageId, PageSum, Precondition, ReplicationRole, Restore, SyncState, WalPositions,
+    codec, decode_lease_count, encode_lease_count, item_hash, lease_count, lease_counts, page_of,
 };
 use coffer_types::{Generation, Index, Position, Revision, RowKey, Scope, SetId, Timestamp, WalIndex};
 
@@ -234,10 +234,7 @@ impl<'v, V: StateReader> Change<'v, V> {
         }
         let role = self.view.role();
         if let Some(op) = batch.ops.iter().find(|op| !role.may_write(op.key().scope)) {
-            let refusal = match role {
-                ReplicationRole::Primary { fenced_by: Some(by), .. } => RejectReason::Fenced(by),
-                _ => RejectReason::ReadOnlyScope(op.key().clone()),
-            };
+            let refusal = role.rejects_writes_for().map_or_else(|| RejectReason::ReadOnlyScope(op.key().clone()), RejectReason::Fenced);
             return Ok(Err(ApplyOutcome::Refused(refusal)));
         }
         self.write_all(batch)?;
@@ -245,7 +242,8 @@ impl<'v, V: StateReader> Change<'v, V> {
     }
 
     fn ship(&mut self, generation: Generation, after: Position, records: &[bytes::Bytes]) -> Result<Verdict, V::Error> {
-        let ReplicationRole::Secondary { generation: ours, filling: false, .. } = self.view.role() else {
+        let ReplicationRole::Secondary { generation: ours, sync: SyncState::Repairing | SyncState::Streaming, .. } = self.view.role()
+        else {
             return Ok(Err(ApplyOutcome::Refused(RejectReason::NotSecondary)));
         };
         if generation < ours {
@@ -288,21 +286,12 @@ impl<'v, V: StateReader> Change<'v, V> {
             return Ok(Err(ApplyOutcome::Refused(RejectReason::StaleGeneration { theirs: *generation, ours })));
         }
         self.write_all(batch)?;
-        self.applied.role = Some(match (self.view.role(), role.clone()) {
-            // The primary may have learned of its successor since the demotion was decided. It must not return to an earlier generation.
-            (ReplicationRole::Primary { fenced_by: Some(by), .. }, ReplicationRole::Secondary { set, generation, filling, mixed }) => {
-                ReplicationRole::Secondary { set, generation: generation.max(by), filling, mixed }
-            }
-            (ReplicationRole::Primary { fenced_by: Some(by), .. }, ReplicationRole::Primary { set, generation, fenced_by: Some(now) }) => {
-                ReplicationRole::Primary { set, generation, fenced_by: Some(now.max(by)) }
-            }
-            (_, role) => role,
-        });
+        self.applied.role = Some(self.view.role().keeping_fence(role.clone()));
         Ok(Ok(()))
     }
 
     fn adopt(&mut self, role: &ReplicationRole, ops: &[Op], encrypted: KeyUse) -> Result<Verdict, V::Error> {
-        if !matches!(role, ReplicationRole::Secondary { filling: true, .. }) {
+        if !matches!(role, ReplicationRole::Secondary { sync: SyncState::Initial, .. }) {
             return Ok(Err(ApplyOutcome::Refused(RejectReason::NotSecondary)));
         }
         self.applied.wipe = true;
@@ -320,7 +309,7 @@ impl<'v, V: StateReader> Change<'v, V> {
     fn restore(&mut self, restore: &Restore) -> Result<Verdict, V::Error> {
         let refusal = match self.view.role() {
             ReplicationRole::Secondary { .. } => Some(RejectReason::RestoreOnSecondary),
-            ReplicationRole::Primary { fenced_by: Some(by), .. } => Some(RejectReason::Fenced(by)),
+            role if role.rejects_writes_for().is_some() => Some(RejectReason::Fenced(role.latest())),
             _ if restore.ops.iter().any(|op| op.key().scope != Scope::Node) => Some(RejectReason::BadRecord),
             _ => None,
         };
@@ -354,7 +343,9 @@ impl<'v, V: StateReader> Change<'v, V> {
             return Ok(Err(ApplyOutcome::Refused(RejectReason::BadRecord)));
         }
         self.put_all(ops)?;
-        if done.is_none() && matches!(self.view.role(), ReplicationRole::Secondary { filling: false, .. }) {
+        if done.is_none()
+            && matches!(self.view.role(), ReplicationRole::Secondary { sync: SyncState::Repairing | SyncState::Streaming, .. })
+        {
             self.leave_history(ops);
         }
         if let Some((position, at)) = done {
@@ -374,15 +365,15 @@ impl<'v, V: StateReader> Change<'v, V> {
         let position = &mut self.applied.positions.performance;
         position.history = position.history.then(&codec::encode_record_of(position.wal, Timestamp(0), ops.iter()));
         self.applied.forget_records = Some(*position);
-        if let ReplicationRole::Secondary { set, generation, filling, mixed: false } = self.view.role() {
-            self.applied.role = Some(ReplicationRole::Secondary { set, generation, filling, mixed: true });
+        if let ReplicationRole::Secondary { set, generation, sync: SyncState::Streaming } = self.view.role() {
+            self.applied.role = Some(ReplicationRole::Secondary { set, generation, sync: SyncState::Repairing });
         }
     }
 
     /// Follows a primary of a later generation. The first synchronization has finished once the copy is complete.
     fn accept_generation(&mut self, generation: Generation) {
         if let ReplicationRole::Secondary { set, .. } = self.view.role() {
-            self.applied.role = Some(ReplicationRole::Secondary { set, generation, filling: false, mixed: false });
+            self.applied.role = Some(ReplicationRole::Secondary { set, generation, sync: SyncState::Streaming });
         }
     }
 

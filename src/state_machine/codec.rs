@@ -9,7 +9,10 @@ mod rows;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Batch, Command, DrCommand, DrRecord, DrState, KeyTerm, KeyUse, Op, Precondition, ReplicationRole, Restore, ShippedDrRecord};
+use super::{
+    Batch, Command, DrCommand, DrRecord, DrState, KeyTerm, KeyUse, Op, Precondition, PrimaryState, ReplicationRole, Restore,
+    ShippedDrRecord, SyncState,
+};
 pub use dr::{decode_dr_record, decode_dr_state, decode_shipped_dr_record, encode_dr_record, encode_dr_state, encode_shipped_dr_record};
 pub(crate) use rows::encode_record_of;
 pub use rows::{decode_record, encode_record};
@@ -190,18 +193,19 @@ fn position_in(position: &pb::Position) -> Result<Position, CodecError> {
 
 fn role_out(role: &ReplicationRole) -> pb::Role {
     use pb::role::Kind;
-    let (kind, fenced_by, filling, mixed) = match role {
-        ReplicationRole::Alone => (Kind::Alone, None, false, false),
-        ReplicationRole::Primary { fenced_by, .. } => (Kind::Primary, *fenced_by, false, false),
-        ReplicationRole::Secondary { filling, mixed, .. } => (Kind::Secondary, None, *filling, *mixed),
+    let kind = match role {
+        ReplicationRole::Alone => Kind::Alone,
+        ReplicationRole::Primary { .. } => Kind::Primary,
+        ReplicationRole::Secondary { .. } => Kind::Secondary,
     };
     pb::Role {
         kind: kind.into(),
         set: role.set().map(ToString::to_string).unwrap_or_default(),
         generation: role.generation().0,
-        fenced_by: fenced_by.map(|generation| generation.0),
-        filling,
-        mixed,
+        fenced_by: role.rejects_writes_for().map(|generation| generation.0),
+        filling: role.sync() == Some(SyncState::Initial),
+        mixed: role.sync() == Some(SyncState::Repairing),
+        lost_tie: role.fenced_by() == Some(role.generation()),
     }
 }
 
@@ -209,9 +213,19 @@ fn role_in(role: pb::Role) -> Result<ReplicationRole, CodecError> {
     use pb::role::Kind;
     let kind = Kind::try_from(role.kind).map_err(|_| CodecError::Unknown("role"))?;
     let (set, generation) = (SetId::new(role.set), Generation(role.generation));
+    let state = match role.fenced_by.map(Generation) {
+        None => PrimaryState::Active,
+        Some(by) if by == generation && !role.lost_tie => PrimaryState::Demoting,
+        Some(by) => PrimaryState::Fenced(by),
+    };
+    let sync = match (role.filling, role.mixed) {
+        (true, _) => SyncState::Initial,
+        (false, true) => SyncState::Repairing,
+        (false, false) => SyncState::Streaming,
+    };
     Ok(match kind {
         Kind::Alone => ReplicationRole::Alone,
-        Kind::Primary => ReplicationRole::Primary { set, generation, fenced_by: role.fenced_by.map(Generation) },
-        Kind::Secondary => ReplicationRole::Secondary { set, generation, filling: role.filling, mixed: role.mixed },
+        Kind::Primary => ReplicationRole::Primary { set, generation, state },
+        Kind::Secondary => ReplicationRole::Secondary { set, generation, sync },
     })
 }

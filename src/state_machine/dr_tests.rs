@@ -30,11 +30,11 @@ struct Pair {
 impl Pair {
     fn new(role: ReplicationRole) -> Self {
         let mut primary = State::with(role);
-        let dr_role = ReplicationRole::Primary { set: set(), generation: OURS, fenced_by: None };
+        let dr_role = ReplicationRole::Primary { set: set(), generation: OURS, state: PrimaryState::Active };
         let enable = DrCommand::SetRole { role: dr_role, performance: None, batch: Batch::default() };
         assert!(matches!(primary.run(&Command::Dr(enable)).outcome, ApplyOutcome::Committed(_)));
         let mut secondary = State::with(ReplicationRole::Alone);
-        let role = ReplicationRole::Secondary { set: set(), generation: OURS, filling: true, mixed: false };
+        let role = ReplicationRole::Secondary { set: set(), generation: OURS, sync: SyncState::Initial };
         secondary.run(&Command::Dr(DrCommand::Adopt { role, ops: Vec::new(), encrypted: KeyUse::default() }));
         let mut pair = Self { primary, secondary };
         pair.compare();
@@ -94,7 +94,7 @@ impl Pair {
 }
 
 fn performance_secondary() -> ReplicationRole {
-    ReplicationRole::Secondary { set: SetId::new("p"), generation: OURS, filling: false, mixed: false }
+    ReplicationRole::Secondary { set: SetId::new("p"), generation: OURS, sync: SyncState::Streaming }
 }
 
 /// Returns the command with which a performance secondary applies a record of its primary.
@@ -152,13 +152,13 @@ fn a_copy_accepts_writes_only_from_its_primary() {
 
 #[test]
 fn a_promoted_copy_takes_the_role_and_the_position_of_its_primary() {
-    let role = ReplicationRole::Primary { set: SetId::new("p"), generation: Generation(4), fenced_by: None };
+    let role = ReplicationRole::Primary { set: SetId::new("p"), generation: Generation(4), state: PrimaryState::Active };
     let mut pair = Pair::new(role);
     pair.run(&write(vec![put(Scope::Shared, 1, 1)]));
     let at = pair.primary.positions.performance;
     let promote = |generation| DrCommand::SetRole {
-        role: ReplicationRole::Primary { set: set(), generation, fenced_by: None },
-        performance: Some(ReplicationRole::Primary { set: SetId::new("p"), generation: Generation(5), fenced_by: None }),
+        role: ReplicationRole::Primary { set: set(), generation, state: PrimaryState::Active },
+        performance: Some(ReplicationRole::Primary { set: SetId::new("p"), generation: Generation(5), state: PrimaryState::Active }),
         batch: Batch::default(),
     };
     let refused = pair.secondary.run(&Command::Dr(promote(OURS))).outcome;
@@ -171,7 +171,7 @@ fn a_promoted_copy_takes_the_role_and_the_position_of_its_primary() {
     assert!(written.dr_record.is_some(), "it is a DR primary itself");
 
     let fence = DrCommand::SetRole {
-        role: ReplicationRole::Primary { set: set(), generation: OURS, fenced_by: Some(Generation(2)) },
+        role: ReplicationRole::Primary { set: set(), generation: OURS, state: PrimaryState::Fenced(Generation(2)) },
         performance: None,
         batch: Batch::default(),
     };

@@ -6,6 +6,7 @@
 //! Read in this order: [`Command`], [`ReplicationRole`], [`apply()`].
 
 mod apply;
+mod capabilities;
 mod codec;
 mod command;
 mod divergence;
@@ -24,6 +25,7 @@ mod tests;
 mod wal;
 
 pub use apply::{AppliedEntry, ApplyOutcome, RejectReason, RowWrite, StateReader, StoredRow, apply, load_rows, refused};
+pub use capabilities::Capabilities;
 pub use codec::{
     CodecError, decode_command, decode_dr_record, decode_dr_state, decode_record, decode_role, decode_shipped_dr_record, encode_command,
     encode_dr_record, encode_dr_state, encode_record, encode_role, encode_shipped_dr_record, is_restore,
@@ -34,6 +36,6 @@ pub use dr::{COPIED, DrCommand, DrRecord, DrState, ShippedDrRecord, copied_key, 
 pub use key_uses::{KeyTerm, KeyUse, KeyUses};
 pub use lease_counts::{decode_lease_count, encode_lease_count, lease_count};
 pub use merkle::{PAGES, PageId, PageSum, item_hash, page_of, root_of};
-pub use role::ReplicationRole;
+pub use role::{PrimaryState, ReplicationRole, SyncState};
 pub use stage::StateOverlay;
 pub use wal::{WalLog, WalPositions, WalRecord};

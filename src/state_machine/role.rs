@@ -1,78 +1,103 @@
-//! The role of this cluster in performance replication, and which writes the role allows.
+//! The role of this cluster in one type of replication. `replication::transition` changes it, and [`Capabilities`] tells what it allows.
+//!
+//! [`Capabilities`]: super::Capabilities
 
 use coffer_types::{Generation, Scope, SetId};
 
-/// Role in performance replication. Replicated state, changed only by a log entry.
+/// Role in performance or DR replication. Replicated state, changed only by a log entry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum ReplicationRole {
     /// Replication is disabled.
     #[default]
     Alone,
-    /// Ships its shared keyspace to secondaries.
+    /// Ships its log to secondaries.
     Primary {
         /// The replication set.
         set: SetId,
         /// Number of promotions in the set. The fencing token of this primary.
         generation: Generation,
-        /// A later generation: another cluster was promoted, so this one accepts no more shared writes.
-        fenced_by: Option<Generation>,
+        /// Whether the primary accepts writes.
+        state: PrimaryState,
     },
-    /// Holds a copy of the primary's shared keyspace.
+    /// Holds a copy of the primary's data.
     Secondary {
         /// The replication set.
         set: SetId,
         /// The latest generation that this cluster has accepted.
         generation: Generation,
-        /// The first synchronization has not finished: the cluster serves no requests.
-        filling: bool,
-        /// A comparison with the primary has begun to change rows and has not finished, so they are of two points in time.
-        mixed: bool,
+        /// Whether the copy is consistent.
+        sync: SyncState,
     },
 }
 
+/// State of a primary.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PrimaryState {
+    /// Accepts writes.
+    Active,
+    /// Rejects writes, and ships its last records before it becomes a secondary.
+    Demoting,
+    /// Rejects writes, because another cluster has begun this generation.
+    Fenced(Generation),
+}
+
+/// State of a secondary's copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SyncState {
+    /// The initial sync has not finished.
+    Initial,
+    /// Anti-entropy has changed some rows and has not finished, so the rows are of two points in time.
+    Repairing,
+    /// The rows are those of one position in the primary's log.
+    Streaming,
+}
+
 impl ReplicationRole {
-    /// Reports whether this cluster's own active node may write rows of `scope`.
+    /// Reports whether this role in performance replication allows writes of `scope`.
     pub fn may_write(&self, scope: Scope) -> bool {
         match (self, scope) {
-            (_, Scope::Node) | (Self::Alone, _) => true,
-            (Self::Primary { fenced_by, .. }, Scope::Shared) => fenced_by.is_none(),
-            (Self::Primary { .. }, Scope::Local) => true,
+            (_, Scope::Node) | (Self::Alone, _) | (Self::Primary { .. }, Scope::Local) => true,
+            (Self::Primary { state, .. }, Scope::Shared) => *state == PrimaryState::Active,
             (Self::Secondary { .. }, Scope::Shared) => false,
-            // Tokens are local rows, and there are none before the first synchronization has finished.
-            (Self::Secondary { filling, .. }, Scope::Local) => !filling,
-        }
-    }
-
-    /// Returns the role after another cluster began the generation `by`, or `None` if nothing changes. A primary accepts no more shared
-    /// writes. A secondary stores the generation, so that its own promotion begins a later one.
-    pub fn after_promotion_elsewhere(&self, by: Generation) -> Option<Self> {
-        match self {
-            Self::Primary { set, generation, fenced_by } if by > *generation && fenced_by.is_none_or(|known| known < by) => {
-                Some(Self::Primary { set: set.clone(), generation: *generation, fenced_by: Some(by) })
-            }
-            Self::Secondary { set, generation, filling, mixed } if by > *generation => {
-                Some(Self::Secondary { set: set.clone(), generation: by, filling: *filling, mixed: *mixed })
-            }
-            _ => None,
+            // Tokens are local rows, and there are none before the initial sync has finished.
+            (Self::Secondary { sync, .. }, Scope::Local) => *sync != SyncState::Initial,
         }
     }
 
     /// The latest generation that this cluster knows.
     pub fn latest(&self) -> Generation {
+        self.fenced_by().unwrap_or_default().max(self.generation())
+    }
+
+    /// Of a replaced primary: the generation of its successor.
+    pub fn fenced_by(&self) -> Option<Generation> {
         match self {
-            Self::Primary { generation, fenced_by, .. } => fenced_by.map_or(*generation, |by| by.max(*generation)),
-            other => other.generation(),
+            Self::Primary { state: PrimaryState::Fenced(by), .. } => Some(*by),
+            _ => None,
         }
     }
 
-    /// Reports whether this cluster is a performance secondary.
+    /// Reports whether this cluster is a secondary.
     pub fn is_secondary(&self) -> bool {
         matches!(self, Self::Secondary { .. })
     }
 
-    /// Reports whether this cluster is a performance primary.
+    /// Reports whether this cluster is a primary, in any state.
     pub fn is_primary(&self) -> bool {
         matches!(self, Self::Primary { .. })
+    }
+
+    /// Reports whether this cluster is a primary that accepts writes.
+    pub fn is_active_primary(&self) -> bool {
+        matches!(self, Self::Primary { state: PrimaryState::Active, .. })
+    }
+
+    /// Of a secondary: the state of its copy.
+    pub fn sync(&self) -> Option<SyncState> {
+        match self {
+            Self::Secondary { sync, .. } => Some(*sync),
+            _ => None,
+        }
     }
 
     /// Vault's name of the role, as in `replication_performance_mode`.
@@ -80,8 +105,8 @@ impl ReplicationRole {
         match self {
             Self::Alone => "disabled",
             Self::Primary { .. } => "primary",
-            Self::Secondary { filling: true, .. } => "bootstrapping",
-            Self::Secondary { filling: false, .. } => "secondary",
+            Self::Secondary { sync: SyncState::Initial, .. } => "bootstrapping",
+            Self::Secondary { .. } => "secondary",
         }
     }
 
@@ -100,36 +125,23 @@ impl ReplicationRole {
             Self::Primary { generation, .. } | Self::Secondary { generation, .. } => *generation,
         }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn primary(generation: u64, fenced_by: Option<u64>) -> ReplicationRole {
-        ReplicationRole::Primary { set: SetId::new("set"), generation: Generation(generation), fenced_by: fenced_by.map(Generation) }
-    }
-    fn secondary(generation: u64) -> ReplicationRole {
-        ReplicationRole::Secondary { set: SetId::new("set"), generation: Generation(generation), filling: false, mixed: false }
+    /// Of a primary that rejects writes: the generation that its rejections name.
+    pub(crate) fn rejects_writes_for(&self) -> Option<Generation> {
+        (self.is_primary() && !self.is_active_primary()).then(|| self.latest())
     }
 
-    #[test]
-    fn only_a_later_generation_replaces_a_primary() {
-        let check = |role: ReplicationRole, by: u64, expected: Option<ReplicationRole>| {
-            assert_eq!(role.after_promotion_elsewhere(Generation(by)), expected, "{role:?} {by}")
-        };
-        check(primary(2, None), 3, Some(primary(2, Some(3))));
-        check(primary(2, None), 2, None);
-        check(primary(2, Some(2)), 3, Some(primary(2, Some(3))));
-        check(primary(2, Some(4)), 3, None);
-        check(secondary(2), 3, Some(secondary(3)));
-        check(secondary(3), 3, None);
-        check(ReplicationRole::Alone, 9, None);
-    }
-
-    #[test]
-    fn the_latest_generation_is_that_of_the_successor() {
-        let latest = [primary(2, None), primary(2, Some(4)), secondary(3), ReplicationRole::Alone].map(|role| role.latest().0);
-        assert_eq!(latest, [2, 4, 3, 0]);
+    /// Returns `next`, unless that would undo a fence that this cluster has stored since the change was decided.
+    pub(crate) fn keeping_fence(&self, next: Self) -> Self {
+        match (self.fenced_by(), next) {
+            (Some(by), Self::Secondary { set, generation, sync }) => Self::Secondary { set, generation: generation.max(by), sync },
+            (Some(by), Self::Primary { set, generation, state: PrimaryState::Demoting }) => {
+                Self::Primary { set, generation, state: PrimaryState::Fenced(by) }
+            }
+            (Some(by), Self::Primary { set, generation, state: PrimaryState::Fenced(other) }) => {
+                Self::Primary { set, generation, state: PrimaryState::Fenced(by.max(other)) }
+            }
+            (_, next) => next,
+        }
     }
 }

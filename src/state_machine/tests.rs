@@ -88,16 +88,16 @@ fn set() -> SetId {
     SetId::new("set-1")
 }
 fn primary() -> ReplicationRole {
-    ReplicationRole::Primary { set: set(), generation: Generation(3), fenced_by: None }
+    ReplicationRole::Primary { set: set(), generation: Generation(3), state: PrimaryState::Active }
 }
 fn fenced() -> ReplicationRole {
-    ReplicationRole::Primary { set: set(), generation: Generation(3), fenced_by: Some(Generation(4)) }
+    ReplicationRole::Primary { set: set(), generation: Generation(3), state: PrimaryState::Fenced(Generation(4)) }
 }
 fn secondary() -> ReplicationRole {
-    ReplicationRole::Secondary { set: set(), generation: Generation(3), filling: false, mixed: false }
+    ReplicationRole::Secondary { set: set(), generation: Generation(3), sync: SyncState::Streaming }
 }
 fn filling() -> ReplicationRole {
-    ReplicationRole::Secondary { set: set(), generation: Generation(3), filling: true, mixed: false }
+    ReplicationRole::Secondary { set: set(), generation: Generation(3), sync: SyncState::Initial }
 }
 
 fn put(key: RowKey) -> Op {
@@ -253,7 +253,7 @@ fn a_repair_of_another_set_changes_nothing() {
 #[test]
 fn an_incomplete_repair_is_reported() {
     let mut state = State::with(secondary());
-    let is_mixed = |state: &State| matches!(state.role, ReplicationRole::Secondary { mixed: true, .. });
+    let is_mixed = |state: &State| matches!(state.role, ReplicationRole::Secondary { sync: SyncState::Repairing, .. });
     state.run(&repair(3, Scope::Shared, None));
     assert!(is_mixed(&state));
     state.run(&repair(3, Scope::Shared, Some(Position::default())));
@@ -268,7 +268,7 @@ fn a_fenced_primary_is_demoted_at_the_generation_of_its_successor() {
 
     // The same if it learned of its successor before the first step of the demotion.
     let mut state = State::with(fenced());
-    let first = ReplicationRole::Primary { set: set(), generation: Generation(3), fenced_by: Some(Generation(3)) };
+    let first = ReplicationRole::Primary { set: set(), generation: Generation(3), state: PrimaryState::Demoting };
     state.run(&Command::SetRole { role: first, batch: batch(Vec::new(), Vec::new()) });
     assert_eq!(state.role, fenced());
 }
@@ -284,7 +284,7 @@ fn records_are_not_replayed_twice() {
 #[test]
 fn a_promotion_starts_a_new_generation() {
     let promote = |generation| Command::SetRole {
-        role: ReplicationRole::Primary { set: set(), generation: Generation(generation), fenced_by: None },
+        role: ReplicationRole::Primary { set: set(), generation: Generation(generation), state: PrimaryState::Active },
         batch: batch(Vec::new(), Vec::new()),
     };
     let not_later = |theirs| Expected::Refused(RejectReason::StaleGeneration { theirs: Generation(theirs), ours: Generation(3) });
@@ -395,7 +395,7 @@ fn the_last_part_of_a_repair_completes_the_initial_sync() {
     assert_eq!(state.positions.performance, Position::default());
     let applied = state.run(&repair(4, Scope::Shared, Some(done)));
     assert!(applied.forget_records.is_some());
-    assert_eq!(state.role, ReplicationRole::Secondary { set: set(), generation: Generation(4), filling: false, mixed: false });
+    assert_eq!(state.role, ReplicationRole::Secondary { set: set(), generation: Generation(4), sync: SyncState::Streaming });
     assert_eq!(state.positions.performance, done);
     let follows = state.run(&ship(4, done, vec![record(41, key_of(Scope::Shared))]));
     assert!(matches!(follows.outcome, ApplyOutcome::Committed(_)));

@@ -10,8 +10,8 @@ use proptest::prelude::*;
 use super::{MemStore, ReadView, RocksOptions, RocksStore, StateStore, StoreStateReader, WalRetention, restore};
 use coffer_snapshot::{SnapshotMetadata as SnapshotMeta, SnapshotRow, Writer};
 use coffer_state_machine::{
-    ApplyOutcome, Batch, Command, DrCommand, KeyTerm, KeyUse, Op, PageSum, ReplicationRole, Restore, StateOverlay, StoredRow, WalLog,
-    apply, item_hash, page_of,
+    ApplyOutcome, Batch, Command, DrCommand, KeyTerm, KeyUse, Op, PageSum, PrimaryState, ReplicationRole, Restore, StateOverlay, StoredRow,
+    SyncState, WalLog, apply, item_hash, page_of,
 };
 use coffer_types::{Generation, Index, KeyPrefix, Position, Revision, RowKey, Scope, SetId, Timestamp, WalIndex};
 
@@ -63,10 +63,14 @@ fn write(ops: Vec<Op>) -> Command {
     Command::Write(Batch { ops, at: Timestamp(7), ..Batch::default() })
 }
 fn primary() -> ReplicationRole {
-    ReplicationRole::Primary { set: SetId::new("set"), generation: Generation(1), fenced_by: None }
+    ReplicationRole::Primary { set: SetId::new("set"), generation: Generation(1), state: PrimaryState::Active }
 }
 fn secondary(filling: bool) -> ReplicationRole {
-    ReplicationRole::Secondary { set: SetId::new("set"), generation: Generation(1), filling, mixed: false }
+    ReplicationRole::Secondary {
+        set: SetId::new("set"),
+        generation: Generation(1),
+        sync: if filling { SyncState::Initial } else { SyncState::Streaming },
+    }
 }
 fn value_at(reader: &dyn ReadView, key: &RowKey) -> Option<(u64, Vec<u8>)> {
     reader.get(key).unwrap().map(|stored| (stored.revision.0, stored.value.to_vec()))

@@ -26,7 +26,7 @@ pub use mem::MemStore;
 pub use rocks::{RocksOptions, RocksStore};
 
 use coffer_state_machine::{
-    AppliedEntry, HistoryRange, KeyUses, PageId, PageSum, ReplicationRole, StateReader, StoredRow, WalLog, WalPositions,
+    AppliedEntry, Capabilities, HistoryRange, KeyUses, PageId, PageSum, ReplicationRole, StateReader, StoredRow, WalLog, WalPositions,
 };
 use coffer_types::{KeyPrefix, Position, RowKey, Scope, WalIndex};
 
@@ -83,6 +83,10 @@ pub trait ReadView: Send + Sync {
             WalLog::Dr => self.dr_role(),
         }
     }
+    /// What both roles allow.
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::of(&self.role(), &self.dr_role())
+    }
 }
 
 /// Metadata that `raft` stores with a commit: applied log id, membership.
@@ -107,6 +111,10 @@ pub trait StateStore: Send + Sync + 'static {
             WalLog::Performance => self.role(),
             WalLog::Dr => self.dr_role(),
         }
+    }
+    /// What both roles allow.
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::of(&self.role(), &self.dr_role())
     }
     /// Returns the current WAL positions.
     fn positions(&self) -> WalPositions;

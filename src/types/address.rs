@@ -2,6 +2,11 @@
 
 use std::net::SocketAddr;
 
+/// The URL of a cluster listener's address, which may be a URL already. An empty address stays empty.
+pub fn url_of(addr: &str) -> String {
+    if addr.is_empty() || addr.contains("://") { addr.to_owned() } else { format!("https://{addr}") }
+}
+
 /// The `host:port` of an address that may be written as a URL, with or without a slash at the end.
 pub fn host_and_port(addr: &str) -> &str {
     addr.split_once("://").map_or(addr, |(_, rest)| rest).trim_end_matches('/')

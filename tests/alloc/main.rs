@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use coffer::core::testing::{NoLinks, NoPrimary, TestCore, TestNode};
+use coffer::core::testing::{NoPrimary, TestCore, TestNode};
 use coffer::engines;
 use coffer::sdk::{self, Operation};
 use coffer::storage::{RocksOptions, RocksStore};
@@ -80,7 +80,7 @@ async fn allocations_of_frequent_requests_are_within_limits() {
     let folder = tempfile::tempdir().unwrap();
     let store = RocksStore::open(RocksOptions::new(folder.path().join("state"))).unwrap();
     let node = TestNode::over(Arc::new(store), 7);
-    let test = TestCore::on(node, engines::ALL, Arc::new(NoLinks), Arc::new(NoPrimary)).await;
+    let test = TestCore::on(node, engines::ALL, Arc::new(NoPrimary)).await;
     test.call(Operation::Update, "sys/mounts/secret", json!({"type": "kv", "options": {"version": "2"}})).await.unwrap();
     let rules = "path \"secret/*\" { capabilities = [\"create\", \"read\", \"update\"] }";
     test.call(Operation::Update, "sys/policies/acl/app", json!({ "policy": rules })).await.unwrap();

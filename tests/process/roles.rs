@@ -233,7 +233,7 @@ fn a_returning_primary_is_fenced_and_becomes_a_secondary() {
     let b = &second.nodes[0];
     wait_until("it serves", TIMEOUT, || b.health() == 200);
     let response = replication_put(b, &tester, "secondary/promote", &json!({}));
-    assert!(response["warnings"].to_string().contains("could not be told"), "{response}");
+    assert!(response["warnings"].to_string().contains("Could not notify the old primary"), "{response}");
     wait_for_role(b, "primary");
     put(b, &tester, "fresh", "fresh");
     wait_until("the new primary reports that it cannot reach the old one", TIMEOUT, || {

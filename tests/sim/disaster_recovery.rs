@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coffer::state_machine::ReplicationRole;
+use coffer::state_machine::{PrimaryState, ReplicationRole, SyncState};
 use coffer::storage::StateStore;
 use coffer::types::Scope;
 use serde_json::{Value, json};
@@ -113,7 +113,7 @@ async fn check_rejects_clients(world: &Simulation, host: HostId) -> Result<(), S
 async fn wait_until_equal(world: &Simulation, secondary: usize) -> Result<(), String> {
     let state = |host: HostId| {
         let store = world.slot(host).store();
-        let filling = matches!(store.dr_role(), ReplicationRole::Secondary { filling: true, .. });
+        let filling = matches!(store.dr_role(), ReplicationRole::Secondary { sync: SyncState::Initial, .. });
         (filling, store.positions().dr, store.sums(Scope::Shared), store.sums(Scope::Local))
     };
     let states = || [ORIGINAL, secondary].into_iter().flat_map(|cluster| world.expected_hosts(cluster)).map(state).collect::<Vec<_>>();
@@ -220,7 +220,10 @@ async fn rejoin_old_primary(world: &Simulation, secondary: usize) -> Result<(), 
     let hosts = world.expected_hosts(ORIGINAL);
     hosts.iter().for_each(|host| world.send_command(HostCommand::Start(*host)));
     let is_replaced = || {
-        matches!(dr_role(world, ORIGINAL), Some(ReplicationRole::Secondary { .. } | ReplicationRole::Primary { fenced_by: Some(_), .. }))
+        matches!(
+            dr_role(world, ORIGINAL),
+            Some(ReplicationRole::Secondary { .. } | ReplicationRole::Primary { state: PrimaryState::Fenced(_), .. })
+        )
     };
     world.wait("the replaced cluster has learned of the promotion", RECOVERY_TIMEOUT, is_replaced).await?;
     for host in &hosts {

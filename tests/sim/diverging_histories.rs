@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use coffer::state_machine::ReplicationRole;
+use coffer::state_machine::{PrimaryState, ReplicationRole};
 use coffer::storage::StateStore;
 use serde_json::{Value, json};
 
@@ -118,7 +118,7 @@ async fn replace_primary(world: &Arc<Simulation>, old: usize, new: usize, rng: &
     let body = json!({ "data": { "v": "new" } });
     send_until_ok(world, &world.expected_hosts(new), "POST", "kv/data/successor", &world.root(new), &body).await?;
     cut(world, &pairs, false);
-    let is_fenced = || matches!(role(world, old), Some(ReplicationRole::Primary { fenced_by: Some(_), .. }));
+    let is_fenced = || matches!(role(world, old), Some(ReplicationRole::Primary { state: PrimaryState::Fenced(_), .. }));
     world.wait("the old primary is fenced", RECOVERY_TIMEOUT, is_fenced).await?;
     let (_, status) = send_request(world, active_of(world, new)?, "GET", &format!("{API}/status"), "", &Value::Null)
         .await

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coffer::state_machine::ReplicationRole;
+use coffer::state_machine::{PrimaryState, ReplicationRole};
 use coffer::storage::StateStore;
 use serde_json::{Value, json};
 
@@ -236,7 +236,7 @@ impl FaultRun {
                     return;
                 }
                 let primary = (0..world.plan.sizes.len())
-                    .find(|cluster| matches!(role(&world, *cluster), Some(ReplicationRole::Primary { fenced_by: None, .. })));
+                    .find(|cluster| matches!(role(&world, *cluster), Some(ReplicationRole::Primary { state: PrimaryState::Active, .. })));
                 if let Some(primary) = primary {
                     let secondary = *self.rng.pick(&world.plan.clusters_but(&[primary]));
                     self.change_roles(fault, primary, secondary).await;
@@ -307,6 +307,9 @@ pub fn writable_cluster(world: &Simulation) -> Option<usize> {
 
 /// Reports whether the cluster accepts shared writes: it is a primary that was not replaced, or has no replication.
 pub fn accepts_shared_writes(world: &Simulation, cluster: usize) -> bool {
-    !matches!(role(world, cluster), Some(ReplicationRole::Secondary { .. } | ReplicationRole::Primary { fenced_by: Some(_), .. }) | None)
-        && active(world, cluster).is_some_and(|host| world.slot(host).store().role().may_write(coffer::types::Scope::Shared))
+    !matches!(
+        role(world, cluster),
+        Some(ReplicationRole::Secondary { .. } | ReplicationRole::Primary { state: PrimaryState::Demoting | PrimaryState::Fenced(_), .. })
+            | None
+    ) && active(world, cluster).is_some_and(|host| world.slot(host).store().role().may_write(coffer::types::Scope::Shared))
 }

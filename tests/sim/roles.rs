@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use coffer::state_machine::ReplicationRole;
+use coffer::state_machine::{PrimaryState, ReplicationRole, SyncState};
 use coffer::storage::StateStore;
 use coffer::types::WalIndex;
 use serde_json::{Value, json};
@@ -39,7 +39,7 @@ pub async fn replicate(world: &Arc<Simulation>, primary: usize, secondary: usize
     send_until_ok(world, &theirs, "PUT", &format!("{API}/secondary/enable"), &world.root(secondary), &body).await?;
     world
         .wait("the secondary is bootstrapped", STEP, || {
-            matches!(role(world, secondary), Some(ReplicationRole::Secondary { filling: false, .. }))
+            matches!(role(world, secondary), Some(ReplicationRole::Secondary { sync: SyncState::Repairing | SyncState::Streaming, .. }))
         })
         .await?;
     check_token_is_invalid(world, secondary, old_token).await;
@@ -153,7 +153,7 @@ pub async fn force_promote(world: &Simulation, new: usize) {
 /// Lets the new primary follow the old one for a moment, until the old one has learned that it was replaced.
 pub async fn fence_old_primary(world: &Simulation, old: usize, new: usize) {
     set_role(world, new, ReplicationRole::is_secondary, "primary/demote", json!({})).await;
-    while !matches!(role(world, old), Some(ReplicationRole::Primary { fenced_by: Some(_), .. })) {
+    while !matches!(role(world, old), Some(ReplicationRole::Primary { state: PrimaryState::Fenced(_), .. })) {
         follow(world, new, old).await;
         tokio::time::sleep(RETRY_INTERVAL * 10).await;
     }

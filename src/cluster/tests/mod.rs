@@ -22,7 +22,7 @@ use super::{
 };
 use coffer_core::replication::PortCheckError;
 use coffer_core::replication::failover::fence::{FenceError, PromotionNotice, SuccessorCluster};
-use coffer_core::{AuditTrialResponse, FORWARDED_HEADER, ForwardError, PrimaryContact, PrimaryWriteRequest, RawRequest, Upstream};
+use coffer_core::{AuditTrialResult, FORWARDED_HEADER, ForwardError, PrimaryContact, PrimaryWriteRequest, RawRequest, Upstream};
 use coffer_crypto::cert::{PeerCredentials, PeerId};
 use coffer_raft::Member;
 use coffer_raft::transport::{RaftRpc, Transport, TransportError};
@@ -473,11 +473,11 @@ async fn every_node_tests_an_audit_device_for_the_active_node() {
     rig.fakes.is_active.store(false, Ordering::SeqCst);
     let forwarder = standby(&ours, &rig);
     let options = [("file_path".to_owned(), "/a".to_owned())].into();
-    assert_eq!(forwarder.try_audit(&rig.member("a"), "file", &options).await, AuditTrialResponse::Works);
+    assert_eq!(forwarder.try_audit(&rig.member("a"), "file", &options).await, AuditTrialResult::Works);
     let failed = forwarder.try_audit(&rig.member("a"), "pigeon", &options).await;
-    assert_eq!(failed, AuditTrialResponse::Fails("pigeon with {\"file_path\": \"/a\"}".to_owned()));
+    assert_eq!(failed, AuditTrialResult::Fails("pigeon with {\"file_path\": \"/a\"}".to_owned()));
     let gone = Member { cluster_addr: "127.0.0.1:1".to_owned(), ..rig.member("a") };
-    assert!(matches!(forwarder.try_audit(&gone, "file", &options).await, AuditTrialResponse::Unknown(_)));
+    assert!(matches!(forwarder.try_audit(&gone, "file", &options).await, AuditTrialResult::Unknown(_)));
 }
 
 #[tokio::test]

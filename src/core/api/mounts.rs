@@ -246,7 +246,7 @@ impl MountsApi {
         // A secondary revokes its own leases when the change is replicated. If the caller's token belongs to this mount, revoking it now would
         // interrupt the request: then the sweeper revokes all of them.
         let is_own_token = self.leases.is_revoked_with_mount(txn, call.caller, &row.uuid)?;
-        if self.context.store.role().may_write(scope) && !is_own_token {
+        if self.context.store.capabilities().may_write(scope) && !is_own_token {
             self.leases.revoke_prefix(&full, OnFailure::Stop).await?;
         }
         change_epoch(txn, scope, &namespace.id)?;

@@ -114,7 +114,7 @@ impl RemountApi {
             )));
         }
         let (old, new) = ([from_namespace.path.as_str(), &full_from].concat(), [to_namespace.path.as_str(), &full_to].concat());
-        if self.0.context.store.role().may_write(scope) {
+        if self.0.context.store.capabilities().may_write(scope) {
             self.0.leases.revoke_prefix(&old, OnFailure::Stop).await?;
         }
         let id = uuid::Uuid::new_v4().to_string();

@@ -393,7 +393,7 @@ impl TokenApi {
 
     /// Updates the external groups that the auth method reports for the token's user. On a secondary, the next login does it.
     fn regroup(&self, txn: &mut Txn, found: &ValidToken, grant: &Grant) -> Result<(), EngineError> {
-        if grant.alias.is_empty() || !txn.reader().role().may_write(Scope::Shared) {
+        if grant.alias.is_empty() || !txn.reader().capabilities().may_write(Scope::Shared) {
             return Ok(());
         }
         let Some(known) = self.entity_of(found)? else { return Ok(()) };

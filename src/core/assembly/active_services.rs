@@ -45,8 +45,8 @@ impl Services {
             Arc::new(SnapshotsPart(self.snapshots.clone())),
             Arc::new(LoadedSnapshotsPart(self.loaded_snapshots.clone())),
             Arc::new(AutoSnapshotsPart(self.auto_snapshots.clone())),
-            Arc::new(ReplicationService::new(self.replication.clone())),
-            Arc::new(ReplicationService::new(self.dr_replication.clone())),
+            Arc::new(ReplicationService::new(self.replication.clone(), Arc::new(self.audit_trials.clone()))),
+            Arc::new(ReplicationService::new(self.dr_replication.clone(), Arc::new(self.audit_trials.clone()))),
             Arc::new(ClusterReportService::new(pipeline.clone())),
         ]
     }

@@ -29,12 +29,13 @@ use super::node::seal::{InitRows, Seal, SealParts};
 use super::pipeline::{Pipeline, PrimaryForwarder};
 use super::replication::divergence::Divergence;
 use super::replication::dr::operation_token::OperationTokens;
-use super::replication::{PrimaryCircuitBreaker, PrimaryClient, PrimaryContact, Replication, ReplicationDeps, ReplicationLinks, Upstream};
+use super::replication::{PrimaryCircuitBreaker, PrimaryClient, PrimaryContact, Replication, ReplicationDeps, Upstream};
 use super::snapshots::auto::{AutoSnapshots, ObjectStorage};
 use super::snapshots::{LoadedSnapshots, Snapshots};
 use super::{Core, FirstRowsOfCore};
 use coffer_audit::{AuditDeviceKind, LastResort};
 use coffer_raft::Member;
+use coffer_replication::ReplicationHandle;
 use coffer_sdk::{EngineKind, Route};
 use coffer_state_machine::WalLog;
 use coffer_types::WalIndex;
@@ -56,9 +57,9 @@ pub struct CoreDeps {
     /// Calls the leader that this node joins.
     pub join_client: Arc<dyn JoinClient>,
     /// Streams of performance replication.
-    pub links: Arc<dyn ReplicationLinks>,
+    pub streams: ReplicationHandle,
     /// Streams of disaster recovery replication, and the address of the DR primary.
-    pub dr: (Arc<dyn ReplicationLinks>, watch::Sender<Option<PrimaryContact>>),
+    pub dr: (ReplicationHandle, watch::Sender<Option<PrimaryContact>>),
     /// Calls the primary that this cluster follows.
     pub primary_client: Arc<dyn PrimaryClient>,
     /// Storage for automated snapshots.
@@ -143,7 +144,7 @@ impl Core {
 
 impl Services {
     fn new(deps: CoreDeps) -> Self {
-        let CoreDeps { context, upstream, links, dr: (dr_links, dr_contact), primary_client, options, .. } = deps;
+        let CoreDeps { context, upstream, streams, dr: (dr_streams, dr_contact), primary_client, options, .. } = deps;
         let system_ttls = SystemTtls { default: options.default_lease_ttl, max: options.max_lease_ttl };
         let mounts = Arc::new(MountTable::new(context.clone(), deps.kinds, system_ttls, options.dev_kv));
         let tokens = Arc::new(TokenStore::new(context.clone(), mounts.clone()));
@@ -154,14 +155,14 @@ impl Services {
         let first_rows: Arc<dyn InitRows> = Arc::new(FirstRowsOfCore { mounts: mounts.clone(), tokens: tokens.clone() });
         let snapshots = Snapshots::new(context.clone(), options.kept_snapshots.clone());
         let contact = deps.primary_contact.subscribe();
-        let circuit_breaker = PrimaryCircuitBreaker::new(context.clone(), upstream.clone(), links.clone(), contact);
+        let circuit_breaker = PrimaryCircuitBreaker::new(context.clone(), upstream.clone(), streams.clone(), contact);
         let divergence = Arc::new(Divergence::new(context.clone(), mounts.clone(), upstream.clone()));
-        let replication_of = |log, links, contact| {
+        let replication_of = |log, streams, contact| {
             Replication::new(ReplicationDeps {
                 log,
                 context: context.clone(),
-                links,
-                dr_links: dr_links.clone(),
+                streams,
+                dr_streams: dr_streams.clone(),
                 primary_client: primary_client.clone(),
                 contact,
                 first_rows: first_rows.clone(),
@@ -171,8 +172,8 @@ impl Services {
                 mounts: mounts.clone(),
             })
         };
-        let replication = replication_of(WalLog::Performance, links, deps.primary_contact);
-        let dr_replication = replication_of(WalLog::Dr, dr_links.clone(), dr_contact);
+        let replication = replication_of(WalLog::Performance, streams, deps.primary_contact);
+        let dr_replication = replication_of(WalLog::Dr, dr_streams.clone(), dr_contact);
         let seal = Seal::new(SealParts {
             context: context.clone(),
             me: deps.me,

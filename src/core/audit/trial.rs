@@ -13,7 +13,8 @@ use tokio::time::timeout;
 use super::table::{AuditRow, AuditTable};
 use super::watch::TestEvent;
 use crate::base::NodeContext;
-use crate::replication::{AuditTrialResponse, Replication, Upstream};
+use crate::replication::{Replication, Upstream};
+use coffer_replication::{AuditProbe, AuditReport, AuditTrial, AuditTrialResult};
 use coffer_sdk::EngineError;
 use coffer_types::Scope;
 
@@ -35,34 +36,24 @@ pub struct AuditTrials {
 
 impl AuditTrials {
     /// Tries a device on this node.
-    pub async fn here(&self, kind: String, options: BTreeMap<String, String>) -> AuditTrialResponse {
+    pub async fn here(&self, kind: String, options: BTreeMap<String, String>) -> AuditTrialResult {
         let row = AuditRow { kind, description: String::new(), options, salt: hex::encode([0; 32]) };
         match self.table.test(&row, &TestEvent::own().event(self.context.now())).await {
-            Ok(()) => AuditTrialResponse::Works,
-            Err(problem) => AuditTrialResponse::Fails(problem.to_string()),
+            Ok(()) => AuditTrialResult::Works,
+            Err(problem) => AuditTrialResult::Fails(problem.to_string()),
         }
     }
 
     /// Tries a device on all other nodes of this cluster.
-    async fn on_others(&self, kind: &str, options: &BTreeMap<String, String>) -> BTreeMap<String, AuditTrialResponse> {
+    async fn on_others(&self, kind: &str, options: &BTreeMap<String, String>) -> BTreeMap<String, AuditTrialResult> {
         let raft = self.context.raft.status().borrow().clone();
         let others = raft.peers.into_iter().filter(|peer| peer.id != raft.id);
         let answers = others.map(async |peer| {
             let asked = timeout(NODE_MAX, self.upstream.try_audit(&peer.member, kind, options)).await;
-            let answer = asked.unwrap_or_else(|_| AuditTrialResponse::Unknown("no response in time".to_owned()));
+            let answer = asked.unwrap_or_else(|_| AuditTrialResult::Unknown("no response in time".to_owned()));
             (format!("node {}", peer.member.name), answer)
         });
         join_all(answers).await.into_iter().collect()
-    }
-
-    /// Tries a device on all nodes of this secondary, for the primary.
-    pub async fn for_primary(&self, kind: String, options: BTreeMap<String, String>) -> AuditTrialResponse {
-        let (here, others) = tokio::join!(self.here(kind.clone(), options.clone()), self.on_others(&kind, &options));
-        let failing = others.into_iter().find_map(|(name, response)| match response {
-            AuditTrialResponse::Fails(why) => Some(AuditTrialResponse::Fails(format!("{name}: {why}"))),
-            _ => None,
-        });
-        if here == AuditTrialResponse::Works { failing.unwrap_or(here) } else { here }
     }
 
     /// Tries the device of `row`, which works on this node, on all other nodes and secondaries. Returns a warning with the names of those
@@ -79,13 +70,31 @@ impl AuditTrials {
     }
 }
 
-fn evaluate(responses: &BTreeMap<String, AuditTrialResponse>) -> Result<Option<String>, EngineError> {
+#[async_trait::async_trait]
+impl AuditProbe for AuditTrials {
+    fn report(&self) -> AuditReport {
+        let health = self.table.health();
+        AuditReport { failing: health.failing, is_blocked: health.is_total, tried: None }
+    }
+
+    /// Tries a device on all nodes of this secondary, for the primary.
+    async fn run_trial(&self, AuditTrial { kind, options, .. }: &AuditTrial) -> AuditTrialResult {
+        let (here, others) = tokio::join!(self.here(kind.clone(), options.clone()), self.on_others(kind, options));
+        let failing = others.into_iter().find_map(|(name, response)| match response {
+            AuditTrialResult::Fails(why) => Some(AuditTrialResult::Fails(format!("{name}: {why}"))),
+            _ => None,
+        });
+        if here == AuditTrialResult::Works { failing.unwrap_or(here) } else { here }
+    }
+}
+
+fn evaluate(responses: &BTreeMap<String, AuditTrialResult>) -> Result<Option<String>, EngineError> {
     let (mut failing, mut unknown) = (Vec::new(), Vec::new());
     for (name, response) in responses {
         match response {
-            AuditTrialResponse::Works => {}
-            AuditTrialResponse::Fails(why) => failing.push(format!("{name} ({why})")),
-            AuditTrialResponse::Unknown(why) => unknown.push(format!("{name} ({why})")),
+            AuditTrialResult::Works => {}
+            AuditTrialResult::Fails(why) => failing.push(format!("{name} ({why})")),
+            AuditTrialResult::Unknown(why) => unknown.push(format!("{name} ({why})")),
         }
     }
     if !failing.is_empty() {
@@ -108,16 +117,16 @@ mod tests {
 
     #[test]
     fn one_failure_rejects_the_device_and_unreachable_nodes_are_named() {
-        let judged = |responses: &[(&str, AuditTrialResponse)]| {
+        let judged = |responses: &[(&str, AuditTrialResult)]| {
             let responses = responses.iter().map(|(name, response)| ((*name).to_owned(), response.clone())).collect();
             evaluate(&responses).map_err(|error| error.to_string())
         };
-        let works = ("node a", AuditTrialResponse::Works);
-        let unknown = ("secondary eu", AuditTrialResponse::Unknown("not connected".to_owned()));
+        let works = ("node a", AuditTrialResult::Works);
+        let unknown = ("secondary eu", AuditTrialResult::Unknown("not connected".to_owned()));
         assert_eq!(judged(std::slice::from_ref(&works)), Ok(None));
         let warning = judged(&[works.clone(), unknown.clone()]).unwrap().unwrap();
         assert!(warning.contains("secondary eu (not connected)") && !warning.contains("node a"), "{warning}");
-        let refused = judged(&[works, unknown, ("node b", AuditTrialResponse::Fails("no space".to_owned()))]).unwrap_err();
+        let refused = judged(&[works, unknown, ("node b", AuditTrialResult::Fails("no space".to_owned()))]).unwrap_err();
         assert!(refused.contains("node b (no space)") && refused.contains("local=true") && !refused.contains("eu"), "{refused}");
     }
 }

@@ -17,13 +17,13 @@ use coffer_raft as raft;
 use coffer_raft::CommitError;
 use coffer_sdk::EngineError;
 use coffer_sdk::external::Connector;
-use coffer_state_machine::{ApplyOutcome, Batch, Command, RejectReason, ReplicationRole, WalLog, WalPositions};
+use coffer_state_machine::{ApplyOutcome, Batch, Command, RejectReason, ReplicationRole, SyncState, WalLog, WalPositions};
 use coffer_storage::StateStore;
 use coffer_types::limits::{CONFLICT_RETRIES_MAX, FAILOVER_WAIT_MAX};
 use coffer_types::{Clock, Scope, Secret, Timestamp};
 
-const NOT_YET: &str = "this primary is back after an outage and has not heard yet whether another cluster was promoted: try again in a moment \
-                       (sys/replication/status tells whom it waits for)";
+const NOT_YET: &str = "this primary has returned from an outage and is checking whether another cluster was promoted. Try again in a \
+                       moment. sys/replication/status names the clusters that have not responded";
 
 const CLOSED: &str = "this cluster is becoming a secondary and would lose new writes: try again later";
 
@@ -282,7 +282,7 @@ impl NodeContext {
         }
         let batch = txn.into_batch(now);
         // A replaced state gets rows of its own, from the same process that blocks other writes.
-        let is_replaced = || matches!(self.store.role(), ReplicationRole::Secondary { filling: true, .. });
+        let is_replaced = || matches!(self.store.role(), ReplicationRole::Secondary { sync: SyncState::Initial, .. });
         if self.is_closed.load(Ordering::SeqCst) && !is_replaced() {
             return Err(EngineError::Unavailable(CLOSED.to_owned()).into());
         }

@@ -63,7 +63,7 @@ fn comparison(ctx: &NodeContext, pages: mpsc::Sender<Vec<Difference>>) -> Result
     let mut txn = ctx.begin().map_err(unavailable)?;
     let hold: Option<Hold> = txn.get_json(&keys::hold())?;
     let hold = hold.ok_or_else(|| EngineError::invalid("this cluster is not held after a move"))?;
-    if !ctx.store.role().may_write(Scope::Shared) {
+    if !ctx.store.capabilities().may_write(Scope::Shared) {
         return Err(EngineError::invalid("this cluster is a replication secondary: update its primary"));
     }
     let join_key = txn.get(&keys::join_key())?.unwrap_or_default();

@@ -90,7 +90,7 @@ impl Sweeper {
             for (key, row) in doomed {
                 self.sweep(&MountId::new(&row.row.uuid), Some(&row.path)).await?;
                 self.identities.delete_mount_aliases(&row.namespace, &row.row.accessor).await?;
-                if self.context.store.role().may_write(scope) {
+                if self.context.store.capabilities().may_write(scope) {
                     self.context
                         .write(|txn| {
                             txn.delete(key.clone());
@@ -113,7 +113,7 @@ impl Sweeper {
             self.leases.revoke_of_mount(id, path).await?;
         }
         for scope in [Scope::Shared, Scope::Local] {
-            while self.context.store.role().may_write(scope) && self.delete_page(&KeyPrefix::new(scope, format!("{id}/"))).await? {}
+            while self.context.store.capabilities().may_write(scope) && self.delete_page(&KeyPrefix::new(scope, format!("{id}/"))).await? {}
         }
         Ok(())
     }
@@ -135,7 +135,7 @@ impl Sweeper {
             .map(|namespace| (namespace.id, namespace.path))
             .collect();
         // A tombstone stays until the primary has finished. A secondary, which may finish earlier or later, doesn't rely on it.
-        let is_primary = self.context.store.role().may_write(Scope::Shared);
+        let is_primary = self.context.store.capabilities().may_write(Scope::Shared);
         for key in all_paths(&txn, &keys::namespace_tombstones())? {
             let id = NamespaceId::new(&key.path[keys::namespace_tombstones().path.len()..]);
             if is_primary || gone.contains_key(&id) {
@@ -155,15 +155,15 @@ impl Sweeper {
     async fn sweep_namespace(&self, namespace: &Namespace) -> Result<(), WriteError> {
         // Its mounts are still open, so that their engines revoke what they have issued.
         self.leases.revoke_of_namespace(namespace).await?;
-        if self.context.store.role().may_write(Scope::Shared) {
+        if self.context.store.capabilities().may_write(Scope::Shared) {
             oidc::delete_keys(&self.context, &namespace.id).await?;
         }
-        for scope in [Scope::Shared, Scope::Local].into_iter().filter(|scope| self.context.store.role().may_write(*scope)) {
+        for scope in [Scope::Shared, Scope::Local].into_iter().filter(|scope| self.context.store.capabilities().may_write(*scope)) {
             self.bury_mounts(scope, namespace).await?;
             while self.delete_page(&keys::of_namespace(scope, &namespace.id)).await? {}
         }
         self.sweep_all().await?;
-        if self.context.store.role().may_write(Scope::Shared) {
+        if self.context.store.capabilities().may_write(Scope::Shared) {
             let forget = self.context.write(|txn| {
                 txn.delete(keys::namespace_tombstone(&namespace.id));
                 Ok(())
@@ -215,7 +215,7 @@ impl Sweeper {
             known.extend(mounts.into_iter().map(|(_, row)| row.uuid));
         }
         // A new secondary may receive rows before the row of their mount.
-        let scopes = [Scope::Shared, Scope::Local].into_iter().filter(|scope| self.context.store.role().may_write(*scope));
+        let scopes = [Scope::Shared, Scope::Local].into_iter().filter(|scope| self.context.store.capabilities().may_write(*scope));
         for scope in scopes {
             for folder in txn.children(&KeyPrefix::new(scope, ""), None, usize::MAX)? {
                 let id = folder.trim_end_matches('/');

@@ -100,7 +100,7 @@ async fn work(context: &NodeContext, leases: &LeaseManager, mounted: &MountedEng
     let Some((kind, engine)) = mounted.engine() else { return Ok(()) };
     let (mount, now) = (&mounted.mount, context.now());
     loop {
-        let is_copy = mount.scope == Scope::Shared && !context.store.role().may_write(Scope::Shared);
+        let is_copy = mount.scope == Scope::Shared && !context.store.capabilities().may_write(Scope::Shared);
         if is_copy && kind.local.is_empty() {
             return Ok(());
         }

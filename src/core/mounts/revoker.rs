@@ -19,7 +19,7 @@ impl MountDirectory for MountTable {
         let table = self.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
         let Some((mounted, (kind, engine))) = of(&table, &lease.mount_id) else { return Ok(()) };
         let mount = &mounted.mount;
-        let is_copy = mount.scope == Scope::Shared && !self.context.store.role().may_write(Scope::Shared);
+        let is_copy = mount.scope == Scope::Shared && !self.context.store.capabilities().may_write(Scope::Shared);
         let due = PeriodicContext { mount, now: self.context.now(), is_copy };
         engine.engine().revoke(&lease.spec(), &due, &mut txn.storage(&mount.id, mount.scope, kind.local)).await
     }

@@ -11,7 +11,6 @@ use crate::base::{NodeContext, NodeState, SealedError};
 use coffer_audit::AuditHealth;
 use coffer_raft::{PeerContacts, RaftStatus};
 use coffer_state_machine::ReplicationRole;
-use coffer_storage::StateStore;
 use coffer_types::{API_VERSION, Timestamp};
 
 /// Go's zero time: never.
@@ -28,7 +27,7 @@ pub enum HealthKind {
     Sealed,
     /// A standby that has no active node: 474, `haunhealthycode`; `standbyok` does not apply.
     Unhealthy,
-    /// A node, active or standby, of a cluster that rejects its clients: a DR secondary, or a secondary that receives its first data. 472,
+    /// A node, active or standby, of a cluster that is not ready: a DR secondary, a secondary in its initial sync, or a replaced primary. 472,
     /// `drsecondarycode`; `standbyok` does not apply.
     Closed,
     /// A node, active or standby, of a cluster without a working audit device, which rejects requests: as [`Self::Unhealthy`].
@@ -37,11 +36,6 @@ pub enum HealthKind {
     Standby,
     /// 200, `activecode`.
     Active,
-}
-
-/// Reports whether the cluster rejects its clients because of its role: a DR secondary, or a secondary that receives its first data.
-pub fn rejects_clients(store: &dyn StateStore) -> bool {
-    store.dr_role().is_secondary() || matches!(store.role(), ReplicationRole::Secondary { filling: true, .. })
 }
 
 impl HealthKind {
@@ -116,7 +110,7 @@ impl Health {
     /// Returns the health of a node in this state.
     pub fn of(context: &NodeContext, node_state: &NodeState, audit: &AuditHealth) -> Self {
         let role = context.store.role();
-        let kind = HealthKind::of(node_state, rejects_clients(context.store.as_ref()), audit.is_total);
+        let kind = HealthKind::of(node_state, !context.store.capabilities().is_ready, audit.is_total);
         let cluster = ClusterIdentity::of(context);
         let is_open = matches!(node_state, NodeState::Standby { .. } | NodeState::Active);
         let wal = context.store.positions().performance.wal.0;

@@ -9,7 +9,7 @@ use crate::base::row_locks::RowLockGuard;
 use crate::base::{CommitError, NodeState, RequestError, Response, WriteError};
 use crate::replication::dr;
 use coffer_sdk::{EngineError, Operation};
-use coffer_state_machine::ReplicationRole;
+use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 
 impl Pipeline {
@@ -48,7 +48,7 @@ impl Pipeline {
         if self.context.store.dr_role().is_secondary() && !dr::is_served(ctx.request.operation, ctx.request.path.as_str()) {
             return Err(dr::path_disabled(ctx.request.path.as_str()).into());
         }
-        let is_filling = matches!(self.context.store.role(), ReplicationRole::Secondary { filling: true, .. });
+        let is_filling = matches!(self.context.store.role(), ReplicationRole::Secondary { sync: SyncState::Initial, .. });
         if is_filling && !ctx.request.path.as_str().starts_with("sys/replication/") {
             let text = "this cluster is becoming a secondary and is receiving its data, try again later".to_owned();
             return Err(EngineError::Unavailable(text).into());

@@ -9,11 +9,11 @@ use coffer_chaos::failpoint;
 #[cfg(feature = "chaos")]
 use coffer_sdk::CommitFailpoint;
 use coffer_sdk::EngineError;
-use coffer_state_machine::{RejectReason, ReplicationRole};
+use coffer_state_machine::{PrimaryState, RejectReason, ReplicationRole};
 use coffer_types::Scope;
 use coffer_types::limits::{FAILOVER_POLL_INTERVAL, FAILOVER_WAIT_MAX};
 
-const HALF_DEMOTED: &str = "this primary is being demoted and rejects shared writes: if the demotion was interrupted, demote it again";
+const HALF_DEMOTED: &str = "this primary is being demoted and rejects shared writes. If the demotion was interrupted, demote it again";
 
 impl Pipeline {
     /// Returns false on a conflict: data that the request read has changed, and the request runs again.
@@ -53,7 +53,7 @@ impl Pipeline {
             _ => false,
         };
         let role = || self.context.store.role();
-        let is_being_demoted = || matches!(role(), ReplicationRole::Primary { generation, fenced_by: Some(by), .. } if by == generation);
+        let is_being_demoted = || matches!(role(), ReplicationRole::Primary { state: PrimaryState::Demoting, .. });
         let deadline = tokio::time::Instant::now() + FAILOVER_WAIT_MAX;
         while is_shared && is_being_demoted() {
             if tokio::time::Instant::now() >= deadline {

@@ -17,7 +17,6 @@ use crate::mounts::{MountedEngine, PeriodicSchedule};
 use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::EngineError;
-use coffer_state_machine::ReplicationRole;
 use coffer_types::limits::REPORT_BYTES_MAX;
 use coffer_types::{Scope, object};
 
@@ -100,8 +99,8 @@ impl Pipeline {
         loop {
             let role = self.context.store.role();
             let is_replica = mount.scope == Scope::Shared && role.is_secondary();
-            let is_later = matches!(role, ReplicationRole::Secondary { filling: true, .. }) || self.context.are_shared_writes_paused();
-            if is_later || !(is_replica || role.may_write(mount.scope)) {
+            let may = self.context.store.capabilities();
+            if !may.local_writes || self.context.are_shared_writes_paused() || !(is_replica || may.may_write(mount.scope)) {
                 return Ok(());
             }
             let mut txn = self.context.begin().map_err(|_| RequestError::Sealed)?;
@@ -173,6 +172,7 @@ mod tests {
     use coffer_sdk::Handler::SyncHandler;
     use coffer_sdk::Operation::{Read, Update};
     use coffer_sdk::{Endpoint, Engine, EngineKind, MountClass, Reply, Storage, WriteScope, open};
+    use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState};
     use coffer_types::NamespaceId;
     use coffer_types::{Generation, SetId};
 
@@ -256,7 +256,7 @@ mod tests {
     async fn a_secondary_reports_to_the_same_mount_of_its_primary() {
         let (secondary, primary) = (watching().await, watching().await);
         let (set, generation) = (SetId::new("s"), Generation(1));
-        secondary.take_role(ReplicationRole::Secondary { set: set.clone(), generation, filling: false, mixed: false }).await;
+        secondary.take_role(ReplicationRole::Secondary { set: set.clone(), generation, sync: SyncState::Streaming }).await;
         let answers = |status: u16| {
             let position = secondary.node.store.positions().performance;
             *secondary.upstream.primary.lock().unwrap() =
@@ -285,7 +285,7 @@ mod tests {
         let id = |path: &str| json!(mount(&primary, path).mount.id.to_string());
         let good = with("mount", id("watch/"));
         assert!(primary.core.pipeline.serve_secondary("s", good.clone()).await.is_none());
-        primary.take_role(ReplicationRole::Primary { set, generation, fenced_by: None }).await;
+        primary.take_role(ReplicationRole::Primary { set, generation, state: PrimaryState::Active }).await;
         primary.call(Update, "sys/mounts/own", json!({ "type": "watch", "local": true })).await.unwrap();
         let long = json!({ "name": "a".repeat(REPORT_BYTES_MAX) });
         for wrong in [

@@ -9,7 +9,7 @@ use crate::base::row_locks::RowLockGuard;
 use crate::base::{RequestError, Response};
 use coffer_barrier::Txn;
 use coffer_sdk::{Body, WriteScope};
-use coffer_state_machine::ReplicationRole;
+use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::Scope;
 
 impl Pipeline {
@@ -77,7 +77,7 @@ impl Pipeline {
             return false;
         }
         let (before, store) = (txn.reader(), &self.context.store);
-        let is_filling = |before, now| before != now && matches!(now, ReplicationRole::Secondary { filling: true, .. });
+        let is_filling = |before, now| before != now && matches!(now, ReplicationRole::Secondary { sync: SyncState::Initial, .. });
         request.ctx.request.upload.is_some() || is_filling(before.role(), store.role()) || is_filling(before.dr_role(), store.dr_role())
     }
 }

@@ -17,7 +17,6 @@ use crate::api::StandbyReads;
 use crate::base::{NodeState, RequestError, Response};
 use coffer_barrier::Txn;
 use coffer_sdk::{Body, MountClass, Operation, Reply, Request, WriteScope};
-use coffer_state_machine::ReplicationRole;
 use coffer_types::Timestamp;
 
 /// Number of requests that this node served as a standby.
@@ -80,10 +79,8 @@ impl Pipeline {
 
     /// Reports whether this node is the standby of an active node, in a cluster that serves clients.
     fn is_open_for_reads(&self) -> bool {
-        let store = &self.context.store;
-        let is_filling = matches!(store.role(), ReplicationRole::Secondary { filling: true, .. });
         let has_active = matches!(self.lifecycle.node_state(), NodeState::Standby { active: Some(_) });
-        has_active && !self.context.is_sealed() && !is_filling && !store.dr_role().is_secondary()
+        has_active && !self.context.is_sealed() && self.context.store.capabilities().is_ready
     }
 
     async fn read(&self, ctx: RequestContext<'_>) -> Option<Result<Response, RequestError>> {

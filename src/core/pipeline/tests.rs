@@ -17,7 +17,7 @@ use coffer_sdk::{
     Access, AuthInfo, Body, Call, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, FieldType, Fields, Grant, LeaseSpec,
     MountClass, Operation, Reply, Request, Storage, WriteScope, open,
 };
-use coffer_state_machine::ReplicationRole;
+use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState};
 use coffer_types::{Generation, KeyPrefix, Position, RowKey, Scope, SetId, Timestamp, Ttl, WalIndex};
 
 mod namespaces;
@@ -148,11 +148,11 @@ async fn mounted() -> TestCore {
 }
 
 fn secondary() -> ReplicationRole {
-    ReplicationRole::Secondary { set: SetId::new("s"), generation: Generation(1), filling: false, mixed: false }
+    ReplicationRole::Secondary { set: SetId::new("s"), generation: Generation(1), sync: SyncState::Streaming }
 }
 
 fn primary() -> ReplicationRole {
-    ReplicationRole::Primary { set: SetId::new("s"), generation: Generation(1), fenced_by: None }
+    ReplicationRole::Primary { set: SetId::new("s"), generation: Generation(1), state: PrimaryState::Active }
 }
 
 #[track_caller]
@@ -495,7 +495,7 @@ async fn audit_records_contain_caller_and_policy_results() {
 async fn a_secondary_rejects_requests_until_it_has_its_data() {
     let test = mounted().await;
     test.call(Operation::Update, "num/n/a", json!({ "number": 7 })).await.unwrap();
-    let filling = ReplicationRole::Secondary { set: SetId::new("set"), generation: Generation(1), filling: true, mixed: false };
+    let filling = ReplicationRole::Secondary { set: SetId::new("set"), generation: Generation(1), sync: SyncState::Initial };
     test.node.set_role(filling);
     let answer = loop {
         match test.call(Operation::Read, "num/n/a", Value::Null).await {

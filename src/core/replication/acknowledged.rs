@@ -16,14 +16,19 @@ impl Replication {
     /// Ids of the secondaries that lack the newest record. Waits up to `ACKNOWLEDGE_TIMEOUT` for those that are connected.
     pub async fn secondaries_behind(&self) -> Vec<String> {
         let newest = self.ctx.store.positions().performance.wal;
+        // A secondary that is slower is reported too.
+        self.wait_until_drained(ACKNOWLEDGE_TIMEOUT).await;
+        self.secondaries_without(newest)
+    }
+
+    /// Waits until all connected secondaries have all records. Returns false after `timeout`.
+    pub(super) async fn wait_until_drained(&self, timeout: Duration) -> bool {
         let drained = async {
-            while !self.links.is_drained() {
+            while !self.streams.is_drained() {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        // A secondary that is slower is reported too.
-        let _ = tokio::time::timeout(ACKNOWLEDGE_TIMEOUT, drained).await;
-        self.secondaries_without(newest)
+        tokio::time::timeout(timeout, drained).await.is_ok()
     }
 
     /// Activated secondaries that have not acknowledged `record`.
@@ -35,7 +40,7 @@ impl Replication {
         let mut ids = txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX).unwrap_or_default();
         ids.retain(|id| {
             let is_activated = SecondaryRecord::read(&mut txn, self.log, id).ok().flatten().is_some_and(|known| known.was_activated());
-            is_activated && self.links.acknowledged(id).is_none_or(|acknowledged| acknowledged < record)
+            is_activated && self.streams.acknowledged(id).is_none_or(|acknowledged| acknowledged < record)
         });
         ids
     }

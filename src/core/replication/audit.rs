@@ -4,17 +4,17 @@
 
 use std::collections::BTreeMap;
 
-use super::{AuditTrialResponse, Replication};
+use super::{AuditTrialResult, Replication};
 
 impl Replication {
     /// Returns the result of each secondary that this primary knows, by name.
-    pub(crate) async fn try_audit(&self, kind: &str, options: &BTreeMap<String, String>) -> BTreeMap<String, AuditTrialResponse> {
-        let known: Vec<String> = serde_json::from_value(self.known_secondaries()).unwrap_or_default();
+    pub(crate) async fn try_audit(&self, kind: &str, options: &BTreeMap<String, String>) -> BTreeMap<String, AuditTrialResult> {
+        let known = self.known_secondaries();
         if known.is_empty() || !self.role().is_primary() {
             return BTreeMap::new();
         }
-        let mut answers = self.links.try_audit(kind, options).await;
-        let unasked = || AuditTrialResponse::Unknown("not connected, or no response in time".to_owned());
+        let mut answers = self.streams.try_audit(kind, options).await;
+        let unasked = || AuditTrialResult::Unknown("not connected, or no response in time".to_owned());
         known.into_iter().map(|name| (format!("secondary {name}"), answers.remove(&name).unwrap_or_else(unasked))).collect()
     }
 }

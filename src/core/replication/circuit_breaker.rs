@@ -9,9 +9,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{PrimaryContact, ReplicationLinks, Upstream};
+use super::{PrimaryContact, Upstream};
 use crate::base::NodeContext;
 use crate::base::outage::outlasts_failover;
+use coffer_replication::ReplicationHandle;
 
 /// Interval of attempts to reach the primary while the breaker is open.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -20,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 pub struct PrimaryCircuitBreaker {
     context: Arc<NodeContext>,
     upstream: Arc<dyn Upstream>,
-    links: Arc<dyn ReplicationLinks>,
+    streams: ReplicationHandle,
     state: Mutex<State>,
 }
 
@@ -41,7 +42,7 @@ impl State {
 struct GivenUp {
     why: String,
     /// Number of links at that time. A new link proves that a primary can be reached again.
-    times_linked: u64,
+    link_count: u64,
 }
 
 impl PrimaryCircuitBreaker {
@@ -49,10 +50,10 @@ impl PrimaryCircuitBreaker {
     pub fn new(
         context: Arc<NodeContext>,
         upstream: Arc<dyn Upstream>,
-        links: Arc<dyn ReplicationLinks>,
+        streams: ReplicationHandle,
         contact: watch::Receiver<Option<PrimaryContact>>,
     ) -> Arc<Self> {
-        Arc::new(Self { context, upstream, links, state: Mutex::new(State { contact, lost: None, given_up: None }) })
+        Arc::new(Self { context, upstream, streams, state: Mutex::new(State { contact, lost: None, given_up: None }) })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -66,9 +67,9 @@ impl PrimaryCircuitBreaker {
 
     /// The reason why requests fail immediately; `None` while the breaker is closed.
     pub fn open_reason(&self) -> Option<String> {
-        let times_linked = self.links.times_linked();
+        let link_count = self.streams.link_count();
         let mut state = self.state();
-        if state.given_up.as_ref().is_some_and(|given_up| given_up.times_linked != times_linked) {
+        if state.given_up.as_ref().is_some_and(|given_up| given_up.link_count != link_count) {
             state.forget();
         }
         state.given_up.as_ref().map(|given_up| given_up.why.clone())
@@ -88,10 +89,10 @@ impl PrimaryCircuitBreaker {
     /// Records that a request failed to reach the primary. Returns whether the breaker is open, so that the request should not wait.
     pub fn record_failure(self: &Arc<Self>, why: &str) -> bool {
         let since = self.state().lost.get_or_insert_with(Instant::now).elapsed();
-        if !outlasts_failover(Some(since)) && !outlasts_failover(self.links.lost_for()) {
+        if !outlasts_failover(Some(since)) && !outlasts_failover(self.streams.disconnected_for()) {
             return false;
         }
-        let given_up = GivenUp { why: why.to_owned(), times_linked: self.links.times_linked() };
+        let given_up = GivenUp { why: why.to_owned(), link_count: self.streams.link_count() };
         let is_first = self.state().given_up.replace(given_up).is_none();
         if is_first {
             tracing::warn!(why, "the primary cannot be reached, rejecting shared writes until it can");
@@ -110,8 +111,8 @@ impl PrimaryCircuitBreaker {
             }
             if let Ok(()) = self.upstream.find_primary().await {
                 tracing::info!("the primary can be reached again");
-                if self.links.lost_for().is_some() {
-                    self.links.look_again();
+                if self.streams.disconnected_for().is_some() {
+                    self.streams.reconnect();
                 }
                 break;
             }

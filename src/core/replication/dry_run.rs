@@ -10,12 +10,12 @@ use coffer_sdk::{Call, EngineError, Reply};
 ///
 /// # Errors
 /// If the field is not a boolean. Then the request must change nothing either.
-pub(super) fn is_asked(call: &Call<'_>) -> Result<bool, EngineError> {
+pub(super) fn is_requested(call: &Call<'_>) -> Result<bool, EngineError> {
     Ok(call.data().flag("dry_run")? == Some(true))
 }
 
 /// The response of a dry run: the warnings of `would`, which the real call would return.
 pub(super) fn instead_of(would: Reply) -> Reply {
-    let told = Reply::json(json!({ "dry_run": true })).warn("Nothing was changed: this was a dry run. The call itself would say:");
+    let told = Reply::json(json!({ "dry_run": true })).warn("Nothing was changed: this was a dry run. The real call would report:");
     would.warnings.into_iter().fold(told, Reply::warn)
 }

@@ -1,37 +1,29 @@
-//! Failover (promotion of a secondary), demotion, and the other calls of operators on a secondary or on a cluster that becomes one.
-
-use std::time::Duration;
+//! Operators' calls on a secondary, or on a cluster that becomes one: enable, update-primary, disable.
+//!
+//! Not here: the promotion (`failover::promote`).
 
 use serde_json::json;
 
 use super::activation::bundle::{ActivationBundle, ActivationToken};
-use super::failover::notify::PromotionAnnouncement;
-use super::filter::FilterMode;
-use super::primary::{DISABLED, forget_secondaries};
-use super::record::{KnownPrimary, Promotion, RoleRecord};
-use super::{Replication, SyncStatus, cannot, dry_run};
+use super::addresses::cluster_addr;
+use super::admission::forget_secondaries;
+use super::primary::DISABLED;
+use super::record::{KnownPrimary, RoleRecord};
+use super::role_change::INTERRUPTED_REPAIR;
+use super::{Replication, cannot, dry_run};
 use crate::base::keys;
 use crate::node::seal::join::JoinTarget;
+use coffer_replication::{RoleEvent, RoleWarning, SyncStatus};
 use coffer_sdk::{Call, EngineError, Reply};
 use coffer_state_machine::ReplicationRole;
-use coffer_types::{Generation, SetId, go_duration, host_and_port};
+use coffer_types::SetId;
 
 const FOUND: &str = "Vault has successfully found secondary information; it may take a while to perform setup tasks. Vault will be \
                      unavailable until these tasks and initial sync complete.";
-const PROMOTED: &str = "This cluster is being promoted to a replication primary. Vault will be unavailable for a brief period and \
-                        will resume service shortly.";
-/// Maximum number of stored addresses of a primary.
-const ADDRS_MAX: usize = 16;
-const KEEPS_A_COPY: &str = "This cluster keeps a copy of everything shared, takes writes of its own, and gets no more of its primary's. Enabled as a \
-                            secondary again, it is wiped first, local mounts included.";
-const OTHERS_FOLLOW: &str = "Other secondaries of the same type follow this cluster only once secondary/update-primary gives them an activation token that was \
-                             made here.";
-const NOT_TOLD: &str = "The primary could not be told: if it is up, it goes on taking writes that this cluster will not have, until it is reached from \
-                        here. This cluster keeps trying; replaced_primaries in the status lists it until then.";
-const OLDER: &str = "The primary's version does not report its promotions, so writes of this cluster that it lacks are discarded. To keep them, upgrade the \
-                     primary first, and repeat this call with a new token.";
-const MIXED: &str = "A comparison with the primary was interrupted: the rows of this cluster are of two points in time.";
-const BEHIND: &str = "replication is still catching up, try again later or provide the \"force\" argument";
+const KEEPS_A_COPY: &str = "This cluster keeps its copy of the shared data and accepts writes of its own. It receives no more updates. \
+                            Activating it again deletes all its data, local mounts included.";
+const OLDER: &str = "The primary runs an earlier version, which does not report its promotions. Writes of this cluster that it lacks are \
+                     discarded. To keep them, upgrade the primary first, and repeat this call with a new token.";
 
 impl Replication {
     pub(crate) async fn enable_secondary(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
@@ -47,20 +39,20 @@ impl Replication {
             }
         }
         self.check_other_type()?;
-        if dry_run::is_asked(call)? {
+        if dry_run::is_requested(call)? {
             return self.preflight(call, None).await;
         }
         let bundle = self.unwrapped(call).await?;
-        self.follow_anew(call, bundle).await
+        self.join_set(call, bundle).await
     }
 
     /// Replaces all rows of this cluster by those of the primary, after saving a snapshot.
-    async fn follow_anew(&self, call: &Call<'_>, bundle: ActivationBundle) -> Result<Reply, EngineError> {
+    async fn join_set(&self, call: &Call<'_>, bundle: ActivationBundle) -> Result<Reply, EngineError> {
         self.check_other_type()?;
         let package = self.primary_client.bootstrap(&bundle.cluster_addrs, &bundle.identity).await;
         let package = package.map_err(|why| EngineError::Invalid(format!("error fetching secondary bootstrap package: {why}")))?;
         if package.set.as_str() != bundle.set {
-            return Err(cannot("the primary belongs to another replication set than the token says"));
+            return Err(cannot("the primary belongs to another replication set than the token"));
         }
         let record = RoleRecord { primary: Some(known(bundle)), ..RoleRecord::default() };
         let kept = if self.keeps_own(call)? { self.snapshots.take_safety_snapshot().await? } else { None };
@@ -71,103 +63,22 @@ impl Replication {
     }
 
     pub(crate) async fn disable_secondary(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        let mixed = match self.role() {
-            ReplicationRole::Secondary { filling: false, mixed, .. } => mixed,
-            ReplicationRole::Secondary { filling: true, .. } => {
-                return Err(cannot("this cluster is being filled for the first time and holds only a part: wait, or use update-primary"));
-            }
-            ReplicationRole::Primary { .. } => return Err(self.wrong_role("this cluster is a performance primary: use primary/disable")),
-            ReplicationRole::Alone => return Err(self.wrong_role("performance replication is disabled already")),
-        };
+        let planned = self.plan(&RoleEvent::DisableSecondary, &SyncStatus::default())?;
         let reply = Reply::empty().warn(DISABLED).warn(KEEPS_A_COPY);
-        let reply = if mixed { reply.warn(MIXED) } else { reply };
-        if dry_run::is_asked(call)? {
+        let reply = if planned.warnings.contains(&RoleWarning::InterruptedRepair) { reply.warn(INTERRUPTED_REPAIR) } else { reply };
+        if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(reply));
         }
-        if self.is_dr() {
-            self.disable_dr_copy().await?;
-        } else {
-            self.change_role(ReplicationRole::Alone, &RoleRecord::default(), true).await?;
-        }
+        self.change_role(&RoleEvent::DisableSecondary, |change| {
+            change.record = RoleRecord::default();
+            if self.is_dr() {
+                change.performance_role = Some(ReplicationRole::Alone);
+                return self.forget_copied_rows(change.txn);
+            }
+            forget_secondaries(change.txn, self.log)
+        })
+        .await?;
         Ok(reply)
-    }
-
-    /// Makes this secondary the primary. A DR secondary also takes over the role in performance replication, which `performance` serves.
-    pub(crate) async fn promote(&self, call: &Call<'_>, performance: &Self) -> Result<Reply, EngineError> {
-        let (set, generation, mixed) = match self.role() {
-            ReplicationRole::Secondary { set, generation, filling: false, mixed } => (set, generation, mixed),
-            ReplicationRole::Secondary { filling: true, .. } => {
-                return Err(EngineError::Unavailable("this cluster is being filled for the first time, try again later".to_owned()));
-            }
-            ReplicationRole::Primary { .. } => return Err(self.wrong_role("this cluster is a performance primary already")),
-            ReplicationRole::Alone => return Err(self.wrong_role("performance replication is disabled: use primary/enable")),
-        };
-        let primary_cluster_addr = told_addrs(call)?;
-        let whole = self.links.wholeness();
-        let force = call.data().flag("force")?.unwrap_or(false);
-        let lacks = self.filtered_out()?;
-        if let Some(lacks) = lacks.as_ref().filter(|_| !force) {
-            return Err(cannot(&format!("{lacks} Promote a complete secondary instead, or provide the \"force\" argument.")));
-        }
-        if (whole.is_comparing || mixed || whole.records_behind > 0) && !force {
-            return Err(EngineError::Unavailable(if mixed { format!("{MIXED} {BEHIND}") } else { BEHIND.to_owned() }));
-        }
-        let answer = |whole: &SyncStatus| {
-            let reply = self.warn_of_one_way_in(Reply::empty().warn(PROMOTED).warn(OTHERS_FOLLOW), &primary_cluster_addr);
-            let reply = if mixed { reply.warn(MIXED) } else { reply };
-            let reply = lacks.iter().fold(reply, |reply, lacks| reply.warn(lacks.as_str()));
-            if whole.may_miss() { reply.warn(self.missing(whole)) } else { reply }
-        };
-        if dry_run::is_asked(call)? {
-            return Ok(dry_run::instead_of(answer(&whole)));
-        }
-        let raised = Generation(generation.max(whole.generation).0 + 1);
-        let PromotionAnnouncement { generation: mut raised, is_heard } = self.announce_promotion(raised, whole.is_connected).await;
-        let whole = self.links.wholeness();
-        let reply = answer(&whole);
-        let record = loop {
-            // A demoted primary ships the generation that it was notified of, so this cluster may have accepted it already.
-            raised = raised.max(Generation(self.role().generation().0 + 1));
-            let promotion = Promotion {
-                generation: raised.0,
-                at_ms: self.ctx.now().0,
-                wal: self.ctx.store.positions().of(self.log).wal.0,
-                is_connected: whole.is_connected,
-                records_behind: whole.records_behind,
-                behind_ms: whole.behind_ms,
-                revision: None,
-            };
-            let primary_cluster_addr = primary_cluster_addr.clone();
-            let record = RoleRecord { primary_cluster_addr, promotion: Some(promotion), ..self.without_primary()? };
-            match self.begin_generation(&set, raised, &record, performance).await {
-                Err(_) if self.role().is_secondary() && self.role().generation() >= raised => {}
-                promoted => {
-                    promoted?;
-                    break record;
-                }
-            }
-        };
-        tracing::warn!(generation = raised.0, behind = whole.records_behind, connected = whole.is_connected, "this cluster was promoted");
-        Ok(if record.replaced.is_empty() || is_heard { reply } else { reply.warn(NOT_TOLD) })
-    }
-
-    /// Makes this cluster the primary of a generation.
-    async fn begin_generation(
-        &self,
-        set: &SetId,
-        generation: Generation,
-        record: &RoleRecord,
-        performance: &Self,
-    ) -> Result<(), EngineError> {
-        let role = ReplicationRole::Primary { set: set.clone(), generation, fenced_by: None };
-        if self.is_dr() {
-            return self.take_over(role, record.clone(), performance).await;
-        }
-        let positions = self.change_role(role, record, true).await?;
-        if let Err(error) = self.tell_promotion(Some(positions.performance.wal)).await {
-            tracing::warn!(%error, "failed to store the promotion, the next active node retries");
-        }
-        Ok(())
     }
 
     pub(crate) async fn update_primary(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
@@ -180,7 +91,7 @@ impl Replication {
         };
         let token = call.data().text("token")?;
         let addrs = call.data().texts("update_primary_addrs")?.unwrap_or_default();
-        let is_dry_run = dry_run::is_asked(call)?;
+        let is_dry_run = dry_run::is_requested(call)?;
         match (token.as_deref(), addrs.is_empty()) {
             (Some(token), false) if !token.is_empty() => Err(cannot("token and update_primary_addrs exclude each other")),
             (_, false) => {
@@ -220,7 +131,7 @@ impl Replication {
             (Some(_), true) => {
                 let bundle = self.unwrapped(call).await?;
                 if SetId::new(bundle.set.as_str()) != set {
-                    return self.follow_anew(call, bundle).await;
+                    return self.join_set(call, bundle).await;
                 }
                 let promotions = bundle.promotions.clone();
                 let primary = known(bundle);
@@ -269,11 +180,11 @@ impl Replication {
     /// The activation token in the request, and the API address for unwrapping it.
     pub(super) async fn activation(&self, call: &Call<'_>) -> Result<(ActivationToken, JoinTarget), EngineError> {
         let text = call.data().required_text("token")?;
-        let activation = ActivationToken::read(&text).ok_or_else(|| cannot("the token is no activation token"))?;
+        let activation = ActivationToken::read(&text).ok_or_else(|| cannot("invalid activation token"))?;
         let given = call.data().text("primary_api_addr")?.unwrap_or_default();
         let leader_api_addr = if given.is_empty() { activation.api_addr.clone() } else { given };
         if leader_api_addr.is_empty() {
-            return Err(cannot("the token does not tell the primary's API address: supply primary_api_addr"));
+            return Err(cannot("the token does not contain the primary's API address: supply primary_api_addr"));
         }
         Ok((activation, JoinTarget { leader_api_addr, leader_ca_cert: authorities(call).await?, ..JoinTarget::default() }))
     }
@@ -313,81 +224,6 @@ impl Replication {
              sys/replication/performance/primary/secondary-token"
         })
     }
-
-    /// Describes the data that this secondary lacks because of its paths filter; `None` if it gets everything.
-    fn filtered_out(&self) -> Result<Option<String>, EngineError> {
-        if self.is_dr() || !self.ctx.store.positions().performance.is_filtered() {
-            return Ok(None);
-        }
-        let filter = self.known_record()?.filter.unwrap_or_default();
-        let paths = if filter.paths.is_empty() { "none".to_owned() } else { filter.paths.into_iter().collect::<Vec<_>>().join(", ") };
-        let effect = match filter.mode {
-            FilterMode::Allow => "has only these mounts and namespaces of the primary",
-            FilterMode::Deny => "lacks these mounts and namespaces of the primary",
-        };
-        Ok(Some(format!(
-            "This cluster {effect}: {paths}. Clusters that follow it after its promotion lose what it lacks, after saving a snapshot."
-        )))
-    }
-
-    /// Warns of writes that a promotion may lose, according to the secondary's synchronization state.
-    fn missing(&self, whole: &SyncStatus) -> String {
-        let link = if whole.is_connected { "while it was still catching up" } else { "without a link to its primary" };
-        let records = match whole.records_behind {
-            0 => String::new(),
-            records => format!("knew itself to be {records} records behind, and "),
-        };
-        let time = match whole.behind_ms {
-            Some(ms) => format!("last knew itself to have everything {} before", go_duration(Duration::from_millis(ms))),
-            None => "does not know when it last had everything".to_owned(),
-        };
-        let kept = if self.is_dr() { "saved in a snapshot" } else { "set aside" };
-        format!(
-            "This cluster was promoted {link}: it {records}{time}. Unless the primary was demoted first, what it acknowledged after that is \
-             missing here, and is {kept} by the old primary when it follows this cluster."
-        )
-    }
-
-    /// Addresses of the primary; empty if an operator disconnected the secondary.
-    pub fn primary_addrs(&self) -> Vec<String> {
-        self.contact.borrow().as_ref().map(|contact| contact.cluster_addrs.clone()).unwrap_or_default()
-    }
-
-    /// Stores new addresses from the primary. The previous ones are kept after them, because only they may be reachable from here.
-    pub async fn learned(&self, told: Vec<String>) {
-        let changed = self
-            .change_record(|_, record| {
-                if let Some(primary) = &mut record.primary {
-                    let before = std::mem::take(&mut primary.cluster_addrs);
-                    let mut all = told.clone();
-                    all.extend(before.into_iter().filter(|addr| !told.contains(addr)));
-                    all.truncate(ADDRS_MAX);
-                    primary.cluster_addrs = all;
-                }
-                Ok(())
-            })
-            .await;
-        if let Err(error) = changed {
-            tracing::warn!(%error, "the primary's addresses were not stored");
-        }
-    }
-}
-
-/// The configured addresses for secondaries in their stored form: URLs separated by commas, or an empty text.
-pub(super) fn told_addrs(call: &Call<'_>) -> Result<String, EngineError> {
-    let addrs = call.data().texts("primary_cluster_addr")?.unwrap_or_default();
-    if addrs.len() > ADDRS_MAX {
-        return Err(cannot(&format!("primary_cluster_addr names more than {ADDRS_MAX} addresses")));
-    }
-    let addrs = addrs.iter().map(|addr| cluster_addr(addr)).collect::<Result<Vec<String>, _>>()?;
-    Ok(addrs.join(","))
-}
-
-/// Converts `host:port` or a URL to the stored URL.
-fn cluster_addr(text: &str) -> Result<String, EngineError> {
-    let bare = host_and_port(text);
-    let is_addr = bare.parse::<http::uri::Authority>().is_ok_and(|addr| !addr.host().is_empty() && addr.port_u16().is_some());
-    if is_addr { Ok(super::url_of(bare)) } else { Err(cannot(&format!("{text:?} is no host:port of a cluster listener"))) }
 }
 
 fn known(bundle: ActivationBundle) -> KnownPrimary {

@@ -8,23 +8,24 @@ use tokio::task::JoinHandle;
 
 use super::Replication;
 use crate::base::{ActiveNodeService, StartError, keys};
+use coffer_replication::{ActiveServices, AuditProbe};
 
 /// Time for standbys to read the new root key before it is deleted.
 const HANDOVER_LIFE: Duration = Duration::from_secs(120);
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 /// Replication as a service of the active node.
-#[derive(Debug)]
 pub struct ReplicationService {
     replication: Arc<Replication>,
+    audit: Arc<dyn AuditProbe>,
     /// Deletes the root key for standbys, and notifies replaced primaries.
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl ReplicationService {
     /// Creates the service. It does nothing until it is started.
-    pub fn new(replication: Arc<Replication>) -> Self {
-        Self { replication, tasks: Mutex::default() }
+    pub fn new(replication: Arc<Replication>, audit: Arc<dyn AuditProbe>) -> Self {
+        Self { replication, audit, tasks: Mutex::default() }
     }
 }
 
@@ -40,10 +41,10 @@ impl ActiveNodeService for ReplicationService {
 
     async fn start(&self) -> Result<(), StartError> {
         self.replication.refresh();
-        if let Err(error) = self.replication.tell_promotion(None).await {
+        if let Err(error) = self.replication.publish_promotion(None).await {
             tracing::warn!(%error, "failed to store the promotion, the next active node retries");
         }
-        self.replication.links.start();
+        self.replication.streams.start(ActiveServices { control: self.replication.clone(), audit: self.audit.clone() });
         let mut tasks = vec![tokio::spawn(self.replication.clone().notify_replaced_primaries())];
         // On a DR secondary, performance replication doesn't run.
         if !self.replication.is_dr() || self.replication.role().is_secondary() {
@@ -57,7 +58,7 @@ impl ActiveNodeService for ReplicationService {
         let tasks = std::mem::take(&mut *self.tasks.lock().expect("no holder of this lock panics"));
         tasks.iter().for_each(JoinHandle::abort);
         self.replication.reset_notifications();
-        self.replication.links.stop().await;
+        self.replication.streams.stop().await;
         self.replication.contact.send_replace(None);
     }
 }

@@ -11,7 +11,7 @@ use super::{Replication, check, secondary};
 use crate::base::keys;
 use crate::mounts;
 use coffer_sdk::MountClass;
-use coffer_state_machine::ReplicationRole;
+use coffer_state_machine::{PrimaryState, ReplicationRole};
 use coffer_storage::{ReadView, StorageError};
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{KeyPrefix, NamespaceId, Scope, Timestamp, object};
@@ -44,13 +44,13 @@ impl Replication {
         }));
         let last_record = if self.is_dr() { "last_dr_wal" } else { "last_performance_wal" };
         shown.insert(last_record.to_owned(), json!(positions.of(self.log).wal.0));
-        let links = self.links.describe();
+        let streams = self.streams.describe();
         let only_here = self.writes_only_here();
         if only_here.total > 0 {
             shown.insert("writes_only_here".to_owned(), json!(only_here.total));
             shown.insert("writes_only_here_expired".to_owned(), json!(only_here.expired));
         }
-        let diverged = self.diverged_writes();
+        let diverged = self.count_diverged_writes();
         if diverged > 0 {
             shown.insert("has_divergence".to_owned(), json!(true));
             shown.insert("diverged_writes".to_owned(), json!(diverged));
@@ -60,10 +60,10 @@ impl Replication {
         }
         match &role {
             ReplicationRole::Alone => {}
-            ReplicationRole::Primary { fenced_by, .. } => {
+            ReplicationRole::Primary { state, .. } => {
                 shown.insert("primary_cluster_addr".to_owned(), json!(record.primary_cluster_addr));
-                shown.insert("known_secondaries".to_owned(), self.known_secondaries());
-                shown.extend(links);
+                shown.insert("known_secondaries".to_owned(), json!(self.known_secondaries()));
+                shown.extend(streams);
                 let filters = self.filters().unwrap_or_default();
                 if !filters.is_empty() {
                     let modes: BTreeMap<&String, FilterMode> = filters.iter().map(|(id, filter)| (id, filter.mode)).collect();
@@ -79,9 +79,17 @@ impl Replication {
                 if !record.replaced.is_empty() {
                     shown.insert("replaced_primaries".to_owned(), self.replaced_shown(&record));
                 }
-                if let Some(by) = fenced_by {
+                if *state != PrimaryState::Active {
+                    let by = role.latest();
                     let writes = if self.is_dr() { "writes" } else { "shared writes" };
-                    let reason = format!("another cluster was promoted: generation {by} took over, this primary takes no {writes}");
+                    let reason = match state {
+                        PrimaryState::Demoting => {
+                            format!("this primary is being demoted and rejects {writes}. If the demotion was interrupted, demote it again")
+                        }
+                        _ => format!(
+                            "another cluster was promoted: generation {by} took over. This primary rejects {writes}. Demote it, then point it to its successor"
+                        ),
+                    };
                     shown.insert("state".to_owned(), json!("idle"));
                     shown.insert("state_reason".to_owned(), json!(reason));
                     shown.insert("fenced_by_generation".to_owned(), json!(by.0));
@@ -98,10 +106,10 @@ impl Replication {
                 if let Some(filter) = &record.filter {
                     shown.insert("paths_filter".to_owned(), json!(filter.mode));
                 }
-                shown.extend(links);
+                shown.extend(streams);
                 if record.primary.is_none() {
                     // A demoted cluster still serves its secondaries.
-                    shown.insert("known_secondaries".to_owned(), self.known_secondaries());
+                    shown.insert("known_secondaries".to_owned(), json!(self.known_secondaries()));
                     let latest = record.latest_primary.as_ref().map(|latest| latest.generation);
                     // Ignore the successor of an earlier switch.
                     if let Some(successor) = record.successor.as_ref().filter(|_| latest >= Some(role.generation().0)) {
@@ -127,11 +135,11 @@ impl Replication {
         let role = self.ctx.store.reader().role();
         let mut shown = object(json!({ "mode": role.mode() }));
         if role.set().is_some() {
-            shown.extend(self.links.describe());
+            shown.extend(self.streams.describe());
         }
         let record = || self.ctx.begin().ok().and_then(|mut txn| RoleRecord::read(&mut txn, self.log).ok()).unwrap_or_default();
         if matches!(role, ReplicationRole::Secondary { .. }) && record().primary.is_none() {
-            shown.insert("known_secondaries".to_owned(), self.known_secondaries());
+            shown.insert("known_secondaries".to_owned(), json!(self.known_secondaries()));
         }
         shown
     }

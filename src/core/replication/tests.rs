@@ -1,7 +1,7 @@
 //! Operators' calls about replication: two clusters in memory, with direct calls and without streams.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
 
 use async_trait::async_trait;
 use base64::Engine as _;
@@ -10,49 +10,19 @@ use serde_json::{Map, Value, json};
 
 use super::activation::claim;
 use super::failover::fence::{FenceError, PromotionAck, PromotionNotice};
-use super::{BootstrapPackage, PortCheckError, PrimaryClient, ReplicationLinks, SecondaryService, SyncStatus};
+use super::failover::history::HistoryResponse;
+use super::{BootstrapPackage, PortCheckError, PrimaryClient, SecondaryService};
 use crate::Core;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{NodeState, RequestError, Response, keys};
 use crate::node::seal::join::JoinTarget;
-use crate::testing::{NoLinks, NoPrimary, TestCore};
+use crate::testing::{NoPrimary, TestCore};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_raft::{Member, Peer};
+use coffer_replication::ControlPlane;
 use coffer_sdk::{EngineError, Operation};
-use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, WalLog};
-use coffer_storage::StateStore;
-use coffer_types::{Generation, NodeId, Position, RowKey, Secret, Timestamp};
-
-/// Streams that only record calls.
-#[derive(Default)]
-struct SpyLinks {
-    cut: Mutex<Vec<String>>,
-    wholeness: Mutex<SyncStatus>,
-    described: Mutex<Map<String, Value>>,
-    /// The store whose role is recorded while secondaries catch up.
-    draining: OnceLock<Arc<dyn StateStore>>,
-    role_then: Mutex<Option<ReplicationRole>>,
-}
-
-#[async_trait]
-impl ReplicationLinks for SpyLinks {
-    fn start(&self) {}
-    async fn stop(&self) {}
-    fn look_again(&self) {}
-    fn cut(&self, secondary_id: &str) {
-        self.cut.lock().unwrap().push(secondary_id.to_owned());
-    }
-    fn describe(&self) -> Map<String, Value> {
-        self.described.lock().unwrap().clone()
-    }
-    fn wholeness(&self) -> SyncStatus {
-        *self.wholeness.lock().unwrap()
-    }
-    fn is_drained(&self) -> bool {
-        *self.role_then.lock().unwrap() = self.draining.get().map(|store| store.role());
-        true
-    }
-}
+use coffer_state_machine::{ApplyOutcome, Command, PrimaryState, ReplicationRole, SyncState, WalLog};
+use coffer_types::{Generation, NodeId, Position, RowKey, Secret, Timestamp, WalIndex};
 
 /// Calls a core in the same process. It can lose the next response.
 pub(super) struct Direct(pub(super) Arc<Core>, pub(super) Arc<AtomicBool>);
@@ -100,6 +70,9 @@ impl PrimaryClient for Direct {
         let coffer_crypto::cert::PeerId::Secondary(id) = shown.peer else { return Err(FenceError::Refused("no secondary".to_owned())) };
         self.0.fence(&id, &shown.fingerprint, said.clone()).await
     }
+    async fn history(&self, _: &[String], _: &PeerCredentials, _: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
+        Err(FenceError::Older)
+    }
     async fn greet(&self, _: &[String], _: &PeerCredentials, _: Generation) -> Result<(), String> {
         Err("it is of this version".to_owned())
     }
@@ -133,18 +106,17 @@ pub(super) async fn token_for(primary: &TestCore, id: &str) -> String {
 }
 
 /// A primary, and a cluster that can reach it.
-async fn pair() -> (TestCore, TestCore, Arc<SpyLinks>) {
-    let links = Arc::new(SpyLinks::default());
-    let primary = TestCore::linked(&[], 11, links.clone(), Arc::new(NoPrimary)).await;
-    let other = TestCore::linked(&[], 12, Arc::new(NoLinks), Arc::new(Direct(primary.core.clone(), Arc::default()))).await;
+async fn pair() -> (TestCore, TestCore) {
+    let primary = TestCore::linked(&[], 11, Arc::new(NoPrimary)).await;
+    let other = TestCore::linked(&[], 12, Arc::new(Direct(primary.core.clone(), Arc::default()))).await;
     post(&primary, "primary/enable", json!({})).await.unwrap();
     active(&primary).await;
-    (primary, other, links)
+    (primary, other)
 }
 
 #[tokio::test]
 async fn a_primary_that_was_given_addresses_tells_no_others() {
-    let primary = TestCore::linked(&[], 11, Arc::new(NoLinks), Arc::new(NoPrimary)).await;
+    let primary = TestCore::linked(&[], 11, Arc::new(NoPrimary)).await;
     refused(post(&primary, "primary/enable", json!({ "primary_cluster_addr": "https://outside" })).await, "is no host:port");
     post(&primary, "primary/enable", json!({ "primary_cluster_addr": "https://outside:8201, other:8201" })).await.unwrap();
     active(&primary).await;
@@ -159,7 +131,7 @@ async fn a_primary_that_was_given_addresses_tells_no_others() {
 
 #[tokio::test]
 async fn a_primary_that_was_given_the_address_of_one_node_tells_those_of_the_others_too() {
-    let primary = TestCore::linked(&[], 11, Arc::new(NoLinks), Arc::new(NoPrimary)).await;
+    let primary = TestCore::linked(&[], 11, Arc::new(NoPrimary)).await;
     for (id, addr) in [(2, "10.0.0.2:8201"), (3, "10.0.0.3:8201")] {
         let member = Member { name: addr.to_owned(), cluster_addr: addr.to_owned(), ..Member::default() };
         primary.node.raft.seat(Peer { id: NodeId(id), member, is_voter: true });
@@ -177,13 +149,13 @@ async fn a_primary_that_was_given_the_address_of_one_node_tells_those_of_the_oth
 
 #[tokio::test]
 async fn a_new_secondary_takes_the_primarys_keys_and_keeps_who_it_is() {
-    let (primary, secondary, _) = pair().await;
+    let (primary, secondary) = pair().await;
     let batch = json!({ "type": "batch", "policies": ["default"], "no_parent": true });
     let batch = secondary.call(Operation::Update, "auth/token/create", batch).await.unwrap().auth.unwrap().client_token;
     let was = ClusterIdentity::of(&secondary.node.context).unwrap();
     let token = token_for(&primary, "eu").await;
     post(&secondary, "secondary/enable", json!({ "token": token, "primary_api_addr": "http://primary" })).await.unwrap();
-    assert!(matches!(secondary.node.store.role(), ReplicationRole::Secondary { filling: true, .. }));
+    assert!(matches!(secondary.node.store.role(), ReplicationRole::Secondary { sync: SyncState::Initial, .. }));
 
     // The secondary is still unsealed, with the primary's keys, and reads its own rows with them.
     let (ours, theirs) = (secondary.node.context.keys().unwrap(), primary.node.context.keys().unwrap());
@@ -213,23 +185,23 @@ async fn a_new_secondary_takes_the_primarys_keys_and_keeps_who_it_is() {
 /// A known address may be the only one that can be reached from here.
 #[tokio::test]
 async fn addresses_that_the_primary_tells_come_before_those_that_were_known() {
-    let (primary, secondary, _) = pair().await;
+    let (primary, secondary) = pair().await;
     let token = token_for(&primary, "eu").await;
     post(&secondary, "secondary/enable", json!({ "token": token, "primary_api_addr": "http://primary" })).await.unwrap();
     for (told, known) in [("a", &["a"][..]), ("b", &["b", "a"]), ("a", &["a", "b"])] {
-        secondary.core.replication().learned(vec![told.to_owned()]).await;
+        secondary.core.replication().store_primary_addrs(vec![told.to_owned()]).await;
         assert_eq!(secondary.core.replication().primary_addrs(), known);
     }
 }
 
 #[tokio::test]
 async fn an_activation_token_works_once_and_leaves_everything_if_it_does_not() {
-    let (primary, other, _) = pair().await;
+    let (primary, other) = pair().await;
     let token = token_for(&primary, "eu").await;
     let data = json!({ "token": token, "primary_api_addr": "http://primary" });
     post(&primary, "primary/revoke-secondary", json!({ "id": "eu" })).await.unwrap();
     refused(post(&other, "secondary/enable", data.clone()).await, "not admitted");
-    let third = TestCore::linked(&[], 13, Arc::new(NoLinks), Arc::new(Direct(primary.core.clone(), Arc::default()))).await;
+    let third = TestCore::linked(&[], 13, Arc::new(Direct(primary.core.clone(), Arc::default()))).await;
     refused(post(&third, "secondary/enable", data).await, "wrapping token is not valid");
     refused(post(&other, "secondary/enable", json!({ "token": token })).await, "supply primary_api_addr");
     refused(post(&other, "secondary/enable", json!({ "token": "a b" })).await, "no activation token");
@@ -239,7 +211,7 @@ async fn an_activation_token_works_once_and_leaves_everything_if_it_does_not() {
 
 #[tokio::test]
 async fn an_activation_token_that_was_cut_or_changed_is_refused_and_stays_good() {
-    let (primary, other, _) = pair().await;
+    let (primary, other) = pair().await;
     let token = token_for(&primary, "eu").await;
     let enable =
         async |token: &str| post(&other, "secondary/enable", json!({ "token": token, "primary_api_addr": "http://primary" })).await;
@@ -257,10 +229,9 @@ async fn an_activation_token_that_was_cut_or_changed_is_refused_and_stays_good()
 
 #[tokio::test]
 async fn a_lost_answer_is_given_again_to_the_cluster_that_asked_and_to_no_other() {
-    let (primary, _, _) = pair().await;
-    let cluster = async |seed, loses| {
-        TestCore::linked(&[], seed, Arc::new(NoLinks), Arc::new(Direct(primary.core.clone(), Arc::new(AtomicBool::new(loses))))).await
-    };
+    let (primary, _) = pair().await;
+    let cluster =
+        async |seed, loses| TestCore::linked(&[], seed, Arc::new(Direct(primary.core.clone(), Arc::new(AtomicBool::new(loses))))).await;
     let (ours, other) = (cluster(21, true).await, cluster(22, false).await);
     let data = json!({ "token": token_for(&primary, "eu").await, "primary_api_addr": "http://primary" });
     refused(post(&ours, "secondary/enable", data.clone()).await, "the connection broke");
@@ -285,7 +256,7 @@ async fn a_lost_answer_is_given_again_to_the_cluster_that_asked_and_to_no_other(
 
 #[tokio::test]
 async fn an_id_whose_token_expired_unused_is_free_again() {
-    let (primary, other, _) = pair().await;
+    let (primary, other) = pair().await;
     let old = token_for(&primary, "eu").await;
     primary.node.clock.advance(30 * 60 - 1);
     refused(post(&primary, "primary/secondary-token", json!({ "id": "eu" })).await, "known already");
@@ -301,7 +272,7 @@ async fn an_id_whose_token_expired_unused_is_free_again() {
 
 #[tokio::test]
 async fn an_id_is_given_once_and_is_free_again_when_it_was_revoked() {
-    let (primary, _, links) = pair().await;
+    let (primary, _) = pair().await;
     token_for(&primary, "eu").await;
     refused(post(&primary, "primary/secondary-token", json!({ "id": "eu" })).await, "known already");
     refused(post(&primary, "primary/secondary-token", json!({ "id": "a/b" })).await, "without slashes");
@@ -312,7 +283,6 @@ async fn an_id_is_given_once_and_is_free_again_when_it_was_revoked() {
     );
     assert_eq!(primary.core.replication().status()["known_secondaries"], json!(["eu"]));
     post(&primary, "primary/revoke-secondary", json!({ "id": "eu" })).await.unwrap();
-    assert_eq!(*links.cut.lock().unwrap(), ["eu"]);
     refused(
         post(&primary, "primary/revoke-secondary", json!({ "id": "eu" })).await,
         "no secondary has the id \"eu\"; those that are known: none",
@@ -356,7 +326,7 @@ async fn a_call_in_the_wrong_mode_names_the_mode_and_the_right_call() {
 
 #[tokio::test]
 async fn a_cluster_that_was_demoted_admits_its_secondaries_until_it_follows_another() {
-    let (primary, other, _) = pair().await;
+    let (primary, other) = pair().await;
     let token = token_for(&primary, "eu").await;
     let enable = json!({ "token": token, "primary_api_addr": "http://primary" });
     post(&other, "secondary/enable", enable).await.unwrap();
@@ -395,13 +365,11 @@ async fn a_cluster_that_was_demoted_admits_its_secondaries_until_it_follows_anot
 
 #[tokio::test]
 async fn a_cluster_is_demoted_and_promoted_in_the_same_set() {
-    let (primary, _, links) = pair().await;
+    let (primary, _) = pair().await;
     let set = primary.node.store.role().set().cloned();
     let warned =
         |answer: Response, part: &str| assert!(answer.warnings.iter().any(|text| text.contains(part)), "{:?}: {part}", answer.warnings);
-    *links.described.lock().unwrap() = coffer_types::object(json!({"secondaries": [{"node_id": "eu", "lag_records": 7}]}));
-    let answer = post(&primary, "primary/demote", json!({})).await.unwrap();
-    warned(answer, "\"eu\" lacks 7 records");
+    post(&primary, "primary/demote", json!({})).await.unwrap();
     active(&primary).await;
     assert_eq!(primary.node.store.role().mode(), "secondary");
     refused(post(&primary, "secondary/update-primary", json!({ "update_primary_addrs": ["a:1"] })).await, "knows no primary");
@@ -414,39 +382,32 @@ async fn a_cluster_is_demoted_and_promoted_in_the_same_set() {
     part(None);
     refused(post(&primary, "secondary/promote", json!({})).await, "force");
     part(Some(Position::default()));
-    // The primary has announced the generation, but it is not stored yet.
-    let generation = Generation(4);
-    *links.wholeness.lock().unwrap() = SyncStatus { records_behind: 3, behind_ms: Some(12_300), generation, ..SyncStatus::default() };
-    refused(post(&primary, "secondary/promote", json!({})).await, "still catching up");
-    let answer = post(&primary, "secondary/promote", json!({ "force": true })).await.unwrap();
-    warned(answer, "3 records behind, and last knew itself to have everything 12.3s before");
+    warned(post(&primary, "secondary/promote", json!({})).await.unwrap(), "The time of the last sync is unknown");
     active(&primary).await;
     let promotion = primary.core.replication().status()["promotion"].clone();
-    assert_eq!((&promotion["lag_records"], &promotion["lag_seconds"], &promotion["connected"]), (&json!(3), &json!(12.3), &json!(false)));
-    assert_eq!(promotion["generation"], 5);
+    assert_eq!((&promotion["generation"], &promotion["connected"]), (&json!(2), &json!(false)));
     let role = primary.node.store.role();
-    assert_eq!((role.mode(), role.set(), role.generation()), ("primary", set.as_ref(), Generation(5)));
+    assert_eq!((role.mode(), role.set(), role.generation()), ("primary", set.as_ref(), Generation(2)));
     token_for(&primary, "asia").await;
     // The replaced primary is promoted again, with a later generation than its successor's.
-    let fenced = ReplicationRole::Primary { set: set.clone().unwrap(), generation: Generation(5), fenced_by: Some(Generation(8)) };
-    primary.node.set_role(fenced.clone());
+    let fenced =
+        ReplicationRole::Primary { set: set.clone().unwrap(), generation: Generation(5), state: PrimaryState::Fenced(Generation(8)) };
+    primary.node.set_role(fenced);
     active(&primary).await;
-    let _ = links.draining.set(primary.node.store.clone());
     post(&primary, "primary/demote", json!({})).await.unwrap();
-    assert_eq!(*links.role_then.lock().unwrap(), Some(fenced), "not for a moment a primary of its successor's generation");
     active(&primary).await;
     assert_eq!(primary.node.store.role().generation(), Generation(8));
-    primary.node.set_role(ReplicationRole::Primary { set: set.unwrap(), generation: Generation(9), fenced_by: None });
+    primary.node.set_role(ReplicationRole::Primary { set: set.unwrap(), generation: Generation(9), state: PrimaryState::Active });
     active(&primary).await;
     let answer = post(&primary, "primary/disable", json!({})).await.unwrap();
-    warned(answer, "1 secondaries that it knows (asia)");
+    warned(answer, "Disconnects 1 secondary: asia");
     assert_eq!(primary.node.store.role(), ReplicationRole::Alone);
 }
 
 /// The wipe has deleted the token's row, and with it the use that the request should consume.
 #[tokio::test]
 async fn a_cluster_is_filled_for_a_token_of_limited_uses() {
-    let (primary, secondary, _) = pair().await;
+    let (primary, secondary) = pair().await;
     let make = json!({ "policies": ["root"], "num_uses": 3 });
     let limited = secondary.call(Operation::Update, "auth/token/create", make).await.unwrap().auth.unwrap().client_token;
     let body = json!({ "token": token_for(&primary, "eu").await, "primary_api_addr": "http://primary" });
@@ -466,7 +427,7 @@ async fn the_trees_are_checked_against_their_rows() {
 /// An irreversible call with an unknown field is rejected, because the operator may have meant something else.
 #[tokio::test]
 async fn a_change_of_role_with_a_field_that_nobody_knows_changes_nothing() {
-    let (primary, other, _) = pair().await;
+    let (primary, other) = pair().await;
     let enable = json!({ "token": token_for(&primary, "eu").await, "primary_api_addr": "http://primary", "dryrun": true });
     let words = "unknown parameters: dryrun. Nothing was done. This call knows: ca_file, ca_path, dry_run, primary_api_addr, skip_snapshot, \
                  token";
@@ -482,7 +443,7 @@ async fn a_change_of_role_with_a_field_that_nobody_knows_changes_nothing() {
 
 #[tokio::test]
 async fn a_dry_run_of_an_activation_names_what_would_be_wiped_and_leaves_the_token_good() {
-    let (primary, other, _) = pair().await;
+    let (primary, other) = pair().await;
     let token = token_for(&primary, "eu").await;
     let dry = async |fields: Value| {
         let mut data = json!({ "dry_run": true, "primary_api_addr": "http://primary" });
@@ -514,9 +475,8 @@ async fn a_dry_run_of_an_activation_names_what_would_be_wiped_and_leaves_the_tok
 
 #[tokio::test]
 async fn a_dry_run_of_a_change_of_role_says_what_it_costs() {
-    let (primary, _, links) = pair().await;
+    let (primary, _) = pair().await;
     token_for(&primary, "eu").await;
-    *links.described.lock().unwrap() = coffer_types::object(json!({"secondaries": [{"node_id": "eu", "lag_records": 7}]}));
     let costs = async |what: &str, words: &str| {
         let before = primary.node.store.role();
         let answer = post(&primary, what, json!({ "dry_run": true })).await.unwrap();
@@ -524,12 +484,11 @@ async fn a_dry_run_of_a_change_of_role_says_what_it_costs() {
         assert!(answer.warnings[0].starts_with("Nothing was changed"), "{:?}", answer.warnings);
         assert!(answer.warnings.iter().any(|text| text.contains(words)), "{what}: {:?}", answer.warnings);
     };
-    costs("primary/demote", "\"eu\" lacks 7 records").await;
-    costs("primary/disable", "1 secondaries that it knows (eu)").await;
+    costs("primary/disable", "Disconnects 1 secondary: eu").await;
     post(&primary, "primary/demote", json!({})).await.unwrap();
     active(&primary).await;
-    costs("secondary/promote", "without a link to its primary").await;
-    costs("secondary/disable", "it is wiped first").await;
+    costs("secondary/promote", "The primary was unreachable").await;
+    costs("secondary/disable", "deletes all its data").await;
     post(&primary, "secondary/disable", json!({})).await.unwrap();
     active(&primary).await;
     costs("primary/enable", "enabled as a primary").await;

@@ -14,6 +14,7 @@ use super::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use super::failover::history::HistoryResponse;
 use coffer_crypto::cert::PeerCredentials;
 use coffer_raft::Member;
+use coffer_replication::AuditTrialResult;
 use coffer_sdk::{ByteStream, Caller, Operation, Request, StreamedBody};
 use coffer_types::{Position, Ttl, WalIndex};
 
@@ -187,9 +188,9 @@ pub trait Upstream: Send + Sync + 'static {
         Err(ForwardError::Unreachable("nodes cannot be asked".to_owned()))
     }
     /// Lets another node of this cluster test an audit device.
-    async fn try_audit(&self, node: &Member, kind: &str, options: &BTreeMap<String, String>) -> AuditTrialResponse {
+    async fn try_audit(&self, node: &Member, kind: &str, options: &BTreeMap<String, String>) -> AuditTrialResult {
         let (_, _, _) = (node, kind, options);
-        AuditTrialResponse::Unknown("nodes cannot be asked".to_owned())
+        AuditTrialResult::Unknown("nodes cannot be asked".to_owned())
     }
 }
 
@@ -230,10 +231,7 @@ pub trait SecondaryService: Send + Sync + 'static {
     ///
     /// # Errors
     /// With a text for the secondary's operator.
-    async fn note_use(&self, secondary_id: &str) -> Result<(), String> {
-        let _ = secondary_id;
-        Ok(())
-    }
+    async fn note_use(&self, secondary_id: &str) -> Result<(), String>;
     /// Runs a shared write for a secondary, after authorizing it again with this cluster's policies. `None` if this node is no longer
     /// active: nothing has happened.
     async fn serve_call(&self, secondary_id: &str, call: PrimaryWriteRequest) -> Option<PrimaryWriteResponse>;
@@ -243,9 +241,7 @@ pub trait SecondaryService: Send + Sync + 'static {
     /// With a text for the secondary's operator.
     async fn bootstrap(&self, secondary_id: &str) -> Result<BootstrapPackage, String>;
     /// Reports whether this cluster may be followed. If not, secondaries try other addresses: this is a DR secondary, or was replaced by one.
-    fn is_in_service(&self) -> bool {
-        true
-    }
+    fn is_in_service(&self) -> bool;
     /// The configured addresses for secondaries; `None` if they get those of the nodes.
     fn configured_cluster_addrs(&self) -> Option<Vec<String>>;
     /// Handles a promotion notice from a current or former secondary. Must run on the active node. This method also checks admission.
@@ -283,21 +279,10 @@ pub trait PeerNodeService: Send + Sync + 'static {
     /// Reloads the cluster's certificate authorities if they have changed. Does nothing on a sealed node.
     async fn learn(&self) {}
     /// Tests an audit device for the active node.
-    async fn try_audit(&self, kind: String, options: BTreeMap<String, String>) -> AuditTrialResponse;
+    async fn try_audit(&self, kind: String, options: BTreeMap<String, String>) -> AuditTrialResult;
     /// Stores and publishes this node's renewed certificate.
     ///
     /// # Errors
     /// With a text for the log, if it cannot be stored.
     async fn keep(&self, identity: PeerCredentials) -> Result<(), String>;
-}
-
-/// Result of an audit device test.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AuditTrialResponse {
-    /// The device works.
-    Works,
-    /// The device does not work, with the reason.
-    Fails(String),
-    /// The device was not tested, with the reason.
-    Unknown(String),
 }

@@ -18,7 +18,7 @@ use coffer_pool::run_blocking;
 use coffer_sdk::{ByteStream, ChunkStream, EngineError, Reply};
 use coffer_snapshot as snapshot;
 use coffer_snapshot::{SnapshotError, Summary};
-use coffer_state_machine::{ApplyOutcome, Batch, Command, KeyTerm, KeyUse, Op, ReplicationRole, Restore};
+use coffer_state_machine::{ApplyOutcome, Batch, Command, KeyTerm, KeyUse, Op, PrimaryState, ReplicationRole, Restore};
 use coffer_storage::restore::{ChunkReader, PIECE_BYTES, upload_chunk_key, upload_chunks};
 use coffer_types::limits::BATCH_OPS_MAX;
 use coffer_types::{KeyPrefix, Revision, RowKey, Scope};
@@ -66,10 +66,13 @@ impl Snapshots {
             ReplicationRole::Secondary { .. } => {
                 return Err(EngineError::invalid("this cluster is a replication secondary: restore the snapshot on its primary"));
             }
-            ReplicationRole::Primary { fenced_by: Some(by), .. } => {
+            ReplicationRole::Primary { state: PrimaryState::Fenced(by), .. } => {
                 return Err(EngineError::Invalid(format!(
                     "this primary was replaced: generation {by} took over, restore the snapshot there"
                 )));
+            }
+            ReplicationRole::Primary { state: PrimaryState::Demoting, .. } => {
+                return Err(EngineError::invalid("this primary is being demoted: restore the snapshot on the next primary"));
             }
             ReplicationRole::Primary { .. } | ReplicationRole::Alone => {}
         }

@@ -20,7 +20,7 @@ use coffer_pool::run_blocking;
 use coffer_raft::last_applied;
 use coffer_sdk::{ByteStream, ChunkStream, EngineError, StreamedBody};
 use coffer_snapshot::{SnapshotMetadata, SnapshotRow, Writer};
-use coffer_state_machine::{ReplicationRole, copied_key};
+use coffer_state_machine::{ReplicationRole, SyncState, copied_key};
 use coffer_storage::{ReadView, StorageError};
 use coffer_types::{RowKey, Scope, WalIndex};
 
@@ -63,7 +63,7 @@ impl Snapshots {
 
     /// Returns the id of the snapshot, and its source.
     fn begin(&self, reader: Arc<dyn ReadView>, room: OwnedSemaphorePermit) -> Result<(String, Source), EngineError> {
-        let is_mixed = |role| matches!(role, ReplicationRole::Secondary { mixed: true, .. });
+        let is_mixed = |role| matches!(role, ReplicationRole::Secondary { sync: SyncState::Repairing, .. });
         if is_mixed(reader.role()) || is_mixed(reader.dr_role()) {
             let text = "this secondary is comparing its rows with its primary and is not consistent yet: save the snapshot there, or later";
             return Err(EngineError::Unavailable(text.to_owned()));

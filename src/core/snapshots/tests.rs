@@ -9,11 +9,10 @@ use serde_json::{Value, json};
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{NodeState, RequestError, Response, keys};
 use crate::node::seal::UnsealRequest;
-use crate::replication::ReplicationLinks;
-use crate::testing::{NoLinks, NoPrimary, TestCore};
+use crate::testing::{NoPrimary, TestCore};
 use coffer_sdk::{ByteStream, Operation, Request, SnapshotSource};
 use coffer_snapshot::{SnapshotError, SnapshotRow, read};
-use coffer_state_machine::ReplicationRole;
+use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState};
 use coffer_types::{Generation, RowKey, Scope, SetId};
 
 const SAVE: &str = "sys/storage/raft/snapshot";
@@ -21,8 +20,7 @@ const FORCE: &str = "sys/storage/raft/snapshot-force";
 const LOAD: &str = "sys/storage/raft/snapshot-load";
 
 async fn cluster(seed: u64) -> TestCore {
-    let links: std::sync::Arc<dyn ReplicationLinks> = std::sync::Arc::new(NoLinks);
-    TestCore::linked(coffer_auth::ALL, seed, links, std::sync::Arc::new(NoPrimary)).await
+    TestCore::linked(coffer_auth::ALL, seed, std::sync::Arc::new(NoPrimary)).await
 }
 
 async fn save(test: &TestCore) -> Vec<u8> {
@@ -132,7 +130,7 @@ async fn what_is_no_snapshot_of_this_cluster_is_refused_and_changes_nothing() {
     refused(&test, FORCE, b"{}", "not a snapshot of Coffer").await;
     refused(&test, FORCE, b"", "no snapshot as its body").await;
     refused(&test, SAVE, include_bytes!("../../../tests/golden/vault.snap"), "snapshot of Vault or OpenBao").await;
-    let secondary = ReplicationRole::Secondary { set: SetId::new("s"), generation: Generation(1), filling: false, mixed: false };
+    let secondary = ReplicationRole::Secondary { set: SetId::new("s"), generation: Generation(1), sync: SyncState::Streaming };
     test.take_role(secondary).await;
     refused(&test, SAVE, &own, "restore the snapshot on its primary").await;
 }
@@ -183,7 +181,7 @@ async fn another_clusters_snapshot_brings_its_keys_and_tokens() {
 #[tokio::test]
 async fn a_primary_does_not_take_other_keys() {
     let (old, new) = (cluster(7).await, cluster(8).await);
-    new.take_role(ReplicationRole::Primary { set: SetId::new("s"), generation: Generation(1), fenced_by: None }).await;
+    new.take_role(ReplicationRole::Primary { set: SetId::new("s"), generation: Generation(1), state: PrimaryState::Active }).await;
     refused(&new, FORCE, &save(&old).await, "disable replication first").await;
 }
 

@@ -19,7 +19,7 @@ pub fn ready(kind: HealthKind, has_lost_active: bool) -> HttpResponse {
         HealthKind::Removed => "this node was removed from its cluster",
         HealthKind::Sealed => "this node is sealed: use `operator unseal`",
         HealthKind::Unhealthy => "there is no active node: a majority of the nodes must run, be unsealed, and reach each other",
-        HealthKind::Closed => "the cluster is a DR secondary, or receives its first data from its primary",
+        HealthKind::Closed => "the cluster is a DR secondary, is in its initial sync, or was replaced by another primary",
         HealthKind::Unaudited => "all audit devices fail, so requests are rejected: the active node's log contains the reasons",
         HealthKind::Standby | HealthKind::Active if has_lost_active => "requests do not reach the active node",
         HealthKind::Standby | HealthKind::Active => return HttpResponse::json(200, &json!({ "ready": true })),

@@ -5,7 +5,7 @@
 //! product's own.
 
 use super::{ModelBudget, ModelCluster, Play, World, explore};
-use coffer_state_machine::{DivergencePoint, DivergenceSearch, ReplicationRole, WalLog, decode_record};
+use coffer_state_machine::{DivergencePoint, DivergenceSearch, ReplicationRole, SyncState, WalLog, decode_record};
 use coffer_storage::StateStore;
 use coffer_types::WalIndex;
 
@@ -54,7 +54,7 @@ impl World {
         }
         let theirs = self.sides[1 - at].store.crash(usize::MAX);
         let side = &mut self.sides[at];
-        let ReplicationRole::Secondary { filling: false, mixed: false, .. } = side.role() else { return };
+        let ReplicationRole::Secondary { sync: SyncState::Streaming, .. } = side.role() else { return };
         if side.at().is_filtered() {
             return;
         }

@@ -7,12 +7,13 @@ use bytes::Bytes;
 
 use super::filters::{self, filtered};
 use super::{ModelCluster, World};
+use crate::RoleEvent;
 use crate::link::{FromPrimary, FromSecondary};
 use crate::primary::filter::{self, RowFilter};
 use crate::primary::shipper::{ShipAction, ShipEvent, Shipper};
 use crate::rows::{copied_rows, rows_to_copy, state_of};
 use crate::secondary::applier::{Applier, ApplyAction, ApplyEvent};
-use coffer_state_machine::{Command, ReplicationRole, WalLog};
+use coffer_state_machine::{Command, WalLog};
 use coffer_storage::{MemStore, ReadView, StateStore};
 use coffer_types::{Scope, Timestamp};
 
@@ -93,10 +94,8 @@ impl World {
                 }
             }
         }
-        if let (Some(by), ReplicationRole::Primary { set, generation, fenced_by }) = (fence, theirs.role_in(log))
-            && fenced_by.is_none_or(|generation| generation < by)
-        {
-            self.set_role(1 - at, ReplicationRole::Primary { set, generation, fenced_by: Some(by) });
+        if let Some(by) = fence.filter(|_| theirs.role_in(log).is_primary()) {
+            self.change_role(1 - at, &RoleEvent::PromotedElsewhere(by));
         }
     }
 

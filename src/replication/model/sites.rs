@@ -4,6 +4,7 @@
 //! point.
 
 use super::{ModelBudget, ModelEvent, Play, World, explore};
+use crate::RoleEvent;
 use coffer_state_machine::WalLog;
 use coffer_types::Generation;
 
@@ -62,9 +63,7 @@ impl World {
 
     /// Notifies cluster `at` that the generation `by` has begun elsewhere.
     fn hear(&mut self, at: usize, by: Generation) {
-        if let Some(role) = self.sides[at].role().after_promotion_elsewhere(by) {
-            self.set_role(at, role);
-        }
+        self.change_role(at, &RoleEvent::PromotedElsewhere(by));
     }
 
     /// The secondary `at` has sent its greeting. If it keeps following its primary, that one was not replaced by it.

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::session::Session;
 use crate::link::{Duplex, FromPrimary, FromSecondary, StreamAcceptor};
 use crate::{ReplicationHandle, Shared};
-use coffer_state_machine::ReplicationRole;
+use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::limits::SECONDARIES_MAX;
 
 #[async_trait]
@@ -19,7 +19,8 @@ impl StreamAcceptor for ReplicationHandle {
     async fn accept(&self, secondary_id: String, stream: Duplex<FromPrimary, FromSecondary>) {
         let shared = &self.shared;
         // A demoted primary still ships the records that it acknowledged before.
-        let (ReplicationRole::Primary { generation, .. } | ReplicationRole::Secondary { generation, filling: false, .. }) = shared.role()
+        let (ReplicationRole::Primary { generation, .. }
+        | ReplicationRole::Secondary { generation, sync: SyncState::Repairing | SyncState::Streaming, .. }) = shared.role()
         else {
             return;
         };
@@ -27,14 +28,15 @@ impl StreamAcceptor for ReplicationHandle {
             Some(running) => running.stop.child_token(),
             None => return,
         };
+        let Some(services) = shared.services() else { return };
         let Some(mut secondary_stream) = SecondaryStream::begin(shared.clone(), secondary_id, stop.clone()) else { return };
         if shared.follows_another() {
             return;
         }
         // A filter that changes after this point closes the stream.
         let id = secondary_stream.secondary.clone();
-        secondary_stream.why = match shared.parts.primary.filter(&id) {
-            Ok(filter) => Session::new(shared, id, generation, filter).run(stream, stop).await,
+        secondary_stream.why = match services.control.filter(&id) {
+            Ok(filter) => Session::new(shared, &services, id, generation, filter).run(stream, stop).await,
             Err(why) => why,
         };
     }

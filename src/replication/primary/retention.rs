@@ -122,7 +122,7 @@ fn last_older_than(store: &dyn StateStore, log: WalLog, (first, last): (u64, u64
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_state_machine::{Batch, Command, Op, ReplicationRole, StateOverlay};
+    use coffer_state_machine::{Batch, Command, Op, PrimaryState, ReplicationRole, StateOverlay};
     use coffer_storage::{MemStore, StoreStateReader};
     use coffer_types::{Generation, Index, RowKey, SetId, Timestamp};
 
@@ -131,7 +131,7 @@ mod tests {
         let store = MemStore::new();
         let view = StoreStateReader(&store);
         let mut stage = StateOverlay::new(&view);
-        let role = ReplicationRole::Primary { set: SetId::new("set"), generation: Generation(1), fenced_by: None };
+        let role = ReplicationRole::Primary { set: SetId::new("set"), generation: Generation(1), state: PrimaryState::Active };
         stage.apply(Index(1), &Command::SetRole { role, batch: Batch::default() }).unwrap();
         for n in 1..=10 {
             let op = Op::Put { key: RowKey::shared("a"), value: vec![0; 100].into() };

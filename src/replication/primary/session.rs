@@ -20,7 +20,7 @@ use crate::audit::{AuditReport, AuditTrial, AuditTrialRequest, PendingAuditTrial
 use crate::link::{Duplex, FilteredRecords, FromPrimary, FromSecondary};
 use crate::metrics;
 use crate::page_hashes::{Differences, PageHashes};
-use crate::{Shared, StreamDeps, rows};
+use crate::{ActiveServices, RoleEvent, Shared, StreamDeps, SyncStatus, rows, transition};
 use coffer_chaos::failpoint;
 use coffer_pool::run_blocking;
 use coffer_state_machine::{Batch, Command, DrCommand, PageId, PageSum, Precondition, ReplicationRole, WalLog};
@@ -40,6 +40,7 @@ const OUTBOX_MAX: usize = 256;
 /// The stream of one secondary.
 pub(crate) struct Session<'s> {
     pub shared: &'s Shared,
+    services: &'s ActiveServices,
     pub id: String,
     shipper: Shipper,
     /// Current position of the shared log.
@@ -63,12 +64,19 @@ pub(crate) struct Session<'s> {
 }
 
 impl<'s> Session<'s> {
-    pub fn new(shared: &'s Shared, id: String, generation: Generation, filter: Option<Arc<dyn RowFilter>>) -> Self {
+    pub fn new(
+        shared: &'s Shared,
+        services: &'s ActiveServices,
+        id: String,
+        generation: Generation,
+        filter: Option<Arc<dyn RowFilter>>,
+    ) -> Self {
         // Mark the position as seen, so that the stream is notified of each later change.
         let mut position = shared.feed.position();
         let now = *position.borrow_and_update();
         Self {
             shared,
+            services,
             id,
             shipper: Shipper::new(shared.parts.log, generation, now),
             position,
@@ -176,7 +184,7 @@ impl<'s> Session<'s> {
                         if let FromPrimary::Resync { promotions, state, compares_ranges, history_start, .. } = &mut message {
                             *compares_ranges = true;
                             *history_start = self.parts().store.history_range()?.first.wal;
-                            *promotions = self.parts().primary.promotions();
+                            *promotions = self.services.control.encoded_promotions();
                             let reader = self.snapshot.as_ref().map(|(reader, _)| reader).filter(|_| self.parts().log == WalLog::Dr);
                             *state = reader.map(|reader| Box::new(rows::state_of(reader.as_ref())));
                         }
@@ -325,7 +333,7 @@ impl<'s> Session<'s> {
             generation: self.shared.role().generation(),
             cluster_addrs: self.shared.cluster_addrs(),
             api_addr: me.api_addr.clone(),
-            cluster_addr: crate::url_of(&me.cluster_addr),
+            cluster_addr: coffer_types::url_of(&me.cluster_addr),
             trial,
             is_demoted: self.shared.role().is_secondary(),
             filter: self.filter.as_ref().map(|filter| filter.encoded()).unwrap_or_default(),
@@ -352,7 +360,7 @@ impl<'s> Session<'s> {
             match message {
                 FromSecondary::Hello { have, api_addr, cluster_addr, .. } => {
                     peer.api_addr.clone_from(api_addr);
-                    peer.cluster_addrs = cluster_addr.split(',').map(crate::url_of).collect();
+                    peer.cluster_addrs = cluster_addr.split(',').map(coffer_types::url_of).collect();
                     peer.cluster_addr = peer.cluster_addrs.first().cloned().unwrap_or_default();
                     peer.freshness.reach(have.wal);
                 }
@@ -427,7 +435,8 @@ impl<'s> Session<'s> {
     async fn be_fenced(&self, by: Generation) {
         let reader = self.parts().store.reader();
         let role = reader.role_in(self.parts().log);
-        let Some(replaced) = role.after_promotion_elsewhere(by).filter(ReplicationRole::is_primary) else { return };
+        let next = transition(&role, &SyncStatus::default(), &RoleEvent::PromotedElsewhere(by));
+        let Some(replaced) = next.ok().map(|next| next.role).filter(ReplicationRole::is_primary) else { return };
         tracing::error!(generation = %role.generation(), %by, "another cluster was promoted, this primary rejects shared writes");
         let key = self.parts().role_key.clone();
         let Ok(since) = reader.get(&key).map(|stored| stored.map(|stored| stored.revision)) else { return };

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::applier::Phase;
 use super::session::ApplySession;
 use crate::status::ChannelState;
-use crate::{Shared, StreamDeps};
+use crate::{ActiveServices, Shared, StreamDeps};
 use coffer_state_machine::{ApplyOutcome, Batch, Command};
 use coffer_types::limits::FAILOVER_WAIT_MAX;
 
@@ -19,13 +19,13 @@ const PAUSE_FIRST: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// Follows the primary until `stop`.
-pub(crate) async fn follow(shared: &Shared, stop: &CancellationToken) {
+pub(crate) async fn follow(shared: &Shared, services: &ActiveServices, stop: &CancellationToken) {
     let mut pause = PAUSE_FIRST;
     let mut lost: Option<Instant> = None;
     loop {
         let clock = &shared.parts.clock;
-        let addrs = shared.parts.primary.addrs();
-        shared.status.known_addrs(addrs.iter().map(|addr| crate::url_of(addr)).collect());
+        let addrs = services.control.primary_addrs();
+        shared.status.known_addrs(addrs.iter().map(|addr| coffer_types::url_of(addr)).collect());
         if addrs.is_empty() {
             // The cluster was demoted, or an operator disconnected it. `update-primary` reconnects it.
             let why = "this secondary has no primary: set one with secondary/update-primary";
@@ -41,7 +41,7 @@ pub(crate) async fn follow(shared: &Shared, stop: &CancellationToken) {
             Err(error) => error.to_string(),
             Ok(stream) => {
                 shared.status.connection(ChannelState::Ready, None, clock.now());
-                let mut following = ApplySession::new(shared);
+                let mut following = ApplySession::new(shared, services);
                 let run = async {
                     match settle_earlier(&shared.parts).await {
                         Ok(()) => following.run(stream).await,

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use super::applier::{Applier, ApplyAction, ApplyEvent, Phase};
 use crate::link::{Duplex, FromPrimary, FromSecondary, LinkError};
 use crate::rows::copied_rows;
-use crate::{AuditReport, AuditTrial, ControlPlane, Shared, StreamDeps};
+use crate::{ActiveServices, AuditProbe, AuditReport, AuditTrial, AuditTrialResult, Shared, StreamDeps};
 use coffer_raft::{CommitError, NAMESPACES, PATHS_FILTERS};
-use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, WalLog, page_of};
+use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, SyncState, WalLog, page_of};
 use coffer_storage::StorageError;
 use coffer_types::{SetId, Timestamp, WalIndex};
 
@@ -35,6 +35,7 @@ type Proposal = BoxFuture<'static, Result<ApplyOutcome, CommitError>>;
 /// One stream from the primary, with its state machine.
 pub(crate) struct ApplySession<'s> {
     shared: &'s Shared,
+    services: &'s ActiveServices,
     applier: Applier,
     outbox: VecDeque<FromSecondary>,
     proposal: Option<Proposal>,
@@ -52,11 +53,12 @@ pub(crate) struct ApplySession<'s> {
 }
 
 impl<'s> ApplySession<'s> {
-    pub fn new(shared: &'s Shared) -> Self {
+    pub fn new(shared: &'s Shared, services: &'s ActiveServices) -> Self {
         let set = shared.role().set().cloned().unwrap_or_else(|| SetId::new(""));
         let applier = Applier::new(shared.parts.log, set, shared.parts.keys_first.iter().map(|key| page_of(&key.path)).collect());
         Self {
             shared,
+            services,
             applier,
             outbox: VecDeque::new(),
             proposal: None,
@@ -87,7 +89,7 @@ impl<'s> ApplySession<'s> {
         let mut event = Some(ApplyEvent::Connected);
         loop {
             if let Some(ApplyEvent::Received(FromPrimary::Resync { promotions, history_start, .. })) = &event
-                && let Err(why) = self.parts().primary.set_aside(promotions.clone(), *history_start).await
+                && let Err(why) = self.services.control.prepare_resync(promotions.clone(), *history_start).await
             {
                 return format!("failed to set aside writes that the primary lacks: {why}");
             }
@@ -98,11 +100,11 @@ impl<'s> ApplySession<'s> {
                 return "this node failed to read its storage".to_owned();
             }
             if let Some(addrs) = self.learned.take() {
-                self.parts().primary.learned(addrs).await;
-                self.shared.status.known_addrs(self.parts().primary.addrs());
+                self.services.control.store_primary_addrs(addrs).await;
+                self.shared.status.known_addrs(self.services.control.primary_addrs());
             }
             if let Some(filter) = self.learned_filter.take() {
-                self.parts().primary.learned_filter(filter.clone()).await;
+                self.services.control.store_own_filter(filter.clone()).await;
                 self.filter = Some(filter);
             }
             if let Some(why) = self.closing.take() {
@@ -216,7 +218,7 @@ impl<'s> ApplySession<'s> {
         FromSecondary::Hello {
             have,
             generation: role.generation(),
-            filling: matches!(role, ReplicationRole::Secondary { filling: true, .. }),
+            filling: matches!(role, ReplicationRole::Secondary { sync: SyncState::Initial, .. }),
             api_addr: me.api_addr.clone(),
             cluster_addr,
             has_filters: true,
@@ -224,20 +226,24 @@ impl<'s> ApplySession<'s> {
     }
 
     fn heartbeat(&self, audit: AuditReport) -> FromSecondary {
-        let StreamDeps { clock, primary, .. } = self.parts();
         let features = vec![NAMESPACES.to_owned(), PATHS_FILTERS.to_owned()];
-        FromSecondary::Heartbeat { sent: clock.now(), audit: Some(audit), diverged_writes: primary.diverged_writes(), features }
+        FromSecondary::Heartbeat {
+            sent: self.parts().clock.now(),
+            audit: Some(audit),
+            diverged_writes: self.services.control.diverged_writes(),
+            features,
+        }
     }
 
     fn beat(&mut self, theirs: Timestamp, echo: Timestamp, position: coffer_types::Position, (api_addr, cluster_addr): (String, String)) {
         let now = self.parts().clock.now();
         if echo == Timestamp(0) {
-            let heartbeat = self.heartbeat(self.parts().primary.audit_report());
+            let heartbeat = self.heartbeat(self.services.audit.report());
             self.outbox.push_back(heartbeat);
         }
         self.shared.status.of_primary(|primary| {
             primary.api_addr = api_addr;
-            primary.cluster_addr = crate::url_of(&cluster_addr);
+            primary.cluster_addr = coffer_types::url_of(&cluster_addr);
             primary.last_heartbeat = now;
             primary.freshness.mark(theirs, position.wal);
             if echo != Timestamp(0) {
@@ -249,7 +255,7 @@ impl<'s> ApplySession<'s> {
 
     /// Stores the primary's addresses if any is new.
     fn learn(&mut self, addrs: Vec<String>) {
-        let existing = self.parts().primary.addrs();
+        let existing = self.services.control.primary_addrs();
         if addrs.iter().any(|addr| !existing.contains(addr)) {
             self.learned = Some(addrs);
         }
@@ -279,7 +285,7 @@ impl<'s> ApplySession<'s> {
             }
             FromPrimary::Heartbeat { generation, trial, .. } => {
                 if let Some(trial) = trial.clone().filter(|_| self.trials.len() < TRIALS_MAX) {
-                    self.trials.push(try_audit(self.parts().primary.clone(), trial).boxed());
+                    self.trials.push(try_audit(self.services.audit.clone(), trial).boxed());
                 }
                 let ours = self.shared.role().generation();
                 if *generation < ours {
@@ -295,9 +301,12 @@ impl<'s> ApplySession<'s> {
 }
 
 /// Tests an audit device for the primary.
-async fn try_audit(record: Arc<dyn ControlPlane>, trial: AuditTrial) -> AuditReport {
-    let problem = record.try_audit(&trial).await.err();
-    AuditReport { tried: Some((trial.id, problem)), ..record.audit_report() }
+async fn try_audit(probe: Arc<dyn AuditProbe>, trial: AuditTrial) -> AuditReport {
+    let problem = match probe.run_trial(&trial).await {
+        AuditTrialResult::Works => None,
+        AuditTrialResult::Fails(why) | AuditTrialResult::Unknown(why) => Some(why),
+    };
+    AuditReport { tried: Some((trial.id, problem)), ..probe.report() }
 }
 
 fn settle(settled: Result<ApplyOutcome, CommitError>, log: WalLog) -> ApplyEvent {

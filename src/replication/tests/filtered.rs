@@ -32,7 +32,7 @@ async fn has_rows_without(secondary: &Cluster, primary: &Cluster, prefix: &str) 
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    let status = || format!("{:?} {:?}", secondary.rows().len(), secondary.handle.describe(Timestamp(0)));
+    let status = || format!("{:?} {:?}", secondary.rows().len(), secondary.handle.describe());
     tokio::time::timeout(Duration::from_secs(20), equal).await.unwrap_or_else(|_| panic!("{}", status()));
 }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use serde_json::{Map, Value, json};
 
 use super::documented;
-use coffer_core::testing::{NoLinks, NoPrimary, TestCore, TestNode};
+use coffer_core::testing::{NoPrimary, TestCore, TestNode};
 use coffer_sdk::{EngineKind, MountClass, Operation};
 
 static KINDS: LazyLock<Vec<&'static EngineKind>> = LazyLock::new(|| [coffer_engines::ALL, coffer_auth::ALL].concat());
@@ -14,7 +14,7 @@ static KINDS: LazyLock<Vec<&'static EngineKind>> = LazyLock::new(|| [coffer_engi
 /// Returns the API of a server with a mount of every kind.
 async fn document() -> Value {
     let node = TestNode { node_routes: coffer_http::node_routes(), ..TestNode::new() };
-    let test = TestCore::on(node, &KINDS, Arc::new(NoLinks), Arc::new(NoPrimary)).await;
+    let test = TestCore::on(node, &KINDS, Arc::new(NoPrimary)).await;
     let names = KINDS.iter().filter(|kind| kind.mountable).map(|kind| (kind.name, kind.class)).chain([("kv-v2", MountClass::Secret)]);
     for (name, class) in names {
         let table = if class == MountClass::Auth { "auth" } else { "mounts" };

@@ -105,7 +105,7 @@ fn check(now: HealthKind) -> (&'static str, &'static str) {
         HealthKind::Standby => ("passing", "this node is a standby"),
         HealthKind::Unhealthy => ("warning", "this node is a standby without an active node"),
         HealthKind::Unaudited => ("critical", "all audit devices have failed"),
-        HealthKind::Closed => ("critical", "the cluster is a DR secondary, or receives its initial copy from its primary"),
+        HealthKind::Closed => ("critical", "the cluster is a DR secondary, is in its initial sync, or was replaced by another primary"),
         HealthKind::Sealed => ("critical", "Vault Sealed"),
         HealthKind::Removed => ("critical", "this node was removed from its cluster"),
         HealthKind::Uninitialized => ("critical", "the cluster is not initialized"),

@@ -2,7 +2,7 @@
 
 use super::{ApplyOutcome, Change, RejectReason, StateReader, Verdict};
 use crate::{
-    Batch, COPIED, Command, DrCommand, DrRecord, DrState, KeyUse, KeyUses, Op, ReplicationRole, WalPositions, codec, copied_key,
+    Batch, COPIED, Command, DrCommand, DrRecord, DrState, KeyUse, KeyUses, Op, ReplicationRole, SyncState, WalPositions, codec, copied_key,
     copied_role,
 };
 use coffer_types::{Generation, Position, Scope, SetId};
@@ -20,8 +20,7 @@ pub(super) fn check(role: &ReplicationRole, command: &Command) -> Result<(), Rej
     match role {
         _ if !changes_rows => Ok(()),
         ReplicationRole::Secondary { .. } => Err(RejectReason::DrSecondary),
-        ReplicationRole::Primary { fenced_by: Some(by), .. } => Err(RejectReason::Fenced(*by)),
-        ReplicationRole::Primary { fenced_by: None, .. } | ReplicationRole::Alone => Ok(()),
+        _ => role.rejects_writes_for().map_or(Ok(()), |by| Err(RejectReason::Fenced(by))),
     }
 }
 
@@ -80,7 +79,8 @@ impl<V: StateReader> Change<'_, V> {
 
     fn ship_dr(&mut self, generation: Generation, after: Position, records: &[bytes::Bytes]) -> Result<Verdict, V::Error> {
         let refused = |refusal| Ok(Err(ApplyOutcome::Refused(refusal)));
-        let ReplicationRole::Secondary { generation: ours, filling: false, .. } = self.view.dr_role() else {
+        let ReplicationRole::Secondary { generation: ours, sync: SyncState::Repairing | SyncState::Streaming, .. } = self.view.dr_role()
+        else {
             return refused(RejectReason::NotSecondary);
         };
         if generation < ours {
@@ -143,13 +143,7 @@ impl<V: StateReader> Change<'_, V> {
         self.put_all(&batch.ops)?;
         self.applied.key_uses = self.applied.key_uses.and(batch.encrypted);
         self.applied.role = performance.cloned();
-        // A replaced primary must not return to an earlier generation.
-        self.applied.dr_role = Some(match (before, role.clone()) {
-            (ReplicationRole::Primary { fenced_by: Some(by), .. }, ReplicationRole::Secondary { set, generation, filling, mixed }) => {
-                ReplicationRole::Secondary { set, generation: generation.max(by), filling, mixed }
-            }
-            (_, role) => role,
-        });
+        self.applied.dr_role = Some(before.keeping_fence(role.clone()));
         if restarts_log {
             // No cluster has been at this position.
             let unique = format!("{} {} {}", role.set().map(SetId::as_str).unwrap_or_default(), role.generation().0, self.applied.at.0);
@@ -161,7 +155,7 @@ impl<V: StateReader> Change<'_, V> {
     }
 
     fn adopt_dr(&mut self, role: &ReplicationRole, ops: &[Op], encrypted: KeyUse) -> Result<Verdict, V::Error> {
-        if !matches!(role, ReplicationRole::Secondary { filling: true, .. }) {
+        if !matches!(role, ReplicationRole::Secondary { sync: SyncState::Initial, .. }) {
             return Ok(Err(ApplyOutcome::Refused(RejectReason::NotSecondary)));
         }
         self.applied.wipe = true;
@@ -177,7 +171,7 @@ impl<V: StateReader> Change<'_, V> {
 
     fn repair_dr(&mut self, ops: &[Op], done: Option<&DrState>, of: &SetId, generation: Generation) -> Result<Verdict, V::Error> {
         let refused = |refusal| Ok(Err(ApplyOutcome::Refused(refusal)));
-        let ReplicationRole::Secondary { set, generation: ours, filling, mixed } = self.view.dr_role() else {
+        let ReplicationRole::Secondary { set, generation: ours, sync } = self.view.dr_role() else {
             return refused(RejectReason::NotSecondary);
         };
         if *of != set {
@@ -202,11 +196,11 @@ impl<V: StateReader> Change<'_, V> {
                 self.accept_dr_generation(generation);
             }
             // Between two points in time, the rows match no position.
-            None if !filling && !mixed => {
+            None if sync == SyncState::Streaming => {
                 let unique = self.applied.positions.dr.then(&self.applied.at.0.to_be_bytes());
                 self.applied.positions.dr = unique;
                 self.applied.forget_dr_records = Some(unique);
-                self.applied.dr_role = Some(ReplicationRole::Secondary { set, generation: ours, filling, mixed: true });
+                self.applied.dr_role = Some(ReplicationRole::Secondary { set, generation: ours, sync: SyncState::Repairing });
             }
             None => {}
         }
@@ -215,7 +209,7 @@ impl<V: StateReader> Change<'_, V> {
 
     fn accept_dr_generation(&mut self, generation: Generation) {
         if let ReplicationRole::Secondary { set, .. } = self.view.dr_role() {
-            self.applied.dr_role = Some(ReplicationRole::Secondary { set, generation, filling: false, mixed: false });
+            self.applied.dr_role = Some(ReplicationRole::Secondary { set, generation, sync: SyncState::Streaming });
         }
     }
 

@@ -127,7 +127,7 @@ fn take_position(from: &mut Bytes) -> Result<Position, TryGetError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_state_machine::{KeyTerm, KeyUse, ReplicationRole};
+    use coffer_state_machine::{KeyTerm, KeyUse, PrimaryState, ReplicationRole, SyncState};
     use coffer_types::{Generation, SetId};
 
     #[test]
@@ -145,8 +145,8 @@ mod tests {
         moment.positions.dr.wal = WalIndex(11);
         moment.positions.performance_at = Timestamp(12);
         moment.key_uses = KeyUses::default().and(KeyUse { term: KeyTerm(1), values: 5 });
-        moment.role = ReplicationRole::Secondary { set: SetId::new("s"), generation: Generation(2), filling: true, mixed: true };
-        moment.dr_role = ReplicationRole::Primary { set: SetId::new("d"), generation: Generation(3), fenced_by: None };
+        moment.role = ReplicationRole::Secondary { set: SetId::new("s"), generation: Generation(2), sync: SyncState::Initial };
+        moment.dr_role = ReplicationRole::Primary { set: SetId::new("d"), generation: Generation(3), state: PrimaryState::Active };
         moment.meta.insert("raft.applied".to_owned(), vec![1]);
         let bytes = Bytes::from(encode(&moment));
         assert_eq!(decode(bytes.clone()).unwrap(), moment);

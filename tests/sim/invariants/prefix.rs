@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use coffer::state_machine::{ApplyOutcome, ReplicationRole};
+use coffer::state_machine::{ApplyOutcome, ReplicationRole, SyncState};
 
 use super::{Commit, Invariant};
 
@@ -23,7 +23,7 @@ impl Invariant for SecondariesFollow {
             let reached = (position.wal.0, position.history.0);
             match &role {
                 // Positions don't match during the bootstrap, when counting starts from zero.
-                ReplicationRole::Secondary { filling: true, .. } => {}
+                ReplicationRole::Secondary { sync: SyncState::Initial, .. } => {}
                 // Nor while a secondary switches to another history.
                 ReplicationRole::Secondary { .. } if applied.forget_records.is_some() => drop(self.0.insert(reached)),
                 ReplicationRole::Secondary { .. } if position.wal.0 > 0 && !self.0.contains(&reached) => {

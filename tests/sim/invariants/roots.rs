@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coffer::state_machine::{ApplyOutcome, PageId, PageSum, ReplicationRole, item_hash, page_of};
+use coffer::state_machine::{ApplyOutcome, PageId, PageSum, ReplicationRole, SyncState, item_hash, page_of};
 use coffer::storage::{MemStore, StateStore};
 use coffer::types::{KeyPrefix, Scope};
 
@@ -49,7 +49,7 @@ impl Invariant for EqualPositionsEqualRoots {
             let last_change = self.repairing.range((commit.cluster, 0)..=(commit.cluster, applied.at.0)).next_back();
             let position = applied.positions.performance;
             if last_change.is_some_and(|(_, is_repairing)| *is_repairing)
-                || matches!(role, ReplicationRole::Secondary { filling: true, .. })
+                || matches!(role, ReplicationRole::Secondary { sync: SyncState::Initial, .. })
                 || position.wal.0 == 0
             {
                 continue;

@@ -107,7 +107,7 @@ impl IdentityStore {
     pub async fn delete_mount_aliases(&self, namespace: &NamespaceId, accessor: &str) -> Result<(), WriteError> {
         for scope in [Scope::Shared, Scope::Local] {
             let names = identity_keys::alias_names(scope, namespace, accessor);
-            while self.ctx.store.role().may_write(scope) && self.delete_alias_page(&names, accessor).await? {}
+            while self.ctx.store.capabilities().may_write(scope) && self.delete_alias_page(&names, accessor).await? {}
         }
         Ok(())
     }

@@ -61,7 +61,7 @@ impl ActiveNodeService for ExpirationWorker {
 
     async fn start(&self) -> Result<(), StartError> {
         // A secondary that is being filled can't store tokens yet. The keys are generated with the first token.
-        if self.leases.ctx.store.role().may_write(Scope::Local) {
+        if self.leases.ctx.store.capabilities().may_write(Scope::Local) {
             self.leases.tokens.ensure_keys().await.map_err(|error| StartError::new(self.name(), error))?;
         }
         let mut running = self.running.lock().await;

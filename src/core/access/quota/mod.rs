@@ -148,7 +148,7 @@ pub fn read_rules<R: DeserializeOwned>(txn: &mut Txn, under: &KeyPrefix) -> Resu
 /// If storage cannot be read.
 pub fn mount_moved(txn: &mut Txn, from: &str, to: Option<&str>) -> Result<(), BarrierError> {
     // A local mount of a secondary has no quotas of its own.
-    if txn.reader().role().may_write(Scope::Shared) {
+    if txn.reader().capabilities().may_write(Scope::Shared) {
         move_rules::<RateLimit>(txn, &keys::rate_limits(), |rule| &mut rule.place, from, to)?;
         move_rules::<LeaseCount>(txn, &keys::lease_count_quotas(), |rule| &mut rule.place, from, to)?;
     }

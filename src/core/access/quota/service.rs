@@ -60,7 +60,7 @@ impl QuotaManager {
     /// Starts missing counts and deletes unused ones.
     async fn update_counts(&self) -> Result<(), EngineError> {
         // A secondary that is being filled has no leases yet.
-        if !self.ctx.store.role().may_write(Scope::Local) {
+        if !self.ctx.store.capabilities().may_write(Scope::Local) {
             return Ok(());
         }
         let folders: BTreeSet<String> = self.rules().lease_counts.all().map(|quota| quota.folder.clone()).collect();

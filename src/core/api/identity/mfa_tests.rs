@@ -9,14 +9,14 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use crate::base::RequestError;
-use crate::testing::{NoLinks, NoPrimary, TestCore, TestNode};
+use crate::testing::{NoPrimary, TestCore, TestNode};
 use coffer_sdk::Operation::Update;
 use coffer_sdk::external::TestConnector;
 use coffer_sdk::{AuthInfo, Request};
 
 /// Creates a core that reaches only the servers of `connector`.
 async fn core(connector: &Arc<TestConnector>) -> TestCore {
-    TestCore::on(TestNode::connected(connector.clone()), coffer_auth::ALL, Arc::new(NoLinks), Arc::new(NoPrimary)).await
+    TestCore::on(TestNode::connected(connector.clone()), coffer_auth::ALL, Arc::new(NoPrimary)).await
 }
 
 /// Creates the user `ann` in a namespace, and returns the id of her entity, which has the same name.

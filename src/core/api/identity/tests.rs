@@ -7,7 +7,7 @@ use crate::testing::TestCore;
 use crate::{PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_sdk::EngineError;
 use coffer_sdk::Operation::{Delete, Read, Update};
-use coffer_state_machine::ReplicationRole;
+use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState};
 use coffer_types::{Generation, Secret, SetId, object};
 
 async fn with_ann() -> (TestCore, Secret<String>, String) {
@@ -201,7 +201,7 @@ async fn a_passcode_is_valid_once_in_all_clusters() {
     let (set, generation) = (SetId::new("s"), Generation(1));
 
     // The primary marks passcodes for its secondaries.
-    test.take_role(ReplicationRole::Primary { set: set.clone(), generation, fenced_by: None }).await;
+    test.take_role(ReplicationRole::Primary { set: set.clone(), generation, state: PrimaryState::Active }).await;
     let is_used = async |request_id: &str| {
         let passcodes = json!([{ "entity": id, "method": method, "period": period() }]);
         let data = object(json!({ "request_id": request_id, "passcodes": passcodes }));
@@ -227,7 +227,7 @@ async fn a_passcode_is_valid_once_in_all_clusters() {
     assert_eq!(is_used("third").await, json!(true));
 
     // A secondary calls its primary.
-    test.take_role(ReplicationRole::Secondary { set, generation, filling: false, mixed: false }).await;
+    test.take_role(ReplicationRole::Secondary { set, generation, sync: SyncState::Streaming }).await;
     for (used_before, expected) in [(true, false), (false, true)] {
         test.node.clock.advance(60);
         let data = Some(object(json!({ "used_before": used_before })));

@@ -1,6 +1,7 @@
 //! Requests between a secondary and its primary.
 
 use super::*;
+use coffer_state_machine::PrimaryState;
 use coffer_types::NamespaceId;
 
 /// A secondary's active node.
@@ -34,7 +35,7 @@ async fn a_waiting_write_runs_here_after_a_promotion() {
         while test.core.pipeline.primary.circuit_breaker.lost_since().is_none() {
             tokio::task::yield_now().await;
         }
-        test.take_role(ReplicationRole::Primary { set: SetId::new("s"), generation: Generation(2), fenced_by: None }).await;
+        test.take_role(ReplicationRole::Primary { set: SetId::new("s"), generation: Generation(2), state: PrimaryState::Active }).await;
     };
     let both = async { tokio::join!(retry_while_restarting(&test, "num/add/a"), promoted) };
     let (told, ()) = tokio::time::timeout(std::time::Duration::from_secs(3), both).await.expect("it goes on at once");
@@ -47,7 +48,7 @@ async fn a_write_during_a_demotion_goes_to_the_next_primary() {
     let test = mounted().await;
     let here = test.core.context().store.positions().performance;
     *test.upstream.primary.lock().unwrap() = Some(PrimaryWriteResponse { status: 204, position: here, ..PrimaryWriteResponse::default() });
-    test.take_role(ReplicationRole::Primary { set: SetId::new("s"), generation: Generation(1), fenced_by: Some(Generation(1)) }).await;
+    test.take_role(ReplicationRole::Primary { set: SetId::new("s"), generation: Generation(1), state: PrimaryState::Demoting }).await;
     let written = retry_while_restarting(&test, "num/n/a");
     let (told, ()) = tokio::join!(written, async {
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
@@ -57,7 +58,12 @@ async fn a_write_during_a_demotion_goes_to_the_next_primary() {
     assert_eq!(test.upstream.requests.lock().unwrap().len(), 1);
 
     // A replaced primary rejects the write immediately.
-    test.take_role(ReplicationRole::Primary { set: SetId::new("s"), generation: Generation(2), fenced_by: Some(Generation(3)) }).await;
+    test.take_role(ReplicationRole::Primary {
+        set: SetId::new("s"),
+        generation: Generation(2),
+        state: PrimaryState::Fenced(Generation(3)),
+    })
+    .await;
     refused(retry_while_restarting(&test, "num/n/a").await, "generation 3 took over");
 }
 

@@ -14,7 +14,7 @@ use coffer_barrier::{BarrierError, Keyring, Txn, decrypt_value, encrypt_value};
 use coffer_crypto::aead::KEY_BYTES;
 use coffer_crypto::entropy::random_secret;
 use coffer_sdk::EngineError;
-use coffer_state_machine::{ApplyOutcome, COPIED, Command, DrCommand, KeyUse, Op, ReplicationRole, WalLog, copied_role};
+use coffer_state_machine::{ApplyOutcome, COPIED, Command, DrCommand, KeyUse, Op, ReplicationRole, SyncState, WalLog, copied_role};
 use coffer_storage::restore::upload_chunks;
 use coffer_storage::{MemStore, StateStore as _};
 use coffer_types::{KeyPrefix, RowKey, Scope, Secret};
@@ -73,7 +73,7 @@ impl Replication {
         // The cluster keeps its auto-unseal. Key shares are the primary's from now on.
         ops.extend(auto_seal_for(&self.ctx, &root)?);
 
-        let role = ReplicationRole::Secondary { set: package.set, generation: package.generation, filling: true, mixed: false };
+        let role = ReplicationRole::Secondary { set: package.set, generation: package.generation, sync: SyncState::Initial };
         tracing::warn!(set = ?role.set(), "this cluster becomes a secondary, deleting all its rows");
         let adopt = match self.log {
             WalLog::Performance => Command::Adopt { role, ops, encrypted },

@@ -13,7 +13,7 @@ use crate::node::seal::join::JoinTarget;
 use crate::replication::{PortCheckError, Replication};
 use coffer_barrier::BarrierError;
 use coffer_sdk::{Call, EngineError, MountClass, Reply};
-use coffer_state_machine::ReplicationRole;
+use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::{API_VERSION, KeyPrefix, NamespaceId, Scope, SetId, Timestamp};
 
 /// Maximum difference of both clocks, in seconds. Larger ones are reported: they falsify the lag, and certificates fail at a difference of
@@ -119,7 +119,7 @@ impl Replication {
 
     /// Reports whether to save a snapshot before all rows are deleted: there is data, and the operator did not decline.
     pub(in crate::replication) fn keeps_own(&self, call: &Call<'_>) -> Result<bool, EngineError> {
-        let is_filling = matches!(self.role(), ReplicationRole::Secondary { filling: true, .. });
+        let is_filling = matches!(self.role(), ReplicationRole::Secondary { sync: SyncState::Initial, .. });
         let is_unwanted = call.data().flag("skip_snapshot")? == Some(true);
         let held = self.held()?;
         let has_any = held["has_data"] == true || held["secrets_engines"] != 0 || held["auth_methods"] != 0;

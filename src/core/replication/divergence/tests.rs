@@ -36,7 +36,7 @@ async fn parted() -> (TestCore, TestCore) {
 async fn what_the_successor_lacks_is_set_aside_once() {
     let (old, next) = parted().await;
     for _ in 0..2 {
-        old.core.replication().preserve_diverged_writes(&next.core.replication().promotions_told(), WalIndex(0)).await.unwrap();
+        old.core.replication().preserve_diverged_writes(&next.core.replication().encode_promotions(), WalIndex(0)).await.unwrap();
     }
     assert_eq!(listed(&old).await, ["sys/policies/acl/a", "sys/policies/acl/b"]);
     let summary = old.data(Operation::Read, DIVERGENCE, Value::Null).await;

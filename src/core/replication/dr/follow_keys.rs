@@ -10,7 +10,7 @@ impl Replication {
     /// # Errors
     /// If the keys differ: this copy was emptied, and the next connection fills it.
     pub(in crate::replication) async fn follow_keys(&self) -> Result<(), EngineError> {
-        let record = self.known_record()?;
+        let record = self.role_record()?;
         let Some(primary) = &record.primary else { return Ok(()) };
         let package = self.primary_client.bootstrap(&primary.cluster_addrs, &primary.identity).await.map_err(EngineError::Unavailable)?;
         let held = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;

@@ -11,13 +11,10 @@ pub(super) mod own_writes;
 mod service;
 mod take_over;
 
-use serde_json::Value;
-
 use super::record::RoleRecord;
 use super::{Replication, cannot};
 use coffer_sdk::{EngineError, Operation};
-use coffer_state_machine::{ReplicationRole, WalLog};
-use coffer_storage::StateStore;
+use coffer_state_machine::{PrimaryState, ReplicationRole, WalLog};
 
 const PATH_DISABLED: &str = "path disabled in replication DR secondary mode";
 
@@ -42,15 +39,11 @@ fn is_raft_operation(operation: Operation, path: &str) -> bool {
     is_of_nodes || path.starts_with("bootstrap/") || (operation, path) == (Operation::Read, "snapshot")
 }
 
-/// Reports whether secondaries may follow this cluster in performance replication: not if this is a DR secondary, or was replaced by one.
-fn is_in_service(store: &dyn StateStore) -> bool {
-    !matches!(store.dr_role(), ReplicationRole::Secondary { .. } | ReplicationRole::Primary { fenced_by: Some(_), .. })
-}
-
 impl Replication {
-    /// Reports whether secondaries may follow this cluster.
+    /// Reports whether secondaries may follow this cluster. In performance replication, not if it is a DR secondary or was replaced by one.
     pub fn is_in_service(&self) -> bool {
-        self.is_dr() || is_in_service(self.ctx.store.as_ref())
+        let dr = self.ctx.store.dr_role();
+        self.is_dr() || dr == ReplicationRole::Alone || dr.is_active_primary()
     }
 
     /// Of a cluster that is not in service: addresses of the one that performance secondaries must follow instead.
@@ -68,13 +61,7 @@ impl Replication {
         if self.is_dr() || !self.ctx.store.dr_role().is_primary() {
             return Vec::new();
         }
-        let links = self.dr_links.describe();
-        let secondaries = links.get("secondaries").and_then(Value::as_array).into_iter().flatten();
-        let addrs = secondaries.flat_map(|secondary| match &secondary["cluster_addresses"] {
-            Value::Array(all) => all.iter().filter_map(Value::as_str).collect(),
-            _ => Vec::from_iter(secondary["cluster_address"].as_str()),
-        });
-        addrs.filter(|addr| !addr.is_empty()).map(str::to_owned).collect()
+        self.dr_streams.secondaries().into_iter().flat_map(|secondary| secondary.cluster_addrs).filter(|addr| !addr.is_empty()).collect()
     }
 
     /// Checks whether the other type of replication allows that this cluster's rows are replaced by those of a primary.
@@ -83,7 +70,7 @@ impl Replication {
         match (self.ctx.store.role_in(other), self.log) {
             (ReplicationRole::Alone, _) => Ok(()),
             // Its DR secondaries follow: see `follow_keys`.
-            (ReplicationRole::Primary { fenced_by: None, .. }, WalLog::Performance) => Ok(()),
+            (ReplicationRole::Primary { state: PrimaryState::Active, .. }, WalLog::Performance) => Ok(()),
             (_, WalLog::Performance) => {
                 Err(cannot("this cluster was replaced by its DR secondary: use sys/replication/dr/primary/demote first"))
             }

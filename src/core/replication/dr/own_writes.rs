@@ -6,7 +6,7 @@ use crate::replication::divergence::OwnWrites;
 use crate::replication::failover::promotions::{PromotionRecord, divergence_point};
 use crate::replication::record::SavedWrites;
 use coffer_sdk::EngineError;
-use coffer_state_machine::{ReplicationRole, WalLog, decode_dr_record, decode_shipped_dr_record};
+use coffer_state_machine::{ReplicationRole, SyncState, WalLog, decode_dr_record, decode_shipped_dr_record};
 use coffer_storage::{StateStore, StorageError};
 use coffer_types::limits::FRAME_BYTES_MAX;
 use coffer_types::{Scope, WalIndex};
@@ -48,8 +48,8 @@ impl Replication {
     /// Counts the writes of this DR secondary that a primary lacks, which knows the promotions `theirs`.
     pub(in crate::replication) fn own_writes(&self, theirs: &[PromotionRecord]) -> Result<OwnWrites, EngineError> {
         // A cluster that is being filled, or was interrupted during a comparison, has no history of its own.
-        let ReplicationRole::Secondary { filling: false, mixed: false, .. } = self.role() else { return Ok(OwnWrites::default()) };
-        let Some(parted) = divergence_point(&self.known_record()?.promotions, theirs) else { return Ok(OwnWrites::default()) };
+        let ReplicationRole::Secondary { sync: SyncState::Streaming, .. } = self.role() else { return Ok(OwnWrites::default()) };
+        let Some(parted) = divergence_point(&self.role_record()?.promotions, theirs) else { return Ok(OwnWrites::default()) };
         Ok(writes_after(self.ctx.store.as_ref(), WalIndex(parted.wal)).map_err(coffer_barrier::BarrierError::from)?)
     }
 

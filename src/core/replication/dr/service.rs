@@ -24,6 +24,9 @@ impl SecondaryService for Replication {
         self.note_use(secondary_id).await.map_err(|error| error.to_string())?;
         Self::bootstrap(self, secondary_id)
     }
+    fn is_in_service(&self) -> bool {
+        Self::is_in_service(self)
+    }
     fn configured_cluster_addrs(&self) -> Option<Vec<String>> {
         self.configured_cluster_addrs()
     }

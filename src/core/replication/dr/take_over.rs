@@ -2,14 +2,17 @@
 
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::keys;
+use crate::replication::Replication;
+use crate::replication::admission::forget_secondaries;
 use crate::replication::failover::promotions::PromotionRecord;
 use crate::replication::record::{Promotion, RoleRecord};
-use crate::replication::{Replication, primary};
+use crate::replication::role_change::{RoleChange, RoleChanged};
 use coffer_barrier::{BarrierError, Txn, decrypt_value};
 use coffer_crypto::cert::ClusterCa;
+use coffer_replication::{RoleEvent, SyncStatus, transition};
 use coffer_sdk::EngineError;
 use coffer_state_machine::{COPIED, Ciphertext, ReplicationRole, WalLog, copied_key, copied_role, decode_role, encode_role};
-use coffer_types::{Generation, KeyPrefix, RowKey, Scope, Secret};
+use coffer_types::{KeyPrefix, RowKey, Scope, Secret};
 
 /// Reports whether a promoted cluster takes over the row: certificates and rows of performance secondaries, diverged writes, and schedules
 /// of snapshots. All others describe the copied cluster itself.
@@ -19,70 +22,53 @@ fn is_taken_over(key: &RowKey) -> bool {
 }
 
 impl Replication {
-    /// Makes this DR primary a DR secondary. Its role in performance replication waits for the next promotion.
-    pub(in crate::replication) async fn demote_dr(&self, role: ReplicationRole, record: &RoleRecord) -> Result<(), EngineError> {
-        let waiting = encode_role(&self.ctx.store.role());
-        let keep = |txn: &mut Txn| {
-            txn.put_raw(copied_role(), waiting.into());
-            Ok(())
-        };
-        self.change_roles(role, Some(ReplicationRole::Alone), record, keep).await.map(|_| ())
+    /// Completes the demotion of a DR primary: its role in performance replication waits for the next promotion.
+    pub(in crate::replication) fn suspend_performance_role(change: &mut RoleChange<'_>) {
+        change.txn.put_raw(copied_role(), encode_role(&change.txn.reader().role()).into());
+        change.performance_role = Some(ReplicationRole::Alone);
     }
 
-    /// Makes this DR secondary a cluster without replication.
-    pub(in crate::replication) async fn disable_dr_copy(&self) -> Result<(), EngineError> {
-        let forget = |txn: &mut Txn| self.forget_copied_rows(txn);
-        let alone = ReplicationRole::Alone;
-        self.change_roles(alone.clone(), Some(alone), &RoleRecord::default(), forget).await.map(|_| ())
-    }
-
-    /// Makes this DR secondary the DR primary, in the role that the copied cluster has in performance replication.
-    pub(in crate::replication) async fn take_over(
-        &self,
-        role: ReplicationRole,
-        mut record: RoleRecord,
-        performance: &Self,
-    ) -> Result<(), EngineError> {
+    /// Completes the promotion of a DR secondary: it gets the role that the copied cluster has in performance replication.
+    pub(in crate::replication) fn take_over(&self, change: &mut RoleChange<'_>) -> Result<(), EngineError> {
+        let RoleChange { record, performance_role, txn, .. } = change;
         record.promotions = self.copied_promotions()?;
-        let (performance_role, performance_record) = self.performance_role(&record)?;
-        let rows = |txn: &mut Txn| {
-            txn.put(keys::replication_role(WalLog::Performance), performance_record.row());
-            self.take_over_authority(txn)?;
-            let stored: Vec<(RowKey, Ciphertext)> = self.copied_rows()?.into_iter().filter(|(key, _)| is_taken_over(key)).collect();
-            if !stored.is_empty() {
-                // Those of an earlier time as the primary: the copied rows are newer.
-                primary::forget_secondaries(txn, WalLog::Performance)?;
+        let (role, performance_record) = self.performance_role(record)?;
+        *performance_role = Some(role);
+        txn.put(keys::replication_role(WalLog::Performance), performance_record.row());
+        self.take_over_authority(txn)?;
+        let copied = self.copied_rows()?;
+        if !copied.is_empty() {
+            // Those of an earlier time as the primary: the copied rows are newer.
+            forget_secondaries(txn, WalLog::Performance)?;
+        }
+        for (key, value) in copied.into_iter().filter(|(key, _)| is_taken_over(key)) {
+            // Diverged writes are records, which contain encrypted values.
+            if keys::diverged().contains(&key) {
+                txn.put_raw(key, value);
+            } else {
+                txn.put(key.clone(), self.decrypt(&key, &value)?);
             }
-            for (key, value) in stored {
-                // Diverged writes are records, which contain encrypted values.
-                if keys::diverged().contains(&key) {
-                    txn.put_raw(key, value);
-                } else {
-                    txn.put(key.clone(), self.decrypt(&key, &value)?);
-                }
-            }
-            primary::forget_secondaries(txn, WalLog::Dr)?;
-            self.forget_copied_rows(txn)
-        };
-        let positions = self.change_roles(role.clone(), Some(performance_role), &record, rows).await?;
+        }
+        forget_secondaries(txn, WalLog::Dr)?;
+        self.forget_copied_rows(txn)
+    }
+
+    /// Stores the position of a DR promotion, from which the replaced cluster finds its own writes.
+    pub(in crate::replication) async fn publish_dr_promotion(&self, promoted: &RoleChanged) {
         // The promotion itself is a record.
-        let wal = positions.dr.wal.0.saturating_sub(1);
+        let wal = promoted.positions.dr.wal.0.saturating_sub(1);
         let cluster_id = ClusterIdentity::of(&self.ctx).map(|identity| identity.id).unwrap_or_default();
-        let promoted = PromotionRecord { generation: role.generation().0, cluster_id, wal };
-        let exact = self.change_record(|_, record| {
-            record.promotions.push(promoted.clone());
+        let entry = PromotionRecord { generation: promoted.role.generation().0, cluster_id, wal };
+        let stored = self.change_record(|_, record| {
+            record.promotions.push(entry.clone());
             if let Some(promotion) = &mut record.promotion {
                 (promotion.wal, promotion.revision) = (wal, Some(0));
             }
             Ok(())
         });
-        if let Err(error) = exact.await {
+        if let Err(error) = stored.await {
             tracing::warn!(%error, "failed to store the position of the promotion: the replaced cluster cannot count its own writes");
         }
-        if let Err(error) = performance.tell_promotion(Some(positions.performance.wal)).await {
-            tracing::warn!(%error, "failed to store the promotion in performance replication, the next active node retries");
-        }
-        Ok(())
     }
 
     /// The role of the copied cluster in performance replication, and the row that describes it. A primary begins a later generation, so
@@ -97,12 +83,12 @@ impl Replication {
             Some(copied) => copied,
             None => RoleRecord::read(&mut self.begin()?, WalLog::Performance)?,
         };
-        let ReplicationRole::Primary { set, generation, fenced_by: None } = role else { return Ok((role, performance)) };
-        let generation = Generation(generation.0 + 1);
+        let Ok(raised) = transition(&role, &SyncStatus::default(), &RoleEvent::RaiseGeneration) else { return Ok((role, performance)) };
+        let generation = raised.role.generation();
         let wal = self.ctx.store.positions().performance.wal.0;
         performance.promotion = record.promotion.clone().map(|dr| Promotion { generation: generation.0, wal, revision: None, ..dr });
         performance.primary_cluster_addr.clone_from(&record.primary_cluster_addr);
-        Ok((ReplicationRole::Primary { set, generation, fenced_by: None }, performance))
+        Ok((raised.role, performance))
     }
 
     /// Takes over the copied certificate authority, which performance secondaries trust. Nodes trust the former one too.
@@ -114,7 +100,7 @@ impl Replication {
         Ok(())
     }
 
-    fn forget_copied_rows(&self, txn: &mut Txn) -> Result<(), EngineError> {
+    pub(in crate::replication) fn forget_copied_rows(&self, txn: &mut Txn) -> Result<(), EngineError> {
         let held = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
         // The copied cluster may have encrypted values with keys that it had before it followed a performance primary.
         txn.put_raw(keys::former_keys(), held.keyring.encrypt_with_former_keys(&held.root.cipher, self.ctx.entropy.as_ref()).into());
@@ -153,11 +139,7 @@ impl Replication {
     /// Promotions that the copied DR primary knows. A demoted cluster that has followed none knows them itself.
     fn copied_promotions(&self) -> Result<Vec<PromotionRecord>, EngineError> {
         let copied: Option<RoleRecord> = self.copied(&keys::replication_role(WalLog::Dr))?;
-        let record = copied.map_or_else(|| self.known_record(), Ok)?;
+        let record = copied.map_or_else(|| self.role_record(), Ok)?;
         Ok(record.promotions)
-    }
-
-    fn begin(&self) -> Result<Txn, EngineError> {
-        self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))
     }
 }

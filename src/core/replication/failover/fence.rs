@@ -8,17 +8,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::keys;
 use crate::replication::divergence::OwnWrites;
 use crate::replication::record::{LastCommonWal, LatestPrimary, RoleRecord};
-use crate::replication::{Replication, changed_meanwhile, dr};
+use crate::replication::{Replication, dr};
 use coffer_barrier::{BarrierError, Txn};
+use coffer_replication::RoleEvent;
 use coffer_sdk::EngineError;
-use coffer_state_machine::{ApplyOutcome, ReplicationRole, WalLog};
+use coffer_state_machine::{ReplicationRole, WalLog};
 use coffer_types::{Generation, Position, SetId, WalIndex};
 
-/// Maximum number of attempts if other role changes conflict.
-const TRIES_MAX: u32 = 8;
 /// Maximum number of addresses, and maximum length of a text, that are stored of another cluster.
 const ADDRS_MAX: usize = 16;
 const TEXT_BYTES_MAX: usize = 256;
@@ -73,7 +71,7 @@ pub enum FenceError {
     #[error("{0}")]
     Refused(String),
     /// The cluster's version does not support the call.
-    #[error("its version cannot be told this way")]
+    #[error("its version does not support this call")]
     Older,
 }
 
@@ -96,20 +94,17 @@ impl LatestPrimary {
     }
 }
 
-/// Decides the effect of a notice on a cluster with `role` and the successor `known`. Returns the new role, if it changes, and whether the
-/// announced generation is the latest.
-fn decide(role: &ReplicationRole, known: Option<&SuccessorCluster>, notice: &PromotionNotice) -> (Option<ReplicationRole>, bool) {
-    if let Some(next) = role.after_promotion_elsewhere(notice.generation) {
-        return (Some(next), true);
-    }
-    let is_same = known.is_none_or(|known| {
-        known.cluster_id.is_empty() || notice.successor.cluster_id.is_empty() || known.cluster_id == notice.successor.cluster_id
-    });
-    let is_yours = match role {
-        ReplicationRole::Primary { generation, .. } => notice.generation > *generation && notice.generation == role.latest() && is_same,
+/// Reports whether the generation of `notice` is the latest one for a cluster with `role` and `record`, after it has handled the notice.
+fn is_latest(role: &ReplicationRole, record: &RoleRecord, notice: &PromotionNotice) -> bool {
+    let theirs = notice.successor.cluster_id.as_str();
+    let is_rival = |known: &SuccessorCluster| !known.cluster_id.is_empty() && !theirs.is_empty() && known.cluster_id != theirs;
+    let is_latest = match role {
+        ReplicationRole::Primary { generation, .. } => {
+            notice.generation > *generation && notice.generation == role.latest() && !record.successor.as_ref().is_some_and(is_rival)
+        }
         _ => notice.generation >= role.latest(),
     };
-    (None, is_yours)
+    is_latest && !record.latest_primary.as_ref().is_some_and(|latest| latest.conflicts_with(notice))
 }
 
 impl Replication {
@@ -129,27 +124,14 @@ impl Replication {
             return Ok(PromotionAck { latest: notice.generation, is_yours: true, is_settled: true, position, last_common_wal: None });
         }
         let admitted = self.admits(secondary_id, certificate);
-        let (mut is_yours, mut is_settled, mut refused) = (false, false, None);
-        let changed = self.shift_role(|role, record| {
-            let (next, yours) = decide(role, record.successor.as_ref(), &notice);
-            let is_other = record.latest_primary.as_ref().is_some_and(|latest| latest.conflicts_with(&notice));
-            (is_yours, is_settled) = (yours && !is_other, role.is_secondary() && record.primary.is_some());
-            refused = admitted.err().filter(|_| next.is_some() && !is_settled);
-            // A cluster that follows another primary is notified by that one.
-            let next = next.filter(|_| refused.is_none() && !is_settled)?;
-            let successor = notice.successor.clone().bounded();
-            record.latest_primary = Some(LatestPrimary { generation: notice.generation.0, cluster_id: successor.cluster_id.clone() });
-            record.successor = Some(successor);
-            record.last_common = notice.last_common_wal.map(|wal| LastCommonWal { generation: notice.generation.0, wal });
-            Some(next)
-        });
-        let is_changed = changed.await.map_err(|error| FenceError::Unreachable(error.to_string()))?;
-        if let Some(why) = refused {
-            return Err(FenceError::Refused(why.to_owned()));
+        let unavailable = |error: EngineError| FenceError::Unreachable(error.to_string());
+        // A cluster that follows another primary is notified by that one.
+        let is_settled = role.is_secondary() && self.role_record().map_err(unavailable)?.primary.is_some();
+        if !is_settled && notice.generation > role.latest() {
+            admitted.map_err(|why| FenceError::Refused(why.to_owned()))?;
+            self.accept_successor(notice.generation, &notice.successor, notice.last_common_wal).await.map_err(unavailable)?;
         }
-        if is_changed {
-            tracing::warn!(by = %notice.generation, secondary = secondary_id, "another cluster is promoted, this one rejects shared writes");
-        }
+        let is_yours = is_latest(&self.role(), &self.role_record().map_err(unavailable)?, &notice);
         if is_yours && let Some(wal) = notice.last_common_wal {
             let stored = self.learn_last_common(LastCommonWal { generation: notice.generation.0, wal });
             stored.await.map_err(|error| FenceError::Unreachable(error.to_string()))?;
@@ -157,14 +139,36 @@ impl Replication {
         let reader = self.ctx.store.reader();
         let position = if admitted.is_ok() && !is_settled { reader.positions().of(self.log) } else { Position::default() };
         let latest = reader.role_in(self.log).latest();
-        let last_common = self.known_record().ok().and_then(|record| record.last_common);
+        let last_common = self.role_record().ok().and_then(|record| record.last_common);
         let last_common_wal = last_common.filter(|common| common.generation == latest.0).map(|common| common.wal);
         Ok(PromotionAck { latest, is_yours, is_settled, position, last_common_wal })
     }
 
+    /// Stores that `successor` has begun `generation`, which fences a primary. Does nothing if this cluster knows that generation.
+    pub(in crate::replication) async fn accept_successor(
+        &self,
+        generation: Generation,
+        successor: &SuccessorCluster,
+        last_common_wal: Option<u64>,
+    ) -> Result<(), EngineError> {
+        let changed = self
+            .try_change_role(&RoleEvent::PromotedElsewhere(generation), |change| {
+                let successor = successor.clone().bounded();
+                change.record.latest_primary = Some(LatestPrimary { generation: generation.0, cluster_id: successor.cluster_id.clone() });
+                change.record.successor = Some(successor);
+                change.record.last_common = last_common_wal.map(|wal| LastCommonWal { generation: generation.0, wal });
+                Ok(())
+            })
+            .await?;
+        if changed.is_ok() {
+            tracing::warn!(by = %generation, successor = successor.api_addr, "another cluster is promoted, this one rejects shared writes");
+        }
+        Ok(())
+    }
+
     /// Stores the last record that this replaced primary has in common with its successor.
     pub(in crate::replication) async fn learn_last_common(&self, common: LastCommonWal) -> Result<(), EngineError> {
-        if self.known_record()?.last_common == Some(common) {
+        if self.role_record()?.last_common == Some(common) {
             return Ok(());
         }
         self.change_record(|_, record| {
@@ -191,91 +195,10 @@ impl Replication {
     }
 
     /// Number of writes that this cluster's primary lacked and that wait for an operator.
-    pub fn diverged_writes(&self) -> u64 {
+    pub(in crate::replication) fn count_diverged_writes(&self) -> u64 {
         if self.is_dr() {
-            return self.known_record().ok().and_then(|record| record.saved_writes).map_or(0, |saved| saved.writes);
+            return self.role_record().ok().and_then(|record| record.saved_writes).map_or(0, |saved| saved.writes);
         }
         self.ctx.begin().ok().and_then(|mut txn| self.divergence.waiting_writes(&mut txn).ok()).unwrap_or_default()
-    }
-
-    /// Changes the role as `change` decides, and retries on conflicts. Returns whether the role changed.
-    pub(in crate::replication) async fn shift_role(
-        &self,
-        mut change: impl FnMut(&ReplicationRole, &mut RoleRecord) -> Option<ReplicationRole> + Send,
-    ) -> Result<bool, EngineError> {
-        for _ in 0..TRIES_MAX {
-            let mut txn = self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
-            let role = txn.reader().role_in(self.log);
-            let mut record = RoleRecord::read(&mut txn, self.log)?;
-            let Some(next) = change(&role, &mut record) else { return Ok(false) };
-            txn.put(keys::replication_role(self.log), record.row());
-            let batch = txn.into_batch(self.ctx.now());
-            match self.ctx.raft.propose(&self.role_command(next.clone(), None, batch)).await {
-                Ok(ApplyOutcome::Committed(_)) => {
-                    tracing::warn!(role = ?next, "replication role changed");
-                    self.refresh();
-                    return Ok(true);
-                }
-                Ok(ApplyOutcome::Conflict(_)) => {}
-                Ok(ApplyOutcome::Refused(refusal)) => return Err(EngineError::Unavailable(refusal.to_string())),
-                Err(error) => return Err(EngineError::Unavailable(error.to_string())),
-            }
-        }
-        Err(changed_meanwhile())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn primary(generation: u64, fenced_by: Option<u64>) -> ReplicationRole {
-        ReplicationRole::Primary { set: SetId::new("set"), generation: Generation(generation), fenced_by: fenced_by.map(Generation) }
-    }
-    fn secondary(generation: u64) -> ReplicationRole {
-        ReplicationRole::Secondary { set: SetId::new("set"), generation: Generation(generation), filling: false, mixed: false }
-    }
-    fn successor(id: &str) -> SuccessorCluster {
-        SuccessorCluster { cluster_id: id.to_owned(), ..SuccessorCluster::default() }
-    }
-    #[track_caller]
-    fn check(role: ReplicationRole, known: Option<&str>, (generation, id): (u64, &str), expected: (Option<ReplicationRole>, bool)) {
-        let notice =
-            PromotionNotice { set: SetId::new("set"), generation: Generation(generation), successor: successor(id), last_common_wal: None };
-        assert_eq!(decide(&role, known.map(successor).as_ref(), &notice), expected);
-    }
-
-    #[test]
-    fn a_primary_is_replaced_by_a_later_generation_alone() {
-        check(primary(1, None), None, (2, "b"), (Some(primary(1, Some(2))), true));
-        check(primary(2, None), None, (2, "b"), (None, false));
-        check(primary(3, None), None, (2, "b"), (None, false));
-        // The cluster is being demoted, and no other was promoted.
-        check(primary(1, Some(1)), None, (1, ""), (None, false));
-    }
-
-    #[test]
-    fn first_notice_wins_concurrent_promotions() {
-        check(primary(1, Some(2)), Some("b"), (2, "b"), (None, true));
-        check(primary(1, Some(2)), Some("b"), (2, "c"), (None, false));
-        check(primary(1, Some(2)), Some("b"), (2, ""), (None, true));
-        check(primary(1, Some(2)), Some("b"), (3, "c"), (Some(primary(1, Some(3))), true));
-        check(primary(1, Some(3)), Some("c"), (2, "b"), (None, false));
-    }
-
-    #[test]
-    fn a_cluster_that_was_demoted_begins_a_later_generation_than_it_has_heard_of() {
-        check(secondary(1), None, (2, "b"), (Some(secondary(2)), true));
-        check(secondary(2), None, (2, "b"), (None, true));
-        check(secondary(3), None, (2, "b"), (None, false));
-    }
-
-    #[test]
-    fn what_another_cluster_says_of_itself_is_bounded() {
-        let long =
-            SuccessorCluster { cluster_id: "ü".repeat(1000), cluster_addrs: vec!["a".repeat(1000); 100], ..SuccessorCluster::default() };
-        let kept = long.bounded();
-        assert!(kept.cluster_id.len() <= TEXT_BYTES_MAX && kept.cluster_addrs.len() == ADDRS_MAX);
-        assert!(kept.cluster_addrs.iter().all(|addr| addr.len() == TEXT_BYTES_MAX));
     }
 }

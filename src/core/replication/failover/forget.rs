@@ -5,7 +5,7 @@ use crate::replication::{Replication, cannot, dry_run};
 use coffer_sdk::{Call, EngineError, Reply};
 use coffer_types::host_and_port;
 
-const UNTOLD: &str = "That cluster is not told any more that it was replaced: if it ever comes back, it may take shared writes as a primary. Erase its \
+const UNTOLD: &str = "That cluster is no longer notified that it was replaced. If it returns, it may accept shared writes (split brain). Erase its \
                       data first.";
 
 impl Replication {
@@ -13,14 +13,14 @@ impl Replication {
     pub(crate) async fn forget_replaced_primary(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         let addr = call.data().required_text("cluster_addr")?;
         let is_there = |former: &KnownPrimary| former.cluster_addrs.iter().any(|known| host_and_port(known) == host_and_port(&addr));
-        let known = self.known_record()?.replaced;
+        let known = self.role_record()?.replaced;
         if !known.iter().any(is_there) {
             let known: Vec<&str> = known.iter().flat_map(|former| &former.cluster_addrs).map(String::as_str).collect();
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-            return Err(cannot(&format!("no primary that was replaced has the address {addr:?}; those that are told: {known}")));
+            return Err(cannot(&format!("no replaced primary has the address {addr:?}. Known addresses: {known}")));
         }
         let reply = Reply::empty().warn(UNTOLD);
-        if dry_run::is_asked(call)? {
+        if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(reply));
         }
         self.change_record(|_, record| {

@@ -11,7 +11,7 @@ use crate::replication::Replication;
 use crate::replication::divergence::AbandonedHistory;
 use crate::replication::record::KnownPrimary;
 use coffer_sdk::EngineError;
-use coffer_state_machine::{DivergencePoint, DivergenceSearch, HISTORY_PROBES_MAX, HistoryRange, ReplicationRole, WalLog};
+use coffer_state_machine::{DivergencePoint, DivergenceSearch, HISTORY_PROBES_MAX, HistoryRange, ReplicationRole, SyncState, WalLog};
 use coffer_storage::{StateStore, StorageError};
 use coffer_types::{Position, WalIndex};
 
@@ -102,7 +102,7 @@ impl Replication {
         theirs: &[PromotionRecord],
     ) -> Result<Option<AbandonedHistory>, EngineError> {
         // A secondary that is being filled, or was interrupted during a comparison, has no history of its own.
-        let ReplicationRole::Secondary { filling: false, mixed: false, .. } = self.role() else { return Ok(None) };
+        let ReplicationRole::Secondary { sync: SyncState::Streaming, .. } = self.role() else { return Ok(None) };
         // Neither has one that gets a part of the rows.
         if self.ctx.store.positions().performance.is_filtered() {
             return Ok(None);

@@ -5,6 +5,7 @@ mod forget;
 pub mod history;
 pub(super) mod notify;
 pub(super) mod outage_return;
+mod promote;
 pub mod promotions;
 #[cfg(test)]
 pub(super) mod tests;

@@ -19,22 +19,23 @@ use super::fence::{FenceError, PromotionAck, PromotionNotice, SuccessorCluster};
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::replication::Replication;
 use crate::replication::record::{KnownPrimary, LastCommonWal, RoleRecord};
+use coffer_replication::RoleEvent;
 use coffer_sdk::EngineError;
-use coffer_state_machine::ReplicationRole;
+use coffer_state_machine::{PrimaryState, ReplicationRole};
 use coffer_types::{Generation, Position};
 
 /// Time limits for notifying the primary before a promotion. The limit is shorter without a link, because the primary has probably failed.
-const HERALD_LINKED_MAX: Duration = Duration::from_secs(5);
-const HERALD_UNLINKED_MAX: Duration = Duration::from_secs(1);
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
+const ANNOUNCE_UNLINKED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time limit for receiving the records that the primary acknowledged before the notice.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 const DRAIN_EVERY: Duration = Duration::from_millis(10);
 /// Delay after a cluster was not reached. A cluster that returns is notified within this time, plus the time to connect.
 const UNREACHED_PAUSE: Duration = Duration::from_secs(2);
 /// Delay after a cluster has acknowledged the notice.
-const KNOWS_PAUSE: Duration = Duration::from_secs(10);
+const ACKNOWLEDGED_PAUSE: Duration = Duration::from_secs(10);
 /// Delay after a cluster has rejected the notice, or does not support it.
-const DEAF_PAUSE: Duration = Duration::from_secs(60);
+const REJECTED_PAUSE: Duration = Duration::from_secs(60);
 /// Maximum number of stored replaced primaries. The latest ones are kept.
 const REPLACED_MAX: usize = 8;
 /// Maximum number of attempts to begin a later generation than other clusters that are promoted at the same time.
@@ -50,9 +51,9 @@ pub(in crate::replication) type NotifiedPrimaries = Mutex<HashMap<String, Notify
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::replication) enum NotifyResult {
     /// The cluster has acknowledged the notice and accepts no shared writes.
-    Knows,
+    Acknowledged,
     /// The cluster was not reached, or has rejected the notice.
-    Not(String),
+    Failed(String),
 }
 
 /// Result of notifying the primary before a promotion.
@@ -60,8 +61,8 @@ pub(in crate::replication) enum NotifyResult {
 pub(in crate::replication) struct PromotionAnnouncement {
     /// The generation that the promotion begins.
     pub generation: Generation,
-    /// Whether the primary accepts no more shared writes.
-    pub is_heard: bool,
+    /// Whether there is a primary that has not acknowledged the notice.
+    pub may_be_running: bool,
 }
 
 impl KnownPrimary {
@@ -81,6 +82,13 @@ impl RoleRecord {
         }
     }
 
+    /// Returns the record of a cluster that stops following its primary, which must then be notified.
+    pub(super) fn without_primary(self) -> Self {
+        let mut record = Self { replaced: self.replaced, ..Self::default() };
+        self.primary.into_iter().for_each(|former| record.remember_replaced(former));
+        record
+    }
+
     /// Adds `former` to the primaries that must be notified.
     fn remember_replaced(&mut self, former: KnownPrimary) {
         if former.cluster_addrs.is_empty() || self.primary.as_ref().is_some_and(|primary| primary.is_of(&former)) {
@@ -97,8 +105,8 @@ impl Replication {
     /// Notifies the primary that this cluster is about to begin `generation`, and waits for the records that it acknowledged before. If the
     /// primary cannot be reached, it is notified after the promotion.
     pub(in crate::replication) async fn announce_promotion(&self, generation: Generation, is_linked: bool) -> PromotionAnnouncement {
-        let mut announcement = PromotionAnnouncement { generation, is_heard: false };
-        let (Some(set), Some(primary)) = (self.role().set().cloned(), self.known_record().ok().and_then(|record| record.primary)) else {
+        let mut announcement = PromotionAnnouncement { generation, may_be_running: false };
+        let (Some(set), Some(primary)) = (self.role().set().cloned(), self.role_record().ok().and_then(|record| record.primary)) else {
             return announcement;
         };
         if primary.cluster_addrs.is_empty() {
@@ -120,13 +128,15 @@ impl Replication {
             }
             Err(FenceError::Unreachable("other clusters are being promoted at the same time".to_owned()))
         };
-        let told = timeout(if is_linked { HERALD_LINKED_MAX } else { HERALD_UNLINKED_MAX }, exchange).await;
-        match told.unwrap_or_else(|_| Err(FenceError::Unreachable("no response in time".to_owned()))) {
+        let notified = timeout(if is_linked { ANNOUNCE_TIMEOUT } else { ANNOUNCE_UNLINKED_TIMEOUT }, exchange).await;
+        match notified.unwrap_or_else(|_| Err(FenceError::Unreachable("no response in time".to_owned()))) {
             Ok(end) => {
-                announcement.is_heard = true;
                 self.wait_for_tail(end).await;
             }
-            Err(error) => tracing::warn!(%error, "failed to notify the primary before the promotion"),
+            Err(error) => {
+                announcement.may_be_running = true;
+                tracing::warn!(%error, "failed to notify the primary before the promotion");
+            }
         }
         announcement
     }
@@ -148,50 +158,34 @@ impl Replication {
         SuccessorCluster { cluster_id, cluster_addrs: self.cluster_addrs(), api_addr: self.api_addr.clone() }
     }
 
-    /// The role record after this cluster stops following its primary, which must then be notified.
-    ///
-    /// # Errors
-    /// If this node is sealed, or the record cannot be read.
-    pub(in crate::replication) fn without_primary(&self) -> Result<RoleRecord, EngineError> {
-        let RoleRecord { primary, replaced, .. } = self.known_record()?;
-        let mut record = RoleRecord { replaced, ..RoleRecord::default() };
-        primary.into_iter().for_each(|former| record.remember_replaced(former));
-        Ok(record)
-    }
-
-    pub(in crate::replication) fn known_record(&self) -> Result<RoleRecord, EngineError> {
-        let mut txn = self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
-        Ok(RoleRecord::read(&mut txn, self.log)?)
-    }
-
-    fn told(&self) -> MutexGuard<'_, HashMap<String, NotifyResult>> {
-        self.told.lock().expect("no holder of this lock panics")
+    fn notified(&self) -> MutexGuard<'_, HashMap<String, NotifyResult>> {
+        self.notified.lock().expect("no holder of this lock panics")
     }
 
     /// Clears the responses when this node is no longer active.
     pub(in crate::replication) fn reset_notifications(&self) {
-        self.told().clear();
+        self.notified().clear();
         metrics::gauge!(UNTOLD).set(f64::NAN);
     }
 
     /// Addresses of replaced primaries that have not acknowledged the promotion since this node became active.
     pub(in crate::replication) fn unheard_replaced(&self) -> Vec<String> {
-        let record = self.known_record().unwrap_or_default();
-        let told = self.told();
-        let unheard = record.replaced.iter().filter(|former| told.get(&former.identity.ca_pem) != Some(&NotifyResult::Knows));
+        let record = self.role_record().unwrap_or_default();
+        let notified = self.notified();
+        let unheard = record.replaced.iter().filter(|former| notified.get(&former.identity.ca_pem) != Some(&NotifyResult::Acknowledged));
         unheard.filter_map(|former| former.cluster_addrs.first().cloned()).collect()
     }
 
     /// The replaced primaries, for the status.
     pub(in crate::replication) fn replaced_shown(&self, record: &RoleRecord) -> Value {
-        let told = self.told();
+        let notified = self.notified();
         let shown = |former: &KnownPrimary| {
-            let answer = told.get(&former.identity.ca_pem);
-            let why = match answer {
-                Some(NotifyResult::Not(why)) => Some(why.as_str()),
+            let result = notified.get(&former.identity.ca_pem);
+            let why = match result {
+                Some(NotifyResult::Failed(why)) => Some(why.as_str()),
                 _ => None,
             };
-            json!({ "cluster_addrs": former.cluster_addrs, "knows": answer == Some(&NotifyResult::Knows), "last_error": why })
+            json!({ "cluster_addrs": former.cluster_addrs, "knows": result == Some(&NotifyResult::Acknowledged), "last_error": why })
         };
         record.replaced.iter().map(shown).collect()
     }
@@ -202,8 +196,8 @@ impl Replication {
             if let Err(error) = self.retain_promotions().await {
                 tracing::warn!(%error, "failed to store the promotions of this history, retrying");
             }
-            let record = self.known_record().unwrap_or_default();
-            let pauses = join_all(record.replaced.iter().map(|former| self.tell_one(&record, former))).await;
+            let record = self.role_record().unwrap_or_default();
+            let pauses = join_all(record.replaced.iter().map(|former| self.notify_one(&record, former))).await;
             metrics::gauge!(UNTOLD).set(f64::from(u32::try_from(self.unheard_replaced().len()).unwrap_or(u32::MAX)));
             let next = pauses.into_iter().flatten().min();
             tokio::select! {
@@ -214,35 +208,35 @@ impl Replication {
     }
 
     /// Notifies one replaced primary. Returns the delay before the next notice.
-    async fn tell_one(&self, record: &RoleRecord, former: &KnownPrimary) -> Option<Duration> {
-        let (answer, pause) = match self.ask_one(record, former).await {
+    async fn notify_one(&self, record: &RoleRecord, former: &KnownPrimary) -> Option<Duration> {
+        let (result, pause) = match self.send_notice(record, former).await {
             Ok(None) => return None,
-            Ok(Some(answer)) => (answer, KNOWS_PAUSE),
-            Err((pause, why)) => (NotifyResult::Not(why), pause),
+            Ok(Some(result)) => (result, ACKNOWLEDGED_PAUSE),
+            Err((pause, why)) => (NotifyResult::Failed(why), pause),
         };
         let addrs = &former.cluster_addrs;
-        let before = self.told().insert(former.identity.ca_pem.clone(), answer.clone());
+        let before = self.notified().insert(former.identity.ca_pem.clone(), result.clone());
         // Log only when the result changes: the error may differ between addresses.
-        if before.is_none_or(|before| (before == NotifyResult::Knows) != (answer == NotifyResult::Knows)) {
-            match answer {
-                NotifyResult::Knows => tracing::info!(?addrs, "a replaced primary acknowledged the promotion"),
-                NotifyResult::Not(why) => tracing::warn!(why, ?addrs, "failed to notify a replaced primary, retrying"),
+        if before.is_none_or(|before| (before == NotifyResult::Acknowledged) != (result == NotifyResult::Acknowledged)) {
+            match result {
+                NotifyResult::Acknowledged => tracing::info!(?addrs, "a replaced primary acknowledged the promotion"),
+                NotifyResult::Failed(why) => tracing::warn!(why, ?addrs, "failed to notify a replaced primary, retrying"),
             }
         }
         Some(pause)
     }
 
     /// Sends the notice. Returns `None` if the cluster needs no more notices.
-    async fn ask_one(&self, record: &RoleRecord, former: &KnownPrimary) -> Result<Option<NotifyResult>, (Duration, String)> {
+    async fn send_notice(&self, record: &RoleRecord, former: &KnownPrimary) -> Result<Option<NotifyResult>, (Duration, String)> {
         let role = self.role();
         let Some(set) = role.set().cloned() else { return Ok(None) };
         let generation = role.latest();
         let successor = match (&role, &record.primary) {
-            (ReplicationRole::Primary { fenced_by: None, .. }, _) => self.as_successor(),
+            (ReplicationRole::Primary { state: PrimaryState::Active, .. }, _) => self.as_successor(),
             (_, Some(primary)) => SuccessorCluster { cluster_addrs: primary.cluster_addrs.clone(), ..SuccessorCluster::default() },
             _ => SuccessorCluster::default(),
         };
-        let is_latest = matches!(role, ReplicationRole::Primary { fenced_by: None, .. });
+        let is_latest = matches!(role, ReplicationRole::Primary { state: PrimaryState::Active, .. });
         let promotion =
             record.promotion.as_ref().filter(|promotion| is_latest && promotion.generation == generation.0 && promotion.revision.is_some());
         let notice = PromotionNotice { set, generation, successor, last_common_wal: promotion.map(|promotion| promotion.wal) };
@@ -250,7 +244,7 @@ impl Replication {
         match self.primary_client.fence(&former.cluster_addrs, &former.identity, &notice).await {
             Ok(ack) => {
                 if !ack.is_yours && ack.latest >= generation {
-                    self.be_replaced(ack.latest).await.map_err(later)?;
+                    self.fence_self(ack.latest).await.map_err(later)?;
                 }
                 if let Some(wal) = ack.last_common_wal {
                     self.compare_with_successor(ack.latest, wal).await.map_err(later)?;
@@ -260,15 +254,15 @@ impl Replication {
                     return Ok(None);
                 }
                 if ack.is_yours {
-                    return Ok(Some(NotifyResult::Knows));
+                    return Ok(Some(NotifyResult::Acknowledged));
                 }
-                Err((UNREACHED_PAUSE, format!("it holds generation {} for the latest", ack.latest)))
+                Err((UNREACHED_PAUSE, format!("its latest generation is {}", ack.latest)))
             }
             Err(FenceError::Older) => {
                 let greeted = self.primary_client.greet(&former.cluster_addrs, &former.identity, generation).await;
-                Err((DEAF_PAUSE, greeted.err().unwrap_or_else(|| "its version does not acknowledge notices".to_owned())))
+                Err((REJECTED_PAUSE, greeted.err().unwrap_or_else(|| "its version does not acknowledge notices".to_owned())))
             }
-            Err(FenceError::Refused(why)) => Err((DEAF_PAUSE, why)),
+            Err(FenceError::Refused(why)) => Err((REJECTED_PAUSE, why)),
             Err(FenceError::Unreachable(why)) => Err((UNREACHED_PAUSE, why)),
         }
     }
@@ -284,8 +278,8 @@ impl Replication {
     /// Handles the last record that the successor has in common with the former primary, `wal`. This cluster has the same records up to its
     /// own promotion. So the earlier one of both is the last record that this cluster and its successor have in common.
     async fn compare_with_successor(&self, by: Generation, wal: u64) -> Result<(), EngineError> {
-        let ReplicationRole::Primary { generation, fenced_by: Some(latest), .. } = self.role() else { return Ok(()) };
-        let promotion = self.known_record()?.promotion.filter(|promotion| promotion.generation == generation.0);
+        let ReplicationRole::Primary { generation, state: PrimaryState::Fenced(latest), .. } = self.role() else { return Ok(()) };
+        let promotion = self.role_record()?.promotion.filter(|promotion| promotion.generation == generation.0);
         match promotion {
             Some(promotion) if latest == by => {
                 self.learn_last_common(LastCommonWal { generation: by.0, wal: wal.min(promotion.wal) }).await
@@ -296,14 +290,9 @@ impl Replication {
 
     /// Fences this primary after the generation `by` has begun elsewhere. It may be the same generation, if the other cluster was the first
     /// to notify.
-    async fn be_replaced(&self, by: Generation) -> Result<(), EngineError> {
-        let changed = self.shift_role(|role, _| match role {
-            ReplicationRole::Primary { set, generation, fenced_by } if *generation <= by && fenced_by.is_none_or(|known| known < by) => {
-                Some(ReplicationRole::Primary { set: set.clone(), generation: *generation, fenced_by: Some(by) })
-            }
-            _ => None,
-        });
-        if changed.await? {
+    async fn fence_self(&self, by: Generation) -> Result<(), EngineError> {
+        let event = if by == self.role().generation() { RoleEvent::LoseTie } else { RoleEvent::PromotedElsewhere(by) };
+        if self.role().is_primary() && self.try_change_role(&event, |_| Ok(())).await?.is_ok() {
             tracing::error!(%by, "another cluster was promoted, this primary rejects shared writes");
         }
         Ok(())

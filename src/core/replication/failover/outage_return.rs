@@ -12,7 +12,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -20,7 +19,7 @@ use crate::base::{ActiveNodeService, StartError, keys};
 use crate::node::lifecycle::Lifecycle;
 use crate::replication::Replication;
 use crate::replication::record::SecondaryRecord;
-use coffer_state_machine::ReplicationRole;
+use coffer_state_machine::{PrimaryState, ReplicationRole};
 use coffer_types::limits::SECONDARIES_MAX;
 
 /// A cluster that had an active node within this time had no outage: no operator promotes another cluster that fast.
@@ -114,7 +113,7 @@ impl Replication {
 
     /// Clusters that could know of a promotion and have not responded since this node became active.
     fn unheard(&self) -> Vec<String> {
-        if !matches!(self.role(), ReplicationRole::Primary { fenced_by: None, .. }) {
+        if !matches!(self.role(), ReplicationRole::Primary { state: PrimaryState::Active, .. }) {
             return Vec::new();
         }
         let Ok(mut txn) = self.ctx.begin() else { return Vec::new() };
@@ -129,9 +128,7 @@ impl Replication {
 
     /// Secondaries that have a stream and follow this primary.
     fn linked(&self) -> BTreeSet<String> {
-        let links = self.links.describe();
-        let secondaries = links.get("secondaries").and_then(Value::as_array).into_iter().flatten();
-        secondaries.filter(|one| one["state"] != "idle").filter_map(|one| one["node_id"].as_str().map(str::to_owned)).collect()
+        self.streams.secondaries().into_iter().filter(|secondary| secondary.is_following).map(|secondary| secondary.id).collect()
     }
 
     /// Unblocks shared writes once all clusters have responded, or the time limit has passed.
@@ -164,12 +161,19 @@ impl Replication {
         let PendingClusters { names, is_waiting } = self.returning().clone()?;
         let names = names.join(", ");
         Some(if is_waiting {
-            let text =
-                "this primary is back after an outage: shared writes wait until it has heard whether another cluster was promoted, from";
-            ("idle", format!("{text} {names}; primary/revoke-secondary takes one that is gone off the list"))
+            let advice = "Remove one that is lost with primary/revoke-secondary";
+            (
+                "idle",
+                format!(
+                    "this primary has returned from an outage and may have been replaced. Shared writes wait for a response from {names}. {advice}"
+                ),
+            )
         } else {
-            let text = "this primary is back after an outage and takes shared writes, but has not heard whether another cluster was promoted, from";
-            ("running", format!("{text} {names}"))
+            let advice = "Check that none of them was promoted";
+            (
+                "running",
+                format!("this primary has returned from an outage and accepts shared writes without a response from {names}. {advice}"),
+            )
         })
     }
 }

@@ -13,7 +13,7 @@ use crate::replication::Replication;
 use crate::replication::record::RoleRecord;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
-use coffer_state_machine::{ReplicationRole, WalLog};
+use coffer_state_machine::{PrimaryState, ReplicationRole, WalLog};
 use coffer_types::WalIndex;
 
 /// A promotion. The cluster's history is its own after it.
@@ -84,7 +84,7 @@ impl Replication {
         if self.is_dr() {
             return Ok(());
         }
-        let is_primary = |txn: &Txn| matches!(txn.reader().role_in(self.log), ReplicationRole::Primary { fenced_by: None, .. });
+        let is_primary = |txn: &Txn| matches!(txn.reader().role_in(self.log), ReplicationRole::Primary { state: PrimaryState::Active, .. });
         if self.ctx.begin().is_ok_and(|mut txn| !is_primary(&txn) || is_retained(&mut txn).unwrap_or(false)) {
             return Ok(());
         }
@@ -104,10 +104,10 @@ impl Replication {
     }
 
     /// Encodes the promotions for secondaries, which need them before a comparison.
-    pub fn promotions_told(&self) -> Bytes {
+    pub fn encode_promotions(&self) -> Bytes {
         let known = match self.log {
             WalLog::Performance => self.ctx.begin().ok().and_then(|mut txn| all_of_history(&mut txn).ok()),
-            WalLog::Dr => self.known_record().ok().map(|record| record.promotions),
+            WalLog::Dr => self.role_record().ok().map(|record| record.promotions),
         };
         // An unreadable list makes the secondary retry. An empty one would claim that nothing diverged.
         Bytes::from(serde_json::to_vec(&known).expect("texts and numbers are JSON"))
@@ -132,7 +132,7 @@ impl Replication {
         }
         // Without a record that both retain, a search finds nothing, and is not worth a connection.
         let can_search = self.ctx.store.positions().performance.wal >= history_start;
-        let primary = self.known_record()?.primary.filter(|_| can_search);
+        let primary = self.role_record()?.primary.filter(|_| can_search);
         match self.abandoned_for(primary.as_ref(), &theirs).await? {
             Some(history) => self.divergence.preserve(&history, &self.snapshots).await,
             None => Ok(()),
@@ -141,12 +141,14 @@ impl Replication {
 
     /// Writes this primary's promotion to the shared rows. `exactly` is the position at which the promotion was committed. Without it, the
     /// position at which it was decided is written, unless there is a row already.
-    pub(in crate::replication) async fn tell_promotion(&self, exactly: Option<WalIndex>) -> Result<(), WriteError> {
+    pub(in crate::replication) async fn publish_promotion(&self, exactly: Option<WalIndex>) -> Result<(), WriteError> {
         if self.is_dr() {
             return Ok(());
         }
         let written = self.ctx.write(|txn| {
-            let ReplicationRole::Primary { generation, fenced_by: None, .. } = txn.reader().role_in(self.log) else { return Ok(()) };
+            let ReplicationRole::Primary { generation, state: PrimaryState::Active, .. } = txn.reader().role_in(self.log) else {
+                return Ok(());
+            };
             let key = keys::promotion(&format!("{:016x}", generation.0));
             let mut record = RoleRecord::read(txn, self.log)?;
             let Some(promotion) = record.promotion.as_mut().filter(|promotion| promotion.generation == generation.0) else {

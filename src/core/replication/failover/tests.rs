@@ -14,10 +14,10 @@ use crate::replication::activation::bundle::{ActivationBundle, ActivationToken};
 use crate::replication::record::KnownPrimary;
 use crate::replication::tests::{Direct, active, post, token_for};
 use crate::replication::{BootstrapPackage, OutageReturnConfig, PortCheckError, PrimaryClient};
-use crate::testing::{NoLinks, NoPrimary, TestCore};
+use crate::testing::{NoPrimary, TestCore};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_sdk::Operation;
-use coffer_state_machine::ReplicationRole;
+use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::{Generation, Secret, SetId, WalIndex};
 
 /// Calls a primary in the same process. It can be made unreachable.
@@ -60,7 +60,7 @@ pub(in crate::replication) async fn write(core: &TestCore, name: &str) -> Result
 }
 
 pub(in crate::replication) async fn primary() -> TestCore {
-    let primary = TestCore::linked(&[], 31, Arc::new(NoLinks), Arc::new(NoPrimary)).await;
+    let primary = TestCore::linked(&[], 31, Arc::new(NoPrimary)).await;
     post(&primary, "primary/enable", json!({})).await.unwrap();
     active(&primary).await;
     primary
@@ -69,7 +69,7 @@ pub(in crate::replication) async fn primary() -> TestCore {
 /// A secondary of `primary` with as many records (nothing is shipped in these tests), and the client for its calls.
 pub(in crate::replication) async fn secondary(primary: &TestCore, id: &str, seed: u64) -> (TestCore, Arc<FlakyPrimaryClient>) {
     let line = Arc::new(FlakyPrimaryClient { direct: Direct(primary.core.clone(), Arc::default()), is_down: AtomicBool::new(false) });
-    let core = TestCore::linked(&[], seed, Arc::new(NoLinks), line.clone()).await;
+    let core = TestCore::linked(&[], seed, line.clone()).await;
     let token = ActivationToken::read(&token_for(primary, id).await).unwrap();
     let target = JoinTarget { leader_api_addr: "http://primary".to_owned(), ..JoinTarget::default() };
     let envelope = line.unwrap(&target, &token.whole, &Secret::new(String::new())).await.unwrap();
@@ -81,7 +81,7 @@ pub(in crate::replication) async fn secondary(primary: &TestCore, id: &str, seed
         }
         write(&core, &format!("more{n}")).await.unwrap();
     }
-    core.take_role(ReplicationRole::Secondary { set: SetId::new(set), generation: Generation(1), filling: false, mixed: false }).await;
+    core.take_role(ReplicationRole::Secondary { set: SetId::new(set), generation: Generation(1), sync: SyncState::Streaming }).await;
     let known = KnownPrimary { secondary_id, identity, cluster_addrs: vec!["https://primary:8201".to_owned()] };
     core.core.replication().follow(&known).await.unwrap();
     (core, line)
@@ -122,7 +122,7 @@ async fn a_promotion_writes_one_record_even_if_it_is_stored_twice() {
     let wal = || next.node.context.store.positions().performance.wal;
     let before = wal();
     promote(&next).await;
-    next.core.replication().tell_promotion(Some(before)).await.unwrap();
+    next.core.replication().publish_promotion(Some(before)).await.unwrap();
     assert_eq!(wal(), before.next());
 }
 
@@ -131,7 +131,7 @@ async fn a_promotion_that_reaches_its_primary_ends_the_shared_writes_there() {
     let primary = primary().await;
     let (next, _) = secondary(&primary, "eu", 32).await;
     let warnings = promote(&next).await;
-    assert!(!warnings.iter().any(|text| text.contains("could not be told")), "{warnings:?}");
+    assert!(!warnings.iter().any(|text| text.contains("Could not notify the old primary")), "{warnings:?}");
     assert!(write(&primary, "after").await.unwrap_err().contains("generation 2 took over"));
     write(&next, "after").await.unwrap();
     let shown = status(&primary);
@@ -145,7 +145,7 @@ async fn a_primary_that_was_away_is_told_when_it_is_there_again() {
     let (next, line) = secondary(&primary, "eu", 32).await;
     line.is_down.store(true, Ordering::Relaxed);
     let warnings = promote(&next).await;
-    assert!(warnings.iter().any(|text| text.contains("could not be told")), "{warnings:?}");
+    assert!(warnings.iter().any(|text| text.contains("Could not notify the old primary")), "{warnings:?}");
     write(&primary, "nobody has told it").await.unwrap();
     until("the status says so", || status(&next)["replaced_primaries"][0]["last_error"] == "no route").await;
     assert_eq!(status(&next)["replaced_primaries"][0]["cluster_addrs"], json!(["https://primary:8201"]));
@@ -219,7 +219,7 @@ async fn a_secondary_that_was_revoked_replaces_nobody() {
     let (next, _) = secondary(&primary, "eu", 32).await;
     post(&primary, "primary/revoke-secondary", json!({ "id": "eu" })).await.unwrap();
     let warnings = promote(&next).await;
-    assert!(warnings.iter().any(|text| text.contains("could not be told")), "{warnings:?}");
+    assert!(warnings.iter().any(|text| text.contains("Could not notify the old primary")), "{warnings:?}");
     until("it says why", || status(&next)["replaced_primaries"][0]["last_error"].to_string().contains("was revoked")).await;
     write(&primary, "still the primary").await.unwrap();
 }
@@ -264,11 +264,11 @@ async fn a_primary_that_hears_nobody_does_as_it_was_told() {
     primary.core.replication().check_for_promotions(OutageReturnConfig { wait, writes_unheard: true }).unwrap();
     write(&primary, "after a while").await.unwrap();
     let shown = status(&primary);
-    assert!(shown["state"] == "running" && shown["state_reason"].to_string().contains("has not heard"), "{shown}");
+    assert!(shown["state"] == "running" && shown["state_reason"].to_string().contains("without a response"), "{shown}");
 
     primary.core.replication().check_for_promotions(OutageReturnConfig { wait, writes_unheard: false }).unwrap();
     let refused = write(&primary, "not yet").await.unwrap_err();
-    assert!(refused.contains("has not heard yet whether another cluster was promoted"), "{refused}");
+    assert!(refused.contains("is checking whether another cluster was promoted"), "{refused}");
     // Local writes continue. The operator removes the lost secondary.
     primary.token(&["default"]).await;
     post(&primary, "primary/revoke-secondary", json!({ "id": "eu" })).await.unwrap();

@@ -33,7 +33,7 @@ impl Replication {
         }
         let paths = named.iter().map(|path| complete(path)).collect::<Result<BTreeSet<String>, _>>()?;
         let is_known = SecondaryRecord::read(txn, self.log, id)?.is_some();
-        if is_known && self.links.acknowledged(id).is_some() && !self.links.has_feature(id, PATHS_FILTERS) {
+        if is_known && self.streams.acknowledged(id).is_some() && !self.streams.has_feature(id, PATHS_FILTERS) {
             return Err(cannot(&format!(
                 "the secondary {id:?} runs an earlier version without support for paths filters: upgrade the secondary first"
             )));

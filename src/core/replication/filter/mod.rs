@@ -18,6 +18,7 @@ pub use rules::{FilterMode, PathsFilter};
 use super::Replication;
 use crate::base::{NodeContext, identity_keys, keys};
 use crate::mounts::{MountTable, MountTombstone, full_path};
+use coffer_replication::RowFilter;
 use coffer_sdk::EngineError;
 use coffer_state_machine::Op;
 use coffer_types::limits::PAGE_NAMES_MAX;
@@ -69,27 +70,21 @@ pub struct SecondaryFilter {
     known: Mutex<HashMap<String, bool>>,
 }
 
-impl SecondaryFilter {
-    /// Identifies the rules.
-    pub fn id(&self) -> [u8; 32] {
+impl RowFilter for SecondaryFilter {
+    fn id(&self) -> [u8; 32] {
         *blake3::hash(&self.encoded()).as_bytes()
     }
 
-    /// The rules as JSON.
-    pub fn encoded(&self) -> Bytes {
+    fn encoded(&self) -> Bytes {
         serde_json::to_vec(&self.filter).expect("texts are JSON").into()
     }
 
-    /// Reports whether the secondary gets the shared row at `path`. Rows of unknown mounts are left from deleted ones.
-    pub fn selects(&self, path: &str) -> bool {
+    /// Rows of unknown mounts are left from deleted ones.
+    fn selects(&self, path: &str) -> bool {
         self.selection(path).unwrap_or(false)
     }
 
-    /// Returns the writes of one record that the secondary gets.
-    ///
-    /// # Errors
-    /// The reason why the secondary must compare its rows: a mount has moved into the filter or out of it, or no longer exists.
-    pub fn reduce(&self, ops: Vec<Op>) -> Result<Vec<Op>, &'static str> {
+    fn reduce(&self, ops: Vec<Op>) -> Result<Vec<Op>, &'static str> {
         let mut moved = BTreeSet::new();
         let mut selected = Vec::with_capacity(ops.len());
         for op in ops {
@@ -108,7 +103,9 @@ impl SecondaryFilter {
         }
         Ok(selected)
     }
+}
 
+impl SecondaryFilter {
     /// Reports whether the row is selected; `None` if its mount or namespace is unknown.
     fn selection(&self, path: &str) -> Option<bool> {
         if let Some((namespace, class, mount)) = keys::split_mount(path) {
@@ -176,12 +173,12 @@ impl Replication {
     }
 
     /// Stores the filter of this secondary, as its primary has sent it; empty if there is none.
-    pub async fn learned_filter(&self, encoded: &[u8]) {
+    pub async fn store_filter(&self, encoded: &[u8]) {
         let Ok(filter) = (if encoded.is_empty() { Ok(None) } else { serde_json::from_slice::<PathsFilter>(encoded).map(Some) }) else {
             tracing::warn!("the primary's version has sent an unknown paths filter");
             return;
         };
-        if self.is_dr() || self.known_record().is_ok_and(|record| record.filter == filter) {
+        if self.is_dr() || self.role_record().is_ok_and(|record| record.filter == filter) {
             return;
         }
         let changed = self.change_record(|_, record| {

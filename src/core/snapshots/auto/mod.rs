@@ -29,6 +29,7 @@ use coffer_barrier::Txn;
 use coffer_pool::run_blocking;
 use coffer_sdk::{EngineError, FieldData};
 use coffer_types::Timestamp;
+use coffer_types::to_f64;
 use destination::SnapshotDestination;
 use status::{SavedSnapshot, Status};
 
@@ -247,11 +248,6 @@ impl AutoSnapshots {
             locked(&self.measured).remove(name);
         }
     }
-}
-
-#[expect(clippy::cast_precision_loss, reason = "gauges are rounded above 2^52")]
-fn to_f64(value: u64) -> f64 {
-    value as f64
 }
 
 /// Runs on the active node.

@@ -39,7 +39,7 @@ impl ActiveNodeService for ActivityService {
             loop {
                 tokio::time::sleep(SAVE_INTERVAL).await;
                 // A secondary that is being filled has no clients yet.
-                if log.context.store.role().may_write(Scope::Local)
+                if log.context.store.capabilities().may_write(Scope::Local)
                     && let Err(error) = log.save().await
                 {
                     tracing::warn!(%error, "client counts are not stored yet");

@@ -4,7 +4,7 @@ use super::*;
 use crate::base::identity_keys;
 use coffer_sdk::Operation::{Delete, List, Read};
 use coffer_sdk::totp::TotpKey;
-use coffer_state_machine::ReplicationRole;
+use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::{Generation, SetId};
 
 /// Creates the namespaces `a`, `a/dev` and `b`, and a TOTP method in `a`. Returns the id of the method.
@@ -84,6 +84,6 @@ async fn a_login_without_an_entity_cannot_skip_an_enforcement() {
     let entity = add_ann(&test, "a/").await;
     test.data(Delete, &format!("a/identity/entity/id/{entity}"), Value::Null).await;
     enforce(&test, "a/", "all", &[&method]).await.unwrap();
-    test.take_role(ReplicationRole::Secondary { set: SetId::new("s"), generation: Generation(1), filling: false, mixed: false }).await;
+    test.take_role(ReplicationRole::Secondary { set: SetId::new("s"), generation: Generation(1), sync: SyncState::Streaming }).await;
     refused(log_in(&test, "a/", &[]).await, "needs a second factor, but has no entity");
 }

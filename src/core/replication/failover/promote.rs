@@ -1,0 +1,109 @@
+//! Promotion of a secondary: check, notify the old primary, wait for its last records, store the new role.
+
+use std::time::Duration;
+
+use crate::replication::addresses::configured_addrs;
+use crate::replication::admission::forget_secondaries;
+use crate::replication::filter::FilterMode;
+use crate::replication::record::{Promotion, RoleRecord};
+use crate::replication::role_change::{INTERRUPTED_REPAIR, RoleChanged};
+use crate::replication::{Replication, dry_run};
+use coffer_replication::{RoleEvent, RoleWarning, SyncStatus};
+use coffer_sdk::{Call, EngineError, Reply};
+use coffer_types::{Generation, go_duration};
+
+const PROMOTED: &str = "This cluster is being promoted to a replication primary. Vault will be unavailable for a brief period and \
+                        will resume service shortly.";
+const OTHERS_NEED_TOKENS: &str =
+    "Other secondaries of this type need an activation token of this cluster. Pass it to their secondary/update-primary.";
+const NOT_NOTIFIED: &str = "Could not notify the old primary. If it is running, it still accepts writes (split brain). Stop or demote it. \
+                            This cluster keeps trying: see replaced_primaries in the status.";
+
+impl Replication {
+    /// Makes this secondary the primary. A DR secondary also takes over the role in performance replication, which `performance` serves.
+    pub(crate) async fn promote(&self, call: &Call<'_>, performance: &Self) -> Result<Reply, EngineError> {
+        let own_addrs = configured_addrs(call)?;
+        let request = RoleEvent::RequestPromotion { force: call.data().flag("force")?.unwrap_or(false) };
+        let status = self.streams.sync_status();
+        let planned = self.plan(&request, &status)?;
+        if dry_run::is_requested(call)? {
+            return Ok(dry_run::instead_of(self.promotion_reply(&planned.warnings, &status, &own_addrs)));
+        }
+
+        let announcement = self.announce_promotion(planned.role.generation(), status.is_connected).await;
+        // The old primary may be fenced now, so the promotion must not be rejected any more.
+        let status = self.streams.sync_status();
+        let warnings = self.plan(&RoleEvent::RequestPromotion { force: true }, &status)?.warnings;
+        let reply = self.promotion_reply(&warnings, &status, &own_addrs);
+
+        let promoted = self.begin_generation(announcement.generation, &status, &own_addrs).await?;
+        if self.is_dr() {
+            self.publish_dr_promotion(&promoted).await;
+        }
+        if let Err(error) = performance.publish_promotion(Some(promoted.positions.performance.wal)).await {
+            tracing::warn!(%error, "failed to store the promotion, the next active node retries");
+        }
+        let generation = promoted.role.generation().0;
+        tracing::warn!(generation, behind = status.records_behind, connected = status.is_connected, "this cluster was promoted");
+        Ok(if announcement.may_be_running { reply.warn(NOT_NOTIFIED) } else { reply })
+    }
+
+    /// Stores the role of the primary.
+    async fn begin_generation(&self, generation: Generation, status: &SyncStatus, own_addrs: &str) -> Result<RoleChanged, EngineError> {
+        self.change_role(&RoleEvent::BeginGeneration(generation), |change| {
+            let promotion = Promotion {
+                generation: change.role.generation().0,
+                at_ms: self.ctx.now().0,
+                wal: change.txn.reader().positions().of(self.log).wal.0,
+                is_connected: status.is_connected,
+                records_behind: status.records_behind,
+                behind_ms: status.behind_ms,
+                revision: None,
+            };
+            let before = std::mem::take(&mut change.record);
+            change.record =
+                RoleRecord { primary_cluster_addr: own_addrs.to_owned(), promotion: Some(promotion), ..before.without_primary() };
+            if self.is_dr() { self.take_over(change) } else { forget_secondaries(change.txn, self.log) }
+        })
+        .await
+    }
+
+    fn promotion_reply(&self, warnings: &[RoleWarning], status: &SyncStatus, own_addrs: &str) -> Reply {
+        let reply = self.warn_of_single_address(Reply::empty().warn(PROMOTED).warn(OTHERS_NEED_TOKENS), own_addrs);
+        warnings.iter().fold(reply, |reply, warning| match warning {
+            RoleWarning::InterruptedRepair => reply.warn(INTERRUPTED_REPAIR),
+            RoleWarning::Filtered => reply.warn(self.filter_warning()),
+            RoleWarning::MayLoseWrites => reply.warn(self.loss_warning(status)),
+        })
+    }
+
+    /// Describes the data that this secondary lacks because of its paths filter.
+    pub(in crate::replication) fn filter_warning(&self) -> String {
+        let filter = self.role_record().ok().and_then(|record| record.filter).unwrap_or_default();
+        let paths = if filter.paths.is_empty() { "none".to_owned() } else { Vec::from_iter(filter.paths).join(", ") };
+        let effect = match filter.mode {
+            FilterMode::Allow => "has only these mounts and namespaces of the primary",
+            FilterMode::Deny => "lacks these mounts and namespaces of the primary",
+        };
+        format!("This cluster {effect}: {paths}. Clusters that follow it after its promotion save a snapshot, then lose what it lacks.")
+    }
+
+    fn loss_warning(&self, status: &SyncStatus) -> String {
+        let cause = if status.is_connected { "This cluster was still catching up." } else { "The primary was unreachable." };
+        let records = match status.records_behind {
+            0 => String::new(),
+            records => format!(" At least {records} records were missing."),
+        };
+        let age = match status.behind_ms {
+            Some(ms) => {
+                format!("This cluster was last in sync {} before the promotion.", go_duration(Duration::from_millis(ms / 100 * 100)))
+            }
+            None => "The time of the last sync is unknown.".to_owned(),
+        };
+        let recovery = if self.is_dr() { "saves them in a snapshot" } else { "sets them aside" };
+        format!(
+            "{cause}{records} {age} Later writes are missing here, unless the primary was demoted first. The old primary {recovery} when it \
+             follows this cluster."
+        )
+    }
+}

@@ -1,0 +1,46 @@
+//! What the streams need from the layer above, which can decrypt rows. `core::replication` implements it.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+
+use crate::RowFilter;
+use crate::audit::AuditProbe;
+use coffer_types::WalIndex;
+
+/// The stored configuration of one type of replication.
+#[async_trait]
+pub trait ControlPlane: Send + Sync + 'static {
+    /// Of a secondary: addresses of the primary. Empty if an operator disconnected the secondary.
+    fn primary_addrs(&self) -> Vec<String>;
+    /// Of a secondary: stores new addresses that the primary has sent.
+    async fn store_primary_addrs(&self, addrs: Vec<String>);
+    /// Of a primary: configured addresses for secondaries; `None` if they get those of the nodes.
+    fn configured_addrs(&self) -> Option<Vec<String>>;
+    /// Of a primary: selects the rows of the secondary `id`; `None` if it gets all shared rows.
+    ///
+    /// # Errors
+    /// With a text for the log. The secondary is served once the filter can be read.
+    fn filter(&self, id: &str) -> Result<Option<Arc<dyn RowFilter>>, String>;
+    /// Of a secondary: stores its filter, as encoded by the primary; empty if it gets all shared rows.
+    async fn store_own_filter(&self, encoded: Bytes);
+    /// Of a primary: its promotions, encoded for secondaries, which find with them where their history diverged.
+    fn encoded_promotions(&self) -> Bytes;
+    /// Of a secondary: keeps everything that exists only here, before its rows are made equal to the primary's. The arguments are fields of
+    /// [`FromPrimary::Resync`](crate::link::FromPrimary::Resync).
+    ///
+    /// # Errors
+    /// With a text for the status. Then nothing may be changed.
+    async fn prepare_resync(&self, promotions: Bytes, history_start: WalIndex) -> Result<(), String>;
+    /// Of a secondary: number of writes that its primary lacked and that wait for an operator.
+    fn diverged_writes(&self) -> u64;
+}
+
+/// The services that the streams call while this node is active.
+pub struct ActiveServices {
+    /// The stored configuration.
+    pub control: Arc<dyn ControlPlane>,
+    /// The audit devices.
+    pub audit: Arc<dyn AuditProbe>,
+}
