@@ -28,6 +28,9 @@ pub mod from_secondary {
         /// Whether the secondary supports filters. Older nodes send false.
         #[prost(bool, tag = "6")]
         pub has_filters: bool,
+        /// The secondary's addresses, certificate authority and last paths filter, as JSON. Older nodes send none.
+        #[prost(bytes = "bytes", tag = "7")]
+        pub site: ::prost::bytes::Bytes,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Ack {
@@ -184,7 +187,7 @@ pub mod from_primary {
         /// An audit device for the secondary to test. Older nodes ignore it and respond without an `AuditReport`.
         #[prost(message, optional, tag = "8")]
         pub trial: ::core::option::Option<super::AuditTrial>,
-        /// Whether the sender is demoted and waits for a new primary. Older nodes send false.
+        /// Whether the sender was demoted or replaced. Older nodes send false.
         #[prost(bool, tag = "9")]
         pub is_demoted: bool,
         /// The secondary's filter as JSON; empty if it gets all shared rows.
@@ -426,6 +429,11 @@ pub struct FenceReply {
     /// The last record that the responding cluster has in common with the primary of the latest generation, if it is known.
     #[prost(uint64, optional, tag = "5")]
     pub parted_wal: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SiteState {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub json: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HistoryRequest {
@@ -679,6 +687,30 @@ pub mod replication_client {
                 .insert(GrpcMethod::new("coffer.replication.v1.Replication", "History"));
             self.inner.unary(req, path, codec).await
         }
+        /// Exchanges what two members of a set know about its primary. Any member serves it. Older nodes return UNIMPLEMENTED.
+        pub async fn discover(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SiteState>,
+        ) -> std::result::Result<tonic::Response<super::SiteState>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/coffer.replication.v1.Replication/Discover",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("coffer.replication.v1.Replication", "Discover"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -734,6 +766,11 @@ pub mod replication_server {
             &self,
             request: tonic::Request<super::HistoryRequest>,
         ) -> std::result::Result<tonic::Response<super::HistoryReply>, tonic::Status>;
+        /// Exchanges what two members of a set know about its primary. Any member serves it. Older nodes return UNIMPLEMENTED.
+        async fn discover(
+            &self,
+            request: tonic::Request<super::SiteState>,
+        ) -> std::result::Result<tonic::Response<super::SiteState>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct ReplicationServer<T> {
@@ -1065,6 +1102,49 @@ pub mod replication_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HistorySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/coffer.replication.v1.Replication/Discover" => {
+                    #[allow(non_camel_case_types)]
+                    struct DiscoverSvc<T: Replication>(pub Arc<T>);
+                    impl<T: Replication> tonic::server::UnaryService<super::SiteState>
+                    for DiscoverSvc<T> {
+                        type Response = super::SiteState;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SiteState>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Replication>::discover(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DiscoverSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

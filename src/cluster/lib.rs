@@ -3,7 +3,7 @@
 //! # Overview
 //!
 //! A cluster has one certificate authority. A peer's certificate identifies it as a node of this cluster, or as a secondary that this
-//! cluster admitted. [`start`] serves the port. The certificate alone determines which services a connection can reach:
+//! cluster admitted. Other members of a replication set are identified by the fingerprints of their certificates. [`start`] serves the port. The certificate alone determines which services a connection can reach:
 //!
 //! | class | services |
 //! | --- | --- |
@@ -31,6 +31,7 @@ mod handshake_limit;
 mod link_service;
 mod link_wire;
 mod listener;
+mod member_verifier;
 mod metered;
 mod metrics;
 mod primary;
@@ -62,7 +63,7 @@ pub use dialer::Dialer;
 pub use forward::Forwarder;
 pub use probe::probe;
 pub use raft_transport::RaftTransport;
-pub use replication_link::{ReplicationLink, announce_generation, bootstrap, request_history, send_promotion_notice};
+pub use replication_link::{ReplicationLink, announce_generation, bootstrap, discover, request_history, send_promotion_notice};
 
 use coffer_core::{NodeState, PeerNodeService, RequestServer, SecondaryService};
 use coffer_crypto::cert::PeerCredentials;

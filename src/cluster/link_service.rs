@@ -23,7 +23,7 @@ use super::replication_link::MESSAGES_AHEAD;
 use super::wire::replication::replication_server::{Replication, ReplicationServer};
 use super::wire::replication::{
     BootstrapReply, BootstrapRequest, FenceReply, FenceRequest, FromPrimary, FromSecondary, HistoryReply, HistoryRequest, PrimaryCall,
-    PrimaryReply, WhoIsActiveReply, WhoIsActiveRequest,
+    PrimaryReply, SiteState, WhoIsActiveReply, WhoIsActiveRequest,
 };
 use super::{ReplicationServices, Services, link_wire, metrics};
 use coffer_core::PeerNodeService;
@@ -71,6 +71,13 @@ pub(super) struct LinkService {
 /// The status of an active node that may not run the write. It has done nothing.
 fn not_primary() -> Status {
     Status::failed_precondition("this cluster accepts no shared writes now: it is no longer a primary, or another node is becoming active")
+}
+
+fn status_of(error: FenceError) -> Status {
+    match error {
+        FenceError::Refused(why) => Status::permission_denied(why),
+        error => Status::failed_precondition(error.to_string()),
+    }
 }
 
 /// The calling secondary, as identified by its certificate.
@@ -183,11 +190,18 @@ impl Replication for LinkService {
             return Err(not_active());
         }
         let notice = link_wire::read_succession(request.into_inner());
-        match caller.services.secondaries.fence(&caller.id, &caller.certificate, notice).await {
-            Ok(acknowledgment) => Ok(Response::new(link_wire::encode_promotion_ack(acknowledgment))),
-            Err(FenceError::Refused(why)) => Err(Status::permission_denied(why)),
-            Err(error) => Err(Status::failed_precondition(error.to_string())),
+        let acknowledgment = caller.services.secondaries.fence(&caller.id, &caller.certificate, notice).await.map_err(status_of)?;
+        Ok(Response::new(link_wire::encode_promotion_ack(acknowledgment)))
+    }
+
+    async fn discover(&self, request: Request<SiteState>) -> Result<Response<SiteState>, Status> {
+        let caller = self.caller(&request)?;
+        if !self.node.is_active() {
+            return Err(not_active());
         }
+        let state = serde_json::from_slice(&request.into_inner().json).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let state = caller.services.secondaries.discover(&caller.id, &caller.certificate, state).await.map_err(status_of)?;
+        Ok(Response::new(link_wire::site_state(&state)))
     }
 
     async fn history(&self, request: Request<HistoryRequest>) -> Result<Response<HistoryReply>, Status> {

@@ -12,6 +12,7 @@ use super::wire::replication::primary_call::Operation as WireOperation;
 use super::wire::replication::{from_primary, from_secondary};
 use coffer_core::replication::failover::fence::{PromotionAck, PromotionNotice, SuccessorCluster};
 use coffer_core::replication::failover::history::HistoryResponse;
+use coffer_core::replication::membership::discovery::SiteState;
 use coffer_core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_replication::link::{FilteredRecords, FromPrimary, FromSecondary};
 use coffer_replication::page_hashes::{Differences, FAN_OUT, PageHashes, PartHash};
@@ -103,7 +104,7 @@ fn read_write(wire::Write { path, value }: wire::Write) -> Op {
 
 pub(super) fn from_secondary(message: FromSecondary) -> wire::FromSecondary {
     let kind = match message {
-        FromSecondary::Hello { have, generation, filling, api_addr, cluster_addr, has_filters } => {
+        FromSecondary::Hello { have, generation, filling, api_addr, cluster_addr, has_filters, site } => {
             ToPrimary::Hello(from_secondary::Hello {
                 have: position(have),
                 generation: generation.0,
@@ -111,6 +112,7 @@ pub(super) fn from_secondary(message: FromSecondary) -> wire::FromSecondary {
                 api_addr,
                 cluster_addr,
                 has_filters,
+                site,
             })
         }
         FromSecondary::Ack { upto } => ToPrimary::Ack(from_secondary::Ack { upto: position(upto) }),
@@ -136,6 +138,7 @@ pub(super) fn read_from_secondary(message: wire::FromSecondary) -> Result<FromSe
             api_addr: hello.api_addr,
             cluster_addr: hello.cluster_addr,
             has_filters: hello.has_filters,
+            site: hello.site,
         },
         ToPrimary::Ack(ack) => FromSecondary::Ack { upto: read_position(ack.upto)? },
         ToPrimary::ComparePages(compare) => {
@@ -379,6 +382,10 @@ pub(super) fn read_package(reply: wire::BootstrapReply) -> BootstrapPackage {
         cluster_addrs: reply.cluster_addrs,
         dev_root_token: reply.dev_root_token.map(Secret::new),
     }
+}
+
+pub(super) fn site_state(state: &SiteState) -> wire::SiteState {
+    wire::SiteState { json: serde_json::to_vec(state).expect("texts and numbers are JSON").into() }
 }
 
 pub(super) fn encode_promotion_notice(notice: &PromotionNotice) -> wire::FenceRequest {

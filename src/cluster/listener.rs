@@ -102,7 +102,7 @@ impl ClusterListener {
                     continue;
                 }
             };
-            let Some(config) = current_config(&self.identity, &mut configured) else {
+            let Some(config) = current_config(&self.identity, &self.services, &mut configured) else {
                 // Expected until the node is initialized or has joined. Other nodes may already call it.
                 tracing::debug!(%remote, "this node has no identity yet");
                 continue;
@@ -119,6 +119,7 @@ impl ClusterListener {
 /// The TLS configuration for the current identity. It is rebuilt when the identity changes.
 fn current_config(
     identity: &watch::Receiver<Option<Arc<PeerCredentials>>>,
+    services: &Services,
     configured: &mut Option<(Arc<PeerCredentials>, Arc<ServerConfig>)>,
 ) -> Option<Arc<ServerConfig>> {
     let now = identity.borrow();
@@ -128,7 +129,7 @@ fn current_config(
     {
         return Some(config.clone());
     }
-    match tls::server_config(now) {
+    match tls::server_config(now, services.performance.secondaries.clone()) {
         Ok(config) => {
             *configured = Some((now.clone(), config.clone()));
             Some(config)

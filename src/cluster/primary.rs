@@ -143,9 +143,9 @@ pub(super) async fn call(primary: &Primary, call: PrimaryWriteRequest) -> Result
     }
 }
 
-/// Reports whether the write has not run, so that another node may be tried.
+/// Reports whether the write has not run, so that another node may be tried. A cluster that its DR secondary has replaced denies it.
 fn did_nothing(status: &Status) -> bool {
-    matches!(Failure::of(status), Failure::NotSent(_) | Failure::Answered(Code::FailedPrecondition, _))
+    matches!(Failure::of(status), Failure::NotSent(_) | Failure::Answered(Code::FailedPrecondition | Code::PermissionDenied, _))
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use super::wire::replication::{BootstrapRequest, HistoryRequest};
 use super::{link_wire, primary};
 use coffer_core::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use coffer_core::replication::failover::history::HistoryResponse;
+use coffer_core::replication::membership::discovery::SiteState;
 use coffer_core::{BootstrapPackage, PrimaryContact};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_replication::link::{Duplex, FromPrimary, FromSecondary, Link, LinkError};
@@ -107,6 +108,18 @@ pub async fn request_history(addrs: &[String], identity: &PeerCredentials, wals:
     link_wire::read_history_response(response.into_inner()).map_err(|error| FenceError::Unreachable(error.to_string()))
 }
 
+/// Exchanges states with the member at `addrs`.
+///
+/// # Errors
+/// See [`FenceError`].
+pub async fn discover(addrs: &[String], identity: &PeerCredentials, state: &SiteState) -> Result<SiteState, FenceError> {
+    let connection = primary::find_active(addrs, identity, PATIENT).await.map_err(|error| FenceError::Unreachable(error.to_string()))?;
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, primary::client(connection).discover(link_wire::site_state(state))).await;
+    let response =
+        response.map_err(|_| FenceError::Unreachable("no response in time".to_owned()))?.map_err(|status| fence_error(&status))?;
+    serde_json::from_slice(&response.into_inner().json).map_err(|error| FenceError::Unreachable(error.to_string()))
+}
+
 fn fence_error(status: &Status) -> FenceError {
     match Failure::of(status) {
         Failure::Answered(Code::Unimplemented, _) => FenceError::Older,
@@ -122,7 +135,15 @@ fn fence_error(status: &Status) -> FenceError {
 pub async fn announce_generation(addrs: &[String], identity: &PeerCredentials, generation: Generation) -> Result<(), LinkError> {
     let connection = primary::find_active(addrs, identity, PATIENT).await?;
     let (api_addr, cluster_addr) = (String::new(), String::new());
-    let hello = FromSecondary::Hello { have: Position::default(), generation, filling: false, api_addr, cluster_addr, has_filters: true };
+    let hello = FromSecondary::Hello {
+        have: Position::default(),
+        generation,
+        filling: false,
+        api_addr,
+        cluster_addr,
+        has_filters: true,
+        site: bytes::Bytes::new(),
+    };
     let outgoing = stream::iter([link_wire::from_secondary(hello)]).chain(stream::pending());
     let exchange = async {
         let response = primary::client(connection).link(outgoing).await.map_err(|status| link_error(&status))?;

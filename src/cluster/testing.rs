@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, watch};
 use super::{Dialer, Handle, Options, ReplicationServices, Services, start};
 use coffer_core::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use coffer_core::replication::failover::history::HistoryResponse;
+use coffer_core::replication::membership::discovery::SiteState;
 use coffer_core::{
     AuditTrialResult, BootstrapPackage, NodeState, PeerNodeService, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse,
     RequestServer, SecondaryService,
@@ -244,6 +245,13 @@ impl SecondaryService for Fakes {
             position: Position { wal: WalIndex(7), ..Position::default() },
             last_common_wal: Some(5),
         })
+    }
+    fn knows_certificate(&self, id: &str, certificate: &str) -> bool {
+        id == "member" && certificate.len() == 64
+    }
+    async fn discover(&self, id: &str, certificate: &str, state: SiteState) -> Result<SiteState, FenceError> {
+        self.admits(id, certificate).map_err(|why| FenceError::Refused(why.to_owned()))?;
+        Ok(SiteState { generation: state.generation + 1, ..state })
     }
     fn history(&self, wals: &[WalIndex]) -> Result<HistoryResponse, String> {
         let at = |wal: u64| Position { wal: WalIndex(wal), ..Position::default() };

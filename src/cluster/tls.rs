@@ -1,6 +1,6 @@
 //! Mutual TLS 1.3 between peers: creates configurations from [`PeerCredentials`], and reads the peer's verified certificate.
 //!
-//! Both sides present a certificate of the cluster's own authority, and trust no other authority. Sessions are never resumed, so every
+//! Both sides present a certificate of the cluster's own authority, and trust no other authority (but see `member_verifier`). Sessions are never resumed, so every
 //! connection verifies the certificate. Not here: which class may reach which services (`listener`), issuing certificates (`crypto::cert`).
 
 use std::sync::{Arc, LazyLock};
@@ -12,6 +12,8 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::{PrivateKeyDer, ServerName};
 
+use super::member_verifier::MemberVerifier;
+use coffer_core::SecondaryService;
 use coffer_crypto::cert::{CLUSTER_DNS, CertError, PeerCertificate, PeerCredentials, describe};
 use coffer_types::pem::{self, PemError};
 
@@ -37,15 +39,15 @@ pub enum TlsError {
     Verifier(#[from] rustls::server::VerifierBuilderError),
 }
 
-/// The configuration of the listener.
+/// The configuration of the listener. `members` knows the certificates of the other clusters in the replication set.
 ///
 /// # Errors
 /// If the identity is invalid.
-pub fn server_config(identity: &PeerCredentials) -> Result<Arc<ServerConfig>, TlsError> {
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(identity)?), PROVIDER.clone()).build()?;
+pub fn server_config(identity: &PeerCredentials, members: Arc<dyn SecondaryService>) -> Result<Arc<ServerConfig>, TlsError> {
+    let own = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(identity)?), PROVIDER.clone()).build()?;
     let mut config = ServerConfig::builder_with_provider(PROVIDER.clone())
         .with_protocol_versions(&[&rustls::version::TLS13])?
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(Arc::new(MemberVerifier { own, members }))
         .with_single_cert(vec![identity.certificate()?], key(identity)?)?;
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.session_storage = Arc::new(NoServerSessionStorage {});

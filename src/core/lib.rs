@@ -64,6 +64,7 @@ use pipeline::Pipeline;
 use replication::Replication;
 use replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use replication::failover::history::HistoryResponse;
+use replication::membership::discovery::SiteState;
 use snapshots::Snapshots;
 
 /// Services of one node, for the layers above.
@@ -268,6 +269,12 @@ impl SecondaryService for Core {
     }
     async fn fence(&self, secondary_id: &str, certificate: &str, notice: PromotionNotice) -> Result<PromotionAck, FenceError> {
         self.replication.handle_promotion_notice(secondary_id, certificate, notice).await
+    }
+    fn knows_certificate(&self, id: &str, certificate: &str) -> bool {
+        self.replication.knows_certificate(id, certificate)
+    }
+    async fn discover(&self, id: &str, certificate: &str, state: SiteState) -> Result<SiteState, FenceError> {
+        self.replication.handle_discovery(id, certificate, state).await
     }
     fn history(&self, wals: &[WalIndex]) -> Result<HistoryResponse, String> {
         self.replication.history(wals).map_err(|error| error.to_string())

@@ -17,6 +17,7 @@ use crate::node::seal::join::{JoinClient, JoinTarget};
 use crate::node::seal::{InitRequest, UnsealRequest};
 use crate::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use crate::replication::failover::history::HistoryResponse;
+use crate::replication::membership::discovery::SiteState;
 use crate::replication::{
     ForwardError, PortCheckError, PrimaryClient, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse, Upstream,
 };
@@ -263,6 +264,9 @@ impl PrimaryClient for NoPrimary {
         Err(FenceError::Unreachable("there is no primary".to_owned()))
     }
     async fn history(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
+        Err(FenceError::Unreachable("there is no primary".to_owned()))
+    }
+    async fn discover(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: &SiteState) -> Result<SiteState, FenceError> {
         Err(FenceError::Unreachable("there is no primary".to_owned()))
     }
     async fn greet(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: Generation) -> Result<(), String> {

@@ -18,6 +18,16 @@ pub trait ControlPlane: Send + Sync + 'static {
     async fn store_primary_addrs(&self, addrs: Vec<String>);
     /// Of a primary: configured addresses for secondaries; `None` if they get those of the nodes.
     fn configured_addrs(&self) -> Option<Vec<String>>;
+    /// Of a secondary: its description for the greeting.
+    ///
+    /// # Errors
+    /// With a text for the status. The stream is closed then, because the primary might send what the secondary's filter denies.
+    fn site_report(&self) -> Result<Bytes, String>;
+    /// Of a primary: stores the description of the secondary `id`, before any rows are selected for it.
+    ///
+    /// # Errors
+    /// With a text for the log.
+    async fn register(&self, id: &str, report: Bytes) -> Result<(), String>;
     /// Of a primary: selects the rows of the secondary `id`; `None` if it gets all shared rows.
     ///
     /// # Errors

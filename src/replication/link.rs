@@ -30,6 +30,8 @@ pub enum FromSecondary {
         cluster_addr: String,
         /// Whether the secondary's version supports filters.
         has_filters: bool,
+        /// The secondary's description, as encoded by the layer above; empty if its version sends none.
+        site: Bytes,
     },
     /// Acknowledges that all records up to a position are committed in the secondary's Raft group.
     Ack {
@@ -148,7 +150,7 @@ pub enum FromPrimary {
         cluster_addr: String,
         /// An audit device that the secondary should test.
         trial: Option<AuditTrial>,
-        /// Whether the sender is demoted: it accepts no shared writes and waits for the promotion of a secondary.
+        /// Whether the sender accepts no shared writes, because it was demoted or replaced.
         is_demoted: bool,
         /// The filter of the secondary, as encoded by the layer above; empty if it gets all shared rows.
         filter: Bytes,

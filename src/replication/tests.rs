@@ -103,6 +103,13 @@ impl ControlPlane for TestRecord {
     fn configured_addrs(&self) -> Option<Vec<String>> {
         self.configured_addrs.lock().unwrap().clone()
     }
+    fn site_report(&self) -> Result<Bytes, String> {
+        Ok(Bytes::from_static(b"report"))
+    }
+    async fn register(&self, _: &str, report: Bytes) -> Result<(), String> {
+        assert_eq!(report, b"report"[..]);
+        Ok(())
+    }
     fn filter(&self, _: &str) -> Result<Option<Arc<dyn RowFilter>>, String> {
         Ok(self.filter.lock().unwrap().map(filtered::filter_without))
     }

@@ -11,6 +11,7 @@ use coffer_core::node::seal::join::JoinTarget;
 use coffer_core::replication::activation::claim::CLAIM;
 use coffer_core::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use coffer_core::replication::failover::history::HistoryResponse;
+use coffer_core::replication::membership::discovery::SiteState;
 use coffer_core::replication::{PortCheckError, PrimaryClient};
 use coffer_core::{BootstrapPackage, CoreObserver};
 use coffer_crypto::cert::PeerCredentials;
@@ -46,6 +47,9 @@ impl PrimaryClient for ToPrimary {
     }
     async fn history(&self, addrs: &[String], identity: &PeerCredentials, wals: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
         cluster::request_history(addrs, identity, wals).await
+    }
+    async fn discover(&self, addrs: &[String], identity: &PeerCredentials, state: &SiteState) -> Result<SiteState, FenceError> {
+        cluster::discover(addrs, identity, state).await
     }
     async fn greet(&self, addrs: &[String], identity: &PeerCredentials, generation: Generation) -> Result<(), String> {
         cluster::announce_generation(addrs, identity, generation).await.map_err(|error| error.to_string())

@@ -213,9 +213,12 @@ impl Services {
                 None => Reply::History(self.secondaries(proof.log()).history(&wals)),
                 Some(rejection) => rejection,
             },
-            Request::Fence(..) if !self.node.is_active() => Reply::NotActive,
+            Request::Fence(..) | Request::Discover(..) if !self.node.is_active() => Reply::NotActive,
             Request::Fence(proof, incoming) => {
                 Reply::Heard(self.secondaries(proof.log()).fence(&proof.id, &proof.certificate, incoming).await)
+            }
+            Request::Discover(proof, state) => {
+                Reply::Discovered(self.secondaries(proof.log()).discover(&proof.id, &proof.certificate, state).await)
             }
             Request::Link(proof, incoming, outgoing) => {
                 if let Some(rejection) = self.rejection(&proof) {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use coffer::core::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use coffer::core::replication::failover::history::HistoryResponse;
+use coffer::core::replication::membership::discovery::SiteState;
 use coffer::core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse};
 use coffer::raft::transport::RaftRpc;
 use coffer::replication::link::{FromPrimary, FromSecondary};
@@ -50,6 +51,7 @@ pub enum Request {
     /// Notifies the old primary of a promotion.
     Fence(SecondaryIdentity, PromotionNotice),
     /// Positions of the shared history, at these records.
+    Discover(SecondaryIdentity, SiteState),
     History(SecondaryIdentity, Vec<WalIndex>),
     /// Opens a replication stream: the messages of the secondary, and the sender for those of the primary.
     Link(SecondaryIdentity, PipeReceiver<FromSecondary>, PipeSender<FromPrimary>),
@@ -74,6 +76,7 @@ impl Request {
             Self::ForPrimary(..) => "for primary",
             Self::Bootstrap(_) => "bootstrap",
             Self::Fence(..) => "fence",
+            Self::Discover(..) => "discover",
             Self::History(..) => "history",
             Self::Link(..) => "link",
         }
@@ -99,6 +102,7 @@ pub enum Reply {
     /// Response to a promotion notice.
     Heard(Result<PromotionAck, FenceError>),
     /// Positions of a primary's shared history.
+    Discovered(Result<SiteState, FenceError>),
     History(Result<HistoryResponse, String>),
     /// A connection is accepted.
     Accepted,

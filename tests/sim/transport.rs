@@ -12,6 +12,7 @@ use bytes::Bytes;
 use coffer::core::node::seal::join::{JoinClient, JoinTarget};
 use coffer::core::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use coffer::core::replication::failover::history::HistoryResponse;
+use coffer::core::replication::membership::discovery::SiteState;
 use coffer::core::replication::{PortCheckError, PrimaryClient};
 use coffer::core::{
     BootstrapPackage, FORWARDED_HEADER, ForwardError, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse,
@@ -259,6 +260,14 @@ impl PrimaryClient for ToPrimary {
         }
     }
 
+    async fn discover(&self, addrs: &[String], identity: &PeerCredentials, state: &SiteState) -> Result<SiteState, FenceError> {
+        let to = self.wire.find_active(addrs, identity).await.map_err(FenceError::Unreachable)?;
+        match self.wire.call(to, Request::Discover(proof(identity), state.clone()), REPLICATION_TIMEOUT).await {
+            Ok(Reply::Discovered(state)) => state,
+            Ok(_) => Err(FenceError::Unreachable("this node is not active".to_owned())),
+            Err(error) => Err(FenceError::Unreachable(format!("{error:?}"))),
+        }
+    }
     async fn greet(&self, _: &[String], _: &PeerCredentials, _: Generation) -> Result<(), String> {
         Err("the simulation has only one version".to_owned())
     }

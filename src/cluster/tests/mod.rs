@@ -311,6 +311,7 @@ async fn all_messages_of_a_link_arrive_unchanged() {
             api_addr: api_addr.clone(),
             cluster_addr: cluster_addr.clone(),
             has_filters: true,
+            site: bytes::Bytes::new(),
         },
         FromSecondary::Ack { upto: at(2) },
         FromSecondary::ComparePages {

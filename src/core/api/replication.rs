@@ -93,11 +93,16 @@ const FORGET: Fields =
 
 const PATHS_FILTER: &str = "replication/performance/primary/paths-filter/:id";
 const FILTER: Fields = Fields::Typed(&[&[
-    Field::new("mode", FieldType::Text, "allow replicates only the paths, deny replicates everything else.").with_default("allow"),
+    Field::new(
+        "mode",
+        FieldType::Text,
+        "allow replicates only the paths, deny replicates everything else. Default: the current mode, or allow.",
+    ),
+    DRY_RUN,
     Field::new(
         "paths",
         FieldType::List,
-        "Mounts, such as secret/ and auth/ldap/, and namespaces, such as team/, which include everything below them.",
+        "Mounts, such as secret/ and auth/ldap/, and namespaces, such as team/, which include everything below them. Default: the current paths.",
     ),
 ]]);
 
@@ -137,12 +142,16 @@ static ENDPOINTS: &[Endpoint] = &[
     local("replication/performance/primary/secondary-token", "Returns an activation token for a new secondary.", PRIMARY_TOKEN)
         .fields(SECONDARY_TOKEN)
         .access(Access::Sudo),
-    change("replication/performance/primary/revoke-secondary", "Revokes a secondary: it receives no more updates.", PRIMARY_REVOKE)
-        .fields(REVOKE)
-        .failpoint(CommitFailpoint::RevokeWrite),
+    change(
+        "replication/performance/primary/revoke-secondary",
+        "Revokes a secondary: it receives no more updates. Its paths filter is kept.",
+        PRIMARY_REVOKE,
+    )
+    .fields(REVOKE)
+    .failpoint(CommitFailpoint::RevokeWrite),
     local(
         PATHS_FILTER,
-        "Sets the paths filter of a secondary: which mounts and namespaces it gets. Data that it no longer gets is removed there.",
+        "Sets the paths filter of a secondary: which mounts and namespaces it gets. Shared data that it no longer gets is removed there.",
         SyncHandler(|api, call, txn| api.replication.write_filter(call, txn)),
     )
     .fields(FILTER),
@@ -158,6 +167,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Removes the paths filter of a secondary, which gets everything from then on.",
         SyncHandler(|api, call, txn| api.replication.delete_filter(call, txn)),
     )
+    .fields(ONLY_DRY_RUN)
     .writes(WriteScope::Local),
     Endpoint::new(
         "replication/performance/primary/dynamic-filter/:id",

@@ -4,7 +4,7 @@
 
 use coffer_sdk::MountClass;
 use coffer_state_machine::{COPIED, WalLog};
-use coffer_types::{KeyPrefix, Month, NamespaceId, RowKey, Scope};
+use coffer_types::{KeyPrefix, Month, NamespaceId, RowKey, Scope, SetId};
 
 /// Path prefix of the core's own rows. Rows of a mount start with the id of the mount.
 pub const OWN: &str = "sys/";
@@ -151,6 +151,30 @@ pub fn paths_filter(id: &str) -> RowKey {
 /// The paths filters of all secondaries.
 pub fn paths_filters() -> KeyPrefix {
     KeyPrefix::new(Scope::Node, "sys/replication/performance/filter/")
+}
+/// The id and certificate with which this cluster calls other members while it follows no primary.
+pub fn member_credentials() -> RowKey {
+    RowKey::node("sys/replication/performance/credentials")
+}
+/// On a performance primary: the fingerprint of the certificate that the revoked secondary `id` had.
+pub fn revoked_member(id: &str) -> RowKey {
+    RowKey::node(format!("{}{id}", revoked_members().path))
+}
+/// All revoked secondaries.
+pub fn revoked_members() -> KeyPrefix {
+    KeyPrefix::new(Scope::Node, "sys/replication/performance/revoked/")
+}
+/// The members and filters of all replication sets. Rows of other sets are left by a restore, or from before replication was disabled.
+pub fn set_directories() -> KeyPrefix {
+    KeyPrefix::new(Scope::Shared, "sys/replication/set/")
+}
+/// The members of a replication set, by id.
+pub fn set_members(set: &SetId) -> KeyPrefix {
+    KeyPrefix::new(Scope::Shared, format!("{}{set}/member/", set_directories().path))
+}
+/// The paths filters of a replication set, by the id of a member.
+pub fn set_filters(set: &SetId) -> KeyPrefix {
+    KeyPrefix::new(Scope::Shared, format!("{}{set}/filter/", set_directories().path))
 }
 fn replication(log: WalLog) -> &'static str {
     match log {

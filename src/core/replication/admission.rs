@@ -6,9 +6,11 @@ use super::activation::adopt::raw_rows;
 use super::activation::bundle::ActivationBundle;
 use super::activation::public_key;
 use super::failover::promotions;
+use super::membership::members;
 use super::record::{RoleRecord, SecondaryRecord};
 use super::{BootstrapPackage, Replication, cannot};
 use crate::base::keys;
+use crate::mounts::all_paths;
 use coffer_barrier::Txn;
 use coffer_crypto::cert::{ClusterCa, PeerId, SECONDARY_LIFE};
 use coffer_sdk::{Body, Call, EngineError, Reply};
@@ -53,7 +55,7 @@ impl Replication {
         let public_key = call.data().text("secondary_public_key")?.filter(|key| !key.is_empty());
         let ttl = call.data().ttl("ttl")?.filter(|ttl| ttl.0 > 0).unwrap_or(TOKEN_TTL);
         let known = SecondaryRecord::read(txn, self.log, &id)?;
-        if known.as_ref().is_some_and(|known| !known.is_void(call.now)) {
+        if known.as_ref().is_some_and(|known| !known.is_void(call.now) && !known.is_inherited) {
             return Err(cannot(&format!("a secondary with the id {id:?} is known already: revoke it first, or choose another id")));
         }
         if known.is_none() && txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX)?.len() >= SECONDARIES_MAX {
@@ -67,7 +69,18 @@ impl Replication {
         let identity = authority.issue(&peer, call.now, SECONDARY_LIFE).map_err(internal)?;
         let fingerprint = identity.describe().map_err(internal)?.fingerprint;
         let expires_ms = call.now.0.saturating_add(ttl.0.saturating_mul(1000));
-        txn.put(keys::secondary(self.log, &id), SecondaryRecord { fingerprint, created_ms: call.now.0, expires_ms, is_used: false }.row());
+        txn.put(
+            keys::secondary(self.log, &id),
+            SecondaryRecord {
+                fingerprint,
+                created_ms: call.now.0,
+                expires_ms,
+                is_used: false,
+                member: known.and_then(|known| known.member),
+                is_inherited: false,
+            }
+            .row(),
+        );
         let promotions = Some(if self.is_dr() { RoleRecord::read(txn, self.log)?.promotions } else { promotions::all(txn)? });
         let (set, cluster_addrs, is_dr) = (set.to_string(), self.cluster_addrs(), self.is_dr());
         let bundle = ActivationBundle { secondary_id: id, set, identity, cluster_addrs, promotions, is_dr };
@@ -87,20 +100,20 @@ impl Replication {
         })
     }
 
-    /// Revokes a secondary. Deleting its row closes its stream: see [`Replication::on_applied`].
+    /// Revokes a secondary, and keeps its paths filter. Deleting its row closes its stream: see [`Replication::on_applied`].
     pub(crate) fn revoke_secondary(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         if !txn.reader().role_in(self.log).is_primary() {
             return Err(self.no_primary());
         }
         let id = call.data().required_text("id")?;
-        if SecondaryRecord::read(txn, self.log, &id)?.is_none() {
+        let Some(record) = SecondaryRecord::read(txn, self.log, &id)? else {
             let known = txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX)?;
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             return Err(cannot(&format!("no secondary has the id {id:?}; those that are known: {known}")));
-        }
+        };
         txn.delete(keys::secondary(self.log, &id));
-        if !self.is_dr() && txn.exists(&keys::paths_filter(&id))? {
-            txn.delete(keys::paths_filter(&id));
+        if let Some(member) = record.member {
+            txn.put_json(keys::revoked_member(&id), &member.fingerprint);
         }
         Ok(Reply::empty())
     }
@@ -117,8 +130,8 @@ impl Replication {
         }
         let mut txn = self.ctx.begin().map_err(|_| "this node is sealed")?;
         match SecondaryRecord::read(&mut txn, self.log, secondary_id) {
-            Ok(Some(record)) if record.fingerprint == fingerprint && record.is_void(self.ctx.now()) => Err(EXPIRED),
-            Ok(Some(record)) if record.fingerprint == fingerprint => Ok(()),
+            Ok(Some(record)) if record.admits(fingerprint, self.ctx.now()) => Ok(()),
+            Ok(Some(record)) if record.has_certificate(fingerprint) => Err(EXPIRED),
             Ok(_) if !role.is_primary() => Err(if self.is_dr() { NO_LONGER_DR_PRIMARY } else { NO_LONGER_PRIMARY }),
             Ok(_) => Err(if self.is_dr() { DR_REVOKED } else { REVOKED }),
             Err(_) => Err("failed to read the record of this secondary"),
@@ -166,7 +179,10 @@ impl Replication {
     /// # Errors
     /// With a text for the operator that names one that has not reported it.
     pub(crate) fn require_feature_of_secondaries(&self, feature: &str) -> Result<(), EngineError> {
-        match self.known_secondaries().iter().find(|id| self.role().is_primary() && !self.streams.has_feature(id, feature)) {
+        // Versions that report their site support all features so far.
+        let members = members(&mut self.begin()?)?;
+        let lacks_feature = |id: &&String| self.role().is_primary() && !members.contains_key(*id) && !self.streams.has_feature(id, feature);
+        match self.known_secondaries().iter().find(lacks_feature) {
             Some(id) => Err(EngineError::Unavailable(format!(
                 "the secondary {id:?} is not connected, or runs an earlier version without support for this ({feature}): connect or upgrade it first"
             ))),
@@ -175,15 +191,16 @@ impl Replication {
     }
 }
 
-/// Deletes the rows of all secondaries, which then need new activation tokens.
+/// Deletes everything that this cluster stores as the primary of its secondaries.
 pub(super) fn forget_secondaries(txn: &mut Txn, log: WalLog) -> Result<(), EngineError> {
     for id in txn.children(&keys::secondaries(log), None, usize::MAX)? {
         txn.delete(keys::secondary(log, &id));
     }
     if log == WalLog::Performance {
-        for id in txn.children(&keys::paths_filters(), None, usize::MAX)? {
-            txn.delete(keys::paths_filter(&id));
+        for rows in [keys::paths_filters(), keys::revoked_members()] {
+            all_paths(txn, &rows)?.into_iter().for_each(|key| txn.delete(key));
         }
+        txn.delete(keys::member_credentials());
     }
     Ok(())
 }

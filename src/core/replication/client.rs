@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::BootstrapPackage;
 use super::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use super::failover::history::HistoryResponse;
+use super::membership::discovery::SiteState;
 use crate::node::seal::join::JoinTarget;
 use coffer_crypto::cert::PeerCredentials;
 use coffer_types::{Generation, Secret, WalIndex};
@@ -52,6 +53,11 @@ pub trait PrimaryClient: Send + Sync + 'static {
     /// # Errors
     /// See [`FenceError`]; [`FenceError::Older`] if its version does not return them.
     async fn history(&self, addrs: &[String], identity: &PeerCredentials, wals: &[WalIndex]) -> Result<HistoryResponse, FenceError>;
+    /// Exchanges states with the member at `addrs`.
+    ///
+    /// # Errors
+    /// See [`FenceError`].
+    async fn discover(&self, addrs: &[String], identity: &PeerCredentials, state: &SiteState) -> Result<SiteState, FenceError>;
     /// Notifies a version that does not support [`Self::fence`]: a greeting with the later `generation` fences the primary. Its effect is
     /// unknown.
     ///

@@ -30,6 +30,14 @@ impl ControlPlane for Replication {
         self.configured_cluster_addrs()
     }
 
+    fn site_report(&self) -> Result<Bytes, String> {
+        self.encode_site_report().map_err(|error| error.to_string())
+    }
+
+    async fn register(&self, id: &str, report: Bytes) -> Result<(), String> {
+        self.store_site_report(id, &report).await.map_err(|error| error.to_string())
+    }
+
     fn filter(&self, id: &str) -> Result<Option<Arc<dyn RowFilter>>, String> {
         Ok(self.filter_of(id)?.map(|filter| Arc::new(filter) as Arc<dyn RowFilter>))
     }

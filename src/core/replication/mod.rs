@@ -23,6 +23,7 @@ mod dry_run;
 pub mod failover;
 pub mod filter;
 mod log_type;
+pub mod membership;
 mod primary;
 #[cfg(any(test, fuzzing))]
 pub mod properties;
@@ -35,6 +36,7 @@ mod status;
 mod tests;
 mod upstream;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -107,6 +109,9 @@ pub struct Replication {
     dev_root_token: OnceLock<Secret<String>>,
     /// Wakes the task that notifies replaced primaries.
     changed: Notify,
+    /// Wakes the task that publishes the directory.
+    directory_changed: Notify,
+    responded: Mutex<BTreeSet<String>>,
     notified: failover::notify::NotifiedPrimaries,
     returning: Mutex<Option<failover::outage_return::PendingClusters>>,
     /// Time of the last verification of the Merkle trees, in seconds; zero for never.
@@ -150,6 +155,8 @@ impl Replication {
             mounts,
             dev_root_token: OnceLock::new(),
             changed: Notify::new(),
+            directory_changed: Notify::new(),
+            responded: Mutex::default(),
             notified: failover::notify::NotifiedPrimaries::default(),
             returning: Mutex::default(),
             checked_at: AtomicU64::new(0),
@@ -161,6 +168,9 @@ impl Replication {
     pub fn on_applied(&self, applied: &AppliedEntry) {
         let (secondaries, filters) = (keys::secondaries(self.log), keys::paths_filters());
         for row in &applied.rows {
+            if secondaries.contains(&row.key) || filters.contains(&row.key) {
+                self.directory_changed.notify_one();
+            }
             if row.value.is_none() && secondaries.contains(&row.key) {
                 self.streams.cut(&row.key.path[secondaries.path.len()..]);
             } else if !self.is_dr() && filters.contains(&row.key) {

@@ -52,6 +52,8 @@ impl Replication {
         if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(self.demotion_reply(own_writes)));
         }
+        // The next primary needs the last changes of members and filters.
+        self.publish_directory().await?;
         // If this node fails between both steps, the operator repeats the call.
         self.change_role(&RoleEvent::BeginDemotion, |_| Ok(())).await?;
         if !self.wait_until_drained(DRAIN_TIMEOUT).await {

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::failover::fence::SuccessorCluster;
 use super::failover::promotions::PromotionRecord;
-use super::filter::PathsFilter;
+use super::filter::StoredFilter;
+use super::membership::Member;
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::cert::PeerCredentials;
@@ -46,7 +47,7 @@ pub struct RoleRecord {
     /// Of a DR secondary: its writes that its primary lacked.
     pub saved_writes: Option<SavedWrites>,
     /// Of a performance secondary: its filter, as reported by the primary; `None` if it gets all shared rows.
-    pub filter: Option<PathsFilter>,
+    pub filter: Option<StoredFilter>,
 }
 
 /// Writes that a DR secondary had and its primary lacked.
@@ -97,6 +98,9 @@ pub struct Promotion {
     pub records_behind: u64,
     /// Age of the copy; `None` if it was never known to be complete.
     pub behind_ms: Option<u64>,
+    /// Whether a paths filter had reduced the copy.
+    #[serde(default)]
+    pub is_filtered: bool,
 }
 
 /// A row at `keys::secondary`: a secondary that this primary admits.
@@ -112,6 +116,12 @@ pub struct SecondaryRecord {
     /// Whether its activation token was used.
     #[serde(default)]
     pub is_used: bool,
+    /// The secondary's last report. Its certificate stays valid until that of a new activation token is used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<Member>,
+    /// Whether an earlier primary has activated the secondary. Then its id may be given a new activation token.
+    #[serde(default)]
+    pub is_inherited: bool,
 }
 
 impl RoleRecord {
@@ -130,6 +140,28 @@ impl RoleRecord {
 }
 
 impl SecondaryRecord {
+    /// The record of a member that a promoted cluster admits.
+    pub fn inherited(member: Member, now: Timestamp) -> Self {
+        Self {
+            fingerprint: member.fingerprint.clone(),
+            created_ms: now.0,
+            expires_ms: 0,
+            is_used: true,
+            member: Some(member),
+            is_inherited: true,
+        }
+    }
+
+    /// Reports whether the certificate belongs to this secondary, even if its activation token has expired.
+    pub fn has_certificate(&self, fingerprint: &str) -> bool {
+        self.fingerprint == fingerprint || self.member.as_ref().is_some_and(|member| member.fingerprint == fingerprint)
+    }
+
+    /// Reports whether the certificate is valid for this secondary.
+    pub fn admits(&self, fingerprint: &str, now: Timestamp) -> bool {
+        self.has_certificate(fingerprint) && !(self.fingerprint == fingerprint && self.is_void(now))
+    }
+
     /// Reports whether no cluster can ever use this certificate: its activation token expired unused.
     pub fn is_void(&self, now: Timestamp) -> bool {
         !self.is_used && self.expires_ms > 0 && self.expires_ms <= now.0
@@ -137,7 +169,7 @@ impl SecondaryRecord {
 
     /// Reports whether the activation token was used. Rows of older versions do not tell, so they count as used.
     pub fn was_activated(&self) -> bool {
-        self.is_used || self.expires_ms == 0
+        self.is_used || self.expires_ms == 0 || self.member.is_some()
     }
 
     /// Reads the row of the secondary `id`.

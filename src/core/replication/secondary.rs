@@ -13,6 +13,7 @@ use super::role_change::INTERRUPTED_REPAIR;
 use super::{Replication, cannot, dry_run};
 use crate::base::keys;
 use crate::node::seal::join::JoinTarget;
+use coffer_barrier::Txn;
 use coffer_replication::{RoleEvent, RoleWarning, SyncStatus};
 use coffer_sdk::{Call, EngineError, Reply};
 use coffer_state_machine::ReplicationRole;
@@ -161,20 +162,39 @@ impl Replication {
         }
     }
 
-    /// Follows another primary of the same set. The cluster's own secondaries, which a demoted cluster still serves, are no longer
-    /// admitted. The current keys are kept: the other cluster may have been promoted without them, and local rows are encrypted with them.
+    /// Follows another primary of the same set.
     pub(super) async fn follow(&self, primary: &KnownPrimary) -> Result<(), EngineError> {
-        let held = self.ctx.keys().map_err(|error| EngineError::Unavailable(error.to_string()))?;
-        self.change_record(|txn, record| {
-            // The promotions of a DR primary are in no other row.
-            let promotions = if self.is_dr() { record.promotions.clone() } else { Vec::new() };
-            record.follow(primary.clone());
-            record.promotions = promotions;
+        let stored = self.ctx.write(|txn| {
+            if !txn.reader().role_in(self.log).is_secondary() {
+                return Err(self.wrong_role("this cluster is a performance primary: use primary/demote first"));
+            }
             txn.delete(keys::activation_key(self.log));
-            txn.put_raw(keys::former_keys(), held.keyring.encrypt_with_former_keys(&held.root.cipher, self.ctx.entropy.as_ref()).into());
-            forget_secondaries(txn, self.log)
-        })
-        .await
+            let record = RoleRecord::read(txn, self.log)?;
+            self.store_primary(txn, record, primary)
+        });
+        let stored = stored.await;
+        self.refresh();
+        Ok(stored?)
+    }
+
+    /// Writes `record` with another primary. The secondaries that a demoted cluster still serves are no longer admitted.
+    pub(super) fn store_primary(&self, txn: &mut Txn, mut record: RoleRecord, primary: &KnownPrimary) -> Result<(), EngineError> {
+        // The promotions of a DR primary are in no other row.
+        if !self.is_dr() {
+            record.promotions.clear();
+        }
+        record.follow(primary.clone());
+        txn.put(keys::replication_role(self.log), record.row());
+        self.retain_keys(txn)?;
+        forget_secondaries(txn, self.log)
+    }
+
+    /// Stores all keys that this cluster has as former keys. The primary's keyring may lack some, after a promotion or a restore, and local
+    /// rows and diverged writes are encrypted with them.
+    pub(super) fn retain_keys(&self, txn: &mut Txn) -> Result<(), EngineError> {
+        let held = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
+        txn.put_raw(keys::former_keys(), held.keyring.encrypt_with_former_keys(&held.root.cipher, self.ctx.entropy.as_ref()).into());
+        Ok(())
     }
 
     /// The activation token in the request, and the API address for unwrapping it.

@@ -18,7 +18,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 pub struct ReplicationService {
     replication: Arc<Replication>,
     audit: Arc<dyn AuditProbe>,
-    /// Deletes the root key for standbys, and notifies replaced primaries.
+    /// Delete the root key for standbys, notify replaced primaries, and keep track of the members.
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -44,8 +44,16 @@ impl ActiveNodeService for ReplicationService {
         if let Err(error) = self.replication.publish_promotion(None).await {
             tracing::warn!(%error, "failed to store the promotion, the next active node retries");
         }
+        // Before secondaries compare their rows with those of a restore.
+        if let Err(error) = self.replication.publish_directory().await {
+            tracing::warn!(%error, "failed to publish the members of the replication set, retrying");
+        }
         self.replication.streams.start(ActiveServices { control: self.replication.clone(), audit: self.audit.clone() });
         let mut tasks = vec![tokio::spawn(self.replication.clone().notify_replaced_primaries())];
+        if !self.replication.is_dr() {
+            tasks.push(tokio::spawn(self.replication.clone().watch_members()));
+            tasks.push(tokio::spawn(self.replication.clone().maintain_directory()));
+        }
         // On a DR secondary, performance replication doesn't run.
         if !self.replication.is_dr() || self.replication.role().is_secondary() {
             tasks.push(tokio::spawn(clean(self.replication.clone())));
@@ -58,6 +66,7 @@ impl ActiveNodeService for ReplicationService {
         let tasks = std::mem::take(&mut *self.tasks.lock().expect("no holder of this lock panics"));
         tasks.iter().for_each(JoinHandle::abort);
         self.replication.reset_notifications();
+        self.replication.responded_members().clear();
         self.replication.streams.stop().await;
         self.replication.contact.send_replace(None);
     }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use serde_json::{Map, Value, json};
 
 use super::filter::FilterMode;
+use super::membership::{Member, members};
 use super::record::{Promotion, RoleRecord};
 use super::{Replication, check, secondary};
 use crate::base::keys;
@@ -58,6 +59,12 @@ impl Replication {
                 shown.insert("diverged_writes_snapshot".to_owned(), json!(snapshot));
             }
         }
+        let members = self.begin().and_then(|mut txn| members(&mut txn)).unwrap_or_default();
+        if !members.is_empty() && !self.is_dr() {
+            let describe =
+                |(id, Member { site, .. })| json!({ "id": id, "api_address": site.api_addr, "cluster_addresses": site.cluster_addrs });
+            shown.insert("members".to_owned(), members.into_iter().map(describe).collect());
+        }
         match &role {
             ReplicationRole::Alone => {}
             ReplicationRole::Primary { state, .. } => {
@@ -104,7 +111,7 @@ impl Replication {
                 shown.insert("last_remote_wal".to_owned(), json!(positions.of(self.log).wal.0));
                 // The status needs no token, so it names no mounts and namespaces.
                 if let Some(filter) = &record.filter {
-                    shown.insert("paths_filter".to_owned(), json!(filter.mode));
+                    shown.insert("paths_filter".to_owned(), json!(filter.rules.mode));
                 }
                 shown.extend(streams);
                 if record.primary.is_none() {

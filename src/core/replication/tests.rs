@@ -16,6 +16,7 @@ use crate::Core;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{NodeState, RequestError, Response, keys};
 use crate::node::seal::join::JoinTarget;
+use crate::replication::membership::discovery::SiteState;
 use crate::testing::{NoPrimary, TestCore};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_raft::{Member, Peer};
@@ -71,6 +72,9 @@ impl PrimaryClient for Direct {
         self.0.fence(&id, &shown.fingerprint, said.clone()).await
     }
     async fn history(&self, _: &[String], _: &PeerCredentials, _: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
+        Err(FenceError::Older)
+    }
+    async fn discover(&self, _: &[String], _: &PeerCredentials, _: &SiteState) -> Result<SiteState, FenceError> {
         Err(FenceError::Older)
     }
     async fn greet(&self, _: &[String], _: &PeerCredentials, _: Generation) -> Result<(), String> {

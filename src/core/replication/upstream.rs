@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 
 use super::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use super::failover::history::HistoryResponse;
+use super::membership::discovery::SiteState;
 use coffer_crypto::cert::PeerCredentials;
 use coffer_raft::Member;
 use coffer_replication::AuditTrialResult;
@@ -249,6 +250,13 @@ pub trait SecondaryService: Send + Sync + 'static {
     /// # Errors
     /// See [`FenceError`].
     async fn fence(&self, secondary_id: &str, certificate: &str, said: PromotionNotice) -> Result<PromotionAck, FenceError>;
+    /// Reports whether a certificate of another cluster's authority belongs to a current or revoked member of this cluster's set.
+    fn knows_certificate(&self, id: &str, certificate: &str) -> bool;
+    /// Exchanges states with another member. Must run on the active node. This method also checks admission.
+    ///
+    /// # Errors
+    /// See [`FenceError`].
+    async fn discover(&self, id: &str, certificate: &str, state: SiteState) -> Result<SiteState, FenceError>;
     /// Returns positions of this cluster's shared log: those of the records `wals`, as far as they are kept.
     ///
     /// # Errors

@@ -145,5 +145,13 @@ fn heartbeat(theirs: &MemStore, log: WalLog) -> FromPrimary {
 
 fn hello(store: &MemStore, log: WalLog) -> FromSecondary {
     let (have, generation) = (store.positions().of(log), store.role_in(log).generation());
-    FromSecondary::Hello { have, generation, filling: false, api_addr: String::new(), cluster_addr: String::new(), has_filters: true }
+    FromSecondary::Hello {
+        have,
+        generation,
+        filling: false,
+        api_addr: String::new(),
+        cluster_addr: String::new(),
+        has_filters: true,
+        site: bytes::Bytes::new(),
+    }
 }

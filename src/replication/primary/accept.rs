@@ -8,11 +8,14 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio_util::sync::CancellationToken;
 
+use super::session::SILENCE_MAX;
 use super::session::Session;
+use crate::ControlPlane;
 use crate::link::{Duplex, FromPrimary, FromSecondary, StreamAcceptor};
 use crate::{ReplicationHandle, Shared};
 use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::limits::SECONDARIES_MAX;
+use futures::StreamExt;
 
 #[async_trait]
 impl StreamAcceptor for ReplicationHandle {
@@ -33,13 +36,31 @@ impl StreamAcceptor for ReplicationHandle {
         if shared.follows_another() {
             return;
         }
-        // A filter that changes after this point closes the stream.
         let id = secondary_stream.secondary.clone();
-        secondary_stream.why = match services.control.filter(&id) {
-            Ok(filter) => Session::new(shared, &services, id, generation, filter).run(stream, stop).await,
-            Err(why) => why,
+        let prepared = async {
+            let stream = register(services.control.as_ref(), &id, stream).await?;
+            // A filter that changes after this point closes the stream.
+            Ok((stream, services.control.filter(&id)?))
+        };
+        secondary_stream.why = match stop.run_until_cancelled(prepared).await {
+            Some(Ok((stream, filter))) => Session::new(shared, &services, id, generation, filter).run(stream, stop).await,
+            Some(Err(why)) => why,
+            None => "the secondary's configuration has changed".to_owned(),
         };
     }
+}
+
+/// Passes the description in the secondary's greeting to the layer above. Returns the stream with the greeting still in it.
+async fn register(
+    control: &dyn ControlPlane,
+    id: &str,
+    Duplex { out, mut incoming }: Duplex<FromPrimary, FromSecondary>,
+) -> Result<Duplex<FromPrimary, FromSecondary>, String> {
+    let first = tokio::time::timeout(SILENCE_MAX, incoming.next()).await.map_err(|_| "received no greeting from the secondary")?;
+    if let Some(Ok(FromSecondary::Hello { site, .. })) = &first {
+        control.register(id, site.clone()).await?;
+    }
+    Ok(Duplex { out, incoming: futures::stream::iter(first).chain(incoming).boxed() })
 }
 
 /// The stream of one secondary. Dropping it cleans up.

@@ -32,7 +32,7 @@ use coffer_types::{Generation, Position, Scope, Timestamp, WalIndex};
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// Silence of the secondary after which the stream is closed. A secondary responds to each heartbeat.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// Back-pressure: the secondary's messages are not read while more than this number of responses waits for the link.
 const OUTBOX_MAX: usize = 256;
@@ -335,7 +335,7 @@ impl<'s> Session<'s> {
             api_addr: me.api_addr.clone(),
             cluster_addr: coffer_types::url_of(&me.cluster_addr),
             trial,
-            is_demoted: self.shared.role().is_secondary(),
+            is_demoted: !self.shared.role().is_active_primary(),
             filter: self.filter.as_ref().map(|filter| filter.encoded()).unwrap_or_default(),
         }
     }

@@ -300,6 +300,7 @@ mod tests {
             api_addr,
             cluster_addr,
             has_filters: true,
+            site: bytes::Bytes::new(),
         })
     }
     fn step(shipper: &mut Shipper, event: ShipEvent) -> Vec<ShipAction> {

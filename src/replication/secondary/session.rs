@@ -165,10 +165,13 @@ impl<'s> ApplySession<'s> {
             self.applier.step(event, &mut actions);
             for action in actions.drain(..) {
                 match action {
-                    ApplyAction::Greet => {
-                        let hello = self.hello();
-                        self.outbox.push_back(hello);
-                    }
+                    ApplyAction::Greet => match self.services.control.site_report() {
+                        Ok(site) => {
+                            let hello = self.hello(site);
+                            self.outbox.push_back(hello);
+                        }
+                        Err(why) => self.closing = Some(why),
+                    },
                     ApplyAction::Send(message) => self.outbox.push_back(message),
                     ApplyAction::ReadOwnSums(scope) => {
                         events.push_back(ApplyEvent::OwnSums(self.parts().store.reader().pages(scope).to_vec()));
@@ -200,7 +203,7 @@ impl<'s> ApplySession<'s> {
     }
 
     /// The greeting, with position, role and generation of one read view.
-    fn hello(&self) -> FromSecondary {
+    fn hello(&self, site: Bytes) -> FromSecondary {
         let reader = self.parts().store.reader();
         let (have, role) = (reader.positions().of(self.parts().log), reader.role_in(self.parts().log));
         self.shared.status.of_primary(|primary| primary.freshness.reach(have.wal));
@@ -222,6 +225,7 @@ impl<'s> ApplySession<'s> {
             api_addr: me.api_addr.clone(),
             cluster_addr,
             has_filters: true,
+            site,
         }
     }
 

@@ -33,9 +33,12 @@ fn is_deleted(log: WalLog, key: &RowKey) -> bool {
     };
     let activation_keys = [WalLog::Performance, WalLog::Dr].map(keys::activation_key);
     // No value is left that a former key has encrypted.
-    let is_void = [keys::former_keys(), keys::dr_operation_token(), copied_role()].contains(key) || activation_keys.contains(key);
+    let is_void = [keys::former_keys(), keys::dr_operation_token(), keys::member_credentials(), copied_role()].contains(key)
+        || activation_keys.contains(key);
     let is_of_secondaries =
-        [keys::secondaries(WalLog::Performance), KeyPrefix::new(Scope::Node, COPIED)].iter().any(|rows| rows.contains(key));
+        [keys::secondaries(WalLog::Performance), keys::paths_filters(), keys::revoked_members(), KeyPrefix::new(Scope::Node, COPIED)]
+            .iter()
+            .any(|rows| rows.contains(key));
     is_of_other_type || is_void || is_of_secondaries
 }
 

@@ -4,6 +4,7 @@ use async_trait::async_trait;
 
 use crate::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use crate::replication::failover::history::HistoryResponse;
+use crate::replication::membership::discovery::SiteState;
 use crate::replication::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse, Replication, SecondaryService};
 use coffer_types::WalIndex;
 
@@ -32,6 +33,12 @@ impl SecondaryService for Replication {
     }
     async fn fence(&self, secondary_id: &str, certificate: &str, said: PromotionNotice) -> Result<PromotionAck, FenceError> {
         self.handle_promotion_notice(secondary_id, certificate, said).await
+    }
+    fn knows_certificate(&self, id: &str, certificate: &str) -> bool {
+        Self::knows_certificate(self, id, certificate)
+    }
+    async fn discover(&self, id: &str, certificate: &str, state: SiteState) -> Result<SiteState, FenceError> {
+        self.handle_discovery(id, certificate, state).await
     }
     fn history(&self, wals: &[WalIndex]) -> Result<HistoryResponse, String> {
         Self::history(self, wals).map_err(|error| error.to_string())

@@ -14,11 +14,18 @@ use coffer_sdk::EngineError;
 use coffer_state_machine::{COPIED, Ciphertext, ReplicationRole, WalLog, copied_key, copied_role, decode_role, encode_role};
 use coffer_types::{KeyPrefix, RowKey, Scope, Secret};
 
-/// Reports whether a promoted cluster takes over the row: certificates and rows of performance secondaries, diverged writes, and schedules
+/// Reports whether a promoted cluster takes over the row: the membership in performance replication, diverged writes, and schedules
 /// of snapshots. All others describe the copied cluster itself.
 fn is_taken_over(key: &RowKey) -> bool {
-    let rows = [keys::secondaries(WalLog::Performance), keys::diverged(), keys::abandoned_histories(), keys::auto_snapshots()];
-    rows.iter().any(|rows| rows.contains(key))
+    let rows = [
+        keys::secondaries(WalLog::Performance),
+        keys::paths_filters(),
+        keys::revoked_members(),
+        keys::diverged(),
+        keys::abandoned_histories(),
+        keys::auto_snapshots(),
+    ];
+    *key == keys::member_credentials() || rows.iter().any(|rows| rows.contains(key))
 }
 
 impl Replication {
@@ -86,7 +93,9 @@ impl Replication {
         let Ok(raised) = transition(&role, &SyncStatus::default(), &RoleEvent::RaiseGeneration) else { return Ok((role, performance)) };
         let generation = raised.role.generation();
         let wal = self.ctx.store.positions().performance.wal.0;
-        performance.promotion = record.promotion.clone().map(|dr| Promotion { generation: generation.0, wal, revision: None, ..dr });
+        let is_filtered = performance.promotion.as_ref().is_some_and(|promotion| promotion.is_filtered);
+        performance.promotion =
+            record.promotion.clone().map(|dr| Promotion { generation: generation.0, wal, revision: None, is_filtered, ..dr });
         performance.primary_cluster_addr.clone_from(&record.primary_cluster_addr);
         Ok((raised.role, performance))
     }
@@ -101,9 +110,8 @@ impl Replication {
     }
 
     pub(in crate::replication) fn forget_copied_rows(&self, txn: &mut Txn) -> Result<(), EngineError> {
-        let held = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
         // The copied cluster may have encrypted values with keys that it had before it followed a performance primary.
-        txn.put_raw(keys::former_keys(), held.keyring.encrypt_with_former_keys(&held.root.cipher, self.ctx.entropy.as_ref()).into());
+        self.retain_keys(txn)?;
         for path in self.ctx.store.reader().list(&KeyPrefix::new(Scope::Node, COPIED), None, usize::MAX).map_err(BarrierError::from)? {
             txn.delete(RowKey::node(path));
         }

@@ -1,5 +1,7 @@
 //! Removes a lost primary from the replaced ones that are notified.
 
+use crate::base::keys;
+use crate::replication::membership::{is_same_member, members};
 use crate::replication::record::KnownPrimary;
 use crate::replication::{Replication, cannot, dry_run};
 use coffer_sdk::{Call, EngineError, Reply};
@@ -9,7 +11,7 @@ const UNTOLD: &str = "That cluster is no longer notified that it was replaced. I
                       data first.";
 
 impl Replication {
-    /// Stops notifying the replaced primary with the address `cluster_addr`.
+    /// Stops notifying the replaced primary with the address `cluster_addr`, and removes it from the members.
     pub(crate) async fn forget_replaced_primary(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         let addr = call.data().required_text("cluster_addr")?;
         let is_there = |former: &KnownPrimary| former.cluster_addrs.iter().any(|known| host_and_port(known) == host_and_port(&addr));
@@ -23,7 +25,12 @@ impl Replication {
         if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(reply));
         }
-        self.change_record(|_, record| {
+        self.change_record(|txn, record| {
+            for (id, member) in members(txn)? {
+                if record.replaced.iter().any(|former| is_there(former) && is_same_member(&former.identity.ca_pem, &member.site.ca_pem)) {
+                    txn.delete(keys::secondary(self.log, &id));
+                }
+            }
             record.replaced.retain(|former| !is_there(former));
             Ok(())
         })

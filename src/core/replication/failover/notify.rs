@@ -18,6 +18,7 @@ use tokio::time::{sleep, timeout};
 use super::fence::{FenceError, PromotionAck, PromotionNotice, SuccessorCluster};
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::replication::Replication;
+use crate::replication::membership::is_same_member;
 use crate::replication::record::{KnownPrimary, LastCommonWal, RoleRecord};
 use coffer_replication::RoleEvent;
 use coffer_sdk::EngineError;
@@ -66,16 +67,15 @@ pub(in crate::replication) struct PromotionAnnouncement {
 }
 
 impl KnownPrimary {
-    /// Reports whether both are the same cluster: its certificate authority never changes.
+    /// Reports whether both are the same member of the set.
     fn is_of(&self, other: &Self) -> bool {
-        self.identity.ca_pem == other.identity.ca_pem
+        is_same_member(&self.identity.ca_pem, &other.identity.ca_pem)
     }
 }
 
 impl RoleRecord {
     /// Follows `primary` from now on, and keeps notifying the former one.
     pub(in crate::replication) fn follow(&mut self, primary: KnownPrimary) {
-        self.promotions.clear();
         self.replaced.retain(|known| !known.is_of(&primary));
         if let Some(former) = self.primary.replace(primary) {
             self.remember_replaced(former);

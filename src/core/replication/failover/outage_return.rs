@@ -117,7 +117,8 @@ impl Replication {
             return Vec::new();
         }
         let Ok(mut txn) = self.ctx.begin() else { return Vec::new() };
-        let linked = self.linked();
+        let mut linked = self.linked();
+        linked.extend(self.responded_members().iter().cloned());
         let mut names = txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX).unwrap_or_default();
         names.retain(|id| {
             !linked.contains(id) && matches!(SecondaryRecord::read(&mut txn, self.log, id), Ok(Some(record)) if record.was_activated())

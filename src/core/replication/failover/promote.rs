@@ -1,10 +1,10 @@
-//! Promotion of a secondary: check, notify the old primary, wait for its last records, store the new role.
+//! Promotion of a secondary: check, look for another primary, notify the old one, wait for its last records, store the new role.
 
 use std::time::Duration;
 
 use crate::replication::addresses::configured_addrs;
-use crate::replication::admission::forget_secondaries;
 use crate::replication::filter::FilterMode;
+use crate::replication::membership::{Survey, inherit, members};
 use crate::replication::record::{Promotion, RoleRecord};
 use crate::replication::role_change::{INTERRUPTED_REPAIR, RoleChanged};
 use crate::replication::{Replication, dry_run};
@@ -26,15 +26,19 @@ impl Replication {
         let request = RoleEvent::RequestPromotion { force: call.data().flag("force")?.unwrap_or(false) };
         let status = self.streams.sync_status();
         let planned = self.plan(&request, &status)?;
+        let survey = self.survey().await?;
         if dry_run::is_requested(call)? {
-            return Ok(dry_run::instead_of(self.promotion_reply(&planned.warnings, &status, &own_addrs)));
+            return Ok(dry_run::instead_of(self.promotion_reply(&planned.warnings, &status, &survey, &own_addrs)));
         }
 
-        let announcement = self.announce_promotion(planned.role.generation(), status.is_connected).await;
+        self.catch_up(&survey).await?;
+        let status = self.streams.sync_status();
+        let generation = self.plan(&request, &status)?.role.generation().max(Generation(survey.generation.0.saturating_add(1)));
+        let announcement = self.announce_promotion(generation, status.is_connected).await;
         // The old primary may be fenced now, so the promotion must not be rejected any more.
         let status = self.streams.sync_status();
         let warnings = self.plan(&RoleEvent::RequestPromotion { force: true }, &status)?.warnings;
-        let reply = self.promotion_reply(&warnings, &status, &own_addrs);
+        let reply = self.promotion_reply(&warnings, &status, &survey, &own_addrs);
 
         let promoted = self.begin_generation(announcement.generation, &status, &own_addrs).await?;
         if self.is_dr() {
@@ -58,18 +62,25 @@ impl Replication {
                 is_connected: status.is_connected,
                 records_behind: status.records_behind,
                 behind_ms: status.behind_ms,
+                is_filtered: status.is_filtered,
                 revision: None,
             };
+            if let Some(set) = change.role.set().filter(|_| !self.is_dr()) {
+                inherit(change.txn, set, self.ctx.now())?;
+            }
             let before = std::mem::take(&mut change.record);
             change.record =
                 RoleRecord { primary_cluster_addr: own_addrs.to_owned(), promotion: Some(promotion), ..before.without_primary() };
-            if self.is_dr() { self.take_over(change) } else { forget_secondaries(change.txn, self.log) }
+            if self.is_dr() { self.take_over(change) } else { Ok(()) }
         })
         .await
     }
 
-    fn promotion_reply(&self, warnings: &[RoleWarning], status: &SyncStatus, own_addrs: &str) -> Reply {
-        let reply = self.warn_of_single_address(Reply::empty().warn(PROMOTED).warn(OTHERS_NEED_TOKENS), own_addrs);
+    fn promotion_reply(&self, warnings: &[RoleWarning], status: &SyncStatus, survey: &Survey, own_addrs: &str) -> Reply {
+        let mut reply = self.warn_of_single_address(Reply::empty().warn(PROMOTED).warn(self.followers_warning(status)), own_addrs);
+        if let Some(addr) = survey.other_primary_addr() {
+            reply = reply.warn(format!("Another cluster is the primary already: {addr}. This promotion replaces it."));
+        }
         warnings.iter().fold(reply, |reply, warning| match warning {
             RoleWarning::InterruptedRepair => reply.warn(INTERRUPTED_REPAIR),
             RoleWarning::Filtered => reply.warn(self.filter_warning()),
@@ -77,9 +88,20 @@ impl Replication {
         })
     }
 
+    fn followers_warning(&self, status: &SyncStatus) -> String {
+        let members = self.begin().and_then(|mut txn| members(&mut txn)).unwrap_or_default();
+        if self.is_dr() || status.is_filtered || members.is_empty() {
+            return OTHERS_NEED_TOKENS.to_owned();
+        }
+        format!(
+            "This cluster admits the members of the set: {}. Secondaries among them follow it by themselves, with their paths filters.",
+            Vec::from_iter(members.into_keys()).join(", ")
+        )
+    }
+
     /// Describes the data that this secondary lacks because of its paths filter.
     pub(in crate::replication) fn filter_warning(&self) -> String {
-        let filter = self.role_record().ok().and_then(|record| record.filter).unwrap_or_default();
+        let filter = self.role_record().ok().and_then(|record| record.filter).unwrap_or_default().rules;
         let paths = if filter.paths.is_empty() { "none".to_owned() } else { Vec::from_iter(filter.paths).join(", ") };
         let effect = match filter.mode {
             FilterMode::Allow => "has only these mounts and namespaces of the primary",

@@ -29,6 +29,11 @@ pub struct PromotionRecord {
 }
 
 impl PromotionRecord {
+    /// Writes the shared row.
+    pub(in crate::replication) fn store(&self, txn: &mut Txn) {
+        txn.put_json(keys::promotion(&format!("{:016x}", self.generation)), self);
+    }
+
     fn is(&self, other: &Self) -> bool {
         (self.generation, &self.cluster_id) == (other.generation, &other.cluster_id)
     }
@@ -94,7 +99,7 @@ impl Replication {
             }
             let (shared, history) = (all(txn)?, all_of_history(txn)?);
             for promotion in history.iter().filter(|one| !shared.iter().any(|other| one.is(other))) {
-                txn.put_json(keys::promotion(&format!("{:016x}", promotion.generation)), promotion);
+                promotion.store(txn);
             }
             let record = RoleRecord { promotions: history, ..RoleRecord::read(txn, self.log)? };
             txn.put(keys::replication_role(self.log), record.row());
@@ -119,6 +124,7 @@ impl Replication {
     /// # Errors
     /// If that fails. Then nothing may be changed yet.
     pub async fn preserve_diverged_writes(&self, encoded: &[u8], history_start: WalIndex) -> Result<(), EngineError> {
+        self.ctx.write(|txn| self.retain_keys(txn)).await?;
         if encoded.is_empty() {
             tracing::warn!("the primary's version does not report its promotions, writes that it lacks are discarded");
             return Ok(());

@@ -11,6 +11,7 @@ use super::fence::{FenceError, PromotionAck, PromotionNotice};
 use super::history::HistoryResponse;
 use crate::node::seal::join::JoinTarget;
 use crate::replication::activation::bundle::{ActivationBundle, ActivationToken};
+use crate::replication::membership::discovery::SiteState;
 use crate::replication::record::KnownPrimary;
 use crate::replication::tests::{Direct, active, post, token_for};
 use crate::replication::{BootstrapPackage, OutageReturnConfig, PortCheckError, PrimaryClient};
@@ -48,6 +49,9 @@ impl PrimaryClient for FlakyPrimaryClient {
     }
     async fn history(&self, _: &[String], _: &PeerCredentials, _: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
         Err(if self.is_down.load(Ordering::Relaxed) { FenceError::Unreachable("no route".to_owned()) } else { FenceError::Older })
+    }
+    async fn discover(&self, addrs: &[String], identity: &PeerCredentials, state: &SiteState) -> Result<SiteState, FenceError> {
+        self.direct.discover(addrs, identity, state).await
     }
     async fn greet(&self, addrs: &[String], identity: &PeerCredentials, generation: Generation) -> Result<(), String> {
         self.direct.greet(addrs, identity, generation).await

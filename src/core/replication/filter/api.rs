@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::rules::{FilterMode, PathsFilter};
+use super::{FilterVersion, StoredFilter};
 use super::{Replication, SecondaryFilter};
 use crate::base::keys;
+use crate::replication::dry_run;
 use crate::replication::record::SecondaryRecord;
 use crate::replication::{PrimaryWriteRequest, cannot};
 use coffer_barrier::Txn;
@@ -22,16 +24,9 @@ impl Replication {
     /// Sets the paths filter of a secondary, which may be activated later.
     pub(crate) fn write_filter(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let id = self.filtered_id(call, txn)?;
-        let mode = match call.data().text("mode")?.as_deref() {
-            None | Some("allow") => FilterMode::Allow,
-            Some("deny") => FilterMode::Deny,
-            Some(other) => return Err(cannot(&format!("mode must be \"allow\" or \"deny\", not {other:?}"))),
-        };
-        let named = call.data().texts("paths")?.unwrap_or_default();
-        if named.len() > PATHS_MAX {
-            return Err(cannot(&format!("a filter has at most {PATHS_MAX} paths")));
-        }
-        let paths = named.iter().map(|path| complete(path)).collect::<Result<BTreeSet<String>, _>>()?;
+        let stored: Option<StoredFilter> = txn.get_json(&keys::paths_filter(id))?;
+        let before = stored.clone().and_then(StoredFilter::in_force).map(|stored| stored.rules);
+        let rules = requested_rules(call, before.clone().unwrap_or_default())?;
         let is_known = SecondaryRecord::read(txn, self.log, id)?.is_some();
         if is_known && self.streams.acknowledged(id).is_some() && !self.streams.has_feature(id, PATHS_FILTERS) {
             return Err(cannot(&format!(
@@ -39,34 +34,80 @@ impl Replication {
             )));
         }
         let mut reply = Reply::empty();
-        for path in &paths {
+        for path in &rules.paths {
             match self.state_of(path)? {
                 PathState::Exists => {}
                 PathState::Missing => reply = reply.warn(format!("there is no mount or namespace at {path:?} yet")),
                 PathState::Local => reply = reply.warn(format!("{path:?} is a local mount, which is never replicated")),
             }
         }
-        txn.put_json(keys::paths_filter(id), &PathsFilter { mode, paths });
-        Ok(if is_known {
-            reply
-        } else {
-            reply.warn(format!("the secondary {id:?} is not known yet: the filter applies once it is activated"))
-        })
+        if !is_known {
+            reply = reply.warn(format!("the secondary {id:?} is not known yet: the filter applies once it is activated"));
+        }
+        if dry_run::is_requested(call)? {
+            return self.preview_filter(id, before.as_ref(), Some(&rules), reply);
+        }
+        let version = FilterVersion::new(txn.reader().role().generation(), call.now).after(stored.as_ref());
+        txn.put_json(keys::paths_filter(id), &StoredFilter { rules, version, is_removed: false });
+        Ok(reply)
     }
 
     /// Returns the paths filter of a secondary.
     pub(crate) fn read_filter(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-        let filter: Option<PathsFilter> = txn.get_json(&keys::paths_filter(self.filtered_id(call, txn)?))?;
-        Ok(filter.map_or_else(Reply::not_found, |filter| Reply::json(json!({ "mode": filter.mode.name(), "paths": filter.paths }))))
+        let filter = txn.get_json(&keys::paths_filter(self.filtered_id(call, txn)?))?.and_then(StoredFilter::in_force);
+        Ok(filter
+            .map_or_else(Reply::not_found, |filter| Reply::json(json!({ "mode": filter.rules.mode.name(), "paths": filter.rules.paths }))))
     }
 
     /// Removes the paths filter of a secondary, which gets everything from then on.
     pub(crate) fn delete_filter(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-        let key = keys::paths_filter(self.filtered_id(call, txn)?);
-        if txn.exists(&key)? {
-            txn.delete(key);
+        let id = self.filtered_id(call, txn)?;
+        let stored: Option<StoredFilter> = txn.get_json(&keys::paths_filter(id))?;
+        if dry_run::is_requested(call)? {
+            return self.preview_filter(id, stored.as_ref().map(|stored| &stored.rules), None, Reply::empty());
         }
+        let version = FilterVersion::new(txn.reader().role().generation(), call.now).after(stored.as_ref());
+        txn.put_json(keys::paths_filter(id), &StoredFilter::removed(version));
         Ok(Reply::empty())
+    }
+
+    /// The response to a dry run: the mounts and namespaces that the secondary would lose and gain.
+    fn preview_filter(
+        &self,
+        id: &str,
+        before: Option<&PathsFilter>,
+        after: Option<&PathsFilter>,
+        mut reply: Reply,
+    ) -> Result<Reply, EngineError> {
+        let denied = |filter: Option<&PathsFilter>| -> Result<BTreeSet<String>, EngineError> {
+            let (mounts, namespaces) = filter.map(|filter| self.denied_by(filter)).transpose()?.unwrap_or_default();
+            Ok(&mounts | &namespaces)
+        };
+        let (before, after) = (denied(before)?, denied(after)?);
+        let (removed, added) = (Vec::from_iter(&after - &before), Vec::from_iter(&before - &after));
+        if !removed.is_empty() {
+            reply = reply.warn(format!(
+                "The secondary {id:?} loses its copy of {}. It revokes its leases and tokens there, and keeps its local data.",
+                removed.join(", ")
+            ));
+        }
+        if !added.is_empty() {
+            reply = reply.warn(format!("The secondary {id:?} receives {}.", added.join(", ")));
+        }
+        let warnings = dry_run::instead_of(reply).warnings;
+        Ok(Reply { warnings, ..Reply::json(json!({ "dry_run": true, "removed_paths": removed, "added_paths": added })) })
+    }
+
+    /// The shared mounts and the namespaces that `filter` does not select.
+    fn denied_by(&self, filter: &PathsFilter) -> Result<(BTreeSet<String>, BTreeSet<String>), EngineError> {
+        let router = self.mounts.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        let mounts = router.all().filter(|mounted| mounted.mount.scope == Scope::Shared).map(|mounted| mounted.mount.path.clone());
+        let namespaces = self.ctx.namespaces()?;
+        let namespaces = namespaces.below("").map(|entry| entry.namespace.path.clone());
+        Ok((
+            mounts.filter(|path| !filter.selects_mount(path)).collect(),
+            namespaces.filter(|path| !filter.selects_namespace(path)).collect(),
+        ))
     }
 
     /// Returns the mounts and namespaces that a secondary does not get.
@@ -75,12 +116,7 @@ impl Replication {
         let Some(SecondaryFilter { filter, .. }) = self.filter_of(id).map_err(EngineError::Unavailable)? else {
             return Ok(Reply::not_found());
         };
-        let router = self.mounts.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
-        let shared = router.all().filter(|mounted| mounted.mount.scope == Scope::Shared).map(|mounted| mounted.mount.path.as_str());
-        let mounts: BTreeSet<&str> = shared.filter(|path| !filter.selects_mount(path)).collect();
-        let namespaces = self.ctx.namespaces()?;
-        let namespaces = namespaces.below("").map(|entry| entry.namespace.path.as_str());
-        let namespaces: BTreeSet<&str> = namespaces.filter(|path| !filter.selects_namespace(path)).collect();
+        let (mounts, namespaces) = self.denied_by(&filter)?;
         Ok(Reply::json(json!({ "dynamic_filtered_mounts": mounts, "dynamic_filtered_namespaces": namespaces })))
     }
 
@@ -123,6 +159,23 @@ impl Replication {
             None => PathState::Missing,
         })
     }
+}
+
+/// Returns `rules` with the fields of the request. A missing field keeps its value: a default would turn a deny list into an allow list.
+fn requested_rules(call: &Call<'_>, mut rules: PathsFilter) -> Result<PathsFilter, EngineError> {
+    match call.data().text("mode")?.as_deref() {
+        None => {}
+        Some("allow") => rules.mode = FilterMode::Allow,
+        Some("deny") => rules.mode = FilterMode::Deny,
+        Some(other) => return Err(cannot(&format!("mode must be \"allow\" or \"deny\", not {other:?}"))),
+    }
+    if let Some(paths) = call.data().texts("paths")? {
+        if paths.len() > PATHS_MAX {
+            return Err(cannot(&format!("a filter has at most {PATHS_MAX} paths")));
+        }
+        rules.paths = paths.iter().map(|path| complete(path)).collect::<Result<_, _>>()?;
+    }
+    Ok(rules)
 }
 
 enum PathState {

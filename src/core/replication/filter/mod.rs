@@ -7,6 +7,7 @@
 
 mod api;
 mod rules;
+mod stored;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 
 pub use rules::{FilterMode, PathsFilter};
+pub use stored::{FilterVersion, StoredFilter};
 
 use super::Replication;
 use crate::base::{NodeContext, identity_keys, keys};
@@ -64,6 +66,7 @@ impl<'p> RowOwner<'p> {
 /// The filter of one secondary while it is connected.
 pub struct SecondaryFilter {
     filter: PathsFilter,
+    version: FilterVersion,
     context: Arc<NodeContext>,
     mounts: Arc<MountTable>,
     /// Ids of mounts and namespaces, with whether they are selected. A deleted one may still have rows in the records.
@@ -72,11 +75,12 @@ pub struct SecondaryFilter {
 
 impl RowFilter for SecondaryFilter {
     fn id(&self) -> [u8; 32] {
-        *blake3::hash(&self.encoded()).as_bytes()
+        self.filter.id()
     }
 
     fn encoded(&self) -> Bytes {
-        serde_json::to_vec(&self.filter).expect("texts are JSON").into()
+        let stored = StoredFilter { rules: self.filter.clone(), version: self.version, is_removed: false };
+        serde_json::to_vec(&stored).expect("texts and numbers are JSON").into()
     }
 
     /// Rows of unknown mounts are left from deleted ones.
@@ -155,9 +159,15 @@ impl Replication {
     /// If this node is sealed, or the row cannot be read.
     pub fn filter_of(&self, id: &str) -> Result<Option<SecondaryFilter>, String> {
         let mut txn = self.ctx.begin().map_err(|sealed| sealed.to_string())?;
-        let filter = txn.get_json::<PathsFilter>(&keys::paths_filter(id)).map_err(|error| error.to_string())?;
+        let filter = txn.get_json(&keys::paths_filter(id)).map_err(|error| error.to_string())?.and_then(StoredFilter::in_force);
         let (context, mounts) = (self.ctx.clone(), self.mounts.clone());
-        Ok(filter.filter(|_| !self.is_dr()).map(|filter| SecondaryFilter { filter, context, mounts, known: Mutex::default() }))
+        Ok(filter.filter(|_| !self.is_dr()).map(|StoredFilter { rules, version, .. }| SecondaryFilter {
+            filter: rules,
+            version,
+            context,
+            mounts,
+            known: Mutex::default(),
+        }))
     }
 
     /// Returns the filters of all secondaries, by id.
@@ -165,8 +175,8 @@ impl Replication {
         let mut txn = self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
         let mut filters = BTreeMap::new();
         for id in if self.is_dr() { Vec::new() } else { txn.children(&keys::paths_filters(), None, PAGE_NAMES_MAX)? } {
-            if let Some(filter) = txn.get_json(&keys::paths_filter(&id))? {
-                filters.insert(id, filter);
+            if let Some(filter) = txn.get_json(&keys::paths_filter(&id))?.and_then(StoredFilter::in_force) {
+                filters.insert(id, filter.rules);
             }
         }
         Ok(filters)
@@ -174,7 +184,7 @@ impl Replication {
 
     /// Stores the filter of this secondary, as its primary has sent it; empty if there is none.
     pub async fn store_filter(&self, encoded: &[u8]) {
-        let Ok(filter) = (if encoded.is_empty() { Ok(None) } else { serde_json::from_slice::<PathsFilter>(encoded).map(Some) }) else {
+        let Ok(filter) = (if encoded.is_empty() { Ok(None) } else { serde_json::from_slice::<StoredFilter>(encoded).map(Some) }) else {
             tracing::warn!("the primary's version has sent an unknown paths filter");
             return;
         };

@@ -40,6 +40,11 @@ pub struct PathsFilter {
 }
 
 impl PathsFilter {
+    /// Identifies the rules. The positions of a filtered copy depend on it.
+    pub fn id(&self) -> [u8; 32] {
+        *blake3::hash(&serde_json::to_vec(self).expect("texts are JSON")).as_bytes()
+    }
+
     /// Reports whether the secondary gets the mount at `path` (complete, with the final slash).
     pub fn selects_mount(&self, path: &str) -> bool {
         ALWAYS.contains(&path) || self.names(path) == (self.mode == FilterMode::Allow)
@@ -61,6 +66,24 @@ impl PathsFilter {
         }
     }
 
+    /// Returns a filter that selects only what both select. It selects less than that if one allows a namespace and the other denies a part of
+    /// it, because a filter has one mode.
+    #[must_use]
+    pub fn intersection(&self, other: &Self) -> Self {
+        let paths = match (self.mode, other.mode) {
+            (FilterMode::Deny, FilterMode::Deny) => return Self { mode: FilterMode::Deny, paths: &self.paths | &other.paths },
+            (FilterMode::Deny, FilterMode::Allow) => return other.intersection(self),
+            (FilterMode::Allow, FilterMode::Allow) => {
+                self.paths.union(&other.paths).filter(|path| self.names(path) && other.names(path)).cloned().collect()
+            }
+            (FilterMode::Allow, FilterMode::Deny) => {
+                let overlaps = |path: &str| other.names(path) || other.paths.iter().any(|denied| denied.starts_with(path));
+                self.paths.iter().filter(|path| !overlaps(path)).cloned().collect()
+            }
+        };
+        Self { mode: FilterMode::Allow, paths }
+    }
+
     /// Reports whether the filter names `path` or a namespace above it.
     fn names(&self, path: &str) -> bool {
         path.match_indices('/').any(|(slash, _)| self.paths.contains(&path[..=slash]))
@@ -70,6 +93,23 @@ impl PathsFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_intersection_selects_nothing_that_either_filter_denies() {
+        let names = ["a/", "b/", "team/", "team/kv/"];
+        let subset =
+            |bits: usize| names.iter().enumerate().filter(|(at, _)| bits >> at & 1 == 1).map(|(_, name)| (*name).to_owned()).collect();
+        let filters: Vec<PathsFilter> =
+            (0..16).flat_map(|bits| [FilterMode::Allow, FilterMode::Deny].map(|mode| PathsFilter { mode, paths: subset(bits) })).collect();
+        for (one, other) in filters.iter().flat_map(|one| filters.iter().map(move |other| (one, other))) {
+            let both = one.intersection(other);
+            for mount in ["a/", "c/", "team/kv/", "team/pki/"] {
+                let expected = one.selects_mount(mount) && other.selects_mount(mount);
+                let may_be_less = one.mode != other.mode && mount.starts_with("team/");
+                assert!(both.selects_mount(mount) == expected || expected && may_be_less, "{one:?} {other:?} {mount}");
+            }
+        }
+    }
 
     #[track_caller]
     fn check(mode: FilterMode, paths: &[&str], mounts: &[(&str, bool)], namespaces: &[(&str, bool)]) {

@@ -1,0 +1,144 @@
+//! The directory: the primary publishes its members and filters as shared rows, and a promoted cluster inherits them.
+
+use std::collections::BTreeMap;
+
+use serde::de::DeserializeOwned;
+
+use super::{Member, MemberCredentials, is_same_member, own_authority};
+use crate::base::cluster_identity::ClusterIdentity;
+use crate::base::{WriteError, keys};
+use crate::mounts::all_paths;
+use crate::replication::Replication;
+use crate::replication::admission::forget_secondaries;
+use crate::replication::filter::{FilterVersion, StoredFilter};
+use crate::replication::record::{RoleRecord, SecondaryRecord};
+use coffer_barrier::{BarrierError, Txn};
+use coffer_crypto::cert::{PeerId, SECONDARY_LIFE};
+use coffer_sdk::EngineError;
+use coffer_state_machine::WalLog::Performance;
+use coffer_types::{KeyPrefix, RowKey, SetId, Timestamp};
+
+/// Reads the rows below `prefix`, by the rest of their paths.
+pub(super) fn read_all<T: DeserializeOwned>(txn: &mut Txn, prefix: &KeyPrefix) -> Result<BTreeMap<String, T>, BarrierError> {
+    let mut rows = BTreeMap::new();
+    for key in all_paths(txn, prefix)? {
+        rows.extend(txn.get_json(&key)?.map(|row| (key.path[prefix.path.len()..].to_owned(), row)));
+    }
+    Ok(rows)
+}
+
+fn row(prefix: &KeyPrefix, id: &str) -> RowKey {
+    RowKey::of_parts(prefix.scope, &[&prefix.path, id])
+}
+
+/// The other members, by id: those of the directory while this cluster follows a primary, else those that it admits itself.
+pub(in crate::replication) fn members(txn: &mut Txn) -> Result<BTreeMap<String, Member>, EngineError> {
+    let Some(set) = txn.reader().role().set().cloned() else { return Ok(BTreeMap::new()) };
+    let Some(primary) = RoleRecord::read(txn, Performance)?.primary else {
+        let records = read_all::<SecondaryRecord>(txn, &keys::secondaries(Performance))?;
+        return Ok(records.into_iter().filter_map(|(id, record)| Some((id, record.member?))).collect());
+    };
+    let (mut members, own) = (read_all::<Member>(txn, &keys::set_members(&set))?, own_authority(txn)?);
+    members.retain(|id, member| *id != primary.secondary_id && !is_same_member(&member.site.ca_pem, &own.cert_pem));
+    Ok(members)
+}
+
+/// Completes a promotion: admits all members of the set, with their filters. Must be called before the role's record is replaced.
+pub(in crate::replication) fn inherit(txn: &mut Txn, set: &SetId, now: Timestamp) -> Result<(), EngineError> {
+    let (members, credentials) = (members(txn)?, MemberCredentials::read(txn)?);
+    let own_filter = credentials.as_ref().map(|own| own.id.clone()).zip(RoleRecord::read(txn, Performance)?.filter);
+    let mut filters = Vec::from_iter(read_all::<StoredFilter>(txn, &keys::set_filters(set))?);
+    filters.extend(read_all(txn, &keys::paths_filters())?.into_iter().chain(own_filter));
+    // Of several filters for one id, the newest is written last.
+    filters.sort_by_key(|(_, filter)| filter.version);
+    forget_secondaries(txn, Performance)?;
+    for (id, member) in members {
+        txn.put(keys::secondary(Performance, &id), SecondaryRecord::inherited(member, now).row());
+    }
+    for (id, filter) in filters {
+        txn.put_json(keys::paths_filter(&id), &filter);
+    }
+    if let Some(credentials) = credentials {
+        txn.put_json(keys::member_credentials(), &credentials);
+    }
+    Ok(())
+}
+
+impl Replication {
+    /// Of a performance primary: makes the directory equal to what this cluster admits. Writes nothing if it is.
+    ///
+    /// # Errors
+    /// See [`WriteError`].
+    pub(in crate::replication) async fn publish_directory(&self) -> Result<(), WriteError> {
+        if self.is_dr() || self.ctx.are_shared_writes_paused() {
+            return Ok(());
+        }
+        let published = self.ctx.write(|txn| {
+            let role = txn.reader().role();
+            let Some(set) = role.set().filter(|_| role.is_primary() && txn.reader().capabilities().shared_writes) else { return Ok(()) };
+            let own_rows = format!("{}{set}/", keys::set_directories().path);
+            for foreign in all_paths(txn, &keys::set_directories())?.into_iter().filter(|key| !key.path.starts_with(&own_rows)) {
+                txn.delete(foreign);
+            }
+            self.publish_members(txn, set)?;
+            Ok(publish_filters(txn, set, FilterVersion::new(role.generation(), self.ctx.now()))?)
+        });
+        published.await
+    }
+
+    fn publish_members(&self, txn: &mut Txn, set: &SetId) -> Result<(), EngineError> {
+        let mut members = members(txn)?;
+        if !members.is_empty() {
+            let credentials = self.own_credentials(txn)?;
+            members.insert(credentials.id.clone(), self.own_member(txn, &credentials)?);
+        }
+        let prefix = keys::set_members(set);
+        let published = read_all::<Member>(txn, &prefix)?;
+        for removed in published.keys().filter(|id| !members.contains_key(*id)) {
+            txn.delete(row(&prefix, removed));
+        }
+        for (id, member) in members.iter().filter(|(id, member)| !published.get(*id).is_some_and(|entry| entry.covers(member))) {
+            txn.put_json(row(&prefix, id), member);
+        }
+        Ok(())
+    }
+
+    /// Issues credentials to this primary if it has none, or if an operator has given its id to a secondary.
+    fn own_credentials(&self, txn: &mut Txn) -> Result<MemberCredentials, EngineError> {
+        let stored = MemberCredentials::read(txn)?;
+        let cluster_id = ClusterIdentity::read(txn)?.map(|identity| identity.id).unwrap_or_default();
+        let id = format!("cluster-{}", cluster_id.get(..8).unwrap_or(&cluster_id));
+        if let Some(stored) = stored
+            && (stored.id == id || !txn.exists(&keys::secondary(Performance, &stored.id))?)
+        {
+            return Ok(stored);
+        }
+        let identity = own_authority(txn)?.issue(&PeerId::Secondary(id.clone()), self.ctx.now(), SECONDARY_LIFE);
+        let credentials = MemberCredentials { id, identity: identity.map_err(|error| EngineError::Internal(error.to_string()))? };
+        txn.put_json(keys::member_credentials(), &credentials);
+        Ok(credentials)
+    }
+}
+
+/// Keeps the newer version of each filter in both rows. The shared row is older after a restore, and newer after a hand-over.
+fn publish_filters(txn: &mut Txn, set: &SetId, now: FilterVersion) -> Result<(), BarrierError> {
+    let prefix = keys::set_filters(set);
+    let mut published = read_all::<StoredFilter>(txn, &prefix)?;
+    for (id, mut own) in read_all::<StoredFilter>(txn, &keys::paths_filters())? {
+        let shared = published.remove(&id);
+        // An earlier release has written this filter, as the active node of this primary.
+        if own.version == FilterVersion::default() {
+            own.version = now.after(shared.as_ref());
+            txn.put_json(keys::paths_filter(&id), &own);
+        }
+        match shared {
+            Some(shared) if shared == own => {}
+            Some(shared) if shared.version > own.version => txn.put_json(keys::paths_filter(&id), &shared),
+            _ => txn.put_json(row(&prefix, &id), &own),
+        }
+    }
+    for (id, shared) in published {
+        txn.put_json(keys::paths_filter(&id), &shared);
+    }
+    Ok(())
+}

@@ -1,0 +1,118 @@
+//! The members of a performance replication set, as data that every member has.
+//!
+//! The primary admits secondaries and stores their filters in rows of its own, which a restore doesn't reset. It publishes both as shared
+//! rows, the *directory*. A promoted cluster inherits the directory, so it admits all members, with their filters. Members authenticate each
+//! other by the fingerprints and certificate authorities in the directory, and find the current primary through `discovery`.
+//!
+//! The reasons are in docs/adr.
+
+mod directory;
+pub mod discovery;
+mod register;
+mod watch;
+
+use serde::{Deserialize, Serialize};
+
+use super::Replication;
+use super::addresses::ADDRS_MAX;
+use super::record::RoleRecord;
+use crate::base::cluster_identity::ClusterIdentity;
+use crate::base::keys;
+use coffer_barrier::{BarrierError, Txn};
+use coffer_crypto::cert::{ClusterCa, PeerCredentials};
+use coffer_sdk::EngineError;
+use coffer_state_machine::WalLog;
+
+pub(super) use directory::{inherit, members};
+pub(super) use watch::Survey;
+
+/// Maximum lengths of texts that are stored of another cluster, in bytes.
+const TEXT_BYTES_MAX: usize = 256;
+const AUTHORITIES_BYTES_MAX: usize = 16 * 1024;
+
+/// How to reach a cluster, as described by itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Site {
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// `https://host:port` of the cluster listeners of its nodes.
+    pub cluster_addrs: Vec<String>,
+    /// URL of its API.
+    pub api_addr: String,
+    /// The certificate authorities of its nodes, the current one first.
+    pub ca_pem: String,
+}
+
+/// A member of the set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Member {
+    /// SHA-256 of the certificate with which it calls other members, in hexadecimal.
+    pub fingerprint: String,
+    /// How to reach it.
+    pub site: Site,
+}
+
+/// The id and certificate of this cluster as a member.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct MemberCredentials {
+    id: String,
+    identity: PeerCredentials,
+}
+
+/// Reports whether two lists of certificate authorities belong to the same member. A promoted DR secondary takes over the authority of the
+/// cluster that it replaces, and with it the membership.
+pub(super) fn is_same_member(ca_pem: &str, other: &str) -> bool {
+    ca_pem.split("-----END").next() == other.split("-----END").next()
+}
+
+impl Site {
+    fn is_within_limits(&self) -> bool {
+        let mut texts = self.cluster_addrs.iter().chain([&self.cluster_id, &self.api_addr]);
+        self.cluster_addrs.len() <= ADDRS_MAX
+            && texts.all(|text| text.len() <= TEXT_BYTES_MAX)
+            && self.ca_pem.len() <= AUTHORITIES_BYTES_MAX
+    }
+}
+
+impl Member {
+    /// Reports whether this entry leads to the same nodes as `newer`. Another active node is no reason to write the directory again.
+    fn covers(&self, newer: &Self) -> bool {
+        let (ours, theirs) = (&self.site, &newer.site);
+        (&self.fingerprint, &ours.cluster_id, &ours.ca_pem) == (&newer.fingerprint, &theirs.cluster_id, &theirs.ca_pem)
+            && theirs.cluster_addrs.iter().all(|addr| ours.cluster_addrs.contains(addr))
+    }
+}
+
+impl MemberCredentials {
+    /// Those of the last activation, or those that a cluster that was never a secondary has issued to itself.
+    fn read(txn: &mut Txn) -> Result<Option<Self>, BarrierError> {
+        match RoleRecord::read(txn, WalLog::Performance)?.primary {
+            Some(primary) => Ok(Some(Self { id: primary.secondary_id, identity: primary.identity })),
+            None => txn.get_json(&keys::member_credentials()),
+        }
+    }
+
+    /// The credentials for a call to `site`.
+    fn for_site(&self, site: &Site) -> PeerCredentials {
+        PeerCredentials { ca_pem: site.ca_pem.clone(), ..self.identity.clone() }
+    }
+}
+
+fn own_authority(txn: &mut Txn) -> Result<ClusterCa, EngineError> {
+    txn.get_json(&keys::cluster_ca())?.ok_or_else(|| EngineError::Internal("this cluster has no certificate authority".to_owned()))
+}
+
+impl Replication {
+    fn own_site(&self, txn: &mut Txn) -> Result<Site, EngineError> {
+        let cluster_id = ClusterIdentity::read(txn)?.map(|identity| identity.id).unwrap_or_default();
+        let cluster_addrs = self.cluster_addrs().into_iter().take(ADDRS_MAX).collect();
+        Ok(Site { cluster_id, cluster_addrs, api_addr: self.api_addr.clone(), ca_pem: own_authority(txn)?.trusted() })
+    }
+
+    fn own_member(&self, txn: &mut Txn, credentials: &MemberCredentials) -> Result<Member, EngineError> {
+        let certificate = credentials.identity.describe().map_err(|error| EngineError::Internal(error.to_string()))?;
+        Ok(Member { fingerprint: certificate.fingerprint, site: self.own_site(txn)? })
+    }
+}
