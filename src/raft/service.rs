@@ -22,6 +22,7 @@ use super::leader::fast_election::{FastElection, campaign_until_led};
 use super::leader::latency::LatencyMonitor;
 use super::leader::lease::LeaderLease;
 use super::leader::quorum::Quorum;
+use super::leader::quorum_rounds::QuorumRounds;
 use super::leader::read_index::{FollowerReads, LeaderReads};
 use super::log::disk::{LogFileSystem, SystemDisk};
 use super::log::file::{FORMAT, unsupported_format};
@@ -60,6 +61,9 @@ pub struct RaftConfig {
     pub heartbeat_interval: Duration,
     /// Shortest and longest election timeout. The longest is also the length of the leader lease.
     pub election_timeout: (Duration, Duration),
+    /// Whether the leader serves reads under its lease, without a message. Then a stopped clock, as in a paused virtual machine, can make
+    /// reads stale.
+    pub lease_reads: bool,
     /// A snapshot is taken after this number of entries,
     pub snapshot_entries: u64,
     /// or after this number of bytes.
@@ -80,6 +84,7 @@ impl RaftConfig {
             disk: Arc::new(SystemDisk),
             heartbeat_interval: Duration::from_millis(100),
             election_timeout: (Duration::from_millis(300), Duration::from_millis(500)),
+            lease_reads: false,
             snapshot_entries: 100_000,
             snapshot_bytes: 256 * 1024 * 1024,
             log_keep_entries: 100_000,
@@ -128,27 +133,29 @@ pub enum StartError {
     Raft(String),
 }
 
-/// Recovers the log, applies all entries that are known to be committed, and starts Raft.
-///
-/// # Errors
-/// See [`StartError`].
-pub async fn start(
-    options: RaftConfig,
-    store: Arc<dyn StateStore>,
-    transport: Arc<dyn Transport>,
+struct OpenStorage {
+    log: LogStore,
+    snapshot_store: Arc<SnapshotStore>,
+    catch_up: Arc<CatchUp>,
+    state_machine: StateMachine,
+}
+
+/// Recovers the log and the snapshots.
+async fn open_storage(
+    options: &RaftConfig,
+    store: &Arc<dyn StateStore>,
     observer: Arc<dyn ApplyObserver>,
-) -> Result<Raft, StartError> {
+) -> Result<OpenStorage, StartError> {
     let io = |action: &'static str| move |source: std::io::Error| StartError::Io { action, source };
-    let config = Arc::new(config(&options)?);
     let foreign = unsupported_format(&*options.disk, &options.folder.join(LOG)).map_err(io("open the raft log"))?;
     if let Some(found) = foreign {
         return Err(StartError::Format { found });
     }
-    if let Some(peers) = apply_peers_file(&options, &*store).await? {
+    if let Some(peers) = apply_peers_file(options, &**store).await? {
         let peers: Vec<&str> = peers.iter().map(|peer| peer.member.name.as_str()).collect();
         tracing::warn!(?peers, "applied and removed peers.json: the cluster now consists of these members");
     }
-    let (applied, _) = stored_state(&*store).map_err(io("read the last applied entry"))?;
+    let (applied, _) = stored_state(&**store).map_err(io("read the last applied entry"))?;
     let (folder, disk) = (options.folder.clone(), options.disk.clone());
     let opened = run_blocking(move || -> Result<(LogStore, SnapshotStore), StartError> {
         std::fs::create_dir_all(&folder).map_err(io("create the raft folder"))?;
@@ -160,7 +167,6 @@ pub async fn start(
     let catch_up = Arc::new(catch_up);
     let state_machine = StateMachine::open(store.clone(), observer, snapshot_store.clone(), log_control.space.clone());
     let state_machine = state_machine.map_err(io("read the state"))?;
-    let last_applied = state_machine.watch_applied();
     // The process may have died between installing a snapshot of its leader and taking one of its own. The log doesn't connect an older
     // snapshot to the state, so a node that received that one would request entries that are missing.
     if let (Some(applied), Some(shelved)) = (applied, snapshot_store.current())
@@ -169,6 +175,22 @@ pub async fn start(
         state_machine.take().await.map_err(io("take a snapshot"))?;
         tracing::info!(%applied, "took a snapshot, because the log does not reach back to the last one");
     }
+    Ok(OpenStorage { log, snapshot_store, catch_up, state_machine })
+}
+
+/// Recovers the log, applies all entries that are known to be committed, and starts Raft.
+///
+/// # Errors
+/// See [`StartError`].
+pub async fn start(
+    options: RaftConfig,
+    store: Arc<dyn StateStore>,
+    transport: Arc<dyn Transport>,
+    observer: Arc<dyn ApplyObserver>,
+) -> Result<Raft, StartError> {
+    let config = Arc::new(config(&options)?);
+    let OpenStorage { log, snapshot_store, catch_up, state_machine } = open_storage(&options, &store, observer).await?;
+    let (log_control, last_applied) = (log.control(), state_machine.watch_applied());
     let me = options.node_id.0;
     let removal_notice = Arc::new(tokio::sync::watch::Sender::new(false));
     let (round_trips, stall) = (RoundTrips::default(), options.heartbeat_interval * 10);
@@ -222,7 +244,15 @@ pub async fn start(
         leader_disconnected: leader_disconnected.clone(),
         latency_monitor: latency_monitor.clone(),
         is_sealed: AtomicBool::new(true),
-        reads: LeaderReads { raft: raft.clone(), leader_lease, applied: last_applied.clone(), log: log_control.clone(), coalescer },
+        reads: LeaderReads {
+            raft: raft.clone(),
+            lease_reads: options.lease_reads,
+            rounds: QuorumRounds::new(raft.clone(), leader_lease.clone()),
+            leader_lease,
+            applied: last_applied.clone(),
+            log: log_control.clone(),
+            coalescer,
+        },
         recovery_points: recovery_points(&options.folder),
     };
     let closing = Arc::new(AtomicBool::new(false));

@@ -279,6 +279,7 @@ fn tune(options: &mut raft::RaftConfig, storage: &StorageConfig) {
         options.log_keep_entries = entries;
     }
     let multiplier = u32::try_from(storage.performance_multiplier.clamp(1, 10)).unwrap_or(1);
+    options.lease_reads = storage.lease_reads;
     options.heartbeat_interval *= multiplier;
     options.election_timeout.0 *= multiplier;
     options.election_timeout.1 *= multiplier;

@@ -97,6 +97,7 @@ pub async fn run(world: Arc<Simulation>, id: HostId) -> Result<(), String> {
 fn raft_config(world: &Simulation, id: HostId) -> raft::RaftConfig {
     let (slot, plan) = (world.slot(id), &world.plan);
     raft::RaftConfig {
+        lease_reads: world.plan.has_lease_reads(),
         disk: Arc::new(slot.disk.clone()),
         heartbeat_interval: plan.heartbeat,
         election_timeout: plan.election,

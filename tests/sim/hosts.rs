@@ -96,14 +96,14 @@ impl Hosts {
     }
 
     /// Advances time by one step, except for suspended hosts. Returns unexpected failures of processes.
-    pub fn step(&mut self, is_held: impl Fn(HostId) -> bool) -> Vec<String> {
+    pub fn step(&mut self, stops_clocks: bool, is_held: impl Fn(HostId) -> bool) -> Vec<String> {
         let mut order: Vec<usize> = (0..self.hosts.len()).collect();
         self.order.shuffle(&mut order);
         let mut failures = Vec::new();
         for at in order {
             let Host { id, process: Some(process), .. } = &mut self.hosts[at] else { continue };
             if is_held(*id) {
-                process.suspended_for += self.step;
+                process.suspended_for += if stops_clocks { Duration::ZERO } else { self.step };
                 continue;
             }
             let done = trace::as_host(*id, || process.step(self.elapsed, self.step));

@@ -210,6 +210,16 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Reports whether the clock of a suspended host stops too, as in a paused virtual machine.
+    pub fn stops_clocks(&self) -> bool {
+        self.seed.is_multiple_of(2)
+    }
+
+    /// Reports whether nodes serve reads under the leader lease, which assumes that clocks run.
+    pub fn has_lease_reads(&self) -> bool {
+        self.seed % 4 == 1
+    }
+
     /// Creates the plan of `seed`.
     pub fn of(seed: u64) -> Self {
         let mut rng = Rng::new(seed, "plan");

@@ -93,7 +93,7 @@ pub fn run(plan: Plan, folder: &std::path::Path) -> Report {
     let mut restarts: Vec<(Duration, HostId)> = Vec::new();
     while !done.load(Ordering::Relaxed) && !ended.load(Ordering::Relaxed) {
         let is_held = |host: HostId| world.slots.get(host.0).is_some_and(|slot| slot.is_held.load(Ordering::Relaxed));
-        for reason in hosts.step(is_held) {
+        for reason in hosts.step(world.plan.stops_clocks(), is_held) {
             world.fail(format!("a host's main task returned an error: {reason}"));
         }
         let now = hosts.elapsed();

@@ -10,9 +10,13 @@
 //!
 //! A leader that transfers its leadership ends the lease first, because the other nodes then elect another leader at once.
 //!
+//! Every message also carries a *round* in memory. A majority that accepted a message of a round proves that this node led after the round
+//! began, without any clock.
+//!
 //! Not here: what else a read waits for (`read_index`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -26,6 +30,7 @@ pub struct LeaderLease {
     /// Length of the lease: no other node can lead this long after a message that a majority accepted.
     pub lease: Duration,
     proofs: Arc<Mutex<LeaseState>>,
+    round: Arc<AtomicU64>,
     changed: Arc<Notify>,
     /// Returns how long the machine has been suspended since it booted.
     suspended: fn() -> Duration,
@@ -35,6 +40,8 @@ pub struct LeaderLease {
 struct LeaseState {
     /// Term and send time by peer.
     sent: BTreeMap<u64, (u64, Instant)>,
+    /// Term and round by peer.
+    rounds: BTreeMap<u64, (u64, u64)>,
     /// The last term in which this node transferred its leadership.
     transferred_in: Option<u64>,
     /// Total suspension at the last check, and when that check was.
@@ -56,6 +63,10 @@ fn suspended() -> Duration {
     with_sleep.saturating_sub(read(ClockId::CLOCK_MONOTONIC))
 }
 
+fn is_quorum(voters: &[BTreeSet<u64>], follows: impl Fn(u64) -> bool) -> bool {
+    voters.iter().all(|voters| voters.iter().filter(|id| follows(**id)).count() > voters.len() / 2)
+}
+
 impl LeaderLease {
     /// Creates a lease that no peer has granted yet.
     pub fn new(lease: Duration) -> Self {
@@ -63,8 +74,14 @@ impl LeaderLease {
     }
 
     fn with(lease: Duration, suspended: fn() -> Duration) -> Self {
-        let proofs = LeaseState { sent: BTreeMap::new(), transferred_in: None, slept: suspended(), awake_since: Instant::now() };
-        Self { lease, proofs: Arc::new(Mutex::new(proofs)), changed: Arc::default(), suspended }
+        let proofs = LeaseState {
+            sent: BTreeMap::new(),
+            rounds: BTreeMap::new(),
+            transferred_in: None,
+            slept: suspended(),
+            awake_since: Instant::now(),
+        };
+        Self { lease, proofs: Arc::new(Mutex::new(proofs)), round: Arc::default(), changed: Arc::default(), suspended }
     }
 
     /// Returns the proofs from after the last suspension.
@@ -72,7 +89,7 @@ impl LeaderLease {
         let slept = (self.suspended)();
         let mut proofs = self.proofs.lock().expect("no holder of this lock panics");
         if slept > proofs.slept + SLEEP_MIN {
-            *proofs = LeaseState { sent: BTreeMap::new(), slept, awake_since: Instant::now(), ..*proofs };
+            (proofs.sent, proofs.slept, proofs.awake_since) = (BTreeMap::new(), slept, Instant::now());
         }
         proofs
     }
@@ -88,6 +105,30 @@ impl LeaderLease {
         self.changed.notify_waiters();
     }
 
+    /// The round of a message that is sent now.
+    pub fn round(&self) -> u64 {
+        self.round.load(Ordering::SeqCst)
+    }
+
+    /// Begins a round that no earlier message has.
+    pub fn begin_round(&self) -> u64 {
+        self.round.fetch_add(1, Ordering::SeqCst) + 1
+    }
+
+    /// Records that `peer` accepted this node as the leader of `term` in response to a message of `round`. Call it before [`Self::answered`].
+    pub fn confirmed(&self, peer: u64, term: u64, round: u64) {
+        let mut proofs = self.proofs();
+        let last = proofs.rounds.entry(peer).or_default();
+        *last = (*last).max((term, round));
+    }
+
+    /// As [`Self::has_quorum_since`], for messages of `round` or a later one.
+    pub fn has_quorum_in(&self, round: u64, term: u64, me: u64, voters: &[BTreeSet<u64>]) -> bool {
+        let proofs = self.proofs();
+        let follows = |id: u64| id == me || proofs.rounds.get(&id).is_some_and(|last| last.0 == term && last.1 >= round);
+        proofs.transferred_in != Some(term) && is_quorum(voters, follows)
+    }
+
     /// Ends the lease in `term`. Must be called before other nodes learn of the transfer.
     pub fn end_for_transfer(&self, term: u64) {
         self.proofs().transferred_in = Some(term);
@@ -100,8 +141,8 @@ impl LeaderLease {
         if proofs.transferred_in == Some(term) {
             return false;
         }
-        let follows = |id: &&u64| **id == me || proofs.sent.get(id).is_some_and(|sent| *sent >= (term, since));
-        voters.iter().all(|voters| voters.iter().filter(follows).count() > voters.len() / 2)
+        let follows = |id: u64| id == me || proofs.sent.get(&id).is_some_and(|sent| *sent >= (term, since));
+        is_quorum(voters, follows)
     }
 
     /// Waits until `holds` returns true. It is called after each response.
@@ -118,8 +159,6 @@ impl LeaderLease {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering};
-
     use super::*;
 
     const TERM: u64 = 4;
@@ -142,6 +181,18 @@ mod tests {
         assert!(!leader_lease.has_quorum_since(then, TERM, 1, &[three.clone(), other.clone()]));
         leader_lease.answered(5, TERM, then);
         assert!(leader_lease.has_quorum_since(then, TERM, 1, &[three, other]));
+    }
+
+    #[test]
+    fn only_a_message_from_after_its_start_confirms_a_round() {
+        let (leader_lease, three) = (LeaderLease::new(Duration::from_secs(3600)), [BTreeSet::from([1, 2, 3])]);
+        let before = leader_lease.round();
+        let round = leader_lease.begin_round();
+        leader_lease.confirmed(2, TERM, before);
+        assert!(!leader_lease.has_quorum_in(round, TERM, 1, &three));
+        leader_lease.confirmed(2, TERM, leader_lease.round());
+        assert!(leader_lease.has_quorum_in(round, TERM, 1, &three));
+        assert!(!leader_lease.has_quorum_in(round, TERM + 1, 1, &three));
     }
 
     #[test]

@@ -4,4 +4,5 @@ pub(crate) mod fast_election;
 pub(crate) mod latency;
 pub(crate) mod lease;
 pub(crate) mod quorum;
+pub(crate) mod quorum_rounds;
 pub(crate) mod read_index;

@@ -1,11 +1,12 @@
 //! Read index: how far a node must have applied the log so that its state reflects every acknowledged write and every earlier read.
 //!
-//! The leader only proves that it leads: it has applied all acknowledged writes, and no follower is ahead of it (`commit_limit`). A
-//! follower requests the leader's commit index, with one message for all reads that wait at that time, and waits until it has applied as
+//! The leader only proves that it leads: it has applied all acknowledged writes, and no follower is ahead of it (`commit_limit`). The proof
+//! is one round of heartbeats for all reads that wait, or, with lease reads, a recent one. A follower requests the leader's commit index, with one message for all reads that wait at that time, and waits until it has applied as
 //! much itself.
 //!
 //! Not here: how the lease is measured (`leader::lease`).
 
+use super::quorum_rounds::QuorumRounds;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ use crate::{FOLLOWER_READS, StaleReadError, metrics};
 use coffer_types::NodeId;
 
 /// Timeout of a linearizable read on the leader: a leader that can't reach its followers for this time can't prove that it leads.
-const READ_WAIT: Duration = Duration::from_secs(5);
+pub(super) const READ_WAIT: Duration = Duration::from_secs(5);
 /// Timeout of a linearizable read on a follower. It is short, because the leader can serve the read instead.
 const FOLLOWER_READ_WAIT: Duration = Duration::from_secs(1);
 /// After a failure, a follower rejects reads at once for this time: it may have to catch up, its connection to the leader may be broken, or
@@ -43,6 +44,9 @@ pub struct LeaderReads {
     pub applied: watch::Receiver<Option<LogId>>,
     pub log: LogControl,
     pub coalescer: AppendCoalescer,
+    /// Whether a valid lease replaces the round of heartbeats.
+    pub lease_reads: bool,
+    pub rounds: Arc<QuorumRounds>,
 }
 
 impl LeaderReads {
@@ -67,28 +71,27 @@ impl LeaderReads {
     /// If it can't prove that.
     pub async fn barrier(&self) -> Result<(), StaleReadError> {
         metrics::verified();
-        let began = Instant::now();
-        let has_lease = began.checked_sub(self.leader_lease.lease).is_some_and(|since| self.is_followed_since(since));
-        if has_lease && self.has_applied_own_entry() {
+        if self.has_applied_own_entry() && (self.rounds.is_only_voter() || self.lease_reads && self.has_lease()) {
             return Ok(());
         }
-        let has_other_leader = || {
-            let metrics = self.raft.metrics();
-            let now = metrics.borrow_watched();
-            now.current_leader.is_some_and(|leader| leader != now.id)
+        let confirmed = async {
+            loop {
+                if !self.has_applied_own_entry() {
+                    self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.map_err(|_| StaleReadError)?;
+                }
+                let term = self.rounds.confirm().await?;
+                if self.has_applied_own_entry() && self.raft.metrics().borrow_watched().current_term == term {
+                    return Ok(());
+                }
+                // The metrics lag behind the state for a moment.
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
         };
-        match timeout(READ_WAIT, self.raft.ensure_linearizable(ReadPolicy::LeaseRead)).await {
-            Ok(Ok(_)) if has_lease => return Ok(()),
-            // The lease has expired or doesn't exist yet: ask the followers, unless another node is known to lead.
-            Ok(_) if !has_other_leader() => {}
-            _ => return Err(StaleReadError),
-        }
-        let read_index = async {
-            self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.map_err(|_| StaleReadError)?;
-            self.leader_lease.until(|| self.is_followed_since(began)).await;
-            Ok(())
-        };
-        timeout(READ_WAIT, read_index).await.unwrap_or(Err(StaleReadError))
+        timeout(READ_WAIT, confirmed).await.unwrap_or(Err(StaleReadError))
+    }
+
+    fn has_lease(&self) -> bool {
+        Instant::now().checked_sub(self.leader_lease.lease).is_some_and(|since| self.is_followed_since(since))
     }
 
     /// Returns the read index for a follower in `term`. In another term, the follower may still lack a change of leadership, or belong to a

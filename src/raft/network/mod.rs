@@ -120,6 +120,8 @@ impl Drop for HeartbeatGuard<'_> {
 struct InFlightAppends(Arc<Mutex<VecDeque<InFlightAppend>>>);
 
 struct InFlightAppend {
+    /// See [`LeaderLease::round`].
+    round: u64,
     at: Instant,
     term: u64,
     entries: usize,
@@ -215,15 +217,15 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             let (unanswered, acknowledged) = (InFlightAppends::default(), AcknowledgedIndex::default());
             let window = Arc::new(Semaphore::new(WINDOW));
             let messages = {
-                let unanswered = unanswered.clone();
+                let (unanswered, lease) = (unanswered.clone(), this.network.leader_lease.clone());
                 let coalesced = this.network.coalescer.coalesce(input, acknowledged.clone()).boxed();
                 limit_commit(coalesced, this.network.applied.clone()).then(move |request| {
-                    let (unanswered, window) = (unanswered.clone(), window.clone());
+                    let (unanswered, window, round) = (unanswered.clone(), window.clone(), lease.round());
                     async move {
                         let permit = window.acquire_owned().await.expect("the window is never closed");
                         let (message, entries) = (encode_append(&request), request.entries.len());
                         let (term, bytes) = (request.vote.leader_id.term, message.len());
-                        unanswered.queue().push_back(InFlightAppend { at: Instant::now(), term, entries, bytes, _permit: permit });
+                        unanswered.queue().push_back(InFlightAppend { round, at: Instant::now(), term, entries, bytes, _permit: permit });
                         message
                     }
                 })
@@ -272,6 +274,7 @@ impl RaftNetworkV2<Types> for PeerNetwork {
                 };
                 // A follower that lacks earlier entries still accepts this node as its leader.
                 if let (Some(sent), Ok(Ok(_) | Err(StreamAppendError::Conflict(_)))) = (&sent, &result) {
+                    this.network.leader_lease.confirmed(this.target, sent.term, sent.round);
                     this.network.leader_lease.answered(this.target, sent.term, sent.at);
                 }
                 let goes_on = matches!(result, Ok(Ok(_)));

@@ -89,6 +89,11 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("node_id", "", "Name of the node. Default: generated. `VAULT_RAFT_NODE_ID`"),
             key("retry_join_as_non_voter", "false", "Joins the cluster as a learner, which replicates and does not vote"),
             key("performance_multiplier", "1", "Multiplies heartbeat and election timeouts, for slow networks. At most 10"),
+            key(
+                "lease_reads",
+                "false",
+                "Serves reads under the leader lease, which saves a round trip. A paused virtual machine may then return stale data",
+            ),
             key("snapshot_threshold", "100000", "Number of log entries between two Raft snapshots"),
             key(
                 "trailing_logs",

@@ -35,6 +35,8 @@ pub struct StorageConfig {
     pub joins_without_vote: bool,
     /// Performance multiplier: 1 is the fastest failover, 5 is Vault's default.
     pub performance_multiplier: u64,
+    /// Whether the active node serves reads under its leader lease, without confirming its leadership.
+    pub lease_reads: bool,
     /// Number of entries between snapshots, if configured.
     pub snapshot_threshold: Option<u64>,
     /// Number of entries retained after a snapshot.
@@ -51,6 +53,7 @@ impl StorageConfig {
             retry_join: Vec::new(),
             joins_without_vote: false,
             performance_multiplier: 1,
+            lease_reads: false,
             snapshot_threshold: None,
             trailing_logs: None,
         }
@@ -88,6 +91,7 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<StorageCo
         node_id: fields.text("node_id")?,
         joins_without_vote: fields.flag("retry_join_as_non_voter")?.unwrap_or(false),
         performance_multiplier: fields.number("performance_multiplier")?.filter(|n| *n > 0).unwrap_or(1),
+        lease_reads: fields.flag("lease_reads")?.unwrap_or(false),
         snapshot_threshold: fields.number("snapshot_threshold")?.filter(|n| *n > 0),
         trailing_logs: fields.number("trailing_logs")?.filter(|n| *n > 0),
         ..StorageConfig::new(kind, path)
