@@ -46,6 +46,7 @@ step "bugs are planted in a copy" jepsen/plant.sh target/planted
 simulate() { make --no-print-directory -C target/planted sim "$@"; }
 step "two seeds run twice give equal traces" simulate SEEDS=1..2 ARGS=--twice
 step "seeds ${SMOKE_SEEDS:=3..4}" simulate SEEDS="$SMOKE_SEEDS"
+step "random operators" simulate SEEDS=2..7 ARGS=--operators
 
 echo "smoke: real clusters"
 if [ "$SMOKE_REAL" = 0 ]; then

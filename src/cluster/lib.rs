@@ -61,6 +61,7 @@ use tokio_util::task::TaskTracker;
 
 pub use dialer::Dialer;
 pub use forward::Forwarder;
+pub use primary::call_primary;
 pub use probe::probe;
 pub use raft_transport::RaftTransport;
 pub use replication_link::{ReplicationLink, announce_generation, bootstrap, discover, request_history, send_promotion_notice};

@@ -143,6 +143,19 @@ pub(super) async fn call(primary: &Primary, call: PrimaryWriteRequest) -> Result
     }
 }
 
+/// Runs `request` on the active node of the primary at `addrs`, on a connection of its own.
+///
+/// # Errors
+/// See [`ForwardError`].
+pub async fn call_primary(
+    addrs: &[String],
+    identity: &PeerCredentials,
+    request: PrimaryWriteRequest,
+) -> Result<PrimaryWriteResponse, ForwardError> {
+    let (_sender, contact) = watch::channel(Some(PrimaryContact { cluster_addrs: addrs.to_vec(), identity: identity.clone() }));
+    call(&Primary::new(contact), request).await
+}
+
 /// Reports whether the write has not run, so that another node may be tried. A cluster that its DR secondary has replaced denies it.
 fn did_nothing(status: &Status) -> bool {
     matches!(Failure::of(status), Failure::NotSent(_) | Failure::Answered(Code::FailedPrecondition | Code::PermissionDenied, _))

@@ -211,7 +211,6 @@ fn unconnected_streams(node: &TestNode, log: WalLog) -> ReplicationHandle {
         clock: node.clock.clone(),
         me: Member::default(),
         role_key: keys::replication_role(log),
-        keys_first: Vec::new(),
         keep: RetentionPolicy::default(),
     };
     ReplicationHandle::new(deps, Feed::new(node.store.clone(), log))
@@ -268,6 +267,14 @@ impl PrimaryClient for NoPrimary {
     }
     async fn discover(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: &SiteState) -> Result<SiteState, FenceError> {
         Err(FenceError::Unreachable("there is no primary".to_owned()))
+    }
+    async fn call(
+        &self,
+        _: &[String],
+        _: &coffer_crypto::cert::PeerCredentials,
+        _: PrimaryWriteRequest,
+    ) -> Result<PrimaryWriteResponse, ForwardError> {
+        Err(ForwardError::Unreachable("there is no DR primary".to_owned()))
     }
     async fn greet(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials, _: Generation) -> Result<(), String> {
         Err("there is no primary".to_owned())

@@ -7,7 +7,8 @@ use bytes::Bytes;
 
 use crate::RowFilter;
 use crate::audit::AuditProbe;
-use coffer_types::WalIndex;
+use coffer_state_machine::Command;
+use coffer_types::{Position, RowKey, WalIndex};
 
 /// The stored configuration of one type of replication.
 #[async_trait]
@@ -43,6 +44,12 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// # Errors
     /// With a text for the status. Then nothing may be changed.
     async fn prepare_resync(&self, promotions: Bytes, history_start: WalIndex) -> Result<(), String>;
+    /// Of a secondary: rows that a comparison repairs before all others, in this order.
+    fn priority_rows(&self) -> Vec<RowKey>;
+    /// Of a secondary: called before `command` is proposed, while the rows that it changes still exist.
+    async fn prepare_apply(&self, command: &Command);
+    /// Of a filtered secondary, which keeps no records: notes the rows of the records that `command` applies after the position `after`.
+    async fn journal(&self, after: Position, command: &Command);
     /// Of a secondary: number of writes that its primary lacked and that wait for an operator.
     fn diverged_writes(&self) -> u64;
 }

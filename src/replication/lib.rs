@@ -95,8 +95,6 @@ pub struct StreamDeps {
     pub me: raft::Member,
     /// The row that every role change writes. It is the precondition when a primary fences itself.
     pub role_key: RowKey,
-    /// Rows with keys for all others. A comparison repairs them first, so that the secondary can read the rows that follow.
-    pub keys_first: Vec<RowKey>,
     /// Limits for kept records.
     pub keep: RetentionPolicy,
 }

@@ -125,6 +125,11 @@ impl ControlPlane for TestRecord {
         let refusal = self.keeps_nothing.lock().unwrap().take();
         refusal.map_or(Ok(()), Err)
     }
+    fn priority_rows(&self) -> Vec<RowKey> {
+        Vec::new()
+    }
+    async fn prepare_apply(&self, _: &Command) {}
+    async fn journal(&self, _: Position, _: &Command) {}
     fn diverged_writes(&self) -> u64 {
         0
     }
@@ -171,7 +176,6 @@ impl Cluster {
             clock: Arc::new(SystemClock),
             me: Member { name: "n".to_owned(), cluster_addr: "n:2".to_owned(), api_addr: "http://n:1".to_owned() },
             role_key: RowKey::node("role"),
-            keys_first: Vec::new(),
             keep: RetentionPolicy::default(),
         };
         let handle = ReplicationHandle::new(parts, feed.clone());

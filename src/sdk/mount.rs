@@ -10,6 +10,7 @@ use super::migrate::{MigrateFn, MigrateLeaseFn};
 use super::task_page::TaskPage;
 use super::{Backend, EngineError, FieldData, PasswordGenerator, Storage};
 use coffer_crypto::Entropy;
+use coffer_types::Secret;
 use coffer_types::{MountId, Namespace, Scope, Ttl};
 
 /// Class of an engine: the mount table that it belongs to.
@@ -44,6 +45,9 @@ pub struct EngineKind {
     pub mountable: bool,
     /// Returns the API path below the mount for a row of the engine's storage.
     pub api_path: fn(&Mount, &str) -> String,
+    /// Merges the values of a row that two primaries have written concurrently: this cluster's, and one that is handed over. `None` if they
+    /// conflict.
+    pub merge: fn(row: &str, ours: &[u8], theirs: &[u8]) -> Option<Secret<Vec<u8>>>,
     /// Login rules for the user lockout; `None` if the engine has no logins with guessable secrets.
     pub login: Option<LoginRules>,
     /// Returns the role of a login with these fields, for quotas that apply to one role.
@@ -77,6 +81,7 @@ impl EngineKind {
             local: &[],
             mountable: true,
             api_path,
+            merge: |_, _, _| None,
             login: None,
             login_role: None,
             accessor_field: None,

@@ -124,12 +124,6 @@ impl Assembly {
                 clock: clock.clone(),
                 me: me.clone(),
                 role_key: core::base::keys::replication_role(log),
-                keys_first: vec![
-                    core::base::keys::keyring(),
-                    core::base::keys::root_key(),
-                    core::base::keys::seal_config(),
-                    core::base::keys::join_key(),
-                ],
                 keep,
             };
             replication::ReplicationHandle::new(deps, feed.clone())

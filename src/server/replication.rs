@@ -14,6 +14,7 @@ use coffer_core::replication::failover::history::HistoryResponse;
 use coffer_core::replication::membership::discovery::SiteState;
 use coffer_core::replication::{PortCheckError, PrimaryClient};
 use coffer_core::{BootstrapPackage, CoreObserver};
+use coffer_core::{ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_raft::ApplyObserver;
 use coffer_replication::Feed;
@@ -50,6 +51,14 @@ impl PrimaryClient for ToPrimary {
     }
     async fn discover(&self, addrs: &[String], identity: &PeerCredentials, state: &SiteState) -> Result<SiteState, FenceError> {
         cluster::discover(addrs, identity, state).await
+    }
+    async fn call(
+        &self,
+        addrs: &[String],
+        identity: &PeerCredentials,
+        request: PrimaryWriteRequest,
+    ) -> Result<PrimaryWriteResponse, ForwardError> {
+        cluster::call_primary(addrs, identity, request).await
     }
     async fn greet(&self, addrs: &[String], identity: &PeerCredentials, generation: Generation) -> Result<(), String> {
         cluster::announce_generation(addrs, identity, generation).await.map_err(|error| error.to_string())

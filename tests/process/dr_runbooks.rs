@@ -32,7 +32,9 @@ fn settle(clusters: &[Cluster], command: &str) {
         _ if command.contains("secondary/enable") => {
             wait_until("the DR secondary is complete", TIMEOUT * 4, || have_health(1, &[472]) && is_streaming(1))
         }
-        _ if command.contains("primary/demote") => wait_until("the cluster serves no clients", TIMEOUT, || have_health(0, &[472])),
+        _ if command.contains("primary/demote") => wait_until("the cluster serves no clients", TIMEOUT, || {
+            have_health(0, &[472]) && clusters[0].nodes.iter().all(|node| status(node)["mode"] == "secondary")
+        }),
         _ if command.contains("secondary/promote") => {
             wait_until("the promoted cluster serves clients", TIMEOUT, || have_health(1, &[200, 429]))
         }
@@ -65,6 +67,8 @@ impl Sites {
         let mut targets = BTreeMap::from([("main", target(0, &main)), ("copy", target(1, &copy))]);
         let mut clusters = vec![main, copy];
         let dr_token = follow("Set up a DR secondary", &mut clusters, &keys, &targets, settle);
+        let ttl = &clusters[0].active().get("auth/token/lookup-self", &dr_token).unwrap().1["data"]["creation_ttl"];
+        assert_eq!(ttl, 8760 * 3600, "the DR token lasts as long as the page says");
         for target in targets.values_mut() {
             (target.token, target.dr_token) = (root.clone(), dr_token.clone());
         }
@@ -141,14 +145,16 @@ fn a_site_with_a_performance_secondary_is_lost_and_returns() {
     wait_until("the old site is fenced", TIMEOUT * 2, || {
         sites.clusters[0].nodes.iter().any(|node| status(node)["fenced_by_generation"] == 2)
     });
+    let fenced = sites.clusters[0].nodes.iter().find(|node| node.get("sys/leader", "").unwrap().1["is_self"] == true).unwrap();
     wait_until("the old site rejects writes", TIMEOUT, || {
-        let (code, response) = sites.active(0).put("shared/late", &client, &json!({"v": "late"})).unwrap();
+        let (code, response) = fenced.put("shared/late", &client, &json!({"v": "late"})).unwrap();
         assert_eq!(code, 503, "{response}");
         response.to_string().contains("took over")
     });
-    let only_there = status(sites.active(0))["writes_only_here"].as_u64().unwrap_or_default();
+    let only_there = status(fenced)["writes_only_here"].as_u64().unwrap_or_default();
     assert!(only_there as usize >= missing, "{missing} acknowledged writes are missing, {only_there} are reported");
     sites.follow("A replaced cluster returns");
+    check_all(sites.active(1), &client, &written);
     check_all(sites.active(1), &client, &load.stop().written);
     wait_until_equal_sites(&sites);
 }

@@ -58,6 +58,7 @@ mod registration;
 mod relay;
 mod released;
 mod replication;
+mod replication_set;
 mod roles;
 mod runbooks;
 mod safety_snapshot;

@@ -298,7 +298,7 @@ fn a_revoked_secondary_can_reconnect_and_a_disabled_one_starts_with_a_wipe() {
     let nowhere = json!({"token": "hvs.x", "primary_api_addr": "http://127.0.0.1:1"});
     check_error(b, &second.root, "secondary/enable", &json!({ "token": spent }), "not valid or does not exist");
     check_error(b, &second.root, "secondary/enable", &json!({"token": "garbage"}), "supply primary_api_addr");
-    check_error(b, &second.root, "secondary/enable", &json!({"token": "eyJ.x.y"}), "no activation token");
+    check_error(b, &second.root, "secondary/enable", &json!({"token": "eyJ.x.y"}), "invalid activation token");
     check_error(b, &second.root, "secondary/enable", &nowhere, "http://127.0.0.1:1: ");
     assert_eq!(b.get("sys/mounts/mine", &second.root).unwrap().0, 200);
 
@@ -545,10 +545,7 @@ fn both_sides_report_their_state_and_a_promotion_reports_possible_losses() {
         (&secondary_status["merkle_root"], &secondary_status["last_remote_wal"])
     );
     let response = replication_put(b, &tester, "secondary/promote", &json!({}));
-    assert!(
-        response["warnings"].to_string().contains("without a link to its primary: it last knew itself to have everything"),
-        "{response}"
-    );
+    assert!(response["warnings"].to_string().contains("The primary was unreachable. This cluster was last in sync"), "{response}");
     wait_for_role(b, "primary");
     let promotion = status(b)["promotion"].clone();
     assert_eq!((&promotion["connected"], &promotion["wal"]), (&json!(false), &secondary_status["last_remote_wal"]));

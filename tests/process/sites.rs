@@ -87,7 +87,7 @@ fn diverged_writes_of_a_replaced_primary_are_reported_exported_and_handed_over()
     wait_until_equal(a, b);
 
     let (code, response) = a.put(&format!("{DIVERGENCE}/discard"), root, &json!({"path": "shared/bth"})).unwrap();
-    assert!(code == 404 && response.to_string().contains("nothing was set aside"), "{code} {response}");
+    assert!(code == 404 && response.to_string().contains("no diverged write has the path"), "{code} {response}");
     a.put_ok(&format!("{DIVERGENCE}/hand-over"), root, &json!({"path": "shared/both", "force": true}));
     assert_eq!(read(b, &tester, "both").as_deref(), Some("first"));
     assert!(diverged(a, root).is_empty());

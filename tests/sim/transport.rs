@@ -268,6 +268,21 @@ impl PrimaryClient for ToPrimary {
             Err(error) => Err(FenceError::Unreachable(format!("{error:?}"))),
         }
     }
+    async fn call(
+        &self,
+        addrs: &[String],
+        identity: &PeerCredentials,
+        request: PrimaryWriteRequest,
+    ) -> Result<PrimaryWriteResponse, ForwardError> {
+        let wire = &self.wire;
+        let to = wire.find_active(addrs, identity).await.map_err(ForwardError::Unreachable)?;
+        match wire.call(to, Request::ForPrimary(proof(identity), Box::new(request)), FORWARD_TIMEOUT).await {
+            Ok(Reply::Primary(reply)) => Ok(reply),
+            Ok(Reply::Denied(reason)) => Err(ForwardError::Refused(reason)),
+            Ok(_) => Err(ForwardError::Unreachable("this node is not active".to_owned())),
+            Err(error) => Err(forward_error(&error)),
+        }
+    }
     async fn greet(&self, _: &[String], _: &PeerCredentials, _: Generation) -> Result<(), String> {
         Err("the simulation has only one version".to_owned())
     }
@@ -348,14 +363,7 @@ impl Upstream for Forwarder {
 
     async fn to_primary(&self, call: PrimaryWriteRequest) -> Result<PrimaryWriteResponse, ForwardError> {
         let contact = self.primary.contact.borrow().clone().ok_or(ForwardError::NoActive)?;
-        let wire = &self.primary.wire;
-        let to = wire.find_active(&contact.cluster_addrs, &contact.identity).await.map_err(ForwardError::Unreachable)?;
-        match wire.call(to, Request::ForPrimary(proof(&contact.identity), Box::new(call)), FORWARD_TIMEOUT).await {
-            Ok(Reply::Primary(reply)) => Ok(reply),
-            Ok(Reply::Denied(reason)) => Err(ForwardError::Refused(reason)),
-            Ok(_) => Err(ForwardError::Unreachable("this node is not active".to_owned())),
-            Err(error) => Err(forward_error(&error)),
-        }
+        self.primary.call(&contact.cluster_addrs, &contact.identity, call).await
     }
 
     async fn find_primary(&self) -> Result<(), ForwardError> {

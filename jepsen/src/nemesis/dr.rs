@@ -89,7 +89,7 @@ fn await_secondaries(context: &Context, primary: &Cluster) {
 /// A replaced cluster must reject writes of shared and of local data.
 fn expect_rejection(context: &Context, replaced: &Cluster) {
     for path in ["sys/policies/acl/late", "cubbyhole/late"] {
-        let reply = replaced.active().and_then(|node| node.put(path, &replaced.token(), json!({"policy": "", "v": "late"})));
+        let reply = replaced.leader().and_then(|node| node.put(path, &replaced.token(), json!({"policy": "", "v": "late"})));
         if let Some(reply) = reply.filter(|reply| reply.status < 300) {
             violation(context, replaced, format!("the replaced cluster accepted {path}: {}", reply.status));
         }

@@ -112,9 +112,9 @@ impl Cluster {
         }
     }
 
-    /// Returns the active node.
+    /// Returns the active node, also that of a fenced performance primary, whose health is 472.
     pub fn active(&self) -> Option<&Node> {
-        self.nodes.iter().find(|node| node.health() == 200)
+        self.nodes.iter().find(|node| node.health() == 200).or_else(|| self.leader().filter(|node| is_fenced(node)))
     }
 
     /// Returns the active node, also that of a DR secondary, which serves no clients.
@@ -184,4 +184,8 @@ impl Cluster {
         let reply = self.active().and_then(|node| node.get("sys/replication/performance/status", ""));
         reply.map(|reply| reply.body["data"].clone()).unwrap_or_default()
     }
+}
+
+fn is_fenced(node: &Node) -> bool {
+    node.get("sys/replication/performance/status", "").is_some_and(|reply| reply.body["data"]["fenced_by_generation"].is_u64())
 }

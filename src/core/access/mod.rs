@@ -12,7 +12,7 @@ pub mod oidc;
 pub mod password_policy;
 pub mod policy;
 pub mod quota;
-mod stored_lease;
+pub(crate) mod stored_lease;
 pub mod token;
 pub mod ttl;
 pub mod wrapping;

@@ -233,12 +233,13 @@ static REKEY: [[Endpoint; 14]; 2] = [rekey(Access::Policy), rekey(Access::Unauth
 pub type UnauthenticatedAccessSwitch = Arc<ArcSwap<UnauthenticatedAccess>>;
 
 /// Services of [`KeyShareApi`].
-type ShareServices = (Arc<Seal>, Arc<Replication>, UnauthenticatedAccessSwitch);
+type ShareServices = (Arc<Seal>, [Arc<Replication>; 2], UnauthenticatedAccessSwitch);
 
 /// `sys/generate-root` or `sys/rekey`.
 pub struct KeyShareApi {
     seal: Arc<Seal>,
-    replication: Arc<Replication>,
+    /// Performance and DR replication.
+    replication: [Arc<Replication>; 2],
     unauthenticated: UnauthenticatedAccessSwitch,
     lines: fn(&UnauthenticatedAccess) -> &'static [Endpoint],
 }
@@ -273,7 +274,8 @@ impl KeyShareApi {
         let is_valid = data.get("complete") == Some(&json!(true)) && data.get("verification_required") != Some(&json!(true));
         let has_shares = data.get("keys") != Some(&json!([]));
         if is_valid && has_shares {
-            let warnings: Vec<String> = self.replication.secondaries_behind().await.iter().map(|id| secondary_warning(id)).collect();
+            let behind = futures::future::join_all(self.replication.iter().map(|replication| replication.secondaries_behind())).await;
+            let warnings: Vec<String> = behind.iter().flatten().map(|id| secondary_warning(id)).collect();
             if !warnings.is_empty() {
                 data.insert("warnings".to_owned(), json!(warnings));
             }

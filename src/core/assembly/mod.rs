@@ -156,7 +156,9 @@ impl Services {
         let snapshots = Snapshots::new(context.clone(), options.kept_snapshots.clone());
         let contact = deps.primary_contact.subscribe();
         let circuit_breaker = PrimaryCircuitBreaker::new(context.clone(), upstream.clone(), streams.clone(), contact);
-        let divergence = Arc::new(Divergence::new(context.clone(), mounts.clone(), upstream.clone()));
+        let leases = Arc::new(LeaseManager::new(context.clone(), tokens.clone(), mounts.clone()));
+        let divergence =
+            Arc::new(Divergence::new(context.clone(), mounts.clone(), tokens.clone(), upstream.clone(), primary_client.clone()));
         let replication_of = |log, streams, contact| {
             Replication::new(ReplicationDeps {
                 log,
@@ -170,6 +172,7 @@ impl Services {
                 api_addr: options.api_addr.clone(),
                 snapshots: snapshots.clone(),
                 mounts: mounts.clone(),
+                leases: leases.clone(),
             })
         };
         let replication = replication_of(WalLog::Performance, streams, deps.primary_contact);
@@ -199,7 +202,7 @@ impl Services {
             policies,
             identities,
             mfa: Arc::new(Mfa::new(context.clone())),
-            leases: Arc::new(LeaseManager::new(context.clone(), tokens.clone(), mounts.clone())),
+            leases,
             quotas: Arc::new(QuotaManager::new(context.clone())),
             wrapping: Arc::new(ResponseWrapper::new(context.clone(), tokens.clone(), options.api_addr.clone())),
             lifecycle: Lifecycle::new(context.clone(), seal.clone()),
@@ -255,6 +258,7 @@ impl Services {
             events: self.events.clone(),
             standby_reads: self.options.standby_reads,
             durations: metrics::histogram!("vault.core.handle_request"),
+            promotions: RowValue::new(&self.context.caches, "promotions", [keys::promotions().into()]),
             cluster_id: RowValue::new(&self.context.caches, "cluster id", [keys::cluster_identity().into()]),
             primary: PrimaryForwarder {
                 context: self.context.clone(),

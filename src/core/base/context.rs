@@ -17,7 +17,7 @@ use coffer_raft as raft;
 use coffer_raft::CommitError;
 use coffer_sdk::EngineError;
 use coffer_sdk::external::Connector;
-use coffer_state_machine::{ApplyOutcome, Batch, Command, RejectReason, ReplicationRole, SyncState, WalLog, WalPositions};
+use coffer_state_machine::{ApplyOutcome, Command, RejectReason, ReplicationRole, SyncState, WalLog, WalPositions};
 use coffer_storage::StateStore;
 use coffer_types::limits::{CONFLICT_RETRIES_MAX, FAILOVER_WAIT_MAX};
 use coffer_types::{Clock, Scope, Secret, Timestamp};
@@ -25,6 +25,7 @@ use coffer_types::{Clock, Scope, Secret, Timestamp};
 const NOT_YET: &str = "this primary has returned from an outage and is checking whether another cluster was promoted. Try again in a \
                        moment. sys/replication/status names the clusters that have not responded";
 
+const REPLACED: &str = "this cluster was replaced or demoted, so it changes nothing in external systems";
 const CLOSED: &str = "this cluster is becoming a secondary and would lose new writes: try again later";
 
 /// This node is sealed: it has no keys.
@@ -220,14 +221,31 @@ impl NodeContext {
         self.paused.borrow().has(Scope::Shared)
     }
 
-    /// Waits until the writes of `batch` resume, at most for the duration of a failover.
-    async fn until_resumed(&self, batch: &Batch) -> Result<(), EngineError> {
+    /// Waits until the writes that `must_wait` resume, at most for the duration of a failover.
+    async fn until_resumed(&self, must_wait: impl Fn(PausedWrites) -> bool + Send + Sync) -> Result<(), EngineError> {
         let mut paused = self.paused.subscribe();
-        let go_on = paused.wait_for(|paused| !batch.ops.iter().any(|op| paused.has(op.key().scope)));
+        let go_on = paused.wait_for(|paused| !must_wait(*paused));
         match tokio::time::timeout(FAILOVER_WAIT_MAX, go_on).await {
             Ok(_) => Ok(()),
             Err(_) => Err(EngineError::Unavailable(NOT_YET.to_owned())),
         }
+    }
+
+    /// Reports whether this cluster may revoke its leases now, without waiting.
+    pub fn may_revoke_leases(&self) -> bool {
+        self.store.capabilities().external_changes && !self.paused.borrow().has(Scope::Local)
+    }
+
+    /// Checks that this cluster may change an external system for rows of `scope`. After an outage, waits until it knows that it was not
+    /// replaced.
+    ///
+    /// # Errors
+    /// If another cluster may be responsible for that system.
+    pub async fn permit_external_change(&self, scope: Scope) -> Result<(), EngineError> {
+        self.until_resumed(|paused| paused.has(scope)).await?;
+        let may = self.store.capabilities();
+        let is_allowed = if scope == Scope::Shared { may.shared_external_changes } else { may.external_changes };
+        if is_allowed { Ok(()) } else { Err(EngineError::Unavailable(REPLACED.to_owned())) }
     }
 
     /// Returns the name of this node in its Raft group.
@@ -288,7 +306,7 @@ impl NodeContext {
         }
         let paused = *self.paused.borrow();
         if paused.performance || paused.dr {
-            self.until_resumed(&batch).await?;
+            self.until_resumed(|paused| batch.ops.iter().any(|op| paused.has(op.key().scope))).await?;
         }
         let command = Command::Write(batch);
         match self.raft.propose(&command).await? {

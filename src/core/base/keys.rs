@@ -176,6 +176,19 @@ pub fn set_members(set: &SetId) -> KeyPrefix {
 pub fn set_filters(set: &SetId) -> KeyPrefix {
     KeyPrefix::new(Scope::Shared, format!("{}{set}/filter/", set_directories().path))
 }
+/// Exists if an operator has disabled the shared mount or deleted the namespace `id` in a replication set. Without it, other clusters keep
+/// their local rows there: a filter, a failover or a restore may only hide it.
+pub fn deletion(id: &str) -> RowKey {
+    RowKey::shared(format!("sys/replication/deleted/{id}"))
+}
+/// On a filtered secondary: a slot in the ring that names the rows of its last entries.
+pub fn journal_slot(slot: u64) -> RowKey {
+    RowKey::node(format!("{}{slot}", journal().path))
+}
+/// All slots of [`journal_slot`].
+pub fn journal() -> KeyPrefix {
+    KeyPrefix::new(Scope::Node, "sys/replication/performance/journal/")
+}
 fn replication(log: WalLog) -> &'static str {
     match log {
         WalLog::Performance => "sys/replication/performance/",

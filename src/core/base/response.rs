@@ -44,6 +44,8 @@ pub struct Response {
     pub streamed: Option<StreamedBody>,
     /// WAL positions after a write. This cluster may not have reached them if its primary ran the request.
     pub written: Option<WalPositions>,
+    /// After a shared write in a replication set: the generation of the primary that committed it.
+    pub generation: Option<coffer_types::Generation>,
 }
 
 impl std::fmt::Debug for Response {
@@ -104,6 +106,9 @@ pub enum RequestError {
     /// This secondary has not received the client's own writes, which `X-Vault-Index` names.
     #[error("required index state not present: this cluster has not received it from its primary yet")]
     BehindClient,
+    /// A failover has lost the write that `X-Vault-Index` names.
+    #[error("required index state not present: that write was lost in a failover. Repeat it without X-Vault-Index")]
+    WriteLost,
     /// Too many requests, or the user is locked out.
     #[error("{0}")]
     TooMany(String),

@@ -3,6 +3,8 @@
 //! Disabling deletes the row of a mount and writes a tombstone in the same transaction, so that a restart continues the cleanup. Every
 //! cluster of a replication set deletes its own rows: the primary deletes shared rows, a secondary the local rows of a shared mount.
 //!
+//! In a replication set, local rows are deleted only for a tombstone or a [`keys::deletion`], which prove an operator's call.
+//!
 //! Not here: revocation of leases and tokens (`lease`), which happens before the rows are deleted.
 
 use std::collections::{BTreeMap, HashSet};
@@ -17,6 +19,7 @@ use crate::access::{oidc, quota};
 use crate::base::{Namespaces, NodeContext, WriteError, keys};
 use coffer_barrier::Txn;
 use coffer_sdk::MountClass;
+use coffer_state_machine::SyncState;
 use coffer_types::{KeyPrefix, MountId, Namespace, NamespaceId, RowKey, Scope};
 
 /// Rows deleted in one entry: few enough that requests don't wait for them.
@@ -46,6 +49,11 @@ impl Sweeper {
         }
         let mut namespaces = None;
         loop {
+            // During a comparison, the rows of mounts and namespaces may be missing for a moment.
+            if self.context.store.role().sync() == Some(SyncState::Repairing) {
+                let _ = tokio::time::timeout(PAUSE, self.mounts.cache.wake.notified()).await;
+                continue;
+            }
             // Apply replicated removals without waiting for the next request.
             let swept = match self.mounts.router() {
                 Ok(table) if MountTable::lacks_defaults(&table) => match self.mounts.write_defaults().await {
@@ -88,12 +96,15 @@ impl Sweeper {
                 doomed
             };
             for (key, row) in doomed {
-                self.sweep(&MountId::new(&row.row.uuid), Some(&row.path)).await?;
+                self.sweep(&MountId::new(&row.row.uuid), Some(&row.path), true).await?;
                 self.identities.delete_mount_aliases(&row.namespace, &row.row.accessor).await?;
                 if self.context.store.capabilities().may_write(scope) {
                     self.context
                         .write(|txn| {
                             txn.delete(key.clone());
+                            if scope == Scope::Shared {
+                                record_deletion(txn, &row.row.uuid);
+                            }
                             Ok(())
                         })
                         .await?;
@@ -103,16 +114,26 @@ impl Sweeper {
         }
         let removed = std::mem::take(&mut self.mounts.pending().removed);
         for (id, path) in removed {
-            self.sweep(&id, path.as_deref()).await?;
+            if self.mounts.router().is_ok_and(|table| table.by_id(id.as_str()).is_some()) {
+                continue;
+            }
+            let is_deleted = self.is_deleted(id.as_str(), &keys::mount_tombstone(Scope::Shared, id.as_str()))?;
+            self.sweep(&id, path.as_deref(), is_deleted).await?;
         }
         Ok(())
     }
 
-    async fn sweep(&self, id: &MountId, path: Option<&str>) -> Result<(), WriteError> {
+    /// Reports whether the local rows of the missing mount or namespace `id` may be deleted.
+    fn is_deleted(&self, id: &str, tombstone: &RowKey) -> Result<bool, WriteError> {
+        let mut txn = self.context.begin()?;
+        Ok(txn.reader().role().set().is_none() || txn.exists(tombstone)? || txn.exists(&keys::deletion(id))?)
+    }
+
+    async fn sweep(&self, id: &MountId, path: Option<&str>, is_deleted: bool) -> Result<(), WriteError> {
         if let Some(path) = path {
             self.leases.revoke_of_mount(id, path).await?;
         }
-        for scope in [Scope::Shared, Scope::Local] {
+        for scope in [Scope::Shared, Scope::Local].into_iter().filter(|scope| is_deleted || *scope == Scope::Shared) {
             while self.context.store.capabilities().may_write(scope) && self.delete_page(&KeyPrefix::new(scope, format!("{id}/"))).await? {}
         }
         Ok(())
@@ -124,6 +145,13 @@ impl Sweeper {
     /// See [`WriteError`].
     pub async fn sweep_namespaces(&self, known: &mut Option<Arc<Namespaces>>) -> Result<(), WriteError> {
         let present = self.context.namespaces()?;
+        // Local mounts that were opened while their namespace was missing lack its path.
+        let lacks_path =
+            |namespace: &Namespace| namespace.path.is_empty() && !namespace.id.is_root() && present.by_id(&namespace.id).is_some();
+        let has_changed = !known.as_ref().is_some_and(|known| Arc::ptr_eq(known, &present));
+        if has_changed && self.mounts.cached_router().all().any(|mounted| lacks_path(&mounted.mount.namespace)) {
+            self.mounts.invalidate_all();
+        }
         let mut txn = self.context.begin()?;
         let before: Vec<Namespace> = match known {
             Some(known) => known.below("").map(|entry| Namespace::clone(&entry.namespace)).collect(),
@@ -155,6 +183,10 @@ impl Sweeper {
     async fn sweep_namespace(&self, namespace: &Namespace) -> Result<(), WriteError> {
         // Its mounts are still open, so that their engines revoke what they have issued.
         self.leases.revoke_of_namespace(namespace).await?;
+        if !self.is_deleted(namespace.id.as_str(), &keys::namespace_tombstone(&namespace.id))? {
+            tracing::warn!(path = namespace.path, id = %namespace.id, "a namespace is no longer replicated here, keeping its local data");
+            return Ok(());
+        }
         if self.context.store.capabilities().may_write(Scope::Shared) {
             oidc::delete_keys(&self.context, &namespace.id).await?;
         }
@@ -166,6 +198,7 @@ impl Sweeper {
         if self.context.store.capabilities().may_write(Scope::Shared) {
             let forget = self.context.write(|txn| {
                 txn.delete(keys::namespace_tombstone(&namespace.id));
+                record_deletion(txn, namespace.id.as_str());
                 Ok(())
             });
             forget.await?;
@@ -225,6 +258,13 @@ impl Sweeper {
             }
         }
         Ok(())
+    }
+}
+
+/// Replaces a tombstone for secondaries, which may never see that.
+fn record_deletion(txn: &mut Txn, id: &str) {
+    if txn.reader().role().is_primary() {
+        txn.put_json(keys::deletion(id), &true);
     }
 }
 

@@ -131,7 +131,7 @@ impl MountTable {
             default_ttl,
             max_ttl,
             entropy: self.context.entropy.clone(),
-            connector: self.context.connector.clone(),
+            connector: Arc::new(super::connector::FencedConnector(self.context.clone())),
             passwords: self.passwords.in_namespace(&namespace.id),
         };
         let kind = if namespace.is_root() { &row.kind } else { row.kind.strip_prefix("ns_").unwrap_or(&row.kind) };

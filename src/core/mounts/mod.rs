@@ -9,6 +9,7 @@
 
 mod built_in;
 mod cleanup;
+mod connector;
 mod load;
 mod periodic;
 mod revoker;

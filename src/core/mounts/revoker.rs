@@ -16,6 +16,8 @@ use coffer_types::{Scope, Timestamp};
 #[async_trait]
 impl MountDirectory for MountTable {
     async fn revoke(&self, lease: &Lease, txn: &mut Txn) -> Result<(), EngineError> {
+        // Pooled connections bypass the connector.
+        self.context.permit_external_change(Scope::Local).await?;
         let table = self.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
         let Some((mounted, (kind, engine))) = of(&table, &lease.mount_id) else { return Ok(()) };
         let mount = &mounted.mount;
@@ -25,6 +27,7 @@ impl MountDirectory for MountTable {
     }
 
     async fn renew(&self, lease: &Lease, until: Timestamp, txn: &mut Txn) -> Result<(), EngineError> {
+        self.context.permit_external_change(Scope::Local).await?;
         let table = self.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
         let Some((mounted, (kind, engine))) = of(&table, &lease.mount_id) else { return Ok(()) };
         let mount = &mounted.mount;

@@ -9,8 +9,10 @@ use crate::base::row_locks::RowLockGuard;
 use crate::base::{CommitError, NodeState, RequestError, Response, WriteError};
 use crate::replication::dr;
 use coffer_sdk::{EngineError, Operation};
-use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
+
+const INITIAL_SYNC: &str = "this cluster is becoming a secondary and is receiving its data, try again later";
+const REPLACED: &str = "Another cluster has replaced this primary. Secrets, users and policies here may be outdated.";
 
 impl Pipeline {
     /// Serves a request and writes its audit records.
@@ -19,7 +21,10 @@ impl Pipeline {
         if self.lifecycle.node_state() != NodeState::Active {
             return Err(if self.context.is_sealed() { RequestError::Sealed } else { RequestError::NoActive });
         }
-        self.reject_while_bootstrapping(ctx)?;
+        let may = self.context.store.capabilities();
+        if !may.serves_clients {
+            self.reject_unless_operational(ctx)?;
+        }
         let mut trail = AuditTrail::open(self, ctx)?;
         let mut row_lock = RowLockGuard::default();
         for attempt in 0..CONFLICT_RETRIES_MAX {
@@ -28,8 +33,12 @@ impl Pipeline {
             }
             match self.try_once(ctx, &mut trail, &mut row_lock).await {
                 Ok(None) => {}
-                Ok(Some(response)) => {
+                Ok(Some(mut response)) => {
                     drop(row_lock);
+                    let has_content = response.data.is_some() && !response.is_bare && !response.is_missing || response.auth.is_some();
+                    if may.serves_clients && !may.is_ready && has_content && !ctx.request.path.as_str().starts_with("sys/replication/") {
+                        response.warnings.push(REPLACED.to_owned());
+                    }
                     trail.record_response(&response).await?;
                     return Ok(response);
                 }
@@ -43,17 +52,15 @@ impl Pipeline {
         Err(trail.record_rejection(WriteError::Conflict.into()).await)
     }
 
-    /// Rejects requests on a DR secondary, and while a new secondary receives its data. Only the replication API is available.
-    fn reject_while_bootstrapping(&self, ctx: RequestContext<'_>) -> Result<(), RequestError> {
-        if self.context.store.dr_role().is_secondary() && !dr::is_served(ctx.request.operation, ctx.request.path.as_str()) {
-            return Err(dr::path_disabled(ctx.request.path.as_str()).into());
-        }
-        let is_filling = matches!(self.context.store.role(), ReplicationRole::Secondary { sync: SyncState::Initial, .. });
-        if is_filling && !ctx.request.path.as_str().starts_with("sys/replication/") {
-            let text = "this cluster is becoming a secondary and is receiving its data, try again later".to_owned();
-            return Err(EngineError::Unavailable(text).into());
-        }
-        Ok(())
+    /// Rejects requests that a cluster which serves no clients doesn't need for its own operation.
+    fn reject_unless_operational(&self, ctx: RequestContext<'_>) -> Result<(), RequestError> {
+        let (dr_role, path) = (self.context.store.dr_role(), ctx.request.path.as_str());
+        let error = match dr_role.fenced_by() {
+            _ if dr_role.is_secondary() => (!dr::is_served(ctx.request.operation, path)).then(|| dr::path_disabled(path)),
+            Some(by) => (!dr::is_served_when_replaced(path)).then(|| dr::replaced(by)),
+            None => (!path.starts_with("sys/replication/")).then(|| EngineError::Unavailable(INITIAL_SYNC.to_owned())),
+        };
+        error.map_or(Ok(()), |error| Err(error.into()))
     }
 
     /// Returns `Ok(None)` on a conflict: data that the request read has changed, and the caller retries.

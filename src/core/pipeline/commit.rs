@@ -26,6 +26,7 @@ impl Pipeline {
     ) -> Result<bool, RequestError> {
         let _reservation = self.reserve_leases(request, response, &mut txn)?;
         let writes = !txn.is_read_only();
+        response.generation = txn.writes(Scope::Shared).then(|| txn.reader().role().generation()).filter(|generation| generation.0 > 0);
         failpoint!("use-count-commit.before", if request.identity.token.as_ref().is_some_and(|token| token.entry.is_limited));
         failpoint!("lease-persist.before", if response.auth.is_some() || !response.lease_id.is_empty());
         failpoint!("keyring-write.before", if request.target.route.failpoint == Some(CommitFailpoint::KeyringWrite));

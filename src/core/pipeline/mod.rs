@@ -114,6 +114,8 @@ pub struct Pipeline {
     pub standby_reads: StandbyReads,
     /// Duration of requests from clients of this cluster, in milliseconds, failed ones included.
     pub durations: Histogram,
+    /// The promotions in this cluster's shared history.
+    pub promotions: RowValue<Vec<crate::replication::failover::promotions::PromotionRecord>>,
     /// Id of this cluster.
     pub cluster_id: RowValue<String>,
     /// Sends shared writes of a secondary to its primary.

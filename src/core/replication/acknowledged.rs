@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 impl Replication {
     /// Ids of the secondaries that lack the newest record. Waits up to `ACKNOWLEDGE_TIMEOUT` for those that are connected.
     pub async fn secondaries_behind(&self) -> Vec<String> {
-        let newest = self.ctx.store.positions().performance.wal;
+        let newest = self.ctx.store.positions().of(self.log).wal;
         // A secondary that is slower is reported too.
         self.wait_until_drained(ACKNOWLEDGE_TIMEOUT).await;
         self.secondaries_without(newest)

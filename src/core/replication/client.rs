@@ -3,10 +3,10 @@
 use async_trait::async_trait;
 use serde_json::Value;
 
-use super::BootstrapPackage;
 use super::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use super::failover::history::HistoryResponse;
 use super::membership::discovery::SiteState;
+use super::{BootstrapPackage, ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
 use crate::node::seal::join::JoinTarget;
 use coffer_crypto::cert::PeerCredentials;
 use coffer_types::{Generation, Secret, WalIndex};
@@ -53,6 +53,16 @@ pub trait PrimaryClient: Send + Sync + 'static {
     /// # Errors
     /// See [`FenceError`]; [`FenceError::Older`] if its version does not return them.
     async fn history(&self, addrs: &[String], identity: &PeerCredentials, wals: &[WalIndex]) -> Result<HistoryResponse, FenceError>;
+    /// Sends a request to the active node of the primary at `addrs`, on a connection of its own.
+    ///
+    /// # Errors
+    /// See [`ForwardError`].
+    async fn call(
+        &self,
+        addrs: &[String],
+        identity: &PeerCredentials,
+        request: PrimaryWriteRequest,
+    ) -> Result<PrimaryWriteResponse, ForwardError>;
     /// Exchanges states with the member at `addrs`.
     ///
     /// # Errors

@@ -7,8 +7,11 @@ use bytes::Bytes;
 
 use super::Replication;
 use super::addresses::merge_addrs;
+use crate::base::keys;
+use crate::mounts::all_paths;
 use coffer_replication::{ControlPlane, RowFilter};
-use coffer_types::WalIndex;
+use coffer_state_machine::Command;
+use coffer_types::{Position, RowKey, Scope, WalIndex};
 
 #[async_trait]
 impl ControlPlane for Replication {
@@ -52,6 +55,24 @@ impl ControlPlane for Replication {
 
     async fn prepare_resync(&self, promotions: Bytes, history_start: WalIndex) -> Result<(), String> {
         self.preserve_diverged_writes(&promotions, history_start).await.map_err(|error| error.to_string())
+    }
+
+    /// The keys that decrypt all other rows, then the mounts, so that their leases are revoked before their configuration is deleted.
+    fn priority_rows(&self) -> Vec<RowKey> {
+        let mounts = self.begin().ok().and_then(|txn| all_paths(&txn, &keys::all_mounts(Scope::Shared)).ok());
+        [keys::keyring(), keys::root_key(), keys::seal_config(), keys::join_key()].into_iter().chain(mounts.unwrap_or_default()).collect()
+    }
+
+    async fn prepare_apply(&self, command: &Command) {
+        if let Err(error) = self.revoke_leases_of_removed_mounts(command).await {
+            tracing::warn!(%error, "failed to revoke the leases of a mount that the primary removes");
+        }
+    }
+
+    async fn journal(&self, after: Position, command: &Command) {
+        if let Err(error) = self.divergence.journal(after, command).await {
+            tracing::debug!(%error, "failed to write the journal of a filtered secondary");
+        }
     }
 
     fn diverged_writes(&self) -> u64 {

@@ -28,6 +28,7 @@ mod primary;
 #[cfg(any(test, fuzzing))]
 pub mod properties;
 mod record;
+mod removed_mounts;
 mod role_change;
 mod secondary;
 mod service;
@@ -54,6 +55,7 @@ pub use upstream::{
     RawRequest, RawResponse, RequestServer, SecondaryService, Upstream,
 };
 
+use crate::access::lease::LeaseManager;
 use crate::base::{NodeContext, WriteError, keys};
 use crate::mounts::MountTable;
 use crate::node::seal::InitRows;
@@ -91,6 +93,8 @@ pub struct ReplicationDeps {
     pub snapshots: Arc<Snapshots>,
     /// Finds the mounts that a paths filter selects.
     pub mounts: Arc<MountTable>,
+    /// Revokes the leases of mounts that the primary removes.
+    pub leases: Arc<LeaseManager>,
 }
 
 /// One type of replication on one node.
@@ -106,6 +110,7 @@ pub struct Replication {
     api_addr: String,
     snapshots: Arc<Snapshots>,
     mounts: Arc<MountTable>,
+    leases: Arc<LeaseManager>,
     dev_root_token: OnceLock<Secret<String>>,
     /// Wakes the task that notifies replaced primaries.
     changed: Notify,
@@ -140,6 +145,7 @@ impl Replication {
             api_addr,
             snapshots,
             mounts,
+            leases,
         } = parts;
         Arc::new(Self {
             log,
@@ -153,6 +159,7 @@ impl Replication {
             api_addr,
             snapshots,
             mounts,
+            leases,
             dev_root_token: OnceLock::new(),
             changed: Notify::new(),
             directory_changed: Notify::new(),

@@ -11,11 +11,10 @@ use super::record::{Promotion, RoleRecord};
 use super::{Replication, check, secondary};
 use crate::base::keys;
 use crate::mounts;
-use coffer_sdk::MountClass;
+use coffer_sdk::EngineError;
 use coffer_state_machine::{PrimaryState, ReplicationRole};
-use coffer_storage::{ReadView, StorageError};
 use coffer_types::limits::PAGE_NAMES_MAX;
-use coffer_types::{KeyPrefix, NamespaceId, Scope, Timestamp, object};
+use coffer_types::{KeyPrefix, Scope, Timestamp, object};
 
 /// Go's zero time in seconds, for "never".
 const NEVER: &str = "-62135596800";
@@ -123,16 +122,19 @@ impl Replication {
                         shown.insert("successor_api_addr".to_owned(), json!(successor.api_addr));
                     }
                 }
-                let clashes = if self.is_dr() { Vec::new() } else { clashes(reader.as_ref()).unwrap_or_default() };
-                if !clashes.is_empty() {
-                    let reason = format!(
-                        "a local (non-replicated) mount already exists at {}: it hides what the primary has mounted there until one of the two is removed",
-                        clashes.join(", ")
-                    );
-                    shown.insert("state_reason".to_owned(), json!(reason));
-                    shown.insert("mount_clashes".to_owned(), json!(clashes));
-                }
             }
+        }
+        let clashes = if self.is_dr() { Vec::new() } else { self.clashes().unwrap_or_default() };
+        if !clashes.is_empty() {
+            let reason = format!(
+                "a local (non-replicated) mount already exists at {}. It overlaps a shared mount or a namespace, so only one of both is served. \
+                 Move or remove one",
+                clashes.join(", ")
+            );
+            if role.is_secondary() || !shown.contains_key("state_reason") {
+                shown.insert("state_reason".to_owned(), json!(reason));
+            }
+            shown.insert("mount_clashes".to_owned(), json!(clashes));
         }
         shown
     }
@@ -166,24 +168,25 @@ fn promotion_shown(promotion: &Promotion) -> Value {
     })
 }
 
-/// Paths of local mounts that conflict with shared ones: at, above or below them. The longer path is served, and of equal ones the local
-/// mount.
-fn clashes(reader: &dyn ReadView) -> Result<Vec<String>, StorageError> {
-    let mut found = Vec::new();
-    for class in [MountClass::Secret, MountClass::Auth] {
-        let local = keys::mounts(Scope::Local, &NamespaceId::ROOT, class);
-        for stored in reader.list(&local, None, PAGE_NAMES_MAX)? {
-            let path = &stored[local.path.len()..];
-            let folders = path.match_indices('/').map(|(end, _)| &path[..end]).chain([path]);
-            let mut is_taken = false;
-            for at in folders {
-                is_taken |= reader.get(&keys::mount(Scope::Shared, &NamespaceId::ROOT, class, at))?.is_some();
+impl Replication {
+    /// Complete paths of local mounts that conflict with a shared mount at, above or below them, or that a namespace hides. The longer path
+    /// is served, and of equal ones the local mount.
+    fn clashes(&self) -> Result<Vec<String>, EngineError> {
+        let (mut txn, namespaces) = (self.begin()?, self.ctx.namespaces()?);
+        let mut clashes = Vec::new();
+        for row in txn.stored_paths(&keys::all_mounts(Scope::Local), None, PAGE_NAMES_MAX)? {
+            let Some((id, class, path)) = keys::split_mount(&row) else { continue };
+            let Some(namespace) = namespaces.by_id(&id) else { continue };
+            let complete = [namespace.path.as_str(), &mounts::full_path(class, path)].concat();
+            let mut is_taken = namespaces.of_path(&complete).id != id;
+            for folder in path.match_indices('/').map(|(end, _)| &path[..end]).chain([path]) {
+                is_taken |= txn.exists(&keys::mount(Scope::Shared, &id, class, folder))?;
             }
-            let below = KeyPrefix::new(Scope::Shared, format!("{}{path}/", keys::mounts(Scope::Shared, &NamespaceId::ROOT, class).path));
-            if is_taken || !reader.list(&below, None, 1)?.is_empty() {
-                found.push(mounts::full_path(class, path));
+            let below = KeyPrefix::new(Scope::Shared, format!("{}{path}/", keys::mounts(Scope::Shared, &id, class).path));
+            if is_taken || !txn.stored_paths(&below, None, 1)?.is_empty() {
+                clashes.push(complete);
             }
         }
+        Ok(clashes)
     }
-    Ok(found)
 }

@@ -18,6 +18,7 @@ use crate::base::{NodeState, RequestError, Response, keys};
 use crate::node::seal::join::JoinTarget;
 use crate::replication::membership::discovery::SiteState;
 use crate::testing::{NoPrimary, TestCore};
+use crate::{ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_raft::{Member, Peer};
 use coffer_replication::ControlPlane;
@@ -76,6 +77,9 @@ impl PrimaryClient for Direct {
     }
     async fn discover(&self, _: &[String], _: &PeerCredentials, _: &SiteState) -> Result<SiteState, FenceError> {
         Err(FenceError::Older)
+    }
+    async fn call(&self, _: &[String], _: &PeerCredentials, _: PrimaryWriteRequest) -> Result<PrimaryWriteResponse, ForwardError> {
+        Err(ForwardError::Unreachable("there is no DR primary".to_owned()))
     }
     async fn greet(&self, _: &[String], _: &PeerCredentials, _: Generation) -> Result<(), String> {
         Err("it is of this version".to_owned())
@@ -208,7 +212,7 @@ async fn an_activation_token_works_once_and_leaves_everything_if_it_does_not() {
     let third = TestCore::linked(&[], 13, Arc::new(Direct(primary.core.clone(), Arc::default()))).await;
     refused(post(&third, "secondary/enable", data).await, "wrapping token is not valid");
     refused(post(&other, "secondary/enable", json!({ "token": token })).await, "supply primary_api_addr");
-    refused(post(&other, "secondary/enable", json!({ "token": "a b" })).await, "no activation token");
+    refused(post(&other, "secondary/enable", json!({ "token": "a b" })).await, "invalid activation token");
     assert_eq!(other.node.store.role(), ReplicationRole::Alone);
     assert!(other.call(Operation::Read, "sys/mounts", Value::Null).await.is_ok());
 }

@@ -91,9 +91,14 @@ impl ToDecrypt {
     }
 
     fn open(&self) -> Result<Secret<Vec<u8>>, EngineError> {
-        match &self.version.key {
+        let with_sibling = || self.version.siblings.iter().find_map(|sibling| self.open_with(sibling).ok());
+        self.open_with(&self.version).or_else(|error| with_sibling().ok_or(error))
+    }
+
+    fn open_with(&self, version: &OpenVersion) -> Result<Secret<Vec<u8>>, EngineError> {
+        match &version.key {
             VersionCipher::Cipher(cipher) => {
-                let key = (cipher, &self.version.material.private);
+                let key = (cipher, &version.material.private);
                 cipher::decrypt(&self.key.ring, key, self.extra.with(), &self.ciphertext)
             }
             VersionCipher::Rsa(key) => key.decrypt(&self.ciphertext).unwrap_or_else(|| {

@@ -23,6 +23,7 @@ mod import;
 mod key_type;
 mod manage;
 mod material;
+mod merge;
 mod migrate;
 mod open_keys;
 mod page;
@@ -51,6 +52,7 @@ pub static KIND: EngineKind = EngineKind {
     page: Some(&page::PAGE),
     migrate: Some(migrate::migrate),
     api_path: |_, row| transit_key::api_path(row),
+    merge: merge::merge,
     interval: Some(INTERVAL),
     ..EngineKind::new("transit", MountClass::Secret, |_| open(Transit { keys: OpenKeys::new() }, endpoints::ENDPOINTS))
 };
@@ -69,8 +71,10 @@ impl Engine for Transit {
         }
         let folder = [transit_key::DUE, &time].concat();
         let Some(name) = storage.list(&folder, &first)?.pop() else { return Ok(false) };
-        let Some(before) = transit_key::load(storage, &name)? else {
-            storage.delete(&[&folder, name.as_str()].concat());
+        let row = [&folder, name.as_str()].concat();
+        // A merged key has the rows of two schedules.
+        let Some(before) = transit_key::load(storage, &name)?.filter(|key| key.due_row(&name).as_ref() == Some(&row)) else {
+            storage.delete(&row);
             return Ok(true);
         };
         let created = run_blocking_in_place(|| material::generate(before.key_type, before.key_size, due.mount.entropy.as_ref()))?;

@@ -44,6 +44,8 @@ pub(super) struct OpenKey {
 pub(super) struct OpenVersion {
     pub(super) material: Material,
     pub(super) key: VersionCipher,
+    /// Other keys of the same version, for decryption only.
+    pub(super) siblings: Vec<Self>,
 }
 
 /// The loaded key of a version, for operations other than HMACs.
@@ -91,8 +93,11 @@ impl OpenKey {
         if let Some(kept) = kept {
             return Ok(kept);
         }
-        let material = transit_key::version(storage, &self.name, number)?.material;
-        let opened = Arc::new(OpenVersion { key: VersionCipher::open(self.ring.key_type, &material)?, material });
+        let stored = transit_key::version(storage, &self.name, number)?;
+        let open =
+            |material, siblings| VersionCipher::open(self.ring.key_type, &material).map(|key| OpenVersion { material, key, siblings });
+        let siblings = stored.siblings.into_iter().map(|material| open(material, Vec::new())).collect::<Result<_, _>>()?;
+        let opened = Arc::new(open(stored.material, siblings)?);
         let mut versions = self.versions.write().unwrap_or_else(PoisonError::into_inner);
         if versions.len() >= VERSIONS_MAX {
             versions.clear();

@@ -76,11 +76,14 @@ pub(super) struct Version {
     /// The certificate of the key and those of the authorities above it: DER in base64. Empty if there is none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) certificate_chain: Vec<String>,
+    /// Material that other primaries have created for the same version: see `merge`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) siblings: Vec<Material>,
 }
 
 impl Version {
     pub(super) fn new(created: u64, material: Material) -> Self {
-        Self { created, material, certificate_chain: Vec::new() }
+        Self { created, material, certificate_chain: Vec::new(), siblings: Vec::new() }
     }
 
     /// Returns the certificate chain in PEM; empty if there is none.
@@ -159,7 +162,7 @@ impl TransitKey {
     }
 
     /// Returns the row that schedules the next automatic rotation.
-    fn due_row(&self, name: &str) -> Option<String> {
+    pub(super) fn due_row(&self, name: &str) -> Option<String> {
         (self.auto_rotate_period > 0).then(|| format!("{DUE}{:012}/{name}", self.rotated.saturating_add(self.auto_rotate_period)))
     }
 }

@@ -23,6 +23,9 @@ impl RowFilter for WithoutOne {
     fn selects(&self, path: &str) -> bool {
         !path.ends_with('1')
     }
+    fn check_moves(&self, _: &[Op]) -> Result<(), &'static str> {
+        Ok(())
+    }
     fn reduce(&self, ops: Vec<Op>) -> Result<Vec<Op>, &'static str> {
         Ok(ops.into_iter().filter(|op| self.selects(&op.key().path)).collect())
     }

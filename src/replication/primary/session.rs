@@ -55,6 +55,8 @@ pub(crate) struct Session<'s> {
     fence: Option<Generation>,
     /// Selects the rows that the secondary gets; `None` if it gets all.
     filter: Option<Arc<dyn RowFilter>>,
+    /// No mount has crossed the filter up to this record.
+    moves_checked: WalIndex,
     /// A comparison that reads all rows, in the background.
     comparison: Option<JoinHandle<Result<(Differences, Vec<PageSum>), String>>>,
     /// Page sums of the rows in the read view that the filter selects, for the following rounds of the comparison.
@@ -87,6 +89,7 @@ impl<'s> Session<'s> {
             closing: None,
             fence: None,
             filter,
+            moves_checked: WalIndex(0),
             comparison: None,
             filtered_sums: None,
             audit_trials: shared.audit_trials.subscribe(),
@@ -201,10 +204,8 @@ impl<'s> Session<'s> {
                         let found = self.parts().store.position_at(self.parts().log, wal)?;
                         Some(ShipEvent::Found(found.map(|position| self.filtered(position))))
                     }
-                    ShipAction::ReadRecords { after, bytes_max } => Some(match &self.filter {
-                        Some(filter) => {
-                            ShipEvent::ReadFiltered(filter::read(self.parts().store.as_ref(), filter.as_ref(), after, bytes_max)?)
-                        }
+                    ShipAction::ReadRecords { after, bytes_max } => Some(match self.filter.clone() {
+                        Some(filter) => ShipEvent::ReadFiltered(self.read_filtered(filter.as_ref(), after, bytes_max)?),
                         None => ShipEvent::Read(self.read(after, bytes_max)?),
                     }),
                     ShipAction::TakeSnapshot => Some(ShipEvent::Snapshot(self.take_snapshot())),
@@ -265,6 +266,21 @@ impl<'s> Session<'s> {
             return Ok(None);
         }
         store.records(*log, after.wal, bytes_max)
+    }
+
+    fn read_filtered(
+        &mut self,
+        filter: &dyn RowFilter,
+        after: Position,
+        bytes_max: usize,
+    ) -> Result<Result<FilteredRecords, &'static str>, StorageError> {
+        let store = self.parts().store.as_ref();
+        let records = filter::read(store, filter, after, bytes_max)?;
+        let Ok(FilteredRecords { upto, .. }) = &records else { return Ok(records) };
+        Ok(filter::check_later_moves(store, filter, upto.wal.max(self.moves_checked))?.and_then(|checked| {
+            self.moves_checked = checked;
+            records
+        }))
     }
 
     /// The position of the secondary's copy when this cluster is at `position`.

@@ -167,7 +167,7 @@ impl Resync {
     fn differing(&mut self, mut pages: Vec<PageId>, out: &mut Vec<ResyncAction>) {
         self.is_compared = true;
         if self.scope == Scope::Shared {
-            pages.sort_by_key(|page| !self.first.contains(page));
+            pages.sort_by_cached_key(|page| self.first.iter().position(|first| first == page).unwrap_or(usize::MAX));
         }
         self.progress.pages_total += pages.len();
         self.to_fetch = pages.into();

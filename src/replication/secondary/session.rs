@@ -55,7 +55,7 @@ pub(crate) struct ApplySession<'s> {
 impl<'s> ApplySession<'s> {
     pub fn new(shared: &'s Shared, services: &'s ActiveServices) -> Self {
         let set = shared.role().set().cloned().unwrap_or_else(|| SetId::new(""));
-        let applier = Applier::new(shared.parts.log, set, shared.parts.keys_first.iter().map(|key| page_of(&key.path)).collect());
+        let applier = Applier::new(shared.parts.log, set, services.control.priority_rows().iter().map(|key| page_of(&key.path)).collect());
         Self {
             shared,
             services,
@@ -198,8 +198,14 @@ impl<'s> ApplySession<'s> {
     }
 
     fn propose(&mut self, command: Command) {
-        let raft = self.parts().raft.clone();
-        self.proposal = Some(Box::pin(async move { raft.propose(&command).await }));
+        let (raft, control) = (self.parts().raft.clone(), self.services.control.clone());
+        let after = Some(self.shared.position()).filter(|after| after.is_filtered() && self.applier.phase() == Phase::Streaming);
+        self.proposal = Some(Box::pin(async move {
+            control.prepare_apply(&command).await;
+            // Both entries are committed together.
+            let journal = OptionFuture::from(after.map(|after| control.journal(after, &command)));
+            futures::future::join(journal, raft.propose(&command)).await.1
+        }));
     }
 
     /// The greeting, with position, role and generation of one read view.

@@ -16,6 +16,9 @@ impl RowFilter for Without {
     fn selects(&self, path: &str) -> bool {
         !path.starts_with(self.0)
     }
+    fn check_moves(&self, _: &[Op]) -> Result<(), &'static str> {
+        Ok(())
+    }
     fn reduce(&self, ops: Vec<Op>) -> Result<Vec<Op>, &'static str> {
         if ops.iter().any(|op| &*op.key().path == "moved") {
             return Err("a row has moved");

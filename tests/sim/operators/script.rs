@@ -82,6 +82,19 @@ actions! {
 const COMMON: [Action; 7] =
     [Action::Promote, Action::PromoteDr, Action::LoseSite, Action::ReturnSite, Action::IsolateSite, Action::Reconnect, Action::WriteSecret];
 
+impl Action {
+    /// Actions without which this one finds nothing to do.
+    fn prerequisites(self) -> &'static [Self] {
+        match self {
+            Self::Activate => &[Self::Leave],
+            Self::RejoinDr => &[Self::SwitchToDr],
+            Self::HandOver | Self::Discard => &[Self::IsolateSite, Self::Promote, Self::Reconnect],
+            Self::RenewCredential | Self::RevokeCredential => &[Self::IssueCredential],
+            _ => &[],
+        }
+    }
+}
+
 /// Initial role of a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SiteKind {
@@ -128,6 +141,7 @@ impl Script {
         let permille = *rng.pick(&[150, 250, 500]);
         let enabled = Action::ALL.iter().filter(|(action, _)| rng.permille(if COMMON.contains(action) { 650 } else { permille }));
         let mut actions: Vec<Action> = enabled.flat_map(|(action, weight)| std::iter::repeat_n(*action, *weight)).collect();
+        actions.extend(actions.clone().into_iter().flat_map(Action::prerequisites));
         actions.push(Action::WriteSecret);
         let mut draw = |number| {
             let delay_ms = *rng.pick(&[0, 50, 300, 300, 1000, 3000]);

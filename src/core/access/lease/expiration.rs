@@ -115,6 +115,9 @@ impl LeaseManager {
     /// # Errors
     /// If this node can't read or write now.
     pub(crate) async fn run_once(&self) -> Result<Duration, EngineError> {
+        if !self.ctx.may_revoke_leases() {
+            return Ok(PAUSE_MAX);
+        }
         let now = self.ctx.now();
         let pause_until =
             |next: Option<u64>| next.map_or(PAUSE_MAX, |next| Duration::from_millis(next - now.0).clamp(PAUSE_MIN, PAUSE_MAX));

@@ -18,6 +18,7 @@ use crate::base::{WriteError, keys};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
 use coffer_sdk::{EngineError, ExternalTask, Mount};
+use coffer_types::Scope;
 use coffer_types::Timestamp;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 
@@ -107,6 +108,8 @@ impl LeaseManager {
         for _ in 0..CONFLICT_RETRIES_MAX {
             let (mut txn, now) = (self.begin()?, self.ctx.now());
             let Some(stored) = txn.get_json::<StoredExternalTask>(&keys::external_task(id))? else { return Ok(Map::new()) };
+            let is_shared = !stored.is_leased && self.mounts.facts(&stored.mount_id).is_some_and(|mount| !mount.is_local);
+            self.ctx.permit_external_change(if is_shared { Scope::Shared } else { Scope::Local }).await?;
             let data = self.mounts.run_external_task(&stored.mount_id, &stored.intent, now, &mut txn).await?;
             Self::end_intent(&mut txn, id, &stored);
             if self.ctx.commit_with_lock(txn, now, &mut row_lock).await.map_err(EngineError::from)?.is_some() {

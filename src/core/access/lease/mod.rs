@@ -13,6 +13,7 @@ mod metrics;
 mod namespace;
 mod queue_head;
 mod register;
+mod removal;
 mod renew;
 pub(crate) mod revoke;
 mod sweep;

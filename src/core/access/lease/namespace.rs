@@ -29,7 +29,7 @@ impl LeaseManager {
             for id in page.iter().filter(|path| NamespaceId::in_suffix(path) == namespace.id).map(|path| &path[ids_start..]) {
                 let is_irrevocable = self.begin()?.exists(&keys::irrevocable_lease(id))?;
                 let failures = if is_irrevocable { &mut repeated_failures } else { &mut new_failures };
-                if *failures == FAILURES_MAX {
+                if *failures == FAILURES_MAX || self.abandon_orphan(id).await? {
                     continue;
                 }
                 let Err(error) = self.revoke_one(id, OnFailure::Stop).await else { continue };

@@ -40,6 +40,9 @@ impl LeaseManager {
                     return Err(EngineError::Unavailable("the secret of this lease is still being created, try again later".to_owned()));
                 }
                 Hold::check(txn, "revoking the lease")?;
+                if self.mounts.is_gone(&lease.mount_id) {
+                    return Err(EngineError::invalid(super::removal::MOUNT_REMOVED));
+                }
                 let began = Instant::now();
                 self.mounts.revoke(&lease, txn).await?;
                 Self::remove(txn, &lease);
@@ -70,7 +73,8 @@ impl LeaseManager {
         self.revoke_below(plain, None, on_failure).await
     }
 
-    /// Revokes all leases of the disabled mount `id`, which was at `path`. Leases of a mount that has replaced it stay valid.
+    /// Revokes all leases of the disabled mount `id`, which was at `path`. Leases of a mount that has replaced it stay valid. Leases
+    /// of secrets are listed as irrevocable if the mount is closed already.
     ///
     /// # Errors
     /// At the first failure.
@@ -90,13 +94,16 @@ impl LeaseManager {
             let (tokens, secrets) = self.sorted(&page, of)?;
             self.revoke_tokens(&tokens).await?;
             for path in secrets {
-                self.revoke_one(&path[ids_start..], on_failure).await?;
+                let id = &path[ids_start..];
+                if of.is_none() || !self.abandon_orphan(id).await? {
+                    self.revoke_one(id, on_failure).await?;
+                }
             }
         }
     }
 
     /// Splits the rows in `page` into tokens and other leases, of one mount only if `of` is set.
-    fn sorted(&self, page: &[Arc<str>], of: Option<&MountId>) -> Result<(Vec<String>, Vec<String>), EngineError> {
+    pub(super) fn sorted(&self, page: &[Arc<str>], of: Option<&MountId>) -> Result<(Vec<String>, Vec<String>), EngineError> {
         let is_asked_for = |mount_id: &str| of.is_none_or(|of| of.as_str() == mount_id);
         let mut txn = self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
         let (mut tokens, mut secrets) = (Vec::new(), Vec::new());

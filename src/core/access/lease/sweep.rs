@@ -157,6 +157,9 @@ impl LeaseManager {
             txn.put_json(keys::lease(id), &StoredLease::Secret(lease));
             return self.settle(txn, now).await;
         }
+        if self.abandon_if_orphaned(&mut txn, &lease) {
+            return self.settle(txn, now).await;
+        }
         let began = Instant::now();
         match self.mounts.revoke(&lease, &mut txn).await {
             Ok(()) => {

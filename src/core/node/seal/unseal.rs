@@ -128,9 +128,18 @@ impl Seal {
         self.status()
     }
 
+    fn wrong_shares(&self) -> SealError {
+        if self.ctx.store.role().is_secondary() || self.ctx.store.dr_role().is_secondary() {
+            return SealError::Invalid(format!(
+                "{WRONG_SHARES}: this cluster is a replication secondary, so it needs the unseal keys of its primary"
+            ));
+        }
+        SealError::invalid(WRONG_SHARES)
+    }
+
     /// Decrypts the root key and the keyring.
     pub(in super::super) fn unseal_with(&self, unseal_key: &UnsealKey) -> Result<(), SealError> {
-        let root = self.open_root_key(unseal_key)?.ok_or_else(|| SealError::invalid(WRONG_SHARES))?;
+        let root = self.open_root_key(unseal_key)?.ok_or_else(|| self.wrong_shares())?;
         let keyring = match self.open_keyring(&root)? {
             Some(Ok(keyring)) => keyring,
             Some(Err(KeyringError::WrongRootKey)) => return Err(SealError::failed("the stored keyring belongs to another root key")),

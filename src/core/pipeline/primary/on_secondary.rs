@@ -72,8 +72,10 @@ impl Pipeline {
         if reply.status >= 400 && reply.data.is_none() {
             return Err(RequestError::Upstream { status: reply.status, errors: reply.errors });
         }
+        let generation = Some(self.context.store.role().generation());
         let is_replicated = self.primary.wait_until_replicated(reply.position).await;
         let mut response = Response {
+            generation,
             is_missing: reply.status == 404,
             status: Some(reply.status).filter(|status| ![200, 202, 204, 404].contains(status)),
             is_accepted: reply.status == 202,

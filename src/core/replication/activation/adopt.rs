@@ -35,10 +35,15 @@ fn is_deleted(log: WalLog, key: &RowKey) -> bool {
     // No value is left that a former key has encrypted.
     let is_void = [keys::former_keys(), keys::dr_operation_token(), keys::member_credentials(), copied_role()].contains(key)
         || activation_keys.contains(key);
-    let is_of_secondaries =
-        [keys::secondaries(WalLog::Performance), keys::paths_filters(), keys::revoked_members(), KeyPrefix::new(Scope::Node, COPIED)]
-            .iter()
-            .any(|rows| rows.contains(key));
+    let is_of_secondaries = [
+        keys::secondaries(WalLog::Performance),
+        keys::paths_filters(),
+        keys::revoked_members(),
+        keys::journal(),
+        KeyPrefix::new(Scope::Node, COPIED),
+    ]
+    .iter()
+    .any(|rows| rows.contains(key));
     is_of_other_type || is_void || is_of_secondaries
 }
 

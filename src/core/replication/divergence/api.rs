@@ -1,14 +1,15 @@
-//! The endpoints below `sys/replication/performance/divergence`.
+//! The endpoints below `sys/replication/performance/divergence` and `sys/replication/dr/secondary/divergence`.
 
 use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
 use super::items::{DivergedPath, PageQuery, one, page};
-use super::take_over::{HandOverRequest, take_over};
+use super::take_over::HandOverRequest;
 use super::{Divergence, LeftRow, left};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint};
+use crate::replication::dr::operation_token;
 use coffer_barrier::{Keyring, Txn};
 use coffer_sdk::Operation::{List, Read, Update};
 use coffer_sdk::{Access, Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
@@ -22,16 +23,22 @@ pub struct DivergenceApi(pub Arc<Divergence>);
 /// An endpoint of this module.
 type Endpoint = SystemEndpoint<DivergenceApi>;
 
-const PAGE: Fields = Fields::Typed(&[&[
+const PAGE: Fields = Fields::Typed(&[PAGE_FIELDS]);
+const DR_TOKEN: &[Field] = &[Field::new(operation_token::FIELD, FieldType::Text, "DR operation token. Default: the token of the request.")];
+const PAGE_FIELDS: &[Field] = &[
     Field::new("after", FieldType::Text, "Path before the first one to return."),
     Field::new("limit", FieldType::Integer, "Maximum number of paths to return."),
-]]);
+];
 const WHICH: &[Field] = &[
     Field::new("path", FieldType::Text, "API path, as the list returns it. Required unless all is true."),
     Field::new("all", FieldType::Flag, "Whether to include all paths.").with_default("false"),
 ];
-const FORCE: &[Field] =
-    &[Field::new("force", FieldType::Flag, "Whether to replace paths that were changed on the primary since.").with_default("false")];
+const FORCE: &[Field] = &[Field::new(
+    "force",
+    FieldType::Flag,
+    "Whether to replace paths that were changed on the primary since. The replaced values are set aside there.",
+)
+.with_default("false")];
 
 static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(
@@ -82,6 +89,38 @@ static ENDPOINTS: &[Endpoint] = &[
     )
     .fields(Fields::Any)
     .access(Access::Sudo),
+    Endpoint::new(
+        "replication/dr/secondary/divergence",
+        &[Read],
+        "Shows a summary of writes that this DR secondary has and its primary lacks.",
+        SyncHandler(|api, _, txn| api.0.summary(txn)),
+    )
+    .fields(Fields::Typed(&[DR_TOKEN])),
+    Endpoint::new(
+        "replication/dr/secondary/divergence",
+        &[List],
+        "Lists the paths of writes that this DR secondary has and its primary lacks, revocations of tokens included.",
+        SyncHandler(|api, call, _| api.0.list(call)),
+    )
+    .fields(Fields::Typed(&[DR_TOKEN, PAGE_FIELDS])),
+    Endpoint::new(
+        "replication/dr/secondary/divergence/hand-over",
+        &[Update],
+        "Hands writes over to the DR primary, revocations first: path=… or all=true.",
+        AsyncHandler(|api, call, _| Box::pin(api.0.hand_over(call))),
+    )
+    .fields(Fields::Typed(&[DR_TOKEN, WHICH, FORCE]))
+    .access(Access::Sudo)
+    .writes(WriteScope::Cluster),
+    Endpoint::new(
+        "replication/dr/secondary/divergence/discard",
+        &[Update],
+        "Discards writes that the DR primary lacks: path=… or all=true.",
+        AsyncHandler(|api, call, _| Box::pin(api.0.discard(call))),
+    )
+    .fields(Fields::Typed(&[DR_TOKEN, WHICH]))
+    .access(Access::Sudo)
+    .writes(WriteScope::Cluster),
 ];
 
 impl SystemApi for DivergenceApi {
@@ -92,9 +131,11 @@ impl SystemApi for DivergenceApi {
 
 fn take(api: &DivergenceApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let request = serde_json::from_value::<HandOverRequest>(Value::Object(call.data().0.clone()));
-    let request = request.map_err(|error| EngineError::Invalid(format!("the request is not one of hand-over: {error}")))?;
-    let mounts = api.0.mounts.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
-    let result = take_over(txn, api.0.ctx.store.as_ref(), &mounts, &request)?;
+    let request = request.map_err(|error| EngineError::Invalid(format!("invalid hand-over request: {error}")))?;
+    if request.items.iter().any(|item| !item.local_rows.is_empty()) {
+        return Err(EngineError::invalid("local rows are handed over only within a DR pair"));
+    }
+    let result = api.0.take_over(txn, &request)?;
     Ok(Reply::json(json!(result)))
 }
 

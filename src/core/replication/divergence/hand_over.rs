@@ -6,13 +6,18 @@ use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
 use super::items::{DivergedPath, PageQuery, one, page};
-use super::take_over::{HandOverRequest, HandOverResult, HandedItem, take_over};
+use super::names::{NAMESPACES, TOKEN_REVOCATIONS};
+use super::take_over::{HandOverRequest, HandOverResult, HandedItem};
 use super::{Divergence, left};
 use crate::base::keys;
 use crate::replication::PrimaryWriteRequest;
+use crate::replication::record::RoleRecord;
+use crate::replication::{ForwardError, PrimaryWriteResponse};
 use coffer_barrier::Txn;
 use coffer_sdk::{Call, EngineError, Operation, Reply};
+use coffer_state_machine::WalLog;
 use coffer_types::limits::FRAME_BYTES_MAX;
+use coffer_types::object;
 
 /// Maximum number of paths in one request to the primary.
 const TOGETHER_MAX: usize = 256;
@@ -20,8 +25,8 @@ const TOGETHER_MAX: usize = 256;
 const TIME_MAX: Duration = Duration::from_secs(30);
 /// Maximum number of rejected paths in a response.
 const REFUSED_SHOWN_MAX: usize = 1000;
-/// Prefix of the core's own paths. They are adjacent in the list.
-const SYSTEM: &str = "sys/";
+/// Prefixes of paths in the order of a hand-over: revocations, then everything that later rows need.
+const PHASES: [&str; 4] = [TOKEN_REVOCATIONS, NAMESPACES, "sys/", ""];
 /// The primary's endpoint.
 const TAKE_OVER: &str = "sys/replication/performance/divergence/take-over";
 
@@ -29,13 +34,33 @@ const TAKE_OVER: &str = "sys/replication/performance/divergence/take-over";
 enum PathSelection {
     One(String),
     All,
+    /// The one path was handed over.
+    Done,
 }
 
 fn forget_histories(txn: &mut Txn) -> Result<(), EngineError> {
+    let record = RoleRecord::read(txn, WalLog::Dr)?;
+    if record.saved_writes.is_some() {
+        txn.put(keys::replication_role(WalLog::Dr), RoleRecord { saved_writes: None, ..record }.row());
+    }
     for name in txn.children(&keys::abandoned_histories(), None, usize::MAX)? {
         txn.delete(keys::abandoned_history(&name));
     }
     Ok(())
+}
+
+fn forwarded(call: &Call<'_>, request: &HandOverRequest) -> Result<PrimaryWriteRequest, EngineError> {
+    let data = object(serde_json::to_value(request).map_err(|error| EngineError::Internal(error.to_string()))?);
+    let own = PrimaryWriteRequest::of(call.request, call.caller);
+    Ok(PrimaryWriteRequest { operation: Operation::Update, path: TAKE_OVER.to_owned(), data, wrap_ttl: None, ..own })
+}
+
+fn result_of(reply: Result<PrimaryWriteResponse, ForwardError>) -> Result<HandOverResult, EngineError> {
+    let reply = reply.map_err(|error| EngineError::Unavailable(error.to_string()))?;
+    if reply.status >= 400 {
+        return Err(EngineError::Invalid(format!("the primary rejected the writes: {}", reply.errors.join("; "))));
+    }
+    serde_json::from_value(Value::Object(reply.data.unwrap_or_default())).map_err(|error| EngineError::Internal(error.to_string()))
 }
 
 fn which(call: &Call<'_>) -> Result<PathSelection, EngineError> {
@@ -49,31 +74,31 @@ fn which(call: &Call<'_>) -> Result<PathSelection, EngineError> {
 impl Divergence {
     /// Hands writes over to the primary, and deletes here what it accepts.
     pub(super) async fn hand_over(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        let which = which(call)?;
+        let mut which = which(call)?;
         let force = call.data().flag("force")?.unwrap_or(false);
         let began = Instant::now();
         let (mut taken, mut refused) = (0, Map::new());
         let mut is_whole = true;
-        // Mounts first, then the rows in them.
-        for of_system in [true, false] {
-            let mut after = of_system.then(|| SYSTEM.trim_end_matches('/').to_owned());
+        for prefix in PHASES {
+            let mut after = prefix.strip_suffix('/').map(str::to_owned);
             loop {
                 let items = self.next(&which, &mut after)?;
-                if items.is_empty() {
-                    break;
-                }
-                let is_past = |item: &DivergedPath| item.path.as_str() > SYSTEM && !item.path.starts_with(SYSTEM);
-                let is_last = matches!(which, PathSelection::One(_)) || of_system && items.last().is_some_and(is_past);
+                let Some(last) = items.last() else { break };
+                let is_last = matches!(which, PathSelection::One(_)) || last.path.as_str() > prefix && !last.path.starts_with(prefix);
                 if began.elapsed() > TIME_MAX {
                     is_whole = false;
                     break;
                 }
-                let items: Vec<DivergedPath> = items.into_iter().filter(|item| item.path.starts_with(SYSTEM) == of_system).collect();
+                let is_due = |item: &DivergedPath| PHASES.into_iter().find(|phase| item.path.starts_with(phase)) == Some(prefix);
+                let items: Vec<DivergedPath> = items.into_iter().filter(is_due).collect();
                 if !items.is_empty() {
-                    let result = self.give(call, &items, force).await?;
+                    let result = self.send(call, &items, force).await?;
                     taken += result.taken.len();
                     self.drop_items(items.iter().filter(|item| result.taken.contains(&item.path))).await?;
                     refused.extend(result.refused.into_iter().map(|(path, why)| (path, Value::from(why))));
+                    if matches!(which, PathSelection::One(_)) {
+                        which = PathSelection::Done;
+                    }
                 }
                 if is_last {
                     break;
@@ -83,7 +108,7 @@ impl Divergence {
         let count = refused.len();
         let shown: Map<String, Value> = refused.into_iter().take(REFUSED_SHOWN_MAX).collect();
         let reply = Reply::json(json!({ "handed_over": taken, "refused": count, "reasons": shown }));
-        Ok(if is_whole { reply } else { reply.warn("There is more: call again.") })
+        Ok(if is_whole { reply } else { reply.warn("More paths are waiting. Repeat the call.") })
     }
 
     /// Deletes diverged writes permanently.
@@ -108,8 +133,9 @@ impl Divergence {
     fn next(&self, which: &PathSelection, after: &mut Option<String>) -> Result<Vec<DivergedPath>, EngineError> {
         let (reader, held) = (self.ctx.store.reader(), self.held()?);
         match which {
+            PathSelection::Done => Ok(Vec::new()),
             PathSelection::One(path) => {
-                let missing = || EngineError::NotFound(format!("nothing was set aside of {path:?}: list the paths that there are"));
+                let missing = || EngineError::NotFound(format!("no diverged write has the path {path:?}"));
                 Ok(vec![one(reader.as_ref(), &held, path)?.ok_or_else(missing)?])
             }
             PathSelection::All => {
@@ -121,33 +147,50 @@ impl Divergence {
         }
     }
 
-    async fn give(&self, call: &Call<'_>, items: &[DivergedPath], force: bool) -> Result<HandOverResult, EngineError> {
-        let mut txn = self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
-        let mut histories = left(&mut txn)?;
-        // With several histories, none shows what has changed since all of them diverged.
-        let left = histories.pop().filter(|_| histories.is_empty());
-        let parted_history = left.as_ref().map(|left| left.parted_history.clone()).unwrap_or_default();
-        let parted = left.map(|left| left.parted);
-        let request = HandOverRequest { parted, parted_history, force, items: items.iter().map(HandedItem::from).collect() };
-        if self.ctx.store.role().is_secondary() {
-            return self.ask_primary(call, &request).await;
+    /// Shared rows go to the primary. Local rows stay in the DR pair.
+    async fn send(&self, call: &Call<'_>, items: &[DivergedPath], force: bool) -> Result<HandOverResult, EngineError> {
+        let histories = left(&mut self.begin()?)?;
+        let earliest = |is_dr| histories.iter().filter(|left| left.is_dr == is_dr).min_by_key(|left| left.parted.wal);
+        let request = |items| HandOverRequest {
+            parted: earliest(false).map(|left| left.parted.clone()),
+            parted_history: earliest(false).map(|left| left.parted_history.clone()).unwrap_or_default(),
+            dr_parted: earliest(true).map(|left| left.parted.clone()),
+            force,
+            items,
+        };
+        let items = items.iter().map(HandedItem::from);
+        if self.ctx.store.dr_role().is_secondary() {
+            let primary = RoleRecord::read(&mut self.begin()?, WalLog::Dr)?.primary;
+            let primary = primary.ok_or_else(|| EngineError::invalid("this cluster has no DR primary: use update-primary first"))?;
+            let write = forwarded(call, &request(items.collect()))?;
+            return result_of(self.primary_client.call(&primary.cluster_addrs, &primary.identity, write).await);
         }
-        let mounts = self.mounts.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
-        Ok(self.ctx.write(|txn| take_over(txn, self.ctx.store.as_ref(), &mounts, &request)).await?)
+        let is_secondary = self.ctx.store.role().is_secondary();
+        let (remote, own): (Vec<_>, Vec<_>) = items.partition(|item| is_secondary && item.local_rows.is_empty());
+        let (remote, own) = (request(remote), request(own));
+        let mut result =
+            self.ctx.write(|txn| if own.items.is_empty() { Ok(HandOverResult::default()) } else { self.take_over(txn, &own) }).await?;
+        if !remote.items.is_empty() {
+            let theirs = result_of(self.upstream.to_primary(forwarded(call, &remote)?).await)?;
+            result.taken.extend(theirs.taken);
+            result.refused.extend(theirs.refused);
+        }
+        Ok(result)
     }
 
-    async fn ask_primary(&self, call: &Call<'_>, request: &HandOverRequest) -> Result<HandOverResult, EngineError> {
-        let data = match serde_json::to_value(request) {
-            Ok(Value::Object(data)) => data,
-            _ => return Err(EngineError::Internal("the hand-over request is not a JSON object".to_owned())),
+    /// Of a DR primary: serves the hand-over of a DR secondary, which has authorized its operator.
+    pub(in crate::replication) async fn serve_dr_hand_over(&self, call: PrimaryWriteRequest) -> PrimaryWriteResponse {
+        let served = async {
+            let request = serde_json::from_value::<HandOverRequest>(Value::Object(call.data)).ok().filter(|_| call.path == TAKE_OVER);
+            let request = request.ok_or_else(|| EngineError::invalid("a DR secondary may only hand over diverged writes"))?;
+            let result = self.ctx.write(|txn| self.take_over_from_dr(txn, &request)).await?;
+            tracing::warn!(taken = result.taken.len(), request = call.request_id, "accepted diverged writes of a DR secondary");
+            Ok::<_, EngineError>(result)
         };
-        let own = PrimaryWriteRequest::of(call.request, call.caller);
-        let write = PrimaryWriteRequest { operation: Operation::Update, path: TAKE_OVER.to_owned(), data, wrap_ttl: None, ..own };
-        let reply = self.upstream.to_primary(write).await.map_err(|error| EngineError::Unavailable(error.to_string()))?;
-        if reply.status >= 400 {
-            return Err(EngineError::Invalid(format!("the primary rejected the writes: {}", reply.errors.join("; "))));
+        match served.await {
+            Ok(result) => PrimaryWriteResponse { status: 200, data: Some(object(json!(result))), ..PrimaryWriteResponse::default() },
+            Err(error) => PrimaryWriteResponse { status: 400, errors: vec![error.to_string()], ..PrimaryWriteResponse::default() },
         }
-        serde_json::from_value(Value::Object(reply.data.unwrap_or_default())).map_err(|error| EngineError::Internal(error.to_string()))
     }
 
     async fn drop_items(&self, items: impl Iterator<Item = &DivergedPath> + Send) -> Result<(), EngineError> {

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Keyring, decrypt_value};
-use coffer_state_machine::{Op, decode_record};
+use coffer_state_machine::decode_record;
 use coffer_storage::ReadView;
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{KeyPrefix, RowKey, Secret, Timestamp};
@@ -66,14 +66,14 @@ pub(super) fn page(reader: &dyn ReadView, keyring: &Keyring, query: &PageQuery) 
     loop {
         let names = reader.list(&keys::diverged(), after.as_deref(), PAGE_NAMES_MAX)?;
         for name in &names {
-            let Some((path, row)) = keys::diverged_from(name) else { continue };
+            let Some((path, _)) = keys::diverged_from(name) else { continue };
             if paths.last().is_none_or(|item| item.path != path) {
                 if paths.len() == query.limit || bytes > query.bytes_max {
                     return Ok(paths);
                 }
                 paths.push(DivergedPath { path: path.to_owned(), rows: Vec::new() });
             }
-            let row = open(reader, keyring, RowKey::node(name.clone()), RowKey::shared(row))?;
+            let row = open(reader, keyring, RowKey::node(name.clone()))?;
             bytes += row.value.as_ref().map_or(0, |value| value.expose().len());
             if let Some(item) = paths.last_mut() {
                 let position = item.rows.partition_point(|known| known.at <= row.at);
@@ -94,20 +94,17 @@ pub(super) fn page(reader: &dyn ReadView, keyring: &Keyring, query: &PageQuery) 
 pub(super) fn one(reader: &dyn ReadView, keyring: &Keyring, path: &str) -> Result<Option<DivergedPath>, BarrierError> {
     let under = KeyPrefix::new(keys::diverged().scope, format!("{}{path}\n", keys::diverged().path));
     let names = reader.list(&under, None, PAGE_NAMES_MAX)?;
-    let rows = names.into_iter().filter_map(|name| Some((RowKey::shared(keys::diverged_from(&name)?.1), name)));
-    let mut rows = rows.map(|(row, name)| open(reader, keyring, RowKey::node(name), row)).collect::<Result<Vec<DivergedRow>, _>>()?;
+    let mut rows = names.into_iter().map(|name| open(reader, keyring, RowKey::node(name))).collect::<Result<Vec<DivergedRow>, _>>()?;
     rows.sort_by_key(|row| row.at);
     Ok((!rows.is_empty()).then(|| DivergedPath { path: path.to_owned(), rows }))
 }
 
-fn open(reader: &dyn ReadView, keyring: &Keyring, kept_at: RowKey, key: RowKey) -> Result<DivergedRow, BarrierError> {
+fn open(reader: &dyn ReadView, keyring: &Keyring, kept_at: RowKey) -> Result<DivergedRow, BarrierError> {
     let damaged = || BarrierError::Damaged(kept_at.clone());
     let stored = reader.get(&kept_at)?.ok_or_else(damaged)?;
     let record = decode_record(&stored.value).map_err(|_| damaged())?;
-    let value = match record.ops.first().ok_or_else(damaged)? {
-        Op::Put { value, .. } => Some(decrypt_value(keyring, &key, value)?),
-        Op::Delete { .. } => None,
-    };
+    let op = record.ops.first().ok_or_else(damaged)?;
+    let (key, value) = (op.key().clone(), op.value().map(|value| decrypt_value(keyring, op.key(), value)).transpose()?);
     Ok(DivergedRow { kept_at, key, at: record.at, value })
 }
 

@@ -5,15 +5,22 @@
 //! copy is made equal to the primary's, the writes after the last common record are set aside among the cluster's own rows, encrypted as they
 //! were, under their API paths: the last value of each row. Operators list, export, hand over or discard them.
 //!
+//! A filtered secondary finds these writes in its `journal`. A former DR primary also sets aside local writes: revocations of tokens, leases,
+//! and the rows of local mounts.
+//!
 //! Records that have expired cannot be set aside one by one. Then the cluster saves a snapshot of itself first.
 //!
 //! Not here: where histories diverged (`history`), what a primary takes over (`take_over`), the paths of the API (`api`).
 
 mod api;
 mod carry;
+mod changes;
 mod hand_over;
 mod items;
+mod journal;
 mod names;
+mod replaced;
+mod row_checks;
 mod set_aside;
 mod take_over;
 #[cfg(test)]
@@ -26,9 +33,11 @@ use serde::{Deserialize, Serialize};
 
 pub use api::DivergenceApi;
 
+use super::PrimaryClient;
 use super::Upstream;
 use super::failover::history::LastCommonRecord;
 use super::failover::promotions::{self, PromotionRecord};
+use crate::access::token::TokenStore;
 use crate::base::{NodeContext, keys};
 use crate::mounts::MountTable;
 use coffer_barrier::{BarrierError, Txn};
@@ -39,7 +48,9 @@ use coffer_types::{Position, WalIndex};
 pub struct Divergence {
     ctx: Arc<NodeContext>,
     mounts: Arc<MountTable>,
+    tokens: Arc<TokenStore>,
     upstream: Arc<dyn Upstream>,
+    primary_client: Arc<dyn PrimaryClient>,
 }
 
 impl fmt::Debug for Divergence {
@@ -66,6 +77,30 @@ pub(super) struct AbandonedHistory {
     end: Position,
     /// Number of writes after the last common record.
     pub writes: OwnWrites,
+    source: WriteSource,
+}
+
+/// Where the writes of an abandoned history are found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum WriteSource {
+    /// In the records of the shared log.
+    Records,
+    /// On a filtered secondary: in the rows that these entries of its journal name, the newest first.
+    Journal(Vec<journal::JournalEntry>),
+    /// On a former DR primary: in the records of the DR log. Those of a performance secondary have no shared writes of its own.
+    DrRecords { has_shared_writes: bool },
+}
+
+impl AbandonedHistory {
+    /// The start of its last hash. That of a filtered copy begins with a constant.
+    fn name(&self) -> String {
+        hex::encode(&self.end.history.0[..if self.end.is_filtered() { 24 } else { 8 }])
+    }
+
+    /// The history of a former DR primary after the promotion `parted`.
+    pub fn of_dr(parted: PromotionRecord, end: Position, writes: OwnWrites, has_shared_writes: bool) -> Self {
+        Self { common: LastCommonRecord { at: parted, is_exact: true }, end, writes, source: WriteSource::DrRecords { has_shared_writes } }
+    }
 }
 
 /// The stored summary of an abandoned history.
@@ -84,12 +119,24 @@ struct LeftRow {
     snapshot: Option<String>,
     /// Whether there may be more such writes than counted.
     is_minimum: bool,
+    /// Whether `parted` is a position of the DR log.
+    is_dr: bool,
 }
 
 impl Divergence {
     /// Creates the service. It sets nothing aside by itself.
-    pub fn new(ctx: Arc<NodeContext>, mounts: Arc<MountTable>, upstream: Arc<dyn Upstream>) -> Self {
-        Self { ctx, mounts, upstream }
+    pub fn new(
+        ctx: Arc<NodeContext>,
+        mounts: Arc<MountTable>,
+        tokens: Arc<TokenStore>,
+        upstream: Arc<dyn Upstream>,
+        primary_client: Arc<dyn PrimaryClient>,
+    ) -> Self {
+        Self { ctx, mounts, tokens, upstream, primary_client }
+    }
+
+    fn begin(&self) -> Result<Txn, EngineError> {
+        self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))
     }
 
     /// Calls to the primary.
@@ -102,7 +149,7 @@ impl Divergence {
         let mut txn = self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
         let end = txn.reader().positions().performance;
         let writes = self.writes_after(&mut txn, WalIndex(common.at.wal))?;
-        Ok((common.at.wal < end.wal.0).then_some(AbandonedHistory { common, end, writes }))
+        Ok((common.at.wal < end.wal.0).then_some(AbandonedHistory { common, end, writes, source: WriteSource::Records }))
     }
 
     /// Counts the shared writes after the record `wal`.

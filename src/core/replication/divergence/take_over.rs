@@ -1,38 +1,37 @@
-//! Accepts diverged writes of another cluster on the primary: each path completely, or not at all.
+//! Accepts diverged writes of another cluster: each path completely, or not at all.
 //!
-//! Rows that were changed here since are not replaced, unless the operator forces it. What has changed since the histories diverged is read
-//! from the kept records, or known to the cluster that was promoted at that point. If neither applies, every different value counts as a
-//! newer one.
-
-use std::collections::HashSet;
-use std::sync::Arc;
+//! Rows that were written or deleted here since the histories diverged are not replaced, unless their engine can merge both values, or the
+//! operator forces it. Then the replaced values are set aside in turn.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
+use super::changes::ChangeTracker;
 use super::items::DivergedPath;
-use super::names::{api_path, is_mount};
-use crate::base::cluster_identity::ClusterIdentity;
+use super::replaced::Writes;
+use super::row_checks::HandedRow;
+use super::{Divergence, LeftRow};
+use crate::access::lease::LeaseManager;
+use crate::access::stored_lease::StoredLease;
+use crate::access::token::TokenEntry;
 use crate::base::keys;
-use crate::mounts::router::Router;
+use crate::mounts::Router;
 use crate::replication::failover::promotions::PromotionRecord;
-use crate::replication::record::RoleRecord;
-use coffer_barrier::{BarrierError, Txn};
-use coffer_sdk::EngineError;
-use coffer_state_machine::{WalLog, decode_record};
-use coffer_storage::{StateStore, StorageError};
-use coffer_types::limits::FRAME_BYTES_MAX;
-use coffer_types::{NamespaceId, RowKey, Scope, Secret, WalIndex};
+use coffer_barrier::Txn;
+use coffer_sdk::{EngineError, MountClass};
+use coffer_types::{RowKey, Scope, Secret};
 
 /// The request to the primary.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct HandOverRequest {
-    /// The last common record, if there is only one abandoned history.
+    /// The earliest point at which a history of the shared log diverged.
     pub parted: Option<PromotionRecord>,
     /// The history hash there, in hexadecimal; empty if it is unknown.
     pub parted_history: String,
+    /// The earliest point at which a history of the DR log diverged.
+    pub dr_parted: Option<PromotionRecord>,
     /// Whether newer values are replaced.
     pub force: bool,
     pub items: Vec<HandedItem>,
@@ -43,8 +42,11 @@ pub(super) struct HandOverRequest {
 #[serde(default)]
 pub(super) struct HandedItem {
     pub path: String,
-    /// Paths of the rows with their values in base64; `None` for a deletion.
+    /// Paths of the shared rows with their values in base64; `None` for a deletion.
     rows: Vec<(String, Option<String>)>,
+    /// The same of local rows, which only the other cluster of a DR pair accepts.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub local_rows: Vec<(String, Option<String>)>,
 }
 
 impl std::fmt::Debug for HandedItem {
@@ -57,150 +59,164 @@ impl std::fmt::Debug for HandedItem {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct HandOverResult {
-    /// Paths whose rows are now equal on both clusters.
+    /// Paths that the sender need not keep any longer.
     pub taken: Vec<String>,
     /// Rejected paths, with the reason.
     pub refused: std::collections::BTreeMap<String, String>,
 }
 
-/// Maximum size of the records that one call reads, in bytes.
-const RECORD_BYTES_MAX: usize = 16 * 1024 * 1024;
-
 const NEWER: &str = "it was changed on the primary since: read both and write what is right, or replace it with force=true";
-const NO_MOUNT: &str = "the mount does not exist on the primary: hand over its path below sys/mounts/ or sys/auth/ first";
+const MAY_BE_DELETED: &str = "it may have been deleted on the primary since, whose records no longer tell: create it with force=true";
+
+type Value = Option<Secret<Vec<u8>>>;
 
 impl From<&DivergedPath> for HandedItem {
     fn from(item: &DivergedPath) -> Self {
-        let value = |value: &Option<Secret<Vec<u8>>>| value.as_ref().map(|value| STANDARD.encode(value.expose()));
-        Self { path: item.path.clone(), rows: item.latest().map(|row| (row.key.path.to_string(), value(&row.value))).collect() }
+        let of_scope = |scope| {
+            let rows = item.latest().filter(|row| row.key.scope == scope);
+            rows.map(|row| (row.key.path.to_string(), row.value.as_ref().map(|value| STANDARD.encode(value.expose())))).collect()
+        };
+        Self { path: item.path.clone(), rows: of_scope(Scope::Shared), local_rows: of_scope(Scope::Local) }
     }
 }
 
-/// Decides whether a row takes the other cluster's value. `Ok(false)` if both are equal.
-fn judge(ours: Option<&[u8]>, theirs: Option<&[u8]>, is_newer: Option<bool>) -> Result<bool, &'static str> {
-    match (ours, is_newer) {
-        _ if ours == theirs => Ok(false),
-        (None, _) | (Some(_), Some(false)) => Ok(true),
-        (Some(_), Some(true) | None) => Err(NEWER),
+impl HandedItem {
+    fn decode(&self) -> Result<Vec<(RowKey, Value)>, EngineError> {
+        let rows = self.rows.iter().map(|row| (Scope::Shared, row)).chain(self.local_rows.iter().map(|row| (Scope::Local, row)));
+        rows.map(|(scope, (path, value))| {
+            let value = value.as_ref().map(|text| STANDARD.decode(text).map(Secret::new)).transpose();
+            Ok((RowKey::new(scope, path.as_str()), value.map_err(|_| EngineError::invalid("a value must be in base64"))?))
+        })
+        .collect()
     }
 }
 
-/// Tells whether a row has changed on the primary since the histories diverged.
-enum ChangeTracker {
-    /// The paths of all rows that were written since.
-    Paths(HashSet<Arc<str>>),
-    /// The revision at which this cluster was promoted.
-    Revision(u64),
-    Unknown,
+/// Returns the reason why a row conflicts with this cluster's. `grants_access`: a row that must not return after its deletion.
+fn conflict(ours: Option<&[u8]>, theirs: Option<&[u8]>, has_changed: Option<bool>, grants_access: bool) -> Option<&'static str> {
+    match (ours, has_changed) {
+        _ if ours == theirs => None,
+        (_, Some(false)) => None,
+        (None, None) => grants_access.then_some(MAY_BE_DELETED),
+        (_, Some(true)) | (Some(_), None) => Some(NEWER),
+    }
 }
 
-impl ChangeTracker {
-    fn new(txn: &mut Txn, store: &dyn StateStore, request: &HandOverRequest) -> Result<Self, BarrierError> {
-        let Some(parted) = &request.parted else { return Ok(Self::Unknown) };
-        let at = store.position_at(WalLog::Performance, WalIndex(parted.wal))?;
-        if at.is_some_and(|at| hex::encode(at.history.0) == request.parted_history)
-            && let Some(paths) = written_since(store, WalIndex(parted.wal))?
+fn bytes_of(value: Option<&Secret<Vec<u8>>>) -> Option<&[u8]> {
+    value.map(|value| value.expose().as_slice())
+}
+
+impl Divergence {
+    /// Writes the rows of `request` to `txn`.
+    pub(super) fn take_over(&self, txn: &mut Txn, request: &HandOverRequest) -> Result<HandOverResult, EngineError> {
+        let mounts = self.mounts.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        let changes = ChangeTracker::new(txn, self.ctx.store.as_ref(), request)?;
+        let (mut result, mut replaced) = (HandOverResult::default(), Writes::new());
+        for item in &request.items {
+            match self.take_item(txn, &mounts, item, &changes, request.force)? {
+                Ok(values) => {
+                    replaced.extend(values);
+                    result.taken.push(item.path.clone());
+                }
+                Err(why) => result.refused.extend([(item.path.clone(), why.to_owned())]),
+            }
+        }
+        self.set_aside_replaced(txn, replaced).map(|()| result)
+    }
+
+    /// As [`Self::take_over`], from a DR secondary. A cluster that cannot write shared rows lists them as its own diverged writes.
+    pub(super) fn take_over_from_dr(&self, txn: &mut Txn, request: &HandOverRequest) -> Result<HandOverResult, EngineError> {
+        let (mut request, mut deferred, mut paths) = (request.clone(), Writes::new(), Vec::new());
+        if !txn.reader().capabilities().shared_writes {
+            for item in request.items.extract_if(.., |item| !item.rows.is_empty()) {
+                deferred.extend(item.decode()?.into_iter().map(|(key, value)| (item.path.clone(), key, value)));
+                paths.push(item.path);
+            }
+        }
+        self.set_aside_in(txn, deferred, LeftRow::default())?;
+        let mut result = self.take_over(txn, &request)?;
+        result.taken.extend(paths);
+        Ok(result)
+    }
+
+    /// Writes the rows of one path. Returns the values that `force` has replaced, or the reason why the path is rejected.
+    fn take_item(
+        &self,
+        txn: &mut Txn,
+        mounts: &Router,
+        item: &HandedItem,
+        changes: &ChangeTracker,
+        force: bool,
+    ) -> Result<Result<Writes, &'static str>, EngineError> {
+        let (namespaces, mut rows, mut has_changes) = (self.ctx.namespaces()?, item.decode()?, false);
+        if let [(key, theirs)] = rows.as_slice()
+            && self.take_credential(txn, key, bytes_of(theirs.as_ref()))?
         {
-            return Ok(Self::Paths(paths));
+            return Ok(Ok(Writes::new()));
         }
-        Ok(promoted_at(txn, parted)?.map_or(Self::Unknown, Self::Revision))
-    }
-
-    fn is_newer(&self, path: &str, revision: Option<u64>) -> Option<bool> {
-        match self {
-            Self::Paths(paths) => Some(paths.contains(path)),
-            Self::Revision(since) => revision.map(|revision| revision > *since),
-            Self::Unknown => None,
-        }
-    }
-}
-
-/// The paths of all rows in the records after `after`. `None` if there are more than [`RECORD_BYTES_MAX`] of them.
-fn written_since(store: &dyn StateStore, mut after: WalIndex) -> Result<Option<HashSet<Arc<str>>>, BarrierError> {
-    let (mut paths, mut bytes) = (HashSet::new(), 0);
-    loop {
-        let Some(records) = store.records(WalLog::Performance, after, FRAME_BYTES_MAX)? else { return Ok(None) };
-        if records.is_empty() {
-            return Ok(Some(paths));
-        }
-        bytes += records.iter().map(bytes::Bytes::len).sum::<usize>();
-        if bytes > RECORD_BYTES_MAX {
-            return Ok(None);
-        }
-        for record in records {
-            let record = decode_record(&record).map_err(|_| StorageError::Corrupt("a kept record"))?;
-            paths.extend(record.ops.iter().map(|op| op.key().path.clone()));
-            after = record.wal;
-        }
-    }
-}
-
-/// Writes the rows of `handed` to `txn`.
-pub(super) fn take_over(
-    txn: &mut Txn,
-    store: &dyn StateStore,
-    mounts: &Router,
-    request: &HandOverRequest,
-) -> Result<HandOverResult, EngineError> {
-    let changes = ChangeTracker::new(txn, store, request)?;
-    let mut result = HandOverResult::default();
-    for item in &request.items {
-        match rows_to_write(txn, mounts, item, &changes, request.force)? {
-            Err(why) => {
-                result.refused.insert(item.path.clone(), why.to_owned());
+        let (mut conflicts, mut merged, mut unmerged) = (Writes::new(), Vec::new(), None);
+        for (at, (key, theirs)) in rows.iter().enumerate() {
+            let ours = txn.get(key)?;
+            let row = HandedRow { key, ours: bytes_of(ours.as_ref()), theirs: bytes_of(theirs.as_ref()) };
+            let revision = txn.revision(key)?.map(|revision| revision.0);
+            let has_changed = row.was_deleted(txn)?.or(changes.has_changed(key, revision));
+            if let Some(why) = row.rejection(txn, mounts, &namespaces, has_changed != Some(false))? {
+                return Ok(Err(why));
             }
-            Ok(rows) => {
-                if is_mount(&item.path) && !rows.is_empty() {
-                    txn.put(keys::mount_epoch(Scope::Shared, &NamespaceId::ROOT), Vec::new().into());
-                }
-                for (key, value) in rows {
-                    match value {
-                        Some(value) => txn.put(key, value),
-                        None => txn.delete(key),
-                    }
-                }
-                result.taken.push(item.path.clone());
+            has_changes |= row.ours != row.theirs;
+            let in_mount = key.path.split_once('/').and_then(|(id, name)| Some((mounts.by_id(id)?, name)));
+            let grants_access = in_mount.is_none_or(|(mounted, _)| mounted.class == MountClass::Auth);
+            let Some(why) = conflict(row.ours, row.theirs, has_changed, grants_access) else { continue };
+            match in_mount.and_then(|(mounted, name)| (mounted.engine()?.0.merge)(name, row.ours?, row.theirs?)) {
+                Some(value) => merged.push((at, value)),
+                None => unmerged = Some(why),
+            }
+            conflicts.extend(ours.map(|ours| (item.path.clone(), key.clone(), Some(ours))));
+        }
+        match unmerged {
+            Some(why) if !force => return Ok(Err(why)),
+            Some(_) => {}
+            None => {
+                conflicts.clear();
+                merged.into_iter().for_each(|(at, value)| rows[at].1 = Some(value));
             }
         }
-    }
-    Ok(result)
-}
-
-type Rows = Vec<(RowKey, Option<Secret<Vec<u8>>>)>;
-
-/// Returns the rows to write for one path, or the reason why it is rejected.
-fn rows_to_write(
-    txn: &mut Txn,
-    mounts: &Router,
-    item: &HandedItem,
-    changes: &ChangeTracker,
-    force: bool,
-) -> Result<Result<Rows, &'static str>, EngineError> {
-    let mut rows = Vec::new();
-    for (row, value) in &item.rows {
-        if api_path(row, mounts).as_deref() != Some(item.path.as_str()) {
-            return Ok(Err(NO_MOUNT));
+        // Equal rows are written too: an engine's cache may depend on the revision of any row of the path.
+        for (key, value) in rows.into_iter().filter(|_| has_changes) {
+            if let Some((namespace, ..)) = keys::split_mount(&key.path) {
+                txn.put(keys::mount_epoch(key.scope, &namespace), Vec::new().into());
+            }
+            match value {
+                Some(value) => txn.put(key, value),
+                None => txn.delete(key),
+            }
         }
-        let value = value.as_ref().map(|text| STANDARD.decode(text)).transpose();
-        let value = value.map_err(|_| EngineError::invalid("a value is not in base64"))?;
-        let key = RowKey::shared(row.as_str());
-        let ours = txn.get(&key)?;
-        let revision = txn.reader().get(&key).map_err(BarrierError::from)?.map(|stored| stored.revision.0);
-        let is_newer = changes.is_newer(row, revision);
-        match judge(ours.as_ref().map(|ours| ours.expose().as_slice()), value.as_deref(), is_newer) {
-            Ok(false) => {}
-            Err(why) if !force => return Ok(Err(why)),
-            Ok(true) | Err(_) => rows.push((key, value.map(Secret::new))),
-        }
+        Ok(Ok(conflicts))
     }
-    Ok(Ok(rows))
-}
 
-/// The revision at which this primary was promoted, if the histories diverged there.
-fn promoted_at(txn: &mut Txn, parted: &PromotionRecord) -> Result<Option<u64>, BarrierError> {
-    let is_ours = ClusterIdentity::read(txn)?.is_some_and(|identity| identity.id == parted.cluster_id);
-    let promotion = RoleRecord::read(txn, WalLog::Performance)?.promotion;
-    Ok(promotion.filter(|promotion| is_ours && promotion.generation == parted.generation).and_then(|promotion| promotion.revision))
+    /// Handles the row of a token or a lease, which has indexes here. A token only loses validity. Returns false for other rows.
+    fn take_credential(&self, txn: &mut Txn, key: &RowKey, theirs: Option<&[u8]>) -> Result<bool, EngineError> {
+        let below = |prefix: &str| key.path.strip_prefix(prefix).filter(|_| key.scope == Scope::Local);
+        let invalid = |_| EngineError::invalid("invalid token or lease");
+        if let Some(hash) = below(&keys::token("").path) {
+            let theirs = theirs.map(serde_json::from_slice::<TokenEntry>).transpose().map_err(invalid)?;
+            match (txn.get_json::<TokenEntry>(key)?, theirs) {
+                (Some(ours), Some(theirs)) if !theirs.is_revoked && theirs.num_uses > 0 => {
+                    txn.put_json(key.clone(), &TokenEntry { num_uses: ours.num_uses.min(theirs.num_uses), ..ours });
+                }
+                (_, Some(theirs)) if theirs.spares_children => self.tokens.revoke_orphan(txn, hash, self.ctx.now())?,
+                _ => self.tokens.revoke(txn, hash, self.ctx.now())?,
+            }
+        } else if let Some(id) = below(&keys::leases("").path) {
+            match theirs.map(serde_json::from_slice).transpose().map_err(invalid)? {
+                Some(StoredLease::Secret(lease)) => LeaseManager::take_over(txn, id, Some(*lease), self.ctx.now())?,
+                Some(StoredLease::Token { .. }) => {}
+                None => LeaseManager::take_over(txn, id, None, self.ctx.now())?,
+            }
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
 }
 
 #[cfg(test)]
@@ -208,18 +224,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_newer_stays() {
-        let check = |ours: Option<&str>, theirs: Option<&str>, is_newer, expected| {
-            let judged = judge(ours.map(str::as_bytes), theirs.map(str::as_bytes), is_newer);
-            assert_eq!(judged, expected, "{ours:?} {theirs:?} {is_newer:?}");
-        };
-        check(Some("a"), Some("a"), Some(true), Ok(false));
-        check(None, None, None, Ok(false));
-        check(None, Some("b"), None, Ok(true));
-        check(Some("a"), Some("b"), Some(false), Ok(true));
-        check(Some("a"), None, Some(false), Ok(true));
-        check(Some("a"), Some("b"), Some(true), Err(NEWER));
-        check(Some("a"), Some("b"), None, Err(NEWER));
-        check(Some("a"), None, None, Err(NEWER));
+    fn a_change_on_the_primary_stays_even_if_it_is_a_deletion() {
+        for (ours, theirs, has_changed, grants_access, expected) in [
+            (Some("a"), Some("a"), Some(true), true, None),
+            (None, None, None, true, None),
+            (Some("a"), Some("b"), Some(false), true, None),
+            (Some("a"), None, Some(false), true, None),
+            (None, Some("b"), Some(false), true, None),
+            (None, Some("b"), None, false, None),
+            (None, Some("b"), None, true, Some(MAY_BE_DELETED)),
+            (None, Some("b"), Some(true), false, Some(NEWER)),
+            (Some("a"), Some("b"), Some(true), false, Some(NEWER)),
+            (Some("a"), Some("b"), None, false, Some(NEWER)),
+            (Some("a"), None, None, false, Some(NEWER)),
+        ] {
+            let actual = conflict(ours.map(str::as_bytes), theirs.map(str::as_bytes), has_changed, grants_access);
+            assert_eq!(actual, expected, "{ours:?} {theirs:?} {has_changed:?} {grants_access}");
+        }
     }
 }

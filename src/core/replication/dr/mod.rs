@@ -15,6 +15,7 @@ use super::record::RoleRecord;
 use super::{Replication, cannot};
 use coffer_sdk::{EngineError, Operation};
 use coffer_state_machine::{PrimaryState, ReplicationRole, WalLog};
+use coffer_types::Generation;
 
 const PATH_DISABLED: &str = "path disabled in replication DR secondary mode";
 
@@ -31,6 +32,20 @@ pub fn is_served(operation: Operation, path: &str) -> bool {
     let is_status = matches!(below, "status" | "performance/status" | "dr/status");
     let is_operation = below.strip_prefix("dr/secondary/").is_some_and(|operation| operation != "enable");
     is_status || is_operation || path.strip_prefix("sys/storage/raft/").is_some_and(|below| is_raft_operation(operation, below))
+}
+
+/// The error of a cluster that its DR secondary has replaced in the generation `by`.
+pub fn replaced(by: Generation) -> EngineError {
+    EngineError::Unavailable(format!(
+        "this primary was replaced: generation {by} took over. It serves no clients, because its tokens and secrets may be outdated. Use the \
+         cluster that sys/replication/dr/status names"
+    ))
+}
+
+/// Reports whether a replaced DR primary serves `path`: operators need it to demote the cluster, or to watch it.
+pub fn is_served_when_replaced(path: &str) -> bool {
+    let needed = ["sys/replication/", "sys/storage/raft/", "sys/internal/ui/resultant-acl", "sys/capabilities-self"];
+    needed.iter().any(|prefix| path.starts_with(prefix)) || matches!(path, "sys/seal" | "sys/step-down" | "sys/ha-status" | "sys/metrics")
 }
 
 /// Operations on the nodes of a DR secondary. It saves snapshots, but restores none.

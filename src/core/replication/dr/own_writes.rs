@@ -1,7 +1,8 @@
-//! Writes of a replaced cluster that its successor lacks. They are counted, and the cluster saves a snapshot of itself before its rows are
+//! Writes of a replaced cluster that its successor lacks. They are set aside, and the cluster saves a snapshot of itself before its rows are
 //! made equal to those of the successor.
 
 use crate::replication::Replication;
+use crate::replication::divergence::AbandonedHistory;
 use crate::replication::divergence::OwnWrites;
 use crate::replication::failover::promotions::{PromotionRecord, divergence_point};
 use crate::replication::record::SavedWrites;
@@ -36,12 +37,15 @@ pub fn writes_after(store: &dyn StateStore, wal: WalIndex) -> Result<OwnWrites, 
 
 /// Warning about `writes` that the successor lacks. `saves`: whether this node saves snapshots.
 pub fn text(writes: u64, saves: bool) -> String {
-    let kept = if saves {
-        "It saves a snapshot of itself before it follows that one: see its dr/status then."
+    let snapshot = if saves {
+        "It also saves a snapshot of itself first."
     } else {
-        "They are lost when it follows that one, because this node saves no snapshots: save one first (operator raft snapshot save)."
+        "This node saves no snapshots: save one first (operator raft snapshot save)."
     };
-    format!("This cluster has {writes} writes that its successor lacks. {kept}")
+    format!(
+        "This cluster has {writes} writes that its successor lacks. It sets them aside when it follows the successor. Hand them over then \
+         at sys/replication/dr/secondary/divergence, because they may include revocations. {snapshot}"
+    )
 }
 
 impl Replication {
@@ -53,9 +57,10 @@ impl Replication {
         Ok(writes_after(self.ctx.store.as_ref(), WalIndex(parted.wal)).map_err(coffer_barrier::BarrierError::from)?)
     }
 
-    /// Saves a snapshot if this DR secondary has writes that its primary lacks, and stores the promotions of the primary.
+    /// Sets aside and saves the writes of this DR secondary that its primary lacks, and stores the promotions of the primary.
     pub(in crate::replication) async fn save_own_writes(&self, theirs: Vec<PromotionRecord>) -> Result<(), EngineError> {
-        let writes = self.own_writes(&theirs)?.total;
+        let own_writes = self.own_writes(&theirs)?;
+        let writes = own_writes.total;
         let snapshot = if writes > 0 { self.snapshots.take_safety_snapshot().await? } else { None };
         let saved = (writes > 0).then(|| SavedWrites { writes, snapshot: snapshot.as_ref().map(|snapshot| snapshot.told.clone()) });
         if let Some(saved) = &saved {
@@ -65,7 +70,11 @@ impl Replication {
                 "this cluster has writes that its DR primary lacks, its rows are replaced now"
             );
         }
-        drop(snapshot);
+        if let Some(parted) = divergence_point(&self.role_record()?.promotions, &theirs).filter(|_| writes > 0) {
+            let history =
+                AbandonedHistory::of_dr(parted, self.ctx.store.positions().dr, own_writes, !self.copied_performance_role()?.is_secondary());
+            self.divergence.preserve(&history, async { Ok(snapshot) }).await?;
+        }
         self.change_record(|_, record| {
             record.promotions.clone_from(&theirs);
             record.saved_writes = saved.clone().or_else(|| record.saved_writes.take());

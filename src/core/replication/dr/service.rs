@@ -16,9 +16,9 @@ impl SecondaryService for Replication {
     async fn note_use(&self, secondary_id: &str) -> Result<(), String> {
         Self::note_use(self, secondary_id).await.map_err(|error| error.to_string())
     }
-    /// A DR secondary has no clients, so it forwards nothing.
-    async fn serve_call(&self, _: &str, _: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
-        None
+    /// A DR secondary has no clients: it only hands over diverged writes.
+    async fn serve_call(&self, _: &str, call: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
+        Some(self.divergence.serve_dr_hand_over(call).await)
     }
     async fn bootstrap(&self, secondary_id: &str) -> Result<BootstrapPackage, String> {
         self.ctx.raft.read_barrier().await.map_err(|error| error.to_string())?;

@@ -81,10 +81,7 @@ impl Replication {
     /// The role of the copied cluster in performance replication, and the row that describes it. A primary begins a later generation, so
     /// that the replaced cluster can't ship to performance secondaries any more.
     fn performance_role(&self, record: &RoleRecord) -> Result<(ReplicationRole, RoleRecord), EngineError> {
-        let role = match self.ctx.store.get(&copied_role()).map_err(BarrierError::from)? {
-            Some(stored) => decode_role(&stored.value).map_err(|_| BarrierError::Damaged(copied_role()))?,
-            None => self.ctx.store.role(),
-        };
+        let role = self.copied_performance_role()?;
         let copied: Option<RoleRecord> = self.copied(&keys::replication_role(WalLog::Performance))?;
         let mut performance = match copied {
             Some(copied) => copied,
@@ -98,6 +95,13 @@ impl Replication {
             record.promotion.clone().map(|dr| Promotion { generation: generation.0, wal, revision: None, is_filtered, ..dr });
         performance.primary_cluster_addr.clone_from(&record.primary_cluster_addr);
         Ok((raised.role, performance))
+    }
+
+    pub(super) fn copied_performance_role(&self) -> Result<ReplicationRole, EngineError> {
+        Ok(match self.ctx.store.get(&copied_role()).map_err(BarrierError::from)? {
+            Some(stored) => decode_role(&stored.value).map_err(|_| BarrierError::Damaged(copied_role()))?,
+            None => self.ctx.store.role(),
+        })
     }
 
     /// Takes over the copied certificate authority, which performance secondaries trust. Nodes trust the former one too.

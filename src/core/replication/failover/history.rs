@@ -91,6 +91,26 @@ impl Replication {
         Err(FenceError::Unreachable("its records were removed during the comparison".to_owned()))
     }
 
+    /// Of a filtered secondary: its last position that `primary` has had too, if there is one.
+    async fn last_common_in_journal(&self, primary: &KnownPrimary) -> Result<Option<PromotionRecord>, EngineError> {
+        let Some(filter) = self.role_record()?.filter.map(|filter| filter.rules.id()) else { return Ok(None) };
+        for ours in self.divergence.journal_positions()?.chunks(HISTORY_PROBES_MAX) {
+            let wals: Vec<WalIndex> = ours.iter().map(|position| position.wal).collect();
+            let theirs = match self.primary_client.history(&primary.cluster_addrs, &primary.identity, &wals).await {
+                Ok(theirs) => theirs,
+                Err(FenceError::Older) => break,
+                Err(error) => return Err(EngineError::Unavailable(format!("the primary's history cannot be compared: {error}"))),
+            };
+            if let Some(common) = ours.iter().find(|ours| theirs.positions.iter().any(|theirs| theirs.filtered(&filter) == **ours)) {
+                return Ok(Some(PromotionRecord { wal: common.wal.0, ..PromotionRecord::default() }));
+            }
+            if wals.last().is_some_and(|oldest| *oldest <= theirs.range.first.wal) {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
     /// The history that this secondary abandons when it follows `primary`, which knows the promotions `theirs`. `None` if that cluster has
     /// all of it.
     ///
@@ -103,9 +123,12 @@ impl Replication {
     ) -> Result<Option<AbandonedHistory>, EngineError> {
         // A secondary that is being filled, or was interrupted during a comparison, has no history of its own.
         let ReplicationRole::Secondary { sync: SyncState::Streaming, .. } = self.role() else { return Ok(None) };
-        // Neither has one that gets a part of the rows.
         if self.ctx.store.positions().performance.is_filtered() {
-            return Ok(None);
+            let at = match (divergence_point(&self.promotions()?, theirs), primary) {
+                (None, Some(primary)) => self.last_common_in_journal(primary).await?,
+                (promotion, _) => promotion,
+            };
+            return at.map_or(Ok(None), |at| self.divergence.abandoned_in_journal(LastCommonRecord { at, is_exact: true }));
         }
         let point = match primary {
             Some(primary) => match self.find_divergence(primary).await {

@@ -122,10 +122,11 @@ impl Replication {
             }
             None => "The time of the last sync is unknown.".to_owned(),
         };
-        let recovery = if self.is_dr() { "saves them in a snapshot" } else { "sets them aside" };
+        let effect =
+            if self.is_dr() { " Tokens, secret IDs and certificates that were revoked or spent since then are valid again." } else { "" };
         format!(
-            "{cause}{records} {age} Later writes are missing here, unless the primary was demoted first. The old primary {recovery} when it \
-             follows this cluster."
+            "{cause}{records} {age} Later writes are missing here, unless the primary was demoted first.{effect} The old primary sets \
+             these writes aside when it follows this cluster. Hand them over then."
         )
     }
 }

@@ -52,7 +52,7 @@ pub(in crate::replication) fn divergence_point(ours: &[PromotionRecord], theirs:
 ///
 /// # Errors
 /// If one cannot be read.
-pub(in crate::replication) fn all(txn: &mut Txn) -> Result<Vec<PromotionRecord>, BarrierError> {
+pub(crate) fn all(txn: &mut Txn) -> Result<Vec<PromotionRecord>, BarrierError> {
     let under = keys::promotions();
     let names = txn.children(&under, None, usize::MAX)?;
     let mut promotions = Vec::with_capacity(names.len());
@@ -140,7 +140,7 @@ impl Replication {
         let can_search = self.ctx.store.positions().performance.wal >= history_start;
         let primary = self.role_record()?.primary.filter(|_| can_search);
         match self.abandoned_for(primary.as_ref(), &theirs).await? {
-            Some(history) => self.divergence.preserve(&history, &self.snapshots).await,
+            Some(history) => self.divergence.preserve(&history, self.snapshots.take_safety_snapshot()).await,
             None => Ok(()),
         }
     }

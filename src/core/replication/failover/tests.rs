@@ -16,6 +16,7 @@ use crate::replication::record::KnownPrimary;
 use crate::replication::tests::{Direct, active, post, token_for};
 use crate::replication::{BootstrapPackage, OutageReturnConfig, PortCheckError, PrimaryClient};
 use crate::testing::{NoPrimary, TestCore};
+use crate::{ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_sdk::Operation;
 use coffer_state_machine::{ReplicationRole, SyncState};
@@ -52,6 +53,14 @@ impl PrimaryClient for FlakyPrimaryClient {
     }
     async fn discover(&self, addrs: &[String], identity: &PeerCredentials, state: &SiteState) -> Result<SiteState, FenceError> {
         self.direct.discover(addrs, identity, state).await
+    }
+    async fn call(
+        &self,
+        addrs: &[String],
+        identity: &PeerCredentials,
+        request: PrimaryWriteRequest,
+    ) -> Result<PrimaryWriteResponse, ForwardError> {
+        self.direct.call(addrs, identity, request).await
     }
     async fn greet(&self, addrs: &[String], identity: &PeerCredentials, generation: Generation) -> Result<(), String> {
         self.direct.greet(addrs, identity, generation).await

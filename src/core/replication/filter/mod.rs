@@ -89,23 +89,24 @@ impl RowFilter for SecondaryFilter {
     }
 
     fn reduce(&self, ops: Vec<Op>) -> Result<Vec<Op>, &'static str> {
-        let mut moved = BTreeSet::new();
+        self.check_moves(&ops)?;
         let mut selected = Vec::with_capacity(ops.len());
         for op in ops {
-            let path = &op.key().path;
-            let is_selected = self.selection(path).ok_or("the records contain writes of a mount that no longer exists")?;
-            if keys::split_mount(path).is_some() {
-                moved.insert((op.value().is_some(), is_selected));
-            }
-            if is_selected {
+            if self.selection(&op.key().path).ok_or("the records contain writes of a mount that no longer exists")? {
                 selected.push(op);
             }
         }
+        Ok(selected)
+    }
+
+    fn check_moves(&self, ops: &[Op]) -> Result<(), &'static str> {
+        let mounts = ops.iter().filter(|op| keys::split_mount(&op.key().path).is_some());
+        let moved: BTreeSet<(bool, bool)> = mounts.map(|op| (op.value().is_some(), self.selects(&op.key().path))).collect();
         if moved.iter().any(|(is_written, is_selected)| *is_written && moved.contains(&(false, !is_selected))) {
             self.known().clear();
             return Err("a mount has moved into the secondary's paths filter, or out of it");
         }
-        Ok(selected)
+        Ok(())
     }
 }
 

@@ -1,0 +1,57 @@
+//! The connector of engines: it opens no connection while another cluster may be responsible for external systems.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use http::Uri;
+use tokio::net::UdpSocket;
+
+use crate::base::NodeContext;
+use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, HttpConnection, TlsTrust};
+use coffer_types::Scope;
+
+pub(super) struct FencedConnector(pub Arc<NodeContext>);
+
+impl FencedConnector {
+    async fn permitted(&self) -> Result<&dyn Connector, ExternalError> {
+        self.0.permit_external_change(Scope::Local).await.map_err(|error| ExternalError::new(error.to_string()))?;
+        Ok(self.0.connector.as_ref())
+    }
+}
+
+#[async_trait]
+impl Connector for FencedConnector {
+    async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn ConnectionStream>, ExternalError> {
+        self.permitted().await?.connect(host, port).await
+    }
+
+    async fn connect_udp(&self, host: &str, port: u16) -> Result<UdpSocket, ExternalError> {
+        self.permitted().await?.connect_udp(host, port).await
+    }
+
+    async fn connect_http(&self, url: &Uri) -> Result<HttpConnection, ExternalError> {
+        self.permitted().await?.connect_http(url).await
+    }
+
+    async fn secure(
+        &self,
+        stream: Box<dyn ConnectionStream>,
+        host: &str,
+        trust: &TlsTrust,
+    ) -> Result<Box<dyn ConnectionStream>, ExternalError> {
+        self.0.connector.secure(stream, host, trust).await
+    }
+
+    async fn shown_certificate(&self, stream: Box<dyn ConnectionStream>, host: &str, protocol: &str) -> Result<Vec<u8>, ExternalError> {
+        self.0.connector.shown_certificate(stream, host, protocol).await
+    }
+
+    async fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, ExternalError> {
+        self.0.connector.resolve(host).await
+    }
+
+    fn name_servers(&self) -> Vec<SocketAddr> {
+        self.0.connector.name_servers()
+    }
+}
