@@ -64,7 +64,7 @@ while :; do
     *'"reason":"compiler-artifact"'*) finish_step "${BASH_REMATCH[1]}" no ;;
   esac
   print_progress
-done < <(exec cargo build --quiet --message-format=json-render-diagnostics "$@")
+done < <(exec cargo build --quiet --message-format=json-render-diagnostics "${@:---bin=coffer}")
 [ $success = yes ] || exit 1
 
 if [ $cold = yes ]; then

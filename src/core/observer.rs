@@ -88,6 +88,7 @@ mod tests {
     use crate::base::{CacheRegistry, NamespaceRow, identity_keys, keys};
     use crate::mounts::{Cors, MountConfig, MountEntry};
     use crate::node::seal::rotate::rotate;
+    use crate::replication::failover::promotions::PromotionRecord;
     use crate::testing::TestCore;
     use coffer_barrier::Txn;
     use coffer_sdk::{Endpoint, Engine, EngineKind, FieldData, MountClass, Operation, open};
@@ -229,6 +230,11 @@ mod tests {
                     txn.put_json(keys::config("cors"), &Cors { enabled: true, allowed_origins: vec![n.to_string()], ..Cors::default() })
                 },
                 || core.settings.cors().unwrap().allowed_origins.clone(),
+            ),
+            case(
+                "promotions",
+                |txn, n| txn.put_json(keys::promotion("2"), &PromotionRecord { wal: n.into(), ..PromotionRecord::default() }),
+                || core.pipeline.promotions()[0].wal,
             ),
             // These two end what the others need.
             case(

@@ -215,7 +215,7 @@ fn role_in(role: pb::Role) -> Result<ReplicationRole, CodecError> {
     let (set, generation) = (SetId::new(role.set), Generation(role.generation));
     let state = match role.fenced_by.map(Generation) {
         None => PrimaryState::Active,
-        Some(by) if by == generation && !role.lost_tie => PrimaryState::Demoting,
+        Some(by) if by < generation || by == generation && !role.lost_tie => PrimaryState::Demoting,
         Some(by) => PrimaryState::Fenced(by),
     };
     let sync = match (role.filling, role.mixed) {

@@ -28,6 +28,8 @@ const PATHS: &[&str] = &[
     "sys/rekey/recovery-key-backup",
     "sys/remount",
     "sys/replication/dr/primary/secondary-token",
+    "sys/replication/dr/secondary/divergence/discard",
+    "sys/replication/dr/secondary/divergence/hand-over",
     "sys/replication/performance/divergence/discard",
     "sys/replication/performance/divergence/export/*",
     "sys/replication/performance/divergence/hand-over",

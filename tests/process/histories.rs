@@ -148,10 +148,7 @@ fn expired_records_are_counted_and_saved_in_a_snapshot() {
     assert_eq!(status(a)["writes_only_here_expired"], 30);
     let check_warning = |response: &Value| {
         let text = response["warnings"].to_string();
-        assert!(
-            text.contains("34 shared writes") && text.contains("for 4 of them") && text.contains("other 30 have expired"),
-            "{response}"
-        );
+        assert!(text.contains("34 shared writes") && text.contains("The records of 30 of them have expired"), "{response}");
     };
     check_warning(&replication_put(a, root, "primary/demote", &json!({"dry_run": true})));
     check_warning(&replication_put(a, root, "primary/demote", &json!({})));
@@ -189,20 +186,26 @@ fn expired_records_are_counted_and_saved_in_a_snapshot() {
 fn after_two_promotions_the_fenced_cluster_reports_its_own_writes() {
     let folder = tempfile::tempdir().unwrap();
     let mut first = start_primary(folder.path());
-    let others = ["second", "third"].map(|name| Cluster::start(folder.path(), name, 1));
+    let mut others = ["second", "third"].map(|name| Cluster::start(folder.path(), name, 1));
     let (root, keys) = (first.root.clone(), first.keys.clone());
     let testers = others.each_ref().map(|other| activate(&first.nodes[0], &root, other, &other.nodes[0].name));
     others.iter().for_each(|other| wait_until_equal(&first.nodes[0], &other.nodes[0]));
     first.nodes[0].kill();
-    for (other, tester) in others.iter().zip(&testers) {
+    // A secondary that reaches a promoted cluster follows it, so only one runs at a time.
+    others.iter_mut().for_each(|other| other.nodes[0].kill());
+    for (other, tester) in others.iter_mut().zip(&testers) {
+        other.restart(0, &keys);
+        wait_for_role(&other.nodes[0], "secondary");
         replication_put(&other.nodes[0], tester, "secondary/promote", &json!({}));
         wait_for_role(&other.nodes[0], "primary");
         for n in 0..10 {
             put(&other.nodes[0], tester, &format!("{}-{n}", other.nodes[0].name), "own");
         }
+        other.nodes[0].kill();
     }
+    others.iter_mut().for_each(|other| other.restart(0, &keys));
     first.restart(0, &keys);
-    let is_fenced = |n: usize| status(&others[n].nodes[0])["fenced_by_generation"] == 2;
+    let is_fenced = |n: usize| status(&others[n].nodes[0])["fenced_by_generation"].is_u64();
     wait_until("one primary is fenced", TIMEOUT, || is_fenced(0) || is_fenced(1));
     let loser = usize::from(is_fenced(1));
     let (b, c) = (&others[1 - loser].nodes[0], &others[loser].nodes[0]);

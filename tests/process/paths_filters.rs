@@ -209,8 +209,8 @@ fn invalid_filters_are_rejected() {
     assert_eq!(a.get(&path, root).unwrap().0, 404);
     filter(a, root, "deny", &["/shared"]);
     assert_eq!(a.get(&path, root).unwrap().1["data"], json!({"mode": "deny", "paths": ["shared/"]}));
-    // Revoking a secondary also removes its filter.
+    // A new activation must not widen the filter.
     activation_token(a, root, "second");
     replication_put(a, root, "primary/revoke-secondary", &json!({"id": "second"}));
-    assert_eq!(a.get(&path, root).unwrap().0, 404);
+    assert_eq!(a.get(&path, root).unwrap().1["data"]["paths"], json!(["shared/"]));
 }

@@ -189,11 +189,11 @@ fn two_clusters_swap_roles_without_a_wipe() {
     // Disconnected, connected to a wrong address, and connected again.
     replication_put(a, root, "secondary/update-primary", &json!({"token": ""}));
     wait_until("the secondary is disconnected", TIMEOUT, || status(a)["connection_state"] == "idle");
+    let (code, response) = a.put("shared/x", root, &json!({"v": "x"})).unwrap();
+    assert!(code == 503 && response.to_string().contains("cannot write to readonly storage"), "{code} {response}");
     check_error(a, root, "secondary/update-primary", &json!({"update_primary_addrs": ["nonsense"]}), "no host:port");
     replication_put(a, root, "secondary/update-primary", &json!({"update_primary_addrs": ["127.0.0.1:1"]}));
     wait_until("the link reports an error", TIMEOUT, || status(a)["last_error"].to_string().contains("127.0.0.1:1"));
-    let (code, response) = a.put("shared/x", root, &json!({"v": "x"})).unwrap();
-    assert!(code == 503 && response.to_string().contains("cannot write to readonly storage"), "{code} {response}");
     replication_put(a, root, "secondary/update-primary", &json!({"update_primary_addrs": format!("127.0.0.1:{}", b.port + 1)}));
     wait_for_streaming(a);
     put(a, root, "through", "through");

@@ -328,11 +328,11 @@ fn walk_files(root: &str) -> Vec<PathBuf> {
 }
 
 /// Returns the third-party crates along `edges`, with version and features.
-fn crates(edges: &str) -> HashSet<String> {
+fn crates(edges: &str, packages: &[&str]) -> HashSet<String> {
     let tree = ["tree", "--prefix=none", "--format={p}\t{f}\t", "--locked", "--offline", "--edges", edges];
     // With features unified over the workspace, the fuzz targets' crates would count as the server's.
     let mut cargo = Command::new(env!("CARGO"));
-    let output = cargo.args(tree).env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION").output().expect("cargo runs");
+    let output = cargo.args(tree).args(packages).env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION").output().expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).expect("names are text");
     let others = text.lines().filter(|line| !line.starts_with("coffer"));
@@ -345,15 +345,15 @@ fn crates(edges: &str) -> HashSet<String> {
 #[test]
 fn few_crates_are_compiled() {
     const CRATES_MAX: usize = 486;
-    let count = crates("normal,build").len();
+    let count = crates("normal,build", &["--package", "coffer"]).len();
     assert!((200..=CRATES_MAX).contains(&count), "{count} crates, at most {CRATES_MAX}");
 }
 
 /// If a test dependency enables additional features of a crate, that crate is compiled twice.
 #[test]
 fn test_dependencies_enable_no_additional_features() {
-    let with_tests = crates("normal,build,dev");
-    let compiled_twice: Vec<_> = crates("normal,build").into_iter().filter(|name| !with_tests.contains(name)).collect();
+    let with_tests = crates("normal,build,dev", &[]);
+    let compiled_twice: Vec<_> = crates("normal,build", &[]).into_iter().filter(|name| !with_tests.contains(name)).collect();
     assert!(compiled_twice.is_empty(), "add these to [dependencies], with the features that tests need: {compiled_twice:?}");
 }
 

@@ -145,7 +145,7 @@ impl Pipeline {
         }
     }
 
-    fn promotions(&self) -> Vec<PromotionRecord> {
+    pub(crate) fn promotions(&self) -> Vec<PromotionRecord> {
         let read = || self.context.begin().ok().and_then(|mut txn| promotions::all(&mut txn).ok());
         (**self.promotions.get(read)).clone()
     }

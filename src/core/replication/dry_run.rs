@@ -16,6 +16,7 @@ pub(super) fn is_requested(call: &Call<'_>) -> Result<bool, EngineError> {
 
 /// The response of a dry run: the warnings of `would`, which the real call would return.
 pub(super) fn instead_of(would: Reply) -> Reply {
-    let told = Reply::json(json!({ "dry_run": true })).warn("Nothing was changed: this was a dry run. The real call would report:");
-    would.warnings.into_iter().fold(told, Reply::warn)
+    let introduction = if would.warnings.is_empty() { "" } else { " The real call would report:" };
+    let reply = Reply::json(json!({ "dry_run": true })).warn(format!("Nothing was changed: this was a dry run.{introduction}"));
+    would.warnings.into_iter().fold(reply, Reply::warn)
 }

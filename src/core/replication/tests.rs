@@ -146,7 +146,7 @@ async fn a_primary_that_was_given_the_address_of_one_node_tells_those_of_the_oth
     }
     let warned = async |addr: &str| {
         let dry = post(&primary, "primary/enable", json!({ "dry_run": true, "primary_cluster_addr": addr })).await.unwrap();
-        dry.warnings.iter().any(|text| text.contains("it must lead to whichever node is active"))
+        dry.warnings.iter().any(|text| text.contains("It must lead to the active node"))
     };
     assert_eq!((warned("outside:8201").await, warned("10.0.0.3:8201").await, warned("a:1,b:1").await), (true, false, false));
     post(&primary, "primary/enable", json!({ "primary_cluster_addr": "outside:8201,https://10.0.0.3:8201/" })).await.unwrap();

@@ -18,7 +18,7 @@ use async_trait::async_trait;
 use tokio::sync::Semaphore;
 
 pub use loaded::{LoadedSnapshots, LoadedSnapshotsPart};
-pub use safety_snapshot::{SafetySnapshot, SafetySnapshotConfig};
+pub use safety_snapshot::SafetySnapshotConfig;
 pub use save::REACHED_HEADER;
 
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError};

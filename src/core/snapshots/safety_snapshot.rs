@@ -94,6 +94,14 @@ impl Snapshots {
         ))
     }
 
+    /// Saves a cluster whose clients can't write what it will lose, and returns the message for the operator.
+    ///
+    /// # Errors
+    /// As [`Self::take_safety_snapshot`].
+    pub async fn save_safety_snapshot(&self) -> Result<Option<String>, EngineError> {
+        Ok(self.take_safety_snapshot().await?.map(|snapshot| snapshot.told))
+    }
+
     /// Saves the cluster and blocks writes. `None` if this node saves no safety snapshots.
     ///
     /// # Errors

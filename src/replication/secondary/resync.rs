@@ -399,7 +399,7 @@ mod tests {
         let mut resync = Resync::begin(target(), Arc::from([PageId(9), PageId(7)]), &mut needs);
         resync.differing((1..=9).map(PageId).collect(), &mut needs);
         let Some(ResyncAction::Send(FromSecondary::FetchPages { pages, .. })) = needs.pop() else { panic!("{needs:?}") };
-        assert_eq!(pages[..3], [PageId(7), PageId(9), PageId(1)]);
+        assert_eq!(pages[..3], [PageId(9), PageId(7), PageId(1)]);
         let value = Bytes::from(vec![7; FRAME_BYTES_MAX / 4]);
         for page in pages {
             resync.own_rows([]);

@@ -62,6 +62,7 @@ impl Sites {
     /// Makes `site` a secondary of `primary`, which deletes its data.
     pub async fn join(&self, site: usize, primary: usize) -> Option<()> {
         let token = self.activation_token(primary, PERFORMANCE, &format!("site-{site}")).await?;
+        self.release_secrets_of(site);
         {
             let mut ledger = self.ledger();
             ledger.filters.entry(site).or_default().insert(0, Filter::NONE);

@@ -107,10 +107,12 @@ impl Sites {
             }
             let has_primary = self.status(site, PERFORMANCE).await["secondary_id"].as_str().is_some_and(|id| !id.is_empty());
             let is_following = async || self.has_caught_up(site, primary) && self.status(site, PERFORMANCE).await["state"] == "stream-wals";
-            while has_primary && !is_following().await && now() < deadline {
+            let mut follows = is_following().await;
+            while has_primary && !follows && now() < deadline {
                 sleep(Duration::from_millis(300)).await;
+                follows = is_following().await;
             }
-            if !is_following().await {
+            if !follows {
                 if has_primary && self.are_members(site, primary) && !self.ledger().has_promoted_filtered {
                     let status = self.status(site, PERFORMANCE).await;
                     self.violate(

@@ -7,7 +7,6 @@ use super::names::name_writes;
 use super::{AbandonedHistory, Divergence, LeftRow, WriteSource};
 use crate::base::keys;
 use crate::mounts::Router;
-use crate::snapshots::SafetySnapshot;
 use coffer_barrier::BarrierError;
 use coffer_pool::run_blocking;
 use coffer_sdk::EngineError;
@@ -34,7 +33,7 @@ impl Divergence {
     pub(in crate::replication) async fn preserve(
         &self,
         left: &AbandonedHistory,
-        snapshot: impl Future<Output = Result<Option<SafetySnapshot>, EngineError>>,
+        snapshot: impl Future<Output = Result<Option<String>, EngineError>>,
     ) -> Result<(), EngineError> {
         let history = left.name();
         if self.ctx.store.get(&keys::abandoned_history(&history)).map_err(BarrierError::from)?.is_some() {
@@ -61,7 +60,7 @@ impl Divergence {
             writes: left.writes.total,
             lost: left.writes.expired,
             at_ms: self.ctx.now().0,
-            snapshot: snapshot.map(|snapshot| snapshot.told),
+            snapshot,
             is_minimum,
             is_dr: matches!(left.source, WriteSource::DrRecords { .. }),
         };

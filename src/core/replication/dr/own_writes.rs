@@ -61,8 +61,8 @@ impl Replication {
     pub(in crate::replication) async fn save_own_writes(&self, theirs: Vec<PromotionRecord>) -> Result<(), EngineError> {
         let own_writes = self.own_writes(&theirs)?;
         let writes = own_writes.total;
-        let snapshot = if writes > 0 { self.snapshots.take_safety_snapshot().await? } else { None };
-        let saved = (writes > 0).then(|| SavedWrites { writes, snapshot: snapshot.as_ref().map(|snapshot| snapshot.told.clone()) });
+        let snapshot = if writes > 0 { self.snapshots.save_safety_snapshot().await? } else { None };
+        let saved = (writes > 0).then(|| SavedWrites { writes, snapshot: snapshot.clone() });
         if let Some(saved) = &saved {
             tracing::warn!(
                 writes,

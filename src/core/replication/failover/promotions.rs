@@ -140,7 +140,7 @@ impl Replication {
         let can_search = self.ctx.store.positions().performance.wal >= history_start;
         let primary = self.role_record()?.primary.filter(|_| can_search);
         match self.abandoned_for(primary.as_ref(), &theirs).await? {
-            Some(history) => self.divergence.preserve(&history, self.snapshots.take_safety_snapshot()).await,
+            Some(history) => self.divergence.preserve(&history, self.snapshots.save_safety_snapshot()).await,
             None => Ok(()),
         }
     }

@@ -9,6 +9,7 @@ use super::{FilterVersion, StoredFilter};
 use super::{Replication, SecondaryFilter};
 use crate::base::keys;
 use crate::replication::dry_run;
+use crate::replication::membership::members;
 use crate::replication::record::SecondaryRecord;
 use crate::replication::{PrimaryWriteRequest, cannot};
 use coffer_barrier::Txn;
@@ -28,7 +29,9 @@ impl Replication {
         let before = stored.clone().and_then(StoredFilter::in_force).map(|stored| stored.rules);
         let rules = requested_rules(call, before.clone().unwrap_or_default())?;
         let is_known = SecondaryRecord::read(txn, self.log, id)?.is_some();
-        if is_known && self.streams.acknowledged(id).is_some() && !self.streams.has_feature(id, PATHS_FILTERS) {
+        // A member supports filters, also before its first heartbeat says so.
+        let lacks_feature = self.streams.acknowledged(id).is_some() && !self.streams.has_feature(id, PATHS_FILTERS);
+        if is_known && lacks_feature && !members(txn)?.contains_key(id) {
             return Err(cannot(&format!(
                 "the secondary {id:?} runs an earlier version without support for paths filters: upgrade the secondary first"
             )));
