@@ -29,19 +29,9 @@ fn the_checklists_lead_through_a_planned_switch() {
     browser.press("Promote");
     browser.sees("is demoted and waits for this promotion");
     browser.press("Promote");
-    browser.press("Create the token");
-    browser.fill("Secondary ID", "old");
-    browser.press("Create the activation token");
-    browser.sees("This is shown once");
-    let token = browser.hidden("token");
-    browser.press("Done");
-    browser.sees("In the old primary's web interface, with that token.");
+    browser.sees("The old primary follows the new one");
 
     open(old, "replication/switch?side=old");
-    browser.press("Follow another primary");
-    browser.fill("Activation token", &token);
-    browser.press("Preview changes");
-    browser.press("Follow it");
     browser.sees("The switch is complete. This cluster is the secondary now.");
     open(new, "replication/switch?side=new");
     browser.sees("The switch is complete. This cluster is the primary now.");

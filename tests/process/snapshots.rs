@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
+use super::load::StopOnDrop;
 use super::node::{Node, free_ports, wait_until};
 use super::roles::{activate, replication_put, start_primary, wait_until_equal};
 
@@ -32,6 +33,7 @@ fn save_under_writes(cluster: &Cluster, file: &str) -> u64 {
     let (active, standby) = (cluster.active(), cluster.standby());
     let (written, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
     std::thread::scope(|scope| {
+        let _stop = StopOnDrop(&is_over);
         scope.spawn(|| {
             // Large enough for several members.
             let filler = "x".repeat(20_000);
@@ -44,7 +46,6 @@ fn save_under_writes(cluster: &Cluster, file: &str) -> u64 {
         wait_until("enough data is written", TIMEOUT, || written.load(Ordering::Relaxed) > 150);
         let least = written.load(Ordering::Relaxed);
         let output = snapshot(standby, &cluster.root, &["save", file], 0);
-        is_over.store(true, Ordering::Relaxed);
         assert_eq!(output, "");
         least
     })

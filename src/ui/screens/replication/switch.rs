@@ -139,10 +139,17 @@ fn new_side(replication: &ReplicationStatus) -> Vec<Step> {
 
 /// Renders the checklist. `prefix` is that of the forms: `dr-` for DR replication. `may` reports whether the user may open a form.
 pub fn draw(replication: &ReplicationStatus, side: SwitchSide, prefix: &str, may: impl Fn(&str) -> bool) -> Markup {
-    let (steps, other) = match side {
+    let (mut steps, other) = match side {
         SwitchSide::Old => (old_side(replication), SwitchSide::New),
         SwitchSide::New => (new_side(replication), SwitchSide::Old),
     };
+    // Members of a replication set need no token.
+    if replication.0.get("members").and_then(|members| members.as_array()).is_some_and(|members| !members.is_empty()) {
+        let is_done = steps.iter().all(|step| step.is_done);
+        steps.truncate(3);
+        let help = "This happens by itself within seconds, once both clusters reach each other.".to_owned();
+        steps.push(Step { text: "The old primary follows the new one", help, is_done, place: None });
+    }
     let next = steps.iter().position(|step| !step.is_done);
     let kind = if prefix.is_empty() { "" } else { "dr" };
     html! {
