@@ -1,5 +1,6 @@
 //! Confirms leadership with a quorum, as etcd does: one round of heartbeats at a time, shared by all reads that began before it.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -18,6 +19,9 @@ use crate::types::Types;
 /// Interval at which a round without responses checks whether this node still leads.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
+/// Most turns of the runtime for which a round waits while reads keep arriving.
+const TURNS_MAX: usize = 16;
+
 type Round = Shared<BoxFuture<'static, Result<u64, StaleReadError>>>;
 
 /// The rounds of one node.
@@ -28,11 +32,13 @@ pub struct QuorumRounds {
     next: Mutex<Option<Round>>,
     /// Held during a round.
     running: AsyncMutex<()>,
+    /// Number of reads that have asked for a round.
+    arrivals: AtomicU64,
 }
 
 impl QuorumRounds {
     pub fn new(raft: openraft::Raft<Types, StateMachine>, lease: LeaderLease) -> Arc<Self> {
-        Arc::new(Self { raft, lease, next: Mutex::default(), running: AsyncMutex::default() })
+        Arc::new(Self { raft, lease, next: Mutex::default(), running: AsyncMutex::default(), arrivals: AtomicU64::new(0) })
     }
 
     fn next(&self) -> MutexGuard<'_, Option<Round>> {
@@ -52,11 +58,24 @@ impl QuorumRounds {
         // A task of its own: the waiting reads are woken once, not by each response.
         let spawn = || tokio::spawn(self.clone().run()).map(|done| done.unwrap_or(Err(StaleReadError))).boxed().shared();
         let round = self.next().get_or_insert_with(spawn).clone();
+        self.arrivals.fetch_add(1, Ordering::Relaxed);
         round.await
+    }
+
+    /// Lets requests that are ready to run join the next round. An idle node doesn't wait.
+    async fn gather(&self) {
+        for _ in 0..TURNS_MAX {
+            let arrivals = self.arrivals.load(Ordering::Relaxed);
+            tokio::task::yield_now().await;
+            if self.arrivals.load(Ordering::Relaxed) == arrivals {
+                return;
+            }
+        }
     }
 
     async fn run(self: Arc<Self>) -> Result<u64, StaleReadError> {
         let _running = self.running.lock().await;
+        self.gather().await;
         *self.next() = None;
         let (round, deadline) = (self.lease.begin_round(), Instant::now() + READ_WAIT);
         let term = self.leading_term().ok_or(StaleReadError)?;

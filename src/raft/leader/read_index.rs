@@ -1,12 +1,11 @@
 //! Read index: how far a node must have applied the log so that its state reflects every acknowledged write and every earlier read.
 //!
 //! The leader only proves that it leads: it has applied all acknowledged writes, and no follower is ahead of it (`commit_limit`). The proof
-//! is one round of heartbeats for all reads that wait, or, with lease reads, a recent one. A follower requests the leader's commit index, with one message for all reads that wait at that time, and waits until it has applied as
-//! much itself.
+//! is one round of heartbeats for all reads that wait, or, with lease reads, a recent one. A follower requests the leader's commit
+//! index, with one message for all reads that wait at that time, and waits until it has applied as much itself.
 //!
 //! Not here: how the lease is measured (`leader::lease`).
 
-use super::quorum_rounds::QuorumRounds;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -19,6 +18,7 @@ use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::{Instant, timeout};
 
 use super::lease::LeaderLease;
+use super::quorum_rounds::QuorumRounds;
 use crate::apply::adapter::StateMachine;
 use crate::log::LogControl;
 use crate::network::coalescing::AppendCoalescer;
