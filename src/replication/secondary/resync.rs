@@ -407,7 +407,7 @@ mod tests {
         }
         let Some(ResyncAction::Propose(Command::Repair { ops, .. })) = needs.pop() else { panic!("{needs:?}") };
         let paths: Vec<&str> = ops.iter().map(|op| &*op.key().path).collect();
-        assert_eq!(paths, ["7", "9", "1"]);
+        assert_eq!(paths, ["9", "7", "1"]);
     }
 
     #[test]

@@ -290,7 +290,7 @@ impl Driver {
                 }
                 Action::Start => {
                     self.cut = CancellationToken::new();
-                    self.work = Some(Box::pin(start(self.lifecycle.ctx.clone(), self.parts.clone(), self.cut.clone())));
+                    self.work = Some(Box::pin(start(self.lifecycle.clone(), self.parts.clone(), self.cut.clone())));
                 }
                 Action::CutShort => self.cut.cancel(),
                 Action::Stop => {
@@ -335,7 +335,8 @@ impl Driver {
 }
 
 /// Starts all of `parts`, or none.
-async fn start(ctx: Arc<NodeContext>, parts: Arc<[Arc<dyn ActiveNodeService>]>, cut: CancellationToken) -> Event {
+async fn start(lifecycle: Arc<Lifecycle>, parts: Arc<[Arc<dyn ActiveNodeService>]>, cut: CancellationToken) -> Event {
+    let ctx = &lifecycle.ctx;
     let is_dr_secondary = ctx.store.dr_role().is_secondary();
     let fresh = tokio::select! {
         () = cut.cancelled() => return Event::NotStarted,
@@ -345,6 +346,8 @@ async fn start(ctx: Arc<NodeContext>, parts: Arc<[Arc<dyn ActiveNodeService>]>, 
         tracing::warn!("this node leads, but a quorum did not confirm it in time");
         return Event::NotStarted;
     }
+    // A new role is visible before the apply loop has taken the keys of the same entry.
+    lifecycle.seal.follow();
     for (number, part) in parts.iter().enumerate().filter(|(_, part)| !is_dr_secondary || part.runs_on_dr_secondary()) {
         let started = tokio::select! {
             () = cut.cancelled() => Err("the start was cancelled".to_owned()),

@@ -44,7 +44,7 @@ impl Seal {
     }
 
     /// Updates the keys in memory from the rows.
-    fn follow(&self) {
+    pub(in crate::node) fn follow(&self) {
         let taking = self.taking();
         self.follow_while(&taking);
     }
