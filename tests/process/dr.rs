@@ -218,8 +218,7 @@ fn a_promoted_dr_secondary_replaces_the_lost_cluster() {
     });
     assert_eq!(a.put("here/late", &root, &json!({"v": "late"})).unwrap().0, 503);
     a.put_ok(&format!("{DR}/primary/demote"), &root, &json!({}));
-    assert_eq!(a.health(), 472);
-    wait_until("the cluster is demoted", TIMEOUT, || status(a)["mode"] == "secondary");
+    wait_until("the cluster is demoted", TIMEOUT, || status(a)["mode"] == "secondary" && a.health() == 472);
     let update = json!({"token": activation_token(b, &root, "first"), "dr_operation_token": root});
     a.put_ok(&format!("{DR}/secondary/update-primary"), "", &update);
     wait_until("the old primary streams", TIMEOUT, || status(a)["state"] == "stream-wals");
