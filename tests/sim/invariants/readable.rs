@@ -69,7 +69,7 @@ impl Invariant for ActiveNodesCanRead {
                             trace::name(node.host)
                         ));
                     }
-                    let other = before.replace(key.clone());
+                    let other = before.replace(key.clone()).filter(|other| *other != key);
                     if !known.insert(blake3::hash(&[format!("{key:?} {other:?} ").as_bytes(), &row.value].concat())) {
                         continue;
                     }

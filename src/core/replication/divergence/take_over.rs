@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
 use super::changes::ChangeTracker;
-use super::items::DivergedPath;
+use super::items::{DivergedPath, one};
 use super::replaced::Writes;
 use super::row_checks::HandedRow;
 use super::{Divergence, LeftRow};
@@ -126,8 +126,14 @@ impl Divergence {
     /// As [`Self::take_over`], from a DR secondary. A cluster that cannot write shared rows lists them as its own diverged writes.
     pub(super) fn take_over_from_dr(&self, txn: &mut Txn, request: &HandOverRequest) -> Result<HandOverResult, EngineError> {
         let (mut request, mut deferred, mut paths) = (request.clone(), Writes::new(), Vec::new());
+        let mut refused = Vec::new();
         if !txn.reader().capabilities().shared_writes {
             for item in request.items.extract_if(.., |item| !item.rows.is_empty()) {
+                // The later copy of a row hides the earlier one, which may be a revocation.
+                if one(self.ctx.store.reader().as_ref(), self.held()?.as_ref(), &item.path)?.is_some() {
+                    refused.push((item.path, "the DR primary has diverged writes of this path too: hand those over first".to_owned()));
+                    continue;
+                }
                 deferred.extend(item.decode()?.into_iter().map(|(key, value)| (item.path.clone(), key, value)));
                 paths.push(item.path);
             }
@@ -135,6 +141,7 @@ impl Divergence {
         self.set_aside_in(txn, deferred, LeftRow::default())?;
         let mut result = self.take_over(txn, &request)?;
         result.taken.extend(paths);
+        result.refused.extend(refused);
         Ok(result)
     }
 
