@@ -80,7 +80,7 @@ pub(super) struct AbandonedHistory {
     source: WriteSource,
 }
 
-/// Where the writes of an abandoned history are found.
+/// Source of the writes of an abandoned history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum WriteSource {
     /// In the records of the shared log.

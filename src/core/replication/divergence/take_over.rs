@@ -44,7 +44,7 @@ pub(super) struct HandedItem {
     pub path: String,
     /// Paths of the shared rows with their values in base64; `None` for a deletion.
     rows: Vec<(String, Option<String>)>,
-    /// The same of local rows, which only the other cluster of a DR pair accepts.
+    /// Local rows, encoded like `rows`. Only the other cluster of a DR pair accepts them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub local_rows: Vec<(String, Option<String>)>,
 }

@@ -29,7 +29,7 @@ impl Replication {
         let before = stored.clone().and_then(StoredFilter::in_force).map(|stored| stored.rules);
         let rules = requested_rules(call, before.clone().unwrap_or_default())?;
         let is_known = SecondaryRecord::read(txn, self.log, id)?.is_some();
-        // A member supports filters, also before its first heartbeat says so.
+        // Every member supports filters. Its features are unknown until its first heartbeat.
         let lacks_feature = self.streams.acknowledged(id).is_some() && !self.streams.has_feature(id, PATHS_FILTERS);
         if is_known && lacks_feature && !members(txn)?.contains_key(id) {
             return Err(cannot(&format!(

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{FilterMode, PathsFilter};
 use coffer_types::{Generation, Timestamp};
 
-/// When a filter was set. Earlier releases have stored none, which reads as the default.
+/// Version of a filter. A filter stored by an earlier release has the default version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FilterVersion {
     generation: u64,
