@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use super::node::wait_until;
+use super::node::{wait_for_count, wait_until};
 
 const WRITERS: usize = 16;
 const WRITES: usize = 1000;
@@ -60,7 +60,7 @@ fn kill_9_loses_no_acknowledged_write() {
             let mut victim_is_active = true;
             while !is_over.load(Ordering::Relaxed) && kills < 4 {
                 let target = (kills + 1) * WRITES / 6;
-                wait_until("writes continue", Duration::from_secs(120), || acknowledged.lock().unwrap().len() >= target);
+                wait_for_count("writes", Duration::from_secs(120), target, || acknowledged.lock().unwrap().len());
                 let active = cluster.active_index();
                 let victim = if victim_is_active { active } else { (active + 1) % 3 };
                 cluster.nodes[victim].kill();

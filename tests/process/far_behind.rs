@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::cluster::Cluster;
 use super::load::StopOnDrop;
-use super::node::{Node, wait_until};
+use super::node::{Node, wait_for_count, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -69,7 +69,7 @@ fn a_lagging_node_installs_a_snapshot_despite_kills_of_both_ends() {
             });
         }
         // More entries than the log retains for a stopped node.
-        wait_until("the log no longer reaches back", TIMEOUT, || next.load(Ordering::Relaxed) > 1500);
+        wait_for_count("writes", TIMEOUT, 1500, || next.load(Ordering::Relaxed));
         // Kill the receiver during the transfer, and then the sender. Each resumes.
         cluster.nodes[lagging].start();
         wait_until("the snapshot is being transferred", TIMEOUT, || is_receiving(&data));

@@ -261,6 +261,16 @@ impl Drop for Node {
     }
 }
 
+/// Waits until `count` returns `target` or more, however slow the machine is. Panics if the count doesn't grow for `stall`.
+#[track_caller]
+pub fn wait_for_count(what: &str, stall: Duration, target: usize, count: impl Fn() -> usize) {
+    let mut reached = count();
+    while reached < target {
+        wait_until(&format!("there are more than {reached} {what}"), stall, || count() > reached);
+        reached = count();
+    }
+}
+
 /// Polls `done` until it returns true. Panics with `what` after `limit`.
 #[track_caller]
 pub fn wait_until(what: &str, limit: Duration, mut done: impl FnMut() -> bool) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use super::node::{Node, free_ports, wait_until};
+use super::node::{Node, free_ports, wait_for_count, wait_until};
 use super::without_cloud::WithoutCloud;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -39,7 +39,7 @@ fn write_and_lose(cluster: &mut Cluster) -> Vec<String> {
     };
     let acknowledged = std::thread::scope(|scope| {
         let writers: Vec<_> = (0..4).map(|writer| scope.spawn(move || write(writer))).collect();
-        wait_until("many writes are acknowledged", TIMEOUT, || count.load(Ordering::Relaxed) > 100);
+        wait_for_count("writes", TIMEOUT, 100, || count.load(Ordering::Relaxed));
         for pid in pids {
             nix::sys::signal::kill(nix::unistd::Pid::from_raw(i32::try_from(pid).unwrap()), nix::sys::signal::SIGKILL).unwrap();
         }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use super::load::StopOnDrop;
-use super::node::{Node, free_ports, wait_until};
+use super::node::{Node, free_ports, wait_for_count, wait_until};
 use super::roles::{activate, replication_put, start_primary, wait_until_equal};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -43,7 +43,7 @@ fn save_under_writes(cluster: &Cluster, file: &str) -> u64 {
                 written.store(number + 1, Ordering::Relaxed);
             }
         });
-        wait_until("enough data is written", TIMEOUT, || written.load(Ordering::Relaxed) > 150);
+        wait_for_count("writes", TIMEOUT, 150, || written.load(Ordering::Relaxed) as usize);
         let least = written.load(Ordering::Relaxed);
         let output = snapshot(standby, &cluster.root, &["save", file], 0);
         assert_eq!(output, "");
