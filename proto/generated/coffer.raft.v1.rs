@@ -30,6 +30,8 @@ pub mod call_request {
         Announce = 6,
         /// The leader returns how far a follower must have applied the log to serve a read. Older nodes return INVALID_ARGUMENT.
         ReadIndex = 7,
+        /// A follower returns whether its last vote is for the sender. Older nodes return INVALID_ARGUMENT.
+        ConfirmLeader = 8,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -46,6 +48,7 @@ pub mod call_request {
                 Self::Ping => "PING",
                 Self::Announce => "ANNOUNCE",
                 Self::ReadIndex => "READ_INDEX",
+                Self::ConfirmLeader => "CONFIRM_LEADER",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -59,6 +62,7 @@ pub mod call_request {
                 "PING" => Some(Self::Ping),
                 "ANNOUNCE" => Some(Self::Announce),
                 "READ_INDEX" => Some(Self::ReadIndex),
+                "CONFIRM_LEADER" => Some(Self::ConfirmLeader),
                 _ => None,
             }
         }

@@ -39,6 +39,7 @@ impl Raft for RaftService {
             Kind::Ping => RaftRpc::Ping,
             Kind::Announce => RaftRpc::Announce,
             Kind::ReadIndex => RaftRpc::ReadIndex,
+            Kind::ConfirmLeader => RaftRpc::ConfirmLeader,
             Kind::Unspecified => return Err(Status::invalid_argument("unknown kind of message")),
         };
         let message = self.receiver.call(call, request.message).await.map_err(Status::internal)?;

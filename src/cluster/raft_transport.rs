@@ -97,6 +97,7 @@ impl Transport for RaftTransport {
             RaftRpc::Ping => Kind::Ping,
             RaftRpc::Announce => Kind::Announce,
             RaftRpc::ReadIndex => Kind::ReadIndex,
+            RaftRpc::ConfirmLeader => Kind::ConfirmLeader,
         };
         let mut client = self.client(member, lane_of(call)).await?;
         let request = CallRequest { kind: kind.into(), message };
@@ -135,7 +136,9 @@ impl Transport for RaftTransport {
 fn lane_of(call: RaftRpc) -> ConnectionLane {
     match call {
         RaftRpc::Reach | RaftRpc::TransferLeader => ConnectionLane::Append(0),
-        RaftRpc::Vote | RaftRpc::PreVote | RaftRpc::Ping | RaftRpc::Announce | RaftRpc::ReadIndex => ConnectionLane::Control,
+        RaftRpc::Vote | RaftRpc::PreVote | RaftRpc::Ping | RaftRpc::Announce | RaftRpc::ReadIndex | RaftRpc::ConfirmLeader => {
+            ConnectionLane::Control
+        }
     }
 }
 

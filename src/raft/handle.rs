@@ -25,8 +25,8 @@ use super::{CommitError, Consensus, Member, MembershipError, PeerContacts, RaftS
 use coffer_pool::run_blocking;
 use coffer_state_machine::{ApplyOutcome, Command, encode_command};
 use coffer_storage::StateStore;
-use coffer_types::NodeId;
 use coffer_types::limits::{BATCH_BYTES_MAX, COMMIT_TIMEOUT, ENTRY_OVERHEAD_BYTES_MAX};
+use coffer_types::{NodeId, Term};
 
 /// The only node of a new group is elected at once. The limit is for very slow disks.
 const BOOTSTRAP_WAIT: Duration = Duration::from_secs(10);
@@ -151,7 +151,7 @@ impl Drop for Raft {
 
 #[async_trait]
 impl Consensus for Raft {
-    async fn propose(&self, command: &Command) -> Result<ApplyOutcome, CommitError> {
+    async fn propose_in(&self, term: Option<Term>, command: &Command) -> Result<ApplyOutcome, CommitError> {
         self.log.space.check()?;
         let bytes = encode_command(command);
         let len = bytes.len();
@@ -160,7 +160,7 @@ impl Consensus for Raft {
         }
         let began = Instant::now();
         let written = loop {
-            let written = timeout(COMMIT_TIMEOUT, self.proposals.write(Payload(bytes.clone()))).await;
+            let written = timeout(COMMIT_TIMEOUT, self.proposals.write(Payload(bytes.clone()), term)).await;
             // A leader without a lease has appended nothing. It was just elected, and usually has a lease in a moment.
             match &written {
                 Ok(Ok(Err(ClientWriteError::ForwardToLeader(to))))
@@ -188,6 +188,10 @@ impl Consensus for Raft {
             }
             Ok(Err(RaftStopped)) | Err(_) => Err(CommitError::Unknown),
         }
+    }
+
+    fn leading_term(&self) -> Option<Term> {
+        self.receiver.reads.leading_term().map(Term)
     }
 
     async fn read_barrier(&self) -> Result<(), StaleReadError> {

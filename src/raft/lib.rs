@@ -184,7 +184,17 @@ pub trait Consensus: Send + Sync + 'static {
     ///
     /// # Errors
     /// See [`CommitError`]; mind `Unknown`.
-    async fn propose(&self, command: &Command) -> Result<ApplyOutcome, CommitError>;
+    async fn propose(&self, command: &Command) -> Result<ApplyOutcome, CommitError> {
+        self.propose_in(None, command).await
+    }
+    /// As [`Self::propose`]. With a `term`, the command is appended only if this node leads in that term.
+    ///
+    /// # Errors
+    /// See [`CommitError`]; mind `Unknown`.
+    async fn propose_in(&self, term: Option<Term>, command: &Command) -> Result<ApplyOutcome, CommitError>;
+    /// Returns the term in which this node leads and has applied the entries of all earlier terms. Sends no message, so another node may
+    /// lead by now.
+    fn leading_term(&self) -> Option<Term>;
     /// Read index: returns once this node has applied everything that was committed before the call, and has proved that it still leads.
     ///
     /// # Errors

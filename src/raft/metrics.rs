@@ -42,6 +42,11 @@ pub fn verified() {
     counter!("vault.raft.verify_leader").increment(1);
 }
 
+/// Records a round of messages that confirms the leadership for all waiting requests.
+pub fn quorum_round() {
+    counter!("coffer_raft_quorum_rounds_total").increment(1);
+}
+
 /// Records a message that requested the read index from the leader.
 pub fn read_index_requested() {
     counter!("coffer_raft_read_index_requests_total").increment(1);

@@ -12,16 +12,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use openraft::alias::CommittedLeaderIdOf;
 use tokio::sync::{Notify, mpsc};
 
 use super::apply::adapter::StateMachine;
 use super::config::LOAD_ENTRIES;
 use super::types::{Payload, Types};
+use coffer_types::Term;
 
 /// openraft's response to a proposal.
 pub type ProposalResult = openraft::raft::ClientWriteResult<Types>;
 /// Receives the response.
 type Responder = openraft::raft::responder::ProgressResponder<Types, ProposalResult>;
+
+struct Proposal {
+    payload: Payload,
+    /// The only term in which the command may be appended.
+    term: Option<Term>,
+    responder: Responder,
+}
 
 /// Capacity of the queue. Further proposals wait in their own tasks.
 const QUEUE_LEN_MAX: usize = 1024;
@@ -30,7 +39,7 @@ const LINGER_MAX: Duration = Duration::from_millis(3);
 
 /// Forwards commands to openraft.
 pub struct Proposals {
-    queue: mpsc::Sender<(Payload, Responder)>,
+    queue: mpsc::Sender<Proposal>,
     pending: Arc<PendingCommands>,
 }
 
@@ -80,23 +89,23 @@ impl Proposals {
     ///
     /// # Errors
     /// If Raft has stopped.
-    pub async fn write(&self, payload: Payload) -> Result<ProposalResult, RaftStopped> {
+    pub async fn write(&self, payload: Payload, term: Option<Term>) -> Result<ProposalResult, RaftStopped> {
         let (responder, response) = Responder::complete_only();
         let _pending = self.pending.add();
-        self.queue.send((payload, responder)).await.map_err(|_| RaftStopped)?;
+        self.queue.send(Proposal { payload, term, responder }).await.map_err(|_| RaftStopped)?;
         response.await.map_err(|_| RaftStopped)
     }
 }
 
-async fn forward(
-    raft: openraft::Raft<Types, StateMachine>,
-    mut queue: mpsc::Receiver<(Payload, Responder)>,
-    pending: Arc<PendingCommands>,
-) {
+async fn forward(raft: openraft::Raft<Types, StateMachine>, mut queue: mpsc::Receiver<Proposal>, pending: Arc<PendingCommands>) {
     let mut batch = Vec::new();
     while collect(&mut queue, &pending, LINGER_MAX, &mut batch).await {
-        for (payload, responder) in batch.drain(..) {
-            if raft.client_write_ff(payload, Some(responder)).await.is_err() {
+        for Proposal { payload, term, responder } in batch.drain(..) {
+            let mut write = raft.write(payload).responder(responder);
+            if let Some(term) = term {
+                write = write.with_leader(CommittedLeaderIdOf::<Types>::new(term.0));
+            }
+            if write.await.is_err() {
                 return;
             }
         }

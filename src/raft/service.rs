@@ -216,7 +216,7 @@ pub async fn start(
     let wait = if promised_to.is_some() { options.election_timeout.1 } else { Duration::ZERO };
     let has_led = vote.is_some_and(|vote| vote.committed && vote.leader_id.voted_for == me);
 
-    let raft = openraft::Raft::build(me, config, network, log, state_machine).await;
+    let raft = openraft::Raft::build(me, config, network.clone(), log, state_machine).await;
     let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
     raft.run();
     let (leader_last_seen, leader_disconnected) = (Arc::new(LeaderLastSeen::default()), Arc::new(Notify::new()));
@@ -247,7 +247,7 @@ pub async fn start(
         reads: LeaderReads {
             raft: raft.clone(),
             lease_reads: options.lease_reads,
-            rounds: QuorumRounds::new(raft.clone(), leader_lease.clone()),
+            rounds: QuorumRounds::new(raft.clone(), network),
             leader_lease,
             applied: last_applied.clone(),
             log: log_control.clone(),

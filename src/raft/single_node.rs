@@ -12,7 +12,7 @@ use coffer_state_machine::{ApplyOutcome, Command, StateOverlay, apply};
 use coffer_storage::restore::restore;
 use coffer_storage::{StateStore, StoreStateReader};
 use coffer_types::limits::BATCH_BYTES_MAX;
-use coffer_types::{Index, NodeId};
+use coffer_types::{Index, NodeId, Term};
 
 /// A single-node log: entries are committed and applied when they are proposed.
 pub struct SingleNodeLog {
@@ -22,6 +22,10 @@ pub struct SingleNodeLog {
     status: watch::Sender<RaftStatus>,
     /// The next proposal is applied but returns [`CommitError::Unknown`], as if the response was lost.
     pub loses_next_response: AtomicBool,
+    /// Another node leads, and this one has not noticed.
+    pub is_deposed: AtomicBool,
+    /// Number of read barriers.
+    pub barriers: AtomicU64,
     /// Number of proposed entries.
     pub proposed: AtomicU64,
     /// Duration of a commit, in milliseconds.
@@ -45,6 +49,8 @@ impl SingleNodeLog {
             applying: Mutex::new(0),
             status: watch::Sender::new(status),
             loses_next_response: AtomicBool::new(false),
+            is_deposed: AtomicBool::new(false),
+            barriers: AtomicU64::new(0),
             proposed: AtomicU64::new(0),
             commit_ms: AtomicU64::new(0),
             removed: Mutex::default(),
@@ -130,13 +136,13 @@ fn size(command: &Command) -> usize {
 
 #[async_trait]
 impl Consensus for SingleNodeLog {
-    async fn propose(&self, command: &Command) -> Result<ApplyOutcome, CommitError> {
+    async fn propose_in(&self, term: Option<Term>, command: &Command) -> Result<ApplyOutcome, CommitError> {
         // Yield to other requests, as a real log does.
         match self.commit_ms.load(Ordering::Relaxed) {
             0 => tokio::task::yield_now().await,
             commit_ms => tokio::time::sleep(Duration::from_millis(commit_ms)).await,
         }
-        if !self.status.borrow().is_leader {
+        if self.is_deposed.load(Ordering::Relaxed) || self.leading_term().is_none_or(|own| term.is_some_and(|term| term != own)) {
             return Err(CommitError::NotLeader { leader: None });
         }
         let bytes = size(command);
@@ -147,8 +153,13 @@ impl Consensus for SingleNodeLog {
         let outcome = self.apply(command);
         if self.loses_next_response.swap(false, Ordering::Relaxed) { Err(CommitError::Unknown) } else { Ok(outcome) }
     }
+    fn leading_term(&self) -> Option<Term> {
+        let status = self.status.borrow();
+        status.is_leader.then_some(status.term)
+    }
     async fn read_barrier(&self) -> Result<(), StaleReadError> {
-        if self.status.borrow().is_leader { Ok(()) } else { Err(StaleReadError) }
+        self.barriers.fetch_add(1, Ordering::Relaxed);
+        if self.status.borrow().is_leader && !self.is_deposed.load(Ordering::Relaxed) { Ok(()) } else { Err(StaleReadError) }
     }
     async fn read_index(&self) -> Result<(), StaleReadError> {
         if self.status.borrow().leader.is_some() { Ok(()) } else { Err(StaleReadError) }

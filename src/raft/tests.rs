@@ -15,7 +15,7 @@ use super::network::wire::encode;
 use super::testing::{Group, MessageDirection, StateLocation, member, options, put, wait_until, write};
 use super::types::{Types, Vote, log_id as id};
 use super::{CommitError, Consensus, MembershipError, RaftConfig, StartError};
-use coffer_types::NodeId;
+use coffer_types::{NodeId, Term};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_commit_on_all_nodes_and_only_the_leader_accepts_them() {
@@ -206,6 +206,29 @@ async fn a_disconnected_leader_serves_no_reads_and_commits_nothing() {
     wait_until(&group.nodes[old], |status| !status.is_leader && status.leader.is_some()).await;
     group.check_same().await;
     assert!(group.nodes[old].has("b"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_confirms_reads_with_either_follower() {
+    let group = Group::of_three(StateLocation::Memory, |_| {}).await;
+    let leader = group.leader(None).await;
+    for silent in [(leader + 1) % 3, (leader + 2) % 3] {
+        group.hold(leader, silent, MessageDirection::Requests, true);
+        group.nodes[leader].raft().read_barrier().await.unwrap();
+        group.hold(leader, silent, MessageDirection::Requests, false);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_for_another_term_is_not_appended() {
+    let group = Group::of_three(StateLocation::Memory, |_| {}).await;
+    let leader = &group.nodes[group.leader(None).await];
+    leader.raft().read_barrier().await.unwrap();
+    let term = leader.raft().leading_term().unwrap();
+    let rejected = leader.raft().propose_in(Some(Term(term.0 - 1)), &put("a", "a")).await;
+    assert_eq!(rejected.unwrap_err(), CommitError::NotLeader { leader: None });
+    leader.raft().propose_in(Some(term), &put("b", "b")).await.unwrap();
+    assert!(!leader.has("a") && leader.has("b"));
 }
 
 /// Simulates a suspended process: responses have queued up, and another node leads. The first response commits an entry, which the leader

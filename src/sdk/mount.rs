@@ -43,6 +43,8 @@ pub struct EngineKind {
     pub local: &'static [&'static str],
     /// Whether users can mount the kind; `cubbyhole` cannot be mounted.
     pub mountable: bool,
+    /// Whether handlers have no effect but their writes to the storage. Then a write needs no quorum round besides its log entry.
+    pub is_self_contained: bool,
     /// Returns the API path below the mount for a row of the engine's storage.
     pub api_path: fn(&Mount, &str) -> String,
     /// Merges the values of a row that two primaries have written concurrently: this cluster's, and one that is handed over. `None` if they
@@ -80,6 +82,7 @@ impl EngineKind {
             class,
             local: &[],
             mountable: true,
+            is_self_contained: false,
             api_path,
             merge: |_, _, _| None,
             login: None,

@@ -68,6 +68,7 @@ impl Request {
             Self::Raft(RaftRpc::Ping, _) => "ping",
             Self::Raft(RaftRpc::Announce, _) => "announcement",
             Self::Raft(RaftRpc::ReadIndex, _) => "read index",
+            Self::Raft(RaftRpc::ConfirmLeader, _) => "confirm leader",
             Self::Appends(..) => "appends",
             Self::Snapshot(..) => "snapshot",
             Self::Client(_) => "client",

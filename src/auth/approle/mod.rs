@@ -55,6 +55,7 @@ pub static KIND: EngineKind = EngineKind {
     accessor_field: Some(ACCESSOR.name),
     interval: Some(TIDY_EVERY),
     migrate: Some(migrate::migrate),
+    is_self_contained: true,
     ..EngineKind::new("approle", MountClass::Auth, |_| open(AppRole::default(), ENDPOINTS))
 };
 

@@ -28,6 +28,7 @@ pub static KIND: EngineKind = EngineKind {
     api_path: |_, row| row.strip_prefix("user/").map_or_else(|| row.to_owned(), |name| format!("users/{name}")),
     login: Some(LOGIN),
     migrate: Some(migrate::migrate),
+    is_self_contained: true,
     ..EngineKind::new("userpass", MountClass::Auth, |_| open(Userpass, ENDPOINTS))
 };
 

@@ -20,7 +20,7 @@ use coffer_sdk::external::Connector;
 use coffer_state_machine::{ApplyOutcome, Command, RejectReason, ReplicationRole, SyncState, WalLog, WalPositions};
 use coffer_storage::StateStore;
 use coffer_types::limits::{CONFLICT_RETRIES_MAX, FAILOVER_WAIT_MAX};
-use coffer_types::{Clock, Scope, Secret, Timestamp};
+use coffer_types::{Clock, Scope, Secret, Term, Timestamp};
 
 const NOT_YET: &str = "this primary has returned from an outage and is checking whether another cluster was promoted. Try again in a \
                        moment. sys/replication/status names the clusters that have not responded";
@@ -291,6 +291,20 @@ impl NodeContext {
         now: Timestamp,
         row_lock: &mut RowLockGuard,
     ) -> Result<Option<WalPositions>, WriteError> {
+        self.commit_in(None, txn, now, row_lock).await
+    }
+
+    /// As [`Self::commit_with_lock`]. With a `term`, commits only if this node leads in that term.
+    ///
+    /// # Errors
+    /// As [`Self::commit`].
+    pub async fn commit_in(
+        &self,
+        term: Option<Term>,
+        txn: Txn,
+        now: Timestamp,
+        row_lock: &mut RowLockGuard,
+    ) -> Result<Option<WalPositions>, WriteError> {
         if txn.is_read_only() {
             return Ok(Some(self.store.positions()));
         }
@@ -309,7 +323,7 @@ impl NodeContext {
             self.until_resumed(|paused| batch.ops.iter().any(|op| paused.has(op.key().scope))).await?;
         }
         let command = Command::Write(batch);
-        match self.raft.propose(&command).await? {
+        match self.raft.propose_in(term, &command).await? {
             ApplyOutcome::Committed(positions) => Ok(Some(positions)),
             ApplyOutcome::Conflict(key) => {
                 // Perhaps a row that is only read here: with its lock, the next run cannot lose to the same writers.

@@ -4,6 +4,8 @@
 use std::time::Duration;
 
 use super::audit_trail::AuditTrail;
+use super::leadership::Leadership;
+use super::route::RoutedRequest;
 use super::{Pipeline, RequestContext, RequestOrigin};
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{CommitError, NodeState, RequestError, Response, WriteError};
@@ -70,8 +72,24 @@ impl Pipeline {
         trail: &mut AuditTrail<'_>,
         row_lock: &mut RowLockGuard,
     ) -> Result<Option<Response>, RequestError> {
-        self.context.raft.read_barrier().await.map_err(|_| RequestError::NoActive)?;
-        let routed = self.route(ctx.request)?;
+        let (routed, leadership) = self.route_as_leader(ctx).await?;
+        let outcome = self.run_routed(ctx, routed, &leadership, trail, row_lock).await;
+        match &outcome {
+            // These outcomes disclose nothing, and an unknown one must stay unknown.
+            Ok(None) | Err(RequestError::Write(WriteError::Commit(_))) => {}
+            _ => leadership.confirm(&*self.context.raft).await?,
+        }
+        outcome
+    }
+
+    async fn run_routed(
+        &self,
+        ctx: RequestContext<'_>,
+        routed: RoutedRequest<'_>,
+        leadership: &Leadership,
+        trail: &mut AuditTrail<'_>,
+        row_lock: &mut RowLockGuard,
+    ) -> Result<Option<Response>, RequestError> {
         trail.set_mount(&routed);
         let mut txn = self.context.begin().map_err(|_| RequestError::Sealed)?;
         if matches!(ctx.origin, RequestOrigin::Secondary { .. }) {
@@ -92,7 +110,7 @@ impl Pipeline {
         let target = routed.into_target()?;
         trail.record_request(&permit).await?;
         target.check_fields(ctx.request)?;
-        let mut request = permit.into_request(ctx, target, identity, operation);
+        let mut request = permit.into_request(ctx, target, identity, operation, leadership);
         if self.must_run_on_primary(&request) {
             // The token's use is counted in a transaction of its own: release the locks first, to avoid a deadlock.
             *row_lock = RowLockGuard::default();

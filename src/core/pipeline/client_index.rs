@@ -5,13 +5,15 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
+use arc_swap::Guard;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::Pipeline;
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::base::{RequestError, Response};
+use crate::base::{RequestError, Response, VersionedValue};
 use crate::replication::failover::promotions::{self, PromotionRecord};
 use coffer_sdk::{EngineError, Request};
 use coffer_state_machine::SyncState;
@@ -145,9 +147,9 @@ impl Pipeline {
         }
     }
 
-    pub(crate) fn promotions(&self) -> Vec<PromotionRecord> {
+    pub(crate) fn promotions(&self) -> Guard<Arc<VersionedValue<Vec<PromotionRecord>>>> {
         let read = || self.context.begin().ok().and_then(|mut txn| promotions::all(&mut txn).ok());
-        (**self.promotions.get(read)).clone()
+        self.promotions.get(read)
     }
 
     /// Returns the id of this cluster.

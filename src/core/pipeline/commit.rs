@@ -31,12 +31,15 @@ impl Pipeline {
         failpoint!("lease-persist.before", if response.auth.is_some() || !response.lease_id.is_empty());
         failpoint!("keyring-write.before", if request.target.route.failpoint == Some(CommitFailpoint::KeyringWrite));
         failpoint!("revoke-write.before", if request.target.route.failpoint == Some(CommitFailpoint::RevokeWrite));
-        let positions = match self.context.commit_with_lock(txn, request.ctx.now, row_lock).await {
+        let positions = match self.context.commit_in(request.leadership.term(), txn, request.ctx.now, row_lock).await {
             // Boxed: the future would make every request larger.
             Err(WriteError::Refused(reason)) => return Box::pin(self.retry_if_role_changed(reason)).await.map(|()| false),
             committed => committed?,
         };
         let Some(positions) = positions else { return Ok(false) };
+        if writes {
+            request.leadership.committed();
+        }
         failpoint!("use-count-commit.after", if request.identity.token.as_ref().is_some_and(|token| token.entry.is_limited));
         failpoint!("lease-persist.after", if response.auth.is_some() || !response.lease_id.is_empty());
         failpoint!("keyring-write.after", if request.target.route.failpoint == Some(CommitFailpoint::KeyringWrite));

@@ -1,6 +1,6 @@
 //! Request pipeline, without middleware: each stage returns the value that the next stage needs.
 //!
-//! `attempt` prepares a request: route → authenticate → authorize → audit record. `stages` runs it:
+//! `attempt` prepares a request: prove `leadership` → route → authenticate → authorize → audit record. `stages` runs it:
 //!
 //! | Stage | File | Task |
 //! | --- | --- | --- |
@@ -28,6 +28,7 @@ mod external_task;
 mod handle;
 mod help;
 mod identify;
+mod leadership;
 mod lease;
 mod login;
 mod mount_metrics;

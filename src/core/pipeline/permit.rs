@@ -7,6 +7,7 @@ use coffer_barrier::Txn;
 use coffer_sdk::{Access, Caller, FieldData, Operation, Permissions};
 
 use super::identify::RequestIdentity;
+use super::leadership::Leadership;
 use super::route::{RouteTarget, RoutedRequest, TargetHandler};
 use super::{Pipeline, RequestContext};
 
@@ -29,8 +30,9 @@ impl Permit {
         target: RouteTarget<'r>,
         identity: RequestIdentity,
         operation: Operation,
+        leadership: &'r Leadership,
     ) -> AuthorizedRequest<'r> {
-        AuthorizedRequest { ctx, target, identity, operation, permit: self }
+        AuthorizedRequest { ctx, target, identity, operation, leadership, permit: self }
     }
 }
 
@@ -43,6 +45,7 @@ pub(super) struct AuthorizedRequest<'r> {
     pub(super) identity: RequestIdentity,
     /// Operation of the request, after the existence check.
     pub(super) operation: Operation,
+    pub(super) leadership: &'r Leadership,
     permit: Permit,
 }
 

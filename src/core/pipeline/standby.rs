@@ -9,6 +9,7 @@
 use std::time::Instant;
 
 use super::audit_trail::AuditTrail;
+use super::leadership::Leadership;
 use super::permit::AuthorizedRequest;
 use super::route::{RouteTarget, TargetHandler};
 use super::{Pipeline, RequestContext, RequestOrigin};
@@ -97,7 +98,8 @@ impl Pipeline {
         trail.set_operation(operation);
         let permit = self.authorize(ctx, &routed, &identity, operation).ok()?;
         trail.set_permitted(&permit);
-        let request = permit.into_request(ctx, routed.into_target().ok()?, identity, operation);
+        let leadership = Leadership::confirmed();
+        let request = permit.into_request(ctx, routed.into_target().ok()?, identity, operation, &leadership);
         let response = self.run_read(&request, &mut txn).await?;
         // A node that has become active, or was sealed, has closed its mount table, and its tokens can't be checked without it.
         self.mounts.router().ok()?;

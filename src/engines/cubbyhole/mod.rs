@@ -14,6 +14,7 @@ pub static KIND: EngineKind = EngineKind {
     mountable: false,
     // The path after the HMAC of the token.
     api_path: |_, row| row.split_once('/').map_or(row, |(_, path)| path).to_owned(),
+    is_self_contained: true,
     ..EngineKind::new("cubbyhole", MountClass::Secret, |_| open(Cubbyhole, ENDPOINTS))
 };
 

@@ -18,6 +18,7 @@ pub static KIND: EngineKind = EngineKind {
     former_name: Some("generic"),
     secrets: Some(|mount| if is_version_2(mount) { "metadata/" } else { PLAIN }),
     migrate: Some(migrate::migrate),
+    is_self_contained: true,
     ..EngineKind::new("kv", MountClass::Secret, open_version)
 };
 

@@ -46,6 +46,7 @@ pub static KIND: EngineKind = EngineKind {
     migrate: Some(migrate::migrate),
     // One-time passwords are not carried, so a lease has nothing to revoke.
     migrate_lease: Some(|_, _| Some(Map::new())),
+    is_self_contained: true,
     ..EngineKind::new("ssh", MountClass::Secret, |_| open(Ssh { authority: ArcSwapOption::empty() }, ENDPOINTS))
 };
 

@@ -42,6 +42,7 @@ pub static KIND: EngineKind = EngineKind {
     local: &[USED],
     interval: Some(INTERVAL),
     migrate: Some(migrate::migrate),
+    is_self_contained: true,
     ..EngineKind::new("totp", MountClass::Secret, |_| open(Totp, ENDPOINTS))
 };
 

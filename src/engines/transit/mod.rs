@@ -54,6 +54,7 @@ pub static KIND: EngineKind = EngineKind {
     api_path: |_, row| transit_key::api_path(row),
     merge: merge::merge,
     interval: Some(INTERVAL),
+    is_self_contained: true,
     ..EngineKind::new("transit", MountClass::Secret, |_| open(Transit { keys: OpenKeys::new() }, endpoints::ENDPOINTS))
 };
 

@@ -63,7 +63,7 @@ fn suspended() -> Duration {
     with_sleep.saturating_sub(read(ClockId::CLOCK_MONOTONIC))
 }
 
-fn is_quorum(voters: &[BTreeSet<u64>], follows: impl Fn(u64) -> bool) -> bool {
+pub(super) fn is_quorum(voters: &[BTreeSet<u64>], follows: impl Fn(u64) -> bool) -> bool {
     voters.iter().all(|voters| voters.iter().filter(|id| follows(**id)).count() > voters.len() / 2)
 }
 
@@ -115,7 +115,7 @@ impl LeaderLease {
         self.round.fetch_add(1, Ordering::SeqCst) + 1
     }
 
-    /// Records that `peer` accepted this node as the leader of `term` in response to a message of `round`. Call it before [`Self::answered`].
+    /// Records that `peer` accepted this node as the leader of `term` in response to a message of `round`. Only [`Self::answered`] notifies.
     pub fn confirmed(&self, peer: u64, term: u64, round: u64) {
         let mut proofs = self.proofs();
         let last = proofs.rounds.entry(peer).or_default();

@@ -1,7 +1,7 @@
 //! Read index: how far a node must have applied the log so that its state reflects every acknowledged write and every earlier read.
 //!
 //! The leader only proves that it leads: it has applied all acknowledged writes, and no follower is ahead of it (`commit_limit`). The proof
-//! is one round of heartbeats for all reads that wait, or, with lease reads, a recent one. A follower requests the leader's commit
+//! is one quorum round for all reads that wait, or, with lease reads, a recent heartbeat. A follower requests the leader's commit
 //! index, with one message for all reads that wait at that time, and waits until it has applied as much itself.
 //!
 //! Not here: how the lease is measured (`leader::lease`).
@@ -12,8 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
-use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::{RaftMetrics, ReadPolicy};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::{Instant, timeout};
 
@@ -44,25 +44,29 @@ pub struct LeaderReads {
     pub applied: watch::Receiver<Option<LogId>>,
     pub log: LogControl,
     pub coalescer: AppendCoalescer,
-    /// Whether a valid lease replaces the round of heartbeats.
+    /// Whether a valid lease replaces the quorum round.
     pub lease_reads: bool,
     pub rounds: Arc<QuorumRounds>,
 }
 
 impl LeaderReads {
-    /// Reports whether a majority followed this node in its current term when it received messages that were sent at `since` or later.
-    fn is_followed_since(&self, since: Instant) -> bool {
-        let metrics = self.raft.metrics();
-        let now = metrics.borrow_watched();
-        self.leader_lease.has_quorum_since(since, now.current_term, now.id, now.membership_config.get_joint_config())
+    /// Returns the term in which this node leads and has applied an entry of its own. Unless another node leads by now, the state has every
+    /// acknowledged write: the leader responds after it has applied an entry, and its first own entry follows those of earlier leaders.
+    pub fn leading_term(&self) -> Option<u64> {
+        leading_term(&self.raft.metrics().borrow_watched())
     }
 
-    /// Reports whether the state has every acknowledged write: the leader responds after it has applied an entry, and its first own entry
-    /// follows those of earlier leaders.
-    fn has_applied_own_entry(&self) -> bool {
+    /// Reports whether this node leads for certain without a message: it is the only voter, or it may rely on its lease.
+    fn is_proved(&self) -> bool {
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
-        now.state.is_leader() && now.last_applied.is_some_and(|applied| *applied.leader_id == now.current_term)
+        let Some(term) = leading_term(&now) else { return false };
+        let (lease, voters) = (&self.leader_lease, now.membership_config.get_joint_config());
+        if self.lease_reads {
+            Instant::now().checked_sub(lease.lease).is_some_and(|since| lease.has_quorum_since(since, term, now.id, voters))
+        } else {
+            voters.iter().flatten().all(|id| *id == now.id)
+        }
     }
 
     /// Returns once this node has proved that it leads, and its state reflects every write and read that completed before the call.
@@ -71,16 +75,16 @@ impl LeaderReads {
     /// If it can't prove that.
     pub async fn barrier(&self) -> Result<(), StaleReadError> {
         metrics::verified();
-        if self.has_applied_own_entry() && (self.rounds.is_only_voter() || self.lease_reads && self.has_lease()) {
+        if self.is_proved() {
             return Ok(());
         }
         let confirmed = async {
             loop {
-                if !self.has_applied_own_entry() {
+                if self.leading_term().is_none() {
                     self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.map_err(|_| StaleReadError)?;
                 }
                 let term = self.rounds.confirm().await?;
-                if self.has_applied_own_entry() && self.raft.metrics().borrow_watched().current_term == term {
+                if self.leading_term() == Some(term) {
                     return Ok(());
                 }
                 // The metrics lag behind the state for a moment.
@@ -88,10 +92,6 @@ impl LeaderReads {
             }
         };
         timeout(READ_WAIT, confirmed).await.unwrap_or(Err(StaleReadError))
-    }
-
-    fn has_lease(&self) -> bool {
-        Instant::now().checked_sub(self.leader_lease.lease).is_some_and(|since| self.is_followed_since(since))
     }
 
     /// Returns the read index for a follower in `term`. In another term, the follower may still lack a change of leadership, or belong to a
@@ -108,6 +108,11 @@ impl LeaderReads {
         let own = self.raft.metrics().borrow_watched().current_term;
         if own == term { Ok(index) } else { Err(format!("this node is in term {own}, not in {term}")) }
     }
+}
+
+fn leading_term(now: &RaftMetrics<Types>) -> Option<u64> {
+    let has_applied_own_entry = now.last_applied.is_some_and(|applied| *applied.leader_id == now.current_term);
+    (now.state.is_leader() && has_applied_own_entry).then_some(now.current_term)
 }
 
 type Batch = Shared<BoxFuture<'static, Result<u64, StaleReadError>>>;

@@ -21,7 +21,8 @@ use tokio::time::Instant;
 use super::contact::LeaderLastSeen;
 use super::transport::{RaftRpc, Receiver};
 use super::wire::{
-    AppendResponse, FEATURES, FEATURES_REQUEST, KNOWS_RESTORE, REMOVED, SnapshotHead, decode, decode_append, encode, encode_append_response,
+    AppendResponse, FEATURES, FEATURES_REQUEST, KNOWS_RESTORE, LeaderClaim, REMOVED, SnapshotHead, decode, decode_append, encode,
+    encode_append_response,
 };
 use crate::apply::adapter::StateMachine;
 use crate::apply::snapshot::{SnapshotFiles, SnapshotStore};
@@ -153,6 +154,11 @@ impl GatedReceiver {
                 announce::handle_address_change(&self.raft, announced).await
             }
             RaftRpc::ReadIndex => Ok(encode(&self.reads.index_for(decode(&message)?).await?)),
+            RaftRpc::ConfirmLeader => {
+                let LeaderClaim { term, leader } = decode(&message)?;
+                // A vote is in the log before its candidate can count it.
+                Ok(encode(&self.log.vote().is_some_and(|vote| (vote.leader_id.term, vote.leader_id.voted_for) == (term, leader))))
+            }
         }
     }
 }

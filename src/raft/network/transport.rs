@@ -32,6 +32,8 @@ pub enum RaftRpc {
     Announce,
     /// Requests the read index from the leader.
     ReadIndex,
+    /// Asks whether the receiver still follows the sender.
+    ConfirmLeader,
 }
 
 /// Error of sending a message.

@@ -21,6 +21,13 @@ pub struct SnapshotHead {
     pub meta: SnapshotMeta,
 }
 
+/// Asks a peer whether its last vote is still the one for `leader` in `term`.
+#[derive(Serialize, Deserialize)]
+pub struct LeaderClaim {
+    pub term: u64,
+    pub leader: u64,
+}
+
 /// Response to a ping from a node that can apply restored snapshots. The response of earlier versions is empty.
 pub const KNOWS_RESTORE: &[u8] = b"restore";
 

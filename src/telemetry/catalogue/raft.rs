@@ -8,6 +8,11 @@ pub const RAFT: &[Metric] = &[
     summary("vault.raft-storage.entry_size", "bytes", "Size of a proposed entry."),
     counter("vault.raft.verify_leader", "times", "Reads that checked whether this node is still the leader."),
     counter(
+        "coffer_raft_quorum_rounds_total",
+        "rounds",
+        "Rounds of messages that confirmed the leadership of this node. One round is for all requests that wait.",
+    ),
+    counter(
         "coffer_raft_read_index_requests_total",
         "messages",
         "Messages that requested the read index from the leader. One message is for all reads that wait on this standby.",

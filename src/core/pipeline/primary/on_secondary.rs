@@ -59,6 +59,7 @@ impl Pipeline {
         if matches!(ctx.origin, RequestOrigin::Secondary { .. }) {
             return Err(EngineError::Unavailable("this cluster is a secondary itself".to_owned()).into());
         }
+        request.leadership.confirm(&*self.context.raft).await?;
         let has_limited_token = identity.token.as_ref().is_some_and(|token| token.entry.is_limited);
         if let Some(token) = ctx.request.token.as_ref().filter(|_| has_limited_token) {
             // The transaction of this request, which may contain the last use, is not committed.
