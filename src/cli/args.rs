@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use coffer_types::Ttl;
 use coffer_types::text::BYTE_ORDER_MARK;
+use coffer_types::{Ttl, parse_bool};
 
 /// Type of a flag's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,7 +73,7 @@ impl Flag {
 
     fn check(&self, value: &str) -> Result<(), String> {
         let is_valid = match self.kind {
-            Kind::Switch => switch(value).is_some(),
+            Kind::Switch => parse_bool(value).is_some(),
             Kind::Text | Kind::List => true,
             Kind::Number => value.parse::<i64>().is_ok(),
             Kind::Time => Ttl::parse(value).is_ok(),
@@ -86,15 +86,6 @@ impl Flag {
             _ => "missing = in KV pair",
         };
         if is_valid { Ok(()) } else { Err(format!("invalid value {value:?} for flag -{}: {reason}", self.name)) }
-    }
-}
-
-/// Parses the value of a switch.
-pub fn switch(value: &str) -> Option<bool> {
-    match value {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
     }
 }
 
@@ -195,7 +186,7 @@ impl Parsed {
     }
     /// Reports whether a switch is on.
     pub fn is(&self, name: &str) -> bool {
-        self.text(name).and_then(switch).unwrap_or(false)
+        self.text(name).and_then(parse_bool).unwrap_or(false)
     }
     /// Returns the last value of a flag.
     pub fn text(&self, name: &str) -> Option<&str> {

@@ -7,9 +7,9 @@ use std::time::Duration;
 use ureq::http::Uri;
 use ureq::http::uri::Authority;
 
-use super::args::{Flag, Parsed, switch};
+use super::args::{Flag, Parsed};
 use super::failure::Failure;
-use coffer_types::{Secret, Ttl, split_credentials, text, without_credentials};
+use coffer_types::{Secret, Ttl, parse_bool, split_credentials, text, without_credentials};
 
 /// Used if `VAULT_CLIENT_TIMEOUT` is unset or zero.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
@@ -57,7 +57,7 @@ pub fn environment(name: &str) -> Option<String> {
 /// If the variable is neither true nor false.
 pub fn is_set(name: &str) -> Result<bool, Failure> {
     let Some(value) = environment(name) else { return Ok(false) };
-    switch(&value).ok_or_else(|| Failure::local(format!("VAULT_{name} must be true or false, but is {value:?}")))
+    parse_bool(&value).ok_or_else(|| Failure::local(format!("VAULT_{name} must be true or false, but is {value:?}")))
 }
 
 /// URL of a server, which may contain the path of a proxy, and the `Authorization` header for that proxy.

@@ -12,6 +12,7 @@ use super::client::Client;
 use super::failure::Failure;
 use super::invocation::{Invocation, members_of};
 use super::prompt;
+use coffer_types::parse_lenient_bool;
 
 /// Endpoints that always wipe the cluster.
 const WIPES: [&str; 2] = ["sys/replication/performance/secondary/enable", "sys/replication/secondary/enable"];
@@ -47,7 +48,7 @@ pub fn ask() -> bool {
 
 fn is_dry_run(call: &ApiCall) -> bool {
     let field = call.body.as_ref().and_then(|body| body.get("dry_run"));
-    field.is_some_and(|field| *field == true || field.as_str().is_some_and(|text| matches!(text, "true" | "1")))
+    field.is_some_and(|field| *field == true || field.as_str().and_then(parse_lenient_bool) == Some(true))
 }
 
 /// Reports whether a dry run of the call announces a wipe. Servers without dry runs don't wipe anything with this call.

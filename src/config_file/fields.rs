@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::tree::{Field, Stanza};
 use super::{ConfigError, fill_address};
-use coffer_types::Ttl;
+use coffer_types::{Ttl, parse_lenient_bool};
 
 /// Reader for the fields of a stanza.
 pub struct StanzaReader<'f> {
@@ -89,8 +89,8 @@ impl<'f> StanzaReader<'f> {
         let read = match &field.value {
             Value::Bool(flag) => Some(*flag),
             Value::String(text) if text.trim().is_empty() => return Ok(None),
-            Value::String(text) => parse_bool(text),
-            Value::Number(number) => parse_bool(&number.to_string()),
+            Value::String(text) => parse_lenient_bool(text),
+            Value::Number(number) => parse_lenient_bool(&number.to_string()),
             _ => None,
         };
         read.map(Some).ok_or_else(|| self.wrong(&field, "true or false"))
@@ -163,15 +163,6 @@ impl<'f> StanzaReader<'f> {
         for field in self.fields {
             warnings.push(unknown(self.file, &field.name, field.line));
         }
-    }
-}
-
-/// Parses a boolean.
-pub fn parse_bool(text: &str) -> Option<bool> {
-    match text.trim().to_ascii_lowercase().as_str() {
-        "true" | "t" | "1" => Some(true),
-        "false" | "f" | "0" => Some(false),
-        _ => None,
     }
 }
 

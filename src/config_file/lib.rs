@@ -14,7 +14,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 pub use address::fill_address;
-pub use fields::{StanzaReader, parse_bool, unknown};
+pub use fields::{StanzaReader, unknown};
 pub use log::Log;
 pub use tree::{Field, Shape, Stanza, parse};
 

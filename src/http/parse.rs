@@ -16,7 +16,7 @@ use super::{form, ocsp};
 use coffer_core::{RawRequest, takes_snapshot};
 use coffer_sdk::{ByteStream, ClientConnection, FieldData, Operation, Request, SnapshotSource};
 use coffer_types::limits::TOKEN_BYTES_MAX;
-use coffer_types::{ApiPath, PathError, RequestId, Secret, Ttl, json_object};
+use coffer_types::{ApiPath, PathError, RequestId, Secret, Ttl, json_object, parse_bool};
 
 /// The request line: enough to decide which node serves the request.
 #[derive(Clone, Debug)]
@@ -52,10 +52,10 @@ pub fn head(raw: &RawRequest) -> Result<RequestHead, HttpResponse> {
         Err(error) => return Err(HttpResponse::error(400, error.to_string())),
     };
     let listed = match query.iter().rev().find(|(key, _)| key == "list") {
-        Some((_, value)) if !value.is_empty() => parse_flag(value).ok_or_else(|| HttpResponse::errors(400, Vec::new()))?,
+        Some((_, value)) if !value.is_empty() => parse_bool(value).ok_or_else(|| HttpResponse::errors(400, Vec::new()))?,
         _ => false,
     };
-    let helped = query.iter().any(|(key, value)| key == "help" && parse_flag(value) == Some(true));
+    let helped = query.iter().any(|(key, value)| key == "help" && parse_bool(value) == Some(true));
     let operation = match raw.method.as_str() {
         _ if helped => Operation::Help,
         "GET" if listed => Operation::List,
@@ -161,15 +161,6 @@ fn snapshot(head: &RequestHead, raw: &RawRequest) -> Result<Option<SnapshotSourc
 /// The last value of a header, if it is text.
 pub fn header<'r>(raw: &'r RawRequest, name: &str) -> Option<&'r str> {
     raw.headers.iter().rev().find(|(key, _)| key == name).and_then(|(_, value)| std::str::from_utf8(value).ok())
-}
-
-/// Parses a boolean as Go's `strconv.ParseBool` does.
-pub fn parse_flag(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
 }
 
 /// Decodes the pairs of a query or a form lazily, so that a large form can be rejected before all of it is in memory.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::{ByteStream, Captures, Entity, Mount, Route};
-use coffer_types::{Accessor, ApiPath, NamespaceId, RequestId, Secret, Timestamp, Ttl};
+use coffer_types::{Accessor, ApiPath, NamespaceId, RequestId, Secret, Timestamp, Ttl, parse_lenient_bool};
 
 /// Operation of a request. `Update` becomes `Create` if the existence check reports that the object does not exist.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -137,15 +137,13 @@ impl FieldData {
         let text = match self.get(field) {
             None => return Ok(None),
             Some(Value::Bool(flag)) => return Ok(Some(*flag)),
-            Some(Value::String(text)) => text.trim().to_ascii_lowercase(),
+            Some(Value::String(text)) => text.trim().to_owned(),
             Some(Value::Number(number)) => number.to_string(),
             Some(_) => return Err(wrong(field, "a boolean")),
         };
         match text.as_str() {
-            "true" | "t" | "1" => Ok(Some(true)),
-            "false" | "f" | "0" => Ok(Some(false)),
             "" => Ok(None),
-            _ => Err(wrong(field, "a boolean")),
+            text => parse_lenient_bool(text).map(Some).ok_or_else(|| wrong(field, "a boolean")),
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Not here: help texts (`cli::SERVER_FLAGS`).
 
+use coffer_types::parse_bool;
 use std::path::PathBuf;
 
 /// Command line of `server`.
@@ -78,7 +79,7 @@ impl Args {
             };
             let is_on = match inline.as_deref() {
                 None => Ok(true),
-                Some(text) => truth(text).ok_or_else(|| format!("invalid boolean value {text:?} for -{name}")),
+                Some(text) => parse_bool(text).ok_or_else(|| format!("invalid boolean value {text:?} for -{name}")),
             };
             // Start scripts pass all flags, with empty values for those that are not set.
             let present = |text: String| (!text.is_empty()).then_some(text);
@@ -118,15 +119,6 @@ impl Args {
         self.dev_root_token = self.dev_root_token.or_else(|| env("VAULT_DEV_ROOT_TOKEN_ID"));
         self.dev_listen_address = self.dev_listen_address.or_else(|| env("VAULT_DEV_LISTEN_ADDRESS"));
         self
-    }
-}
-
-/// Parses the value of a boolean flag.
-fn truth(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Not here: flags and the environment (`agent::start`).
 
+use coffer_types::parse_lenient_bool;
+
 mod auto_auth;
 mod keep_alive;
 mod listener;
@@ -23,7 +25,7 @@ pub use templates::{Command, Exec, Output, Rendering, Source, TemplateConfig};
 
 use super::file::Owner;
 use coffer_cli::ServerInFile;
-use coffer_config_file::{self as config_file, ConfigError, Log, Shape, Stanza, StanzaReader, parse_bool, unknown};
+use coffer_config_file::{self as config_file, ConfigError, Log, Shape, Stanza, StanzaReader, unknown};
 
 /// Keys of stanzas.
 const SHAPE: Shape = Shape {
@@ -279,7 +281,7 @@ fn token_use(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<O
     fields.finish(warnings);
     let Some(configured) = configured else { return Ok(None) };
     let text = configured.value.as_str().map_or_else(|| configured.value.to_string(), str::to_owned);
-    match parse_bool(&text) {
+    match parse_lenient_bool(&text) {
         Some(true) => Ok(Some(TokenUse::Fallback)),
         Some(false) => Ok(Some(TokenUse::Client)),
         None if text.eq_ignore_ascii_case("force") => Ok(Some(TokenUse::Force)),

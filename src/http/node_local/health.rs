@@ -1,8 +1,9 @@
 //! `sys/health`: HTTP statuses for the states of a node, and the parameters that change them.
 
-use crate::parse::{RequestHead, parse_flag};
+use crate::parse::RequestHead;
 use crate::response::HttpResponse;
 use coffer_core::node::health::{Health, HealthKind};
+use coffer_types::parse_bool;
 
 /// Returns the response to a probe. Responses to HEAD requests have no body.
 pub fn response(health: &Health, head: &RequestHead) -> HttpResponse {
@@ -49,7 +50,7 @@ const CODES: &[&str] = &[
 fn status<'q>(kind: HealthKind, query: impl Fn(&str) -> Option<&'q str>) -> Result<u16, HealthQueryError> {
     let flag = |name: &'static str| match query(name) {
         None | Some("") => Ok(false),
-        Some(text) => parse_flag(text).ok_or(HealthQueryError::Flag(name)),
+        Some(text) => parse_bool(text).ok_or(HealthQueryError::Flag(name)),
     };
     let is_standby_ok = flag("standbyok")?;
     flag("perfstandbyok")?;

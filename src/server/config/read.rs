@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use super::{Config, ConfigError, StorageKind, listener, lockout, registration, seal, storage};
 use crate::server::kubernetes_api::KubernetesApi;
-use coffer_config_file::{Stanza, StanzaReader, fill_address, parse_bool, unknown};
+use coffer_config_file::{Stanza, StanzaReader, fill_address, unknown};
+use coffer_types::parse_lenient_bool;
 
 /// Adds the settings of a file to `config`.
 ///
@@ -132,7 +133,7 @@ pub fn environment(config: &mut Config, env: &dyn Fn(&str) -> Option<String>) ->
     let flag = |name: &str| match env(name) {
         None => Ok(None),
         Some(text) => {
-            parse_bool(&text).map(Some).ok_or_else(|| ConfigError::whole(format!("{name} must be true or false, but is {text:?}")))
+            parse_lenient_bool(&text).map(Some).ok_or_else(|| ConfigError::whole(format!("{name} must be true or false, but is {text:?}")))
         }
     };
     let address = |name: &str| {

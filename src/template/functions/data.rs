@@ -45,9 +45,8 @@ fn parse_yaml(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
 
 fn parse_bool(_: &mut dyn Host, args: &[Value]) -> Result<Value, String> {
     match text(&args[0])?.as_str() {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true.into()),
-        "" | "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false.into()),
-        _ => Err("expected true or false".to_owned()),
+        "" => Ok(false.into()),
+        text => coffer_types::parse_bool(text).map(Value::from).ok_or_else(|| "expected true or false".to_owned()),
     }
 }
 

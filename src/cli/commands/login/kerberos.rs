@@ -5,11 +5,10 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Map, Value, json};
 
 use super::Attempt;
-use crate::args::switch;
 use crate::call::ApiCall;
 use crate::failure::Failure;
 use coffer_kerberos::KeytabLogin;
-use coffer_types::Secret;
+use coffer_types::{Secret, parse_lenient_bool};
 
 pub(super) fn log_in(attempt: &Attempt<'_>) -> Result<Map<String, Value>, Failure> {
     let token = token(attempt).map_err(|reason| Failure::local(format!("Error authenticating: {reason}")))?;
@@ -23,7 +22,7 @@ fn token(attempt: &Attempt<'_>) -> Result<Secret<Vec<u8>>, String> {
     let read = |name: &str| required(name).and_then(|path| std::fs::read(path).map_err(|error| format!("{name}: {path}: {error}")));
     let flag = |name: &str| match attempt.text(name).unwrap_or_default() {
         "" => Ok(false),
-        text => switch(&text.to_ascii_lowercase()).ok_or_else(|| format!("{name} must be \"true\" or \"false\"")),
+        text => parse_lenient_bool(text).ok_or_else(|| format!("{name} must be \"true\" or \"false\"")),
     };
     // FAST is never negotiated.
     flag("disable_fast_negotiation")?;

@@ -9,10 +9,10 @@ use url::Url;
 
 use super::Attempt;
 use super::browser::{self, CallbackRequest};
-use crate::args::switch;
 use crate::call::ApiCall;
 use crate::failure::Failure;
 use crate::prompt::is_terminal;
+use coffer_types::parse_bool;
 
 /// Timeout of the login.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(300);
@@ -39,7 +39,7 @@ impl Settings {
             let input = attempt.text(name).map(|port| port.parse::<u16>().map_err(|_| invalid(name, "a port")));
             input.transpose()
         };
-        let flag = |name: &str| switch(attempt.text(name).unwrap_or("false")).ok_or_else(|| invalid(name, "true or false"));
+        let flag = |name: &str| parse_bool(attempt.text(name).unwrap_or("false")).ok_or_else(|| invalid(name, "true or false"));
         Ok(Self {
             listen_address: text("listenaddress", "localhost"),
             port: port("port")?.unwrap_or(8250),

@@ -6,9 +6,8 @@ use std::net::{IpAddr, Ipv6Addr};
 use zeroize::Zeroizing;
 
 use super::{ConfigError, Env, SealStanza};
-use coffer_config_file::parse_bool;
 use coffer_sdk::external::host_and_port;
-use coffer_types::{Secret, split_credentials, without_credentials};
+use coffer_types::{Secret, parse_lenient_bool, split_credentials, without_credentials};
 
 /// Address at which the agent of EKS Pod Identity listens on each node.
 const EKS_POD_IDENTITY: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23);
@@ -55,7 +54,7 @@ impl Settings<'_> {
     pub(super) fn flag(&self, value: Option<String>, name: &str) -> Result<bool, ConfigError> {
         match value {
             None => Ok(false),
-            Some(text) => parse_bool(&text).ok_or_else(|| self.wrong(format!("{name} must be true or false, but is {text:?}"))),
+            Some(text) => parse_lenient_bool(&text).ok_or_else(|| self.wrong(format!("{name} must be true or false, but is {text:?}"))),
         }
     }
 
