@@ -42,6 +42,11 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations: { summary: "{{ $value }} leases can't be revoked, so their credentials may still be valid" }
+      - alert: CofferDrTokenExpires
+        expr: coffer_replication_dr_token_seconds_left < 14 * 86400
+        for: 1h
+        labels: { severity: warning }
+        annotations: { summary: "The batch token that promotes a DR secondary of {{ $labels.job }} expires in {{ $value | humanizeDuration }}" }
       - alert: CofferCertificateExpires
         expr: min by (job, instance, certificate) (coffer_certificate_seconds_left) < 7 * 86400
         for: 1h

@@ -129,7 +129,7 @@ fn current_config(
     {
         return Some(config.clone());
     }
-    match tls::server_config(now, services.performance.secondaries.clone()) {
+    match tls::server_config(now, services) {
         Ok(config) => {
             *configured = Some((now.clone(), config.clone()));
             Some(config)

@@ -1,7 +1,7 @@
 //! Verifies client certificates: those of this cluster's authority, and those of the other members of its replication set.
 //!
 //! The authority of another cluster is never trusted, because it also issues certificates of nodes. A member's certificate is pinned by its
-//! fingerprint, and is accepted only as that of a performance secondary.
+//! fingerprint, and is accepted only as that of a secondary.
 
 use std::sync::Arc;
 
@@ -16,7 +16,18 @@ use coffer_crypto::cert::{PeerCertificate, PeerId, describe};
 pub(super) struct MemberVerifier {
     /// Verifies against this cluster's authority.
     pub own: Arc<dyn ClientCertVerifier>,
-    pub members: Arc<dyn SecondaryService>,
+    pub performance: Arc<dyn SecondaryService>,
+    pub dr: Arc<dyn SecondaryService>,
+}
+
+impl MemberVerifier {
+    fn is_member(&self, certificate: &PeerCertificate) -> bool {
+        match &certificate.peer {
+            PeerId::Secondary(id) => self.performance.knows_certificate(id, &certificate.fingerprint),
+            PeerId::DrSecondary(id) => self.dr.knows_certificate(id, &certificate.fingerprint),
+            PeerId::Node(_) => false,
+        }
+    }
 }
 
 impl std::fmt::Debug for MemberVerifier {
@@ -37,9 +48,7 @@ impl ClientCertVerifier for MemberVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         self.own.verify_client_cert(leaf, chain, now).or_else(|error| match describe(leaf) {
-            Ok(PeerCertificate { peer: PeerId::Secondary(id), fingerprint, not_after, .. })
-                if now.as_secs() < not_after.secs() && self.members.knows_certificate(&id, &fingerprint) =>
-            {
+            Ok(certificate) if now.as_secs() < certificate.not_after.secs() && self.is_member(&certificate) => {
                 Ok(ClientCertVerified::assertion())
             }
             _ => Err(error),

@@ -68,10 +68,10 @@ pub use transition::{RoleEvent, RoleRejection, RoleWarning, SyncStatus, Transiti
 use audit::AuditTrialBroadcast;
 use coffer_pool::run_blocking;
 use coffer_raft as raft;
-use coffer_state_machine::{ReplicationRole, WalLog};
+use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, SyncState, WalLog};
 use coffer_storage::StateStore;
 use coffer_types::url_of;
-use coffer_types::{Clock, Position, RowKey, WalIndex};
+use coffer_types::{Clock, Generation, Position, RowKey, WalIndex};
 use link::Link;
 use primary::retention::Pins;
 use status::Status;
@@ -99,6 +99,9 @@ pub struct StreamDeps {
     pub keep: RetentionPolicy,
 }
 
+/// Time limit for the stream from the primary to close.
+const STREAM_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
 struct Shared {
     parts: StreamDeps,
     feed: Arc<Feed>,
@@ -110,6 +113,8 @@ struct Shared {
     again: watch::Sender<u64>,
     /// Sends tests of audit devices to secondaries.
     audit_trials: AuditTrialBroadcast,
+    /// Held while records of another cluster are applied. A comparison must not miss records from another source.
+    applying: tokio::sync::Mutex<()>,
     /// Streams to secondaries while this node is active.
     sessions: Mutex<HashMap<String, (u64, CancellationToken)>>,
 }
@@ -182,6 +187,7 @@ impl ReplicationHandle {
             pins: Pins::default(),
             again: watch::Sender::new(0),
             audit_trials: AuditTrialBroadcast::default(),
+            applying: tokio::sync::Mutex::default(),
             sessions: Mutex::default(),
         };
         Self { shared: Arc::new(shared), running: Arc::default() }
@@ -215,6 +221,23 @@ impl ReplicationHandle {
     /// Reopens the link after the primary or its addresses have changed.
     pub fn reconnect(&self) {
         self.shared.again.send_modify(|count| *count += 1);
+    }
+
+    /// Of a performance secondary: applies records that another member of `generation` has sent. Reports whether they were committed.
+    pub async fn apply_fetched(&self, generation: Generation, after: Position, records: Vec<bytes::Bytes>) -> bool {
+        let Some(services) = self.shared.services() else { return false };
+        // Closes a stream whose primary is gone. The lock is fair, so the next stream waits.
+        self.reconnect();
+        let Ok(_applying) = tokio::time::timeout(STREAM_CLOSE_TIMEOUT, self.shared.applying.lock()).await else { return false };
+        let command = Command::Ship { generation, after, records };
+        if self.shared.role().sync() != Some(SyncState::Streaming) {
+            return false;
+        }
+        services.control.prepare_apply(&command).await;
+        let Ok(ApplyOutcome::Committed(now)) = self.shared.parts.raft.propose(&command).await else { return false };
+        let (wal, at) = (now.performance.wal, now.committed_at(WalLog::Performance));
+        self.shared.status.of_primary(|primary| primary.freshness.set_local_position_at(wal, at));
+        true
     }
 
     /// Closes the stream of a revoked secondary.

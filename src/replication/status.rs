@@ -241,6 +241,7 @@ impl Status {
             is_connected: primary.is_heard_within(QUIET_MS, now),
             is_primary_inactive: primary.is_demoted,
             is_comparing: *connection == ChannelState::Ready && matches!(phase, Phase::Comparing | Phase::Fetching(_)),
+            is_cut_off: false,
             is_filtered: false,
             records_behind: primary.freshness.records_behind(),
             behind_ms: primary.lag_ms(now),

@@ -13,6 +13,8 @@ pub struct SyncStatus {
     pub is_connected: bool,
     /// Whether that primary has reported that it accepts no writes.
     pub is_primary_inactive: bool,
+    /// Whether another member reaches the primary, and this secondary doesn't.
+    pub is_cut_off: bool,
     /// Whether anti-entropy is in progress.
     pub is_comparing: bool,
     /// Whether a paths filter has reduced the copy.
@@ -86,6 +88,8 @@ pub enum RoleRejection {
     InterruptedRepair,
     /// Records are missing, or anti-entropy is in progress. `force` overrides this.
     Behind,
+    /// The primary runs, and cannot be notified. `force` overrides this.
+    CutOff,
 }
 
 /// Returns the role after `event`.
@@ -142,6 +146,7 @@ fn check_promotion(sync: SyncState, status: &SyncStatus, force: bool) -> Result<
     let obstacles = [
         (status.is_filtered, RoleRejection::Filtered),
         (is_interrupted, RoleRejection::InterruptedRepair),
+        (status.is_cut_off, RoleRejection::CutOff),
         (is_behind, RoleRejection::Behind),
     ];
     if let Some((_, rejection)) = obstacles.into_iter().find(|(applies, _)| *applies && !force) {
@@ -150,7 +155,7 @@ fn check_promotion(sync: SyncState, status: &SyncStatus, force: bool) -> Result<
     let warnings = [
         (is_interrupted, RoleWarning::InterruptedRepair),
         (status.is_filtered, RoleWarning::Filtered),
-        (is_behind || !status.is_connected, RoleWarning::MayLoseWrites),
+        (is_behind || status.is_cut_off || !status.is_connected, RoleWarning::MayLoseWrites),
     ];
     Ok(warnings.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect())
 }
@@ -204,6 +209,7 @@ mod tests {
             (Streaming, SyncStatus { records_behind: 3, ..linked }, Some(RoleRejection::Behind), vec![MayLoseWrites]),
             (Streaming, SyncStatus { is_comparing: true, ..linked }, Some(RoleRejection::Behind), vec![MayLoseWrites]),
             (Streaming, SyncStatus { is_filtered: true, ..linked }, Some(RoleRejection::Filtered), vec![Filtered]),
+            (Streaming, SyncStatus { is_cut_off: true, ..linked }, Some(RoleRejection::CutOff), vec![MayLoseWrites]),
             (Repairing, linked, Some(RoleRejection::InterruptedRepair), vec![InterruptedRepair]),
         ] {
             let promote = |force| transition(&secondary(1, sync), &status, &RequestPromotion { force });

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::cluster::Cluster;
+use super::dr::{self, DR};
 use super::node::{Node, wait_until};
 use super::roles::{API, TIMEOUT, activate, put, read, replication_put, start_primary, status, wait_for_role, wait_until_equal};
 
@@ -59,4 +60,66 @@ fn two_sites_that_were_promoted_apart_find_each_other() {
     wait_until("the earlier promotion is fenced", TIMEOUT, || status(b)["fenced_by_generation"] == 3 && b.health() == 472);
     wait_until("it names its successor", TIMEOUT, || status(b)["successor_api_addr"].to_string().contains(&c.port.to_string()));
     put(c, &at_c, "after", "the tie");
+}
+
+#[test]
+fn a_promotion_is_refused_while_the_primary_runs_and_fetches_what_another_secondary_has() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut first = start_primary(folder.path());
+    let (second, third) = (Cluster::start(folder.path(), "second", 1), Cluster::start(folder.path(), "third", 1));
+    let (a, b, c, root) = (&first.nodes[0], &second.nodes[0], &third.nodes[0], first.root.clone());
+    let (at_b, at_c) = (activate(a, &root, &second, "second"), activate(a, &root, &third, "third"));
+    [b, c].into_iter().for_each(|node| wait_for_members(node, 2));
+    replication_put(b, &at_b, "secondary/update-primary", &json!({"token": ""}));
+    wait_until("the second site is disconnected", TIMEOUT, || status(b)["state"] == "idle");
+    put(a, &root, "late", "only the third site has it");
+    wait_until_equal(a, c);
+
+    let dry_run = || b.put(&format!("{API}/secondary/promote"), &at_b, &json!({"dry_run": true})).unwrap().1.to_string();
+    // On a busy machine, a member may not respond in time.
+    wait_until("the promotion is refused", TIMEOUT, || dry_run().contains("would create a second primary"));
+    first.nodes[0].kill();
+    wait_until("the promotion names its source", TIMEOUT, || dry_run().contains("records that this cluster lacks"));
+    assert_eq!(read(b, &at_b, "late"), None);
+
+    replication_put(b, &at_b, "secondary/promote", &json!({}));
+    wait_for_role(b, "primary");
+    assert_eq!(read(b, &at_b, "late").as_deref(), Some("only the third site has it"));
+    put(b, &at_b, "after", "promotion");
+    wait_until("the third site follows", TIMEOUT, || read(c, &at_c, "after").is_some());
+    assert_eq!(status(c).get("diverged_writes"), None);
+}
+
+#[test]
+fn dr_secondaries_follow_a_promoted_one_and_replace_it_in_turn() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut main = start_primary(folder.path());
+    let (mut one, two) = (Cluster::start(folder.path(), "one", 1), Cluster::start(folder.path(), "two", 1));
+    let (a, root, keys) = (&main.nodes[0], main.root.clone(), main.keys.clone());
+    a.put_ok("sys/policies/acl/dr", &root, &json!({"policy": format!("path \"{DR}/secondary/*\" {{ capabilities = [\"update\"] }}")}));
+    a.put_ok("auth/token/create-orphan", &root, &json!({"type": "batch", "ttl": "100h", "policies": ["dr"]}));
+    a.put_ok("auth/token/create-orphan", &root, &json!({"type": "batch", "ttl": "200h", "policies": ["default"]}));
+    for (copy, id) in [(&one, "one"), (&two, "two")] {
+        dr::add_dr_secondary(a, &root, copy, id);
+    }
+    for node in [&one.nodes[0], &two.nodes[0]] {
+        wait_until("the copy knows all members", TIMEOUT, || dr::status(node)["members"].as_array().is_some_and(|all| all.len() == 2));
+    }
+    let hours_left = || two.nodes[0].metric("coffer_replication_dr_token_seconds_left").map(|seconds| (seconds / 3600.0).ceil());
+    wait_until("the copy reports when the DR token expires", TIMEOUT, || hours_left() == Some(100.0));
+    main.nodes[0].kill();
+
+    let promote = |node: &Node| {
+        node.put_ok(&format!("{DR}/secondary/promote"), "", &json!({"dr_operation_token": root, "force": true}));
+        wait_until("the copy serves clients", TIMEOUT, || node.health() == 200);
+    };
+    promote(&one.nodes[0]);
+    put(&one.nodes[0], &root, "after", "the first promotion");
+    dr::wait_until_equal(&one.nodes[0], &two.nodes[0]);
+    one.nodes[0].kill();
+    promote(&two.nodes[0]);
+    assert_eq!(read(&two.nodes[0], &root, "after").as_deref(), Some("the first promotion"));
+
+    main.restart(0, &keys);
+    wait_until("the first primary finds the latest one", TIMEOUT, || dr::status(&main.nodes[0])["fenced_by_generation"] == 3);
 }

@@ -74,6 +74,12 @@ fn diverged_writes_of_a_replaced_primary_are_reported_exported_and_handed_over()
     let export = a.get(&format!("{DIVERGENCE}/export/shared/both"), root).unwrap().1;
     assert_eq!(export["data"]["rows"][0]["value"]["v"], "first", "{export}");
 
+    let dry_run = |call: &str| a.put_ok(&format!("{DIVERGENCE}/{call}"), root, &json!({"all": true, "dry_run": true}))["data"].take();
+    assert_eq!(dry_run("discard")["discarded"], diverged_paths.len());
+    assert!(dry_run("hand-over")["reasons"]["shared/both"].to_string().contains("force=true"));
+    assert_eq!(diverged(a, root), diverged_paths);
+    assert_eq!(b.get("sys/policies/acl/late", &tester).unwrap().0, 404);
+
     // Paths that have changed since keep the new value. All others are handed over.
     let response = a.put_ok(&format!("{DIVERGENCE}/hand-over"), root, &json!({"all": true}));
     assert_eq!((&response["data"]["handed_over"], &response["data"]["refused"]), (&json!(5), &json!(1)), "{response}");

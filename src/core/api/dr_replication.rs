@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
-use super::replication::{DRY_RUN, ID, OWN_ADDR, SECONDARY_TOKEN, TO_PRIMARY};
+use super::replication::{OWN_ADDR, REVOKE, SECONDARY_TOKEN, TO_PRIMARY};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
 use crate::node::seal::Seal;
-use crate::replication::Replication;
 use crate::replication::dr::operation_token::{self, OperationTokens};
+use crate::replication::{DRY_RUN, Replication};
 use coffer_sdk::Operation::Update;
 use coffer_sdk::{Access, Call, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, WriteScope};
 use coffer_state_machine::ReplicationRole;
@@ -78,7 +78,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "replication/dr/primary/revoke-secondary",
         "Revokes a DR secondary.",
         SyncHandler(|api, call, txn| api.replication.revoke_secondary(call, txn)),
-        Fields::Typed(&[&[ID]]),
+        REVOKE,
     )
     .failpoint(CommitFailpoint::RevokeWrite),
     primary(

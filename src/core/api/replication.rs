@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use crate::audit::AuditTable;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
-use crate::replication::Replication;
+use crate::replication::{DRY_RUN, Replication};
 use coffer_sdk::Operation::{Delete, Read, Update};
 use coffer_sdk::{Access, CommitFailpoint, Field, FieldType, Fields, Reply, WriteScope};
 
@@ -40,14 +40,12 @@ const fn local(pattern: &'static str, help: &'static str, handler: Handler) -> E
     Endpoint::new(pattern, &[Update], help, handler).writes(WriteScope::Local)
 }
 
-pub(super) const DRY_RUN: Field =
-    Field::new("dry_run", FieldType::Flag, "Whether to only report what the request would do.").with_default("false");
 pub(super) const OWN_ADDR: Field = Field::new(
     "primary_cluster_addr",
     FieldType::List,
     "Addresses of this cluster for secondaries, as HOST:PORT. Default: the cluster_addr of each node.",
 );
-pub(super) const ID: Field = Field::new("id", FieldType::Text, "Name of the secondary, unique on its primary. Required.");
+const ID: Field = Field::new("id", FieldType::Text, "Name of the secondary, unique on its primary. Required.");
 pub(super) const TO_PRIMARY: &[Field] = &[
     DRY_RUN,
     Field::new("token", FieldType::Text, "Activation token, which secondary-token on the primary returns. Required."),
@@ -72,7 +70,7 @@ pub(super) const SECONDARY_TOKEN: Fields = Fields::Typed(&[&[
         "Public key of the new secondary, which its generate-public-key returns. The token is encrypted to it instead of wrapped.",
     ),
 ]]);
-const REVOKE: Fields = Fields::Typed(&[&[ID]]);
+pub(super) const REVOKE: Fields = Fields::Typed(&[&[ID, DRY_RUN]]);
 const ENABLE_SECONDARY: Fields = Fields::Typed(&[TO_PRIMARY]);
 const PROMOTE: Fields = Fields::Typed(&[&[
     DRY_RUN,
@@ -80,7 +78,7 @@ const PROMOTE: Fields = Fields::Typed(&[&[
     Field::new(
         "force",
         FieldType::Flag,
-        "Whether to promote although replication is behind. Writes that were not replicated are missing then.",
+        "Whether to promote although replication is behind, or the primary runs and cannot be notified. Writes that were not replicated are missing then.",
     )
     .with_default("false"),
 ]]);

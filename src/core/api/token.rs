@@ -20,6 +20,7 @@ use crate::access::ttl;
 use crate::access::ttl::{TtlLimits, TtlTerms};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler, keys};
+use crate::replication::dr::token_expiry;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{
@@ -341,6 +342,7 @@ impl TokenApi {
         };
         let entity = chosen.as_deref().or(call.caller.entity.as_deref()).filter(|entity| entity.id == spec.entity_id);
         let made = self.tokens.create(txn, spec, call.now)?;
+        token_expiry::note_token(txn, &self.policies, &made.entry)?;
         Ok(Reply { body: Body::Auth(Box::new(made.auth(entity, call.now))), warnings, ..Reply::default() })
     }
 

@@ -216,9 +216,9 @@ impl NodeContext {
         });
     }
 
-    /// Reports whether shared writes are paused, so that optional ones can be postponed.
-    pub fn are_shared_writes_paused(&self) -> bool {
-        self.paused.borrow().has(Scope::Shared)
+    /// Reports whether writes of `scope` are paused, so that optional ones can be postponed.
+    pub fn are_writes_paused(&self, scope: Scope) -> bool {
+        self.paused.borrow().has(scope)
     }
 
     /// Waits until the writes that `must_wait` resume, at most for the duration of a failover.

@@ -153,8 +153,8 @@ pub fn paths_filters() -> KeyPrefix {
     KeyPrefix::new(Scope::Node, "sys/replication/performance/filter/")
 }
 /// The id and certificate with which this cluster calls other members while it follows no primary.
-pub fn member_credentials() -> RowKey {
-    RowKey::node("sys/replication/performance/credentials")
+pub fn member_credentials(log: WalLog) -> RowKey {
+    RowKey::node(format!("{}credentials", replication(log)))
 }
 /// On a performance primary: the fingerprint of the certificate that the revoked secondary `id` had.
 pub fn revoked_member(id: &str) -> RowKey {
@@ -165,16 +165,28 @@ pub fn revoked_members() -> KeyPrefix {
     KeyPrefix::new(Scope::Node, "sys/replication/performance/revoked/")
 }
 /// The members and filters of all replication sets. Rows of other sets are left by a restore, or from before replication was disabled.
-pub fn set_directories() -> KeyPrefix {
-    KeyPrefix::new(Scope::Shared, "sys/replication/set/")
+pub fn set_directories(log: WalLog) -> KeyPrefix {
+    match log {
+        WalLog::Performance => KeyPrefix::new(Scope::Shared, "sys/replication/set/"),
+        WalLog::Dr => KeyPrefix::new(Scope::Local, "sys/replication/dr/set/"),
+    }
 }
 /// The members of a replication set, by id.
-pub fn set_members(set: &SetId) -> KeyPrefix {
-    KeyPrefix::new(Scope::Shared, format!("{}{set}/member/", set_directories().path))
+pub fn set_members(log: WalLog, set: &SetId) -> KeyPrefix {
+    let directories = set_directories(log);
+    KeyPrefix::new(directories.scope, format!("{}{set}/member/", directories.path))
 }
 /// The paths filters of a replication set, by the id of a member.
 pub fn set_filters(set: &SetId) -> KeyPrefix {
-    KeyPrefix::new(Scope::Shared, format!("{}{set}/filter/", set_directories().path))
+    KeyPrefix::new(Scope::Shared, format!("{}{set}/filter/", set_directories(WalLog::Performance).path))
+}
+/// The paths filter of the member `id`.
+pub fn set_filter(set: &SetId, id: &str) -> RowKey {
+    RowKey::shared(format!("{}{id}", set_filters(set).path))
+}
+/// When the last batch token expires that may promote a DR secondary, in milliseconds.
+pub fn dr_token_expiry() -> RowKey {
+    RowKey::new(Scope::Local, "sys/replication/dr/token-expiry")
 }
 /// Exists if an operator has disabled the shared mount or deleted the namespace `id` in a replication set. Without it, other clusters keep
 /// their local rows there: a filter, a failover or a restore may only hide it.

@@ -85,7 +85,7 @@ impl MountTable {
         let role = txn.reader().role();
         let entropy = self.context.entropy.as_ref();
         // A primary that returns after an outage becomes active before it may write: the cleanup task creates the mounts then.
-        if role.may_write(Scope::Shared) && !self.context.are_shared_writes_paused() {
+        if role.may_write(Scope::Shared) && !self.context.are_writes_paused(Scope::Shared) {
             let is_first = !txn.exists(&keys::mount(Scope::Shared, &NamespaceId::ROOT, SYSTEM.0, SYSTEM.1))?;
             for (class, path, kind) in OF_CORE {
                 put_if_missing(txn, entropy, Scope::Shared, class, path, default_row(kind))?;

@@ -100,7 +100,7 @@ impl Pipeline {
             let role = self.context.store.role();
             let is_replica = mount.scope == Scope::Shared && role.is_secondary();
             let may = self.context.store.capabilities();
-            if !may.local_writes || self.context.are_shared_writes_paused() || !(is_replica || may.may_write(mount.scope)) {
+            if !may.local_writes || self.context.are_writes_paused(Scope::Shared) || !(is_replica || may.may_write(mount.scope)) {
                 return Ok(());
             }
             let mut txn = self.context.begin().map_err(|_| RequestError::Sealed)?;

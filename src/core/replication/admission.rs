@@ -8,11 +8,11 @@ use super::activation::public_key;
 use super::failover::promotions;
 use super::membership::members;
 use super::record::{RoleRecord, SecondaryRecord};
-use super::{BootstrapPackage, Replication, cannot};
+use super::{BootstrapPackage, Replication, cannot, dry_run};
 use crate::base::keys;
 use crate::mounts::all_paths;
 use coffer_barrier::Txn;
-use coffer_crypto::cert::{ClusterCa, PeerId, SECONDARY_LIFE};
+use coffer_crypto::cert::{ClusterCa, SECONDARY_LIFE};
 use coffer_sdk::{Body, Call, EngineError, Reply};
 use coffer_state_machine::{PrimaryState, ReplicationRole, WalLog};
 use coffer_types::limits::SECONDARIES_MAX;
@@ -65,7 +65,7 @@ impl Replication {
         let authority: ClusterCa =
             serde_json::from_slice(authority.expose()).map_err(|error| EngineError::Internal(explain_json_error(&error)))?;
         let internal = |error: coffer_crypto::cert::CertError| EngineError::Internal(error.to_string());
-        let peer = if self.is_dr() { PeerId::DrSecondary(id.clone()) } else { PeerId::Secondary(id.clone()) };
+        let peer = self.peer_id(&id);
         let identity = authority.issue(&peer, call.now, SECONDARY_LIFE).map_err(internal)?;
         let fingerprint = identity.describe().map_err(internal)?.fingerprint;
         let expires_ms = call.now.0.saturating_add(ttl.0.saturating_mul(1000));
@@ -111,8 +111,13 @@ impl Replication {
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             return Err(cannot(&format!("no secondary has the id {id:?}; those that are known: {known}")));
         };
+        if dry_run::is_requested(call)? {
+            return Ok(dry_run::instead_of(Reply::empty().warn(format!(
+                "The secondary {id:?} receives no more updates, and keeps its current data. Connecting it again needs a new activation token."
+            ))));
+        }
         txn.delete(keys::secondary(self.log, &id));
-        if let Some(member) = record.member {
+        if let Some(member) = record.member.filter(|_| !self.is_dr()) {
             txn.put_json(keys::revoked_member(&id), &member.fingerprint);
         }
         Ok(Reply::empty())
@@ -147,7 +152,7 @@ impl Replication {
         let ReplicationRole::Primary { set, generation, .. } = reader.role_in(self.log) else {
             return Err(format!("this cluster is no {} primary", self.name()));
         };
-        let held = self.ctx.keys().map_err(|error| error.to_string())?;
+        let barrier_keys = self.ctx.keys().map_err(|error| error.to_string())?;
         let mut rows = Vec::new();
         for (name, key) in raw_rows() {
             let stored = reader.get(&key).map_err(|error| error.to_string())?.ok_or_else(|| format!("{name} is missing"))?;
@@ -157,7 +162,7 @@ impl Replication {
         Ok(BootstrapPackage {
             set,
             generation,
-            root_key: held.root.secret.clone(),
+            root_key: barrier_keys.root.secret.clone(),
             raw_rows: rows,
             cluster_addrs: self.cluster_addrs(),
             dev_root_token: self.dev_root_token.get().cloned(),
@@ -180,7 +185,7 @@ impl Replication {
     /// With a text for the operator that names one that has not reported it.
     pub(crate) fn require_feature_of_secondaries(&self, feature: &str) -> Result<(), EngineError> {
         // Versions that report their site support all features so far.
-        let members = members(&mut self.begin()?)?;
+        let members = members(&mut self.begin()?, self.log)?;
         let lacks_feature = |id: &&String| self.role().is_primary() && !members.contains_key(*id) && !self.streams.has_feature(id, feature);
         match self.known_secondaries().iter().find(lacks_feature) {
             Some(id) => Err(EngineError::Unavailable(format!(
@@ -200,7 +205,7 @@ pub(super) fn forget_secondaries(txn: &mut Txn, log: WalLog) -> Result<(), Engin
         for rows in [keys::paths_filters(), keys::revoked_members()] {
             all_paths(txn, &rows)?.into_iter().for_each(|key| txn.delete(key));
         }
-        txn.delete(keys::member_credentials());
     }
+    txn.delete(keys::member_credentials(log));
     Ok(())
 }

@@ -9,12 +9,12 @@ use super::{AuditTrialResult, Replication};
 impl Replication {
     /// Returns the result of each secondary that this primary knows, by name.
     pub(crate) async fn try_audit(&self, kind: &str, options: &BTreeMap<String, String>) -> BTreeMap<String, AuditTrialResult> {
-        let known = self.known_secondaries();
-        if known.is_empty() || !self.role().is_primary() {
+        let secondaries = self.known_secondaries();
+        if secondaries.is_empty() || !self.role().is_primary() {
             return BTreeMap::new();
         }
         let mut answers = self.streams.try_audit(kind, options).await;
         let unasked = || AuditTrialResult::Unknown("not connected, or no response in time".to_owned());
-        known.into_iter().map(|name| (format!("secondary {name}"), answers.remove(&name).unwrap_or_else(unasked))).collect()
+        secondaries.into_iter().map(|name| (format!("secondary {name}"), answers.remove(&name).unwrap_or_else(unasked))).collect()
     }
 }

@@ -48,6 +48,7 @@ use tokio::sync::{Notify, watch};
 pub use circuit_breaker::PrimaryCircuitBreaker;
 pub use client::{PortCheckError, PrimaryClient};
 pub use coffer_replication::AuditTrialResult;
+pub use dry_run::DRY_RUN;
 pub use failover::outage_return::{OutageReturnConfig, OutageReturnService};
 pub use service::ReplicationService;
 pub use upstream::{

@@ -14,6 +14,8 @@ const ATTEMPTS_MAX: u32 = 8;
 
 /// Vault's text, which clients match.
 const BEHIND: &str = "replication is still catching up, try again later or provide the \"force\" argument";
+const CUT_OFF: &str = "The primary is running: another member reaches it, but this cluster does not. A promotion would create a second \
+                       primary, which lacks the latest writes of the first. Demote or stop the primary, or provide the \"force\" argument.";
 pub(super) const INTERRUPTED_REPAIR: &str =
     "A comparison with the primary was interrupted. The data of this cluster is from two points in time.";
 
@@ -106,6 +108,7 @@ impl Replication {
                 cannot(&format!("{} Promote a complete secondary instead, or provide the \"force\" argument.", self.filter_warning()))
             }
             RoleRejection::InterruptedRepair => EngineError::Unavailable(format!("{INTERRUPTED_REPAIR} {BEHIND}")),
+            RoleRejection::CutOff => EngineError::Unavailable(CUT_OFF.to_owned()),
             RoleRejection::Behind => EngineError::Unavailable(BEHIND.to_owned()),
         }
     }

@@ -56,11 +56,11 @@ impl Replication {
             return Err(cannot("the primary belongs to another replication set than the token"));
         }
         let record = RoleRecord { primary: Some(known(bundle)), ..RoleRecord::default() };
-        let kept = if self.keeps_own(call)? { self.snapshots.take_safety_snapshot().await? } else { None };
+        let snapshot = if self.keeps_own(call)? { self.snapshots.take_safety_snapshot().await? } else { None };
         self.adopt(package, &record).await?;
         self.refresh();
         let reply = Reply::empty().warn(FOUND);
-        Ok(kept.iter().fold(reply, |reply, kept| reply.warn(kept.told.as_str())))
+        Ok(snapshot.iter().fold(reply, |reply, snapshot| reply.warn(snapshot.told.as_str())))
     }
 
     pub(crate) async fn disable_secondary(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
@@ -192,8 +192,11 @@ impl Replication {
     /// Stores all keys that this cluster has as former keys. The primary's keyring may lack some, after a promotion or a restore, and local
     /// rows and diverged writes are encrypted with them.
     pub(super) fn retain_keys(&self, txn: &mut Txn) -> Result<(), EngineError> {
-        let held = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
-        txn.put_raw(keys::former_keys(), held.keyring.encrypt_with_former_keys(&held.root.cipher, self.ctx.entropy.as_ref()).into());
+        let barrier_keys = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
+        txn.put_raw(
+            keys::former_keys(),
+            barrier_keys.keyring.encrypt_with_former_keys(&barrier_keys.root.cipher, self.ctx.entropy.as_ref()).into(),
+        );
         Ok(())
     }
 

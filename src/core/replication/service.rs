@@ -49,11 +49,11 @@ impl ActiveNodeService for ReplicationService {
             tracing::warn!(%error, "failed to publish the members of the replication set, retrying");
         }
         self.replication.streams.start(ActiveServices { control: self.replication.clone(), audit: self.audit.clone() });
-        let mut tasks = vec![tokio::spawn(self.replication.clone().notify_replaced_primaries())];
-        if !self.replication.is_dr() {
-            tasks.push(tokio::spawn(self.replication.clone().watch_members()));
-            tasks.push(tokio::spawn(self.replication.clone().maintain_directory()));
-        }
+        let mut tasks = vec![
+            tokio::spawn(self.replication.clone().notify_replaced_primaries()),
+            tokio::spawn(self.replication.clone().watch_members()),
+            tokio::spawn(self.replication.clone().maintain_directory()),
+        ];
         // On a DR secondary, performance replication doesn't run.
         if !self.replication.is_dr() || self.replication.role().is_secondary() {
             tasks.push(tokio::spawn(clean(self.replication.clone())));
@@ -67,6 +67,9 @@ impl ActiveNodeService for ReplicationService {
         tasks.iter().for_each(JoinHandle::abort);
         self.replication.reset_notifications();
         self.replication.responded_members().clear();
+        if self.replication.is_dr() {
+            self.replication.measure_token_expiry(false);
+        }
         self.replication.streams.stop().await;
         self.replication.contact.send_replace(None);
     }

@@ -31,7 +31,7 @@ impl Replication {
             pages.extend_from_slice(&reader.pages(Scope::Local));
         }
         let checked = self.checked_at.load(Ordering::Relaxed);
-        let mut shown = object(json!({
+        let mut status = object(json!({
             "mode": role.mode(),
             "cluster_id": set.as_str(),
             "generation": role.generation().0,
@@ -43,47 +43,47 @@ impl Replication {
             "last_wal": positions.dr.wal.0,
         }));
         let last_record = if self.is_dr() { "last_dr_wal" } else { "last_performance_wal" };
-        shown.insert(last_record.to_owned(), json!(positions.of(self.log).wal.0));
+        status.insert(last_record.to_owned(), json!(positions.of(self.log).wal.0));
         let streams = self.streams.describe();
         let only_here = self.writes_only_here();
         if only_here.total > 0 {
-            shown.insert("writes_only_here".to_owned(), json!(only_here.total));
-            shown.insert("writes_only_here_expired".to_owned(), json!(only_here.expired));
+            status.insert("writes_only_here".to_owned(), json!(only_here.total));
+            status.insert("writes_only_here_expired".to_owned(), json!(only_here.expired));
         }
         let diverged = self.count_diverged_writes();
         if diverged > 0 {
-            shown.insert("has_divergence".to_owned(), json!(true));
-            shown.insert("diverged_writes".to_owned(), json!(diverged));
+            status.insert("has_divergence".to_owned(), json!(true));
+            status.insert("diverged_writes".to_owned(), json!(diverged));
             if let Some(snapshot) = record.saved_writes.as_ref().and_then(|saved| saved.snapshot.as_deref()) {
-                shown.insert("diverged_writes_snapshot".to_owned(), json!(snapshot));
+                status.insert("diverged_writes_snapshot".to_owned(), json!(snapshot));
             }
         }
-        let members = self.begin().and_then(|mut txn| members(&mut txn)).unwrap_or_default();
-        if !members.is_empty() && !self.is_dr() {
+        let members = self.begin().and_then(|mut txn| members(&mut txn, self.log)).unwrap_or_default();
+        if !members.is_empty() {
             let describe =
                 |(id, Member { site, .. })| json!({ "id": id, "api_address": site.api_addr, "cluster_addresses": site.cluster_addrs });
-            shown.insert("members".to_owned(), members.into_iter().map(describe).collect());
+            status.insert("members".to_owned(), members.into_iter().map(describe).collect());
         }
         match &role {
             ReplicationRole::Alone => {}
             ReplicationRole::Primary { state, .. } => {
-                shown.insert("primary_cluster_addr".to_owned(), json!(record.primary_cluster_addr));
-                shown.insert("known_secondaries".to_owned(), json!(self.known_secondaries()));
-                shown.extend(streams);
+                status.insert("primary_cluster_addr".to_owned(), json!(record.primary_cluster_addr));
+                status.insert("known_secondaries".to_owned(), json!(self.known_secondaries()));
+                status.extend(streams);
                 let filters = self.filters().unwrap_or_default();
                 if !filters.is_empty() {
                     let modes: BTreeMap<&String, FilterMode> = filters.iter().map(|(id, filter)| (id, filter.mode)).collect();
-                    shown.insert("paths_filters".to_owned(), json!(modes));
+                    status.insert("paths_filters".to_owned(), json!(modes));
                 }
                 if let Some(promotion) = &record.promotion {
-                    shown.insert("promotion".to_owned(), promotion_shown(promotion));
+                    status.insert("promotion".to_owned(), promotion_shown(promotion));
                 }
                 if let Some((state, reason)) = self.returning_shown() {
-                    shown.insert("state".to_owned(), json!(state));
-                    shown.insert("state_reason".to_owned(), json!(reason));
+                    status.insert("state".to_owned(), json!(state));
+                    status.insert("state_reason".to_owned(), json!(reason));
                 }
                 if !record.replaced.is_empty() {
-                    shown.insert("replaced_primaries".to_owned(), self.replaced_shown(&record));
+                    status.insert("replaced_primaries".to_owned(), self.replaced_shown(&record));
                 }
                 if *state != PrimaryState::Active {
                     let by = role.latest();
@@ -96,30 +96,30 @@ impl Replication {
                             "another cluster was promoted: generation {by} took over. This primary rejects {writes}. Demote it, then point it to its successor"
                         ),
                     };
-                    shown.insert("state".to_owned(), json!("idle"));
-                    shown.insert("state_reason".to_owned(), json!(reason));
-                    shown.insert("fenced_by_generation".to_owned(), json!(by.0));
+                    status.insert("state".to_owned(), json!("idle"));
+                    status.insert("state_reason".to_owned(), json!(reason));
+                    status.insert("fenced_by_generation".to_owned(), json!(by.0));
                     if let Some(successor) = &record.successor {
-                        shown.insert("successor_cluster_addrs".to_owned(), json!(successor.cluster_addrs));
-                        shown.insert("successor_api_addr".to_owned(), json!(successor.api_addr));
+                        status.insert("successor_cluster_addrs".to_owned(), json!(successor.cluster_addrs));
+                        status.insert("successor_api_addr".to_owned(), json!(successor.api_addr));
                     }
                 }
             }
             ReplicationRole::Secondary { .. } => {
-                shown.extend(object(secondary::describe(&record)));
-                shown.insert("last_remote_wal".to_owned(), json!(positions.of(self.log).wal.0));
+                status.extend(object(secondary::describe(&record)));
+                status.insert("last_remote_wal".to_owned(), json!(positions.of(self.log).wal.0));
                 // The status needs no token, so it names no mounts and namespaces.
                 if let Some(filter) = &record.filter {
-                    shown.insert("paths_filter".to_owned(), json!(filter.rules.mode));
+                    status.insert("paths_filter".to_owned(), json!(filter.rules.mode));
                 }
-                shown.extend(streams);
+                status.extend(streams);
                 if record.primary.is_none() {
                     // A demoted cluster still serves its secondaries.
-                    shown.insert("known_secondaries".to_owned(), json!(self.known_secondaries()));
+                    status.insert("known_secondaries".to_owned(), json!(self.known_secondaries()));
                     let latest = record.latest_primary.as_ref().map(|latest| latest.generation);
                     // Ignore the successor of an earlier switch.
                     if let Some(successor) = record.successor.as_ref().filter(|_| latest >= Some(role.generation().0)) {
-                        shown.insert("successor_api_addr".to_owned(), json!(successor.api_addr));
+                        status.insert("successor_api_addr".to_owned(), json!(successor.api_addr));
                     }
                 }
             }
@@ -131,26 +131,26 @@ impl Replication {
                  Move or remove one",
                 clashes.join(", ")
             );
-            if role.is_secondary() || !shown.contains_key("state_reason") {
-                shown.insert("state_reason".to_owned(), json!(reason));
+            if role.is_secondary() || !status.contains_key("state_reason") {
+                status.insert("state_reason".to_owned(), json!(reason));
             }
-            shown.insert("mount_clashes".to_owned(), json!(clashes));
+            status.insert("mount_clashes".to_owned(), json!(clashes));
         }
-        shown
+        status
     }
 
     /// The part of the status about links. It is requested often, so it must not count or hash anything.
     pub fn links_shown(&self) -> Map<String, Value> {
         let role = self.ctx.store.reader().role();
-        let mut shown = object(json!({ "mode": role.mode() }));
+        let mut status = object(json!({ "mode": role.mode() }));
         if role.set().is_some() {
-            shown.extend(self.streams.describe());
+            status.extend(self.streams.describe());
         }
         let record = || self.ctx.begin().ok().and_then(|mut txn| RoleRecord::read(&mut txn, self.log).ok()).unwrap_or_default();
         if matches!(role, ReplicationRole::Secondary { .. }) && record().primary.is_none() {
-            shown.insert("known_secondaries".to_owned(), json!(self.known_secondaries()));
+            status.insert("known_secondaries".to_owned(), json!(self.known_secondaries()));
         }
-        shown
+        status
     }
 }
 

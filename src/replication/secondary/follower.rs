@@ -43,6 +43,7 @@ pub(crate) async fn follow(shared: &Shared, services: &ActiveServices, stop: &Ca
                 shared.status.connection(ChannelState::Ready, None, clock.now());
                 let mut following = ApplySession::new(shared, services);
                 let run = async {
+                    let _applying = shared.applying.lock().await;
                     match settle_earlier(&shared.parts).await {
                         Ok(()) => following.run(stream).await,
                         Err(why) => why,

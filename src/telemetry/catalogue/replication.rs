@@ -10,6 +10,11 @@ pub const REPLICATION: &[Metric] = &[
         "0 or 1",
         "Whether this cluster is a replaced primary, which rejects shared writes until it follows another.",
     ),
+    gauge(
+        "coffer_replication_dr_token_seconds_left",
+        "s",
+        "Time until the last orphan batch token expires that may promote a DR secondary. On the active node of a DR primary or secondary.",
+    ),
     gauge("coffer_replication_untold_primaries", "clusters", "Replaced primaries that may not know it yet. On the active node."),
     gauge(
         "vault.replication.diverged_rows",

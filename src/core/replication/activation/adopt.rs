@@ -29,11 +29,15 @@ fn is_deleted(log: WalLog, key: &RowKey) -> bool {
     // A DR primary keeps its role and its DR secondaries when it becomes a performance secondary.
     let is_of_other_type = match log {
         WalLog::Performance => false,
-        WalLog::Dr => *key == keys::replication_role(WalLog::Performance) || keys::secondaries(WalLog::Dr).contains(key),
+        WalLog::Dr => {
+            [keys::replication_role(WalLog::Performance), keys::member_credentials(log)].contains(key)
+                || keys::secondaries(log).contains(key)
+        }
     };
     let activation_keys = [WalLog::Performance, WalLog::Dr].map(keys::activation_key);
     // No value is left that a former key has encrypted.
-    let is_void = [keys::former_keys(), keys::dr_operation_token(), keys::member_credentials(), copied_role()].contains(key)
+    let is_void = [keys::former_keys(), keys::dr_operation_token(), keys::member_credentials(WalLog::Performance), copied_role()]
+        .contains(key)
         || activation_keys.contains(key);
     let is_of_secondaries = [
         keys::secondaries(WalLog::Performance),

@@ -101,8 +101,8 @@ pub fn replay_activation(
 impl Replication {
     /// Computes this cluster's claim for `token`. It is equal on all nodes of this cluster and on no other.
     pub(in crate::replication) fn claim(&self, token: &Secret<String>) -> Result<Secret<String>, SealedError> {
-        let held = self.ctx.keys()?;
-        let key = kdf::derive(held.root.secret.expose(), "activation claim");
+        let barrier_keys = self.ctx.keys()?;
+        let key = kdf::derive(barrier_keys.root.secret.expose(), "activation claim");
         Ok(Secret::new(MacKey::new(key.expose()).sign_hex(token.expose().as_bytes())))
     }
 

@@ -9,6 +9,7 @@ use super::take_over::HandOverRequest;
 use super::{Divergence, LeftRow, left};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint};
+use crate::replication::DRY_RUN;
 use crate::replication::dr::operation_token;
 use coffer_barrier::{Keyring, Txn};
 use coffer_sdk::Operation::{List, Read, Update};
@@ -69,7 +70,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Hands writes over to the primary: path=… or all=true. Paths that were changed there since are rejected, unless force=true.",
         AsyncHandler(|api, call, _| Box::pin(api.0.hand_over(call))),
     )
-    .fields(Fields::Typed(&[WHICH, FORCE]))
+    .fields(Fields::Typed(&[WHICH, FORCE, &[DRY_RUN]]))
     .access(Access::Sudo)
     .writes(WriteScope::Cluster),
     Endpoint::new(
@@ -78,7 +79,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Discards writes that the primary lacks: path=… or all=true.",
         AsyncHandler(|api, call, _| Box::pin(api.0.discard(call))),
     )
-    .fields(Fields::Typed(&[WHICH]))
+    .fields(Fields::Typed(&[WHICH, &[DRY_RUN]]))
     .access(Access::Sudo)
     .writes(WriteScope::Cluster),
     Endpoint::new(
@@ -109,7 +110,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Hands writes over to the DR primary, revocations first: path=… or all=true.",
         AsyncHandler(|api, call, _| Box::pin(api.0.hand_over(call))),
     )
-    .fields(Fields::Typed(&[DR_TOKEN, WHICH, FORCE]))
+    .fields(Fields::Typed(&[DR_TOKEN, WHICH, FORCE, &[DRY_RUN]]))
     .access(Access::Sudo)
     .writes(WriteScope::Cluster),
     Endpoint::new(
@@ -118,7 +119,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Discards writes that the DR primary lacks: path=… or all=true.",
         AsyncHandler(|api, call, _| Box::pin(api.0.discard(call))),
     )
-    .fields(Fields::Typed(&[DR_TOKEN, WHICH]))
+    .fields(Fields::Typed(&[DR_TOKEN, WHICH, &[DRY_RUN]]))
     .access(Access::Sudo)
     .writes(WriteScope::Cluster),
 ];
@@ -132,7 +133,7 @@ impl SystemApi for DivergenceApi {
 fn take(api: &DivergenceApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let request = serde_json::from_value::<HandOverRequest>(Value::Object(call.data().0.clone()));
     let request = request.map_err(|error| EngineError::Invalid(format!("invalid hand-over request: {error}")))?;
-    if request.items.iter().any(|item| !item.local_rows.is_empty()) {
+    if request.items.iter().chain(&request.trial_items).any(|item| !item.local_rows.is_empty()) {
         return Err(EngineError::invalid("local rows are handed over only within a DR pair"));
     }
     let result = api.0.take_over(txn, &request)?;
@@ -164,8 +165,8 @@ impl LeftRow {
 
 impl Divergence {
     pub(super) fn held(&self) -> Result<Arc<Keyring>, EngineError> {
-        let held = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
-        Ok(held.keyring.clone())
+        let barrier_keys = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
+        Ok(barrier_keys.keyring.clone())
     }
 
     fn page(&self, call: &Call<'_>) -> Result<Vec<DivergedPath>, EngineError> {

@@ -7,12 +7,12 @@ use tokio::time::Instant;
 
 use super::items::{DivergedPath, PageQuery, one, page};
 use super::names::{NAMESPACES, TOKEN_REVOCATIONS};
+use super::row_checks::lacks_container;
 use super::take_over::{HandOverRequest, HandOverResult, HandedItem};
 use super::{Divergence, left};
 use crate::base::keys;
-use crate::replication::PrimaryWriteRequest;
 use crate::replication::record::RoleRecord;
-use crate::replication::{ForwardError, PrimaryWriteResponse};
+use crate::replication::{ForwardError, PrimaryWriteRequest, PrimaryWriteResponse, dry_run};
 use coffer_barrier::Txn;
 use coffer_sdk::{Call, EngineError, Operation, Reply};
 use coffer_state_machine::WalLog;
@@ -75,7 +75,7 @@ impl Divergence {
     /// Hands writes over to the primary, and deletes here what it accepts.
     pub(super) async fn hand_over(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         let mut which = which(call)?;
-        let force = call.data().flag("force")?.unwrap_or(false);
+        let (force, is_dry_run) = (call.data().flag("force")?.unwrap_or(false), dry_run::is_requested(call)?);
         let began = Instant::now();
         let (mut taken, mut refused) = (0, Map::new());
         let mut is_whole = true;
@@ -92,9 +92,12 @@ impl Divergence {
                 let is_due = |item: &DivergedPath| PHASES.into_iter().find(|phase| item.path.starts_with(phase)) == Some(prefix);
                 let items: Vec<DivergedPath> = items.into_iter().filter(is_due).collect();
                 if !items.is_empty() {
-                    let result = self.send(call, &items, force).await?;
+                    let result = self.send(call, &items, force, is_dry_run).await?;
+                    if is_dry_run && result.taken.len() + result.refused.len() < items.len() {
+                        return Err(EngineError::invalid("the primary runs an earlier version without dry runs of a hand-over"));
+                    }
                     taken += result.taken.len();
-                    self.drop_items(items.iter().filter(|item| result.taken.contains(&item.path))).await?;
+                    self.drop_items(items.iter().filter(|item| !is_dry_run && result.taken.contains(&item.path))).await?;
                     refused.extend(result.refused.into_iter().map(|(path, why)| (path, Value::from(why))));
                     if matches!(which, PathSelection::One(_)) {
                         which = PathSelection::Done;
@@ -106,28 +109,40 @@ impl Divergence {
             }
         }
         let count = refused.len();
-        let shown: Map<String, Value> = refused.into_iter().take(REFUSED_SHOWN_MAX).collect();
-        let reply = Reply::json(json!({ "handed_over": taken, "refused": count, "reasons": shown }));
-        Ok(if is_whole { reply } else { reply.warn("More paths are waiting. Repeat the call.") })
+        let dependent = refused.values().filter_map(Value::as_str).filter(|reason| lacks_container(reason)).count();
+        let reasons: Map<String, Value> = refused.into_iter().take(REFUSED_SHOWN_MAX).collect();
+        let reply = Reply::json(json!({ "handed_over": taken, "refused": count, "reasons": reasons }));
+        let reply = if is_whole { reply } else { reply.warn("More paths are waiting. Repeat the call.") };
+        Ok(match (is_dry_run, dependent) {
+            (false, _) => reply,
+            (true, 0) => dry_run::instead_of(reply),
+            (true, _) => dry_run::instead_of(reply).warn(format!(
+                "{dependent} refused paths lack their mount or namespace. If that is handed over too, the real call accepts them."
+            )),
+        })
     }
 
     /// Deletes diverged writes permanently.
     pub(super) async fn discard(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        let which = which(call)?;
-        let mut discarded = 0;
-        let mut after = None;
+        let (which, is_dry_run) = (which(call)?, dry_run::is_requested(call)?);
+        let (mut discarded, mut after) = (0, None);
         loop {
             let items = self.next(&which, &mut after)?;
-            self.drop_items(items.iter()).await?;
+            self.drop_items(items.iter().filter(|_| !is_dry_run)).await?;
             discarded += items.len();
             if items.is_empty() || matches!(which, PathSelection::One(_)) {
-                if matches!(which, PathSelection::All) {
-                    self.drop_histories().await?;
-                }
-                tracing::warn!(discarded, "discarded writes that the primary lacks");
-                return Ok(Reply::json(json!({ "discarded": discarded })));
+                break;
             }
         }
+        let reply = Reply::json(json!({ "discarded": discarded }));
+        if is_dry_run {
+            return Ok(dry_run::instead_of(reply));
+        }
+        if matches!(which, PathSelection::All) {
+            self.drop_histories().await?;
+        }
+        tracing::warn!(discarded, "discarded writes that the primary lacks");
+        Ok(reply)
     }
 
     fn next(&self, which: &PathSelection, after: &mut Option<String>) -> Result<Vec<DivergedPath>, EngineError> {
@@ -148,14 +163,15 @@ impl Divergence {
     }
 
     /// Shared rows go to the primary. Local rows stay in the DR pair.
-    async fn send(&self, call: &Call<'_>, items: &[DivergedPath], force: bool) -> Result<HandOverResult, EngineError> {
+    async fn send(&self, call: &Call<'_>, items: &[DivergedPath], force: bool, is_dry_run: bool) -> Result<HandOverResult, EngineError> {
         let histories = left(&mut self.begin()?)?;
         let earliest = |is_dr| histories.iter().filter(|left| left.is_dr == is_dr).min_by_key(|left| left.parted.wal);
-        let request = |items| HandOverRequest {
+        let request = |mut items| HandOverRequest {
             parted: earliest(false).map(|left| left.parted.clone()),
             parted_history: earliest(false).map(|left| left.parted_history.clone()).unwrap_or_default(),
             dr_parted: earliest(true).map(|left| left.parted.clone()),
             force,
+            trial_items: if is_dry_run { std::mem::take(&mut items) } else { Vec::new() },
             items,
         };
         let items = items.iter().map(HandedItem::from);
@@ -167,11 +183,13 @@ impl Divergence {
         }
         let is_secondary = self.ctx.store.role().is_secondary();
         let (remote, own): (Vec<_>, Vec<_>) = items.partition(|item| is_secondary && item.local_rows.is_empty());
-        let (remote, own) = (request(remote), request(own));
-        let mut result =
-            self.ctx.write(|txn| if own.items.is_empty() { Ok(HandOverResult::default()) } else { self.take_over(txn, &own) }).await?;
-        if !remote.items.is_empty() {
-            let theirs = result_of(self.upstream.to_primary(forwarded(call, &remote)?).await)?;
+        let mut result = HandOverResult::default();
+        if !own.is_empty() {
+            let own = request(own);
+            result = self.ctx.write(|txn| self.take_over(txn, &own)).await?;
+        }
+        if !remote.is_empty() {
+            let theirs = result_of(self.upstream.to_primary(forwarded(call, &request(remote))?).await)?;
             result.taken.extend(theirs.taken);
             result.refused.extend(theirs.refused);
         }
@@ -184,7 +202,9 @@ impl Divergence {
             let request = serde_json::from_value::<HandOverRequest>(Value::Object(call.data)).ok().filter(|_| call.path == TAKE_OVER);
             let request = request.ok_or_else(|| EngineError::invalid("a DR secondary may only hand over diverged writes"))?;
             let result = self.ctx.write(|txn| self.take_over_from_dr(txn, &request)).await?;
-            tracing::warn!(taken = result.taken.len(), request = call.request_id, "accepted diverged writes of a DR secondary");
+            if request.trial_items.is_empty() {
+                tracing::warn!(taken = result.taken.len(), request = call.request_id, "accepted diverged writes of a DR secondary");
+            }
             Ok::<_, EngineError>(result)
         };
         match served.await {

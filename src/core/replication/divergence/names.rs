@@ -6,7 +6,7 @@ use crate::base::keys;
 use crate::mounts::Router;
 use coffer_barrier::{Keyring, decrypt_value};
 use coffer_sdk::MountClass;
-use coffer_state_machine::Op;
+use coffer_state_machine::{Op, WalLog};
 use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope, Secret};
 
 pub(super) const NAMESPACES: &str = "sys/namespaces/";
@@ -44,7 +44,7 @@ pub(super) fn api_path(row: &str, mounts: &Router) -> Option<String> {
     if let Some((kind, rest)) = split_identity(row) {
         return identity_path(kind, rest);
     }
-    if let Some(in_set) = row.strip_prefix(&keys::set_directories().path) {
+    if let Some(in_set) = row.strip_prefix(&keys::set_directories(WalLog::Performance).path) {
         return Some([PATHS_FILTERS, in_set.split_once("/filter/")?.1].concat());
     }
     if row.starts_with(keys::OWN) {

@@ -15,6 +15,11 @@ const BEING_DELETED: &str = "the primary is deleting it";
 const NAME_TAKEN: &str =
     "another entity or group has this name or alias on the primary: merge what is needed into that one, then discard this path";
 
+/// Reports whether a path was rejected because its mount or namespace is missing.
+pub(super) fn lacks_container(reason: &str) -> bool {
+    [NO_MOUNT, NO_NAMESPACE].contains(&reason)
+}
+
 /// A row with the values of both clusters.
 pub(super) struct HandedRow<'r> {
     pub key: &'r RowKey,

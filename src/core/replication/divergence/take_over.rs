@@ -35,6 +35,9 @@ pub(super) struct HandOverRequest {
     /// Whether newer values are replaced.
     pub force: bool,
     pub items: Vec<HandedItem>,
+    /// The paths of a dry run. They have a field of their own, which an earlier version ignores.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub trial_items: Vec<HandedItem>,
 }
 
 /// One path.
@@ -80,6 +83,13 @@ impl From<&DivergedPath> for HandedItem {
     }
 }
 
+impl HandOverRequest {
+    /// Of a dry run: the real request.
+    fn of_trial(&self) -> Option<Self> {
+        (!self.trial_items.is_empty()).then(|| Self { items: self.trial_items.clone(), trial_items: Vec::new(), ..self.clone() })
+    }
+}
+
 impl HandedItem {
     fn decode(&self) -> Result<Vec<(RowKey, Value)>, EngineError> {
         let rows = self.rows.iter().map(|row| (Scope::Shared, row)).chain(self.local_rows.iter().map(|row| (Scope::Local, row)));
@@ -108,6 +118,10 @@ fn bytes_of(value: Option<&Secret<Vec<u8>>>) -> Option<&[u8]> {
 impl Divergence {
     /// Writes the rows of `request` to `txn`.
     pub(super) fn take_over(&self, txn: &mut Txn, request: &HandOverRequest) -> Result<HandOverResult, EngineError> {
+        if let Some(request) = request.of_trial() {
+            // The transaction is dropped.
+            return self.take_over(&mut self.begin()?, &request);
+        }
         let mounts = self.mounts.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
         let changes = ChangeTracker::new(txn, self.ctx.store.as_ref(), request)?;
         let (mut result, mut replaced) = (HandOverResult::default(), Writes::new());
@@ -125,6 +139,9 @@ impl Divergence {
 
     /// As [`Self::take_over`], from a DR secondary. A cluster that cannot write shared rows lists them as its own diverged writes.
     pub(super) fn take_over_from_dr(&self, txn: &mut Txn, request: &HandOverRequest) -> Result<HandOverResult, EngineError> {
+        if let Some(request) = request.of_trial() {
+            return self.take_over_from_dr(&mut self.begin()?, &request);
+        }
         let (mut request, mut deferred, mut paths) = (request.clone(), Writes::new(), Vec::new());
         let mut refused = Vec::new();
         if !txn.reader().capabilities().shared_writes {

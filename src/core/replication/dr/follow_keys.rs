@@ -13,8 +13,8 @@ impl Replication {
         let record = self.role_record()?;
         let Some(primary) = &record.primary else { return Ok(()) };
         let package = self.primary_client.bootstrap(&primary.cluster_addrs, &primary.identity).await.map_err(EngineError::Unavailable)?;
-        let held = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
-        if held.root.secret.ct_eq(package.root_key.expose()) {
+        let barrier_keys = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
+        if barrier_keys.root.secret.ct_eq(package.root_key.expose()) {
             return Ok(());
         }
         tracing::warn!("the DR primary has the keys of another cluster now: this copy is filled again");

@@ -10,6 +10,7 @@ pub mod operation_token;
 pub(super) mod own_writes;
 mod service;
 mod take_over;
+pub mod token_expiry;
 
 use super::record::RoleRecord;
 use super::{Replication, cannot};

@@ -1,6 +1,7 @@
 //! Writes of a replaced cluster that its successor lacks. They are set aside, and the cluster saves a snapshot of itself before its rows are
 //! made equal to those of the successor.
 
+use crate::base::keys;
 use crate::replication::Replication;
 use crate::replication::divergence::AbandonedHistory;
 use crate::replication::divergence::OwnWrites;
@@ -16,7 +17,8 @@ use coffer_types::{Scope, WalIndex};
 fn has_writes(record: &bytes::Bytes) -> bool {
     let shipped = decode_shipped_dr_record(record).unwrap_or_default();
     let own = decode_dr_record(&shipped.record).unwrap_or_default();
-    !shipped.performance.is_empty() || own.ops.iter().any(|op| op.key().scope != Scope::Node)
+    !shipped.performance.is_empty()
+        || own.ops.iter().any(|op| op.key().scope != Scope::Node && !keys::set_directories(WalLog::Dr).contains(op.key()))
 }
 
 /// Counts the entries with writes after the DR record `wal`. Expired records count as writes.

@@ -25,7 +25,7 @@ fn is_taken_over(key: &RowKey) -> bool {
         keys::abandoned_histories(),
         keys::auto_snapshots(),
     ];
-    *key == keys::member_credentials() || rows.iter().any(|rows| rows.contains(key))
+    *key == keys::member_credentials(WalLog::Performance) || rows.iter().any(|rows| rows.contains(key))
 }
 
 impl Replication {
@@ -56,7 +56,6 @@ impl Replication {
                 txn.put(key.clone(), self.decrypt(&key, &value)?);
             }
         }
-        forget_secondaries(txn, WalLog::Dr)?;
         self.forget_copied_rows(txn)
     }
 
@@ -144,8 +143,8 @@ impl Replication {
     }
 
     fn decrypt(&self, key: &RowKey, value: &[u8]) -> Result<Secret<Vec<u8>>, EngineError> {
-        let held = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
-        Ok(decrypt_value(&held.keyring, key, value)?)
+        let barrier_keys = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
+        Ok(decrypt_value(&barrier_keys.keyring, key, value)?)
     }
 
     /// Promotions that the copied DR primary knows. A demoted cluster that has followed none knows them itself.

@@ -1,7 +1,7 @@
 //! Removes a lost primary from the replaced ones that are notified.
 
 use crate::base::keys;
-use crate::replication::membership::{is_same_member, members};
+use crate::replication::membership::members;
 use crate::replication::record::KnownPrimary;
 use crate::replication::{Replication, cannot, dry_run};
 use coffer_sdk::{Call, EngineError, Reply};
@@ -26,8 +26,8 @@ impl Replication {
             return Ok(dry_run::instead_of(reply));
         }
         self.change_record(|txn, record| {
-            for (id, member) in members(txn)? {
-                if record.replaced.iter().any(|former| is_there(former) && is_same_member(&former.identity.ca_pem, &member.site.ca_pem)) {
+            for (id, member) in members(txn, self.log)? {
+                if record.replaced.iter().any(|former| is_there(former) && former.is_at(self.log, &member.site)) {
                     txn.delete(keys::secondary(self.log, &id));
                 }
             }

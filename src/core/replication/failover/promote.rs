@@ -1,4 +1,4 @@
-//! Promotion of a secondary: check, look for another primary, notify the old one, wait for its last records, store the new role.
+//! Promotion of a secondary: check, survey the other members, fetch what they have, notify the old one, wait for its last records, store the new role.
 
 use std::time::Duration;
 
@@ -24,9 +24,10 @@ impl Replication {
     pub(crate) async fn promote(&self, call: &Call<'_>, performance: &Self) -> Result<Reply, EngineError> {
         let own_addrs = configured_addrs(call)?;
         let request = RoleEvent::RequestPromotion { force: call.data().flag("force")?.unwrap_or(false) };
-        let status = self.streams.sync_status();
-        let planned = self.plan(&request, &status)?;
+        self.plan(&request, &self.streams.sync_status())?;
         let survey = self.survey().await?;
+        let status = SyncStatus { is_cut_off: survey.witness.is_some(), ..self.streams.sync_status() };
+        let planned = self.plan(&request, &status)?;
         if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(self.promotion_reply(&planned.warnings, &status, &survey, &own_addrs)));
         }
@@ -65,8 +66,8 @@ impl Replication {
                 is_filtered: status.is_filtered,
                 revision: None,
             };
-            if let Some(set) = change.role.set().filter(|_| !self.is_dr()) {
-                inherit(change.txn, set, self.ctx.now())?;
+            if let Some(set) = change.role.set() {
+                inherit(change.txn, self.log, set, self.ctx.now())?;
             }
             let before = std::mem::take(&mut change.record);
             change.record =
@@ -81,6 +82,14 @@ impl Replication {
         if let Some(addr) = survey.other_primary_addr() {
             reply = reply.warn(format!("Another cluster is the primary already: {addr}. This promotion replaces it."));
         }
+        if let Some(source) = &survey.most_advanced {
+            let (id, records) = (&source.id, source.records_ahead);
+            reply =
+                reply.warn(format!("The member {id:?} has {records} records that this cluster lacks. The promotion fetches them first."));
+        }
+        if let Some(id) = &survey.witness {
+            reply = reply.warn(format!("The old primary is running: the member {id:?} reaches it."));
+        }
         warnings.iter().fold(reply, |reply, warning| match warning {
             RoleWarning::InterruptedRepair => reply.warn(INTERRUPTED_REPAIR),
             RoleWarning::Filtered => reply.warn(self.filter_warning()),
@@ -89,14 +98,12 @@ impl Replication {
     }
 
     fn followers_warning(&self, status: &SyncStatus) -> String {
-        let members = self.begin().and_then(|mut txn| members(&mut txn)).unwrap_or_default();
-        if self.is_dr() || status.is_filtered || members.is_empty() {
+        let members = self.begin().and_then(|mut txn| members(&mut txn, self.log)).unwrap_or_default();
+        if status.is_filtered || members.is_empty() {
             return OTHERS_NEED_TOKENS.to_owned();
         }
-        format!(
-            "This cluster admits the members of the set: {}. Secondaries among them follow it by themselves, with their paths filters.",
-            Vec::from_iter(members.into_keys()).join(", ")
-        )
+        let (ids, filters) = (Vec::from_iter(members.into_keys()).join(", "), if self.is_dr() { "" } else { ", with their paths filters" });
+        format!("This cluster admits the members of the set: {ids}. Secondaries among them follow it by themselves{filters}.")
     }
 
     /// Describes the data that this secondary lacks because of its paths filter.

@@ -64,12 +64,12 @@ pub(crate) fn all(txn: &mut Txn) -> Result<Vec<PromotionRecord>, BarrierError> {
 
 /// All promotions in this cluster's history, including those that a restore has removed from the shared rows.
 fn all_of_history(txn: &mut Txn) -> Result<Vec<PromotionRecord>, BarrierError> {
-    let mut known = all(txn)?;
+    let mut promotions = all(txn)?;
     let discarded =
-        RoleRecord::read(txn, WalLog::Performance)?.promotions.into_iter().filter(|one| !known.iter().any(|other| one.is(other)));
+        RoleRecord::read(txn, WalLog::Performance)?.promotions.into_iter().filter(|one| !promotions.iter().any(|other| one.is(other)));
     let discarded: Vec<PromotionRecord> = discarded.collect();
-    known.extend(discarded);
-    Ok(known)
+    promotions.extend(discarded);
+    Ok(promotions)
 }
 
 impl Replication {
@@ -110,12 +110,12 @@ impl Replication {
 
     /// Encodes the promotions for secondaries, which need them before a comparison.
     pub fn encode_promotions(&self) -> Bytes {
-        let known = match self.log {
+        let promotions = match self.log {
             WalLog::Performance => self.ctx.begin().ok().and_then(|mut txn| all_of_history(&mut txn).ok()),
             WalLog::Dr => self.role_record().ok().map(|record| record.promotions),
         };
         // An unreadable list makes the secondary retry. An empty one would claim that nothing diverged.
-        Bytes::from(serde_json::to_vec(&known).expect("texts and numbers are JSON"))
+        Bytes::from(serde_json::to_vec(&promotions).expect("texts and numbers are JSON"))
     }
 
     /// Sets aside the writes that the primary lacks, before this copy is made equal to the primary's. `encoded` are the promotions that

@@ -31,7 +31,7 @@ impl Replication {
         let is_known = SecondaryRecord::read(txn, self.log, id)?.is_some();
         // Every member supports filters. Its features are unknown until its first heartbeat.
         let lacks_feature = self.streams.acknowledged(id).is_some() && !self.streams.has_feature(id, PATHS_FILTERS);
-        if is_known && lacks_feature && !members(txn)?.contains_key(id) {
+        if is_known && lacks_feature && !members(txn, self.log)?.contains_key(id) {
             return Err(cannot(&format!(
                 "the secondary {id:?} runs an earlier version without support for paths filters: upgrade the secondary first"
             )));
@@ -97,8 +97,10 @@ impl Replication {
         if !added.is_empty() {
             reply = reply.warn(format!("The secondary {id:?} receives {}.", added.join(", ")));
         }
-        let warnings = dry_run::instead_of(reply).warnings;
-        Ok(Reply { warnings, ..Reply::json(json!({ "dry_run": true, "removed_paths": removed, "added_paths": added })) })
+        Ok(dry_run::instead_of(Reply {
+            warnings: reply.warnings,
+            ..Reply::json(json!({ "removed_paths": removed, "added_paths": added }))
+        }))
     }
 
     /// The shared mounts and the namespaces that `filter` does not select.

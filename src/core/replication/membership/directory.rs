@@ -1,11 +1,10 @@
-//! The directory: the primary publishes its members and filters as shared rows, and a promoted cluster inherits them.
+//! The directory: the primary publishes its members and filters as replicated rows, and a promoted cluster inherits them.
 
 use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 
-use super::{Member, MemberCredentials, is_same_member, own_authority};
-use crate::base::cluster_identity::ClusterIdentity;
+use super::{Member, MemberCredentials, own_authority, own_identity};
 use crate::base::{WriteError, keys};
 use crate::mounts::all_paths;
 use crate::replication::Replication;
@@ -13,9 +12,9 @@ use crate::replication::admission::forget_secondaries;
 use crate::replication::filter::{FilterVersion, StoredFilter};
 use crate::replication::record::{RoleRecord, SecondaryRecord};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_crypto::cert::{PeerId, SECONDARY_LIFE};
+use coffer_crypto::cert::SECONDARY_LIFE;
 use coffer_sdk::EngineError;
-use coffer_state_machine::WalLog::Performance;
+use coffer_state_machine::WalLog;
 use coffer_types::{KeyPrefix, RowKey, SetId, Timestamp};
 
 /// Reads the rows below `prefix`, by the rest of their paths.
@@ -32,67 +31,81 @@ fn row(prefix: &KeyPrefix, id: &str) -> RowKey {
 }
 
 /// The other members, by id: those of the directory while this cluster follows a primary, else those that it admits itself.
-pub(in crate::replication) fn members(txn: &mut Txn) -> Result<BTreeMap<String, Member>, EngineError> {
-    let Some(set) = txn.reader().role().set().cloned() else { return Ok(BTreeMap::new()) };
-    let Some(primary) = RoleRecord::read(txn, Performance)?.primary else {
-        let records = read_all::<SecondaryRecord>(txn, &keys::secondaries(Performance))?;
+pub(in crate::replication) fn members(txn: &mut Txn, log: WalLog) -> Result<BTreeMap<String, Member>, EngineError> {
+    let Some(set) = txn.reader().role_in(log).set().cloned() else { return Ok(BTreeMap::new()) };
+    let Some(primary) = RoleRecord::read(txn, log)?.primary else {
+        let records = read_all::<SecondaryRecord>(txn, &keys::secondaries(log))?;
         return Ok(records.into_iter().filter_map(|(id, record)| Some((id, record.member?))).collect());
     };
-    let (mut members, own) = (read_all::<Member>(txn, &keys::set_members(&set))?, own_authority(txn)?);
-    members.retain(|id, member| *id != primary.secondary_id && !is_same_member(&member.site.ca_pem, &own.cert_pem));
+    let (mut members, own) = (read_all::<Member>(txn, &keys::set_members(log, &set))?, own_identity(txn)?);
+    members.retain(|id, member| *id != primary.secondary_id && !member.site.is(log, &own));
     Ok(members)
 }
 
 /// Completes a promotion: admits all members of the set, with their filters. Must be called before the role's record is replaced.
-pub(in crate::replication) fn inherit(txn: &mut Txn, set: &SetId, now: Timestamp) -> Result<(), EngineError> {
-    let (members, credentials) = (members(txn)?, MemberCredentials::read(txn)?);
-    let own_filter = credentials.as_ref().map(|own| own.id.clone()).zip(RoleRecord::read(txn, Performance)?.filter);
-    let mut filters = Vec::from_iter(read_all::<StoredFilter>(txn, &keys::set_filters(set))?);
-    filters.extend(read_all(txn, &keys::paths_filters())?.into_iter().chain(own_filter));
-    // Of several filters for one id, the newest is written last.
-    filters.sort_by_key(|(_, filter)| filter.version);
-    forget_secondaries(txn, Performance)?;
+pub(in crate::replication) fn inherit(txn: &mut Txn, log: WalLog, set: &SetId, now: Timestamp) -> Result<(), EngineError> {
+    let (members, credentials) = (members(txn, log)?, MemberCredentials::read(txn, log)?);
+    let filters = if log == WalLog::Performance { known_filters(txn, set, credentials.as_ref())? } else { Vec::new() };
+    forget_secondaries(txn, log)?;
     for (id, member) in members {
-        txn.put(keys::secondary(Performance, &id), SecondaryRecord::inherited(member, now).row());
+        txn.put(keys::secondary(log, &id), SecondaryRecord::inherited(member, now).row());
     }
     for (id, filter) in filters {
         txn.put_json(keys::paths_filter(&id), &filter);
     }
     if let Some(credentials) = credentials {
-        txn.put_json(keys::member_credentials(), &credentials);
+        txn.put_json(keys::member_credentials(log), &credentials);
     }
     Ok(())
 }
 
+/// All filters that this secondary has, its own included. Of several for one id, the newest is last.
+fn known_filters(txn: &mut Txn, set: &SetId, own: Option<&MemberCredentials>) -> Result<Vec<(String, StoredFilter)>, BarrierError> {
+    let own_filter = own.map(|own| own.id.clone()).zip(RoleRecord::read(txn, WalLog::Performance)?.filter);
+    let mut filters = Vec::from_iter(read_all::<StoredFilter>(txn, &keys::set_filters(set))?);
+    filters.extend(read_all(txn, &keys::paths_filters())?.into_iter().chain(own_filter));
+    filters.sort_by_key(|(_, filter)| filter.version);
+    Ok(filters)
+}
+
 impl Replication {
-    /// Of a performance primary: makes the directory equal to what this cluster admits. Writes nothing if it is.
+    /// Reports whether this cluster is the primary, and accepts the writes that it ships.
+    pub(super) fn is_writable_primary(&self, txn: &Txn) -> bool {
+        txn.reader().role_in(self.log).is_active_primary() && (self.is_dr() || txn.reader().capabilities().shared_writes)
+    }
+
+    /// Of a primary: makes the directory equal to what this cluster admits. Writes nothing if it is.
     ///
     /// # Errors
     /// See [`WriteError`].
     pub(in crate::replication) async fn publish_directory(&self) -> Result<(), WriteError> {
-        if self.is_dr() || self.ctx.are_shared_writes_paused() {
+        let directories = keys::set_directories(self.log);
+        if self.ctx.are_writes_paused(directories.scope) {
             return Ok(());
         }
         let published = self.ctx.write(|txn| {
-            let role = txn.reader().role();
-            let Some(set) = role.set().filter(|_| role.is_primary() && txn.reader().capabilities().shared_writes) else { return Ok(()) };
-            let own_rows = format!("{}{set}/", keys::set_directories().path);
-            for foreign in all_paths(txn, &keys::set_directories())?.into_iter().filter(|key| !key.path.starts_with(&own_rows)) {
+            let role = txn.reader().role_in(self.log);
+            let Some(set) = role.set().filter(|_| self.is_writable_primary(txn)) else { return Ok(()) };
+            let own_rows = format!("{}{set}/", directories.path);
+            for foreign in all_paths(txn, &directories)?.into_iter().filter(|key| !key.path.starts_with(&own_rows)) {
                 txn.delete(foreign);
             }
             self.publish_members(txn, set)?;
-            Ok(publish_filters(txn, set, FilterVersion::new(role.generation(), self.ctx.now()))?)
+            if !self.is_dr() {
+                publish_filters(txn, set, FilterVersion::new(role.generation(), self.ctx.now()))?;
+            }
+            Ok(())
         });
         published.await
     }
 
     fn publish_members(&self, txn: &mut Txn, set: &SetId) -> Result<(), EngineError> {
-        let mut members = members(txn)?;
+        let mut members = members(txn, self.log)?;
         if !members.is_empty() {
             let credentials = self.own_credentials(txn)?;
             members.insert(credentials.id.clone(), self.own_member(txn, &credentials)?);
         }
-        let prefix = keys::set_members(set);
+        let prefix = keys::set_members(self.log, set);
         let published = read_all::<Member>(txn, &prefix)?;
         for removed in published.keys().filter(|id| !members.contains_key(*id)) {
             txn.delete(row(&prefix, removed));
@@ -105,17 +118,16 @@ impl Replication {
 
     /// Issues credentials to this primary if it has none, or if an operator has given its id to a secondary.
     fn own_credentials(&self, txn: &mut Txn) -> Result<MemberCredentials, EngineError> {
-        let stored = MemberCredentials::read(txn)?;
-        let cluster_id = ClusterIdentity::read(txn)?.map(|identity| identity.id).unwrap_or_default();
+        let (stored, cluster_id) = (MemberCredentials::read(txn, self.log)?, own_identity(txn)?.cluster_id);
         let id = format!("cluster-{}", cluster_id.get(..8).unwrap_or(&cluster_id));
         if let Some(stored) = stored
-            && (stored.id == id || !txn.exists(&keys::secondary(Performance, &stored.id))?)
+            && (stored.id == id || !txn.exists(&keys::secondary(self.log, &stored.id))?)
         {
             return Ok(stored);
         }
-        let identity = own_authority(txn)?.issue(&PeerId::Secondary(id.clone()), self.ctx.now(), SECONDARY_LIFE);
+        let identity = own_authority(txn)?.issue(&self.peer_id(&id), self.ctx.now(), SECONDARY_LIFE);
         let credentials = MemberCredentials { id, identity: identity.map_err(|error| EngineError::Internal(error.to_string()))? };
-        txn.put_json(keys::member_credentials(), &credentials);
+        txn.put_json(keys::member_credentials(self.log), &credentials);
         Ok(credentials)
     }
 }

@@ -7,11 +7,12 @@
 //! | fenced or demoted | the current primary | stores its address; if demoted and without writes of its own, follows it |
 //! | secondary | a later primary | follows it, unless that one lacks data because of a filter |
 //!
-//! Not here: when a member is called (`watch`).
+//! Not here: when a member is called (`watch`, `survey`).
 
 use serde::{Deserialize, Serialize};
 
-use super::{Member, MemberCredentials, Site, is_same_member, members};
+use super::survey::{Candidacy, CandidacyResponse};
+use super::{Member, MemberCredentials, Site, members};
 use crate::base::keys;
 use crate::replication::Replication;
 use crate::replication::addresses::merge_addrs;
@@ -34,6 +35,10 @@ pub struct SiteState {
     pub generation: u64,
     /// Present if the member itself is the primary of that generation, and accepts shared writes.
     pub claim: Option<PrimaryClaim>,
+    /// Present in the request of a secondary that is about to be promoted.
+    pub candidacy: Option<Candidacy>,
+    /// Present in the response to such a request.
+    pub candidacy_response: Option<CandidacyResponse>,
 }
 
 /// A primary's description of itself.
@@ -70,14 +75,14 @@ impl Replication {
         let is_known = || -> Result<bool, EngineError> {
             let mut txn = self.begin()?;
             let revoked: Option<String> = txn.get_json(&keys::revoked_member(id))?;
-            Ok(revoked.is_some_and(|revoked| revoked == fingerprint) || self.is_member(&mut txn, id, fingerprint)?)
+            Ok(!self.is_dr() && revoked.is_some_and(|revoked| revoked == fingerprint) || self.is_member(&mut txn, id, fingerprint)?)
         };
-        !self.is_dr() && is_known().unwrap_or(false)
+        is_known().unwrap_or(false)
     }
 
     fn is_member(&self, txn: &mut Txn, id: &str, fingerprint: &str) -> Result<bool, EngineError> {
         let is_admitted = SecondaryRecord::read(txn, self.log, id)?.is_some_and(|record| record.admits(fingerprint, self.ctx.now()));
-        Ok(is_admitted || members(txn)?.get(id).is_some_and(|member| member.fingerprint == fingerprint))
+        Ok(is_admitted || members(txn, self.log)?.get(id).is_some_and(|member| member.fingerprint == fingerprint))
     }
 
     /// Handles the state of another member, and returns this cluster's. Must run on the active node.
@@ -86,11 +91,15 @@ impl Replication {
     /// `Refused` if the caller is no member; `Unreachable` if its state could not be stored.
     pub async fn handle_discovery(&self, id: &str, fingerprint: &str, theirs: SiteState) -> Result<SiteState, FenceError> {
         let exchange = async {
-            if self.is_dr() || !self.is_in_service() || !self.is_member(&mut self.begin()?, id, fingerprint)? {
+            if !self.is_in_service() || !self.is_member(&mut self.begin()?, id, fingerprint)? {
                 return Ok(None);
             }
             self.learn(&theirs, Direction::Request).await?;
-            self.site_state().map(Some)
+            let candidacy_response = match &theirs.candidacy {
+                Some(candidacy) => Some(self.answer_candidacy(id, candidacy).await?),
+                None => None,
+            };
+            Ok(Some(SiteState { candidacy_response, ..self.site_state()? }))
         };
         let ours: Result<_, EngineError> = exchange.await;
         ours.map_err(|error| FenceError::Unreachable(error.to_string()))?
@@ -98,19 +107,24 @@ impl Replication {
     }
 
     /// Sends this cluster's state to `member`. Returns its state, if it belongs to the same set.
-    pub(super) async fn query(&self, member: &Member) -> Option<SiteState> {
-        let (credentials, ours) = (MemberCredentials::read(&mut self.begin().ok()?).ok()??, self.site_state().ok()?);
-        let theirs = self.primary_client.discover(&member.site.cluster_addrs, &credentials.for_site(&member.site), &ours).await;
+    pub(super) async fn query(&self, member: &Member, candidacy: Option<Candidacy>) -> Option<SiteState> {
+        let credentials = MemberCredentials::read(&mut self.begin().ok()?, self.log).ok()??;
+        let (ours, mut identity) = (SiteState { candidacy, ..self.site_state().ok()? }, credentials.for_site(&member.site));
+        if self.is_dr() {
+            // A promoted DR secondary has taken over the authority that issued this certificate.
+            identity.ca_pem.push_str(&credentials.identity.ca_pem);
+        }
+        let theirs = self.primary_client.discover(&member.site.cluster_addrs, &identity, &ours).await;
         let theirs = theirs.inspect_err(|error| tracing::debug!(%error, member = member.site.api_addr, "failed to query a member"));
         theirs.ok().filter(|theirs| theirs.set == ours.set)
     }
 
-    fn site_state(&self) -> Result<SiteState, EngineError> {
+    pub(super) fn site_state(&self) -> Result<SiteState, EngineError> {
         let mut txn = self.begin()?;
-        let role = txn.reader().role();
-        let mut state =
-            SiteState { set: role.set().map(ToString::to_string).unwrap_or_default(), generation: role.latest().0, claim: None };
-        if role.is_primary() && txn.reader().capabilities().shared_writes {
+        let role = txn.reader().role_in(self.log);
+        let set = role.set().map(ToString::to_string).unwrap_or_default();
+        let mut state = SiteState { set, generation: role.latest().0, ..SiteState::default() };
+        if self.is_writable_primary(&txn) {
             let promotion = RoleRecord::read(&mut txn, self.log)?.promotion;
             let (promoted_at_ms, is_filtered) = promotion.map_or((0, false), |promotion| (promotion.at_ms, promotion.is_filtered));
             state.claim = Some(PrimaryClaim { promoted_at_ms, is_filtered, site: self.own_site(&mut txn)? });
@@ -154,7 +168,7 @@ impl Replication {
         let is_new = |successor: &SuccessorCluster| known.as_ref().is_none_or(|known| known.cluster_id != successor.cluster_id);
         let Some(successor) = successor.filter(|successor| is_new(successor) && !role.is_active_primary()) else { return Ok(()) };
         self.change_record(|txn, record| {
-            if txn.reader().role() == role && role.latest() == generation {
+            if txn.reader().role_in(self.log) == role && role.latest() == generation {
                 record.latest_primary = Some(LatestPrimary { generation: generation.0, cluster_id: successor.cluster_id.clone() });
                 record.successor = Some(successor.clone());
             }
@@ -171,8 +185,13 @@ impl Replication {
                 return Err(EngineError::Unavailable("the generation has changed since the tie".to_owned()));
             }
             change.record.promotion.iter_mut().for_each(|promotion| promotion.generation = generation);
-            let (cluster_id, wal) = (self.own_site(change.txn)?.cluster_id, change.txn.reader().positions().performance.wal.0);
-            PromotionRecord { generation, cluster_id, wal }.store(change.txn);
+            let (cluster_id, wal) = (self.own_site(change.txn)?.cluster_id, change.txn.reader().positions().of(self.log).wal.0);
+            let promotion = PromotionRecord { generation, cluster_id, wal };
+            if self.is_dr() {
+                change.record.promotions.push(promotion);
+            } else {
+                promotion.store(change.txn);
+            }
             Ok(())
         });
         if raised.await?.is_ok() {
@@ -186,9 +205,11 @@ impl Replication {
     /// Follows `site`, the primary of `generation`, with the credentials that this cluster has.
     async fn follow_claim(&self, generation: Generation, site: &Site) -> Result<(), EngineError> {
         let mut txn = self.begin()?;
-        let (role, record) = (txn.reader().role(), RoleRecord::read(&mut txn, self.log)?);
-        let Some(credentials) = MemberCredentials::read(&mut txn)?.filter(|_| self.may_follow(&role, &record)) else { return Ok(()) };
-        let same = record.primary.as_ref().filter(|primary| is_same_member(&primary.identity.ca_pem, &site.ca_pem));
+        let (role, record) = (txn.reader().role_in(self.log), RoleRecord::read(&mut txn, self.log)?);
+        let Some(credentials) = MemberCredentials::read(&mut txn, self.log)?.filter(|_| self.may_follow(&role, &record)) else {
+            return Ok(());
+        };
+        let same = record.primary.as_ref().filter(|primary| primary.is_at(self.log, site));
         let known_addrs = same.map(|primary| primary.cluster_addrs.as_slice()).unwrap_or_default();
         let cluster_addrs = merge_addrs(&site.cluster_addrs, known_addrs);
         if cluster_addrs.is_empty() || cluster_addrs == known_addrs && generation <= role.generation() {

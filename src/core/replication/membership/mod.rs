@@ -1,6 +1,6 @@
-//! The members of a performance replication set, as data that every member has.
+//! The members of a replication set, as data that every member has. A cluster and its DR secondaries are a set of their own.
 //!
-//! The primary admits secondaries and stores their filters in rows of its own, which a restore doesn't reset. It publishes both as shared
+//! The primary admits secondaries and stores their filters in rows of its own, which a restore doesn't reset. It publishes both as replicated
 //! rows, the *directory*. A promoted cluster inherits the directory, so it admits all members, with their filters. Members authenticate each
 //! other by the fingerprints and certificate authorities in the directory, and find the current primary through `discovery`.
 //!
@@ -9,13 +9,14 @@
 mod directory;
 pub mod discovery;
 mod register;
+mod survey;
 mod watch;
 
 use serde::{Deserialize, Serialize};
 
 use super::Replication;
 use super::addresses::ADDRS_MAX;
-use super::record::RoleRecord;
+use super::record::{KnownPrimary, RoleRecord};
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
@@ -24,7 +25,7 @@ use coffer_sdk::EngineError;
 use coffer_state_machine::WalLog;
 
 pub(super) use directory::{inherit, members};
-pub(super) use watch::Survey;
+pub(super) use survey::Survey;
 
 /// Maximum lengths of texts that are stored of another cluster, in bytes.
 const TEXT_BYTES_MAX: usize = 256;
@@ -67,7 +68,25 @@ pub(super) fn is_same_member(ca_pem: &str, other: &str) -> bool {
     ca_pem.split("-----END").next() == other.split("-----END").next()
 }
 
+impl KnownPrimary {
+    /// Reports whether this primary is `site`. The clusters of a DR set share one authority once they were promoted, so addresses decide.
+    pub(in crate::replication) fn is_at(&self, log: WalLog, site: &Site) -> bool {
+        match log {
+            WalLog::Performance => is_same_member(&self.identity.ca_pem, &site.ca_pem),
+            WalLog::Dr => site.cluster_addrs.iter().any(|addr| self.cluster_addrs.contains(addr)),
+        }
+    }
+}
+
 impl Site {
+    /// Reports whether both are the same member in the replication of `log`.
+    fn is(&self, log: WalLog, other: &Self) -> bool {
+        match log {
+            WalLog::Performance => is_same_member(&self.ca_pem, &other.ca_pem),
+            WalLog::Dr => self.cluster_id == other.cluster_id,
+        }
+    }
+
     fn is_within_limits(&self) -> bool {
         let mut texts = self.cluster_addrs.iter().chain([&self.cluster_id, &self.api_addr]);
         self.cluster_addrs.len() <= ADDRS_MAX
@@ -87,10 +106,10 @@ impl Member {
 
 impl MemberCredentials {
     /// Those of the last activation, or those that a cluster that was never a secondary has issued to itself.
-    fn read(txn: &mut Txn) -> Result<Option<Self>, BarrierError> {
-        match RoleRecord::read(txn, WalLog::Performance)?.primary {
+    fn read(txn: &mut Txn, log: WalLog) -> Result<Option<Self>, BarrierError> {
+        match RoleRecord::read(txn, log)?.primary {
             Some(primary) => Ok(Some(Self { id: primary.secondary_id, identity: primary.identity })),
-            None => txn.get_json(&keys::member_credentials()),
+            None => txn.get_json(&keys::member_credentials(log)),
         }
     }
 
@@ -104,11 +123,16 @@ fn own_authority(txn: &mut Txn) -> Result<ClusterCa, EngineError> {
     txn.get_json(&keys::cluster_ca())?.ok_or_else(|| EngineError::Internal("this cluster has no certificate authority".to_owned()))
 }
 
+/// This cluster, without its addresses.
+fn own_identity(txn: &mut Txn) -> Result<Site, EngineError> {
+    let cluster_id = ClusterIdentity::read(txn)?.map(|identity| identity.id).unwrap_or_default();
+    Ok(Site { cluster_id, ca_pem: own_authority(txn)?.trusted(), ..Site::default() })
+}
+
 impl Replication {
     fn own_site(&self, txn: &mut Txn) -> Result<Site, EngineError> {
-        let cluster_id = ClusterIdentity::read(txn)?.map(|identity| identity.id).unwrap_or_default();
         let cluster_addrs = self.cluster_addrs().into_iter().take(ADDRS_MAX).collect();
-        Ok(Site { cluster_id, cluster_addrs, api_addr: self.api_addr.clone(), ca_pem: own_authority(txn)?.trusted() })
+        Ok(Site { cluster_addrs, api_addr: self.api_addr.clone(), ..own_identity(txn)? })
     }
 
     fn own_member(&self, txn: &mut Txn, credentials: &MemberCredentials) -> Result<Member, EngineError> {

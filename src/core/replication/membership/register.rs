@@ -6,14 +6,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::directory::read_all;
-use super::{Member, MemberCredentials, is_same_member};
+use super::{Member, MemberCredentials};
 use crate::base::keys;
 use crate::replication::Replication;
 use crate::replication::filter::StoredFilter;
 use crate::replication::record::{RoleRecord, SecondaryRecord};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
-use coffer_state_machine::WalLog::Performance;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct SiteReport {
@@ -22,40 +21,38 @@ struct SiteReport {
 }
 
 impl Replication {
-    /// Of a performance secondary: encodes its report.
+    /// Of a secondary: encodes its report.
     pub(in crate::replication) fn encode_site_report(&self) -> Result<Bytes, EngineError> {
         let mut txn = self.begin()?;
-        let Some(credentials) = MemberCredentials::read(&mut txn)?.filter(|_| !self.is_dr()) else { return Ok(Bytes::new()) };
+        let Some(credentials) = MemberCredentials::read(&mut txn, self.log)? else { return Ok(Bytes::new()) };
         let report = SiteReport { member: self.own_member(&mut txn, &credentials)?, filter: RoleRecord::read(&mut txn, self.log)?.filter };
         Ok(serde_json::to_vec(&report).expect("texts and numbers are JSON").into())
     }
 
     /// Stores the report of the secondary `id`. It is empty if the secondary's version sends none.
     pub(in crate::replication) async fn store_site_report(&self, id: &str, encoded: &[u8]) -> Result<(), EngineError> {
-        if encoded.is_empty() || self.is_dr() {
+        if encoded.is_empty() {
             return Ok(());
         }
         let report = serde_json::from_slice::<SiteReport>(encoded).ok().filter(|report| report.member.site.is_within_limits());
         let SiteReport { member, filter } = report.ok_or_else(|| EngineError::invalid("invalid site report"))?;
         let stored = self.ctx.write(|txn| {
-            let mut records = read_all::<SecondaryRecord>(txn, &keys::secondaries(Performance))?;
+            let mut records = read_all::<SecondaryRecord>(txn, &keys::secondaries(self.log))?;
             let record = records.remove(id).filter(|record| record.has_certificate(&member.fingerprint));
             let record = record.ok_or_else(|| EngineError::invalid("the secondary is not admitted"))?;
             if !record.member.as_ref().is_some_and(|known| known.covers(&member)) {
-                txn.put(keys::secondary(Performance, id), SecondaryRecord { member: Some(member.clone()), ..record }.row());
+                txn.put(keys::secondary(self.log, id), SecondaryRecord { member: Some(member.clone()), ..record }.row());
             }
             let mut filters = Vec::from_iter(filter.clone());
             // The same cluster under an id that it had before.
-            let is_former = |other: &SecondaryRecord| {
-                other.member.as_ref().is_some_and(|other| is_same_member(&other.site.ca_pem, &member.site.ca_pem))
-            };
+            let is_former = |other: &SecondaryRecord| other.member.as_ref().is_some_and(|other| other.site.is(self.log, &member.site));
             for (former_id, former) in records.into_iter().filter(|(_, other)| is_former(other)) {
                 filters.extend(txn.get_json(&keys::paths_filter(&former_id))?);
                 if former.is_used {
-                    txn.delete(keys::secondary(Performance, &former_id));
+                    txn.delete(keys::secondary(self.log, &former_id));
                 }
             }
-            Ok(filters.iter().try_for_each(|filter| narrow_filter(txn, id, filter))?)
+            Ok(filters.iter().filter(|_| !self.is_dr()).try_for_each(|filter| narrow_filter(txn, id, filter))?)
         });
         Ok(stored.await?)
     }

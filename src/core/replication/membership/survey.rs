@@ -1,0 +1,192 @@
+//! What a secondary asks the other members before its promotion: whether another primary exists, whether its own primary still runs, and
+//! whether they have records that it lacks.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::discovery::{Direction, SiteState};
+use super::{Member, members};
+use crate::base::keys;
+use crate::replication::Replication;
+use crate::replication::filter::StoredFilter;
+use coffer_barrier::BarrierError;
+use coffer_pool::run_blocking;
+use coffer_sdk::EngineError;
+use coffer_state_machine::{ReplicationRole, SyncState};
+use coffer_types::limits::FRAME_BYTES_MAX;
+use coffer_types::{Generation, Position, WalIndex};
+
+/// Time limit for the response of a member.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit for a member to reach the primary, within [`SURVEY_TIMEOUT`].
+const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
+/// Time limit for receiving the records of another member.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The request of a secondary that is about to be promoted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Candidacy {
+    /// The end of its log.
+    wal: u64,
+    /// The hash of its history, in hexadecimal.
+    history: String,
+    /// Whether the response contains the next records, instead of only counting them.
+    wants_records: bool,
+}
+
+/// A member's response to a [`Candidacy`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CandidacyResponse {
+    /// Whether the member's primary has just responded to it, and accepts writes.
+    reaches_primary: bool,
+    /// Number of records with which the member's history continues the candidate's.
+    records_ahead: u64,
+    /// The first of these records, in base64.
+    records: Vec<String>,
+}
+
+/// What the other members have reported before a promotion.
+#[derive(Debug, Default)]
+pub(in crate::replication) struct Survey {
+    /// The latest generation that any of them knows.
+    pub generation: Generation,
+    /// A member that reaches the primary, which this cluster doesn't reach.
+    pub witness: Option<String>,
+    /// The member with the most records that this cluster lacks.
+    pub most_advanced: Option<AdvancedMember>,
+    /// The latest primary besides the one that this cluster follows.
+    other_primary: Option<SiteState>,
+}
+
+#[derive(Debug)]
+pub(in crate::replication) struct AdvancedMember {
+    pub id: String,
+    pub records_ahead: u64,
+    member: Member,
+}
+
+impl Survey {
+    /// API address of a cluster that was promoted since this one lost its primary.
+    pub fn other_primary_addr(&self) -> Option<&str> {
+        Some(&self.other_primary.as_ref()?.claim.as_ref()?.site.api_addr)
+    }
+}
+
+impl Candidacy {
+    fn at(position: Position, wants_records: bool) -> Self {
+        Self { wal: position.wal.0, history: hex::encode(position.history.0), wants_records }
+    }
+}
+
+impl Replication {
+    /// Queries all members but this secondary's primary, which the promotion notifies. Changes nothing here.
+    pub(in crate::replication) async fn survey(&self) -> Result<Survey, EngineError> {
+        let (mut members, primary) = (members(&mut self.begin()?, self.log)?, self.role_record()?.primary);
+        members.retain(|_, member| !primary.as_ref().is_some_and(|primary| primary.is_at(self.log, &member.site)));
+        let candidacy = Candidacy::at(self.ctx.store.positions().of(self.log), false);
+        let ask = async |(id, member)| {
+            let state = timeout(SURVEY_TIMEOUT, self.query(&member, Some(candidacy.clone()))).await.ok()??;
+            Some((id, member, state))
+        };
+        let (own_generation, mut survey) = (self.role().generation().0, Survey::default());
+        for (id, member, mut state) in join_all(members.into_iter().map(ask)).await.into_iter().flatten() {
+            survey.generation = survey.generation.max(Generation(state.generation));
+            let response = state.candidacy_response.take().filter(|_| state.generation >= own_generation).unwrap_or_default();
+            if response.reaches_primary {
+                survey.witness = Some(id.clone());
+            }
+            if response.records_ahead > survey.most_advanced.as_ref().map_or(0, |other| other.records_ahead) {
+                survey.most_advanced = Some(AdvancedMember { id, records_ahead: response.records_ahead, member });
+            }
+            let latest = survey.other_primary.as_ref().map_or(own_generation, |other| other.generation);
+            if state.claim.is_some() && state.generation >= latest {
+                survey.other_primary = Some(state);
+            }
+        }
+        let may_be_linked = survey.witness.is_some() || survey.most_advanced.is_some() && self.has_active_primary();
+        let has_source = survey.other_primary.is_some() || may_be_linked && self.reaches_primary(SURVEY_TIMEOUT).await;
+        Ok(if has_source { Survey { witness: None, most_advanced: None, ..survey } } else { survey })
+    }
+
+    /// Fetches the records that `survey` has found, from another primary or from a secondary. Gives up after a time limit.
+    pub(in crate::replication) async fn catch_up(&self, survey: &Survey) -> Result<(), EngineError> {
+        if let Some(primary) = &survey.other_primary {
+            self.learn(primary, Direction::Response).await?;
+            self.wait_for_primary(primary.generation).await?;
+        } else if let Some(source) = &survey.most_advanced {
+            let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+            while self.fetch_records(&source.member, deadline).await.is_some() {}
+        }
+        Ok(())
+    }
+
+    async fn wait_for_primary(&self, generation: u64) -> Result<(), EngineError> {
+        let is_following = self.role_record()?.primary.is_some() && self.role().generation().0 >= generation;
+        let has_caught_up = || {
+            let status = self.streams.sync_status();
+            self.has_active_primary() && !status.is_comparing && status.behind_ms == Some(0)
+        };
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+        while is_following && !has_caught_up() && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Applies the next records of `source`. Returns `None` if there are none, or they were not applied.
+    async fn fetch_records(&self, source: &Member, deadline: Instant) -> Option<()> {
+        let after = self.ctx.store.positions().performance;
+        let state = tokio::time::timeout_at(deadline, self.query(source, Some(Candidacy::at(after, true)))).await.ok()??;
+        let records = state.candidacy_response?.records.into_iter().map(|record| STANDARD.decode(record).map(Into::into));
+        let records = records.collect::<Result<Vec<_>, _>>().ok().filter(|records| !records.is_empty())?;
+        tracing::info!(records = records.len(), source = source.site.api_addr, "applying records of another member before the promotion");
+        self.streams.apply_fetched(Generation(state.generation), after, records).await.then_some(())
+    }
+
+    /// Responds to the member `id`, which is about to be promoted.
+    pub(super) async fn answer_candidacy(&self, id: &str, candidacy: &Candidacy) -> Result<CandidacyResponse, EngineError> {
+        let mut response = CandidacyResponse { records_ahead: self.records_ahead_of(id, candidacy)?, ..CandidacyResponse::default() };
+        if !candidacy.wants_records {
+            response.reaches_primary = self.has_active_primary() && self.reaches_primary(PROBE_TIMEOUT).await;
+        } else if response.records_ahead > 0 {
+            let (store, log, after) = (self.ctx.store.clone(), self.log, WalIndex(candidacy.wal));
+            let records = run_blocking(move || store.records(log, after, FRAME_BYTES_MAX)).await;
+            let records = records.map_err(|error| EngineError::Internal(error.to_string()))?.map_err(BarrierError::from)?;
+            response.records = records.unwrap_or_default().iter().map(|record| STANDARD.encode(record)).collect();
+        }
+        Ok(response)
+    }
+
+    /// Counts the records after the candidate's last one. A candidate with a paths filter gets none, because they are not filtered here.
+    fn records_ahead_of(&self, id: &str, candidacy: &Candidacy) -> Result<u64, EngineError> {
+        let mut txn = self.begin()?;
+        let ReplicationRole::Secondary { set, sync: SyncState::Streaming, .. } = txn.reader().role_in(self.log) else { return Ok(0) };
+        let end = txn.reader().positions().performance;
+        if self.is_dr() || end.is_filtered() {
+            return Ok(0);
+        }
+        for key in [keys::set_filter(&set, id), keys::paths_filter(id)] {
+            if txn.get_json(&key)?.and_then(StoredFilter::in_force).is_some() {
+                return Ok(0);
+            }
+        }
+        let common = self.ctx.store.position_at(self.log, WalIndex(candidacy.wal)).map_err(BarrierError::from)?;
+        let is_prefix = common.is_some_and(|common| hex::encode(common.history.0) == candidacy.history);
+        Ok(if is_prefix { end.wal.0.saturating_sub(candidacy.wal) } else { 0 })
+    }
+
+    /// Reports whether this secondary's primary responds now, and accepts writes. A stream takes seconds to notice that it is gone.
+    async fn reaches_primary(&self, limit: Duration) -> bool {
+        let (Ok(Some(primary)), Ok(ours)) = (self.role_record().map(|record| record.primary), self.site_state()) else { return false };
+        let response = timeout(limit, self.primary_client.discover(&primary.cluster_addrs, &primary.identity, &ours)).await;
+        matches!(response, Ok(Ok(SiteState { claim: Some(_), .. })))
+    }
+}
