@@ -52,7 +52,7 @@ echo "smoke: real clusters"
 if [ "$SMOKE_REAL" = 0 ]; then
   echo "  left out"
 elif [ "$(id -u)" = 0 ] && [ -c /dev/net/tun ] && command -v ip >/dev/null && "$jepsen" probe >/dev/null 2>&1; then
-  real three 3 register,set partition,kill,pause 40
+  real three 3 register,set partition,kill,pause,freeze 40
   real pair P3+S3 set,prefix,canary,crossing,converge partition,kill 40
   real disaster P1+S1+D1 takeover dr 20
 else

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coffer::core::node::identity::NodeIdentity;
+use coffer::core::node::seal::{NamedKey, StaticKey, UnsealerSet};
 use coffer::core::snapshots::SafetySnapshotConfig;
 use coffer::core::snapshots::auto::{Bucket, ObjectStorage, SnapshotFile};
 use coffer::core::{NodeState, PeerNodeService, RawRequest, RequestServer, SecondaryService, Upstream};
@@ -17,9 +18,10 @@ use coffer::replication::RetentionPolicy;
 use coffer::replication::link::{Duplex, LinkError, StreamAcceptor};
 use coffer::server::assembly::{Assembly, NodeDeps};
 use coffer::state_machine::WalLog;
-use coffer::types::{NodeId, Ttl};
+use coffer::types::{NodeId, Secret, Ttl};
 use coffer::{core, http, raft, replication};
 use futures::StreamExt;
+use jepsen::operators::testbed::SealConfig;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -141,6 +143,7 @@ fn node_deps(world: &Arc<Simulation>, id: HostId) -> Result<NodeDeps, String> {
             api_addr: me.api_addr.clone(),
             // After a bootstrap, the operator has no token for the cluster and generates one with the unseal keys.
             kept_snapshots: Some(SafetySnapshotConfig { folder: slot.folder.join("kept-snapshots"), age: Ttl(86_400), count: 3 }),
+            seals: unsealers(*slot.seals.lock().expect("no holder of this lock panics")),
             standby_reads: core::StandbyReads::Linearizable,
             unauthenticated_access: core::UnauthenticatedAccess { generate_root: true, rekey: false },
             ..core::CoreOptions::default()
@@ -148,6 +151,16 @@ fn node_deps(world: &Arc<Simulation>, id: HostId) -> Result<NodeDeps, String> {
         api: http::Options::default(),
         me,
     })
+}
+
+fn unsealers(config: SealConfig) -> UnsealerSet {
+    let current = NamedKey::new("simulated".to_owned(), &Secret::new(vec![7; 32])).expect("the key has 32 bytes");
+    let static_key = Arc::new(StaticKey { current, previous: None });
+    match config {
+        SealConfig::Shamir => UnsealerSet::default(),
+        SealConfig::Static => UnsealerSet { current: static_key, former: None },
+        SealConfig::StaticDisabled => UnsealerSet { former: Some(static_key), ..UnsealerSet::default() },
+    }
 }
 
 /// Object storage that is never used: automatic snapshots are off in the simulation.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::net::HostId;
-use crate::operators::script::Script;
 use crate::rng::Rng;
+use jepsen::operators::script::Script;
 
 /// Faults and operations of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -292,11 +292,10 @@ impl Plan {
         plan
     }
 
-    /// Creates the plan of `seed` for random operators. Most sites have one node: `of` tests what happens within a cluster.
+    /// Creates the plan of `seed` for random operators.
     pub fn of_operators(seed: u64, script: Script) -> Self {
         let mut rng = Rng::new(seed, "sites");
-        let with_standbys = rng.permille(250).then(|| rng.index(2));
-        let sizes: Vec<usize> = (0..script.sites.len()).map(|site| if with_standbys == Some(site) { 3 } else { 1 }).collect();
+        let sizes: Vec<usize> = (0..script.sites.len()).map(|site| script.nodes(site)).collect();
         let hosts: Vec<Host> = (sizes.iter().zip('a'..).enumerate())
             .flat_map(|(cluster, (size, letter))| (1..=*size).map(move |number| Host { name: format!("{letter}{number}"), cluster }))
             .collect();

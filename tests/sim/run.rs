@@ -10,13 +10,13 @@ use crate::disk::CrashLoss;
 use crate::failpoints::PlannedCrash;
 use crate::hosts::Hosts;
 use crate::net::HostId;
-use crate::operators::script::Action;
 use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::world::{HostCommand, Simulation};
 use crate::{
-    audits, check, disaster_recovery, health, host, lag_accuracy, liveness, local_data, nemesis, operator, operators, roles, seal, trace,
+    audits, check, disaster_recovery, health, host, lag_accuracy, liveness, local_data, nemesis, operator, roles, seal, testbed, trace,
 };
+use jepsen::operators::script::Action;
 
 /// Time limit of a simulation, in simulated time.
 const SIMULATED_TIME_MAX: Duration = Duration::from_secs(900);
@@ -202,7 +202,7 @@ fn install_panic_hook() {
 async fn run_scenario(world: Arc<Simulation>, clients: Arc<Clients>, done: Arc<AtomicBool>) -> Result<(), String> {
     let _inbox = world.net.listen(world.plan.clients_host());
     let result = match world.plan.script.clone() {
-        Some(script) => operators::run(&world, script).await,
+        Some(script) => testbed::run(&world, script).await,
         None => run_steps(&world, &clients).await,
     };
     if let Err(reason) = result {

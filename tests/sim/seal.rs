@@ -73,9 +73,10 @@ impl Simulation {
 
 /// Submits key shares to a node. The node's state shows whether they were correct.
 async fn submit_shares(world: &Simulation, host: HostId, shares: &[String]) {
-    let _ = send_request(world, host, "PUT", "sys/unseal", "", &json!({ "reset": true })).await;
+    let status = send_request(world, host, "PUT", "sys/unseal", "", &json!({ "reset": true })).await;
+    let migrate = status.is_ok_and(|(_, status)| status["migration"] == true);
     for share in shares {
-        let _ = send_request(world, host, "PUT", "sys/unseal", "", &json!({ "key": share })).await;
+        let _ = send_request(world, host, "PUT", "sys/unseal", "", &json!({ "key": share, "migrate": migrate })).await;
     }
 }
 

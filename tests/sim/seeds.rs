@@ -8,10 +8,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::operators::script::Script;
-use crate::operators::search::{self, ACTIONS_LINE, Coverage};
 use crate::plan::{Fault, Plan};
 use crate::{os_random, run, trace};
+use jepsen::operators::script::Script;
+use jepsen::operators::search::{self, ACTIONS_LINE, Coverage};
 
 /// Text of `--help`.
 pub const HELP: &str = "sim --seeds=1..20 [--twice] [--jobs=N]   runs seeds 1 to 20, with --twice also compares the traces of two runs; in parallel on all cores, or N at a time
@@ -164,7 +164,7 @@ fn run_one(args: &Args) -> ExitCode {
 fn folder_of(seed: u64) -> PathBuf {
     let shm = PathBuf::from("/dev/shm");
     let parent = if shm.is_dir() { shm } else { std::env::temp_dir() };
-    let folder = parent.join(format!("coffer-sim-{}-{seed}", std::process::id()));
+    let folder = parent.join(format!("coffer-sim-{:07}-{seed}", std::process::id()));
     // Remove the folder of a killed process with the same number.
     std::fs::remove_dir_all(&folder).ok();
     std::fs::create_dir_all(&folder).expect("the folder can be created");

@@ -128,7 +128,7 @@ impl Visit for Fields {
             // Omit file offsets: they depend on the length of certificate signatures, which isn't deterministic.
             "found" | "acknowledged" | "bytes" => Ok(()),
             // The folder of a run contains the process id.
-            "folder" => Ok(()),
+            "folder" | "file" | "snapshot" => Ok(()),
             name => write!(self.rest, " {name}={value:?}"),
         };
         added.expect("writing to a string succeeds");

@@ -17,11 +17,12 @@ use crate::disk::{CrashLoss, Faults, LogFiles, SimDisk};
 use crate::failpoints::FailpointPlan;
 use crate::invariants::Invariants;
 use crate::net::{HostId, Net, now};
-use crate::operators::script::Action;
 use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::seal::SealSecrets;
 use crate::trace;
+use jepsen::operators::script::Action;
+use jepsen::operators::testbed::SealConfig;
 
 /// Start time of every simulation: 2026-01-01.
 const EPOCH_MS: u64 = 1_767_225_600_000;
@@ -69,6 +70,8 @@ pub struct Slot {
     pub has_lost_log: AtomicBool,
     /// The next start recovers the node as the only member of its cluster, as `operator raft recover` does.
     pub recovers: AtomicBool,
+    /// The seals in the configuration of the next start.
+    pub seals: Mutex<SealConfig>,
     /// A fault was injected, so the process may end by itself.
     pub is_doomed: AtomicBool,
     /// The process is suspended.
@@ -243,6 +246,7 @@ impl Simulation {
             clock: Arc::default(),
             has_lost_log: AtomicBool::new(false),
             recovers: AtomicBool::new(false),
+            seals: Mutex::default(),
             is_doomed: AtomicBool::new(false),
             is_held: AtomicBool::new(false),
             apply_delay_ms: AtomicU64::new(0),
@@ -393,11 +397,6 @@ impl Simulation {
         if let Some(at) = revoked.filter(|at| now() > *at + REVOKED_WITHIN) {
             self.fail(format!("secondary {id} was admitted, although it was revoked at {} ms", at.as_millis()));
         }
-    }
-
-    /// Records that an action of a random operator took effect.
-    pub fn record_action(&self, action: Action) {
-        self.actions.lock().expect("no holder of this lock panics").push(action);
     }
 
     /// Sets the observer of commits, once.

@@ -20,6 +20,8 @@ const JEPSEN_LAYERS: &[(&str, &[&str])] = &[
     ("nemesis", &["core", "check", "client", "world"]),
     ("work", &["core", "check", "client", "world", "nemesis"]),
     ("report", &["core", "check"]),
+    ("operators", &["core"]),
+    ("sites", &["core", "client", "world", "nemesis", "operators"]),
 ];
 
 /// Files that may have more than [`LINES_MAX`] lines, with the reason.

@@ -9,6 +9,7 @@ mod clean;
 mod damage;
 mod edn;
 mod grid;
+mod operators;
 mod planted_bugs;
 mod probe;
 mod profiles;
@@ -42,6 +43,7 @@ enum Command {
     Damage(damage::Damage),
     Edn(edn::Edn),
     Grid(grid::Grid),
+    Operators(operators::Operators),
     Probe(probe::Probe),
     Report(report::Report),
     Run(run::Run),
@@ -65,6 +67,7 @@ pub fn main() -> ExitCode {
         Command::Damage(command) => command.run(),
         Command::Edn(command) => command.run(),
         Command::Grid(command) => command.run(),
+        Command::Operators(command) => command.run(),
         Command::Probe(command) => command.run(),
         Command::Report(command) => command.run(),
         Command::Run(command) => command.run(),

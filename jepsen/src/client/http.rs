@@ -24,6 +24,8 @@ pub struct Request {
     pub headers: Vec<(String, String)>,
     /// JSON body.
     pub body: Option<Value>,
+    /// A body that is no JSON.
+    pub upload: Option<Vec<u8>>,
 }
 
 impl Request {
@@ -53,7 +55,7 @@ impl Request {
     }
 
     fn bytes(&self, host: SocketAddr) -> Vec<u8> {
-        let body = self.body.as_ref().map(Value::to_string).unwrap_or_default();
+        let body = self.body.as_ref().map(|body| body.to_string().into_bytes()).or_else(|| self.upload.clone()).unwrap_or_default();
         let mut text = format!("{} /v1/{} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {}\r\n", self.method, self.path, body.len());
         if self.body.is_some() {
             text.push_str("Content-Type: application/json\r\n");
@@ -62,8 +64,7 @@ impl Request {
             text.push_str(&format!("{name}: {value}\r\n"));
         }
         text.push_str("\r\n");
-        text.push_str(&body);
-        text.into_bytes()
+        [text.into_bytes(), body].concat()
     }
 }
 
@@ -76,6 +77,8 @@ pub struct Reply {
     pub headers: BTreeMap<String, String>,
     /// The body; null if it is not JSON.
     pub body: Value,
+    /// The body, if it is not JSON.
+    pub other_body: Vec<u8>,
 }
 
 /// A request without a response.
@@ -226,7 +229,8 @@ fn read(stream: &mut TcpStream, deadline: Instant) -> Result<(Reply, bool), Stri
         (None, Some(_)) => answer.chunks(head_end)?,
         (None, None) => Vec::new(),
     };
-    Ok((Reply { status, headers, body: serde_json::from_slice(&body).unwrap_or(Value::Null) }, is_last))
+    let (body, other_body) = serde_json::from_slice(&body).map_or((Value::Null, body), |json| (json, Vec::new()));
+    Ok((Reply { status, headers, body, other_body }, is_last))
 }
 
 #[cfg(test)]

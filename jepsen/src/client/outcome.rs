@@ -56,7 +56,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     fn kind(status: u16, is_mutation: bool) -> &'static str {
-        let reply = Reply { status, headers: BTreeMap::new(), body: serde_json::Value::Null };
+        let reply = Reply { status, headers: BTreeMap::new(), body: serde_json::Value::Null, other_body: Vec::new() };
         name(&Outcome::of(Ok(reply), is_mutation, usual_refusal))
     }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::core::Value;
+use crate::world::node::Node;
 
 use super::context::{Context, Installed};
 use super::packet::LinkImpairment;
@@ -21,6 +22,8 @@ pub enum Fault {
     Kill(Target),
     /// Processes are paused.
     Pause(Target),
+    /// Processes are paused together with their monotonic clocks, as virtual machines are.
+    Freeze(Target),
     /// Connections are impaired.
     Packet(Target, LinkImpairment),
     /// Clocks are changed by a number of seconds.
@@ -64,6 +67,7 @@ impl Fault {
             Self::Partition(_) => "partition",
             Self::Kill(_) => "kill",
             Self::Pause(_) => "pause",
+            Self::Freeze(_) => "freeze",
             Self::Packet(..) => "packet",
             Self::Clock(..) => "clock",
             Self::StepDown => "step-down",
@@ -118,7 +122,8 @@ impl Fault {
         match self {
             Self::Partition(shape) => partition::install(context, cluster, *shape, dice),
             Self::Kill(target) => power::kill(context, cluster, *target, dice),
-            Self::Pause(target) => power::pause(context, cluster, *target, dice),
+            Self::Pause(target) => power::pause(context, cluster, *target, dice, Node::pause),
+            Self::Freeze(target) => power::pause(context, cluster, *target, dice, Node::freeze),
             Self::Packet(target, impairment) => packet::install(context, cluster, *target, *impairment, dice),
             Self::Clock(target, seconds) => clock::jump(context, cluster, *target, *seconds, dice),
             Self::StepDown => member::step_down(context, cluster),

@@ -25,3 +25,5 @@ pub mod role;
 pub mod site;
 pub mod storage;
 pub mod target;
+
+pub(crate) use rewind::erase_contents;

@@ -54,6 +54,7 @@ pub const KINDS: &[&str] = &[
     "partition",
     "kill",
     "pause",
+    "freeze",
     "packet",
     "clock",
     "step-down",
@@ -104,6 +105,7 @@ pub fn modes(kind: &str, topology: &Topology) -> Result<Vec<Fault>, String> {
         }
         "kill" => [Active, All, Majority, Standby, Minority, One].map(Fault::Kill).to_vec(),
         "pause" => [Active, Majority, Standby, One].map(Fault::Pause).to_vec(),
+        "freeze" => vec![Fault::Freeze(Active)],
         "packet" => {
             IMPAIRMENTS.iter().flat_map(|impairment| [Fault::Packet(Active, *impairment), Fault::Packet(All, *impairment)]).collect()
         }

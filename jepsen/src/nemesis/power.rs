@@ -45,13 +45,13 @@ pub fn kill(context: &Context, cluster: &str, target: Target, dice: u64) -> Resu
     Ok(Installed::new(listed(&names), move |context| context.revive(&names)))
 }
 
-/// Sends SIGSTOP. At the end, sends SIGCONT.
+/// Stops the targets with `stop`. At the end, they continue.
 ///
 /// # Errors
 /// If none of the targets is running.
-pub fn pause(context: &Context, cluster: &str, target: Target, dice: u64) -> Result<Installed, String> {
+pub fn pause(context: &Context, cluster: &str, target: Target, dice: u64, stop: fn(&Node)) -> Result<Installed, String> {
     let nodes = running(context, cluster, target, dice)?;
-    nodes.iter().for_each(|node| node.pause());
+    nodes.iter().for_each(|node| stop(node));
     let names = names(&nodes);
     Ok(Installed::new(listed(&names), move |context| {
         names.iter().filter_map(|name| context.world.node(name)).for_each(Node::resume);

@@ -51,7 +51,7 @@ fn snapshot_of(node: &Node) -> PathBuf {
 }
 
 /// Removes everything in `folder`, which may be a mount.
-pub(super) fn erase_contents(folder: &Path) -> io::Result<()> {
+pub(crate) fn erase_contents(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
         if path.is_dir() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use coffer::types::Scope;
 use serde_json::{Value, json};
 
 use super::Sites;
 use super::api::{DR, PERFORMANCE, text};
+use super::broker::CREDENTIALS;
 use super::ledger::{secret_in, secret_name};
+use super::testbed::Scope;
 
 /// What the sites report to their operators.
 #[derive(Default)]
@@ -29,7 +30,7 @@ impl Sites {
         }
         let reports = self.reports().await;
         self.check_secrets(primary, &reports, true).await;
-        self.check_leases(&reports);
+        self.check_leases(&reports).await;
         // The writes of one site may be in a mount that another one hands over.
         for site in self.all().chain(self.all()) {
             if !self.diverged_paths(site).await.is_empty() {
@@ -37,7 +38,7 @@ impl Sites {
             }
         }
         // Secrets that don't arrive are reported below.
-        let _ = self.world.wait("the set is healthy", Duration::from_secs(10), || self.is_converged(primary)).await;
+        let _ = self.wait("the set is healthy", Duration::from_secs(10), || self.is_converged(primary)).await;
         let reports = Reports { paths: self.reports().await.paths, ..reports };
         self.check_secrets(primary, &reports, false).await;
         if !reports.has_expired {
@@ -82,17 +83,15 @@ impl Sites {
         let mounts = self.ledger().mounts.clone();
         for (number, mount) in mounts.iter().enumerate() {
             let site = mount.local_to.map_or(primary, |lineage| self.serving(lineage));
-            let mut served = BTreeSet::new();
-            for path in &mount.paths {
-                served.extend(self.call(site, "LIST", path, Value::Null).await.keys().iter().filter_map(|name| secret_in(name)));
-            }
+            let served = self.served_secrets(site, &mount.paths).await;
             let (clashes, stored) =
-                (self.status(site, PERFORMANCE).await["mount_clashes"].to_string(), self.secrets(site, &[Scope::Local]));
+                (self.status(site, PERFORMANCE).await["mount_clashes"].to_string(), self.stored_secrets(site, &[Scope::Local]));
             let is_clash_reported = mount.paths.iter().any(|path| clashes.contains(path));
             let in_namespace = mount.paths.iter().any(|path| path.matches('/').count() > 1);
             let secrets = self.ledger().secrets.clone();
             for (at, secret) in secrets.iter().enumerate().filter(|(at, secret)| secret.mount == number && !served.contains(at)) {
-                let is_hidden = stored.contains(&at) && (is_clash_reported || in_namespace);
+                let is_stored = stored.as_ref().map(|stored| stored.contains(&at));
+                let is_hidden = is_stored.unwrap_or(mount.local_to.is_some()) && (is_clash_reported || in_namespace);
                 if !self.ledger().is_promised(secret) || is_hidden || !secret.holders.is_disjoint(&reports.with_snapshot) {
                     continue;
                 }
@@ -100,7 +99,7 @@ impl Sites {
                 match (listed.get(&at), mount.local_to) {
                     (Some(_), _) if may_be_listed || reports.has_expired => {}
                     (Some(path), _) => self.violate("1: a listed write can be handed over", format!("{example}, listed as {path}")),
-                    (None, _) if stored.contains(&at) => self.violate("7: a local mount is served or reported", example),
+                    (None, _) if is_stored == Some(true) => self.violate("7: a local mount is served or reported", example),
                     (None, Some(_)) => self.violate("1: no local secret is destroyed by another site", example),
                     (None, None) => self.violate("1: an acknowledged write is on the primary, or listed", example),
                 }
@@ -145,16 +144,20 @@ impl Sites {
     }
 
     /// Promise 5: each user of the broker has a lease, which may be irrevocable, or is listed.
-    fn check_leases(&self, reports: &Reports) {
-        let serving = self.all().filter(|site| self.is_in_service(*site));
-        let rows: Vec<_> =
-            serving.flat_map(|site| self.rows(site, Scope::Local)).map(|path| path.to_string()).chain(reports.paths.clone()).collect();
+    async fn check_leases(&self, reports: &Reports) {
+        let mut leases = Vec::from_iter(reports.paths.clone());
+        for site in self.all().filter(|site| self.is_in_service(*site)) {
+            let live = self.call(site, "LIST", &format!("sys/leases/lookup/{CREDENTIALS}/"), Value::Null).await.keys();
+            leases.extend(live.iter().map(|name| format!("{CREDENTIALS}/{name}")));
+            let irrevocable = self.get(site, "sys/leases?type=irrevocable").await.body;
+            leases.extend(irrevocable["data"]["leases"].as_array().into_iter().flatten().map(|lease| text(&lease["lease_id"])));
+        }
         let (credentials, users) = {
             let ledger = self.ledger();
             (ledger.credentials.clone(), ledger.broker_users.clone())
         };
         for credential in credentials.iter().filter(|credential| users.contains(&credential.username) && !reports.has_expired) {
-            if !rows.iter().any(|path| path.ends_with(&credential.lease_id)) {
+            if !leases.iter().any(|path| path.ends_with(&credential.lease_id)) {
                 self.violate("5: each external credential has a lease, or is listed", credential.lease_id.clone());
             }
         }

@@ -8,14 +8,14 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::Sites;
-use super::api::{Response, text};
+use super::api::text;
 use super::ledger::{Secret, secret_name};
-use crate::operator::PASSWORD;
-use crate::rng::Rng;
-use crate::transport::raw;
+use super::testbed::{Request, Response};
+use crate::core::Rng;
 
 /// Users that exist from the start.
 pub const USERS: [&str; 2] = ["alice", "bob"];
+pub const PASSWORD: &str = "correct horse";
 
 impl Sites {
     /// Writes a new secret to a mount of the ledger.
@@ -24,7 +24,8 @@ impl Sites {
             let mut ledger = self.ledger();
             let (path, paths) = (ledger.mounts[mount].path.clone(), &ledger.mounts[mount].paths);
             let first_path = paths.iter().position(|other| *other == path).unwrap_or_default();
-            ledger.secrets.push(Secret { mount, first_path, ..Secret::default() });
+            let holders = self.all().filter(|_| !self.can_inspect_rows).collect();
+            ledger.secrets.push(Secret { mount, first_path, holders, ..Secret::default() });
             (ledger.secrets.len() - 1, path)
         };
         let response = self.post(site, &format!("{path}{}", secret_name(number)), json!({ "value": number })).await;
@@ -35,7 +36,7 @@ impl Sites {
 
     /// Writes secrets at all sites until the task is aborted, without waiting for responses.
     pub async fn write_continuously(self: Arc<Self>) {
-        let mut rng = Rng::new(self.world.plan.seed, "writer");
+        let mut rng = Rng::new(self.script.seed).fork("writer");
         loop {
             tokio::time::sleep(Duration::from_millis(rng.between(200, 1500))).await;
             if let Some(site) = self.pick_for_client(&mut rng) {
@@ -56,7 +57,7 @@ impl Sites {
         let ledger = self.ledger();
         let secrets = ledger.secrets.iter().cloned().enumerate().rev().filter(|(_, secret)| ledger.is_promised(secret) && fits(secret));
         let secrets: Vec<_> = secrets.take(count).collect();
-        (!secrets.is_empty()).then(|| rng.pick(&secrets).clone())
+        rng.pick(&secrets).cloned()
     }
 
     pub async fn delete_secret(&self, rng: &mut Rng) -> Option<()> {
@@ -71,9 +72,9 @@ impl Sites {
     pub async fn read_own_write(&self, rng: &mut Rng) -> Option<()> {
         let (number, secret) = self.pick_secret(rng, 20, |secret| secret.mount == 0)?;
         let site = self.pick_for_client(rng)?;
-        let mut request = raw("GET", &format!("kv/{}", secret_name(number)), Some(&self.token(site).await), &Value::Null);
-        request.headers.push(("x-vault-index".to_owned(), secret.index?));
-        let response = self.send(site, request).await;
+        let mut request = Request::new("GET", &format!("kv/{}", secret_name(number)), &self.token(site).await, Value::Null);
+        request.index = Some(secret.index?);
+        let response = self.testbed.send(site, request).await;
         self.check_own_write(site, number, &response);
         Some(())
     }
@@ -87,34 +88,34 @@ impl Sites {
     }
 
     pub async fn login(&self, site: usize, user: &str) -> Response {
-        self.send(site, raw("POST", &format!("auth/up/login/{user}"), None, &json!({ "password": PASSWORD }))).await
+        self.testbed.send(site, Request::new("POST", &format!("auth/up/login/{user}"), "", json!({ "password": PASSWORD }))).await
     }
 
     pub async fn log_in(&self, rng: &mut Rng) -> Option<()> {
-        let (site, user) = (self.pick_for_client(rng)?, *rng.pick(&USERS));
+        let (site, user) = (self.pick_for_client(rng)?, *rng.choose(&USERS));
         self.login(site, user).await.is_ok().then_some(())
     }
 
     pub async fn update_user(&self, rng: &mut Rng) -> Option<()> {
         let (site, policy) = (self.pick_for_client(rng)?, self.ledger().new_name("policy"));
-        let path = format!("auth/up/users/{}/policies", rng.pick(&USERS));
+        let path = format!("auth/up/users/{}/policies", rng.choose(&USERS));
         self.post(site, &path, json!({ "token_policies": [policy] })).await.is_ok().then_some(())
     }
 
     pub async fn delete_user(&self, rng: &mut Rng) -> Option<()> {
-        let (site, user) = (self.pick_for_client(rng)?, *rng.pick(&USERS));
+        let (site, user) = (self.pick_for_client(rng)?, *rng.choose(&USERS));
         let response = self.call(site, "DELETE", &format!("auth/up/users/{user}"), Value::Null).await;
         response.is_ok().then(|| self.ledger().deleted_users.extend([user.to_owned()]))
     }
 
     pub async fn lookup_self(&self, site: usize, token: &str) -> Response {
-        self.send(site, raw("GET", "auth/token/lookup-self", Some(token), &Value::Null)).await
+        self.testbed.send(site, Request::new("GET", "auth/token/lookup-self", token, Value::Null)).await
     }
 
     pub async fn revoke_token(&self, rng: &mut Rng) -> Option<()> {
-        let site = self.pick(rng, |site| self.dr_peer(site).is_some() && self.is_in_service(site))?;
+        let site = self.pick(rng, |site| !self.dr_peers(site).is_empty() && self.is_in_service(site))?;
         let token = self.ledger().tokens.iter().find(|token| token.lineage == self.lineage(site) && !token.is_revoked)?.id.clone();
-        let response = if rng.permille(500) {
+        let response = if rng.chance(0.5) {
             self.lookup_self(site, &token).await
         } else {
             self.post(site, "auth/token/revoke", json!({ "token": token })).await

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
+use super::testbed::SealConfig;
 
 /// Start of the names of secrets, which are followed by their numbers.
 const SECRET: &str = "secret-";
@@ -36,11 +36,11 @@ pub struct Secret {
     pub first_path: usize,
     pub last_path: Option<usize>,
     /// `X-Vault-Index` of the acknowledged write.
-    pub index: Option<Vec<u8>>,
+    pub index: Option<String>,
     pub is_acknowledged: bool,
     /// A client may have deleted the secret, or an operator discarded it.
     pub is_released: bool,
-    /// Sites that have ever stored the secret.
+    /// Sites that have ever stored the secret; all sites if rows can't be inspected.
     pub holders: BTreeSet<usize>,
 }
 
@@ -81,7 +81,7 @@ impl Filter {
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     pub site: usize,
-    pub bytes: Bytes,
+    pub bytes: Vec<u8>,
     pub secrets: BTreeSet<usize>,
 }
 
@@ -111,6 +111,12 @@ pub struct Ledger {
     pub has_promoted_filtered: bool,
     /// Lineages that other sites may not know as members: they were revoked, or activated again.
     pub strangers: BTreeSet<usize>,
+    /// Sites that others of their DR set may not know as members: they were activated again.
+    pub dr_strangers: BTreeSet<usize>,
+    /// Sites that are stopped.
+    pub lost: BTreeSet<usize>,
+    /// The configured seals, by site.
+    pub seals: BTreeMap<usize, SealConfig>,
     /// Pairs of sites whose links are cut.
     pub cut_links: BTreeSet<(usize, usize)>,
     /// When each site last became reachable; `None` during a fault.

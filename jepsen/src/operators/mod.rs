@@ -2,7 +2,7 @@
 //! but not the actions.
 //!
 //! `script` draws the steps. `roles`, `mounts`, `keys`, `clients`, `broker` and `faults` run them, and record in the `ledger` what was
-//! promised. `oracle` checks during the run, `runbook` repairs the set, and `audit` checks in the end.
+//! promised. `oracle` checks during the run, `runbook` repairs the set, and `audit` checks in the end. A [`Testbed`] provides the sites.
 
 mod api;
 mod audit;
@@ -19,65 +19,77 @@ mod runbook;
 pub mod script;
 pub mod search;
 mod setup;
+pub mod testbed;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use coffer::storage::StateStore;
-
-use crate::rng::Rng;
-use crate::trace;
-use crate::world::Simulation;
+use crate::core::Rng;
 use ledger::Ledger;
 use script::{Action, Script};
+use testbed::{Scope, Testbed};
+
+/// Time limit of a step that must succeed.
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The result of a run.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// The actions that took effect, in order.
+    pub actions: Vec<Action>,
+    /// The broken promises, each with an example.
+    pub violations: Vec<String>,
+}
 
 /// The sites of a run, as their operators see them.
-pub struct Sites {
-    world: Arc<Simulation>,
+struct Sites {
+    testbed: Arc<dyn Testbed>,
+    can_inspect_rows: bool,
     script: Script,
     ledger: Mutex<Ledger>,
     /// By site: held while a token is generated, because a cluster runs one attempt at a time.
     generating: Vec<tokio::sync::Mutex<()>>,
 }
 
-/// Runs `script`, and reports each broken promise as a failure.
+/// Runs `script`.
 ///
 /// # Errors
 /// If the sites can't be set up.
-pub async fn run(world: &Arc<Simulation>, script: Script) -> Result<(), String> {
+pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, String> {
     let count = script.sites.len();
     let ledger = Ledger { reachable_since: vec![Some(Duration::ZERO); count], started: vec![Duration::ZERO; count], ..Ledger::default() };
     let generating = (0..count).map(|_| tokio::sync::Mutex::default()).collect();
-    let sites = Arc::new(Sites { world: world.clone(), script, ledger: Mutex::new(ledger), generating });
+    let can_inspect_rows = testbed.rows(0, Scope::Node).is_some();
+    let sites = Arc::new(Sites { testbed: testbed.clone(), can_inspect_rows, script, ledger: Mutex::new(ledger), generating });
     let observer = sites.clone();
-    world.observe_commits(move |site, store, entries| observer.check_commit(site, store.role().is_secondary(), entries));
+    testbed.observe_rows(Arc::new(move |site, is_secondary, scope, path| observer.check_row(site, is_secondary, scope, path)));
     sites.set_up().await?;
     let writer = tokio::spawn(sites.clone().write_continuously());
-    tokio::spawn(sites.clone().watch_primaries());
+    let (watcher, mut actions) = (tokio::spawn(sites.clone().watch_primaries()), Vec::new());
     for step in &sites.script.steps {
         tokio::time::sleep(step.delay).await;
-        trace::line(format_args!("step {}: {:?}", step.number, step.action));
-        if sites.act(step.action, &mut Rng::new(step.seed, "step")).await.is_some() {
-            world.record_action(step.action);
+        testbed.trace(format_args!("step {}: {:?}", step.number, step.action));
+        if sites.act(step.action, &mut Rng::new(step.seed).fork("step")).await.is_some() {
+            actions.push(step.action);
         }
         if step.number % 4 == 0 {
             sites.check_readiness().await;
         }
     }
     writer.abort();
-    trace::line(format_args!("repairing all faults"));
+    testbed.trace(format_args!("repairing all faults"));
     match sites.recover().await {
         Ok(primary) => sites.audit(primary).await,
         Err(statuses) => sites.violate("9: the runbooks lead to a healthy set", statuses),
     }
-    let violations = std::mem::take(&mut sites.ledger().violations);
-    violations.into_iter().for_each(|(promise, example)| world.fail(format!("promise {promise}: {example}")));
-    Ok(())
+    watcher.abort();
+    let violations = sites.ledger().violations.iter().map(|(promise, example)| format!("promise {promise}: {example}")).collect();
+    Ok(Outcome { actions, violations })
 }
 
 impl Sites {
     fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().expect("no holder of this lock panics")
+        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs an action. Returns `None` if it applies to no site, or failed.
@@ -91,6 +103,7 @@ impl Sites {
             Action::ForcePromote => self.promote(rng, true).await,
             Action::UpdatePrimary => self.update_primary(rng).await,
             Action::SwitchSites => self.switch_sites(rng).await,
+            Action::FailOver => self.fail_over(rng).await,
             Action::PromoteDr => self.promote_dr(rng).await,
             Action::SwitchToDr => self.switch_to_dr(rng).await,
             Action::RejoinDr => self.rejoin_dr(rng).await,
@@ -98,6 +111,7 @@ impl Sites {
             Action::RemoveFilter => self.remove_filter(rng).await,
             Action::RotateKeyring => self.rotate_keyring(rng).await,
             Action::Rekey => self.rekey(rng).await,
+            Action::MigrateSeal => self.migrate_seal(rng).await,
             Action::SaveSnapshot => self.save_snapshot(rng).await,
             Action::RestoreSnapshot => self.restore_snapshot(rng).await,
             Action::RecoverQuorum => self.recover_quorum(rng).await,

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coffer::storage::StateStore;
 use serde_json::{Value, json};
 
 use super::Sites;
 use super::api::PERFORMANCE;
 use super::broker;
 use super::ledger::{Filter, Mount};
-use crate::rng::Rng;
+use crate::core::Rng;
 
 /// Mounts that no filter denies and no action changes. The first one is the first of the ledger.
 pub const FIXED_MOUNTS: [&str; 3] = ["kv/", "transit/", "auth/up/"];
@@ -37,14 +36,14 @@ impl Sites {
 
     pub async fn enable_mount(&self, rng: &mut Rng, is_local: bool) -> Option<()> {
         let site = if is_local {
-            self.pick(rng, |site| self.is_in_service(site) && self.role(site).set().is_some())
+            self.pick(rng, |site| self.is_in_service(site) && self.role(site).is_member())
         } else {
             self.pick_for_client(rng)
         }?;
         let path = {
             let mut ledger = self.ledger();
-            let namespace = ledger.namespaces.last().filter(|_| rng.permille(500)).cloned().unwrap_or_default();
-            if is_local && rng.permille(300) {
+            let namespace = ledger.namespaces.last().filter(|_| rng.chance(0.5)).cloned().unwrap_or_default();
+            if is_local && rng.chance(0.3) {
                 // The path of the next namespace.
                 format!("team{}/", ledger.namespaces.len())
             } else {
@@ -59,14 +58,14 @@ impl Sites {
     /// Picks a mount that may be moved or disabled.
     fn pick_mount(&self, rng: &mut Rng) -> Option<(usize, Mount)> {
         let mounts: Vec<_> = self.ledger().mounts.iter().cloned().enumerate().skip(1).filter(|(_, mount)| !mount.is_disabled).collect();
-        (!mounts.is_empty()).then(|| rng.pick(&mounts).clone())
+        rng.pick(&mounts).cloned()
     }
 
     /// Picks a site that has the mount.
     pub fn pick_for_mount(&self, rng: &mut Rng, mount: &Mount) -> Option<usize> {
         match mount.local_to {
             Some(lineage) => {
-                self.pick(rng, |site| self.lineage(site) == lineage && self.is_in_service(site) && self.role(site).set().is_some())
+                self.pick(rng, |site| self.lineage(site) == lineage && self.is_in_service(site) && self.role(site).is_member())
             }
             None => self.pick_for_client(rng),
         }
@@ -81,7 +80,7 @@ impl Sites {
     }
 
     pub async fn disable_mount(&self, rng: &mut Rng) -> Option<()> {
-        let (site, path) = if rng.permille(400) {
+        let (site, path) = if rng.chance(0.4) {
             self.ledger().may_lack_broker_mount = true;
             (self.pick_for_client(rng)?, broker::MOUNT.to_owned())
         } else {
@@ -104,7 +103,7 @@ impl Sites {
     }
 
     pub async fn delete_namespace(&self, rng: &mut Rng) -> Option<()> {
-        let (site, namespace) = (self.pick_for_client(rng)?, rng.pick(&self.ledger().namespaces).clone());
+        let (site, namespace) = (self.pick_for_client(rng)?, rng.pick(&self.ledger().namespaces)?.clone());
         let response = self.call(site, "DELETE", &format!("sys/namespaces/{namespace}"), Value::Null).await;
         if response.may_be_done() {
             self.ledger().deleted_namespaces.push(namespace);
@@ -117,12 +116,12 @@ impl Sites {
         let mut paths: Vec<String> = {
             let ledger = self.ledger();
             let shared = ledger.mounts.iter().skip(1).filter(|mount| mount.local_to.is_none()).map(|mount| mount.path.clone());
-            shared.chain(ledger.namespaces.clone()).chain([broker::MOUNT.to_owned()]).filter(|_| rng.permille(400)).collect()
+            shared.chain(ledger.namespaces.clone()).chain([broker::MOUNT.to_owned()]).filter(|_| rng.chance(0.4)).collect()
         };
         let endpoint = format!("{PERFORMANCE}/primary/paths-filter/{}", self.secondary_id(site).await);
         // Without `mode`, a filter keeps the mode that it has.
-        let keeps_mode = self.get(primary, &endpoint).await.body["data"]["mode"] == "deny" && rng.permille(300);
-        let is_deny = keeps_mode || rng.permille(700);
+        let keeps_mode = self.get(primary, &endpoint).await.body["data"]["mode"] == "deny" && rng.chance(0.3);
+        let is_deny = keeps_mode || rng.chance(0.7);
         paths.extend(FIXED_MOUNTS.iter().filter(|_| !is_deny).map(|path| (*path).to_owned()));
         let mut body = json!({ "paths": paths });
         if !keeps_mode {
@@ -132,7 +131,7 @@ impl Sites {
         self.ledger().may_lack_broker_mount |= !filter.allows(broker::MOUNT);
         self.ledger().filters.entry(self.lineage(site)).or_insert_with(|| vec![Filter::NONE]).push(filter);
         let response =
-            if rng.permille(300) { self.after_dry_run(primary, &endpoint, body).await } else { self.post(primary, &endpoint, body).await };
+            if rng.chance(0.3) { self.after_dry_run(primary, &endpoint, body).await } else { self.post(primary, &endpoint, body).await };
         response.is_ok().then(|| self.confirm_filter(primary, site))
     }
 
@@ -146,18 +145,22 @@ impl Sites {
     /// Forgets the earlier filters of a site once all sites have passed the call that set the last one. Until then, a failover may lose
     /// that call.
     fn confirm_filter(self: &Arc<Self>, primary: usize, site: usize) {
+        // Through the API, a site may be seen to serve what it has received before.
+        if !self.can_inspect_rows {
+            return;
+        }
         let (sites, lineage) = (self.clone(), self.lineage(site));
         let (filters, role) = (self.ledger().filters[&lineage].clone(), self.role(primary));
-        let wal = self.store(primary).positions().performance.wal;
+        let wal = self.position(primary).wal;
         tokio::spawn(async move {
             let has_passed = |other: usize| {
                 let is_follower = other == primary
                     || !sites.is_in_service(other)
-                    || sites.role(other).is_secondary() && sites.role(other).generation() == role.generation();
-                is_follower && sites.store(other).positions().performance.wal > wal
+                    || sites.role(other).is_secondary() && sites.role(other).generation == role.generation;
+                is_follower && sites.position(other).wal > wal
             };
             let is_confirmed = || sites.role(primary) == role && sites.all().all(has_passed);
-            if sites.world.wait("the filter is in force", Duration::from_secs(5), is_confirmed).await.is_ok() {
+            if sites.wait("the filter is in force", Duration::from_secs(5), is_confirmed).await.is_ok() {
                 let mut ledger = sites.ledger();
                 if ledger.filters[&lineage] == filters && !ledger.strangers.contains(&lineage) {
                     ledger.filters.insert(lineage, filters[filters.len() - 1..].to_vec());

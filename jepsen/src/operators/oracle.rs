@@ -1,18 +1,14 @@
-//! Promises that are checked while the steps run. Their numbers are those of tests/sim/README.md.
+//! Promises that are checked while the steps run. Their numbers are those of jepsen/README.md.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use coffer::state_machine::AppliedEntry;
-use coffer::types::Scope;
 use serde_json::{Value, json};
 
 use super::Sites;
-use super::api::{PERFORMANCE, Response};
+use super::api::PERFORMANCE;
 use super::ledger::{secret_in, secret_name};
-use crate::net::now;
-use crate::trace;
-use crate::transport::raw;
+use super::testbed::{Mode, Request, Response, Role, Scope};
 
 /// Time for a replaced primary to learn of its successor, once both reach each other.
 pub const NOTICE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -20,7 +16,7 @@ pub const NOTICE_TIMEOUT: Duration = Duration::from_secs(20);
 impl Sites {
     /// Records a broken promise. The run continues, so that one fault doesn't hide the next.
     pub fn violate(&self, promise: &'static str, example: String) {
-        trace::line(format_args!("VIOLATED {promise}: {example}"));
+        self.testbed.trace(format_args!("VIOLATED {promise}: {example}"));
         self.ledger().violations.entry(promise).or_insert(example);
     }
 
@@ -30,29 +26,41 @@ impl Sites {
         !ledger.strangers.contains(&self.lineage(one)) && !ledger.strangers.contains(&self.lineage(other))
     }
 
-    /// Promise 3. Receives the entries of every node before it commits them.
-    pub fn check_commit(&self, site: usize, is_secondary: bool, entries: &[AppliedEntry]) {
-        let written = entries.iter().flat_map(|entry| &entry.rows).filter(|row| row.value.is_some() && row.key.scope != Scope::Node);
-        for (number, scope) in written.filter_map(|row| Some((secret_in(&row.key.path)?, row.key.scope))) {
-            let (secret, paths, filters) = {
-                let mut ledger = self.ledger();
-                ledger.secrets[number].holders.insert(site);
-                let secret = ledger.secrets[number].clone();
-                let paths = ledger.mounts[secret.mount].paths.clone();
-                (secret, paths, ledger.filters.get(&self.lineage(site)).cloned())
-            };
-            let Some(filters) = filters.filter(|_| is_secondary && scope == Scope::Shared) else { continue };
-            let is_allowed_at = |paths: &[String]| filters.iter().any(|filter| paths.iter().any(|path| filter.allows(path)));
-            // A failover or a restore may have undone the deletion, or a move.
-            let still_exists =
-                || self.all().any(|other| self.role(other).is_primary() && self.secrets(other, &[Scope::Shared]).contains(&number));
-            let while_it_existed = &paths[secret.first_path..=secret.last_path.unwrap_or(paths.len() - 1).max(secret.first_path)];
-            let example = || format!("site {site} received {} of {paths:?}, its filter is one of {filters:?}", secret_name(number));
-            if !is_allowed_at(&paths) {
-                self.violate("3: a site never receives what its filter denies", example());
-            } else if !is_allowed_at(while_it_existed) && !still_exists() {
-                self.violate("3: a moved mount doesn't reveal what was deleted before", example());
+    /// As [`Self::are_members`], for two sites of one DR set.
+    pub fn are_dr_members(&self, one: usize, other: usize) -> bool {
+        let ledger = self.ledger();
+        self.lineage(one) == self.lineage(other) && !ledger.dr_strangers.contains(&one) && !ledger.dr_strangers.contains(&other)
+    }
+
+    /// Receives each row that a node of `site` stores.
+    pub fn check_row(&self, site: usize, is_secondary: bool, scope: Scope, path: &str) {
+        if let Some(number) = secret_in(path).filter(|_| scope != Scope::Node) {
+            self.ledger().secrets[number].holders.insert(site);
+            if is_secondary && scope == Scope::Shared {
+                self.check_filter(site, number);
             }
+        }
+    }
+
+    /// Promise 3: the secondary `site` has received a shared secret.
+    fn check_filter(&self, site: usize, number: usize) {
+        let (secret, paths, filters) = {
+            let ledger = self.ledger();
+            let Some(filters) = ledger.filters.get(&self.lineage(site)).cloned() else { return };
+            let secret = ledger.secrets[number].clone();
+            let paths = ledger.mounts[secret.mount].paths.clone();
+            (secret, paths, filters)
+        };
+        let is_allowed_at = |paths: &[String]| filters.iter().any(|filter| paths.iter().any(|path| filter.allows(path)));
+        // A failover or a restore may have undone the deletion, or a move.
+        let may_have = |other| self.stored_secrets(other, &[Scope::Shared]).is_none_or(|stored| stored.contains(&number));
+        let still_exists = || self.all().any(|other| self.role(other).is_primary() && may_have(other));
+        let while_it_existed = &paths[secret.first_path..=secret.last_path.unwrap_or(paths.len() - 1).max(secret.first_path)];
+        let example = || format!("site {site} received {} of {paths:?}, its filter is one of {filters:?}", secret_name(number));
+        if !is_allowed_at(&paths) {
+            self.violate("3: a site never receives what its filter denies", example());
+        } else if !is_allowed_at(while_it_existed) && self.can_inspect_rows && !still_exists() {
+            self.violate("3: a moved mount doesn't reveal what was deleted before", example());
         }
     }
 
@@ -61,7 +69,7 @@ impl Sites {
         let ledger = self.ledger();
         let credential = ledger.credentials.iter().find(|credential| credential.username == username && !credential.is_revoked);
         let Some((renewer, renewed_at)) = credential.and_then(|credential| credential.renewal) else { return };
-        if renewer == site || ledger.may_lack_broker_mount || self.dr_role(renewer).generation() <= self.dr_role(site).generation() {
+        if renewer == site || ledger.may_lack_broker_mount || self.dr_role(renewer).generation <= self.dr_role(site).generation {
             return;
         }
         // A site that is cut off can't know that it was replaced. One that returns can ask.
@@ -78,15 +86,27 @@ impl Sites {
 
     /// Promise 6. Runs until the task is aborted.
     pub async fn watch_primaries(self: Arc<Self>) {
-        let mut writable_since = vec![None; self.all().len()];
+        let (mut writable_since, mut serving_since) = (vec![None; self.all().len()], vec![None; self.all().len()]);
         loop {
             tokio::time::sleep(Duration::from_millis(500)).await;
             for site in self.all() {
-                writable_since[site] = self.accepts_shared_writes(site).then(|| writable_since[site].unwrap_or_else(now));
-                for other in (0..site).filter(|other| self.are_members(site, *other)) {
-                    let times = [writable_since[site], writable_since[other], self.ledger().connected_since(site, other)];
-                    if times.iter().all(|since| since.is_some_and(|since| now() > since + NOTICE_TIMEOUT)) {
+                writable_since[site] = self.accepts_shared_writes(site).then(|| writable_since[site].unwrap_or_else(|| self.now()));
+                serving_since[site] = self.is_in_service(site).then(|| serving_since[site].unwrap_or_else(|| self.now()));
+                for other in 0..site {
+                    let is_overdue = |since: &[Option<Duration>]| {
+                        let times = [since[site], since[other], self.ledger().connected_since(site, other)];
+                        times.iter().all(|since| since.is_some_and(|since| self.now() > since + NOTICE_TIMEOUT))
+                    };
+                    // Sites of a DR set are one member in performance replication.
+                    if self.lineage(site) != self.lineage(other) && self.are_members(site, other) && is_overdue(&writable_since) {
                         self.violate("6: sites that reach each other never both accept shared writes", format!("sites {other} and {site}"));
+                    }
+                    let have_joined = self.dr_role(site).is_member() && self.dr_role(other).is_member();
+                    if have_joined && self.are_dr_members(site, other) && is_overdue(&serving_since) {
+                        self.violate(
+                            "6: sites of a DR set that reach each other never both serve clients",
+                            format!("sites {other} and {site}"),
+                        );
                     }
                 }
             }
@@ -98,13 +118,13 @@ impl Sites {
         for site in self.all().filter(|site| self.is_up(*site)) {
             let roles = || (self.role(site), self.dr_role(site));
             let before = roles();
-            let ready = self.send(site, raw("GET", "sys/ready", None, &Value::Null)).await;
+            let ready = self.testbed.send(site, Request::new("GET", "sys/ready", "", Value::Null)).await;
             let read = self.get(site, &format!("kv/{}", secret_name(0))).await;
             let status = self.status(site, PERFORMANCE).await;
             if roles() != before {
                 continue;
             }
-            let is_replaced = |role: &coffer::state_machine::ReplicationRole| role.latest() > role.generation();
+            let is_replaced = |role: &Role| role.latest() > role.generation;
             if ready.is_ok() && read.status == 500 {
                 self.violate("7: a node that is ready serves requests", format!("site {site}: {}", read.body));
             }
@@ -116,6 +136,9 @@ impl Sites {
             }
             let is_unnamed = !status["fenced_by_generation"].is_null() && status["successor_api_addr"].as_str().is_none_or(str::is_empty);
             self.check_successor_is_named(site, is_unnamed);
+            if !self.can_inspect_rows && before.0.is_secondary() {
+                self.secrets(site, &[Scope::Shared]).await.into_iter().for_each(|number| self.check_filter(site, number));
+            }
         }
     }
 
@@ -127,9 +150,9 @@ impl Sites {
             ledger.unnamed_since.remove(&site);
             return;
         };
-        let since = connected.max(*ledger.unnamed_since.entry(site).or_insert_with(now));
+        let since = connected.max(*ledger.unnamed_since.entry(site).or_insert_with(|| self.now()));
         drop(ledger);
-        if now() > since + NOTICE_TIMEOUT {
+        if self.now() > since + NOTICE_TIMEOUT {
             self.violate("9: a fenced primary names its successor", format!("site {site}"));
         }
     }
@@ -146,14 +169,14 @@ impl Sites {
     pub async fn after_dry_run(&self, site: usize, path: &str, body: Value) -> Response {
         let state = async || {
             let filter = if path.contains("paths-filter") { self.get(site, path).await } else { Response::default() };
-            (self.role(site).mode(), self.dr_role(site).mode(), filter.status, filter.body["data"].clone())
+            (self.role(site).mode, self.dr_role(site).mode, filter.status, filter.body["data"].clone())
         };
         let (before, mut dry_body) = (state().await, body.clone());
         dry_body["dry_run"] = json!(true);
         let dry_run = self.post(site, path, dry_body).await;
         let after = state().await;
-        let is_comparable = before.0 != "bootstrapping"
-            && before.1 != "bootstrapping"
+        let is_comparable = before.0 != Mode::Bootstrapping
+            && before.1 != Mode::Bootstrapping
             && [before.2, after.2].iter().all(|status| [0, 200, 404].contains(status));
         if dry_run.is_ok() && is_comparable && after != before {
             self.violate("8: a dry run changes nothing", format!("{path} at site {site}: {before:?} became {after:?}"));

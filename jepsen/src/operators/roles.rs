@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use coffer::state_machine::ReplicationRole;
-use coffer::storage::StateStore;
-use coffer::types::Scope;
 use serde_json::{Value, json};
 
 use super::Sites;
-use super::api::{DR, PERFORMANCE, Response, text};
+use super::api::{DR, PERFORMANCE, text};
 use super::ledger::Filter;
-use crate::rng::Rng;
+use super::script::SiteKind;
+use super::testbed::{Mode, Response, Scope};
+use crate::core::Rng;
 
 /// Time for a site to catch up in a planned switch.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -35,34 +34,39 @@ impl Sites {
 
     /// Calls an endpoint that changes a role, in half of the cases after a dry run.
     async fn change_role(&self, rng: &mut Rng, site: usize, path: &str, body: Value) -> Option<()> {
-        let response = if rng.permille(500) { self.after_dry_run(site, path, body).await } else { self.post(site, path, body).await };
+        let response = if rng.chance(0.5) { self.after_dry_run(site, path, body).await } else { self.post(site, path, body).await };
         response.is_ok().then_some(())
     }
 
     /// Records that a site leaves the set, or loses its disks: secrets that no other site has are gone.
-    pub fn release_secrets_of(&self, site: usize) {
-        let others = self.all().filter(|other| *other != site && self.dr_role(*other).set().or(self.role(*other).set()).is_some());
-        let elsewhere: Vec<_> = others.map(|other| self.secrets(other, &Scope::ALL)).collect();
+    pub async fn release_secrets_of(&self, site: usize) {
+        let mut elsewhere = Vec::new();
+        for other in self.all().filter(|other| *other != site && (self.dr_role(*other).is_member() || self.role(*other).is_member())) {
+            elsewhere.push(self.secrets(other, &[Scope::Shared, Scope::Local, Scope::Node]).await);
+        }
         self.ledger().discard(|number, secret| !secret.holders.contains(&site) || elsewhere.iter().any(|held| held.contains(&number)));
     }
 
     pub async fn leave(&self, rng: &mut Rng) -> Option<()> {
-        let site = self.pick(rng, |site| self.role(site).is_secondary() && self.dr_peer(site).is_none())?;
+        let site = self.pick(rng, |site| self.role(site).is_secondary() && self.dr_peers(site).is_empty())?;
         self.ledger().strangers.insert(site);
         let result = self.change_role(rng, site, &format!("{PERFORMANCE}/secondary/disable"), json!({})).await;
-        self.release_secrets_of(site);
+        self.release_secrets_of(site).await;
         result
     }
 
     pub async fn activate(&self, rng: &mut Rng) -> Option<()> {
-        let site = self.pick(rng, |site| self.role(site) == ReplicationRole::Alone && self.dr_peer(site).is_none())?;
+        let site = self.pick(rng, |site| self.role(site).mode == Mode::Disabled && self.dr_peers(site).is_empty())?;
         self.join(site, self.pick_primary(rng)?).await
     }
 
     /// Makes `site` a secondary of `primary`, which deletes its data.
     pub async fn join(&self, site: usize, primary: usize) -> Option<()> {
         let token = self.activation_token(primary, PERFORMANCE, &format!("site-{site}")).await?;
-        self.release_secrets_of(site);
+        let has_joined_before = self.ledger().filters.contains_key(&site) || self.script.sites[site] != SiteKind::Unaffiliated;
+        if has_joined_before {
+            self.release_secrets_of(site).await;
+        }
         {
             let mut ledger = self.ledger();
             ledger.filters.entry(site).or_default().insert(0, Filter::NONE);
@@ -76,7 +80,7 @@ impl Sites {
         let (primary, site) = (self.pick_primary(rng)?, self.pick(rng, |site| self.role(site).is_secondary())?);
         self.ledger().strangers.insert(self.lineage(site));
         let body = json!({ "id": self.secondary_id(site).await });
-        self.post(primary, &format!("{PERFORMANCE}/primary/revoke-secondary"), body).await.is_ok().then_some(())
+        self.change_role(rng, primary, &format!("{PERFORMANCE}/primary/revoke-secondary"), body).await
     }
 
     pub async fn demote(&self, rng: &mut Rng) -> Option<()> {
@@ -85,7 +89,7 @@ impl Sites {
     }
 
     pub async fn promote(&self, rng: &mut Rng, force: bool) -> Option<()> {
-        let may_be_filtered = rng.permille(100);
+        let may_be_filtered = rng.chance(0.1);
         let fits = |site| self.role(site).is_secondary() && self.is_in_service(site) && (may_be_filtered || self.is_complete(site));
         let site = self.pick(rng, fits)?;
         self.ledger().has_promoted_filtered |= force && !self.is_complete(site);
@@ -101,8 +105,8 @@ impl Sites {
 
     pub async fn update_primary(&self, rng: &mut Rng) -> Option<()> {
         let primary = self.pick_primary(rng)?;
-        let site = self.pick(rng, |site| site != primary && self.role(site).set().is_some() && self.is_in_service(site))?;
-        let id = if rng.permille(250) { self.ledger().new_name("renamed-") } else { self.secondary_id(site).await };
+        let site = self.pick(rng, |site| site != primary && self.role(site).is_member() && self.is_in_service(site))?;
+        let id = if rng.chance(0.25) { self.ledger().new_name("renamed-") } else { self.secondary_id(site).await };
         self.follow(site, primary, &id).await.is_ok().then_some(())
     }
 
@@ -121,36 +125,52 @@ impl Sites {
         let old = self.pick_primary(rng)?;
         let new = self.pick(rng, |site| self.role(site).is_secondary() && self.is_in_service(site) && self.is_complete(site))?;
         self.change_role(rng, old, &format!("{PERFORMANCE}/primary/demote"), json!({})).await?;
-        let wal = |site| self.store(site).positions().performance.wal;
-        self.world.wait("the secondary has caught up", CATCH_UP_TIMEOUT, || wal(new) == wal(old)).await.ok()?;
+        let wal = |site| self.position(site).wal;
+        self.wait("the secondary has caught up", CATCH_UP_TIMEOUT, || wal(new) == wal(old)).await.ok()?;
         self.change_role(rng, new, &format!("{PERFORMANCE}/secondary/promote"), json!({})).await?;
         self.wait_until_up(new).await;
         self.follow(old, new, &self.secondary_id(old).await).await;
         Some(())
     }
 
+    pub async fn fail_over(&self, rng: &mut Rng) -> Option<()> {
+        let old = self.pick_primary(rng)?;
+        let new = self.pick(rng, |site| self.role(site).mode == Mode::Secondary && self.is_in_service(site) && self.is_complete(site))?;
+        self.set_isolated(old, true);
+        self.write_to(old, 0).await;
+        let promoted = self.change_role(rng, new, &format!("{PERFORMANCE}/secondary/promote"), json!({ "force": true })).await;
+        self.set_isolated(old, false);
+        promoted?;
+        self.wait_until_up(new).await;
+        self.follow(old, new, &self.secondary_id(old).await).await;
+        // A fault may keep the sites apart.
+        let _ = self.wait("the old primary follows", CATCH_UP_TIMEOUT, || self.position(old) == self.position(new)).await;
+        Some(())
+    }
+
     pub async fn promote_dr(&self, rng: &mut Rng) -> Option<()> {
         let site = self.pick(rng, |site| self.dr_role(site).is_secondary())?;
-        let body = json!({ "force": rng.permille(500) });
+        let body = json!({ "force": rng.chance(0.5) });
         self.change_role(rng, site, &format!("{DR}/secondary/promote"), body).await
     }
 
     pub async fn switch_to_dr(&self, rng: &mut Rng) -> Option<()> {
         let new = self.pick(rng, |site| self.dr_role(site).is_secondary())?;
-        let old = self.dr_peer(new)?;
+        let old = self.dr_primary_of(new)?;
         self.change_role(rng, old, &format!("{DR}/primary/demote"), json!({})).await?;
-        let wal = |site| self.store(site).positions().dr.wal;
-        self.world.wait("the DR secondary has caught up", CATCH_UP_TIMEOUT, || wal(new) == wal(old)).await.ok()?;
+        let wal = |site| self.dr_position(site).wal;
+        self.wait("the DR secondary has caught up", CATCH_UP_TIMEOUT, || wal(new) == wal(old)).await.ok()?;
         self.change_role(rng, new, &format!("{DR}/secondary/promote"), json!({})).await
     }
 
     pub async fn rejoin_dr(&self, rng: &mut Rng) -> Option<()> {
-        let site = self.pick(rng, |site| !self.is_in_service(site) && self.dr_peer(site).is_some_and(|peer| self.is_in_service(peer)))?;
-        self.follow_dr(site, self.dr_peer(site)?).await.is_ok().then_some(())
+        let site = self.pick(rng, |site| !self.is_in_service(site) && self.dr_primary_of(site).is_some())?;
+        self.follow_dr(site, self.dr_primary_of(site)?).await.is_ok().then_some(())
     }
 
     /// Makes `site` the DR secondary of `primary`, with a new activation token.
     pub async fn follow_dr(&self, site: usize, primary: usize) -> Response {
+        self.ledger().dr_strangers.insert(site);
         if self.dr_role(site).is_primary() {
             self.post(site, &format!("{DR}/primary/demote"), json!({})).await;
             self.wait_until_up(site).await;
@@ -163,6 +183,6 @@ impl Sites {
     pub async fn wait_until_up(&self, site: usize) {
         tokio::time::sleep(Duration::from_millis(50)).await;
         // A fault may keep the site down.
-        let _ = self.world.wait("the site is up", CATCH_UP_TIMEOUT, || self.is_up(site)).await;
+        let _ = self.wait("the site is up", CATCH_UP_TIMEOUT, || self.is_up(site)).await;
     }
 }

@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
-use coffer::state_machine::ReplicationRole;
-use coffer::storage::StateStore;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::Sites;
 use super::api::{DR, PERFORMANCE};
 use super::oracle::NOTICE_TIMEOUT;
-use crate::net::now;
-use crate::operator::STEP;
+use super::testbed::Mode;
+use super::{STEP_TIMEOUT, Sites};
 
 /// Time for a secondary to find its primary and catch up, before the operator steps in.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(12);
@@ -24,22 +21,24 @@ impl Sites {
     /// If the set is not healthy in the end.
     pub async fn recover(&self) -> Result<usize, String> {
         self.reconnect();
-        for site in self.all().filter(|site| self.is_lost(*site)) {
+        let lost = self.ledger().lost.clone();
+        for site in lost {
             self.restart(site).await;
         }
-        let is_intact = |site: usize| self.is_up(site) && self.ledger().reachable_since[site].is_some();
-        self.world.wait("all sites are up", STEP, || self.all().all(is_intact)).await?;
-        let has_one_primary = || self.all().filter(|site| self.accepts_shared_writes(*site)).count() <= 1;
+        let is_intact = |site: usize| self.is_up(site) && self.is_intact(site);
+        self.wait("all sites are up", STEP_TIMEOUT, || self.all().all(is_intact)).await?;
+        let is_replaced = |site: usize| self.is_in_service(site) && self.dr_primary_of(site).is_some();
+        let has_one_primary = || self.all().filter(|site| self.accepts_shared_writes(*site)).count() <= 1 && !self.all().any(is_replaced);
         // Promise 6 reports primaries that should have found each other.
-        let _ = self.world.wait("one primary is left", NOTICE_TIMEOUT + Duration::from_secs(2), has_one_primary).await;
+        let _ = self.wait("one primary is left", NOTICE_TIMEOUT + Duration::from_secs(2), has_one_primary).await;
         for _ in 0..ROUNDS_MAX {
             self.check_readiness().await;
-            for site in self.all().filter(|site| self.lineage(*site) != *site) {
-                self.repair_dr_pair([self.lineage(site), site]).await;
+            for site in self.all().filter(|site| self.lineage(*site) == *site && !self.dr_peers(*site).is_empty()) {
+                self.repair_dr_set(site).await;
             }
             let Some(primary) = self.elect_primary().await else { continue };
             self.repair_secondaries(primary).await;
-            if self.world.wait("the set is healthy", FOLLOW_TIMEOUT, || self.is_converged(primary)).await.is_ok() {
+            if self.wait("the set is healthy", FOLLOW_TIMEOUT, || self.is_converged(primary)).await.is_ok() {
                 return Ok(primary);
             }
         }
@@ -51,15 +50,13 @@ impl Sites {
     }
 
     /// Reports whether a site is at the position of its primary.
-    fn has_caught_up(&self, site: usize, primary: usize) -> bool {
-        let positions = self.store(site).positions();
+    pub fn has_caught_up(&self, site: usize, primary: usize) -> bool {
         if self.dr_role(site).is_secondary() {
-            return self.dr_peer(site).is_some_and(|peer| self.is_in_service(peer) && self.store(peer).positions().dr == positions.dr);
+            return self.dr_primary_of(site).is_some_and(|peer| self.dr_position(peer) == self.dr_position(site));
         }
-        let (role, expected) = (self.role(site), self.store(primary).positions().performance);
-        let is_equal =
-            positions.performance == expected || positions.performance.is_filtered() && positions.performance.wal == expected.wal;
-        role.mode() == "secondary" && role.generation() == self.role(primary).generation() && is_equal && self.is_in_service(site)
+        let (role, position, expected) = (self.role(site), self.position(site), self.position(primary));
+        let is_equal = position == expected || self.is_filtered(site) && position.wal == expected.wal;
+        role.mode == Mode::Secondary && role.generation == self.role(primary).generation && is_equal && self.is_in_service(site)
     }
 
     pub fn is_converged(&self, primary: usize) -> bool {
@@ -67,17 +64,28 @@ impl Sites {
         self.all().all(|site| self.is_up(site) && is_healthy(site))
     }
 
-    async fn repair_dr_pair(&self, pair: [usize; 2]) {
-        let rank = |site: usize| (self.is_in_service(site), self.dr_role(site).latest(), self.store(site).positions().dr.wal);
-        let [primary, copy] = if rank(pair[0]) >= rank(pair[1]) { pair } else { [pair[1], pair[0]] };
+    /// Makes the most advanced site of a DR set its primary, and all others follow it.
+    async fn repair_dr_set(&self, lineage: usize) {
+        let sites = [vec![lineage], self.dr_peers(lineage)].concat();
+        let rank = |site: &usize| (self.is_in_service(*site), self.dr_role(*site).latest(), self.dr_position(*site).wal);
+        let primary = sites.iter().copied().max_by_key(rank).unwrap_or(lineage);
         if !self.is_in_service(primary) {
             self.post(primary, &format!("{DR}/primary/demote"), json!({})).await;
             self.wait_until_up(primary).await;
             self.post(primary, &format!("{DR}/secondary/promote"), json!({ "force": true })).await;
             self.wait_until_up(primary).await;
         }
-        if self.status(copy, DR).await["state"] != "stream-wals" || !self.dr_role(copy).is_secondary() {
-            self.follow_dr(copy, primary).await;
+        for copy in sites.into_iter().filter(|site| *site != primary) {
+            let has_primary = self.status(copy, DR).await["secondary_id"].as_str().is_some_and(|id| !id.is_empty());
+            let is_following = || self.dr_role(copy).is_secondary() && self.dr_position(copy) == self.dr_position(primary);
+            if self.wait("the DR secondary follows", if has_primary { FOLLOW_TIMEOUT } else { Duration::ZERO }, is_following).await.is_err()
+            {
+                if has_primary && self.are_dr_members(copy, primary) {
+                    let example = format!("site {copy}, primary {primary}: {}", self.status(copy, DR).await);
+                    self.violate("9: DR secondaries follow a promoted cluster by themselves", example);
+                }
+                self.follow_dr(copy, primary).await;
+            }
         }
     }
 
@@ -85,9 +93,8 @@ impl Sites {
     async fn elect_primary(&self) -> Option<usize> {
         if self.primary().is_none() {
             let candidates =
-                self.all().filter(|site| self.is_in_service(*site) && matches!(self.role(*site).mode(), "primary" | "secondary"));
-            let rank =
-                |site: &usize| (self.is_complete(*site), self.role(*site).generation(), self.store(*site).positions().performance.wal);
+                self.all().filter(|site| self.is_in_service(*site) && matches!(self.role(*site).mode, Mode::Primary | Mode::Secondary));
+            let rank = |site: &usize| (self.is_complete(*site), self.role(*site).generation, self.position(*site).wal);
             let site = candidates.max_by_key(rank)?;
             self.ledger().has_promoted_filtered |= self.is_filtered(site);
             self.post(site, &format!("{PERFORMANCE}/primary/demote"), json!({})).await;
@@ -99,16 +106,18 @@ impl Sites {
     }
 
     async fn repair_secondaries(&self, primary: usize) {
-        let deadline = now() + FOLLOW_TIMEOUT;
+        let began = self.now();
         for site in self.all().filter(|site| *site != primary && self.is_in_service(*site)) {
-            if self.role(site) == ReplicationRole::Alone {
+            // The repair of another site is a write, which this one must receive too.
+            let deadline = (began + FOLLOW_TIMEOUT).max(self.now() + FOLLOW_TIMEOUT / 4);
+            if self.role(site).mode == Mode::Disabled {
                 self.join(site, primary).await;
                 continue;
             }
             let has_primary = self.status(site, PERFORMANCE).await["secondary_id"].as_str().is_some_and(|id| !id.is_empty());
             let is_following = async || self.has_caught_up(site, primary) && self.status(site, PERFORMANCE).await["state"] == "stream-wals";
             let mut follows = is_following().await;
-            while has_primary && !follows && now() < deadline {
+            while has_primary && !follows && self.now() < deadline {
                 sleep(Duration::from_millis(300)).await;
                 follows = is_following().await;
             }

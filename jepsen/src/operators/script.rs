@@ -4,12 +4,13 @@
 
 use std::time::Duration;
 
-use crate::rng::Rng;
+use crate::core::Rng;
 
 macro_rules! actions {
     ($($(#[$doc:meta])* $action:ident: $weight:literal,)*) => {
         /// An action of an operator or a client, or a fault.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[allow(missing_docs, reason = "most names say everything")]
         pub enum Action {
             $($(#[$doc])* $action,)*
         }
@@ -33,6 +34,8 @@ actions! {
     UpdatePrimary: 3,
     /// The runbook: demote, promote, and point the old primary at the new one.
     SwitchSites: 2,
+    /// The runbook: a secondary replaces a primary that is cut off and accepts a write. That one follows it later.
+    FailOver: 1,
     PromoteDr: 4,
     /// The runbook: demote a cluster, and promote its DR secondary.
     SwitchToDr: 2,
@@ -42,6 +45,8 @@ actions! {
     RemoveFilter: 1,
     RotateKeyring: 2,
     Rekey: 1,
+    /// From key shares to auto-unseal, or back.
+    MigrateSeal: 1,
     SaveSnapshot: 2,
     RestoreSnapshot: 2,
     RecoverQuorum: 1,
@@ -73,7 +78,7 @@ actions! {
     IsolateSite: 4,
     CutLink: 1,
     Reconnect: 3,
-    /// One of the faults of `nemesis`.
+    /// Nodes crash or pause, or their disks or connections are impaired.
     NodeFault: 2,
     Wait: 1,
 }
@@ -87,8 +92,13 @@ impl Action {
     fn prerequisites(self) -> &'static [Self] {
         match self {
             Self::Activate => &[Self::Leave],
+            Self::Leave => &[Self::Activate],
+            Self::Demote => &[Self::Promote],
+            Self::ReturnSite => &[Self::LoseSite],
+            Self::Reconnect => &[Self::CutLink],
+            Self::RemoveFilter => &[Self::SetFilter],
             Self::RejoinDr => &[Self::SwitchToDr],
-            Self::HandOver | Self::Discard => &[Self::IsolateSite, Self::Promote, Self::Reconnect],
+            Self::HandOver | Self::Discard => &[Self::FailOver],
             Self::RenewCredential | Self::RevokeCredential => &[Self::IssueCredential],
             _ => &[],
         }
@@ -98,10 +108,16 @@ impl Action {
 /// Initial role of a site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SiteKind {
+    /// The performance primary.
     Primary,
+    /// A performance secondary with all shared data.
     Secondary,
+    /// A performance secondary with a paths filter.
     FilteredSecondary,
+    /// A DR secondary of that site.
     DrSecondaryOf(usize),
+    /// A cluster without replication, which may be activated later.
+    Unaffiliated,
 }
 
 /// One step of a script.
@@ -109,6 +125,7 @@ pub enum SiteKind {
 pub struct Step {
     /// Position in the complete script.
     pub number: usize,
+    /// What happens.
     pub action: Action,
     /// Seed of the step's choices.
     pub seed: u64,
@@ -119,36 +136,66 @@ pub struct Step {
 /// The sites and steps of a seed.
 #[derive(Clone, Debug)]
 pub struct Script {
+    /// The seed.
+    pub seed: u64,
+    /// The initial roles.
     pub sites: Vec<SiteKind>,
+    /// The site with three nodes. The others have one, because most faults are between sites.
+    with_standbys: Option<usize>,
+    /// The steps, in order.
     pub steps: Vec<Step>,
 }
 
 impl Script {
-    /// Draws the script of `seed`. Each seed enables a random subset of the actions, so that rare pairs come up.
+    /// Draws the script of `seed`. Each seed enables a random subset of the actions, and repeats one pair of them often. Consecutive seeds
+    /// go through all pairs.
     pub fn of(seed: u64) -> Self {
-        let mut rng = Rng::new(seed, "script");
-        let mut sites = vec![SiteKind::Primary];
-        for _ in 0..rng.between(2, 4) {
-            let has_dr = |site| sites.contains(&SiteKind::DrSecondaryOf(site));
-            let kind = match rng.below(10) {
-                0..4 if sites.len() > 1 && !has_dr(0) => SiteKind::DrSecondaryOf(0),
-                4 if sites.len() > 1 && !has_dr(1) => SiteKind::DrSecondaryOf(1),
-                0 | 5..8 => SiteKind::FilteredSecondary,
-                _ => SiteKind::Secondary,
-            };
-            sites.push(kind);
-        }
-        let permille = *rng.pick(&[150, 250, 500]);
-        let enabled = Action::ALL.iter().filter(|(action, _)| rng.permille(if COMMON.contains(action) { 650 } else { permille }));
+        let mut rng = Rng::new(seed).fork("script");
+        let count = Action::ALL.len() as u64;
+        let focus = [seed % count, (seed + seed / count) % count].map(|at| Action::ALL[at as usize].0);
+        let density = *rng.choose(&[0.15, 0.25, 0.5]);
+        let enabled = Action::ALL.iter().filter(|(action, _)| rng.chance(if COMMON.contains(action) { 0.65 } else { density }));
         let mut actions: Vec<Action> = enabled.flat_map(|(action, weight)| std::iter::repeat_n(*action, *weight)).collect();
+        actions.extend(focus.repeat(actions.len() / 8 + 1));
         actions.extend(actions.clone().into_iter().flat_map(Action::prerequisites));
         actions.push(Action::WriteSecret);
+        let sites = draw_sites(&mut rng, focus);
+        let with_standbys = (rng.chance(0.2) || focus.contains(&Action::RecoverQuorum)).then(|| rng.index(2));
         let mut draw = |number| {
-            let delay_ms = *rng.pick(&[0, 50, 300, 300, 1000, 3000]);
-            Step { number, action: *rng.pick(&actions), seed: rng.number(), delay: Duration::from_millis(delay_ms) }
+            let delay = Duration::from_millis(*rng.choose(&[0, 50, 300, 300, 1000, 3000]));
+            Step { number, action: *rng.choose(&actions), seed: rng.next_u64(), delay }
         };
-        Self { sites, steps: (0..STEPS).map(&mut draw).collect() }
+        Self { seed, sites, with_standbys, steps: (0..STEPS).map(&mut draw).collect() }
     }
+
+    /// Returns the number of nodes of a site.
+    pub fn nodes(&self, site: usize) -> usize {
+        if self.with_standbys == Some(site) { 3 } else { 1 }
+    }
+}
+
+/// Draws three to five sites, among them those that the actions in `focus` need.
+fn draw_sites(rng: &mut Rng, focus: [Action; 2]) -> Vec<SiteKind> {
+    use SiteKind::{DrSecondaryOf, FilteredSecondary, Primary, Secondary, Unaffiliated};
+    let needed = |action| match action {
+        Action::Activate => Some(Unaffiliated),
+        Action::PromoteDr | Action::SwitchToDr | Action::RejoinDr | Action::RevokeToken => Some(DrSecondaryOf(0)),
+        Action::FailOver | Action::HandOver | Action::Discard => Some(Secondary),
+        _ => None,
+    };
+    let mut sites = vec![Primary, *rng.choose(&[Secondary, FilteredSecondary])];
+    sites.extend(focus.into_iter().filter_map(needed));
+    let count = rng.index(3) + 3;
+    while sites.len() < count {
+        sites.push(match rng.below(20) {
+            0..7 => DrSecondaryOf(0),
+            7..9 => DrSecondaryOf(1),
+            9..14 => FilteredSecondary,
+            14..19 => Secondary,
+            _ => Unaffiliated,
+        });
+    }
+    sites
 }
 
 /// Number of steps of a complete script.

@@ -4,18 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::Sites;
 use super::api::{DR, PERFORMANCE, text};
-use super::clients::USERS;
+use super::clients::{PASSWORD, USERS};
 use super::ledger::{Filter, Token};
 use super::mounts::FIXED_MOUNTS;
 use super::script::SiteKind;
-use crate::operator::{self, PASSWORD, STEP, active};
-use crate::rng::Rng;
-use crate::seal;
-use crate::transport::raw;
+use super::testbed::Mode;
+use super::{STEP_TIMEOUT, Sites};
+use crate::core::Rng;
 
 /// The mount that filtered secondaries don't get at first.
 const DENIED: &str = "payroll/";
@@ -24,17 +22,22 @@ impl Sites {
     /// # Errors
     /// With the step that failed.
     pub async fn set_up(self: &Arc<Self>) -> Result<(), String> {
-        try_join_all(self.all().map(|site| operator::create_cluster(&self.world, site))).await?;
-        self.ledger().root_tokens = self.all().map(|site| self.world.root(site)).collect();
-        tokio::spawn(seal::unseal_continuously(self.world.clone()));
+        let root_tokens = self.testbed.initialize().await?;
+        self.ledger().root_tokens = root_tokens;
         self.create_data().await?;
         self.require(0, &format!("{PERFORMANCE}/primary/enable"), json!({})).await?;
         self.wait_until_up(0).await;
-        let (copies, secondaries): (Vec<usize>, Vec<usize>) = self.all().skip(1).partition(|site| self.lineage(*site) != *site);
+        let (members, unaffiliated): (Vec<usize>, Vec<usize>) =
+            self.all().skip(1).partition(|site| self.script.sites[*site] != SiteKind::Unaffiliated);
+        self.ledger().strangers.extend(unaffiliated);
+        let (copies, secondaries): (Vec<usize>, Vec<usize>) = members.iter().partition(|site| self.lineage(**site) != **site);
         try_join_all(secondaries.into_iter().map(|site| self.add_secondary(site))).await?;
-        try_join_all(copies.into_iter().map(|site| self.add_dr_secondary(site))).await?;
-        self.world.wait("the set is healthy", STEP, || self.is_converged(0)).await?;
-        self.save_snapshot(&mut Rng::new(0, "snapshot")).await.ok_or("the first snapshot was not saved")?;
+        for site in copies {
+            self.add_dr_secondary(site).await?;
+        }
+        self.wait("the set is healthy", STEP_TIMEOUT, || members.iter().all(|site| self.is_up(*site) && self.has_caught_up(*site, 0)))
+            .await?;
+        self.save_snapshot(&mut Rng::new(0).fork("snapshot")).await.ok_or("the first snapshot was not saved")?;
         tokio::time::sleep(Duration::from_secs(2)).await;
         Ok(())
     }
@@ -62,12 +65,11 @@ impl Sites {
             self.ledger().filters.insert(site, vec![Filter { is_deny: true, paths: vec![DENIED.to_owned()] }]);
         }
         let token = self.activation_token(0, PERFORMANCE, &id).await.ok_or("no activation token")?;
-        let standby = self.world.plan.all_of(site).into_iter().find(|host| active(&self.world, site) != Some(*host));
-        let own_shares = self.world.initial_shares(site);
         self.require(site, &format!("{PERFORMANCE}/secondary/enable"), json!({ "token": token })).await?;
-        self.world.wait("the secondary has its data", STEP, || self.role(site).mode() == "secondary" && self.is_up(site)).await?;
-        if let Some(standby) = standby {
-            self.check_unseal_advice(standby, &own_shares).await;
+        self.wait("the secondary has its data", STEP_TIMEOUT, || self.role(site).mode == Mode::Secondary && self.is_up(site)).await?;
+        let response = self.testbed.offer_initial_key(site).await;
+        if let Some(response) = response.filter(|response| response.status == 400 && !response.mentions("primary")) {
+            self.violate("9: a secondary names the unseal keys that it needs", response.body.to_string());
         }
         Ok(())
     }
@@ -79,20 +81,11 @@ impl Sites {
             let id = text(&self.require(primary, "auth/token/create", body).await?["auth"]["client_token"]);
             self.ledger().tokens.push(Token { id, lineage: primary, is_revoked: false });
         }
-        self.require(primary, &format!("{DR}/primary/enable"), json!({})).await?;
+        if !self.dr_role(primary).is_member() {
+            self.require(primary, &format!("{DR}/primary/enable"), json!({})).await?;
+            self.wait_until_up(primary).await;
+        }
         let token = self.activation_token(primary, DR, &format!("copy-{site}")).await.ok_or("no DR activation token")?;
         self.require(site, &format!("{DR}/secondary/enable"), json!({ "token": token })).await.map(drop)
-    }
-
-    /// Restarts a standby of a new secondary, and offers it the keys that its cluster had before.
-    async fn check_unseal_advice(&self, host: crate::net::HostId, shares: &[String]) {
-        self.world.restart_host(host, crate::disk::CrashLoss::Process, Duration::from_millis(50)).await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        let response = operator::send(&self.world, host, raw("PUT", "sys/unseal", None, &json!({ "key": shares[0] }))).await;
-        if let Ok((400, Value::Object(body))) = response
-            && !body["errors"].to_string().contains("primary")
-        {
-            self.violate("9: a secondary names the unseal keys that it needs", body["errors"].to_string());
-        }
     }
 }

@@ -20,6 +20,7 @@ pub mod process;
 pub mod replicate;
 pub mod rule;
 pub mod stop;
+pub mod stopped_clock;
 pub mod switch;
 pub mod topo;
 
@@ -45,6 +46,8 @@ pub struct Options {
     pub disk_mib: Option<u64>,
     /// Whether the nodes' disks can fail.
     pub has_bad_disks: bool,
+    /// Whether the nodes' monotonic clocks can be stopped.
+    pub has_stoppable_clocks: bool,
     /// Lines for `storage "raft"`, such as `snapshot_threshold = 100`.
     pub storage: String,
     /// Stanzas for each node's configuration.
@@ -55,6 +58,8 @@ pub struct Options {
 
 /// Link number of the clients.
 pub const CLIENTS: usize = 0;
+/// Address of the clients.
+pub const CLIENTS_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 
 /// All clusters of a run, and the network between them.
 pub struct World {
@@ -76,7 +81,7 @@ impl World {
     pub fn new(folder: &Path, options: &Options, rng: &Rng) -> Result<Self, String> {
         let settings = settings(folder, options)?;
         let clients = Namespace::new()?;
-        let mut links = vec![Link::new(&clients, Ipv4Addr::new(198, 18, 0, 1))?];
+        let mut links = vec![Link::new(&clients, CLIENTS_ADDRESS)?];
         let mut clusters = Vec::new();
         for (number, (cluster, part, size)) in options.topology.clusters.iter().enumerate() {
             let subnet = u8::try_from(number + 1).map_err(|_| "too many clusters")?;
@@ -167,5 +172,6 @@ fn settings(folder: &Path, options: &Options) -> Result<Settings, String> {
     std::fs::create_dir_all(folder).map_err(name)?;
     // A copy instead of a link, because a build may write to the file.
     std::fs::copy(&options.program, &program).map_err(name)?;
-    Ok(Settings { program, storage: options.storage.clone(), stanzas: options.stanzas.clone(), env: options.env.clone() })
+    let clock_library = options.has_stoppable_clocks.then(|| stopped_clock::build_library(folder)).transpose()?;
+    Ok(Settings { program, clock_library, storage: options.storage.clone(), stanzas: options.stanzas.clone(), env: options.env.clone() })
 }

@@ -15,10 +15,13 @@ use serde_json::{Value, json};
 use super::faultfs::Disk;
 use super::netns::{Namespace, command};
 use super::process::{Process, Start};
+use super::stopped_clock::StoppableClock;
 use crate::client::http::{Connection, Reply, Request};
 
 /// Port of each node's API. The next port is for the cluster.
 pub const PORT: u16 = 8200;
+/// Time for all threads of a process to stop.
+const SIGNAL_DELAY: Duration = Duration::from_millis(20);
 /// Timeout of a control request.
 const CONTROL: Duration = Duration::from_secs(15);
 
@@ -38,6 +41,7 @@ pub struct Node {
     pub data: PathBuf,
     start: Start,
     process: Mutex<Option<Process>>,
+    clock: Mutex<Option<StoppableClock>>,
     crashes: Mutex<Vec<String>>,
     /// Whether a failpoint may stop the process.
     is_doomed: AtomicBool,
@@ -50,6 +54,8 @@ pub struct Node {
 pub struct Settings {
     /// The program under test.
     pub program: PathBuf,
+    /// The library that stops clocks, if they can be stopped.
+    pub clock_library: Option<PathBuf>,
     /// Lines for `storage "raft"`.
     pub storage: String,
     /// Additional stanzas.
@@ -92,10 +98,11 @@ impl Node {
         let logs = folder.join("logs");
         let written = fs::create_dir_all(&data).and_then(|()| fs::create_dir_all(&logs)).and_then(|()| fs::write(&config, text));
         written.map_err(|error| format!("{}: {error}", home.display()))?;
+        let (clock, clock_env) = settings.clock_library.as_ref().map(|library| StoppableClock::new(library, &home)).transpose()?.unzip();
         let start = Start {
             program: settings.program.clone(),
             args: vec!["server".to_owned(), format!("-config={}", config.display())],
-            env: settings.env.clone(),
+            env: settings.env.iter().cloned().chain(clock_env.into_iter().flatten()).collect(),
             log: logs.join(format!("{name}.log")),
             list: folder.join("processes"),
         };
@@ -108,6 +115,7 @@ impl Node {
             data,
             start,
             process: Mutex::new(None),
+            clock: Mutex::new(clock),
             crashes: Mutex::default(),
             is_doomed: AtomicBool::new(false),
             disk,
@@ -158,6 +166,7 @@ impl Node {
 
     /// Sends SIGKILL. If the process had ended by itself, records a crash.
     pub fn kill(&self) {
+        self.clock().iter_mut().for_each(StoppableClock::cancel_stop);
         if let Some(status) = self.process().take().and_then(|mut process| process.ended()) {
             self.note_crash(status.to_string());
         }
@@ -180,8 +189,20 @@ impl Node {
         }
     }
 
+    /// Sends SIGSTOP, and stops the monotonic clocks of the process if that is possible.
+    pub fn freeze(&self) {
+        self.pause();
+        std::thread::sleep(SIGNAL_DELAY);
+        self.clock().iter_mut().for_each(StoppableClock::stop);
+    }
+
+    fn clock(&self) -> MutexGuard<'_, Option<StoppableClock>> {
+        self.clock.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Sends SIGCONT.
     pub fn resume(&self) {
+        self.clock().iter_mut().for_each(StoppableClock::resume);
         if let Some(process) = self.process().as_mut() {
             process.resume();
         }

@@ -1,0 +1,248 @@
+//! Real processes for the random operators (`operators`). Everything is observed through the API, so the oracle can't inspect rows.
+
+mod broker;
+mod seals;
+mod status;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use serde_json::json;
+use tokio::task::block_in_place;
+use tokio::time::sleep;
+
+use crate::client::http::{self, Connection};
+use crate::core::Rng;
+use crate::nemesis::erase_contents;
+use crate::nemesis::network::Network;
+use crate::operators::script::Script;
+use crate::operators::testbed::{BrokerHandler, Request, Response, RowObserver, Scope, SealConfig, SiteState, Testbed};
+use crate::world::cluster::{Cluster, LONG};
+use crate::world::node::Node;
+use crate::world::replicate::until;
+use crate::world::rule::Rule;
+use crate::world::topo::{Part, Topology};
+use crate::world::{Options, World};
+use status::StatusCache;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Operators generate a token with the unseal keys after a cluster has become a secondary.
+const STANZAS: &str = "enable_unauthenticated_access = [\"generate-root\"]\n";
+
+/// The clusters of a script.
+pub struct RealSites {
+    world: Arc<World>,
+    network: Network,
+    began: Instant,
+    status: StatusCache,
+    /// The key shares of each seal, the newest first.
+    unseal_keys: Arc<Mutex<Vec<Vec<String>>>>,
+    /// The network rules of cut links, by pair of sites.
+    cuts: Mutex<BTreeMap<(usize, usize), u64>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn send_to(node: &Node, request: Request) -> Response {
+    let mut sent = http::Request::new(&request.method, request.path).with_token(&request.token);
+    sent.headers.extend(request.index.map(|index| ("X-Vault-Index".to_owned(), index)));
+    (sent.body, sent.upload) = (Some(request.body).filter(|body| !body.is_null()), request.upload);
+    match block_in_place(|| node.namespace.run(|| Connection::new(node.address).call(&sent, REQUEST_TIMEOUT))) {
+        Ok(mut reply) => {
+            Response { status: reply.status, index: reply.headers.remove("x-vault-index"), body: reply.body, download: reply.other_body }
+        }
+        Err(_) => Response::default(),
+    }
+}
+
+impl RealSites {
+    /// Creates the network and the configurations. The process must have left the machine's network before.
+    ///
+    /// # Errors
+    /// If this machine lacks a feature.
+    pub fn new(folder: &Path, program: &Path, script: &Script) -> Result<Self, String> {
+        let clusters = (0..script.sites.len()).zip('a'..).map(|(site, name)| (name.to_string(), Part::Alone, script.nodes(site))).collect();
+        let options = Options {
+            program: program.to_owned(),
+            topology: Topology { clusters },
+            disk_mib: None,
+            has_bad_disks: false,
+            has_stoppable_clocks: true,
+            storage: String::new(),
+            stanzas: STANZAS.to_owned(),
+            env: Vec::new(),
+        };
+        let world = Arc::new(World::new(folder, &options, &Rng::new(script.seed).fork("network"))?);
+        let (network, status) = (Network::new(world.clone()), StatusCache::new(script.sites.len()));
+        Ok(Self { world, network, began: Instant::now(), status, unseal_keys: Arc::default(), cuts: Mutex::default() })
+    }
+
+    /// Ends all processes. Returns those that had ended by themselves.
+    pub fn shut_down(&self) -> Vec<String> {
+        self.world.nodes().for_each(Node::kill);
+        self.world.nodes().flat_map(|node| node.crashes().into_iter().map(|how| format!("{} crashed: {how}", node.name))).collect()
+    }
+
+    fn cluster(&self, site: usize) -> &Cluster {
+        &self.world.clusters[site]
+    }
+
+    fn active(&self, site: usize) -> Option<&Node> {
+        self.status.of(site, self.cluster(site)).0.map(|at| &self.cluster(site).nodes[at])
+    }
+
+    fn standby(&self, site: usize) -> Option<usize> {
+        let active = self.active(site)?;
+        self.cluster(site).nodes.iter().position(|node| node.name != active.name)
+    }
+
+    /// Runs blocking work that changes the state of a site.
+    fn change<T>(&self, work: impl FnOnce() -> T) -> T {
+        let result = block_in_place(work);
+        self.status.invalidate();
+        result
+    }
+
+    fn start_node(&self, node: &Node) {
+        if let Err(why) = self.change(|| node.start()) {
+            self.trace(format_args!("{why}"));
+        }
+    }
+}
+
+#[async_trait]
+impl Testbed for RealSites {
+    fn now(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    fn trace(&self, line: fmt::Arguments<'_>) {
+        eprintln!("  {:6.1} s  {line}", self.now().as_secs_f64());
+    }
+
+    async fn initialize(&self) -> Result<Vec<String>, String> {
+        self.change(|| self.world.clusters.iter().try_for_each(Cluster::bring_up))?;
+        self.world.clusters.iter().for_each(|cluster| self.add_unseal_keys(cluster.keys()));
+        seals::unseal_continuously(&self.world, &self.unseal_keys);
+        Ok(self.world.clusters.iter().map(Cluster::token).collect())
+    }
+
+    fn serve_broker(&self, handler: BrokerHandler) -> Result<String, String> {
+        broker::serve(&self.world, handler)
+    }
+
+    fn unseal_keys(&self) -> Vec<Vec<String>> {
+        lock(&self.unseal_keys).clone()
+    }
+
+    fn add_unseal_keys(&self, shares: Vec<String>) {
+        lock(&self.unseal_keys).insert(0, shares);
+    }
+
+    fn is_up(&self, site: usize) -> bool {
+        self.active(site).is_some()
+    }
+
+    fn state(&self, site: usize) -> SiteState {
+        self.status.of(site, self.cluster(site)).1
+    }
+
+    /// Uses an endpoint that clusters serve in every role.
+    fn is_token_valid(&self, site: usize, token: &str) -> bool {
+        let accepts =
+            |node: &Node, api: &str| node.get(&format!("sys/replication/{api}/divergence"), token).is_some_and(|reply| reply.status == 200);
+        self.active(site).is_some_and(|node| block_in_place(|| accepts(node, "performance") || accepts(node, "dr/secondary")))
+    }
+
+    fn rows(&self, _: usize, _: Scope) -> Option<Vec<String>> {
+        None
+    }
+
+    fn observe_rows(&self, _: RowObserver) {}
+
+    async fn send(&self, site: usize, request: Request) -> Response {
+        let Some(node) = self.active(site) else { return Response { status: Response::NOT_SENT, ..Response::default() } };
+        let is_read = matches!(request.method.as_str(), "GET" | "LIST");
+        let response = send_to(node, request);
+        if !is_read {
+            self.status.invalidate();
+        }
+        response
+    }
+
+    async fn stop(&self, site: usize) {
+        self.status.invalidate();
+        self.state(site);
+        self.change(|| self.cluster(site).nodes.iter().for_each(Node::kill));
+    }
+
+    async fn start(&self, site: usize, seals: SealConfig) {
+        for node in &self.cluster(site).nodes {
+            match seals::configure(node, seals) {
+                Ok(()) => self.start_node(node),
+                Err(error) => self.trace(format_args!("{}: write the configuration: {error}", node.name)),
+            }
+        }
+    }
+
+    fn set_link(&self, one: usize, other: usize, is_cut: bool) {
+        let (mut cuts, sites) = (lock(&self.cuts), (one.min(other), one.max(other)));
+        let links = |site: usize| self.cluster(site).nodes.iter().map(|node| node.link);
+        let pairs = links(one).flat_map(|from| links(other).flat_map(move |to| [(from, to), (to, from)]));
+        if is_cut {
+            cuts.entry(sites).or_insert_with(|| self.network.install(pairs.map(|pair| (pair, Rule::cut())).collect()));
+        } else if let Some(rules) = cuts.remove(&sites) {
+            self.network.remove(rules);
+        }
+    }
+
+    async fn node_fault(&self, site: usize, seed: u64) {
+        let mut rng = Rng::new(seed);
+        let (node, fault) = (rng.choose(&self.cluster(site).nodes), *rng.choose(&[Node::kill, Node::pause, Node::freeze]));
+        self.change(|| fault(node));
+        sleep(Duration::from_millis(rng.between(500, 5000))).await;
+        node.resume();
+        self.start_node(node);
+    }
+
+    async fn lose_quorum(&self, site: usize, lag: Duration) -> Option<usize> {
+        let (nodes, survivor) = (&self.cluster(site).nodes, self.standby(site)?);
+        self.change(|| nodes[survivor].kill());
+        sleep(lag).await;
+        self.stop(site).await;
+        Some(survivor)
+    }
+
+    async fn recover_quorum(&self, site: usize, survivor: usize) -> Result<(), String> {
+        let nodes = &self.cluster(site).nodes;
+        let node = &nodes[survivor];
+        self.change(|| {
+            node.run(&["operator", "raft", "recover", "-force", &node.config().display().to_string()])?;
+            node.start()?;
+            until("the recovered node is active", LONG, || self.is_up(site))?;
+            for other in nodes.iter().filter(|other| other.name != node.name) {
+                erase_contents(&other.data).map_err(|error| format!("{}: erase the disk: {error}", other.name))?;
+                other.start()?;
+                until("the new node has joined", LONG, || {
+                    other.get("sys/seal-status", "").is_some_and(|reply| reply.body["sealed"] == false)
+                })?;
+            }
+            Ok(())
+        })
+    }
+
+    async fn offer_initial_key(&self, site: usize) -> Option<Response> {
+        let node = &self.cluster(site).nodes[self.standby(site)?];
+        let body = json!({ "key": self.cluster(site).keys().first()? });
+        self.change(|| node.kill());
+        self.start_node(node);
+        Some(send_to(node, Request { method: "PUT".to_owned(), path: "sys/unseal".to_owned(), body, ..Request::default() }))
+    }
+}
