@@ -58,6 +58,8 @@ pub struct SavedWrites {
     pub writes: u64,
     /// Where the cluster was saved before its rows were replaced; `None` if this node saves no snapshots.
     pub snapshot: Option<String>,
+    /// The hash of the history that was saved, in hexadecimal.
+    pub history: String,
 }
 
 /// The last record that a replaced primary has in common with its successor.

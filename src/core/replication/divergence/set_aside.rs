@@ -93,10 +93,17 @@ impl Divergence {
             let store = Arc::clone(&self.ctx.store);
             let read = run_blocking(move || store.records(log, after, FRAME_BYTES_MAX)).await;
             let read = read.map_err(|error| EngineError::Internal(error.to_string()))?.map_err(BarrierError::from)?;
-            // The next attempt counts again.
-            let expired = || EngineError::Unavailable("records have expired since they were counted".to_owned());
+            let Some(read) = read.filter(|read| !read.is_empty()) else {
+                // A DR record outlives the shared records that it refers to. If that was counted, a snapshot has its writes.
+                if log == WalLog::Dr && left.writes.expired > 0 {
+                    after = after.next();
+                    continue;
+                }
+                // The next attempt counts again.
+                return Err(EngineError::Unavailable("records have expired since they were counted".to_owned()));
+            };
             let mut records = Vec::new();
-            for bytes in read.filter(|read| !read.is_empty()).ok_or_else(expired)? {
+            for bytes in read {
                 after = after.next();
                 let decoded = decode(&left.source, &bytes, after);
                 records.extend(decoded.map_err(|_| BarrierError::from(StorageError::Corrupt("a kept record")))?);

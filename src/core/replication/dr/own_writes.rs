@@ -63,15 +63,7 @@ impl Replication {
     pub(in crate::replication) async fn save_own_writes(&self, theirs: Vec<PromotionRecord>) -> Result<(), EngineError> {
         let own_writes = self.own_writes(&theirs)?;
         let writes = own_writes.total;
-        let snapshot = if writes > 0 { self.snapshots.save_safety_snapshot().await? } else { None };
-        let saved = (writes > 0).then(|| SavedWrites { writes, snapshot: snapshot.clone() });
-        if let Some(saved) = &saved {
-            tracing::warn!(
-                writes,
-                snapshot = saved.snapshot,
-                "this cluster has writes that its DR primary lacks, its rows are replaced now"
-            );
-        }
+        let snapshot = if writes > 0 { self.save_snapshot_once(writes).await? } else { None };
         if let Some(parted) = divergence_point(&self.role_record()?.promotions, &theirs).filter(|_| writes > 0) {
             let history =
                 AbandonedHistory::of_dr(parted, self.ctx.store.positions().dr, own_writes, !self.copied_performance_role()?.is_secondary());
@@ -79,9 +71,24 @@ impl Replication {
         }
         self.change_record(|_, record| {
             record.promotions.clone_from(&theirs);
-            record.saved_writes = saved.clone().or_else(|| record.saved_writes.take());
             Ok(())
         })
         .await
+    }
+
+    /// Returns the safety snapshot of the present history. A retry must not save another one, which would displace older snapshots.
+    async fn save_snapshot_once(&self, writes: u64) -> Result<Option<String>, EngineError> {
+        let history = hex::encode(self.ctx.store.positions().dr.history.0);
+        if let Some(saved) = self.role_record()?.saved_writes.filter(|saved| saved.history == history) {
+            return Ok(saved.snapshot);
+        }
+        let saved = SavedWrites { writes, snapshot: self.snapshots.save_safety_snapshot().await?, history };
+        tracing::warn!(writes, snapshot = saved.snapshot, "this cluster has writes that its DR primary lacks, its rows are replaced now");
+        self.change_record(|_, record| {
+            record.saved_writes = Some(saved.clone());
+            Ok(())
+        })
+        .await?;
+        Ok(saved.snapshot)
     }
 }
