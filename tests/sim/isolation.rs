@@ -1,20 +1,15 @@
-//! Planned operations on healthy clusters: isolates a secondary, which must report its lag, and switches the roles of two clusters. In half
-//! of the seeds the secondary lacks records when the primary is demoted.
+//! Isolates a secondary of a healthy set, which must report its lag, and then catch up.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use coffer::state_machine::ReplicationRole;
 use serde_json::{Value, json};
 
 use crate::convergence::{wait_for_response, wait_for_streaming};
-use crate::liveness::RECOVERY_TIMEOUT;
 use crate::nemesis::cut;
 use crate::net::HostId;
 use crate::operator::{active_of, send_until_ok};
 use crate::rng::Rng;
-use crate::roles::{set_role, swap};
-use crate::trace;
 use crate::world::Simulation;
 
 const STATUS: &str = "sys/replication/performance/status";
@@ -22,7 +17,7 @@ const STATUS: &str = "sys/replication/performance/status";
 const CUT_FOR: Duration = Duration::from_secs(8);
 const LAG_SECONDS_MIN: f64 = 5.0;
 
-/// Runs both operations with a random secondary, if there is one.
+/// Isolates a random secondary, if there is one.
 ///
 /// # Errors
 /// With the step that failed.
@@ -31,7 +26,7 @@ pub async fn run(world: &Arc<Simulation>, primary: usize) -> Result<(), String> 
     if secondaries.is_empty() {
         return Ok(());
     }
-    let mut rng = Rng::new(world.plan.seed, "switchover");
+    let mut rng = Rng::new(world.plan.seed, "isolation");
     let secondary = *rng.pick(&secondaries);
     let (ours, theirs) = (world.plan.all_of(primary), world.plan.all_of(secondary));
     let links: Vec<(HostId, HostId)> = ours.iter().flat_map(|a| theirs.iter().flat_map(|b| [(*a, *b), (*b, *a)])).collect();
@@ -39,17 +34,9 @@ pub async fn run(world: &Arc<Simulation>, primary: usize) -> Result<(), String> 
     let response = check_reported_lag(world, secondary).await;
     let missing = json!({ "data": { "v": "while it was cut off" } });
     send_until_ok(world, &world.expected_hosts(primary), "POST", "kv/data/apart", &world.root(primary), &missing).await?;
-    if rng.permille(500) {
-        // The secondary must get the missing records from a cluster that is no longer a primary.
-        set_role(world, primary, ReplicationRole::is_secondary, "primary/demote", json!({})).await;
-    }
     cut(world, &links, false);
     response?;
-    trace::line(format_args!("switching the roles of clusters {primary} and {secondary}"));
-    tokio::time::timeout(RECOVERY_TIMEOUT, swap(world, primary, secondary))
-        .await
-        .map_err(|_| "switching the roles of two healthy clusters timed out")?;
-    wait_for_streaming(world, secondary).await
+    wait_for_streaming(world, primary).await
 }
 
 /// Checks that an isolated secondary reports its replication lag.

@@ -18,6 +18,7 @@ use crate::convergence;
 use crate::disaster_recovery;
 use crate::diverging_histories;
 use crate::invariants::recount;
+use crate::isolation;
 use crate::local_data;
 use crate::nemesis::{accepts_shared_writes, writable_cluster};
 use crate::net::{HostId, now};
@@ -26,7 +27,6 @@ use crate::operator::{active, is_unsealed, send_request};
 use crate::returns;
 use crate::revoked_secondaries;
 use crate::settings;
-use crate::switchover;
 use crate::trace;
 use crate::world::Simulation;
 
@@ -123,7 +123,7 @@ pub async fn check(world: &Arc<Simulation>, clients: &Arc<Clients>) -> Result<()
     }
     // The final reads must begin after the last write has completed.
     world.wait("the clients have stopped", RECOVERY_TIMEOUT, || clients.have_stopped()).await?;
-    switchover::run(world, primary).await.map_err(|reason| format!("{reason}: {}", describe_nodes(world)))?;
+    isolation::run(world, primary).await.map_err(|reason| format!("{reason}: {}", describe_nodes(world)))?;
     world
         .wait("all replicas are equal again", RECOVERY_TIMEOUT, are_equal)
         .await

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -165,10 +165,15 @@ impl Testbed for SimulatedSites {
     }
 
     fn observe_rows(&self, observer: RowObserver) {
+        let last_applied: Vec<AtomicU64> = self.0.plan.sizes.iter().map(|_| AtomicU64::new(0)).collect();
         self.0.observe_commits(move |site, store, entries| {
-            for row in entries.iter().flat_map(|entry| &entry.rows).filter(|row| row.value.is_some()) {
-                for (scope, _) in SCOPES.into_iter().filter(|(_, ours)| *ours == row.key.scope) {
-                    observer(site, store.role().is_secondary(), scope, &row.key.path);
+            for entry in entries {
+                // Restarted nodes and standbys apply what their site has received earlier.
+                let is_new = last_applied[site].fetch_max(entry.at.0, Ordering::Relaxed) < entry.at.0;
+                for row in entry.rows.iter().filter(|row| row.value.is_some()) {
+                    for (scope, _) in SCOPES.into_iter().filter(|(_, ours)| *ours == row.key.scope) {
+                        observer(site, is_new && store.role().is_secondary(), scope, &row.key.path);
+                    }
                 }
             }
         });

@@ -1,6 +1,7 @@
 //! The state of the sites. Steps choose their sites by it, and the oracle finds out who could know what.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -14,8 +15,8 @@ use crate::core::Rng;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Sites {
-    pub fn all(&self) -> std::ops::Range<usize> {
-        0..self.script.sites.len()
+    pub fn all(&self) -> impl Iterator<Item = usize> + Clone {
+        (0..self.script.sites.len()).filter(|site| !self.is_erased[*site].load(Ordering::Relaxed))
     }
 
     pub fn now(&self) -> Duration {

@@ -21,6 +21,7 @@ pub mod search;
 mod setup;
 pub mod testbed;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -46,6 +47,8 @@ struct Sites {
     testbed: Arc<dyn Testbed>,
     can_inspect_rows: bool,
     script: Script,
+    /// By site: whether an operator has given it up.
+    is_erased: Vec<AtomicBool>,
     ledger: Mutex<Ledger>,
     /// By site: held while a token is generated, because a cluster runs one attempt at a time.
     generating: Vec<tokio::sync::Mutex<()>>,
@@ -59,8 +62,9 @@ pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, S
     let count = script.sites.len();
     let ledger = Ledger { reachable_since: vec![Some(Duration::ZERO); count], started: vec![Duration::ZERO; count], ..Ledger::default() };
     let generating = (0..count).map(|_| tokio::sync::Mutex::default()).collect();
+    let is_erased = (0..count).map(|_| AtomicBool::new(false)).collect();
     let can_inspect_rows = testbed.rows(0, Scope::Node).is_some();
-    let sites = Arc::new(Sites { testbed: testbed.clone(), can_inspect_rows, script, ledger: Mutex::new(ledger), generating });
+    let sites = Arc::new(Sites { testbed: testbed.clone(), can_inspect_rows, script, is_erased, ledger: Mutex::new(ledger), generating });
     let observer = sites.clone();
     testbed.observe_rows(Arc::new(move |site, is_secondary, scope, path| observer.check_row(site, is_secondary, scope, path)));
     sites.set_up().await?;

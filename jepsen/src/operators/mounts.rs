@@ -95,7 +95,7 @@ impl Sites {
         let site = self.pick_for_client(rng)?;
         let namespace = format!("team{}/", self.ledger().namespaces.len());
         self.ledger().namespaces.push(namespace.clone());
-        self.post(site, &format!("sys/namespaces/{namespace}"), json!({})).await.is_ok().then_some(())?;
+        self.post(site, &format!("sys/namespaces/{}", namespace.trim_end_matches('/')), json!({})).await.is_ok().then_some(())?;
         if let Some(mount) = self.enable_at(site, &format!("{namespace}kv/"), false).await {
             self.write_to(site, mount).await;
         }

@@ -33,10 +33,10 @@ impl Sites {
     }
 
     /// Receives each row that a node of `site` stores.
-    pub fn check_row(&self, site: usize, is_secondary: bool, scope: Scope, path: &str) {
+    pub fn check_row(&self, site: usize, is_received: bool, scope: Scope, path: &str) {
         if let Some(number) = secret_in(path).filter(|_| scope != Scope::Node) {
             self.ledger().secrets[number].holders.insert(site);
-            if is_secondary && scope == Scope::Shared {
+            if is_received && scope == Scope::Shared {
                 self.check_filter(site, number);
             }
         }
@@ -86,7 +86,7 @@ impl Sites {
 
     /// Promise 6. Runs until the task is aborted.
     pub async fn watch_primaries(self: Arc<Self>) {
-        let (mut writable_since, mut serving_since) = (vec![None; self.all().len()], vec![None; self.all().len()]);
+        let (mut writable_since, mut serving_since) = (vec![None; self.script.sites.len()], vec![None; self.script.sites.len()]);
         loop {
             tokio::time::sleep(Duration::from_millis(500)).await;
             for site in self.all() {

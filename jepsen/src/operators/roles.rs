@@ -48,6 +48,8 @@ impl Sites {
     }
 
     pub async fn leave(&self, rng: &mut Rng) -> Option<()> {
+        // Otherwise the last member could leave.
+        self.primary()?;
         let site = self.pick(rng, |site| self.role(site).is_secondary() && self.dr_peers(site).is_empty())?;
         self.ledger().strangers.insert(site);
         let result = self.change_role(rng, site, &format!("{PERFORMANCE}/secondary/disable"), json!({})).await;

@@ -1,5 +1,6 @@
 //! Promise 9: after the faults have ended, the runbooks of docs/operations.md lead to a healthy set.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde_json::json;
@@ -121,7 +122,11 @@ impl Sites {
                 sleep(Duration::from_millis(300)).await;
                 follows = is_following().await;
             }
-            if !follows {
+            if !follows && self.role(site).mode == Mode::Bootstrapping && self.ledger().strangers.contains(&site) {
+                // It has no data and no tokens, and its primary is gone or has revoked it.
+                self.stop(site).await;
+                self.is_erased[site].store(true, Ordering::Relaxed);
+            } else if !follows {
                 if has_primary && self.are_members(site, primary) && !self.ledger().has_promoted_filtered {
                     let status = self.status(site, PERFORMANCE).await;
                     self.violate(

@@ -143,7 +143,7 @@ impl Response {
     pub const NOT_SENT: u16 = 499;
 }
 
-/// Receives a site, whether it is a performance secondary, and the scope and path of a row that it is about to store.
+/// Receives a site, whether it has just received the row as a performance secondary, and the scope and path of a row that it stores.
 pub type RowObserver = Arc<dyn Fn(usize, bool, Scope, &str) + Send + Sync>;
 
 /// Serves a request to the message broker: receives the calling site, the method and the path.

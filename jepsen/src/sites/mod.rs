@@ -169,9 +169,9 @@ impl Testbed for RealSites {
 
     async fn send(&self, site: usize, request: Request) -> Response {
         let Some(node) = self.active(site) else { return Response { status: Response::NOT_SENT, ..Response::default() } };
-        let is_read = matches!(request.method.as_str(), "GET" | "LIST");
+        let may_change_role = request.method == "POST" && request.path.starts_with("sys/");
         let response = send_to(node, request);
-        if !is_read {
+        if may_change_role {
             self.status.invalidate();
         }
         response

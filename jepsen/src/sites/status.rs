@@ -10,11 +10,12 @@ use super::lock;
 use crate::operators::testbed::{Mode, Position, Role, SiteState};
 use crate::world::cluster::Cluster;
 
-const MAX_AGE: Duration = Duration::from_millis(150);
+const MAX_AGE: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Default)]
 struct CachedStatus {
-    requested_at: Option<Instant>,
+    /// When it was requested and received.
+    times: Option<(Instant, Instant)>,
     active: Option<usize>,
     state: SiteState,
 }
@@ -38,10 +39,10 @@ impl StatusCache {
         let invalidated_at = *lock(&self.invalidated_at);
         block_in_place(|| {
             let mut cached = lock(&self.sites[site]);
-            if cached.requested_at.is_none_or(|at| at <= invalidated_at || at.elapsed() > MAX_AGE) {
-                let (requested_at, reported) = (Some(Instant::now()), request(cluster));
+            if cached.times.is_none_or(|(requested, received)| requested <= invalidated_at || received.elapsed() > MAX_AGE) {
+                let (requested, reported) = (Instant::now(), request(cluster));
                 let state = reported.map_or(cached.state, |(_, state)| state);
-                *cached = CachedStatus { requested_at, active: reported.map(|(active, _)| active), state };
+                *cached = CachedStatus { times: Some((requested, Instant::now())), active: reported.map(|(active, _)| active), state };
             }
             (cached.active, cached.state)
         })
