@@ -122,4 +122,5 @@ fn dr_secondaries_follow_a_promoted_one_and_replace_it_in_turn() {
 
     main.restart(0, &keys);
     wait_until("the first primary finds the latest one", TIMEOUT, || dr::status(&main.nodes[0])["fenced_by_generation"] == 3);
+    assert!(status(&main.nodes[0])["state_reason"].to_string().contains("serves no clients"));
 }

@@ -62,7 +62,8 @@ impl Operators {
         let sites = Arc::new(RealSites::new(&folder, &program, &script)?);
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_time().build().map_err(|error| error.to_string())?;
         let outcome = runtime.block_on(operators::run(sites.clone(), script));
-        runtime.shutdown_background();
+        // Its tasks are blocked in requests. They end with the process.
+        std::mem::forget(runtime);
         let crashes = sites.shut_down();
         outcome.map(|outcome| Outcome { violations: [outcome.violations, crashes].concat(), ..outcome })
     }

@@ -26,7 +26,7 @@ use crate::world::node::Node;
 use crate::world::replicate::until;
 use crate::world::rule::Rule;
 use crate::world::topo::{Part, Topology};
-use crate::world::{Options, World};
+use crate::world::{Options, World, process};
 use status::StatusCache;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -84,10 +84,12 @@ impl RealSites {
         Ok(Self { world, network, began: Instant::now(), status, unseal_keys: Arc::default(), cuts: Mutex::default() })
     }
 
-    /// Ends all processes. Returns those that had ended by themselves.
+    /// Ends all processes, and starts no more. Returns those that had ended by themselves.
     pub fn shut_down(&self) -> Vec<String> {
-        self.world.nodes().for_each(Node::kill);
-        self.world.nodes().flat_map(|node| node.crashes().into_iter().map(|how| format!("{} crashed: {how}", node.name))).collect()
+        let crashes = self.world.nodes().flat_map(|node| node.crashes().into_iter().map(|how| format!("{} crashed: {how}", node.name)));
+        let crashes = crashes.collect();
+        process::end_all(&self.world.folder.join("processes"));
+        crashes
     }
 
     fn cluster(&self, site: usize) -> &Cluster {

@@ -12,7 +12,7 @@ use super::{Replication, check, secondary};
 use crate::base::keys;
 use crate::mounts;
 use coffer_sdk::EngineError;
-use coffer_state_machine::{PrimaryState, ReplicationRole};
+use coffer_state_machine::{PrimaryState, ReplicationRole, WalLog};
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{KeyPrefix, Scope, Timestamp, object};
 
@@ -93,7 +93,7 @@ impl Replication {
                             format!("this primary is being demoted and rejects {writes}. If the demotion was interrupted, demote it again")
                         }
                         _ => format!(
-                            "another cluster was promoted: generation {by} took over. This primary rejects {writes}. Demote it, then point it to its successor"
+                            "Another cluster was promoted: generation {by} took over. This primary rejects {writes}. Demote it, then point it to its successor."
                         ),
                     };
                     status.insert("state".to_owned(), json!("idle"));
@@ -123,6 +123,12 @@ impl Replication {
                     }
                 }
             }
+        }
+        if let Some(by) = reader.role_in(WalLog::Dr).fenced_by().filter(|_| !self.is_dr()) {
+            let reason = format!(
+                "A DR secondary has replaced this cluster in generation {by}. It serves no clients. See sys/replication/dr/status."
+            );
+            status.extend([("state".to_owned(), json!("idle")), ("state_reason".to_owned(), json!(reason))]);
         }
         let clashes = if self.is_dr() { Vec::new() } else { self.clashes().unwrap_or_default() };
         if !clashes.is_empty() {

@@ -85,7 +85,7 @@ impl Replication {
         if let Some(source) = &survey.most_advanced {
             let (id, records) = (&source.id, source.records_ahead);
             reply =
-                reply.warn(format!("The member {id:?} has {records} records that this cluster lacks. The promotion fetches them first."));
+                reply.warn(format!("The member {id:?} has records that this cluster lacks ({records}). The promotion fetches them first."));
         }
         if let Some(id) = &survey.witness {
             reply = reply.warn(format!("The old primary is running: the member {id:?} reaches it."));

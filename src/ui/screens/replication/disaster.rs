@@ -12,7 +12,7 @@ use coffer_types::Timestamp;
 fn row(name: &str, role: &str, link: Option<&RemoteCluster>) -> Vec<Markup> {
     let state = match link {
         Some(link) => parts::badge(link.tone(), if link.is_connected { &link.state } else { "disconnected" }),
-        None => parts::badge(StatusStyle::Plain, "waiting for its activation"),
+        None => parts::badge(StatusStyle::Plain, "not connected yet"),
     };
     vec![
         html! { (name) },
@@ -58,7 +58,6 @@ pub fn draw(dr: &ReplicationStatus, now: Timestamp) -> Markup {
             h2 { "Disaster recovery" }
             (figures::draw(dr, now))
             (parts::card("Sites", html! {
-                @if !dr.text("state_reason").is_empty() { (parts::notice(StatusStyle::Bad, html! { (dr.text("state_reason")) })) }
                 @if dr.is_secondary() { p { "This cluster is a DR secondary: it serves no clients until it is promoted." } }
                 @if rows.is_empty() { p.faint { "No DR secondary yet." } }
                 @else { (parts::table("Sites for disaster recovery", &["Site", "Role", "State", "Lag", "Last heartbeat"], &rows)) }
@@ -85,7 +84,7 @@ mod tests {
             json!({"node_id": "copy", "connection_status": "connected", "state": "stream-wals", "lag_seconds": 0.0, "lag_records": 0});
         let primary = drawn(json!({"mode": "primary", "state": "running", "known_secondaries": ["copy", "new"], "secondaries": [link]}));
         assert_eq!(primary.matches("DR secondary").count(), 2, "{primary}");
-        assert!(primary.contains("in step") && primary.contains("waiting for its activation"), "{primary}");
+        assert!(primary.contains("in step") && primary.contains("not connected yet"), "{primary}");
         let secondary = drawn(json!({
             "mode": "secondary", "state": "stream-wals", "connection_state": "ready", "primary_cluster_addr": "https://main:8201",
             "lag_seconds": 2.0, "lag_records": 3,

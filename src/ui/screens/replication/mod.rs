@@ -1,6 +1,7 @@
 //! Replication screen: clusters, replication lag, and changes of this cluster's role. Needs no token, like the API's status: during the
 //! first synchronization of a secondary, users cannot sign in.
 
+mod alerts;
 mod chart;
 mod disaster;
 mod figures;
@@ -97,6 +98,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     }
     let dr = ReplicationStatus::of_type(ctx, true).await;
     let live = html! {
+        (alerts::draw(&replication, &dr))
         @if !replication.is_alone() { (live(ctx, &replication, &rights, &nodes)) }
         (disaster::draw(&dr, ctx.node.now()))
     };
@@ -180,7 +182,6 @@ fn live(ctx: &PageContext<'_>, replication: &ReplicationStatus, rights: &PathCap
     let now = ctx.node.now();
     let (samples, events) = ctx.ui.history.all();
     html! {
-        @if !replication.text("state_reason").is_empty() { (parts::notice(StatusStyle::Bad, html! { (replication.text("state_reason")) })) }
         @if replication.0.get("refuses_requests").is_some_and(|refuses| refuses == true) { (parts::notice(StatusStyle::Bad, html! { "All audit devices have failed, so this cluster refuses requests." })) }
         (figures::draw(replication, now))
         (fill(ctx, replication))
@@ -227,7 +228,7 @@ fn secondaries(replication: &ReplicationStatus, rights: &PathCapabilities) -> Ma
             let is_known = !link.id.is_empty();
             vec![
                 html! { (id) },
-                html! { @if is_known { (parts::badge(link.tone(), if link.is_connected { &link.state } else { "disconnected" })) } @else { (parts::badge(StatusStyle::Plain, "waiting for its activation")) } },
+                html! { @if is_known { (parts::badge(link.tone(), if link.is_connected { &link.state } else { "disconnected" })) } @else { (parts::badge(StatusStyle::Plain, "not connected yet")) } },
                 html! { @if is_known { (status::lag_text(link.lag, link.records)) } },
                 html! { @if is_known { (parts::moment(&link.heartbeat)) } },
                 html! { @if is_known { (link.skew) " ms" } },
