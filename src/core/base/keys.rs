@@ -184,7 +184,7 @@ pub fn set_filters(set: &SetId) -> KeyPrefix {
 pub fn set_filter(set: &SetId, id: &str) -> RowKey {
     RowKey::shared(format!("{}{id}", set_filters(set).path))
 }
-/// When the last batch token expires that may promote a DR secondary, in milliseconds.
+/// Expiry of the last batch token that may promote a DR secondary, in milliseconds.
 pub fn dr_token_expiry() -> RowKey {
     RowKey::new(Scope::Local, "sys/replication/dr/token-expiry")
 }

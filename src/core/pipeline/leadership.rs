@@ -33,7 +33,7 @@ impl Leadership {
         self.is_confirmed.store(true, Ordering::Relaxed);
     }
 
-    /// Must succeed before a result of the attempt leaves this node.
+    /// Must succeed before a result of the attempt leaves this node, and before any other transaction of the attempt is committed.
     pub(super) async fn confirm(&self, raft: &dyn Consensus) -> Result<(), RequestError> {
         if !self.is_confirmed.load(Ordering::Relaxed) {
             if raft.read_barrier().await.is_err() || raft.leading_term() != self.term {

@@ -57,6 +57,10 @@ impl Pipeline {
     pub(in crate::pipeline) async fn record_failed_login(&self, request: &AuthorizedRequest<'_>, error: RequestError) -> RequestError {
         let RequestError::Engine(EngineError::BadLogin { is_known, .. }) = error else { return error };
         let Some(LoginName { alias, settings }) = self.login_name(request) else { return error };
+        // Afterwards, a lost leadership would make the next leader count this failure again.
+        if let Err(lost) = request.leadership.confirm(&*self.context.raft).await {
+            return lost;
+        }
         let now = request.ctx.now;
         let failure = FailedLogin { mount: &request.target.mounted.mount, alias: &alias, is_known };
         let before = self.context.write(|txn| {

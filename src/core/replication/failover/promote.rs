@@ -1,4 +1,4 @@
-//! Promotion of a secondary: check, survey the other members, fetch what they have, notify the old one, wait for its last records, store the new role.
+//! Promotion of a secondary: check, survey the members, fetch their records, notify the old primary, wait for its last records, store the role.
 
 use std::time::Duration;
 

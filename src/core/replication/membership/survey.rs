@@ -1,5 +1,5 @@
-//! What a secondary asks the other members before its promotion: whether another primary exists, whether its own primary still runs, and
-//! whether they have records that it lacks.
+//! Survey of the other members before a promotion: whether another primary exists, whether the old primary still runs, and
+//! whether they have records that the candidate lacks.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ pub struct CandidacyResponse {
     records: Vec<String>,
 }
 
-/// What the other members have reported before a promotion.
+/// The responses of the other members.
 #[derive(Debug, Default)]
 pub(in crate::replication) struct Survey {
     /// The latest generation that any of them knows.

@@ -1,4 +1,4 @@
-//! What needs an operator, at the top of the screen: a problem of the role, and writes that exist only in this cluster.
+//! Alerts at the top of the screen: a problem of the role, and writes that exist only in this cluster.
 
 use maud::{Markup, html};
 
