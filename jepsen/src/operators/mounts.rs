@@ -42,7 +42,9 @@ impl Sites {
         }?;
         let path = {
             let mut ledger = self.ledger();
-            let namespace = ledger.namespaces.last().filter(|_| rng.chance(0.5)).cloned().unwrap_or_default();
+            // A local mount at the path of the namespace would store the request as a secret.
+            let is_clear = |namespace: &&String| !ledger.mounts.iter().any(|mount| mount.paths.contains(namespace));
+            let namespace = ledger.namespaces.last().filter(|_| rng.chance(0.5)).filter(is_clear).cloned().unwrap_or_default();
             if is_local && rng.chance(0.3) {
                 // The path of the next namespace.
                 format!("team{}/", ledger.namespaces.len())

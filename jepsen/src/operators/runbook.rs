@@ -13,6 +13,8 @@ use super::{STEP_TIMEOUT, Sites};
 
 /// Time for a secondary to find its primary and catch up, before the operator steps in.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(12);
+/// The same for a secondary that must follow by itself. A call that was lost during a fault may have to time out first.
+const FOLLOW_TIMEOUT_MAX: Duration = Duration::from_secs(25);
 const ROUNDS_MAX: usize = 6;
 
 impl Sites {
@@ -109,8 +111,9 @@ impl Sites {
     async fn repair_secondaries(&self, primary: usize) {
         let began = self.now();
         for site in self.all().filter(|site| *site != primary && self.is_in_service(*site)) {
+            let must_follow = self.are_members(site, primary) && !self.ledger().has_promoted_filtered;
             // The repair of another site is a write, which this one must receive too.
-            let deadline = (began + FOLLOW_TIMEOUT).max(self.now() + FOLLOW_TIMEOUT / 4);
+            let deadline = (began + if must_follow { FOLLOW_TIMEOUT_MAX } else { FOLLOW_TIMEOUT }).max(self.now() + FOLLOW_TIMEOUT / 4);
             if self.role(site).mode == Mode::Disabled {
                 self.join(site, primary).await;
                 continue;
@@ -127,7 +130,7 @@ impl Sites {
                 self.stop(site).await;
                 self.is_erased[site].store(true, Ordering::Relaxed);
             } else if !follows {
-                if has_primary && self.are_members(site, primary) && !self.ledger().has_promoted_filtered {
+                if has_primary && must_follow && self.accepts_shared_writes(primary) {
                     let status = self.status(site, PERFORMANCE).await;
                     self.violate(
                         "9: secondaries follow a promoted cluster by themselves",

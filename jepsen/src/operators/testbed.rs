@@ -1,4 +1,4 @@
-//! What the operators need from their environment: the simulator, or real processes.
+//! The environment of the operators: the simulator, or real processes.
 
 use std::fmt;
 use std::sync::Arc;
