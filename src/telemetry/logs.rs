@@ -108,7 +108,12 @@ struct Levels {
 
 /// Returns the beginning of a logger's targets: each folder of `src` is a crate, except `server`.
 fn crate_of(logger: &str) -> String {
-    if logger == "server" { "coffer::server".to_owned() } else { format!("coffer_{logger}") }
+    if logger == "server" { "coffer::server".to_owned() } else { format!("coffer_{}", folder_of(logger)) }
+}
+
+/// Names of loggers are part of the API, so they outlive the names of folders.
+fn folder_of(logger: &str) -> &str {
+    if logger == "engine" { "sdk" } else { logger }
 }
 
 /// Names of loggers: the folders of `src` that log.
@@ -315,7 +320,7 @@ mod tests {
         let targets = Level::INFO.targets(&BTreeMap::from([("raft", Level::parse("debug").unwrap())]));
         assert!(targets.would_enable("coffer_raft::log", &tracing::Level::DEBUG));
         assert!(!targets.would_enable("coffer_core::node", &tracing::Level::DEBUG));
-        let folders = LOGGERS.map(|name| Path::new("..").join(name).is_dir());
+        let folders = LOGGERS.map(|name| Path::new("..").join(folder_of(name)).is_dir());
         assert!(folders.iter().all(|is_there| *is_there), "{folders:?}");
     }
 
