@@ -5,7 +5,7 @@
 use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState};
 use coffer_types::{Generation, SetId};
 
-/// What a secondary knows about its distance from the primary.
+/// Replication lag and link state of a secondary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct SyncStatus {

@@ -57,7 +57,7 @@ impl Pipeline {
     pub(in crate::pipeline) async fn record_failed_login(&self, request: &AuthorizedRequest<'_>, error: RequestError) -> RequestError {
         let RequestError::Engine(EngineError::BadLogin { is_known, .. }) = error else { return error };
         let Some(LoginName { alias, settings }) = self.login_name(request) else { return error };
-        // Afterwards, a lost leadership would make the next leader count this failure again.
+        // Confirm first: if that failed after the commit, the next leader would count this failure again.
         if let Err(lost) = request.leadership.confirm(&*self.context.raft).await {
             return lost;
         }

@@ -25,7 +25,7 @@ use coffer_sdk::EngineError;
 use coffer_state_machine::ReplicationRole;
 use coffer_types::Generation;
 
-/// What a member knows about the primary of its set.
+/// A member's view of the primary of its set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SiteState {
@@ -60,7 +60,7 @@ impl PrimaryClaim {
     }
 }
 
-/// Which side has sent a state.
+/// The kind of message that carried a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Direction {
     /// The other member has called this one, which may be unable to call back.
@@ -70,7 +70,7 @@ pub(super) enum Direction {
 
 impl Replication {
     /// Reports whether the cluster port accepts a certificate that another authority has issued. Revoked members are among them, so that they
-    /// receive an error that says so.
+    /// receive the reason of the rejection.
     pub fn knows_certificate(&self, id: &str, fingerprint: &str) -> bool {
         let is_known = || -> Result<bool, EngineError> {
             let mut txn = self.begin()?;

@@ -31,7 +31,7 @@ pub(super) use survey::Survey;
 const TEXT_BYTES_MAX: usize = 256;
 const AUTHORITIES_BYTES_MAX: usize = 16 * 1024;
 
-/// How to reach a cluster, as described by itself.
+/// Addresses and certificate authorities of a cluster, as reported by that cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Site {
@@ -105,7 +105,7 @@ impl Member {
 }
 
 impl MemberCredentials {
-    /// Those of the last activation, or those that a cluster that was never a secondary has issued to itself.
+    /// Reads the credentials of the last activation. A cluster that was never a secondary has self-issued credentials.
     fn read(txn: &mut Txn, log: WalLog) -> Result<Option<Self>, BarrierError> {
         match RoleRecord::read(txn, log)?.primary {
             Some(primary) => Ok(Some(Self { id: primary.secondary_id, identity: primary.identity })),
