@@ -30,7 +30,7 @@ pub mod call_request {
         Announce = 6,
         /// The leader returns how far a follower must have applied the log to serve a read. Older nodes return INVALID_ARGUMENT.
         ReadIndex = 7,
-        /// A follower returns whether its last vote is for the sender. Older nodes return INVALID_ARGUMENT.
+        /// A follower returns whether its last vote is for the sender.
         ConfirmLeader = 8,
     }
     impl Kind {
@@ -228,6 +228,30 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("coffer.raft.v1.Raft", "Call"));
             self.inner.unary(req, path, codec).await
         }
+        /// As `Call`, for frequent messages; answers come back in order. Older nodes return UNIMPLEMENTED.
+        pub async fn calls(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::CallRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::CallReply>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/coffer.raft.v1.Raft/Calls",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut().insert(GrpcMethod::new("coffer.raft.v1.Raft", "Calls"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// Append messages; answers come back in order, one a message.
         pub async fn append(
             &mut self,
@@ -296,6 +320,17 @@ pub mod raft_server {
             &self,
             request: tonic::Request<super::CallRequest>,
         ) -> std::result::Result<tonic::Response<super::CallReply>, tonic::Status>;
+        /// Server streaming response type for the Calls method.
+        type CallsStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::CallReply, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// As `Call`, for frequent messages; answers come back in order. Older nodes return UNIMPLEMENTED.
+        async fn calls(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::CallRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::CallsStream>, tonic::Status>;
         /// Server streaming response type for the Append method.
         type AppendStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::AppendFrame, tonic::Status>,
@@ -428,6 +463,50 @@ pub mod raft_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/coffer.raft.v1.Raft/Calls" => {
+                    #[allow(non_camel_case_types)]
+                    struct CallsSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::StreamingService<super::CallRequest>
+                    for CallsSvc<T> {
+                        type Response = super::CallReply;
+                        type ResponseStream = T::CallsStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::CallRequest>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::calls(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CallsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -23,6 +23,7 @@
 pub mod tls;
 
 mod any_authority;
+mod call_stream;
 mod connection;
 mod dialer;
 mod forward;

@@ -27,23 +27,20 @@ pub(super) struct RaftService {
 
 #[async_trait::async_trait]
 impl Raft for RaftService {
+    type CallsStream = BoxStream<'static, Result<CallReply, Status>>;
     type AppendStream = BoxStream<'static, Result<AppendFrame, Status>>;
 
     async fn call(&self, request: Request<CallRequest>) -> Result<Response<CallReply>, Status> {
-        let request = request.into_inner();
-        let call = match request.kind() {
-            Kind::Vote => RaftRpc::Vote,
-            Kind::PreVote => RaftRpc::PreVote,
-            Kind::TransferLeader => RaftRpc::TransferLeader,
-            Kind::Reach => RaftRpc::Reach,
-            Kind::Ping => RaftRpc::Ping,
-            Kind::Announce => RaftRpc::Announce,
-            Kind::ReadIndex => RaftRpc::ReadIndex,
-            Kind::ConfirmLeader => RaftRpc::ConfirmLeader,
-            Kind::Unspecified => return Err(Status::invalid_argument("unknown kind of message")),
-        };
-        let message = self.receiver.call(call, request.message).await.map_err(Status::internal)?;
-        Ok(Response::new(CallReply { message }))
+        respond(&*self.receiver, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn calls(&self, request: Request<Streaming<CallRequest>>) -> Result<Response<Self::CallsStream>, Status> {
+        let receiver = self.receiver.clone();
+        let responses = request.into_inner().then(move |request| {
+            let receiver = receiver.clone();
+            async move { respond(&*receiver, request?).await }
+        });
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn append(&self, request: Request<Streaming<AppendFrame>>) -> Result<Response<Self::AppendStream>, Status> {
@@ -71,4 +68,20 @@ impl Raft for RaftService {
             }
         }
     }
+}
+
+async fn respond(receiver: &dyn Receiver, request: CallRequest) -> Result<CallReply, Status> {
+    let call = match request.kind() {
+        Kind::Vote => RaftRpc::Vote,
+        Kind::PreVote => RaftRpc::PreVote,
+        Kind::TransferLeader => RaftRpc::TransferLeader,
+        Kind::Reach => RaftRpc::Reach,
+        Kind::Ping => RaftRpc::Ping,
+        Kind::Announce => RaftRpc::Announce,
+        Kind::ReadIndex => RaftRpc::ReadIndex,
+        Kind::ConfirmLeader => RaftRpc::ConfirmLeader,
+        Kind::Unspecified => return Err(Status::invalid_argument("unknown kind of message")),
+    };
+    let message = receiver.call(call, request.message).await.map_err(Status::internal)?;
+    Ok(CallReply { message })
 }

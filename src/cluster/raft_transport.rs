@@ -17,6 +17,7 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use tonic::{Code, Status};
 
+use super::call_stream::CallStream;
 use super::connection::{Connection, DialError, Failure, origin};
 use super::dialer::{ConnectionLane, Dialer};
 use super::snapshot;
@@ -40,6 +41,7 @@ type Load = Arc<[AtomicUsize; APPEND_LANES]>;
 pub struct RaftTransport {
     dialer: Dialer,
     load: Mutex<HashMap<NodeId, Load>>,
+    idle_streams: Mutex<HashMap<NodeId, CallStream>>,
 }
 
 /// An open append stream. Its lane counts it until it is dropped.
@@ -66,7 +68,7 @@ impl Stream for Frames {
 impl RaftTransport {
     /// Sends through `dialer`.
     pub fn new(dialer: Dialer) -> Self {
-        Self { dialer, load: Mutex::default() }
+        Self { dialer, load: Mutex::default(), idle_streams: Mutex::default() }
     }
 
     async fn client(&self, member: &Member, lane: ConnectionLane) -> Result<RaftClient<Connection>, TransportError> {
@@ -74,6 +76,18 @@ impl RaftTransport {
         Ok(RaftClient::with_origin(connection, origin())
             .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(RPC_MESSAGE_BYTES_MAX))
+    }
+
+    async fn call_on_stream(&self, to: NodeId, member: &Member, request: CallRequest) -> Result<Bytes, TransportError> {
+        let idle_streams = || self.idle_streams.lock().expect("no holder of this lock panics");
+        let idle = idle_streams().remove(&to);
+        let result = match idle {
+            Some(stream) => stream.call(request).await,
+            None => CallStream::open(self.client(member, ConnectionLane::Control).await?, request).await,
+        };
+        let (stream, response) = result.map_err(failed)?;
+        idle_streams().insert(to, stream);
+        Ok(response)
     }
 
     /// Picks the lane with the fewest streams, and counts the new one.
@@ -88,7 +102,7 @@ impl RaftTransport {
 
 #[async_trait]
 impl Transport for RaftTransport {
-    async fn call(&self, _to: NodeId, member: &Member, call: RaftRpc, message: Bytes) -> Result<Bytes, TransportError> {
+    async fn call(&self, to: NodeId, member: &Member, call: RaftRpc, message: Bytes) -> Result<Bytes, TransportError> {
         let kind = match call {
             RaftRpc::Vote => Kind::Vote,
             RaftRpc::PreVote => Kind::PreVote,
@@ -99,8 +113,13 @@ impl Transport for RaftTransport {
             RaftRpc::ReadIndex => Kind::ReadIndex,
             RaftRpc::ConfirmLeader => Kind::ConfirmLeader,
         };
-        let mut client = self.client(member, lane_of(call)).await?;
         let request = CallRequest { kind: kind.into(), message };
+        if call == RaftRpc::ConfirmLeader {
+            return tokio::time::timeout(CALL_TIMEOUT, self.call_on_stream(to, member, request))
+                .await
+                .map_err(|_| TransportError::Timeout)?;
+        }
+        let mut client = self.client(member, lane_of(call)).await?;
         let response = tokio::time::timeout(CALL_TIMEOUT, client.call(request)).await.map_err(|_| TransportError::Timeout)?;
         Ok(response.map_err(failed)?.into_inner().message)
     }

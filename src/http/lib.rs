@@ -9,6 +9,7 @@ mod body_budget;
 mod client_certs;
 mod connection_limit;
 mod cors;
+mod detach;
 mod form;
 mod forward;
 mod forwarded_cert;

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,6 +13,7 @@ use futures::FutureExt;
 use tokio::time::Instant;
 
 use super::body_budget::{BodyBudget, anonymous_too_large};
+use super::detach::DetachOnDrop;
 use super::forward::ForwardOutcome;
 use super::metrics::RequestMetrics;
 use super::parse::{self, RequestHead};
@@ -118,13 +118,7 @@ impl Api {
                     .into_raw(),
             }
         };
-        let mut work = Box::pin(AssertUnwindSafe(work).catch_unwind());
-        // A read usually completes without waiting, and then needs no task of its own.
-        let done = match futures::poll!(&mut work) {
-            Poll::Ready(done) => done.ok(),
-            Poll::Pending => tokio::spawn(work).await.ok().and_then(Result::ok),
-        };
-        let response = done.unwrap_or_else(|| {
+        let response = DetachOnDrop::new(Box::pin(AssertUnwindSafe(work).catch_unwind())).await.unwrap_or_else(|_| {
             tracing::error!("a request handler panicked");
             HttpResponse::error(500, "internal error").into_raw()
         });
@@ -278,7 +272,7 @@ impl Api {
                 HttpResponse::empty(307).with_header("location", "/ui/".to_owned()).into_raw()
             }
             "/robots.txt" => HttpResponse::bytes(200, "text/plain", "User-agent: *\nDisallow: /\n").into_raw(),
-            _ if self.options.ui && path.starts_with("/ui/") => return page::respond(self, raw).await,
+            _ if self.options.ui && path.starts_with("/ui/") => return Box::pin(page::respond(self, raw)).await,
             _ => HttpResponse::errors(404, Vec::new()).into_raw(),
         })
     }

@@ -3,7 +3,7 @@
 //! `COFFER_RELEASED` is the path of the old program. `make upgrade-test` builds it from git.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
@@ -93,13 +93,14 @@ impl ClientObjects {
     }
 }
 
-/// Steps down until the node with the index `target` is active.
+/// Steps down until the node with the index `target` is active. A node stays active if all others stepped down in the last ten seconds.
 fn make_active(cluster: &Cluster, target: usize, operator: &str) {
     wait_until("the other node leads", TIMEOUT, || {
         let active = cluster.active_index();
         if active != target {
             cluster.nodes[active].put("sys/step-down", operator, &json!({}));
-            wait_until("another node leads", TIMEOUT, || cluster.active_index() != active);
+            let deadline = Instant::now() + Duration::from_secs(11);
+            wait_until("the step-down is over", TIMEOUT, || cluster.active_index() != active || Instant::now() > deadline);
         }
         active == target
     });

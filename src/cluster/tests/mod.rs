@@ -121,6 +121,18 @@ async fn a_new_identity_is_used_without_a_restart() {
 }
 
 #[tokio::test]
+async fn the_response_to_a_cancelled_confirmation_is_not_returned_to_the_next() {
+    let ours = authority();
+    let rig = ListenerFixture::active(&ours, "a").await;
+    let (transport, member) = (RaftTransport::new(dialer(&node(&ours, "b"))), rig.member("a"));
+    let confirm = |message: &'static str| transport.call(NodeId(1), &member, RaftRpc::ConfirmLeader, Bytes::from(message));
+    assert_eq!(confirm("1").await.unwrap(), "ConfirmLeader 1");
+    assert_eq!(confirm("2").await.unwrap(), "ConfirmLeader 2");
+    assert!(futures::poll!(confirm("cancelled")).is_pending());
+    assert_eq!(confirm("3").await.unwrap(), "ConfirmLeader 3");
+}
+
+#[tokio::test]
 async fn responses_to_raft_messages_are_in_order() {
     let ours = authority();
     let rig = ListenerFixture::active(&ours, "a").await;

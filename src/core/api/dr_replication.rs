@@ -102,7 +102,12 @@ static ENDPOINTS: &[Endpoint] = &[
             &[
                 DRY_RUN,
                 OWN_ADDR,
-                Field::new("force", FieldType::Flag, "Whether to promote while the copy is incomplete.").with_default("false"),
+                Field::new(
+                    "force",
+                    FieldType::Flag,
+                    "Whether to promote while the copy is incomplete, or while another member still reaches the primary.",
+                )
+                .with_default("false"),
             ],
         ],
     ),

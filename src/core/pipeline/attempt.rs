@@ -46,7 +46,7 @@ impl Pipeline {
                 }
                 Err(error) => {
                     drop(row_lock);
-                    let consumed = if consumes_token_use(&error) { self.consume_token_use(ctx, &trail).await } else { Ok(()) };
+                    let consumed = if consumes_token_use(&error) { Box::pin(self.consume_token_use(ctx, &trail)).await } else { Ok(()) };
                     return Err(trail.record_rejection(consumed.err().unwrap_or(error)).await);
                 }
             }
@@ -114,7 +114,7 @@ impl Pipeline {
         if self.must_run_on_primary(&request) {
             // The token's use is counted in a transaction of its own: release the locks first, to avoid a deadlock.
             *row_lock = RowLockGuard::default();
-            return self.run_on_primary(&request).await.map(Some);
+            return Box::pin(self.run_on_primary(&request)).await.map(Some);
         }
         self.run_stages(&mut request, txn, row_lock).await
     }

@@ -1,4 +1,6 @@
 //! Runs an authorized request through the stages: lockout → handle → login → lease → wrap → commit → external task.
+//!
+//! Futures of rare stages are boxed: they would make the future of every request larger.
 
 use super::events::kv_event;
 use super::mount_metrics::NewToken;
@@ -31,13 +33,13 @@ impl Pipeline {
                 // A failed login is counted in a transaction of its own, perhaps in the same row: release the locks first, to avoid a
                 // deadlock.
                 *row_lock = RowLockGuard::default();
-                return Err(self.record_failed_login(request, error).await);
+                return Err(Box::pin(self.record_failed_login(request, error)).await);
             }
         };
         if txn.reader().role().is_secondary() && txn.writes(Scope::Shared) {
             // What the primary returns is stored in transactions of their own: release the locks first, to avoid a deadlock.
             *row_lock = RowLockGuard::default();
-            return self.repeat_on_primary(request, &reply, &mut txn).await;
+            return Box::pin(self.repeat_on_primary(request, &reply, &mut txn)).await;
         }
         if matches!(request.ctx.origin, RequestOrigin::Secondary { .. }) && txn.writes(Scope::Local) {
             return Err(RequestError::Denied);
@@ -47,7 +49,6 @@ impl Pipeline {
         }
         let wrapping = WrapRequest::of(request, &reply);
         let login = match reply.body {
-            // Boxed: the future would make every request larger.
             Body::Login(_) | Body::Auth(_) => Box::pin(self.log_in(request, &mut reply, &mut txn)).await?,
             _ => None,
         };
@@ -64,7 +65,6 @@ impl Pipeline {
             self.events.publish(|| kv_event(request, &response));
         }
         if let Some(task) = task {
-            // Boxed: the future would make every request larger.
             Box::pin(self.run_external_task(request, task, wrapping, &mut response, row_lock)).await?;
         }
         Ok(Some(response))

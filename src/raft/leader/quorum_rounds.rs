@@ -80,12 +80,13 @@ impl QuorumRounds {
     }
 
     async fn run(self: Arc<Self>) -> Result<u64, StaleReadError> {
+        let deadline = Instant::now() + READ_WAIT;
         let _running = self.running.lock().await;
         self.gather().await;
         *self.next() = None;
         metrics::quorum_round();
         let lease = &self.network.leader_lease;
-        let (round, deadline) = (lease.begin_round(), Instant::now() + READ_WAIT);
+        let round = lease.begin_round();
         let term = self.leading_term().ok_or(StaleReadError)?;
         self.ask_nearest_quorum(round, term).await;
         if self.has_quorum(round, term) {

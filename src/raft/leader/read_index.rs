@@ -15,7 +15,7 @@ use futures::future::{BoxFuture, Shared};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ReadPolicy};
 use tokio::sync::{Mutex as AsyncMutex, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::lease::LeaderLease;
 use super::quorum_rounds::QuorumRounds;
@@ -78,6 +78,11 @@ impl LeaderReads {
         if self.is_proved() {
             return Ok(());
         }
+        // The usual case needs no timer: a round has a deadline.
+        let deadline = Instant::now() + READ_WAIT;
+        if self.leading_term().is_some() && Some(self.rounds.confirm().await?) == self.leading_term() {
+            return Ok(());
+        }
         let confirmed = async {
             loop {
                 if self.leading_term().is_none() {
@@ -91,7 +96,7 @@ impl LeaderReads {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(READ_WAIT, confirmed).await.unwrap_or(Err(StaleReadError))
+        Box::pin(timeout_at(deadline, confirmed)).await.unwrap_or(Err(StaleReadError))
     }
 
     /// Returns the read index for a follower in `term`. In another term, the follower may still lack a change of leadership, or belong to a
