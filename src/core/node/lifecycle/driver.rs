@@ -71,7 +71,8 @@ impl Lifecycle {
     /// Returns the present node state. The active node is taken from Raft's present status: a node that shuts down publishes no changes,
     /// but still forwards requests. A node is sealed once it has no keys, even if its services are still stopping.
     pub fn node_state(&self) -> NodeState {
-        match self.node_state.borrow().clone() {
+        let node_state = self.node_state.borrow().clone();
+        match node_state {
             NodeState::Active | NodeState::Standby { .. } if self.ctx.is_sealed() => NodeState::Sealed,
             NodeState::Standby { .. } => {
                 let raft = self.ctx.raft.status();
@@ -237,7 +238,8 @@ impl Driver {
         loop {
             let now = Instant::now();
             let situation = {
-                let raft = self.raft.borrow_and_update();
+                // A copy: `node_state` borrows the status too, which deadlocks if Raft waits to publish one in between.
+                let raft = self.raft.borrow_and_update().clone();
                 if raft.transfer_target.is_some() && lifecycle.node_state() == NodeState::Active && lifecycle.rest(now).is_none() {
                     lifecycle.step_down();
                 }
