@@ -54,7 +54,7 @@ impl Rights {
             // With the type, Azure accepts a service principal that is not yet replicated.
             let properties = json!({ "roleDefinitionId": role_id, "principalId": principal_id, "principalType": "ServicePrincipal" });
             let (path, body) = (resource_path(id), json!({ "properties": properties }));
-            let is_transient = |error: &RestError| error.is(429) || error.text.contains("PrincipalNotFound");
+            let is_transient = |error: &RestError| error.is_busy() && !error.is(409) || error.text.contains("PrincipalNotFound");
             match retry(is_transient, || client.management(Method::PUT, &path, &body)).await {
                 Err(error) if !error.text.contains("RoleAssignmentExists") => return Err(error),
                 _ => {}
@@ -97,7 +97,9 @@ impl Principal {
         };
         // A replica that lacks the new application responds with one of these.
         let is_transient = |error: &RestError| error.is_busy() || matches!(error.status, Some(400 | 403 | 404));
-        let principal_id = retry(is_transient, || ensure_service_principal(client, &application)).await?;
+        let principal_id = retry(is_transient, || ensure_service_principal(client, &application)).await;
+        // A delay of Azure is no error of the client.
+        let principal_id = principal_id.map_err(|error| RestError { status: None, ..error })?;
         obsolete.withdraw(client, &principal_id).await?;
         self.rights.grant(client, &principal_id).await?;
         Ok(application)

@@ -84,7 +84,7 @@ pub(super) async fn update(
         if is_dataset { ("access", change_access as fn(&mut Vec<Value>, Change, &str, &str)) } else { ("bindings", change_bindings as _) };
     let attempt = || async {
         let Value::Object(mut policy) = read(client, resource).await? else {
-            return Err(RestError { status: None, text: format!("Google returned no policy of {}", resource.path) });
+            return Err(RestError { status: None, text: format!("Google returned no policy of {}", resource.path), retry_after: None });
         };
         let before = policy.get(field).and_then(Value::as_array).cloned().unwrap_or_default();
         let mut entries = before.clone();

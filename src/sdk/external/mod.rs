@@ -4,6 +4,7 @@
 //! Not here: sockets and TLS (`server::connector`), protocols.
 
 pub mod aws;
+mod backoff;
 pub mod credentials;
 mod http;
 pub mod json_api;
@@ -27,6 +28,7 @@ use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UdpSocket;
 
+pub use self::backoff::{Backoff, RetryAfter};
 pub use self::http::{ExternalRequest, ExternalResponse, HttpConnection, HttpRoute, call};
 #[cfg(any(test, feature = "sim", feature = "testing"))]
 pub use testing::TestConnector;

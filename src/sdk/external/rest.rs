@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use ::http::header::CONTENT_TYPE;
+use ::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use ::http::{HeaderName, HeaderValue, Method};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::json_api::error_text;
-use super::{Connector, ExternalError, ExternalRequest, TlsTrust, call};
+use super::{Backoff, Connector, ExternalError, ExternalRequest, ExternalResponse, RetryAfter, TlsTrust, call};
 use crate::EngineError;
 
-/// Delays before retries, in milliseconds. Their sum is below the timeout of an external task.
-const RETRY_DELAYS_MS: [u64; 8] = [250, 500, 1000, 2000, 4000, 4000, 4000, 4000];
+/// Retries of [`retry`], which take 20 to 25 seconds.
+const RETRIES: u32 = 8;
 /// Characters that are encoded in a part of a URL.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'@');
 
@@ -24,17 +24,32 @@ pub struct RestError {
     pub status: Option<u16>,
     /// Request, and the text of the service.
     pub text: String,
+    /// The header `Retry-After`.
+    pub retry_after: Option<Duration>,
+}
+
+impl RetryAfter for RestError {
+    fn retry_after(&self) -> Option<Duration> {
+        self.retry_after
+    }
 }
 
 impl RestError {
+    /// Returns the error of a response to `request`, which is the URL or a description of the call.
+    pub fn of(request: &str, response: &ExternalResponse) -> Self {
+        let seconds = response.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
+        let text = format!("{request} returned {}: {}", response.status, error_text(&response.body));
+        Self { status: Some(response.status), text, retry_after: seconds.map(Duration::from_secs) }
+    }
+
     /// Reports whether the service has responded with this status.
     pub fn is(&self, status: u16) -> bool {
         self.status == Some(status)
     }
 
-    /// Reports whether the service is overloaded, or another request has changed the same object.
+    /// Reports whether the service is overloaded or has failed, or another request has changed the same object.
     pub fn is_busy(&self) -> bool {
-        matches!(self.status, Some(409 | 412 | 429 | 503))
+        matches!(self.status, Some(409 | 412 | 429 | 500 | 502..=504))
     }
 
     /// Reports whether the service has rejected the request, and would do so again.
@@ -45,7 +60,7 @@ impl RestError {
 
 impl From<ExternalError> for RestError {
     fn from(error: ExternalError) -> Self {
-        Self { status: None, text: error.0 }
+        Self { status: None, text: error.0, retry_after: None }
     }
 }
 
@@ -80,9 +95,7 @@ pub async fn send(
     match response.status {
         200..300 if response.body.is_empty() => Ok(Value::Null),
         200..300 => serde_json::from_slice(&response.body).map_err(|_| ExternalError(format!("the response of {url} is not JSON")).into()),
-        status => {
-            Err(RestError { status: Some(status), text: format!("{method} {url} returned {status}: {}", error_text(&response.body)) })
-        }
+        _ => Err(RestError::of(&format!("{method} {url}"), &response)),
     }
 }
 
@@ -106,7 +119,7 @@ pub fn required<'v>(response: &'v Value, field: &str) -> Result<&'v str, RestErr
     text.ok_or_else(|| ExternalError(format!("a response of the service has no {field}")).into())
 }
 
-/// Repeats `attempt` with exponential back-off while its error `is_transient`, for up to 20 seconds.
+/// Repeats `attempt` with exponential back-off while its error `is_transient`, for up to 25 seconds.
 ///
 /// # Errors
 /// That of the last attempt.
@@ -114,12 +127,5 @@ pub async fn retry<T, F: Future<Output = Result<T, RestError>>>(
     is_transient: impl Fn(&RestError) -> bool,
     attempt: impl Fn() -> F,
 ) -> Result<T, RestError> {
-    for delay in RETRY_DELAYS_MS {
-        match attempt().await {
-            Err(error) if is_transient(&error) => {}
-            result => return result,
-        }
-        tokio::time::sleep(Duration::from_millis(delay)).await;
-    }
-    attempt().await
+    Backoff::new(RETRIES).retry(is_transient, attempt).await
 }

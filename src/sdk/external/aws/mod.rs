@@ -2,23 +2,19 @@
 
 mod service;
 
-use std::time::Duration;
-
 use http::{HeaderName, HeaderValue, Method, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use url::Url;
 
 pub use service::{AwsService, endpoint_in};
 
-use super::{Connector, ExternalRequest, TlsTrust, xml};
+use super::{Backoff, Connector, ExternalRequest, RetryAfter, TlsTrust, xml};
 use crate::EngineError;
 use coffer_crypto::aws_signature::{AwsSigner, amz_date};
 use coffer_types::Timestamp;
 
 /// Content type of all requests.
 const CONTENT_TYPE: &str = "application/x-www-form-urlencoded";
-/// Delay before the first retry. Doubles for each further one.
-const WAIT_FIRST: Duration = Duration::from_millis(200);
 /// Default and maximum of `max_retries`.
 const RETRIES: u32 = 3;
 const RETRIES_MAX: u32 = 10;
@@ -121,6 +117,8 @@ pub enum AwsError {
     Away(String),
 }
 
+impl RetryAfter for AwsError {}
+
 impl AwsError {
     /// Returns whether the named entity is missing.
     pub fn is_missing(&self) -> bool {
@@ -191,15 +189,8 @@ impl AwsClient<'_> {
     /// # Errors
     /// If AWS refuses the request, or the last retry fails.
     pub async fn send(&self, service: &AwsService, request: AwsRequest) -> Result<AwsResponse, AwsError> {
-        let (body, mut wait) = (request.form(service.version), WAIT_FIRST);
-        for _ in 0..retries(self.max_retries) {
-            match self.try_once(service, request.action, &body).await {
-                Err(AwsError::Away(_)) => tokio::time::sleep(wait).await,
-                done => return done,
-            }
-            wait *= 2;
-        }
-        self.try_once(service, request.action, &body).await
+        let (body, backoff) = (request.form(service.version), Backoff::new(retries(self.max_retries)));
+        backoff.retry(|error| matches!(error, AwsError::Away(_)), || self.try_once(service, request.action, &body)).await
     }
 
     async fn try_once(&self, service: &AwsService, action: &'static str, body: &str) -> Result<AwsResponse, AwsError> {

@@ -1,0 +1,100 @@
+//! Retries of calls to external services: exponential back-off with jitter, `Retry-After`, and a deadline.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use coffer_crypto::entropy::{OsEntropy, random};
+
+/// Time after which no further attempt begins. Below the timeout of an external task.
+const DEADLINE: Duration = Duration::from_secs(26);
+
+/// Error of a call that may be retried.
+pub trait RetryAfter {
+    /// Returns the delay that the service has requested.
+    fn retry_after(&self) -> Option<Duration> {
+        None
+    }
+}
+
+/// Retry policy.
+#[derive(Clone, Copy, Debug)]
+pub struct Backoff {
+    /// Maximum number of attempts after the first.
+    pub retries: u32,
+    /// Delay before the first retry. Doubles for each further one.
+    pub first_delay: Duration,
+    /// Longest delay, unless the service requests a longer one.
+    pub max_delay: Duration,
+}
+
+impl Backoff {
+    /// Creates a policy with delays from 250 ms to 4 s.
+    pub const fn new(retries: u32) -> Self {
+        Self { retries, first_delay: Duration::from_millis(250), max_delay: Duration::from_secs(4) }
+    }
+
+    /// Repeats `attempt` while its error `is_transient`.
+    ///
+    /// # Errors
+    /// With the error of the last attempt.
+    pub async fn retry<T, E: RetryAfter, F: Future<Output = Result<T, E>>>(
+        self,
+        is_transient: impl Fn(&E) -> bool,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, E> {
+        let (began, mut delay) = (Instant::now(), self.first_delay.min(self.max_delay));
+        for _ in 0..self.retries {
+            let error = match attempt().await {
+                Err(error) if is_transient(&error) => error,
+                result => return result,
+            };
+            let wait = error.retry_after().unwrap_or_default().max(with_jitter(delay));
+            if wait > DEADLINE.saturating_sub(began.elapsed()) {
+                return Err(error);
+            }
+            sleep(wait).await;
+            delay = delay.saturating_mul(2).min(self.max_delay);
+        }
+        attempt().await
+    }
+}
+
+/// Adds up to a quarter, so that nodes which failed together don't retry together.
+fn with_jitter(delay: Duration) -> Duration {
+    let [share] = random::<1>(&OsEntropy);
+    delay.saturating_add(delay / 1024 * u32::from(share))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    struct Busy(Option<u64>);
+
+    impl RetryAfter for Busy {
+        fn retry_after(&self) -> Option<Duration> {
+            self.0.map(Duration::from_secs)
+        }
+    }
+
+    async fn attempts(retries: u32, retry_after: Option<u64>) -> u32 {
+        let count = Cell::new(0);
+        let attempt = || {
+            count.set(count.get() + 1);
+            std::future::ready(Err::<(), _>(Busy(retry_after)))
+        };
+        assert!(Backoff { max_delay: Duration::from_millis(1), ..Backoff::new(retries) }.retry(|_| true, attempt).await.is_err());
+        count.get()
+    }
+
+    #[tokio::test]
+    async fn retries_end_with_their_number_or_the_deadline() {
+        assert_eq!(attempts(0, None).await, 1);
+        assert_eq!(attempts(3, None).await, 4);
+        assert_eq!(attempts(8, Some(27)).await, 1);
+        assert_eq!(attempts(8, Some(u64::MAX)).await, 1);
+    }
+}
