@@ -76,6 +76,20 @@ impl Hasher {
         Value::Object(map.iter().map(|(key, value)| (key.clone(), self.field(key, value, plain))).collect())
     }
 
+    /// As [`Self::map`], and hashes numbers too: a secret such as a PIN may be one.
+    pub(super) fn request_data(&self, data: &Map<String, Value>, plain: &[String]) -> Value {
+        Value::Object(data.iter().map(|(key, value)| (key.clone(), self.request_field(key, value, plain))).collect())
+    }
+
+    fn request_field(&self, name: &str, value: &Value, plain: &[String]) -> Value {
+        match value {
+            Value::Number(number) if !self.options.log_raw && !plain.iter().any(|plain| plain == name) => self.text(&number.to_string()),
+            Value::Array(values) => values.iter().map(|value| self.request_field(name, value, plain)).collect(),
+            Value::Object(map) => self.request_data(map, plain),
+            other => self.field(name, other, plain),
+        }
+    }
+
     pub(super) fn field(&self, name: &str, value: &Value, plain: &[String]) -> Value {
         match value {
             Value::String(text) if plain.iter().any(|plain| plain == name) => text.as_str().into(),

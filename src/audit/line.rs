@@ -171,7 +171,7 @@ fn request(event: &Event<'_>, hasher: &Hasher, plain: &[String]) -> Map<String, 
     let path = asked.path.as_str();
     request.add("namespace", event.namespace.map_or_else(|| json!({"id": "root"}), |own| json!({"id": own.id, "path": own.path})));
     request.add("path", event.namespace.map_or(path, |own| own.relative(path)));
-    request.add("data", hasher.map(&asked.data.0, plain));
+    request.add("data", hasher.request_data(&asked.data.0, plain));
     if let Some(remote) = asked.connection.remote {
         request.add("remote_address", remote.ip().to_string());
         request.add("remote_port", remote.port());
@@ -301,7 +301,7 @@ mod tests {
         };
         let headers = BTreeMap::from([("x-hashed".to_owned(), true)]);
         let read = line(&Event { answer: Some(answer), ..event(Phase::Response, &request, &caller, &headers) });
-        assert_eq!(read["request"]["data"]["data"]["n"], 5);
+        assert_eq!(read["request"]["data"]["data"]["n"], hasher.hash("5"));
         assert_eq!(read["request"]["data"]["data"]["password"], hasher.hash("hunter2"));
         assert_eq!(read["request"]["remote_address"], "10.0.0.5");
         assert_eq!(read["response"]["data"]["secret"], hasher.hash("canary-4"));

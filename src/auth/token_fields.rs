@@ -1,6 +1,6 @@
 //! Settings of issued tokens: the `token_*` fields that users and roles of all auth methods have.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
@@ -45,6 +45,7 @@ pub(super) const ALL: &[Field] = &[
     NUM_USES,
     Field::new("token_no_default_policy", FieldType::Flag, "Omits the policy default from the issued tokens."),
     Field::new("token_type", FieldType::Text, "Type of the issued tokens: service, batch, or default, which is the mount's type."),
+    Field::new("alias_metadata", FieldType::Map, "Custom metadata that each login sets in its entity alias, for templated policies."),
 ];
 /// Deprecated name of [`POLICIES`].
 pub(super) const OLD_POLICIES: Field = Field::new("policies", FieldType::List, "Deprecated name of token_policies.");
@@ -73,6 +74,8 @@ pub(super) struct TokenFields {
     policies: Vec<String>,
     bound_cidrs: Vec<String>,
     kind: String,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    alias_metadata: BTreeMap<String, String>,
     /// Deprecated names that were used. Responses contain the fields under these names too.
     #[serde(default)]
     by_older_names: BTreeSet<String>,
@@ -142,6 +145,10 @@ impl TokenFields {
         }
         if let Some(value) = data.flag("token_no_default_policy")? {
             self.no_default_policy = value;
+        }
+        if let Some(metadata) = data.text_map("alias_metadata")? {
+            coffer_sdk::entity::check_metadata("alias_metadata", &metadata)?;
+            self.alias_metadata = metadata;
         }
         self.update_policies(data)?;
         ["bound_cidrs", "max_ttl", "ttl"].iter().for_each(|name| self.note_name(data, name));
@@ -214,6 +221,7 @@ impl TokenFields {
     /// Returns the fields for a response.
     pub(super) fn to_response_data(&self) -> Map<String, Value> {
         let Value::Object(mut fields) = json!({
+            "alias_metadata": self.alias_metadata,
             "token_bound_cidrs": self.bound_cidrs,
             "token_explicit_max_ttl": self.explicit_max_ttl,
             "token_max_ttl": self.max_ttl,
@@ -269,6 +277,7 @@ impl TokenFields {
                 _ => None,
             },
             bound_cidrs: self.bound_cidrs.clone(),
+            custom_metadata: self.alias_metadata.clone(),
             ..Grant::default()
         }
     }

@@ -31,6 +31,7 @@ fn example_path(pattern: &str) -> String {
 fn example_value(field: &Field) -> Value {
     match field.field_type {
         _ if !field.default.is_empty() => json!(field.default),
+        _ if field.is_refused => Value::Null,
         FieldType::Text => json!("x1"),
         FieldType::Integer => json!(1),
         FieldType::Flag => json!(false),
@@ -169,6 +170,7 @@ pub async fn check_endpoint<E: Display>(
     );
     for (n, field) in route.fields.declared().enumerate() {
         assert!(is_sentence(field.help), "{endpoint}: the help text of {} must be a sentence", field.name);
+        assert!(!field.is_refused || field.help.starts_with("Not supported"), "{endpoint}: {} is refused without a reason", field.name);
         assert!(!route.fields.declared().take(n).any(|other| other.name == field.name), "{endpoint}: {} is declared twice", field.name);
         let default = FieldData([(field.name.to_owned(), json!(field.default))].into_iter().collect());
         let is_valid = field.default.is_empty() || route.fields.check(&default).is_ok();

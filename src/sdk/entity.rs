@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 
 use coffer_types::NamespaceId;
 
+use crate::EngineError;
+
 /// Custom key-value pairs.
 pub type Metadata = BTreeMap<String, String>;
 
@@ -167,6 +169,26 @@ impl EntityAlias {
 
 fn text_of<'m>(metadata: &'m Metadata, key: &str) -> Option<&'m str> {
     metadata.get(key).map(String::as_str)
+}
+
+/// Checks the size of the metadata in the request field `field`.
+///
+/// # Errors
+/// With the limit that is exceeded.
+pub fn check_metadata(field: &str, metadata: &Metadata) -> Result<(), EngineError> {
+    let (pairs, value, key) = (64, 512, 128);
+    if metadata.len() > pairs {
+        return Err(EngineError::Invalid(format!("{field} cannot contain more than {pairs} key/value pairs")));
+    }
+    for (name, text) in metadata {
+        if name.is_empty() || name.len() > key {
+            return Err(EngineError::Invalid(format!("{field}: key is too long or empty (limit: {key} characters)")));
+        }
+        if text.len() > value {
+            return Err(EngineError::Invalid(format!("{field}: value is too long (limit: {value} characters)")));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Field schema: the declared request fields of a route, their types, and warnings about unknown fields.
 //!
 //! Unknown fields are ignored with a warning, because the client may have misspelled one. Operations that cannot be undone
-//! ([`super::WriteScope::Cluster`]) reject them instead.
+//! ([`super::WriteScope::Cluster`]) reject them instead. A field that Vault knows is never unknown: it is implemented, or
+//! [refused](Field::refused).
 
 use serde_json::{Map, Value};
 
@@ -37,12 +38,19 @@ pub struct Field {
     pub help: &'static str,
     /// Default value as text; empty if there is none.
     pub default: &'static str,
+    /// Whether only the neutral value is accepted.
+    pub is_refused: bool,
 }
 
 impl Field {
     /// Declares a field without a default.
     pub const fn new(name: &'static str, field_type: FieldType, help: &'static str) -> Self {
-        Self { name, field_type, help, default: "" }
+        Self { name, field_type, help, default: "", is_refused: false }
+    }
+    /// Declares a field of Vault that Coffer doesn't implement. Clients send its neutral value anyway, which is accepted: the zero value, or
+    /// the default. Other values are rejected with `help`, which begins with "Not supported".
+    pub const fn refused(name: &'static str, field_type: FieldType, help: &'static str) -> Self {
+        Self { is_refused: true, ..Self::new(name, field_type, help) }
     }
     /// Sets the default value.
     #[must_use]
@@ -51,8 +59,32 @@ impl Field {
         self
     }
 
+    /// Returns the request's value, converted to the field's type.
+    ///
+    /// # Errors
+    /// If the value has another type.
+    pub fn parse(&self, data: &FieldData) -> Result<Option<Value>, FieldError> {
+        Ok(match self.field_type {
+            FieldType::Text => data.text(self.name)?.map(Value::from),
+            FieldType::Integer => data.integer(self.name)?.map(Value::from),
+            FieldType::Flag => data.flag(self.name)?.map(Value::from),
+            FieldType::Duration => data.ttl(self.name)?.map(|ttl| Value::from(ttl.0)),
+            FieldType::List => data.texts(self.name)?.map(Value::from),
+            FieldType::Map | FieldType::Json => data.get(self.name).cloned(),
+        })
+    }
+
+    /// Reports whether the request omits the field, or has its zero value or its default.
+    pub fn is_neutral(&self, data: &FieldData) -> bool {
+        let default = || self.parse(&FieldData(Map::from_iter([(self.name.to_owned(), self.default.into())])));
+        self.parse(data).is_ok_and(|value| value.as_ref().is_none_or(is_zero) || default() == Ok(value))
+    }
+
     fn check(&self, data: &FieldData) -> Result<(), FieldError> {
         let name = self.name;
+        if self.is_refused && !self.is_neutral(data) {
+            return Err(FieldError::Refused { field: name, reason: self.help });
+        }
         match self.field_type {
             // Don't parse strings: a conversion would copy the text, which may be long.
             FieldType::Text if data.get(name).is_some_and(Value::is_string) => Ok(()),
@@ -66,6 +98,17 @@ impl Field {
             FieldType::Map => data.text_map(name).map(drop),
             FieldType::Json => Ok(()),
         }
+    }
+}
+
+fn is_zero(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_u64() == Some(0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(members) => members.is_empty(),
     }
 }
 
@@ -103,13 +146,13 @@ impl Fields {
         !matches!(self, Self::Typed(_)) || self.declared().any(|field| field.name == name)
     }
 
-    /// Checks the types of the request's fields.
+    /// Checks the types of the request's fields, and that refused ones are neutral.
     ///
     /// # Errors
-    /// With the first field whose type is wrong.
+    /// With the first invalid field.
     pub fn check(self, data: &FieldData) -> Result<(), FieldError> {
-        let Self::Typed(_) = self else { return Ok(()) };
-        self.declared().try_for_each(|field| field.check(data))
+        let is_typed = matches!(self, Self::Typed(_));
+        self.declared().filter(|field| is_typed || field.is_refused).try_for_each(|field| field.check(data))
     }
 }
 
@@ -179,6 +222,20 @@ mod tests {
             refusal(Fields::NONE, json!({ "z": 1 })),
             Err("unknown parameters: z. Nothing was done. This call knows: none".to_owned())
         );
+    }
+
+    #[test]
+    fn a_refused_field_accepts_only_its_neutral_values() {
+        const FIELDS: &[&[Field]] = &[&[Field::refused("ttl", FieldType::Duration, "Not supported.").with_default("1h")]];
+        for fields in [Fields::Typed(FIELDS), Fields::Open(FIELDS)] {
+            let check = |ttl: Value| fields.check(&FieldData(Map::from_iter([("ttl".to_owned(), ttl)]))).map_err(|error| error.to_string());
+            for neutral in [json!(null), json!(""), json!(0), json!("0s"), json!(3600), json!("60m")] {
+                assert_eq!(check(neutral), Ok(()));
+            }
+            for other in [json!(1), json!(-1), json!("x")] {
+                assert_eq!(check(other), Err("cannot set ttl. Not supported.".to_owned()));
+            }
+        }
     }
 
     #[test]

@@ -339,11 +339,13 @@ impl Harness {
         path: &str,
         data: Value,
     ) -> Result<(Txn, Reply), EngineError> {
-        let data = match data {
+        let mut data = match data {
             Value::Object(map) => FieldData(map),
             Value::Null => FieldData::default(),
             _ => panic!("tests pass objects"),
         };
+        let (route, captures) = engine.find(operation, path).map_err(|_| EngineError::Unsupported)?;
+        crate::replace_nulls(route, operation, engine.find(Operation::Read, path).is_ok(), &mut data);
         let request = Request {
             id: RequestId::new("r"),
             operation,
@@ -358,7 +360,6 @@ impl Harness {
             upload: None,
             snapshot: None,
         };
-        let (route, captures) = engine.find(operation, path).map_err(|_| EngineError::Unsupported)?;
         let mut call = Call {
             request: &request,
             operation,

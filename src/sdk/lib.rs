@@ -25,12 +25,14 @@ pub mod help;
 pub mod kubernetes;
 pub mod migrate;
 mod mount;
+mod nulls;
 pub mod openapi;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod openssl;
 mod passwords;
 mod path_pattern;
+pub mod refused;
 mod reply;
 mod request;
 mod route;
@@ -55,6 +57,7 @@ pub use entity::Entity;
 pub use error::EngineError;
 pub use fields::{Field, FieldType, Fields, field_warnings, reject_unknown_fields};
 pub use mount::{EngineKind, LoginRules, Mount, MountClass};
+pub use nulls::replace_nulls;
 pub use passwords::PasswordGenerator;
 #[cfg(any(test, feature = "testing"))]
 pub use passwords::TestPasswords;

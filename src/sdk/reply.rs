@@ -232,6 +232,9 @@ pub struct Grant {
     pub alias: String,
     /// Metadata of the entity alias, which policy templates can refer to.
     pub alias_metadata: BTreeMap<String, String>,
+    /// Custom metadata of the entity alias, from `alias_metadata` of the user or role.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub custom_metadata: BTreeMap<String, String>,
     /// The user's groups at the auth method. Login updates the user's membership in external groups with such an alias. A renewal without
     /// an `alias` leaves it unchanged.
     pub groups: Vec<String>,

@@ -73,6 +73,14 @@ pub enum FieldError {
         /// Expected type.
         wanted: &'static str,
     },
+    /// A field that Coffer doesn't implement has another value than the neutral one.
+    #[error("cannot set {field}. {reason}")]
+    Refused {
+        /// Name of the field.
+        field: &'static str,
+        /// Help text of the field.
+        reason: &'static str,
+    },
 }
 
 /// Request fields: from the body, or from the query of a read. Values are converted as in Vault (`"5"` is a number, `"a,b"` is a list).
@@ -88,7 +96,7 @@ impl std::fmt::Debug for FieldData {
 }
 
 impl FieldData {
-    /// Returns the value of a field as sent; `null` counts as absent.
+    /// Returns the value of a field as sent. `null` counts as absent, unless [`crate::replace_nulls`] has replaced it.
     pub fn get(&self, field: &str) -> Option<&Value> {
         self.0.get(field).filter(|value| !value.is_null())
     }

@@ -16,6 +16,7 @@ pub const OF_RANDOM: Fields = Fields::Typed(&[&[
     Field::new("bytes", FieldType::Integer, "How many bytes; 32 if it is left out."),
     FORMAT,
     Field::new("source", FieldType::Text, "platform, seal or all: they are one here."),
+    Field::refused("drbg", FieldType::Text, "Not supported: random bytes come from the operating system.").with_default("auto"),
 ]]);
 /// Fields of [`hash`].
 pub const OF_HASH: Fields = Fields::Typed(&[&[

@@ -42,6 +42,16 @@ impl Cidr {
         first(network) == first(address)
     }
 
+    /// Returns the first address followed by the network mask, both in network byte order.
+    pub fn address_and_mask(self) -> Vec<u8> {
+        let address = match self.network {
+            IpAddr::V4(address) => address.octets().to_vec(),
+            IpAddr::V6(address) => address.octets().to_vec(),
+        };
+        let mask = u128::MAX.checked_shl(128 - u32::from(self.bits)).unwrap_or(0).to_be_bytes();
+        address.iter().zip(mask).map(|(byte, mask)| byte & mask).chain(mask.into_iter().take(address.len())).collect()
+    }
+
     /// Reports whether the network contains all of `inner`.
     pub fn holds(self, inner: Self) -> bool {
         self.bits <= inner.bits && self.contains(inner.network)

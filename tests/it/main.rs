@@ -6,6 +6,7 @@ mod api;
 mod cli;
 mod completion;
 mod dev;
+mod enforcement;
 mod process;
 mod service;
 mod single;

@@ -29,6 +29,7 @@ pub(super) const FIELDS: &[Field] = &[
         "Value that clients must sign in the header X-Vault-AWS-IAM-Server-ID, so that a request for another server can't be used here. Empty: not checked.",
     ),
     Field::new("allowed_sts_header_values", FieldType::List, "Names of further headers that signed requests can contain."),
+    Field::new("use_sts_region_from_client", FieldType::Flag, "Sends requests for an endpoint of AWS there, even with sts_endpoint."),
 ];
 
 /// Stored configuration of the client.
@@ -44,6 +45,7 @@ pub(super) struct Config {
     max_retries: Option<i64>,
     pub(super) server_id: String,
     pub(super) allowed_headers: Vec<String>,
+    use_sts_region_from_client: bool,
 }
 
 /// Reports whether `text` has the form of a region. Regions become parts of host names.
@@ -96,6 +98,7 @@ impl Config {
         ] {
             *setting = value.unwrap_or(std::mem::take(setting));
         }
+        self.use_sts_region_from_client = data.flag("use_sts_region_from_client")?.unwrap_or(self.use_sts_region_from_client);
         self.max_retries = data.integer("max_retries")?.or(self.max_retries);
         self.allowed_headers = data.texts("allowed_sts_header_values")?.unwrap_or(std::mem::take(&mut self.allowed_headers));
         if self.access_key.is_empty() != self.secret_key.is_empty() {
@@ -114,6 +117,7 @@ impl Config {
     pub(super) fn endpoint_for(&self, host: &str) -> Option<String> {
         let own = self.sts_endpoint.split_once("://").map(|(_, own)| own);
         match (own, is_sts(host)) {
+            (_, true) if self.use_sts_region_from_client => Some(format!("https://{host}")),
             (Some(own), is_sts) => (is_sts || own == host).then(|| self.sts_endpoint.clone()),
             (None, true) => Some(format!("https://{host}")),
             (None, false) => None,
@@ -132,6 +136,7 @@ pub(super) fn read(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
         "max_retries": config.max_retries(),
         "sts_endpoint": config.sts_endpoint,
         "sts_region": config.sts_region,
+        "use_sts_region_from_client": config.use_sts_region_from_client,
     })))
 }
 

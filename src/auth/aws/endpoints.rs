@@ -7,6 +7,7 @@ use super::{Aws, access_list, config, document, iam_login, identity, instance, l
 use crate::{roles, token_fields};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::refused;
 use coffer_sdk::toolkit::{FromRequest, StoredObject};
 use coffer_sdk::{Access, Endpoint, Field, FieldType, Fields, Reply, WriteScope};
 
@@ -27,7 +28,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Aws>] = &[
     )
     .id("aws-read-client-configuration"),
     Endpoint::new("config/client", &[Update], "Configures the AWS client.", SyncHandler(|_, call, storage| config::write(call, storage)))
-        .fields(Fields::Typed(&[config::FIELDS]))
+        .fields(Fields::Typed(&[config::FIELDS, refused::ROOT_ROTATION, refused::IDENTITY_TOKEN, refused::ROLE_ARN]))
         .id("aws-configure-client"),
     Endpoint::new(
         "config/client",

@@ -11,6 +11,7 @@ use crate::provider::discovery;
 use crate::verification_error::VerificationError;
 use coffer_sdk::external::json_api::bearer;
 use coffer_sdk::external::oauth::ClientCredentials;
+use coffer_sdk::external::rest::RestError;
 use coffer_sdk::external::{self, Connector, ExternalError, ExternalRequest, ExternalResponse, TlsTrust};
 use coffer_types::{Secret, Timestamp};
 
@@ -101,7 +102,12 @@ impl Api<'_> {
         let token = self.opened.token.get(self.now, false, || self.token()).await?;
         let url = format!("{}{path}?api-version={version}", self.opened.config.management_url());
         let call = ExternalRequest { url: url.clone(), headers: vec![bearer(&token)?], ..ExternalRequest::default() };
-        Ok((url, external::call(self.connector, call, &TlsTrust::default()).await?))
+        let attempt = || async {
+            let response = external::call(self.connector, call.clone(), &TlsTrust::default()).await?;
+            if response.status == 429 || response.status >= 500 { Err(RestError::of(&url, &response)) } else { Ok(response) }
+        };
+        let response = self.opened.config.backoff().retry(RestError::is_busy, attempt).await;
+        Ok((url, response.map_err(|error| ExternalError(error.text))?))
     }
 
     /// Returns an API version that supports the resource's type.

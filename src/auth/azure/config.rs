@@ -1,9 +1,13 @@
 //! `config`: the Microsoft Entra tenant, and the access to Azure Resource Manager.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use coffer_sdk::external::Backoff;
 use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
+use coffer_types::Ttl;
 
 /// Row of the configuration.
 pub(super) const ROW: &str = "config";
@@ -25,6 +29,10 @@ pub(super) const FIELDS: &[Field] = &[
     Field::new("client_secret", FieldType::Text, "Client secret of that application. Never returned."),
     Field::new("login_url", FieldType::Text, "URL of Microsoft Entra. Default: that of the environment."),
     Field::new("management_url", FieldType::Text, "URL of Azure Resource Manager. Default: that of the environment."),
+    Field::new("max_retries", FieldType::Integer, "Retries of a lookup while Azure is busy.").with_default("3"),
+    Field::new("retry_delay", FieldType::Duration, "Delay before the first retry. Doubles for each further one.").with_default("4s"),
+    Field::new("max_retry_delay", FieldType::Duration, "Longest delay before a retry.").with_default("60s"),
+    Field::refused("root_password_ttl", FieldType::Duration, "Not supported: client_secret is not rotated.").with_default("4380h"),
 ];
 
 /// Azure cloud. The clouds are independent of each other.
@@ -68,6 +76,9 @@ pub(super) struct Config {
     pub(super) client_secret: String,
     login_url: String,
     management_url: String,
+    max_retries: Option<i64>,
+    retry_delay: Option<Ttl>,
+    max_retry_delay: Option<Ttl>,
 }
 
 fn chosen<'a>(own: &'a str, usual: &'a str) -> &'a str {
@@ -91,7 +102,18 @@ impl Config {
                 given.trim().clone_into(target);
             }
         }
+        self.max_retries = data.integer("max_retries")?.or(self.max_retries);
+        self.retry_delay = data.ttl("retry_delay")?.or(self.retry_delay);
+        self.max_retry_delay = data.ttl("max_retry_delay")?.or(self.max_retry_delay);
         self.check().map_err(EngineError::Invalid)
+    }
+
+    pub(super) fn backoff(&self) -> Backoff {
+        Backoff {
+            retries: self.max_retries.map_or(3, |retries| u32::try_from(retries.min(10)).unwrap_or(0)),
+            first_delay: Duration::from_secs(self.retry_delay.map_or(4, |delay| delay.0)),
+            max_delay: Duration::from_secs(self.max_retry_delay.map_or(60, |delay| delay.0)),
+        }
     }
 
     fn check(&self) -> Result<(), String> {
@@ -140,7 +162,12 @@ impl Config {
 
 pub(super) fn read(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let Some(config) = storage.get_json::<Config>(ROW)? else { return Ok(Reply::not_found()) };
+    // As in Vault, delays are returned in nanoseconds.
+    let (backoff, nanoseconds) = (config.backoff(), |delay: Duration| delay.as_secs().saturating_mul(1_000_000_000));
     Ok(Reply::json(json!({
+        "max_retries": config.max_retries.unwrap_or(3),
+        "max_retry_delay": nanoseconds(backoff.max_delay),
+        "retry_delay": nanoseconds(backoff.first_delay),
         "client_id": config.client_id,
         "environment": config.environment,
         "login_url": config.login_url,

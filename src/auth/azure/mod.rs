@@ -25,6 +25,7 @@ use crate::roles::{StoredRole, role_in};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, Read, Update};
 use coffer_sdk::external::Connector;
+use coffer_sdk::refused;
 use coffer_sdk::toolkit::RevisionCache;
 use coffer_sdk::{Access, Endpoint, Engine, EngineError, EngineKind, Fields, Grant, MountClass, RenewalRequest, Storage, WriteScope, open};
 use coffer_types::Secret;
@@ -51,7 +52,7 @@ static ENDPOINTS: &[Endpoint<Azure>] = &[
         "Configures the tenant and the access to Azure.",
         SyncHandler(|_, call, storage| config::write(call, storage)),
     )
-    .fields(Fields::Typed(&[config::FIELDS]))
+    .fields(Fields::Typed(&[config::FIELDS, refused::ROOT_ROTATION, refused::IDENTITY_TOKEN]))
     .id("azure-configure-auth"),
     Endpoint::new("config", &[Delete], "Deletes the configuration.", SyncHandler(|_, _, storage| config::delete(storage)))
         .id("azure-delete-auth-configuration"),

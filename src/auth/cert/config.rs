@@ -14,11 +14,13 @@ pub(super) struct Config {
     pub(super) disable_binding: bool,
     pub(super) enable_identity_alias_metadata: bool,
     pub(super) ocsp_cache_size: usize,
+    #[serde(default)]
+    role_cache_size: i64,
 }
 
 impl Config {
     pub(super) fn load(storage: &mut Storage<'_>) -> Result<Self, BarrierError> {
-        let first = Self { disable_binding: false, enable_identity_alias_metadata: false, ocsp_cache_size: 100 };
+        let first = Self { disable_binding: false, enable_identity_alias_metadata: false, ocsp_cache_size: 100, role_cache_size: 0 };
         Ok(storage.get_json(ROW)?.unwrap_or(first))
     }
 }
@@ -36,6 +38,7 @@ pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply,
         config.ocsp_cache_size =
             size.ok_or_else(|| EngineError::Invalid(format!("invalid cache size, must be >= 2 and <= {ANSWERS_MAX}")))?;
     }
+    config.role_cache_size = data.integer("role_cache_size")?.unwrap_or(config.role_cache_size);
     storage.put_json(ROW, &config);
     Ok(Reply::empty())
 }

@@ -16,19 +16,22 @@ pub(super) struct Constraints {
     allowed_dns_sans: Vec<String>,
     allowed_email_sans: Vec<String>,
     allowed_uri_sans: Vec<String>,
+    #[serde(default)]
+    allowed_organizations: Vec<String>,
     allowed_organizational_units: Vec<String>,
     required_extensions: Vec<String>,
     allowed_metadata_extensions: Vec<String>,
 }
 
 impl Constraints {
-    fn lists(&mut self) -> [(&'static str, &mut Vec<String>); 8] {
+    fn lists(&mut self) -> [(&'static str, &mut Vec<String>); 9] {
         [
             ("allowed_names", &mut self.allowed_names),
             ("allowed_common_names", &mut self.allowed_common_names),
             ("allowed_dns_sans", &mut self.allowed_dns_sans),
             ("allowed_email_sans", &mut self.allowed_email_sans),
             ("allowed_uri_sans", &mut self.allowed_uri_sans),
+            ("allowed_organizations", &mut self.allowed_organizations),
             ("allowed_organizational_units", &mut self.allowed_organizational_units),
             ("required_extensions", &mut self.required_extensions),
             ("allowed_metadata_extensions", &mut self.allowed_metadata_extensions),
@@ -64,6 +67,7 @@ impl Constraints {
             && matches(&self.allowed_dns_sans, &[&client.dns_names])
             && matches(&self.allowed_email_sans, &[&client.emails])
             && matches(&self.allowed_uri_sans, &[&client.uris])
+            && matches(&self.allowed_organizations, &[&client.organizations])
             && matches(&self.allowed_organizational_units, &[&client.units])
             && self.required_extensions.iter().all(|condition| has_extension(client, condition))
     }

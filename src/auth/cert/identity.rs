@@ -9,6 +9,7 @@ use x509_parser::prelude::{GeneralName, ParsedExtension, X509Certificate};
 #[derive(Debug, Default)]
 pub(super) struct ClientCertificate {
     pub(super) common_name: String,
+    pub(super) organizations: Vec<String>,
     pub(super) units: Vec<String>,
     pub(super) dns_names: Vec<String>,
     pub(super) emails: Vec<String>,
@@ -26,6 +27,7 @@ impl ClientCertificate {
         let texts = |name: &x509_parser::x509::AttributeTypeAndValue<'_>| name.as_str().map(str::to_owned).ok();
         let mut client = Self {
             common_name: certificate.subject().iter_common_name().filter_map(texts).last().unwrap_or_default(),
+            organizations: certificate.subject().iter_organization().filter_map(texts).collect(),
             units: certificate.subject().iter_organizational_unit().filter_map(texts).collect(),
             serial: certificate.tbs_certificate.serial.to_string(),
             ..Self::default()

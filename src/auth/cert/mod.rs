@@ -75,6 +75,7 @@ const OF_ROLES: &[Field] = &[
     Field::new("allowed_dns_sans", FieldType::List, "Globs, of which one must match a DNS name. Empty: all."),
     Field::new("allowed_email_sans", FieldType::List, "Globs, of which one must match an email address. Empty: all."),
     Field::new("allowed_uri_sans", FieldType::List, "Globs, of which one must match a URI. Empty: all."),
+    Field::new("allowed_organizations", FieldType::List, "Globs, of which one must match an organization. Empty: all."),
     Field::new("allowed_organizational_units", FieldType::List, "Globs, of which one must match an organizational unit. Empty: all."),
     Field::new(
         "required_extensions",
@@ -91,6 +92,8 @@ const OF_ROLES: &[Field] = &[
     Field::new("ocsp_servers_override", FieldType::List, "URLs of OCSP servers. Default: those in the certificate."),
     Field::new("ocsp_fail_open", FieldType::Flag, "Accepts the certificate if no OCSP server returns a valid response. Default: false."),
     Field::new("ocsp_query_all_servers", FieldType::Flag, "Requires a response from each OCSP server instead of one. Default: false."),
+    Field::new("ocsp_this_update_max_age", FieldType::Duration, "Maximum age of an OCSP response, from its thisUpdate. Default: no limit."),
+    Field::new("ocsp_max_retries", FieldType::Integer, "Retries of a request to an OCSP server that fails, at most 10. Default: none."),
     Field::new("lease", FieldType::Duration, "Deprecated name of token_ttl."),
     Field::new("period", FieldType::Duration, "Deprecated name of token_period."),
 ];
@@ -105,6 +108,8 @@ const OF_CONFIG: &[Field] = &[
         .with_default("false"),
     Field::new("enable_identity_alias_metadata", FieldType::Flag, "Copies the token's metadata to the entity alias.").with_default("false"),
     Field::new("ocsp_cache_size", FieldType::Integer, "Maximum number of cached OCSP responses.").with_default("100"),
+    Field::new("role_cache_size", FieldType::Integer, "Stored, without effect: roles are found by an index."),
+    Field::refused("enable_metadata_on_failures", FieldType::Flag, "Not supported: the server's log has the reason of a refused login."),
 ];
 
 static ENDPOINTS: &[Endpoint<Cert>] = &[

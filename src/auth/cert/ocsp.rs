@@ -24,7 +24,8 @@ use super::login::LoginRejection;
 use super::role::{Role, certificates};
 use coffer_crypto::hash::Hash;
 use coffer_sdk::certificate_path::is_valid_at;
-use coffer_sdk::external::{ExternalRequest, TlsTrust, call as send};
+use coffer_sdk::external::rest::RestError;
+use coffer_sdk::external::{Backoff, ExternalRequest, TlsTrust, call as send};
 use coffer_sdk::{EngineError, Storage};
 use coffer_types::Timestamp;
 
@@ -51,8 +52,17 @@ impl Default for OcspCache {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct OcspStatus {
     is_revoked: bool,
+    /// `thisUpdate`, in seconds since 1970.
+    since: u64,
     /// Expiration, in seconds since 1970.
     until: u64,
+}
+
+impl OcspStatus {
+    /// Roles with different limits share the cache, so the age is checked at each use. A revocation never gets too old.
+    fn is_recent(&self, role: &Role, now: Timestamp) -> bool {
+        self.is_revoked || role.ocsp.max_age == 0 || now.secs().saturating_sub(self.since) <= role.ocsp.max_age
+    }
 }
 
 /// Checks the revocation status if the role requires OCSP.
@@ -83,7 +93,7 @@ async fn status(engine: &Cert, role: &Role, chain: &[Vec<u8>], now: Timestamp) -
     let issuer = issuer(role, chain).ok_or("the role does not contain the certificate of the issuer")?;
     let question = question(&chain[0], &issuer).map_err(|error| error.to_string())?;
     let key = question.to_der().map_err(|error| error.to_string())?;
-    if let Some(kept) = engine.answers.kept.get(&key).filter(|kept| kept.until > now.secs()) {
+    if let Some(kept) = engine.answers.kept.get(&key).filter(|kept| kept.until > now.secs() && kept.is_recent(role, now)) {
         return Ok(kept.is_revoked);
     }
     let servers = if role.ocsp.servers.is_empty() { servers_of(&chain[0]) } else { role.ocsp.servers.clone() };
@@ -158,8 +168,13 @@ async fn ask_one(engine: &Cert, role: &Role, url: &str, question: &CertId, issue
         ..ExternalRequest::default()
     };
     let trust = TlsTrust { authorities: role.ocsp.authorities.clone(), ..TlsTrust::default() };
-    let reply = send(engine.connector.as_ref(), requested, &trust).await.map_err(|error| error.to_string())?;
-    read(&reply.body, question, issuer, now).map_err(|why| format!("{url}: {why}"))
+    let attempt = || async {
+        let reply = send(engine.connector.as_ref(), requested.clone(), &trust).await?;
+        if reply.status < 500 { Ok(reply) } else { Err(RestError::of(url, &reply)) }
+    };
+    let reply = Backoff::new(role.ocsp.max_retries).retry(|_| true, attempt).await.map_err(|error| error.to_string())?;
+    let status = read(&reply.body, question, issuer, now).map_err(|why| format!("{url}: {why}"))?;
+    if status.is_recent(role, now) { Ok(status) } else { Err(format!("{url}: the response is older than ocsp_this_update_max_age")) }
 }
 
 /// Verifies a response, which the issuer or a delegated responder must have signed, and returns the status.
@@ -190,8 +205,8 @@ fn read(body: &[u8], question: &CertId, issuer: &[u8], now: Timestamp) -> Result
         return Err("the response has expired or is not valid yet");
     }
     match result.cert_status {
-        CertStatus::Good(_) => Ok(OcspStatus { is_revoked: false, until }),
-        CertStatus::Revoked(_) => Ok(OcspStatus { is_revoked: true, until }),
+        CertStatus::Good(_) => Ok(OcspStatus { is_revoked: false, since, until }),
+        CertStatus::Revoked(_) => Ok(OcspStatus { is_revoked: true, since, until }),
         CertStatus::Unknown(_) => Err("the server does not know the certificate"),
     }
 }

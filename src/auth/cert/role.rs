@@ -47,6 +47,11 @@ pub(super) struct Ocsp {
     pub(super) fails_open: bool,
     #[serde(rename = "ocsp_query_all_servers")]
     pub(super) asks_all: bool,
+    /// In seconds. Zero: no limit.
+    #[serde(rename = "ocsp_this_update_max_age", default)]
+    pub(super) max_age: u64,
+    #[serde(rename = "ocsp_max_retries", default)]
+    pub(super) max_retries: u32,
 }
 
 pub(super) fn row(name: &str) -> String {
@@ -84,6 +89,11 @@ impl Role {
         ocsp.is_enabled = data.flag("ocsp_enabled")?.unwrap_or(ocsp.is_enabled);
         ocsp.fails_open = data.flag("ocsp_fail_open")?.unwrap_or(ocsp.fails_open);
         ocsp.asks_all = data.flag("ocsp_query_all_servers")?.unwrap_or(ocsp.asks_all);
+        ocsp.max_age = data.ttl("ocsp_this_update_max_age")?.map_or(ocsp.max_age, |age| age.0);
+        if let Some(retries) = data.integer("ocsp_max_retries")? {
+            let retries = u32::try_from(retries).ok().filter(|retries| *retries <= 10);
+            ocsp.max_retries = retries.ok_or_else(|| EngineError::invalid("ocsp_max_retries must be between 0 and 10"))?;
+        }
         if let Some(servers) = data.texts("ocsp_servers_override")? {
             if servers.len() > SERVERS_MAX {
                 return Err(EngineError::Invalid(format!("ocsp_servers_override: the limit is {SERVERS_MAX} servers")));

@@ -45,6 +45,9 @@ pub(crate) const FIELDS: &[Field] = &[
     Field::new("dereference_aliases", Text, "When alias entries of the directory are dereferenced: never, finding, searching or always.")
         .with_default("never"),
     Field::new("max_page_size", Integer, "Page size of the search for groups. 0: no paging."),
+    Field::new("enable_samaccountname_login", Flag, "With upndomain: finds users by their sAMAccountName too."),
+    Field::new("schema", Text, "Stored, without effect: it concerns the rotation of bindpass.").with_default("openldap"),
+    Field::new("use_pre111_group_cn_behavior", Flag, "Stored, without effect: CN is recognized in any case."),
 ];
 
 /// Stored configuration.
@@ -71,6 +74,9 @@ pub(crate) struct Config {
     pub(crate) username_as_alias: bool,
     pub(crate) dereference_aliases: String,
     pub(crate) max_page_size: i64,
+    pub(crate) enable_samaccountname_login: bool,
+    schema: String,
+    use_pre111_group_cn_behavior: bool,
     /// Settings of the issued tokens.
     pub(crate) token: TokenFields,
 }

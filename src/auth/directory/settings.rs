@@ -42,11 +42,14 @@ impl Config {
     }
 
     fn user_filter(&self, name: &str) -> Result<LdapFilter, String> {
-        let upn = self.login_name(name);
-        let (attribute, name) =
-            if self.upndomain.is_empty() { (self.userattr.as_str(), name) } else { ("userPrincipalName", upn.as_str()) };
-        let filter = filter::parse(&self.userfilter, &[("UserAttr", attribute), ("Username", name)]);
-        filter.map_err(|error| format!("userfilter: {error}"))
+        let by = |attribute: &str, name: &str| {
+            filter::parse(&self.userfilter, &[("UserAttr", attribute), ("Username", name)]).map_err(|error| format!("userfilter: {error}"))
+        };
+        if self.upndomain.is_empty() {
+            return by(&self.userattr, name);
+        }
+        let by_principal = by("userPrincipalName", &self.login_name(name))?;
+        Ok(if self.enable_samaccountname_login { LdapFilter::Or(vec![by_principal, by("sAMAccountName", name)?]) } else { by_principal })
     }
 
     pub(super) fn group_filter(&self, name: &str, dn: &str) -> Result<LdapFilter, String> {

@@ -11,6 +11,7 @@ use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage}
 pub(super) const ROW: &str = "config";
 
 pub(super) const FIELDS: &[Field] = &[
+    Field::refused("google_certs_endpoint", FieldType::Text, "Not supported, nor by Vault. Use custom_endpoint."),
     Field::new(
         "credentials",
         FieldType::Text,

@@ -28,6 +28,7 @@ use crate::roles::{StoredRole, role_in};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Read, Update};
 use coffer_sdk::external::Connector;
+use coffer_sdk::refused;
 use coffer_sdk::{
     Access, Call, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, MountClass, RenewalRequest, Reply, Storage,
     WriteScope, open,
@@ -65,7 +66,7 @@ static ENDPOINTS: &[Endpoint<Gcp>] = &[
         "Configures the access to Google Cloud, entity aliases and metadata.",
         SyncHandler(|_, call, storage| config::write(call, storage)),
     )
-    .fields(Fields::Typed(&[config::FIELDS]))
+    .fields(Fields::Typed(&[config::FIELDS, refused::ROOT_ROTATION, refused::IDENTITY_TOKEN, refused::SERVICE_ACCOUNT]))
     .id("google-cloud-configure-auth"),
     roles::list_endpoint("role", "google-cloud-list-roles"),
     roles::list_endpoint("roles", "google-cloud-list-roles2"),

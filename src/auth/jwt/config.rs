@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::provider_config::ProviderConfig;
 use crate::jws::{self, VerificationKey};
 use crate::provider::TokenVerifier;
 use coffer_sdk::external::{Connector, ExternalError};
@@ -60,7 +61,16 @@ pub(super) const FIELDS: &[Field] = &[
         "Expected iss of tokens. Default: the issuer of the OpenID Connect provider, else not checked.",
     ),
     Field::new("default_role", FieldType::Text, "Name of the role for logins that don't name one."),
-    Field::new("provider_config", FieldType::Json, "Settings for specific providers. None are supported, so it must be empty."),
+    Field::new(
+        "provider_config",
+        FieldType::Json,
+        "An object with provider: azure, or ibmisam or secureauth, whose groups claim is one string.",
+    ),
+    Field::refused(
+        "unsupported_critical_cert_extensions",
+        FieldType::List,
+        "Not supported: unknown critical extensions are always rejected.",
+    ),
     Field::new(
         "namespace_in_state",
         FieldType::Flag,
@@ -73,8 +83,8 @@ pub(super) const FIELDS: &[Field] = &[
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct JwksPair {
     pub(super) jwks_url: String,
-    #[serde(default)]
-    pub(super) jwks_ca_pem: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    jwks_ca_pem: Option<String>,
 }
 
 /// Stored configuration.
@@ -95,6 +105,7 @@ pub(super) struct Config {
     pub(super) bound_issuer: String,
     pub(super) default_role: String,
     pub(super) namespace_in_state: bool,
+    pub(super) provider_config: ProviderConfig,
 }
 
 impl Config {
@@ -116,6 +127,7 @@ impl Config {
             jwt_supported_algs: texts("jwt_supported_algs")?,
             bound_issuer: text("bound_issuer")?,
             default_role: text("default_role")?.to_lowercase(),
+            provider_config: ProviderConfig::parse(data)?,
             namespace_in_state: data.flag("namespace_in_state")?.unwrap_or(before.is_none_or(|before| before.namespace_in_state)),
         })
     }
@@ -126,7 +138,7 @@ impl Config {
     /// If a field is invalid.
     pub(super) fn from_request(data: &FieldData, before: Option<&Self>) -> Result<Self, EngineError> {
         let config = Self::new(data, before)?;
-        config.check(data).map_err(EngineError::Invalid)?;
+        config.check().map_err(EngineError::Invalid)?;
         Ok(config)
     }
 
@@ -137,7 +149,10 @@ impl Config {
         } else if !self.jwks_url.is_empty() {
             TokenVerifier::of_sets([(self.jwks_url.as_str(), self.jwks_ca_pem.as_str())], connector)
         } else if !self.jwks_pairs.is_empty() {
-            TokenVerifier::of_sets(self.jwks_pairs.iter().map(|pair| (pair.jwks_url.as_str(), pair.jwks_ca_pem.as_str())), connector)
+            TokenVerifier::of_sets(
+                self.jwks_pairs.iter().map(|pair| (pair.jwks_url.as_str(), pair.jwks_ca_pem.as_deref().unwrap_or_default())),
+                connector,
+            )
         } else {
             TokenVerifier::of_keys(self.jwt_validation_pubkeys.iter().filter_map(|pem| VerificationKey::from_pem(pem)).collect(), connector)
         }
@@ -174,7 +189,7 @@ impl Config {
     }
 
     /// Validates the configuration, with Vault's error texts.
-    fn check(&self, data: &FieldData) -> Result<(), String> {
+    fn check(&self) -> Result<(), String> {
         let sources = [
             !self.jwt_validation_pubkeys.is_empty(),
             !self.jwks_url.is_empty(),
@@ -207,10 +222,6 @@ impl Config {
             "" | "query" if self.asks_for(ID_TOKEN) => Err("query response_mode may not be used with an id_token response_type".to_owned()),
             "" | "query" | FORM_POST => Ok(()),
             other => Err(format!("invalid response_mode: {other:?}")),
-        }?;
-        match data.get("provider_config").and_then(|config| config.get("provider")) {
-            Some(provider) => Err(format!("invalid provider_config: provider {provider} not found in custom providers")),
-            None => Ok(()),
         }
     }
 
@@ -230,7 +241,7 @@ impl Config {
             "oidc_discovery_url": self.oidc_discovery_url,
             "oidc_response_mode": self.oidc_response_mode,
             "oidc_response_types": self.oidc_response_types,
-            "provider_config": {},
+            "provider_config": self.provider_config,
         }) else {
             return Map::new();
         };

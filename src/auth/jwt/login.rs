@@ -58,7 +58,7 @@ pub(super) async fn login(engine: &Jwt, call: &Call<'_>, storage: &mut Storage<'
     if role.bound_audiences.iter().flatten().next().is_none() && !validity::audiences(&claims).is_empty() {
         return Err(EngineError::invalid("audience claim found in JWT but no audiences bound to the role"));
     }
-    grant(call, &name, &role, &claims).inspect_err(|error| note(call, &name, error))
+    grant(call, &opened, &name, &role, &claims).inspect_err(|error| note(call, &name, error))
 }
 
 /// Verifies signature, times, issuer, subject and audience, and returns the claims.
@@ -81,15 +81,19 @@ async fn vouched_for(opened: &LoadedConfig, call: &Call<'_>, role: &Role, token:
 ///
 /// # Errors
 /// If the role refuses the claims.
-pub(super) fn grant(call: &Call<'_>, name: &str, role: &Role, claims: &Claims) -> Result<Reply, EngineError> {
+pub(super) fn grant(call: &Call<'_>, opened: &LoadedConfig, name: &str, role: &Role, claims: &Claims) -> Result<Reply, EngineError> {
     claims::check_bound(role, claims).map_err(|why| EngineError::Invalid(format!("error validating claims: {why}")))?;
-    let identity = claims::identify(role, claims).map_err(EngineError::Invalid)?;
-    let mut metadata = identity.metadata.clone();
+    let mut identity = claims::identify(role, claims).map_err(EngineError::Invalid)?;
+    if let Some(separator) = opened.config.provider_config.group_separator() {
+        let names = identity.groups.iter().flat_map(|groups| groups.split(separator));
+        identity.groups = names.filter(|name| !name.is_empty()).map(str::to_owned).collect();
+    }
+    let mut metadata = identity.metadata;
     metadata.insert(ROLE.to_owned(), name.to_owned());
     let grant = Grant {
         display_name: named(call.mount, &identity.name),
+        alias_metadata: metadata.clone(),
         metadata,
-        alias_metadata: identity.metadata,
         alias: identity.name,
         groups: identity.groups,
         ..role.token.grant()

@@ -16,6 +16,7 @@ mod login;
 mod migrate;
 mod oidc;
 mod page;
+mod provider_config;
 mod role;
 #[cfg(test)]
 mod tests;
@@ -62,6 +63,7 @@ fn opened(mount: Mount) -> Arc<dyn coffer_sdk::Backend> {
 const LOGIN: &[Field] = &[
     Field::new("role", FieldType::Text, "Name of the role to log in with. Default: default_role of the configuration."),
     Field::new("jwt", FieldType::Text, "Signed token, a JWT. Required."),
+    Field::refused("distributed_claim_access_token", FieldType::Text, "Not supported: groups must be in the token."),
 ];
 
 const CLIENT_NONCE: Field = Field::new(

@@ -1,4 +1,4 @@
-//! Calls to the Kubernetes API: `TokenReview`, and labels of a namespace.
+//! Calls to the Kubernetes API: `TokenReview`, labels of a namespace, and annotations of an account.
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, header};
@@ -9,6 +9,7 @@ use super::account::Account;
 use super::config::Config;
 use crate::jws::JwtError;
 use crate::verification_error::VerificationError;
+use coffer_sdk::external::rest::encode;
 use coffer_sdk::external::{self, Connector, ExternalError, ExternalRequest};
 use coffer_sdk::kubernetes::Labels;
 
@@ -68,6 +69,17 @@ impl Api<'_> {
             true => Ok(()),
             false => Err(JwtError::new("the API returned another service account").into()),
         }
+    }
+
+    /// Reads the annotations of a service account that are meant for its alias, without their prefix.
+    pub(super) async fn alias_annotations(&self, account: &Account) -> Result<Labels, VerificationError> {
+        let path = format!("/api/v1/namespaces/{}/serviceaccounts/{}", encode(&account.namespace), encode(&account.name));
+        let response = self.ask(Method::GET, &path, Value::Null).await?;
+        let annotations = response["metadata"]["annotations"].as_object().into_iter().flatten();
+        let for_alias = |(key, value): (&String, &Value)| {
+            Some((key.strip_prefix("vault.hashicorp.com/alias-metadata-")?.to_owned(), value.as_str()?.to_owned()))
+        };
+        Ok(annotations.filter_map(for_alias).collect())
     }
 
     /// Reads the labels of a namespace.

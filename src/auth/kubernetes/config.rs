@@ -17,7 +17,7 @@ pub(super) const ROW: &str = "config";
 
 pub(super) const FIELDS: &[Field] = &[
     Field::new("kubernetes_host", FieldType::Text, "URL of the Kubernetes API. Required."),
-    Field::new("kubernetes_ca_cert", FieldType::Text, "PEM certificates of the API's authority. Default: the authority in the files of the server's pod."),
+    Field::new("kubernetes_ca_cert", FieldType::Text, "PEM certificates of the API's authority. Default: that of the server's pod, or with disable_local_ca_jwt those of the system."),
     Field::new(
         "token_reviewer_jwt",
         FieldType::Text,
@@ -36,6 +36,12 @@ pub(super) const FIELDS: &[Field] = &[
         "Ignores the authority and token in the files of the server's pod. Without token_reviewer_jwt, each token is then reviewed with itself.",
     )
     .with_default("false"),
+    Field::new(
+        "use_annotations_as_alias_metadata",
+        FieldType::Flag,
+        "Adds the service account's annotations vault.hashicorp.com/alias-metadata-KEY to the alias. Needs the permission to read accounts.",
+    )
+    .with_default("false"),
 ];
 
 /// Stored configuration.
@@ -48,6 +54,8 @@ pub(super) struct Config {
     issuer: String,
     checks_issuer: bool,
     uses_pod: bool,
+    #[serde(default)]
+    pub(super) uses_annotations: bool,
 }
 
 impl Config {
@@ -65,15 +73,13 @@ impl Config {
             issuer: text("issuer")?,
             checks_issuer: data.flag("disable_iss_validation")? == Some(false),
             uses_pod: data.flag("disable_local_ca_jwt")? != Some(true),
+            uses_annotations: data.flag("use_annotations_as_alias_metadata")? == Some(true),
         };
         if config.host.is_empty() {
             return Err(EngineError::invalid("no host provided"));
         }
         if !config.reviewer.is_empty() && UnverifiedToken::parse(&config.reviewer, &[]).is_err() {
             return Err(EngineError::invalid_as_failure("not a compact JWS"));
-        }
-        if config.ca_cert.is_empty() && !config.uses_pod {
-            return Err(EngineError::invalid("kubernetes_ca_cert must be given when disable_local_ca_jwt is true"));
         }
         if config.pem_keys.iter().any(|pem| VerificationKey::from_pem(pem).is_none()) {
             return Err(EngineError::invalid("data does not contain any valid RSA or ECDSA public keys"));
@@ -111,7 +117,7 @@ impl Config {
     /// # Errors
     /// If the authority is in a file that cannot be read.
     pub(super) async fn trust(&self) -> Result<TlsTrust, ExternalError> {
-        let authorities = if self.ca_cert.is_empty() { authority_of_pod().await? } else { self.ca_cert.clone() };
+        let authorities = if self.ca_cert.is_empty() && self.uses_pod { authority_of_pod().await? } else { self.ca_cert.clone() };
         Ok(TlsTrust { authorities, ..TlsTrust::default() })
     }
 
@@ -135,6 +141,7 @@ pub(super) fn read(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
         "kubernetes_host": config.host,
         "pem_keys": config.pem_keys,
         "token_reviewer_jwt_set": !config.reviewer.is_empty(),
+        "use_annotations_as_alias_metadata": config.uses_annotations,
     })))
 }
 

@@ -15,6 +15,7 @@ use crate::named;
 use crate::roles::{ROLE, load, load_from_login_request};
 use crate::validity::{Leeways, audiences, check_audience, check_is, check_times};
 use crate::verification_error::VerificationError;
+use coffer_sdk::entity::check_metadata;
 use coffer_sdk::external::Connector;
 use coffer_sdk::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage};
 use coffer_types::Timestamp;
@@ -53,6 +54,12 @@ pub(super) async fn login(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<
     let config = Config::load(storage)?;
     let account = verify(&config, &role, call.mount.connector.as_ref(), &jwt, call.now).await;
     let account = account.map_err(|rejection| rejection.into_client_error(&call.mount.path, &name))?;
+    let mut alias_metadata = BTreeMap::new();
+    if config.uses_annotations {
+        let annotations = Api { config: &config, connector: call.mount.connector.as_ref(), token: &jwt }.alias_annotations(&account).await;
+        alias_metadata = annotations.map_err(|error| Rejection::from(error).into_client_error(&call.mount.path, &name))?;
+        check_metadata("annotations", &alias_metadata)?;
+    }
     let (display_name, alias) = (named(call.mount, &format!("{}-{}", account.namespace, account.name)), role.alias(&account));
     let metadata = [
         (ROLE, name),
@@ -62,8 +69,10 @@ pub(super) async fn login(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<
         ("service_account_uid", account.uid),
     ];
     let metadata: BTreeMap<String, String> = metadata.map(|(name, text)| (name.to_owned(), text)).into();
+    // An annotation must not replace a verified value.
+    alias_metadata.extend(metadata.clone());
     let internal = Map::from_iter([(JWT.to_owned(), Value::from(jwt))]);
-    let grant = Grant { display_name, alias, alias_metadata: metadata.clone(), metadata, internal, ..role.token.grant() };
+    let grant = Grant { display_name, alias, alias_metadata, metadata, internal, ..role.token.grant() };
     Ok(Body::Login(Box::new(grant)).into())
 }
 

@@ -197,7 +197,6 @@ async fn invalid_input_is_refused_with_the_reason() {
     };
     for (path, body, part) in [
         ("config", json!({}), "no host provided"),
-        ("config", host(json!({ "disable_local_ca_jwt": true })), "kubernetes_ca_cert must be given when disable_local_ca_jwt is true"),
         ("config", host(json!({ "kubernetes_ca_cert": "x", "token_reviewer_jwt": "x" })), "not a compact JWS"),
         ("config", host(json!({ "kubernetes_ca_cert": "x", "pem_keys": "x" })), "valid RSA or ECDSA public keys"),
         ("role/a", json!({}), "\"bound_service_account_names\" can not be empty"),

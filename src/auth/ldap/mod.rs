@@ -23,7 +23,7 @@ use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::ldap;
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest, Reply,
-    Storage, WriteScope, open,
+    Storage, WriteScope, open, refused,
 };
 use coffer_types::RowKey;
 
@@ -42,6 +42,11 @@ pub static KIND: EngineKind = EngineKind {
 };
 
 const PASSWORD: Field = Field::new("password", FieldType::Text, "Password of the user in the directory. Required.");
+const ROTATION: &[Field] = &[
+    Field::refused("password_policy", FieldType::Text, "Not supported: bindpass is not rotated."),
+    Field::refused("rotation_url", FieldType::Text, "Not supported: bindpass is not rotated."),
+];
+
 static ENDPOINTS: &[Endpoint<Ldap>] = &[
     Endpoint::new(
         "config",
@@ -56,7 +61,7 @@ static ENDPOINTS: &[Endpoint<Ldap>] = &[
         "Configures the connection to the directory and the searches.",
         SyncHandler(|ldap: &Ldap, call, storage| config::write(&ldap.directory, call, storage)),
     )
-    .fields(Fields::Typed(&[ldap::FIELDS, config::FIELDS, token_fields::ALL]))
+    .fields(Fields::Typed(&[ldap::FIELDS, config::FIELDS, token_fields::ALL, ROTATION, refused::ROOT_ROTATION]))
     .id("ldap-configure-auth"),
     Endpoint::new(
         "users",

@@ -21,6 +21,7 @@ pub(super) const FIELDS: &[Field] = &[
         .with_default("okta.com"),
     Field::new("bypass_okta_mfa", FieldType::Flag, "Skips Okta's second factor.").with_default("false"),
     Field::new("organization", FieldType::Text, "Deprecated name of org_name."),
+    Field::new("production", FieldType::Flag, "Deprecated. Without base_url, false selects oktapreview.com."),
     Field::new("token", FieldType::Text, "Deprecated name of api_token."),
 ];
 
@@ -61,6 +62,9 @@ pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply,
     config.org_name = either("org_name", "organization")?.unwrap_or(config.org_name);
     config.api_token = either("api_token", "token")?.map_or(config.api_token, |token| token.trim().to_owned());
     config.base_url = data.text("base_url")?.unwrap_or(config.base_url);
+    if data.flag("production")? == Some(false) && config.base_url.is_empty() {
+        "oktapreview.com".clone_into(&mut config.base_url);
+    }
     config.bypasses_mfa = data.flag("bypass_okta_mfa")?.unwrap_or(config.bypasses_mfa);
     config.token.update(data)?;
     check_organization(&config.org_name, &config.base_url)?;

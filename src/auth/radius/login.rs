@@ -16,20 +16,22 @@ const USERNAME: &str = "username";
 
 pub(super) async fn login(radius: &Radius, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let config = Config::required(storage)?;
-    let username = match call.captures.get(USERNAME) {
-        "" => folded(&call.data().required_text(USERNAME)?),
-        in_path => folded(in_path),
+    // The server receives the name as it was typed.
+    let typed = match call.captures.get(USERNAME) {
+        "" => call.data().required_text(USERNAME)?,
+        in_path => in_path.to_owned(),
     };
+    let username = folded(&typed);
     check_login_name(&username)?;
     let password = call.data().required_text("password")?;
-    if username.len() > VALUE_BYTES_MAX || password.len() > PASSWORD_BYTES_MAX {
+    if typed.len() > VALUE_BYTES_MAX || password.len() > PASSWORD_BYTES_MAX {
         let text = format!("RADIUS allows {VALUE_BYTES_MAX} bytes for the username and {PASSWORD_BYTES_MAX} for the password");
         return Err(EngineError::Invalid(text));
     }
     if !config.token.is_address_allowed(call.request.connection.remote.map(|remote| remote.ip())) {
         return Err(EngineError::Denied);
     }
-    let verdict = config.authenticate(&username, &password, radius.connector.as_ref(), call.mount.entropy.as_ref()).await;
+    let verdict = config.authenticate(&typed, &password, radius.connector.as_ref(), call.mount.entropy.as_ref()).await;
     let verdict = verdict.map_err(|error| {
         warn!(mount = call.mount.path, %error, "failed to query the RADIUS server");
         EngineError::Unavailable("the RADIUS server cannot be reached; see the server's log".to_owned())

@@ -69,7 +69,7 @@ server default {
     }
 }
 "#;
-const USERS: &str = "ann Cleartext-Password := \"a password of more than 16 bytes: ä\"\nold Cleartext-Password := \"pw\"\n";
+const USERS: &str = "ann Cleartext-Password := \"a password of more than 16 bytes: ä\"\nAnn Cleartext-Password := \"typed\"\nold Cleartext-Password := \"pw\"\n";
 
 struct FreeRadius {
     server: Child,
@@ -135,7 +135,7 @@ async fn log_in(harness: &mut Harness, username: &str, password: &str) -> Result
 async fn users_log_in_with_the_passwords_of_the_server() {
     let Some((mut harness, server)) = configured().await else { return };
     let password = "a password of more than 16 bytes: ä";
-    let grant = log_in(&mut harness, "Ann", password).await.unwrap();
+    let grant = log_in(&mut harness, "Ann", "typed").await.unwrap();
     assert_eq!((grant.alias.as_str(), grant.policies.as_slice()), ("ann", ["all".to_owned(), "guest".to_owned()].as_slice()));
     harness.call(Update, "users/ann", json!({ "policies": "ops" })).await.unwrap();
     let grant = log_in(&mut harness, "ann", password).await.unwrap();

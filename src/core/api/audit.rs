@@ -123,6 +123,9 @@ impl AuditApi {
             options: data.text_map("options")?.unwrap_or_default(),
             salt: hex::encode(salt),
         };
+        if row.options.get("exclude").is_some_and(|rules| !rules.is_empty()) {
+            return Err(EngineError::invalid("the option exclude is not supported: every field would be recorded"));
+        }
         let scope = if data.flag("local")?.unwrap_or(false) { Scope::Local } else { Scope::Shared };
         for scope in [Scope::Local, Scope::Shared] {
             if txn.exists(&keys::audit_device(scope, path))? {

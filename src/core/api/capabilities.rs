@@ -16,8 +16,11 @@ use coffer_types::Secret;
 
 type Endpoint = SystemEndpoint<CapabilitiesApi>;
 
-const PATHS: &[Field] =
-    &[Field::new("paths", FieldType::List, "Paths to check. Required."), Field::new("path", FieldType::List, "The older name of paths.")];
+const PATHS: &[Field] = &[
+    Field::refused("namespace", FieldType::Text, "Not supported: send the header X-Vault-Namespace."),
+    Field::new("paths", FieldType::List, "Paths to check. Required."),
+    Field::new("path", FieldType::List, "The older name of paths."),
+];
 const TOKEN: &[Field] = &[Field::new("token", FieldType::Text, "Token. Required.")];
 const ACCESSOR: &[Field] = &[Field::new("accessor", FieldType::Text, "Accessor of the token. Required.")];
 

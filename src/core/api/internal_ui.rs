@@ -99,14 +99,20 @@ impl InternalUiApi {
             ))
         };
         let router = self.mounts.router().map_err(|error| EngineError::Internal(error.to_string()))?;
-        let namespace = &call.mount.namespace;
+        // The path may begin with namespaces below that of the request.
+        let (own, namespaces) = (&call.mount.namespace, self.mounts.namespaces()?);
+        let complete = [own.path.as_str(), path].concat();
+        let namespace = namespaces.of_path(&complete);
+        let path = namespace.relative(&complete);
         let built_in = || self.mounts.built_in_at(namespace, path).map(|(mounted, _)| mounted);
         let mounted = router.find(&namespace.id, path).map(|(mounted, _)| mounted.clone()).or_else(built_in).ok_or_else(denied)?;
         let acl = self.policies.acl_for_caller(call.caller)?;
         if call.caller.policies.is_empty() || !acl.reaches(&mounted.mount.path) {
             return Err(denied());
         }
-        Ok(Reply::data(with_path(&mounted)))
+        let mut details = with_path(&mounted);
+        details["path"] = format!("{}{}", own.relative(&namespace.path), details["path"].as_str().unwrap_or_default()).into();
+        Ok(Reply::data(details))
     }
 }
 

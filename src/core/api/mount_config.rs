@@ -1,6 +1,6 @@
 //! Mount configuration: the request fields for enabling and tuning a mount.
 //!
-//! Absent and `null` fields leave the configuration unchanged. Unknown fields are ignored, as clients expect.
+//! Absent fields leave the configuration unchanged. Unknown fields are ignored, as clients expect.
 
 use serde_json::Value;
 
@@ -9,6 +9,13 @@ use coffer_sdk::{EngineError, Field, FieldData, FieldType, Fields, MountClass};
 
 const DESCRIPTION: Field = Field::new("description", FieldType::Text, "Description of the mount.");
 const OPTIONS: Field = Field::new("options", FieldType::Map, "Options of the engine type, such as version.");
+/// Settings that are refused, at the top level and in `config`.
+const REFUSED: &[Field] = &[
+    Field::refused("plugin_version", FieldType::Text, "Not supported: engines are built in and have one version."),
+    Field::refused("identity_token_key", FieldType::Text, "Not supported: Coffer has no workload identity federation for mounts."),
+    Field::refused("trim_request_trailing_slashes", FieldType::Flag, "Not supported: send paths without a final slash."),
+];
+
 const CREATION: &[Field] = &[
     DESCRIPTION,
     OPTIONS,
@@ -21,6 +28,7 @@ const CREATION: &[Field] = &[
 
 /// Fields for enabling a mount.
 pub const ENABLE: Fields = Fields::Open(&[
+    REFUSED,
     CREATION,
     &[
         Field::new("config", FieldType::Json, "Object with settings that can be tuned later, such as default_lease_ttl."),
@@ -30,6 +38,7 @@ pub const ENABLE: Fields = Fields::Open(&[
 
 /// Fields for tuning a mount. Clients may also send the fields that the mount was enabled with.
 pub const TUNE: Fields = Fields::Open(&[
+    REFUSED,
     CREATION,
     &[
         Field::new("default_lease_ttl", FieldType::Duration, "Default TTL of leases and tokens; 0 or system for the system's default."),
@@ -83,6 +92,7 @@ pub fn section(data: &FieldData, name: &str) -> Result<FieldData, EngineError> {
 /// # Errors
 /// For the first invalid field, with Vault's text.
 pub fn change(row: &mut MountEntry, class: MountClass, is_lockable: bool, sent: &FieldData) -> Result<(), EngineError> {
+    Fields::Open(&[REFUSED]).check(sent)?;
     let config = &mut row.config;
     if let Some(ttl) = lease_ttl(sent, "default_lease_ttl", "default")? {
         config.default_lease_ttl = ttl;

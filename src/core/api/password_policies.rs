@@ -19,8 +19,11 @@ pub struct PasswordPoliciesApi(pub Arc<PasswordPolicyStore>);
 
 type Endpoint = SystemEndpoint<PasswordPoliciesApi>;
 
-const POLICY: Fields =
-    Fields::Typed(&[&[Field::new("policy", FieldType::Text, "Length and rules of passwords, in HCL or JSON. Required; also in base64.")]]);
+const POLICY: Fields = Fields::Typed(&[&[
+    Field::refused("entropy_source", FieldType::Text, "Not supported: random bytes come from the operating system.")
+        .with_default("platform"),
+    Field::new("policy", FieldType::Text, "Length and rules of passwords, in HCL or JSON. Required; also in base64."),
+]]);
 
 /// Number of passwords that are generated as a test before a policy is stored.
 const TRIALS: usize = 10;

@@ -36,6 +36,8 @@ const BEGIN_REKEY: Fields = Fields::Open(&[&[
         "Whether the new key shares become valid only after a threshold of them was entered with rekey/verify.",
     )
     .with_default("false"),
+    Field::refused("stored_shares", FieldType::Integer, "Not supported: shares are returned, not stored.").with_default("1"),
+    Field::new("nonce", FieldType::Text, "Without effect, as in Vault: the server generates the nonce."),
     Field::new("pgp_keys", FieldType::List, "PGP keys in base64 that encrypt the new key shares, one for each share."),
     Field::new("backup", FieldType::Flag, "Whether to store the encrypted key shares, which requires pgp_keys: see rekey/backup.")
         .with_default("false"),

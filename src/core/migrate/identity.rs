@@ -119,6 +119,7 @@ impl Alias {
             merged_from: self.merged_from,
             created_ms: ProtoTime::timestamp(self.created).0,
             updated_ms: ProtoTime::timestamp(self.updated).0,
+            ..AliasRow::default()
         }
     }
 }

@@ -55,7 +55,8 @@ pub(super) fn migrate(
             continue;
         }
         match Policy::parse(&policy.raw) {
-            Ok(_) => {
+            Ok(parsed) => {
+                parsed.find_denied_conditions().for_each(|warning| report.lose(&subject, warning));
                 sink.write(|txn| txn.put_json(keys::policy(&id, &name), &StoredPolicy { text: policy.raw }))?;
                 report.carry("policies");
             }

@@ -165,6 +165,7 @@ impl Pipeline {
         let began = Instant::now();
         self.move_to_own_namespace(&mut request);
         self.wait_for_client_writes(&request).await?;
+        self.replace_nulls(&mut request);
         let now = self.context.now();
         let mut served = match request.snapshot.as_ref().filter(|_| request.operation.is_write()) {
             // Boxed: the future would make every request larger.

@@ -4,13 +4,15 @@
 
 use std::sync::Arc;
 
+use serde_json::Value;
+
 use super::namespace::{check_lock, is_in_namespaces};
 use super::{Pipeline, RequestContext};
 use crate::base::{RequestError, SystemBackend};
 use crate::mounts::{MountBackend, MountTableError, MountedEngine};
 use coffer_sdk::{
     Access, Backend, Call, Caller, Captures, EngineError, EngineKind, LoginRules, Operation, Permissions, Request, Route, RouteError,
-    WriteScope, field_warnings, reject_unknown_fields,
+    WriteScope, field_warnings, reject_unknown_fields, replace_nulls,
 };
 use coffer_types::{Namespace, Scope};
 
@@ -166,6 +168,16 @@ impl<'c> RoutedRequest<'c> {
 }
 
 impl Pipeline {
+    /// Replaces `null` in the fields of a write before the policy is checked, so that it judges the values that the handler reads.
+    pub(super) fn replace_nulls(&self, request: &mut Request) {
+        if !request.data.0.values().any(Value::is_null) {
+            return;
+        }
+        let Ok(target) = self.route(request).and_then(RoutedRequest::into_target) else { return };
+        let (route, is_readable) = (target.route, target.siblings().iter().any(|route| route.supports(Operation::Read)));
+        replace_nulls(route, request.operation, is_readable, &mut request.data);
+    }
+
     /// Returns the mount and the endpoint of a request.
     ///
     /// # Errors

@@ -5,8 +5,8 @@ use serde_json::json;
 
 use super::naming;
 use coffer_sdk::external::aws::{AwsService, endpoint_in};
-use coffer_sdk::{Call, EngineError, Reply, Storage};
-use coffer_types::Ttl;
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage};
+use coffer_types::{Ttl, fields_of};
 
 const ROOT: &str = "config/root";
 const LEASE: &str = "config/lease";
@@ -63,9 +63,12 @@ impl Root {
     }
 }
 
-/// `POST config/root`. Omitted fields get their defaults, as in Vault. Does not connect: AWS may not be reachable yet.
+/// `POST config/root`. Omitted fields keep their values. Does not connect: AWS may not be reachable yet.
 pub(super) fn write_root(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let data = call.data();
+    let stored = Root::load(storage)?.unwrap_or_else(|| Root { max_retries: -1, ..Root::default() });
+    let mut data = FieldData(fields_of(&stored));
+    data.0.extend(call.data().0.clone());
+    let data = &data;
     let text = |field: &str| data.text(field).map(Option::unwrap_or_default);
     let (access_key, secret_key) = (text("access_key")?, text("secret_key")?);
     if access_key.is_empty() || secret_key.is_empty() {
@@ -81,6 +84,7 @@ pub(super) fn write_root(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<R
         _ => Err(EngineError::invalid(format!("{field} must be a region of AWS, as in eu-west-1"))),
     };
     let root = Root {
+        retired: stored.retired.filter(|_| access_key == stored.access_key),
         access_key,
         secret_key,
         region: region("region")?,
@@ -89,7 +93,6 @@ pub(super) fn write_root(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<R
         sts_region: region("sts_region")?,
         max_retries: data.integer("max_retries")?.unwrap_or(-1),
         username_template: text("username_template")?,
-        retired: None,
     };
     naming::check(&root.username_template, call)?;
     root.store(storage);

@@ -5,19 +5,27 @@ use super::{Aws, config, credentials, rotation};
 use coffer_sdk::FieldType::{Duration, Integer, List as Texts, Map, Text};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::refused;
 use coffer_sdk::toolkit::{FromRequest, StoredObject};
 use coffer_sdk::{Endpoint, Field, Fields, Operation, WriteScope};
 
-const ROOT: Fields = Fields::Typed(&[&[
-    Field::new("access_key", Text, "Access key of the user that creates others. Required."),
-    Field::new("secret_key", Text, "Secret key of that user. Never returned. Required."),
-    Field::new("region", Text, "AWS region, such as eu-west-1."),
-    Field::new("iam_endpoint", Text, "URL of IAM. Default: that of AWS."),
-    Field::new("sts_endpoint", Text, "URL of the Security Token Service. Default: that of AWS."),
-    Field::new("sts_region", Text, "Region of the Security Token Service. Default: region."),
-    Field::new("max_retries", Integer, "Most retries while AWS is busy; -1 for the default of 3.").with_default("-1"),
-    Field::new("username_template", Text, "Template for names of new users and sessions. Default: Vault's."),
-]]);
+const ROOT: Fields = Fields::Typed(&[
+    refused::ROOT_ROTATION,
+    refused::IDENTITY_TOKEN,
+    refused::ROLE_ARN,
+    &[
+        Field::refused("sts_fallback_endpoints", Texts, "Not supported: only sts_endpoint is called."),
+        Field::refused("sts_fallback_regions", Texts, "Not supported: only sts_endpoint is called."),
+        Field::new("access_key", Text, "Access key of the user that creates others. Required."),
+        Field::new("secret_key", Text, "Secret key of that user. Never returned. Required."),
+        Field::new("region", Text, "AWS region, such as eu-west-1."),
+        Field::new("iam_endpoint", Text, "URL of IAM. Default: that of AWS."),
+        Field::new("sts_endpoint", Text, "URL of the Security Token Service. Default: that of AWS."),
+        Field::new("sts_region", Text, "Region of the Security Token Service. Default: region."),
+        Field::new("max_retries", Integer, "Most retries while AWS is busy; -1 for the default of 3.").with_default("-1"),
+        Field::new("username_template", Text, "Template for names of new users and sessions. Default: Vault's."),
+    ],
+]);
 const LEASE: Fields = Fields::Typed(&[&[
     Field::new("lease", Duration, "TTL of a new user's lease. Required."),
     Field::new("lease_max", Duration, "Maximum TTL of the lease. Required."),

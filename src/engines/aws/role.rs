@@ -50,7 +50,7 @@ pub(super) struct Role {
 }
 
 fn credential_type(data: &FieldData) -> Result<Option<CredentialType>, EngineError> {
-    let Some(given) = data.text("credential_type")? else { return Ok(None) };
+    let Some(given) = data.text("credential_type")?.filter(|name| !name.is_empty()) else { return Ok(None) };
     let failure = |_| {
         let available = "iam_user, assumed_role, federation_token or session_token";
         EngineError::invalid(format!("unrecognized credential_type: {given:?}, not one of {available}"))
@@ -85,7 +85,7 @@ impl FromRequest for Role {
     /// Omitted fields keep their values.
     fn from_request(existing: Option<Self>, call: &Call<'_>, _: &mut Storage<'_>) -> Result<Self, EngineError> {
         let data = call.data();
-        if data.get("policy").is_some() || data.get("arn").is_some() {
+        if ["policy", "arn"].iter().any(|field| data.get(field).is_some_and(|value| value != "")) {
             let text = "policy and arn are fields of old versions: give credential_type with policy_document, policy_arns or role_arns";
             return Err(EngineError::invalid(text));
         }
@@ -135,7 +135,7 @@ impl Role {
             ("iam_tags", !self.iam_tags.is_empty(), &[IamUser]),
             ("user_path", !self.user_path.is_empty(), &[IamUser]),
             ("permissions_boundary_arn", !self.permissions_boundary_arn.is_empty(), &[IamUser]),
-            ("mfa_serial_number", !self.mfa_serial_number.is_empty(), &[SessionToken]),
+            ("mfa_serial_number", !self.mfa_serial_number.is_empty(), &[SessionToken, IamUser]),
             ("default_sts_ttl", self.default_sts_ttl > 0, &[AssumedRole, FederationToken, SessionToken]),
             ("max_sts_ttl", self.max_sts_ttl > 0, &[AssumedRole, FederationToken, SessionToken]),
         ] {

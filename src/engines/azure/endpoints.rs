@@ -5,6 +5,7 @@ use super::{Azure, config, credentials, rotation};
 use coffer_sdk::FieldType::{Duration, Flag, Json, List as Texts, Text};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::refused;
 use coffer_sdk::toolkit::StoredObject;
 use coffer_sdk::{Endpoint, Field, Fields, WriteScope};
 
@@ -41,7 +42,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Azure>] = &[
         "Sets the application that Coffer logs in as.",
         SyncHandler(|_, call, storage| config::write(call, storage)),
     )
-    .fields(Fields::Typed(&[CONFIG]))
+    .fields(Fields::Typed(&[CONFIG, refused::ROOT_ROTATION, refused::IDENTITY_TOKEN]))
     .exists(config::exists)
     .id("azure-configure"),
     Endpoint::new("config", &[Delete], "Deletes the configuration.", SyncHandler(|_, _, storage| config::delete(storage)))

@@ -44,6 +44,10 @@ const ROLE: &[Field] = &[
     Field::new("policies", Texts, "Former name of consul_policies."),
     Field::new("consul_roles", Texts, "Consul's roles of new tokens."),
     Field::new("service_identities", Texts, "Services whose rights new tokens get: a list of NAME or NAME:DATACENTER,DATACENTER."),
+    Field::new("node_identities", Texts, "Nodes whose rights new tokens get: a list of NAME:DATACENTER."),
+    Field::new("consul_namespace", Text, "Namespace of new tokens, in Consul Enterprise."),
+    Field::new("partition", Text, "Admin partition of new tokens, in Consul Enterprise."),
+    Field::new("lease", Duration, "Former name of ttl."),
     Field::new("local", Flag, "Limits new tokens to Consul's datacenter. Default: false."),
     Field::new("ttl", Duration, "TTL of a lease. Default: the mount's."),
     Field::new("max_ttl", Duration, "Maximum TTL of a lease. Default: the mount's."),
@@ -87,9 +91,9 @@ fn read_access(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
 fn write_access(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let (mut address, scheme) = (call.data().required_text("address")?, call.data().text("scheme")?);
     if !address.contains("://") {
-        address = format!("{}://{address}", scheme.as_deref().unwrap_or("http"));
+        address = format!("{}://{address}", scheme.as_deref().filter(|scheme| !scheme.is_empty()).unwrap_or("http"));
     }
-    ApiAccess::from_fields(&address, call.data())?.store(storage);
+    ApiAccess::load(storage)?.unwrap_or_default().updated(&address, call.data())?.store(storage);
     Ok(Reply::empty())
 }
 

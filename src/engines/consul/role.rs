@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use coffer_sdk::external::rest::encode;
 use coffer_sdk::toolkit::{FromRequest, StoredObject, with_fields};
 use coffer_sdk::{Call, EngineError, Storage};
 use coffer_types::{Ttl, fields_of};
@@ -14,6 +15,9 @@ pub(super) struct Role {
     policies: Vec<String>,
     consul_roles: Vec<String>,
     service_identities: Vec<String>,
+    node_identities: Vec<String>,
+    consul_namespace: String,
+    partition: String,
     local: bool,
     pub(super) ttl: Ttl,
     pub(super) max_ttl: Ttl,
@@ -25,6 +29,7 @@ impl StoredObject for Role {
     fn to_response_data(&self) -> Map<String, Value> {
         let mut data = fields_of(self);
         data.insert("consul_policies".to_owned(), self.policies.clone().into());
+        data.insert("lease".to_owned(), self.ttl.0.into());
         data.insert("token_type".to_owned(), "client".into());
         data
     }
@@ -48,27 +53,50 @@ impl FromRequest for Role {
         if let Some(Value::String(text)) = data.get("service_identities") {
             role.service_identities = text.split(';').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect();
         }
-        if [&role.policies, &role.consul_roles, &role.service_identities].iter().all(|rights| rights.is_empty()) {
-            return Err(EngineError::invalid("a role needs policies, consul_roles or service_identities"));
+        if role.ttl == Ttl::ZERO {
+            role.ttl = data.ttl("lease")?.unwrap_or_default();
+        }
+        if [&role.policies, &role.consul_roles, &role.service_identities, &role.node_identities].iter().all(|rights| rights.is_empty()) {
+            return Err(EngineError::invalid("a role needs policies, consul_roles, service_identities or node_identities"));
         }
         Ok(role)
     }
 }
 
 impl Role {
+    /// Returns the query that selects the namespace and partition of the tokens; empty for the default ones.
+    pub(super) fn tenancy(&self) -> String {
+        let parameters =
+            [("ns", &self.consul_namespace), ("partition", &self.partition)].into_iter().filter(|(_, value)| !value.is_empty());
+        parameters
+            .zip(['?', '&'])
+            .map(|((name, value), separator)| format!("{separator}{name}={}", encode(value)))
+            .collect::<Vec<_>>()
+            .concat()
+    }
+
     /// Returns the fields of a new token.
     pub(super) fn token(&self) -> Value {
+        let nodes = self.node_identities.iter().map(|identity| {
+            let (name, datacenter) = identity.split_once(':').unwrap_or((identity, ""));
+            json!({ "NodeName": name, "Datacenter": datacenter })
+        });
         let named = |names: &[String]| names.iter().map(|name| json!({ "Name": name })).collect::<Vec<_>>();
         let services = self.service_identities.iter().map(|identity| {
             let (name, datacenters) = identity.split_once(':').unwrap_or((identity, ""));
             let datacenters: Vec<_> = datacenters.split(',').filter(|name| !name.is_empty()).collect();
             json!({ "ServiceName": name, "Datacenters": datacenters })
         });
-        json!({
+        let mut token = json!({
             "Policies": named(&self.policies),
             "Roles": named(&self.consul_roles),
             "ServiceIdentities": services.collect::<Vec<_>>(),
             "Local": self.local,
-        })
+        });
+        // Consul before 1.8 rejects the field.
+        if !self.node_identities.is_empty() {
+            token["NodeIdentities"] = nodes.collect();
+        }
+        token
     }
 }

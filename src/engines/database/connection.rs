@@ -28,6 +28,7 @@ pub(super) struct ConnectionConfig {
     details: Map<String, Value>,
     /// Next password while a rotation is running. Until it ends, either password may be valid.
     pub(super) next_password: Option<String>,
+    skips_verification: bool,
 }
 
 impl ConnectionConfig {
@@ -120,6 +121,7 @@ impl StoredObject for ConnectionConfig {
             "skip_static_role_import_rotation": self.skip_static_role_import_rotation,
             "root_credentials_rotate_statements": self.root_rotation_statements,
             "password_policy": self.password_policy,
+            "verify_connection": !self.skips_verification,
         }))
     }
 }
@@ -185,7 +187,8 @@ pub(super) async fn write(engine: &Database, call: &Call<'_>, storage: &mut Stor
     let placeholder_user = is_self_managed.then(|| connection.as_user("user", "password", None));
     let plugin = engine.plugins.open_new(name, placeholder_user.as_ref().unwrap_or(&connection)).map_err(failure)?;
     connection.check_template(call)?;
-    if data.flag("verify_connection")?.unwrap_or(true) && !is_self_managed {
+    connection.skips_verification = data.flag("verify_connection")?.map_or(connection.skips_verification, |verifies| !verifies);
+    if !connection.skips_verification && !is_self_managed {
         let verified = plugin.verify().await;
         verified.map_err(|error| {
             let text = "error creating database object: error verifying connection:";

@@ -48,7 +48,7 @@ pub(super) fn create(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
     let template = connection.username_template().unwrap_or(product.username_template);
     let username = username_template::generate(template, product.username_max, UsernameContext::new(call, role_name));
     let username = username.map_err(EngineError::Invalid)?;
-    let password = password::generate(mount, &connection)?;
+    let password = password::for_role(mount, &connection, &role.credential_config)?;
 
     let data = Map::from_iter([("username".to_owned(), json!(username)), ("password".to_owned(), json!(password))]);
     let leased = UserLease {

@@ -1,11 +1,12 @@
 //! Field schemas of all requests.
 
 use coffer_sdk::FieldType::{Duration, Flag, Integer, Json, List, Map, Text};
+use coffer_sdk::refused;
 use coffer_sdk::{Field, Fields};
 
 const CREDENTIAL_TYPE: &[Field] = &[
     Field::new("credential_type", Text, "Type of the credentials. Only password is supported. Default: password."),
-    Field::new("credential_config", Map, "Settings for other types of credentials."),
+    Field::new("credential_config", Map, "password_policy: takes the place of the connection's."),
 ];
 const DB_NAME: Field = Field::new("db_name", Text, "Name of the connection. Required.");
 
@@ -48,6 +49,8 @@ pub(super) const DETAILS: &[Field] = &[
     Field::new("tls_min_version", Text, "For Cassandra: tls13 requires TLS 1.3. Default: tls12."),
     Field::new("consistency", Text, "For Cassandra: consistency level of statements. Default: QUORUM."),
     Field::new("protocol_version", Integer, "For Cassandra: stored, without effect. Coffer uses version 4."),
+    Field::new("connect_timeout", Json, "For Cassandra: stored, without effect. Coffer has one timeout for all databases."),
+    Field::new("socket_keep_alive", Json, "For Cassandra: stored, without effect."),
     Field::new("client_cert", Text, "For Elasticsearch: client certificate in PEM."),
     Field::new("client_key", Text, "For Elasticsearch: key of client_cert in PEM. Never returned."),
     Field::new("insecure", Flag, "For Elasticsearch: accepts any server certificate. Default: false."),
@@ -57,6 +60,7 @@ pub(super) const DETAILS: &[Field] = &[
 pub(super) const LIST: Fields =
     Fields::Typed(&[&[Field::new("after", Text, "Lists names after this one."), Field::new("limit", Integer, "Most names to list.")]]);
 pub(super) const CONNECTION: Fields = Fields::Typed(&[
+    refused::ROOT_ROTATION,
     DETAILS,
     &[
         Field::new(
@@ -65,7 +69,7 @@ pub(super) const CONNECTION: Fields = Fields::Typed(&[
             "Database product: postgresql-database-plugin, mysql-database-plugin, redis-database-plugin, mongodb-database-plugin and others. Required.",
         ),
         Field::new("plugin_version", Text, "Stored, without effect."),
-        Field::new("verify_connection", Flag, "Logs in before the connection is stored. Default: true."),
+        Field::new("verify_connection", Flag, "Logs in before the connection is stored, also at later writes. Default: true."),
         Field::new("allowed_roles", List, "Roles that may use the connection, with * as a wildcard. Default: none."),
         Field::new("skip_static_role_import_rotation", Flag, "Default of skip_import_rotation for static roles."),
         Field::new("root_rotation_statements", Json, "Statements that change Coffer's own password. Default: the product's."),

@@ -1,6 +1,7 @@
 //! Generates passwords.
 
 use super::connection::ConnectionConfig;
+use super::role::CredentialConfig;
 use super::statement::is_safe_in_quotes;
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::{random, random_base62};
@@ -15,7 +16,15 @@ const TRIES: usize = 1000;
 /// # Errors
 /// If the policy does not exist, or no password fits into a statement.
 pub(super) fn generate(mount: &Mount, connection: &ConnectionConfig) -> Result<String, EngineError> {
-    let policy = connection.password_policy.as_str();
+    by_policy(mount, &connection.password_policy)
+}
+
+/// Generates a password for a user of a role, whose password policy takes precedence.
+pub(super) fn for_role(mount: &Mount, connection: &ConnectionConfig, config: &CredentialConfig) -> Result<String, EngineError> {
+    if config.password_policy.is_empty() { generate(mount, connection) } else { by_policy(mount, &config.password_policy) }
+}
+
+fn by_policy(mount: &Mount, policy: &str) -> Result<String, EngineError> {
     if policy.is_empty() {
         return Ok(usual(mount.entropy.as_ref()));
     }

@@ -22,10 +22,11 @@ pub(super) struct Role {
     pub(super) default_ttl: u64,
     /// In seconds. Zero: the mount's.
     pub(super) max_ttl: u64,
+    pub(super) credential_config: CredentialConfig,
 }
 
 /// Rejects unsupported types of credentials.
-pub(super) fn check_credential_type(data: &FieldData) -> Result<(), EngineError> {
+fn check_credential_type(data: &FieldData) -> Result<(), EngineError> {
     match data.text("credential_type")?.as_deref() {
         None | Some("" | "password") => {}
         Some(known @ ("rsa_private_key" | "client_certificate")) => {
@@ -33,10 +34,27 @@ pub(super) fn check_credential_type(data: &FieldData) -> Result<(), EngineError>
         }
         Some(other) => return Err(EngineError::invalid(format!("invalid credential_type {other:?}"))),
     }
-    let config = data.text_map("credential_config")?.unwrap_or_default();
-    match config.into_iter().find(|(_, value)| !value.is_empty()) {
-        None => Ok(()),
-        Some((key, _)) => Err(EngineError::invalid(format!("credential_config validation failed: passwords have no setting {key}"))),
+    Ok(())
+}
+
+/// Settings of a role's passwords.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct CredentialConfig {
+    /// Empty: that of the connection.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) password_policy: String,
+}
+
+impl CredentialConfig {
+    pub(super) fn update(&mut self, data: &FieldData) -> Result<(), EngineError> {
+        check_credential_type(data)?;
+        let Some(mut config) = data.text_map("credential_config")? else { return Ok(()) };
+        self.password_policy = config.remove("password_policy").unwrap_or_default();
+        match config.into_iter().find(|(_, value)| !value.is_empty()) {
+            None => Ok(()),
+            Some((key, _)) => Err(EngineError::invalid(format!("credential_config validation failed: passwords have no setting {key}"))),
+        }
     }
 }
 
@@ -64,7 +82,7 @@ impl FromRequest for Role {
         if storage.exists(&StaticRole::row(&Self::name(call)?))? {
             return Err(EngineError::invalid("Role and Static Role names must be unique"));
         }
-        check_credential_type(data)?;
+        role.credential_config.update(data)?;
         for (field, statements) in [
             ("creation_statements", &mut role.creation_statements),
             ("revocation_statements", &mut role.revocation_statements),

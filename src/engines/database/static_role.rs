@@ -20,6 +20,7 @@ pub(super) struct StaticRole {
     #[serde(flatten)]
     pub(super) schedule: Schedule,
     pub(super) rotation_statements: Vec<String>,
+    pub(super) credential_config: role::CredentialConfig,
     /// Empty until the first rotation, unless a request has set it.
     pub(super) password: String,
     /// Next password while a rotation is running.
@@ -69,6 +70,7 @@ impl StoredObject for StaticRole {
             "db_name": self.db_name,
             "rotation_statements": self.rotation_statements,
             "credential_type": "password",
+            "credential_config": self.credential_config,
             "skip_import_rotation": self.skip_import_rotation,
         });
         self.with_times(object(data))
@@ -86,7 +88,7 @@ impl PasswordRotation for StaticRole {
             RotationTrigger::Schedule => self.schedule.end_of_window(self.due),
         };
         if self.next_password.is_none() {
-            self.next_password = Some(password::generate(mount, &connection::required(storage, &self.db_name)?)?);
+            self.next_password = Some(password::for_role(mount, &connection::required(storage, &self.db_name)?, &self.credential_config)?);
         }
         Ok(())
     }
@@ -129,7 +131,7 @@ pub(super) async fn write(engine: &Database, call: &Call<'_>, storage: &mut Stor
         return Err(EngineError::invalid("username must have no quotes, dollar signs or backslashes"));
     }
     role.username = username;
-    role::check_credential_type(data)?;
+    role.credential_config.update(data)?;
     role.schedule.read(data, call.now.secs())?;
     if let Some(statements) = statement::read(data, "rotation_statements")? {
         role.rotation_statements = statements;

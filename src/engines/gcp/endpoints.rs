@@ -5,6 +5,7 @@ use super::{Gcp, account, config, credentials};
 use coffer_sdk::FieldType::{Duration, List as Texts, Text};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::refused;
 use coffer_sdk::toolkit::StoredObject;
 use coffer_sdk::{Endpoint, Field, Fields, WriteScope};
 
@@ -38,7 +39,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Gcp>] = &[
         "Sets the service account that Coffer logs in as, and TTLs.",
         SyncHandler(|_, call, storage| config::write(call, storage)),
     )
-    .fields(Fields::Typed(&[CONFIG]))
+    .fields(Fields::Typed(&[CONFIG, refused::ROOT_ROTATION, refused::IDENTITY_TOKEN, refused::SERVICE_ACCOUNT]))
     .id("google-cloud-configure"),
     Endpoint::new(
         "config/rotate-root",

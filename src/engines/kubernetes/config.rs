@@ -35,7 +35,8 @@ impl Config {
         let unset = |error: ExternalError| {
             ExternalError(format!("{error}; outside of a cluster, config needs kubernetes_ca_cert and service_account_jwt"))
         };
-        let authorities = if self.ca_cert.is_empty() { authority_of_pod().await.map_err(unset)? } else { self.ca_cert.clone() };
+        let authorities =
+            if self.ca_cert.is_empty() && !self.avoids_pod { authority_of_pod().await.map_err(unset)? } else { self.ca_cert.clone() };
         let token = if self.jwt.is_empty() { token_of_pod().await.map_err(unset)? } else { self.jwt.clone() };
         let bearer = HeaderValue::from_str(&format!("Bearer {token}"));
         let mut bearer = bearer.map_err(|_| ExternalError::new("service_account_jwt is no token"))?;
@@ -50,20 +51,21 @@ impl Config {
     }
 }
 
-/// `POST config`. Replaces the configuration. Does not connect: the cluster may not exist yet.
+/// `POST config`. Omitted fields keep their values. Does not connect: the cluster may not exist yet.
 pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let text = |field: &str| call.data().text(field).map(Option::unwrap_or_default);
+    let stored = Config::load(storage)?;
+    let text = |field: &str, stored: String| call.data().text(field).map(|sent| sent.unwrap_or(stored));
     let config = Config {
-        host: text("kubernetes_host")?,
-        ca_cert: text("kubernetes_ca_cert")?,
-        jwt: text("service_account_jwt")?.trim().to_owned(),
-        avoids_pod: call.data().flag("disable_local_ca_jwt")?.unwrap_or(false),
+        host: text("kubernetes_host", stored.host)?,
+        ca_cert: text("kubernetes_ca_cert", stored.ca_cert)?,
+        jwt: text("service_account_jwt", stored.jwt)?.trim().to_owned(),
+        avoids_pod: call.data().flag("disable_local_ca_jwt")?.unwrap_or(stored.avoids_pod),
     };
     if !config.host.is_empty() && !Url::parse(&config.host).is_ok_and(|url| ["http", "https"].contains(&url.scheme())) {
         return Err(EngineError::invalid("kubernetes_host must be a URL, as in https://192.168.99.100:8443"));
     }
-    if config.avoids_pod && [&config.host, &config.ca_cert, &config.jwt].iter().any(|text| text.is_empty()) {
-        let text = "with disable_local_ca_jwt, kubernetes_host, kubernetes_ca_cert and service_account_jwt must be given";
+    if config.avoids_pod && [&config.host, &config.jwt].iter().any(|text| text.is_empty()) {
+        let text = "with disable_local_ca_jwt, kubernetes_host and service_account_jwt must be given";
         return Err(EngineError::invalid(text));
     }
     storage.put_json(ROW, &config);

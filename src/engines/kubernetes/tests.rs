@@ -112,7 +112,7 @@ async fn invalid_input_is_rejected_with_the_reason() {
     harness.call(Update, "roles/a", known).await.unwrap();
     for (path, data, part) in [
         ("config", json!({ "kubernetes_host": "k8s" }), "must be a URL"),
-        ("config", json!({ "disable_local_ca_jwt": true }), "must be given"),
+        ("config", json!({ "disable_local_ca_jwt": true, "service_account_jwt": null }), "must be given"),
         ("roles/b", json!({ "service_account_name": "web" }), "one (at least) of allowed_kubernetes_namespaces"),
         ("roles/b", json!({ "allowed_kubernetes_namespaces": "*" }), "one (and only one) of service_account_name"),
         ("roles/a", json!({ "service_account_name": "web" }), "one (and only one) of service_account_name"),

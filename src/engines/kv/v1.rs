@@ -14,14 +14,14 @@ pub(super) struct KvV1;
 
 impl Engine for KvV1 {}
 
-const PAGES: &[Field] = &[
+pub(super) const PAGES: &[Field] = &[
     Field::new("after", FieldType::Text, "Lists only names after this one."),
     Field::new("limit", FieldType::Integer, "The maximum number of names. Default: all."),
 ];
 /// Fields of reads, in both versions: clients send them those of listings too.
 pub(super) const PAGED: Fields = Fields::Typed(&[PAGES]);
 /// Fields of listings, in both versions.
-pub(super) const LISTED: Fields = Fields::Typed(&[PAGES, search::DEEP]);
+const LISTED: Fields = Fields::Typed(&[PAGES, search::DEEP]);
 
 /// Row and API prefixes for recursive listings.
 const LAYOUT: Layout = Layout { rows: &[PLAIN], lists: "", reads: "" };

@@ -31,10 +31,10 @@ pub(super) static ENDPOINTS: &[Endpoint<Ldap>] = &[
         "Rotates the password that Coffer logs in with.",
         SyncHandler(|_, call, storage| rotation::rotate_root(call, storage)),
     ),
-    Endpoint::new("static-role", &[List], "Lists static roles.", SyncHandler(StaticRole::list)),
-    Endpoint::new("static-role/:name", &[Read], "Reads a static role.", SyncHandler(StaticRole::read)),
+    Endpoint::new("static-role/*path", &[List], "Lists the static roles in a folder.", SyncHandler(StaticRole::list_folder)),
+    Endpoint::new("static-role/*name", &[Read], "Reads a static role.", SyncHandler(StaticRole::read)),
     Endpoint::new(
-        "static-role/:name",
+        "static-role/*name",
         &[Update],
         "Creates or updates a static role, and rotates the password of a new one.",
         AsyncHandler(|engine, call, storage| Box::pin(static_role::write(engine, call, storage))),
@@ -42,23 +42,24 @@ pub(super) static ENDPOINTS: &[Endpoint<Ldap>] = &[
     .fields(fields::STATIC_ROLE)
     .exists(StaticRole::exists),
     Endpoint::new(
-        "static-role/:name",
+        "static-role/*name",
         &[Delete],
         "Deletes a static role.",
         SyncHandler(|_, call, storage| static_role::delete(call, storage)),
     ),
     Endpoint::new(
-        "static-cred/:name",
+        "static-cred/*name",
         &[Read],
         "Reads the password of a static role.",
         SyncHandler(|_, call, storage| static_role::credentials(call, storage)),
     ),
     Endpoint::new(
-        "rotate-role/:name",
+        "rotate-role/*name",
         &[Update],
         "Rotates the password of a static role now.",
         SyncHandler(|_, call, storage| StaticRole::rotate_now(call, storage, |name| format!("role doesn't exist: {name}"))),
-    ),
+    )
+    .fields(fields::ROTATE_ROLE),
     Endpoint::new("library", &[List], "Lists sets of service accounts.", SyncHandler(LibrarySet::list)),
     Endpoint::new(
         "library/manage/:name/check-in",
@@ -102,14 +103,14 @@ pub(super) static ENDPOINTS: &[Endpoint<Ldap>] = &[
         "Reads the borrowers of service accounts.",
         SyncHandler(|_, call, storage| check_out::status(call, storage)),
     ),
-    Endpoint::new("role", &[List], "Lists roles.", SyncHandler(Role::list)),
-    Endpoint::new("role/:name", &[Read], "Reads a role.", SyncHandler(Role::read)),
-    Endpoint::new("role/:name", &[Update], "Creates or updates a role.", SyncHandler(Role::write))
+    Endpoint::new("role/*path", &[List], "Lists the roles in a folder.", SyncHandler(Role::list_folder)),
+    Endpoint::new("role/*name", &[Read], "Reads a role.", SyncHandler(Role::read)),
+    Endpoint::new("role/*name", &[Update], "Creates or updates a role.", SyncHandler(Role::write))
         .fields(fields::ROLE)
         .exists(Role::exists),
-    Endpoint::new("role/:name", &[Delete], "Deletes a role.", SyncHandler(Role::delete)),
+    Endpoint::new("role/*name", &[Delete], "Deletes a role.", SyncHandler(Role::delete)),
     Endpoint::new(
-        "creds/:name",
+        "creds/*name",
         &[Read],
         "Creates an account for the lifetime of a lease.",
         SyncHandler(|_, call, storage| credentials::create(call, storage)),

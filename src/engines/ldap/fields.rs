@@ -1,7 +1,8 @@
 //! Field schemas of all requests.
 
-use coffer_sdk::FieldType::{Duration, Flag, List, Text};
+use coffer_sdk::FieldType::{Duration, Flag, Integer, List, Text};
 use coffer_sdk::external::ldap;
+use coffer_sdk::refused;
 use coffer_sdk::{Field, Fields};
 
 /// Settings besides those of the directory's servers.
@@ -15,7 +16,33 @@ pub(super) const CONFIG: &[Field] = &[
     Field::new("password_policy", Text, "Password policy for new passwords. Default: 64 letters and digits."),
     Field::new("skip_static_role_import_rotation", Flag, "Default of skip_import_rotation for static roles."),
 ];
-pub(super) const ALL_OF_CONFIG: Fields = Fields::Typed(&[ldap::FIELDS, CONFIG]);
+const OF_LOGINS: &str = "Without effect, as in Vault: it is a setting of the auth method.";
+const NOT_USED: &[Field] = &[
+    Field::refused("credential_type", Text, "Not supported: there are no password phrases.").with_default("password"),
+    Field::refused("length", Integer, "Not supported: use password_policy.").with_default("64"),
+    Field::refused("ttl", Duration, "Not supported: set default_ttl in a role."),
+    Field::refused("max_ttl", Duration, "Not supported: set it in a role."),
+    Field::refused("dereference_aliases", Text, "Not supported: aliases are never followed.").with_default("never"),
+    Field::new("max_page_size", Integer, OF_LOGINS),
+    Field::new("anonymous_group_search", Flag, OF_LOGINS),
+    Field::new("case_sensitive_names", Flag, OF_LOGINS),
+    Field::new("deny_null_bind", Flag, OF_LOGINS),
+    Field::new("discoverdn", Flag, OF_LOGINS),
+    Field::new("enable_samaccountname_login", Flag, OF_LOGINS),
+    Field::new("groupattr", Text, OF_LOGINS),
+    Field::new("groupdn", Text, OF_LOGINS),
+    Field::new("groupfilter", Text, OF_LOGINS),
+    Field::new("use_pre111_group_cn_behavior", Flag, OF_LOGINS),
+    Field::new("use_token_groups", Flag, OF_LOGINS),
+    Field::new("userfilter", Text, OF_LOGINS),
+    Field::new("username_as_alias", Flag, OF_LOGINS),
+];
+pub(super) const ALL_OF_CONFIG: Fields = Fields::Typed(&[ldap::FIELDS, CONFIG, NOT_USED, refused::ROOT_ROTATION]);
+
+pub(super) const ROTATE_ROLE: Fields = Fields::Typed(&[&[
+    Field::refused("dn", Text, "Not supported: the role names the account."),
+    Field::refused("username", Text, "Not supported: the role names the account."),
+]]);
 
 pub(super) const STATIC_ROLE: Fields = Fields::Typed(&[&[
     Field::new("username", Text, "Username of an existing account. Required."),

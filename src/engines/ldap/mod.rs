@@ -39,7 +39,7 @@ use serde_json::{Map, Value};
 
 use check_out::CheckOut;
 use coffer_sdk::external::Connector;
-use coffer_sdk::toolkit::{PasswordRotation, RotationLocks, name_in_path};
+use coffer_sdk::toolkit::{PasswordRotation, RotationLocks};
 use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 use credentials::{CreatedAccount, NewAccount};
@@ -133,13 +133,17 @@ impl Engine for Ldap {
 
 /// Reads the name in the request's path, in lower case.
 fn name(call: &Call<'_>) -> Result<String, EngineError> {
-    name_in_path(call, "name").map(str::to_lowercase)
+    let name = call.captures.get("name");
+    match name.split('/').all(|part| coffer_types::text::is_name(part, "-.@")) {
+        true => Ok(name.to_lowercase()),
+        false => Err(EngineError::NotFound("unsupported path".to_owned())),
+    }
 }
 
 /// Returns the API path of a row.
 fn api_path(row: &str) -> String {
     match row.split_once('/') {
-        Some(("due", rest)) => format!("static-role/{}", rest.split('/').nth(1).unwrap_or_default()),
+        Some(("due", rest)) => format!("static-role/{}", rest.split_once('/').unwrap_or_default().1),
         // The owner is a static role or a set, so its name is unknown here.
         Some(("managed", _)) => "static-role".to_owned(),
         Some(("account", rest)) => format!("library/{}", rest.split('/').next().unwrap_or_default()),

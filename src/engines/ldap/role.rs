@@ -7,7 +7,8 @@ use super::ldif;
 use super::template::TemplateValues;
 use coffer_sdk::toolkit::username_template::{self, UsernameContext};
 use coffer_sdk::toolkit::{FromRequest, StoredObject};
-use coffer_sdk::{Call, EngineError, Storage, base64};
+use coffer_sdk::{Call, EngineError, FieldData, Storage, base64};
+use coffer_types::fields_of;
 
 /// Default of `username_template`.
 const USERNAME: &str = "v_{{.DisplayName}}_{{.RoleName}}_{{random 10}}_{{unix_time}}";
@@ -61,9 +62,10 @@ impl StoredObject for Role {
 }
 
 impl FromRequest for Role {
-    /// Replaces the role.
-    fn from_request(_: Option<Self>, call: &Call<'_>, _: &mut Storage<'_>) -> Result<Self, EngineError> {
-        let data = call.data();
+    /// Omitted fields keep their values.
+    fn from_request(existing: Option<Self>, call: &Call<'_>, _: &mut Storage<'_>) -> Result<Self, EngineError> {
+        let mut data = FieldData(fields_of(&existing.unwrap_or_default()));
+        data.0.extend(call.data().0.clone().into_iter().filter(|(_, value)| !value.is_null()));
         let text = |field: &str| data.text(field).map(Option::unwrap_or_default);
         // LDIF may be sent in base64, which has no colon.
         let ldif = |field: &str| {

@@ -12,6 +12,8 @@ use coffer_sdk::toolkit::{StoredObject, name_in_path};
 use coffer_sdk::{Body, Call, EngineError, ExternalTask, LeaseSpec, Reply, Storage};
 use coffer_types::{Ttl, object};
 
+/// Prefix of the rows with a token's accessor, by its first name: a token can be renamed in Nomad.
+pub(super) const ACCESSORS: &str = "accessor/";
 const LEASE_CONFIG: &str = "config/lease";
 /// Names must be unique: a token is found by its name.
 const NAME_TEMPLATE: &str = r#"{{ printf "vault-%s-%s-%s" (.RoleName | truncate 18) (.DisplayName | truncate 18) (random 20) }}"#;
@@ -75,8 +77,10 @@ pub(super) async fn create_token(
     storage: &mut Storage<'_>,
 ) -> Result<Map<String, Value>, EngineError> {
     // An earlier attempt may have created a token that no client received.
-    delete_tokens(engine, ("Name", task.0.get("Name").and_then(Value::as_str).unwrap_or_default()), storage).await?;
+    let name = task.0.get("Name").and_then(Value::as_str).unwrap_or_default();
+    delete_tokens(engine, ("Name", name), storage).await?;
     let token = engine.call(Method::POST, "token", &Value::Object(task.0.clone()), storage).await?;
+    storage.put_json(&[ACCESSORS, name].concat(), &token["AccessorID"]);
     Ok(object(json!({ "secret_id": token["SecretID"], "accessor_id": token["AccessorID"] })))
 }
 
@@ -86,5 +90,11 @@ pub(super) async fn revoke(engine: &Nomad, lease: &LeaseSpec, storage: &mut Stor
     let key = [("Name", "name"), ("AccessorID", "accessor_id")]
         .into_iter()
         .find_map(|(field, stored)| Some((field, lease.internal.get(stored)?.as_str()?)));
-    delete_tokens(engine, key.ok_or_else(|| EngineError::Internal("lease data has no name".to_owned()))?, storage).await
+    let key = key.ok_or_else(|| EngineError::Internal("lease data has no name".to_owned()))?;
+    let row = [ACCESSORS, key.1].concat();
+    if let Some(accessor) = storage.get_json::<String>(&row)? {
+        delete_tokens(engine, ("AccessorID", &accessor), storage).await?;
+        storage.delete(&row);
+    }
+    delete_tokens(engine, key, storage).await
 }

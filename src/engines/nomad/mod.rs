@@ -1,6 +1,7 @@
 //! Secrets engine `nomad`: ACL tokens of Nomad, created on demand and deleted with their lease.
 //!
-//! Rows of a mount: `config/access`, `config/lease` and `role/NAME`. All are shared. Each cluster creates tokens for its own leases.
+//! Rows of a mount: `config/access`, `config/lease` and `role/NAME`. All are shared. Each cluster creates tokens for its own
+//! leases, and stores their accessors in local rows `accessor/NAME`.
 //! Nomad generates the ids of a token, so a handler generates only its name, and the response is complete after the external task.
 
 mod credentials;
@@ -17,7 +18,7 @@ use serde_json::{Map, Value, json};
 
 use role::Role;
 
-use coffer_sdk::FieldType::{Duration, Flag, List as Texts, Text};
+use coffer_sdk::FieldType::{self, Duration, Flag, List as Texts, Text};
 use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
@@ -31,12 +32,21 @@ use coffer_types::Timestamp;
 
 /// Engine type `nomad`.
 pub static KIND: EngineKind = EngineKind {
+    local: &[credentials::ACCESSORS],
     migrate: Some(migrate::migrate),
     migrate_lease: Some(|_, data| same_lease_data(data, "accessor_id")),
     ..EngineKind::new("nomad", MountClass::Secret, |mount| open(Nomad { connector: mount.connector }, ENDPOINTS))
 };
 
-const ADDRESS: &[Field] = &[Field::new("address", Text, "URL of Nomad's HTTP API: https://HOST:4646. Required.")];
+const ADDRESS: &[Field] = &[
+    Field::new("address", Text, "URL of Nomad's HTTP API: https://HOST:4646. Required."),
+    Field::refused(
+        "max_token_name_length",
+        FieldType::Integer,
+        "Not supported: names have at most 64 characters, which all versions of Nomad accept.",
+    )
+    .with_default("256"),
+];
 const LEASE: &[Field] = &[
     Field::new("ttl", Duration, "TTL of a lease. Default: the mount's."),
     Field::new("max_ttl", Duration, "Maximum TTL of a lease. Default: the mount's."),
@@ -108,11 +118,18 @@ static ENDPOINTS: &[Endpoint<Nomad>] = &[
 ];
 
 fn read_access(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    Ok(ApiAccess::load(storage)?.map_or_else(Reply::not_found, |access| Reply::json(json!({ "address": access.address }))))
+    Ok(ApiAccess::load(storage)?.map_or_else(Reply::not_found, |access| {
+        Reply::json(json!({ "address": access.address, "ca_cert": access.ca_cert, "client_cert": access.client_cert }))
+    }))
 }
 
 fn write_access(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    ApiAccess::from_fields(&call.data().required_text("address")?, call.data())?.store(storage);
+    let stored = ApiAccess::load(storage)?.unwrap_or_default();
+    let address = call.data().text("address")?.unwrap_or_else(|| stored.address.clone());
+    if address.is_empty() {
+        return Err(EngineError::invalid("missing address"));
+    }
+    stored.updated(&address, call.data())?.store(storage);
     Ok(Reply::empty())
 }
 

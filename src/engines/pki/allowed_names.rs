@@ -87,7 +87,7 @@ pub(super) fn is_name_allowed(role: &Role, name: &str) -> bool {
             !domain.is_empty()
                 && (role.allow_bare_domains && (name.eq_ignore_ascii_case(domain) || is_email && host.eq_ignore_ascii_case(domain))
                     || role.allow_subdomains && (is_below(host, domain) || wildcard.is_some() && host.eq_ignore_ascii_case(domain))
-                    || role.allow_glob_domains && domain.contains('*') && matches(domain, name))
+                    || role.allow_glob_domains && domain.contains('*') && matches(&domain.to_ascii_lowercase(), &name.to_ascii_lowercase()))
         })
 }
 

@@ -8,7 +8,7 @@ use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use super::content::{alt_names, places};
 use super::format::{Format, private_fields};
-use super::idna::to_ascii;
+use super::name_constraints::name_constraints;
 use super::names::requested_names;
 use super::references::{ISSUERS, KEYS};
 use super::role::Role;
@@ -20,7 +20,7 @@ use super::x509::extensions::{self, extension};
 use super::x509::key_pair::KeyPair;
 use super::x509::key_type::KeyType;
 use super::x509::subject::Subject;
-use super::x509::{pem, serial};
+use super::x509::{pem, serial, usages};
 use super::{certs, fields, issuers, keys, urls};
 use coffer_sdk::toolkit::run_cpu_bound;
 use coffer_sdk::toolkit::with_fields;
@@ -76,25 +76,36 @@ pub(super) fn free_role(data: &FieldData) -> Result<Role, EngineError> {
     with_fields(&Role::verbatim(), fields::OF_SUBJECT, data)
 }
 
-/// Extensions of an authority's certificate. `constraint`: the maximum number of authorities in a chain below it.
+/// Parses `key_usage` of an authority; `None` if it is empty.
+pub(super) fn requested_usage(data: &FieldData) -> Result<Option<KeyUsage>, EngineError> {
+    let usage = usages::key_usage(&data.texts("key_usage")?.unwrap_or_default()).map_err(EngineError::Invalid)?;
+    match usage.is_none_or(|usage| (KeyUsages::KeyCertSign | KeyUsages::CRLSign | KeyUsages::DigitalSignature).contains(usage.0)) {
+        true => Ok(usage),
+        false => Err(EngineError::invalid("key_usage of an authority can only have CertSign, CRLSign and DigitalSignature")),
+    }
+}
+
+/// Extensions of an authority's certificate. `constraint`: the maximum number of authorities in a chain below it. `signer`: `None` for a root.
 pub(super) fn authority_extensions(
     data: &FieldData,
     key: &SubjectPublicKeyInfoOwned,
-    signer: &[u8],
+    signer: Option<&[u8]>,
     constraint: Option<u8>,
     urls: &Urls,
 ) -> Result<Vec<Extension>, EngineError> {
-    let usage = KeyUsage(FlagSet::from(KeyUsages::KeyCertSign) | KeyUsages::CRLSign);
-    let domains = data.texts("permitted_dns_domains")?.unwrap_or_default();
-    let domains: Vec<String> = domains.iter().map(|domain| to_ascii(domain).into_owned()).collect();
-    let permitted = extensions::permitted_domains(&domains);
+    let mut usage = KeyUsage(FlagSet::from(KeyUsages::KeyCertSign) | KeyUsages::CRLSign);
+    usage.0 |= requested_usage(data)?.map(|requested| requested.0).unwrap_or_default();
+    let identifier = match data.text("skid")?.unwrap_or_default().replace(':', "") {
+        skid if skid.is_empty() => extensions::key_identifier(key),
+        skid => hex::decode(skid).map_err(|_| EngineError::invalid("skid must be hexadecimal, as 0a:1b"))?,
+    };
     let mut all = vec![
         extension(true, &usage)?,
         extension(true, &BasicConstraints { ca: true, path_len_constraint: constraint })?,
-        extensions::subject_key(&extensions::key_identifier(key))?,
-        extensions::authority_key(signer)?,
+        extensions::subject_key(&identifier)?,
+        extensions::authority_key(signer.unwrap_or(&identifier))?,
     ];
-    all.extend(permitted.map_err(|_| EngineError::invalid("permitted_dns_domains must be ASCII"))?);
+    all.extend(name_constraints(data)?);
     all.extend(places(urls)?);
     Ok(all)
 }
@@ -121,7 +132,7 @@ pub(super) async fn generate_root(call: &Call<'_>, storage: &mut Storage<'_>) ->
     let urls = urls::load(storage)?;
     // Templates cannot be filled in before there is an issuer.
     let urls = if urls.enable_templating { Urls::default() } else { urls };
-    let mut extensions = authority_extensions(data, &public, &extensions::key_identifier(&public), constraint, &urls)?;
+    let mut extensions = authority_extensions(data, &public, None, constraint, &urls)?;
     extensions.extend(alt_names(&names)?);
     let subject = names.subject.name()?;
     let serial = serial::generate(call.mount.entropy.as_ref())?;

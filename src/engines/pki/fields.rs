@@ -1,6 +1,7 @@
 //! Fields of all requests, with their help texts. Where an object is stored with the same fields, the group has those that requests may change.
 
 use coffer_sdk::FieldType::{Duration, Flag, Integer, Json, List, Text};
+use coffer_sdk::refused::MANAGED_KEY;
 use coffer_sdk::{Field, Fields};
 
 const COMMON_NAME: Field = Field::new(
@@ -103,6 +104,12 @@ pub(super) const OF_ROLE: &[Field] = &[
     NOT_BEFORE_DURATION,
     Field::new("policy_identifiers", Json, "OIDs of certificate policies, or objects with oid, cps and notice."),
     Field::new("require_cn", Flag, "Requires a common name.").with_default("true"),
+    Field::new(
+        "serial_number_source",
+        Text,
+        "Source of the subject's serialNumber: json-csr, or json to ignore that of a signing request.",
+    )
+    .with_default("json-csr"),
     Field::new("server_flag", Flag, "Adds the extended key usage for TLS servers.").with_default("true"),
     SIGNATURE_BITS,
     Field::new("ttl", Duration, "The validity of certificates if a request has none. Default: the mount's."),
@@ -119,15 +126,18 @@ pub(super) const OF_ROLE: &[Field] = &[
     OF_SUBJECT[5],
     OF_SUBJECT[6],
 ];
-pub(super) const ROLE: Fields = Fields::Typed(&[OF_ROLE]);
+pub(super) const ROLE: Fields =
+    Fields::Typed(&[OF_ROLE, &[Field::new("backend", Text, "The mount's path, which Terraform sends. Without effect.")]]);
 
 const OF_ISSUING: &[Field] = &[
     FORMAT,
     PRIVATE_KEY_FORMAT,
     Field::new("remove_roots_from_chain", Flag, "Leaves the root certificate out of ca_chain.").with_default("false"),
+    Field::refused("cert_metadata", Text, "Not supported: certificates are stored without metadata."),
 ];
-pub(super) const ISSUE: Fields = Fields::Typed(&[OF_NAMES, OF_LIFE, OF_ISSUING]);
-pub(super) const SIGN: Fields = Fields::Typed(&[OF_NAMES, OF_LIFE, OF_ISSUING, &[CSR]]);
+const ROLE_ISSUER: Field = Field::new("issuer_ref", Text, "If set, it must be the issuer of the role.").with_default("default");
+pub(super) const ISSUE: Fields = Fields::Typed(&[OF_NAMES, OF_LIFE, OF_ISSUING, &[ROLE_ISSUER]]);
+pub(super) const SIGN: Fields = Fields::Typed(&[OF_NAMES, OF_LIFE, OF_ISSUING, &[CSR, ROLE_ISSUER]]);
 pub(super) const OF_VERBATIM: &[Field] = &[
     Field::new("key_usage", List, "The key usages, if the request has none.").with_default("DigitalSignature,KeyAgreement,KeyEncipherment"),
     Field::new("ext_key_usage", List, "The extended key usages, if the request has none."),
@@ -137,22 +147,60 @@ pub(super) const OF_VERBATIM: &[Field] = &[
     SIGNATURE_BITS,
     USE_PSS,
 ];
-pub(super) const SIGN_VERBATIM: Fields = Fields::Typed(&[OF_LIFE, OF_ISSUING, OF_VERBATIM, &[CSR]]);
+const OF_REQUEST: &str = "Without effect, as in Vault: the names are those of the signing request.";
+pub(super) const VERBATIM_NAMES: &[Field] = &[
+    Field::new("common_name", Text, OF_REQUEST),
+    Field::new("serial_number", Text, OF_REQUEST),
+    Field::new("alt_names", List, OF_REQUEST),
+    Field::new("ip_sans", List, OF_REQUEST),
+    Field::new("uri_sans", List, OF_REQUEST),
+    Field::new("user_ids", List, OF_REQUEST),
+    Field::new("exclude_cn_from_sans", Flag, OF_REQUEST),
+    Field::refused("other_sans", List, "Not supported: put them into the signing request."),
+];
+pub(super) const SIGN_VERBATIM: Fields = Fields::Typed(&[OF_LIFE, OF_ISSUING, OF_VERBATIM, VERBATIM_NAMES, &[CSR]]);
 
-const OF_KEY: &[Field] =
-    &[KEY_TYPE, KEY_BITS, KEY_NAME, Field::new("key_ref", Text, "The id or name of the key. Required if the path ends in existing.")];
-const OF_AUTHORITY: &[Field] = &[FORMAT, PRIVATE_KEY_FORMAT, SIGNATURE_BITS, USE_PSS];
+const OF_KEY: &[Field] = &[
+    KEY_TYPE,
+    KEY_BITS,
+    KEY_NAME,
+    MANAGED_KEY[0],
+    MANAGED_KEY[1],
+    Field::new("key_ref", Text, "The id or name of the key. Required if the path ends in existing."),
+];
+const OF_AUTHORITY: &[Field] = &[
+    FORMAT,
+    PRIVATE_KEY_FORMAT,
+    SIGNATURE_BITS,
+    USE_PSS,
+    Field::new("key_usage", List, "The key usages: CertSign, CRLSign and DigitalSignature. A certificate always has the first two."),
+];
 const OF_CONSTRAINTS: &[Field] = &[
     Field::new("max_path_length", Integer, "The maximum number of authorities in a chain below this one; -1 for any.").with_default("-1"),
     Field::new("permitted_dns_domains", List, "The domains that the authority may issue certificates for. Default: all."),
+    Field::new("permitted_ip_ranges", List, "The networks that IP addresses must be in. Default: all."),
+    Field::new("permitted_email_addresses", List, "The e-mail addresses or their domains that are permitted. Default: all."),
+    Field::new("permitted_uri_domains", List, "The domains that URIs must have. Default: all."),
+    Field::new("excluded_dns_domains", List, "Domains that the authority must not issue certificates for."),
+    Field::new("excluded_ip_ranges", List, "Networks that IP addresses must not be in."),
+    Field::new("excluded_email_addresses", List, "E-mail addresses or their domains that are excluded."),
+    Field::new("excluded_uri_domains", List, "Domains that URIs must not have."),
+    Field::new("skid", Text, "The subject key identifier, in hexadecimal. Default: the SHA-1 of the key."),
 ];
 pub(super) const ROOT: Fields = Fields::Typed(&[OF_NAMES, OF_SUBJECT, OF_LIFE, OF_KEY, OF_AUTHORITY, OF_CONSTRAINTS, &[ISSUER_NAME]]);
+const NO_VALIDITY: &str = "Without effect, as in Vault: the authority that signs the request sets the validity.";
 pub(super) const INTERMEDIATE: Fields = Fields::Typed(&[
     OF_NAMES,
     OF_SUBJECT,
     OF_KEY,
     OF_AUTHORITY,
     &[Field::new("add_basic_constraints", Flag, "Adds the basic constraint CA:TRUE to the request.").with_default("false")],
+    &[
+        Field::new("ttl", Duration, NO_VALIDITY),
+        Field::new("not_after", Text, NO_VALIDITY),
+        Field::new("not_before_duration", Duration, NO_VALIDITY),
+        Field::refused("exported", Text, "Not supported in the body: the path selects the key.").with_default("existing"),
+    ],
 ]);
 pub(super) const SIGN_INTERMEDIATE: Fields = Fields::Typed(&[
     OF_NAMES,
@@ -163,12 +211,16 @@ pub(super) const SIGN_INTERMEDIATE: Fields = Fields::Typed(&[
     &[
         ISSUER_REF,
         CSR,
+        Field::new("issuer_name", Text, "Without effect, as in Vault: the mount that imports the certificate names the issuer."),
+        Field::new("enforce_leaf_not_after_behavior", Flag, "Applies the issuer's leaf_not_after_behavior, instead of truncating.")
+            .with_default("false"),
         Field::new("use_csr_values", Flag, "Takes subject, names and extensions from the certificate signing request.")
             .with_default("false"),
     ],
 ]);
 pub(super) const SIGN_SELF_ISSUED: Fields = Fields::Typed(&[&[
     Field::new("certificate", Text, "Required. The self-signed certificate of the other root, in PEM."),
+    Field::new("require_matching_certificate_algorithms", Flag, "Requires keys of the same type.").with_default("false"),
     ISSUER_REF,
     SIGNATURE_BITS,
     USE_PSS,
@@ -179,7 +231,7 @@ pub(super) const IMPORT: Fields = Fields::Typed(&[&[
     Field::new("certificate", Text, "The same as pem_bundle. One of the two fields is required."),
 ]]);
 pub(super) const KEY_IMPORT: Fields = Fields::Typed(&[&[Field::new("pem_bundle", Text, "Required. The private key, in PEM."), KEY_NAME]]);
-pub(super) const KEY_GENERATE: Fields = Fields::Typed(&[&[KEY_TYPE, KEY_BITS, KEY_NAME]]);
+pub(super) const KEY_GENERATE: Fields = Fields::Typed(&[&[KEY_TYPE, KEY_BITS, KEY_NAME], MANAGED_KEY]);
 pub(super) const KEY: Fields = Fields::Typed(&[&[KEY_NAME]]);
 
 pub(super) const OF_URLS: &[Field] = &[
@@ -205,7 +257,7 @@ pub(super) const ISSUER: Fields = Fields::Typed(&[&[
     Field::new(
         "leaf_not_after_behavior",
         Text,
-        "What happens to certificates that would expire after the issuer: err, truncate or permit.",
+        "What happens to certificates that would expire after the issuer: err, truncate, permit, or always_enforce_err, which is err for authorities and ACME too.",
     )
     .with_default("err"),
     Field::new("manual_chain", List, "The issuer and the authorities above it, if the chain isn't found automatically."),
@@ -255,6 +307,7 @@ pub(super) const SIGN_REVOCATION_LIST: Fields = Fields::Typed(&[
 pub(super) const OF_CRL: &[Field] = &[
     Field::new("expiry", Text, "How long revocation lists are valid. Initially 72h."),
     Field::new("disable", Flag, "Makes all revocation lists empty. Initially false."),
+    Field::new("max_crl_entries", Integer, "Revocations fail once an issuer has this many; -1 for no limit. Initially -1."),
     Field::new("ocsp_disable", Flag, "Turns OCSP off. Initially false."),
     Field::new("ocsp_expiry", Text, "How long OCSP responses are valid. Initially 12h."),
     Field::new("auto_rebuild", Flag, "Rebuilds revocation lists before they expire, instead of after each revocation. Initially false."),
@@ -293,6 +346,8 @@ pub(super) const OF_TIDY: &[Field] = &[
     // Other servers have rows that don't exist here, or need no tidying.
     Field::new("tidy_revoked_cert_issuer_associations", Flag, "Accepted for compatibility, without effect.").with_default("false"),
     Field::new("tidy_move_legacy_ca_bundle", Flag, "Accepted for compatibility, without effect.").with_default("false"),
+    Field::refused("tidy_cert_metadata", Flag, "Not supported: certificates are stored without metadata."),
+    Field::refused("tidy_cmpv2_nonce_store", Flag, "Not supported: Coffer has no CMPv2."),
     Field::new("tidy_acme", Flag, "Deletes ACME accounts without recent orders.").with_default("false"),
     Field::new("acme_account_safety_buffer", Duration, "How long ACME accounts are kept after their last order.").with_default("720h"),
     Field::new("pause_duration", Text, "Accepted for compatibility, without effect: requests always come first.").with_default("0s"),
@@ -302,6 +357,10 @@ pub(super) const TIDY: Fields = Fields::Typed(&[OF_TIDY, OLDER]);
 pub(super) const OF_AUTO_TIDY: &[Field] = &[
     Field::new("enabled", Flag, "Tidies the mount at intervals. Initially false."),
     Field::new("interval_duration", Duration, "The interval between two runs. Initially 12h."),
+    Field::new("min_startup_backoff_duration", Duration, "No run begins this soon after a node has become active. Initially 0."),
+    Field::new("max_startup_backoff_duration", Duration, "If longer, that delay is random, up to this limit. Initially 0."),
+    Field::refused("maintain_stored_certificate_counts", Flag, "Not supported: certificates are not counted."),
+    Field::refused("publish_stored_certificate_count_metrics", Flag, "Not supported: certificates are not counted."),
 ];
 pub(super) const AUTO_TIDY: Fields = Fields::Typed(&[OF_TIDY, OLDER, OF_AUTO_TIDY]);
 pub(super) const OF_ACME: &[Field] = &[

@@ -5,7 +5,7 @@ use x509_cert::der::oid::AssociatedOid;
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints};
 
-use super::authority::{NO_URLS, authority_extensions, free_role, key_of, path_length};
+use super::authority::{NO_URLS, authority_extensions, free_role, key_of, path_length, requested_usage};
 use super::content::{add_others, alt_names, places, urls_of};
 use super::format::Format;
 use super::issuer_cache::LoadedIssuer;
@@ -33,6 +33,7 @@ pub(super) async fn generate_intermediate(call: &Call<'_>, storage: &mut Storage
     if data.flag("add_basic_constraints")?.unwrap_or(false) {
         extensions.push(extension(true, &BasicConstraints { ca: true, path_len_constraint: None })?);
     }
+    extensions.extend(requested_usage(data)?.map(|usage| extension(true, &usage)).transpose()?);
     let algorithm = Algorithm::of(key_type, data.integer("signature_bits")?.unwrap_or(0), data.flag("use_pss")?.unwrap_or(false));
     let subject = names.subject.name()?;
     let signed = run_cpu_bound(key_type.is_slow(), move || request::sign(subject, public, extensions, &key, algorithm)).await??;
@@ -80,16 +81,20 @@ pub(super) async fn sign_intermediate(engine: &Pki, call: &Call<'_>, storage: &m
     let request = SigningRequest::of_pem(&csr).map_err(EngineError::Invalid)?;
     let uses_request = data.flag("use_csr_values")?.unwrap_or(false);
     let mut role = free_role(data)?;
-    role.use_csr_common_name = uses_request;
+    role.use_csr_common_name = uses_request || data.text("common_name")?.is_none_or(|name| name.is_empty());
     role.use_csr_sans = uses_request;
     role.check_key(KeyType::of(&request.key))?;
     let names = requested_names(&role, data, Some(&request))?;
     let signer = engine.signers.open(storage, &issuer_ref(call)?)?;
-    let end = Some((signer.certificate.not_after(), LeafNotAfter::Permit));
+    let beyond = match signer.issuer.leaf_not_after_behavior {
+        behavior if behavior == LeafNotAfter::AlwaysErr || data.flag("enforce_leaf_not_after_behavior")? == Some(true) => behavior,
+        _ => LeafNotAfter::Truncate,
+    };
+    let end = Some((signer.certificate.not_after(), beyond));
     let (Validity { not_before, not_after }, warning) = ValidityLimits::of_authority(call.mount).decide(data, call.now, end)?;
     let constraint = constraint_below(&signer, path_length(data)?)?;
     let urls = urls_of(storage, &signer)?;
-    let mut extensions = authority_extensions(data, &request.key, &signer.key_identifier, constraint, &urls)?;
+    let mut extensions = authority_extensions(data, &request.key, Some(&signer.key_identifier), constraint, &urls)?;
     if uses_request {
         add_others(&mut extensions, &request.extensions);
     } else {
@@ -98,6 +103,9 @@ pub(super) async fn sign_intermediate(engine: &Pki, call: &Call<'_>, storage: &m
     let serial = serial::generate(call.mount.entropy.as_ref())?;
     let serial_text = serial::text(&serial);
     let subject = if uses_request { request.subject } else { names.subject.name()? };
+    if subject.is_empty() {
+        return Err(EngineError::invalid("an authority needs a subject: set common_name"));
+    }
     let template = Template { serial, subject, key: request.key, not_before, not_after, extensions };
     let (bits, pss) = (data.integer("signature_bits")?.unwrap_or(0), data.flag("use_pss")?.unwrap_or(false));
     let der = signer.sign(template, bits, pss).await?;
@@ -137,6 +145,10 @@ pub(super) async fn sign_self_issued(engine: &Pki, call: &Call<'_>, storage: &mu
         return Err(EngineError::invalid("given certificate is not self-issued"));
     }
     let signer = engine.signers.open(storage, &issuer_ref(call)?)?;
+    let key_type = |certificate: &ParsedCertificate| KeyType::of(certificate.key()).map(KeyType::name);
+    if data.flag("require_matching_certificate_algorithms")? == Some(true) && key_type(&input) != key_type(&signer.certificate) {
+        return Err(EngineError::invalid("the keys of the certificate and of the issuer have different types"));
+    }
     let mut extensions = input.extensions().to_vec();
     extensions.retain(|extension| extension.extn_id != AuthorityKeyIdentifier::OID);
     extensions.push(extensions::authority_key(&signer.key_identifier)?);

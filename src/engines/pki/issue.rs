@@ -14,7 +14,7 @@ use super::content::{add_others, alt_names, places, urls_of};
 use super::format::{Format, private_fields};
 use super::issuer_cache::LoadedIssuer;
 use super::names::{CertificateNames, requested_names};
-use super::references::DEFAULT;
+use super::references::{DEFAULT, ISSUERS};
 use super::role::{self, Role};
 use super::urls::Urls;
 use super::validity::{LeafNotAfter, Validity, ValidityLimits};
@@ -103,6 +103,9 @@ pub(super) async fn sign_verbatim(engine: &Pki, call: &Call<'_>, storage: &mut S
     // Adds no names to those of the request.
     let as_it_is = FieldData([("exclude_cn_from_sans".to_owned(), Value::Bool(true))].into_iter().collect());
     let mut names = requested_names(&role, &as_it_is, Some(&request))?;
+    for field in fields::VERBATIM_NAMES.iter().filter(|field| !field.is_neutral(data)) {
+        names.warnings.push(format!("{} has no effect: the names are those of the certificate signing request", field.name));
+    }
     if extensions::find::<BasicConstraints>(&request.extensions).is_some() {
         names.warnings.push("specified CSR contained a Basic Constraints extension that was ignored during issuance".to_owned());
     }
@@ -195,6 +198,11 @@ async fn certify(engine: &Pki, call: &Call<'_>, storage: &mut Storage<'_>, order
         named => named,
     };
     let signer = engine.signers.open(storage, reference)?;
+    let is_of_role = order.subject.is_none() && call.captures.get("ref").is_empty();
+    let requested = data.text("issuer_ref")?.filter(|name| is_of_role && !name.is_empty() && name != DEFAULT);
+    if requested.map(|name| ISSUERS.resolve(storage, &name)).transpose()?.is_some_and(|id| id != signer.issuer.issuer_id) {
+        return Err(EngineError::invalid("issuer_ref is not the issuer of the role: use the path issuer/NAME/… for another one"));
+    }
     let certified = sign_and_keep(call, storage, &order, &signer, data, signer.issuer.leaf_not_after_behavior).await?;
     let IssuedCertificate { der, serial, validity: Validity { not_before, not_after }, warning } = certified;
     let IssueRequest { role, names, private, .. } = order;
@@ -212,6 +220,8 @@ async fn certify(engine: &Pki, call: &Call<'_>, storage: &mut Storage<'_>, order
     fields.insert("certificate".to_owned(), if format == Format::Bundle { bundle() } else { certificate }.into());
     fields.insert("issuing_ca".to_owned(), format.text(pem::CERTIFICATE, &signer.certificate.der).into());
     fields.insert("ca_chain".to_owned(), chain.into());
+    let key_id: Vec<String> = signer.key_identifier.iter().map(|byte| format!("{byte:02x}")).collect();
+    fields.insert("authority_key_id".to_owned(), key_id.join(":").into());
     fields.insert("expiration".to_owned(), not_after.into());
     fields.insert("not_before".to_owned(), not_before.into());
     fields.insert(SERIAL.to_owned(), serial.clone().into());

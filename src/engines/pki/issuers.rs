@@ -279,7 +279,8 @@ fn change(call: &Call<'_>, storage: &mut Storage<'_>, before: &Issuer, mut issue
         issuer.issuer_name = name;
     }
     if let Some(behavior) = data.text("leaf_not_after_behavior")? {
-        let unknown = "Unknown value for field `leaf_not_after_behavior`. Possible values are `err`, `truncate`, and `permit`.";
+        let unknown =
+            "Unknown value for field `leaf_not_after_behavior`. Possible values are `always_enforce_err`, `err`, `truncate`, and `permit`.";
         issuer.leaf_not_after_behavior = serde_json::from_value(Value::from(behavior)).map_err(|_| EngineError::invalid(unknown))?;
     }
     if let Some(names) = data.texts("usage")? {
@@ -295,7 +296,8 @@ fn change(call: &Call<'_>, storage: &mut Storage<'_>, before: &Issuer, mut issue
         issuer.revocation_signature_algorithm = algorithm(&name, &issuer)?;
     }
     if let Some(references) = data.texts("manual_chain")? {
-        issuer.manual_chain = references.iter().map(|reference| ISSUERS.resolve(storage, reference)).collect::<Result<_, _>>()?;
+        let id = |reference: &String| if reference == "self" { Ok(before.issuer_id.clone()) } else { ISSUERS.resolve(storage, reference) };
+        issuer.manual_chain = references.iter().map(id).collect::<Result<_, _>>()?;
         if !issuer.manual_chain.is_empty() && issuer.manual_chain.first() != Some(&issuer.issuer_id) {
             return Err(EngineError::invalid("the first issuer of manual_chain must be the issuer itself"));
         }

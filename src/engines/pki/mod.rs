@@ -25,6 +25,7 @@ mod issuer_cache;
 mod issuers;
 mod keys;
 mod migrate;
+mod name_constraints;
 mod names;
 mod ocsp;
 mod page;
@@ -41,6 +42,7 @@ mod urls;
 mod validity;
 mod x509;
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -68,11 +70,17 @@ struct Pki {
     signers: issuer_cache::IssuerCache,
     lists: crl::CrlCache,
     acme: acme::Acme,
+    first_periodic: OnceLock<Timestamp>,
 }
 
 impl Pki {
     fn new(mount: &Mount) -> Self {
-        Self { signers: issuer_cache::IssuerCache::new(), lists: crl::CrlCache::default(), acme: acme::Acme::new(mount) }
+        Self {
+            signers: issuer_cache::IssuerCache::new(),
+            lists: crl::CrlCache::default(),
+            acme: acme::Acme::new(mount),
+            first_periodic: OnceLock::new(),
+        }
     }
 }
 
@@ -92,7 +100,7 @@ impl Engine for Pki {
     }
 
     fn periodic(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
-        Ok(revocation_queue::work(due, storage)? || tidy::periodic(due, storage)?)
+        Ok(revocation_queue::work(due, storage)? || tidy::periodic(due, *self.first_periodic.get_or_init(|| due.now), storage)?)
     }
 
     fn report(&self, cluster: &str, storage: &mut Storage<'_>) -> Result<Option<Map<String, Value>>, EngineError> {

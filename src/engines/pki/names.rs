@@ -28,8 +28,8 @@ pub(super) struct CertificateNames {
 /// With the first name that `role` does not allow.
 pub(super) fn requested_names(role: &Role, data: &FieldData, request: Option<&SigningRequest>) -> Result<CertificateNames, EngineError> {
     let message = |field: &str, oid| {
-        let requested =
-            request.filter(|_| role.use_csr_common_name).map(|request| part(&request.subject, oid)).filter(|text| !text.is_empty());
+        let is_from_request = role.use_csr_common_name && (oid == COMMON_NAME || role.serial_number_source != "json");
+        let requested = request.filter(|_| is_from_request).map(|request| part(&request.subject, oid)).filter(|text| !text.is_empty());
         requested.map_or_else(|| data.text(field).map(Option::unwrap_or_default), Ok)
     };
     let (common_name, serial_number) = (message("common_name", COMMON_NAME)?, message("serial_number", SERIAL_NUMBER)?);
@@ -66,7 +66,7 @@ pub(super) fn requested_names(role: &Role, data: &FieldData, request: Option<&Si
         let others = others.iter().map(|text| Utf8OtherName::parse(text)).collect::<Result<_, _>>();
         alt_names.others = others.map_err(|error| EngineError::Invalid(format!("could not parse requested other SAN: {error}")))?;
     }
-    check(role, &alt_names, &to_ascii(&common_name), source)?;
+    check(role, &alt_names, source)?;
     let user_ids = data.texts("user_ids")?.unwrap_or_default();
     if let Some(user) = user_ids.iter().find(|user| !matches_any(&role.allowed_user_ids, user)) {
         return refused(format!("user_id {user} is not allowed by this role"));
@@ -102,9 +102,9 @@ fn refused<T>(text: impl Into<String>) -> Result<T, EngineError> {
     Err(EngineError::invalid(text))
 }
 
-/// Checks all names but `common_name`, which has been checked already.
-fn check(role: &Role, names: &AltNames, common_name: &str, source: &str) -> Result<(), EngineError> {
-    let is_refused = |name: &&String| *name != common_name && !is_name_allowed(role, name);
+/// Checks the subject alternative names. `cn_validations` exempts the common name, but not its copy among them.
+fn check(role: &Role, names: &AltNames, source: &str) -> Result<(), EngineError> {
+    let is_refused = |name: &&String| !is_name_allowed(role, name);
     if let Some(name) = names.dns.iter().find(is_refused) {
         return refused(format!("subject alternate name {name} not allowed by this role"));
     }

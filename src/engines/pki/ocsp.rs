@@ -141,6 +141,8 @@ fn status(
         None if is_unified => unified::find(storage, &serial)?,
         revoked => revoked,
     };
-    let Some(revoked) = revoked.filter(|revoked| revoked.authority == authority) else { return Ok(CertStatus::good()) };
+    let Some(revoked) = revoked.filter(|revoked| [authority, revoke::DELETED_ISSUER].contains(&revoked.authority.as_str())) else {
+        return Ok(CertStatus::good());
+    };
     Ok(CertStatus::revoked(RevokedInfo { revocation_time: time(Timestamp(revoked.at_ms))?, revocation_reason: None }))
 }

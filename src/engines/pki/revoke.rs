@@ -20,6 +20,8 @@ use coffer_types::{Secret, Timestamp};
 pub(super) const REVOKED: &str = "revoked/";
 pub(super) const LISTED: &str = "listed/";
 pub(super) const ISSUERS: &str = "revoked-issuers/";
+/// The authority of certificates whose issuer is deleted. They are on its list if the issuer is imported again.
+pub(super) const DELETED_ISSUER: &str = "00";
 
 /// The revocation of a certificate.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -152,19 +154,33 @@ pub(super) fn revoke_now(
     if let Some(revoked) = find(storage, &serial)? {
         return Ok(answer(Timestamp(revoked.at_ms)));
     }
-    let Some((_, issuer)) = issuer_of(storage, certificate)? else {
-        return Err(EngineError::invalid(format!("the certificate with serial {serial} was not issued by an issuer of this mount")));
+    let authority = match issuer_of(storage, certificate)? {
+        Some((_, issuer)) => authority(&issuer)?,
+        None if is_stored => DELETED_ISSUER.to_owned(),
+        None => {
+            return Err(EngineError::invalid(format!("the certificate with serial {serial} was not issued by an issuer of this mount")));
+        }
     };
     if certificate.not_after() <= now.secs() {
         return Ok(Reply::empty().warn(format!("certificate with serial {serial} already expired; refusing to add to CRL")));
     }
+    check_capacity(storage, &authority)?;
     if !is_stored {
         certs::store(storage, &serial, &certificate.der, certificate.not_after());
     }
-    let revoked = RevocationEntry { at_ms: now.0, authority: authority(&issuer)? };
+    let revoked = RevocationEntry { at_ms: now.0, authority };
     put(storage, &serial, &revoked);
     crl::changed(storage, now)?;
     Ok(answer(now))
+}
+
+/// Enforces `max_crl_entries`.
+fn check_capacity(storage: &mut Storage<'_>, authority: &str) -> Result<(), EngineError> {
+    let Ok(limit @ 1..) = usize::try_from(crl::Config::load(storage)?.max_crl_entries) else { return Ok(()) };
+    if storage.list_all(&format!("{LISTED}{authority}/"))?.len() < limit {
+        return Ok(());
+    }
+    Err(EngineError::invalid_as_failure(format!("the revocation list has {limit} entries: tidy it, or raise max_crl_entries")))
 }
 
 fn answer(at: Timestamp) -> Reply {
@@ -182,9 +198,9 @@ pub(super) fn end(storage: &mut Storage<'_>, lease: &LeaseSpec, now: Timestamp) 
 /// # Errors
 /// If a row is damaged.
 pub(super) fn revoke_if_stored(storage: &mut Storage<'_>, serial: &str, now: Timestamp) -> Result<bool, EngineError> {
-    // A deleted certificate, or one whose issuer was deleted, cannot be revoked.
+    // A deleted certificate cannot be revoked.
     let Some(certificate) = certs::parsed(storage, serial)? else { return Ok(false) };
-    if certificate.not_after() <= now.secs() || find(storage, serial)?.is_some() || issuer_of(storage, &certificate)?.is_none() {
+    if certificate.not_after() <= now.secs() || find(storage, serial)?.is_some() {
         return Ok(false);
     }
     match revoke_now(storage, &certificate, true, now) {

@@ -61,6 +61,7 @@ pub(super) struct Role {
     pub(super) postal_code: Vec<String>,
     pub(super) province: Vec<String>,
     pub(super) require_cn: bool,
+    pub(super) serial_number_source: String,
     pub(super) server_flag: bool,
     pub(super) signature_bits: i64,
     pub(super) street_address: Vec<String>,
@@ -116,6 +117,7 @@ impl Default for Role {
             postal_code: Vec::new(),
             province: Vec::new(),
             require_cn: true,
+            serial_number_source: "json-csr".to_owned(),
             server_flag: true,
             signature_bits: 0,
             street_address: Vec::new(),
@@ -153,8 +155,9 @@ impl Role {
     /// If a value is invalid.
     pub(super) fn changed(&self, data: &FieldData) -> Result<Self, EngineError> {
         let mut role = with_fields(self, fields::OF_ROLE, data)?;
-        if role.key_type == ANY {
-            role.key_bits = 0;
+        if [ANY, "ed25519"].contains(&role.key_type.as_str()) {
+            // The length has no meaning for these types, but clients expect what they wrote.
+            role.key_bits = if data.get("key_bits").is_none() && role.key_type != self.key_type { 0 } else { role.key_bits };
         } else {
             // The length of a key of another type is not valid for this one.
             let bits = if data.get("key_bits").is_none() && role.key_type != self.key_type { 0 } else { role.key_bits };
@@ -171,6 +174,9 @@ impl Role {
         }
         if ![0, 256, 384, 512].contains(&self.signature_bits) {
             return Err(format!("signature_bits must be 0, 256, 384 or 512, not {}", self.signature_bits));
+        }
+        if !["", "json-csr", "json"].contains(&self.serial_number_source.as_str()) {
+            return Err(format!("serial_number_source must be json-csr or json, not {:?}", self.serial_number_source));
         }
         usages::key_usage(&self.key_usage)?;
         usages::extended(&self.ext_key_usage, &self.ext_key_usage_oids)?;
@@ -229,7 +235,7 @@ impl Role {
         if matches!(key, KeyType::Rsa(..2048)) {
             return Err(EngineError::invalid("RSA keys < 2048 bits are unsafe and not supported"));
         }
-        if self.key_type != ANY && bits < self.key_bits {
+        if self.key_type != ANY && key != KeyType::Ed25519 && bits < self.key_bits {
             let text = format!("role requires a minimum of a {}-bit key, but CSR's key is {bits} bits", self.key_bits);
             return Err(EngineError::invalid(text));
         }

@@ -78,13 +78,21 @@ impl TidyOptions {
 struct Config {
     enabled: bool,
     interval_duration: u64,
+    min_startup_backoff_duration: u64,
+    max_startup_backoff_duration: u64,
     #[serde(flatten)]
     wanted: TidyOptions,
 }
 
 impl Default for Config {
     fn default() -> Self {
-        Self { enabled: false, interval_duration: 12 * 3600, wanted: TidyOptions::default() }
+        Self {
+            enabled: false,
+            interval_duration: 12 * 3600,
+            min_startup_backoff_duration: 0,
+            max_startup_backoff_duration: 0,
+            wanted: TidyOptions::default(),
+        }
     }
 }
 
@@ -211,8 +219,8 @@ pub(super) fn write_config(call: &Call<'_>, storage: &mut Storage<'_>) -> Result
     Ok(Reply::fields(&config))
 }
 
-/// Deletes the next part. Returns whether there is more.
-pub(super) fn periodic(due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
+/// Deletes the next part. Returns whether there is more. `started`: time of the first call on this node.
+pub(super) fn periodic(due: &PeriodicContext<'_>, started: Timestamp, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
     // ACME orders are created by unauthenticated clients, so they are deleted whatever the configuration is.
     if acme::tidy::orders(storage, due.now)? {
         return Ok(true);
@@ -223,7 +231,11 @@ pub(super) fn periodic(due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> 
     }
     let config: Config = storage.get_json(CONFIG)?.unwrap_or_default();
     let last = Timestamp(status.finished_ms);
-    let is_due = config.enabled && due.now.since(last).as_secs() >= config.interval_duration.max(60);
+    // The milliseconds of the start are the jitter.
+    let (min, max) = (config.min_startup_backoff_duration, config.max_startup_backoff_duration);
+    let backoff = min + max.saturating_sub(min).saturating_mul(started.0 % 1000) / 1000;
+    let is_due =
+        config.enabled && due.now.since(started).as_secs() >= backoff && due.now.since(last).as_secs() >= config.interval_duration.max(60);
     if is_due {
         storage.put_json(STATUS, &Status::begin(config.wanted, due.now));
     }

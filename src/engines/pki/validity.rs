@@ -19,6 +19,9 @@ pub(super) enum LeafNotAfter {
     /// The certificate expires with its issuer.
     Truncate,
     Permit,
+    /// As [`Self::Err`], also for intermediate authorities and ACME.
+    #[serde(rename = "always_enforce_err")]
+    AlwaysErr,
 }
 
 /// Limits for the validity of a certificate.
@@ -27,7 +30,7 @@ pub(super) struct ValidityLimits {
     /// The validity if a request has none.
     ttl: Ttl,
     max_ttl: Ttl,
-    /// A time of expiration that takes the place of `ttl`; may be empty.
+    /// A time of expiration that takes the place of `ttl` and limits `not_after`; may be empty.
     not_after: String,
     /// The limit for `not_after` in requests: `permit`, `forbid`, `ttl-limited`, or the latest time.
     not_after_bound: String,
@@ -71,16 +74,16 @@ impl ValidityLimits {
     ) -> Result<(Validity, Option<String>), EngineError> {
         let requested = data.ttl("ttl")?.filter(|ttl| ttl.0 > 0);
         let time = data.text("not_after")?.filter(|text| !text.is_empty());
-        if requested.is_some() && time.is_some() {
+        if requested.is_some() && (time.is_some() || !self.not_after.is_empty()) {
             return Err(EngineError::invalid(
                 "Either ttl or not_after should be provided. Both should not be provided in the same request.",
             ));
         }
         let longest = now.secs().saturating_add(self.max_ttl.0);
         let is_own = time.is_none();
-        let time = time.or_else(|| (requested.is_none() && !self.not_after.is_empty()).then(|| self.not_after.clone()));
+        let time = time.or_else(|| (!self.not_after.is_empty()).then(|| self.not_after.clone()));
         let (mut not_after, mut warning) = match time {
-            Some(text) => (self.time(&text, is_own, now, longest)?, None),
+            Some(text) => (self.time(&text, is_own, now, longest)?.min(parse_time(&self.not_after).unwrap_or(u64::MAX)), None),
             None => {
                 let ttl = requested.unwrap_or(self.ttl);
                 let text = || {
@@ -94,7 +97,10 @@ impl ValidityLimits {
             }
         };
         match issuer {
-            Some((end, LeafNotAfter::Err)) if not_after > end => {
+            Some((end, LeafNotAfter::Truncate)) if end <= now.secs() => {
+                return Err(EngineError::invalid(format!("the issuer has expired at {}", format_time(end))));
+            }
+            Some((end, LeafNotAfter::Err | LeafNotAfter::AlwaysErr)) if not_after > end => {
                 return Err(EngineError::invalid(format!(
                     "cannot satisfy request, as TTL would result in notAfter of {} that is beyond the expiration of the CA certificate at {}",
                     format_time(not_after),
@@ -184,7 +190,8 @@ mod tests {
             (json!({ "max_ttl": "5h" }), json!({ "ttl": "6h" }), None, Ok((5, true))),
             (json!({}), json!({ "not_after": at(30) }), None, Ok((30, false))),
             (json!({ "not_after": at(30) }), json!({}), None, Ok((30, false))),
-            (json!({ "not_after": at(30) }), json!({ "ttl": "1h" }), None, Ok((1, false))),
+            (json!({ "not_after": at(3) }), json!({ "not_after": at(30) }), None, Ok((3, false))),
+            (json!({ "not_after": at(30) }), json!({ "not_after": at(3) }), None, Ok((3, false))),
             (json!({ "not_after": at(30), "not_after_bound": "forbid" }), json!({}), None, Ok((30, false))),
             (json!({ "not_after_bound": "forbid" }), json!({ "not_after": at(1) }), None, Err("not allowed by this role")),
             (json!({ "not_after_bound": "ttl-limited" }), json!({ "not_after": at(10) }), None, Ok((10, false))),

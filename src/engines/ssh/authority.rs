@@ -114,7 +114,9 @@ pub(super) async fn configure(call: &Call<'_>, storage: &mut Storage<'_>) -> Res
         return refused("keys are already configured; delete them before reconfiguring");
     }
     let key = if is_made { make(call, key_type).await? } else { given(private.expose(), &public)? };
-    let public = written(key.public()?)?;
+    // A complete line is returned as it was given, with its comment.
+    let is_line = public.split_whitespace().count() > 1 && public.trim_end().lines().count() == 1;
+    let public = if is_line { public } else { written(key.public()?)? };
     storage.put_json(ROW, &Stored { private: key.to_pkcs8()?, public: public.clone() });
     Ok(if is_made { Reply::json(json!({ "public_key": public })) } else { Reply::empty() })
 }

@@ -1,23 +1,27 @@
 //! Fields of all requests, with their help texts.
 
 use coffer_sdk::FieldType::{Duration, Flag, Integer, Json, List, Map, Text};
+use coffer_sdk::refused;
 use coffer_sdk::{Field, Fields};
 
 const KEY_TYPE: Field = Field::new("key_type", Text, "The type of the generated key: rsa, ec or ed25519.").with_default("rsa");
 const KEY_BITS: Field = Field::new("key_bits", Integer, "The length of the generated key. Default: 4096 for rsa, 256 for ec.");
 const IP: Field = Field::new("ip", Text, "Required. The IP address of the server.");
 
-pub(super) const AUTHORITY: Fields = Fields::Typed(&[&[
-    Field::new(
-        "generate_signing_key",
-        Flag,
-        "Generates the key of the authority, instead of importing it. Default: true without a private_key.",
-    ),
-    Field::new("private_key", Text, "The private key to import, in PEM."),
-    Field::new("public_key", Text, "The public key to import, in the format of OpenSSH. Required with private_key."),
-    KEY_TYPE,
-    KEY_BITS,
-]]);
+pub(super) const AUTHORITY: Fields = Fields::Typed(&[
+    refused::MANAGED_KEY,
+    &[
+        Field::new(
+            "generate_signing_key",
+            Flag,
+            "Generates the key of the authority, instead of importing it. Default: true without a private_key.",
+        ),
+        Field::new("private_key", Text, "The private key to import, in PEM."),
+        Field::new("public_key", Text, "The public key to import, in the format of OpenSSH. Required with private_key."),
+        KEY_TYPE,
+        KEY_BITS,
+    ],
+]);
 
 pub(super) const ROLE: Fields = Fields::Typed(&[
     &[

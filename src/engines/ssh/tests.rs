@@ -93,7 +93,7 @@ async fn a_key_pair_that_is_issued_can_become_an_authority() {
         let mut other = Harness::new(&KIND, &[]);
         let given = json!({ "private_key": issued["private_key"], "public_key": public });
         other.call(Update, "config/ca", given).await.unwrap();
-        assert_eq!(other.data(Read, "config/ca", Value::Null).await["public_key"], format!("{public}\n"), "{key_type} {bits}");
+        assert_eq!(other.data(Read, "config/ca", Value::Null).await["public_key"], public, "{key_type} {bits}");
     }
 }
 

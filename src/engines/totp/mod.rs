@@ -130,7 +130,7 @@ fn check_code(_: &Totp, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Re
     }
     let key = required(call, storage)?;
     if sent.len() != key.digits as usize {
-        return Err(EngineError::invalid("invalid number of digits for the code"));
+        return Ok(Reply::json(json!({ "valid": false })));
     }
     let Some(period) = key.period_of(sent, call.now.secs()) else { return Ok(Reply::json(json!({ "valid": false }))) };
     let row = used_row((period + key.skew + 1) * key.period, call.captures.get("name"));

@@ -8,6 +8,7 @@ use super::batch::{Batch, Item, PartialFailureMode, no_fields};
 use super::cipher::{self, AeadInputs};
 use super::open_keys::{OpenKey, OpenVersion, VersionCipher};
 use super::payload_format::{self, PayloadKind};
+use super::rsa::PaddingScheme;
 use super::transit_key::TransitKey;
 use super::{Transit, key_name, manage, settings};
 use coffer_crypto::Entropy;
@@ -20,20 +21,30 @@ const NO_KEY: &str = "encryption key not found";
 const NO_CONTEXT: &str = "missing 'context' for key derivation; the key was created using a derived key, which means additional, \
                           per-request information must be included in order to perform operations with the key";
 
-/// Context and associated data of an item.
+/// Context, associated data and padding of an item.
 struct EncryptionContext {
     context: Secret<Vec<u8>>,
     associated: Secret<Vec<u8>>,
+    padding: PaddingScheme,
 }
 
 impl EncryptionContext {
-    fn of(item: Item<'_>, ring: &TransitKey, at: usize) -> Result<Self, EngineError> {
+    /// `rewrap_field`: the name of `padding_scheme` in `rewrap`.
+    fn of(item: Item<'_>, ring: &TransitKey, at: usize, rewrap_field: &str) -> Result<Self, EngineError> {
         if item.has("associated_data") && !ring.key_type.is_aead() {
             let name = ring.key_type.name();
             return Err(EngineError::invalid(format!("'[{at}].associated_data' provided for non-AEAD cipher suite {name}")));
         }
+        let padding = match item.text("padding_scheme")?.or(item.text(rewrap_field)?).as_deref() {
+            None | Some("" | "oaep") => PaddingScheme::Oaep,
+            Some("pkcs1v15") if !ring.key_type.is_aead() => PaddingScheme::Pkcs1,
+            Some(other) => {
+                let name = ring.key_type.name();
+                return Err(EngineError::invalid(format!("'[{at}].padding_scheme' invalid: {name} has no padding scheme {other:?}")));
+            }
+        };
         let context = context_of(item, ring)?;
-        Ok(Self { context, associated: item.bytes("associated_data")?.unwrap_or_default() })
+        Ok(Self { padding, context, associated: item.bytes("associated_data")?.unwrap_or_default() })
     }
 
     fn with(&self) -> AeadInputs<'_> {
@@ -67,7 +78,7 @@ impl ToEncrypt {
                 let key = (cipher, &version.material.private);
                 cipher::encrypt(&self.key.ring, key, self.extra.with(), self.text.expose(), self.entropy.as_ref())?
             }
-            VersionCipher::Rsa(key) => key.encrypt(self.text.expose())?,
+            VersionCipher::Rsa(key) => key.encrypt(self.extra.padding, self.text.expose())?,
             _ => return Err(unfit("encryption", &self.key.ring)),
         };
         Ok(Map::from_iter([
@@ -101,7 +112,7 @@ impl ToDecrypt {
                 let key = (cipher, &version.material.private);
                 cipher::decrypt(&self.key.ring, key, self.extra.with(), &self.ciphertext)
             }
-            VersionCipher::Rsa(key) => key.decrypt(&self.ciphertext).unwrap_or_else(|| {
+            VersionCipher::Rsa(key) => key.decrypt(self.extra.padding, &self.ciphertext).unwrap_or_else(|| {
                 Err(EngineError::invalid_as_failure("cannot decrypt ciphertext, key version does not have a private counterpart"))
             }),
             _ => Err(unfit("decryption", &self.key.ring)),
@@ -134,7 +145,10 @@ fn to_encrypt(
         return Err(unfit("encryption", &key.ring));
     }
     let number = version_to_encrypt(&key.ring, item.key_version()?)?;
-    let extra = EncryptionContext::of(item, &key.ring, at)?;
+    if item.text("nonce")?.is_some_and(|nonce| !nonce.is_empty()) {
+        return Err(EngineError::invalid("provided nonce not allowed for this key"));
+    }
+    let extra = EncryptionContext::of(item, &key.ring, at, "encrypt_padding_scheme")?;
     Ok(ToEncrypt { key: key.clone(), version: (number, key.version(storage, number)?), text, extra, entropy: entropy.clone() })
 }
 
@@ -152,14 +166,23 @@ fn to_decrypt(key: &Arc<OpenKey>, (item, at): (Item<'_>, usize), storage: &mut S
         key: key.clone(),
         version: key.version(storage, number)?,
         ciphertext,
-        extra: EncryptionContext::of(item, &key.ring, at)?,
+        extra: EncryptionContext::of(item, &key.ring, at, "decrypt_padding_scheme")?,
     })
+}
+
+/// Returns the items of a request. Padding schemes apply to single items, as in Vault.
+fn batch_of<'c>(call: &'c Call<'_>) -> Result<Batch<'c>, EngineError> {
+    let is_pkcs1 = |(name, value): (&String, &Value)| name.ends_with("padding_scheme") && value == "pkcs1v15";
+    if call.data().get("batch_input").is_some() && call.data().0.iter().any(is_pkcs1) {
+        return Err(EngineError::invalid("with batch_input, set padding_scheme in each item"));
+    }
+    Batch::of(call.data())
 }
 
 /// `POST encrypt/:name`. Creates the key if there is none and the caller may create it.
 pub(super) async fn encrypt(engine: &Transit, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let name = key_name(call)?;
-    let batch = Batch::of(call.data())?;
+    let batch = batch_of(call)?;
     let with_context = batch.items.iter().filter(|item| item.has("context")).count();
     if ![0, batch.items.len()].contains(&with_context) {
         return Err(EngineError::invalid("context should be set either in all the request blocks or in none"));
@@ -183,7 +206,7 @@ pub(super) async fn encrypt(engine: &Transit, call: &Call<'_>, storage: &mut Sto
 
 /// `POST decrypt/:name`.
 pub(super) async fn decrypt(engine: &Transit, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let batch = Batch::of(call.data())?;
+    let batch = batch_of(call)?;
     let key = engine.keys.open(storage, key_name(call)?)?.ok_or_else(|| EngineError::invalid(NO_KEY))?;
     let jobs = batch.items.iter().enumerate().map(|(at, item)| to_decrypt(&key, (*item, at), storage)).collect();
     let done = batch.run(key.ring.key_type.is_slow(), jobs, ToDecrypt::run).await?;
@@ -192,7 +215,7 @@ pub(super) async fn decrypt(engine: &Transit, call: &Call<'_>, storage: &mut Sto
 
 /// `POST rewrap/:name`: encrypts a ciphertext again with a newer version, without returning the plaintext.
 pub(super) async fn rewrap(engine: &Transit, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let batch = Batch::of(call.data())?;
+    let batch = batch_of(call)?;
     let key = engine.keys.open(storage, key_name(call)?)?.ok_or_else(|| EngineError::invalid(NO_KEY))?;
     let (mut jobs, entropy) = (Vec::with_capacity(batch.items.len()), &call.mount.entropy);
     for (at, item) in batch.items.iter().enumerate() {

@@ -1,6 +1,7 @@
 //! Fields of all requests, with their help texts.
 
 use coffer_sdk::FieldType::{Duration, Flag, Integer, Json, Text};
+use coffer_sdk::refused::MANAGED_KEY;
 use coffer_sdk::{Field, Fields};
 
 const CONTEXT: Field =
@@ -26,6 +27,9 @@ const EXPORTABLE: Field = Field::new("exportable", Flag, "Allows exporting the k
 const BACKUP: Field =
     Field::new("allow_plaintext_backup", Flag, "Allows plaintext backups of the key. Cannot be revoked.").with_default("false");
 const ASSOCIATED: Field = Field::new("associated_data", Text, "Data that is authenticated but not encrypted, in base64. For AEAD keys.");
+const PADDING: Field = Field::new("padding_scheme", Text, "The padding of RSA ciphertexts: oaep or pkcs1v15.").with_default("oaep");
+const NONCE: Field = Field::new("nonce", Text, "Must be empty to encrypt: nonces are generated, and are part of the ciphertext.");
+const NO_TYPE: &str = "Not supported: it is for a type of keys that Coffer doesn't have.";
 const INPUT: Field = Field::new("input", Text, "Required, unless there is a batch_input. The input, in base64.");
 const HASH: Field = Field::new("hash_algorithm", Text, "The hash algorithm: sha1, sha2- or sha3- with 224, 256, 384 or 512, or none.")
     .with_default("sha2-256");
@@ -46,6 +50,11 @@ pub(super) const CREATE: Fields = Fields::Typed(&[&[
     PERIOD,
     CONTEXT,
     Field::new("key_size", Integer, "The length of a key of type hmac, in bytes: 32 to 512. Required for this type."),
+    Field::refused("parameter_set", Text, NO_TYPE),
+    Field::refused("hybrid_key_type_ec", Text, NO_TYPE),
+    Field::refused("hybrid_key_type_pqc", Text, NO_TYPE),
+    MANAGED_KEY[0],
+    MANAGED_KEY[1],
 ]]);
 pub(super) const CONFIGURE: Fields = Fields::Typed(&[&[
     Field::new("exportable", Flag, "Allows exporting the key in plaintext. Cannot be revoked."),
@@ -96,18 +105,29 @@ pub(super) const ENCRYPT: Fields = Fields::Typed(&[&[
     KEY_VERSION,
     Field::new("type", Text, "The type of a key that is created by this request.").with_default("aes256-gcm96"),
     CONVERGENT,
+    PADDING,
+    NONCE,
+    Field::refused("iv", Text, NO_TYPE),
     BATCH,
     PARTIAL,
     REFERENCE,
 ]]);
 const CIPHERTEXT: Field = Field::new("ciphertext", Text, "Required, unless there is a batch_input. The ciphertext, as vault:v1:….");
-pub(super) const DECRYPT: Fields = Fields::Typed(&[&[CIPHERTEXT, CONTEXT, ASSOCIATED, BATCH, PARTIAL, REFERENCE]]);
-pub(super) const REWRAP: Fields = Fields::Typed(&[&[CIPHERTEXT, CONTEXT, ASSOCIATED, KEY_VERSION, BATCH, REFERENCE]]);
+pub(super) const DECRYPT: Fields = Fields::Typed(&[&[CIPHERTEXT, CONTEXT, ASSOCIATED, PADDING, NONCE, BATCH, PARTIAL, REFERENCE]]);
+pub(super) const REWRAP: Fields = Fields::Typed(&[
+    &[CIPHERTEXT, CONTEXT, ASSOCIATED, KEY_VERSION, NONCE, BATCH, REFERENCE],
+    &[
+        Field::new("decrypt_padding_scheme", Text, "The padding of the RSA ciphertext: oaep or pkcs1v15.").with_default("oaep"),
+        Field::new("encrypt_padding_scheme", Text, "The padding of the new RSA ciphertext: oaep or pkcs1v15.").with_default("oaep"),
+    ],
+]);
 pub(super) const DATA_KEY: Fields = Fields::Typed(&[&[
     Field::new("bits", Integer, "The length of the data key: 128, 256 or 512.").with_default("256"),
     CONTEXT,
     ASSOCIATED,
     KEY_VERSION,
+    PADDING,
+    NONCE,
 ]]);
 const SCHEME: &[Field] = &[
     INPUT,
@@ -116,6 +136,7 @@ const SCHEME: &[Field] = &[
     CONTEXT,
     BATCH,
     REFERENCE,
+    Field::refused("signature_context", Text, "Not supported: Ed25519 signatures are pure."),
     Field::new("prehashed", Flag, "Whether the input is a hash already.").with_default("false"),
     Field::new("signature_algorithm", Text, "The padding of RSA signatures: pss or pkcs1v15.").with_default("pss"),
     Field::new("marshaling_algorithm", Text, "The encoding of ECDSA signatures: asn1 or jws.").with_default("asn1"),
@@ -126,6 +147,8 @@ pub(super) const VERIFY: Fields = Fields::Typed(&[
     SCHEME,
     &[
         Field::new("signature", Text, "The signature to verify, as vault:v1:…."),
+        Field::refused("cmac", Text, NO_TYPE),
+        Field::refused("mac_length", Integer, NO_TYPE),
         Field::new("hmac", Text, "The HMAC to verify, as vault:v1:…. One of signature and hmac is required."),
     ],
 ]);

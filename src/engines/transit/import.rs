@@ -162,7 +162,7 @@ fn unwrap(pair: &RsaKey, algorithm: &'static OaepAlgorithm, wrapped: &[u8]) -> R
 /// Wraps a key with `receiver`, in the format of [`unwrap`].
 pub(super) fn wrap(receiver: &RsaKey, key: &Secret<Vec<u8>>, entropy: &dyn Entropy) -> Result<Vec<u8>, EngineError> {
     let kek = random_secret(entropy, 32);
-    let mut wrapped = receiver.encrypt(kek.expose())?;
+    let mut wrapped = receiver.encrypt(super::rsa::PaddingScheme::Oaep, kek.expose())?;
     let mut out = vec![0; key.expose().len() + KWP_BYTES];
     let sealed = AesKek::new(&AES_256, kek.expose()).and_then(|kek| kek.wrap_with_padding(key.expose(), &mut out).map(|key| key.len()));
     let len = sealed.map_err(|_| EngineError::Internal("a key cannot be wrapped".to_owned()))?;

@@ -7,7 +7,7 @@ use aws_lc_rs::digest::{self, Digest};
 use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::rsa::{
     KeyPair, KeyPairComponents, KeySize, OAEP_SHA256_MGF1SHA256, OaepAlgorithm, OaepPrivateDecryptingKey, OaepPublicEncryptingKey,
-    PrivateDecryptingKey, PublicEncryptingKey, PublicKeyComponents,
+    Pkcs1PrivateDecryptingKey, Pkcs1PublicEncryptingKey, PrivateDecryptingKey, PublicEncryptingKey, PublicKeyComponents,
 };
 use aws_lc_rs::signature::{
     KeyPair as _, RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RSA_PSS_SHA256, RSA_PSS_SHA384, RSA_PSS_SHA512, RsaPssSaltLength,
@@ -98,10 +98,19 @@ pub(super) struct MessageHash<'h> {
     pub(super) bytes: &'h [u8],
 }
 
+/// Padding of ciphertexts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum PaddingScheme {
+    /// With SHA-256 and no label.
+    Oaep,
+    Pkcs1,
+}
+
 /// A loaded key.
 pub(super) struct RsaKey {
     private: Option<Private>,
     encrypting: OaepPublicEncryptingKey,
+    encrypting_pkcs1: Pkcs1PublicEncryptingKey,
     public: rsa::PublicKey,
 }
 
@@ -109,34 +118,41 @@ struct Private {
     pkcs8: Secret<Vec<u8>>,
     signing: KeyPair,
     decrypting: OaepPrivateDecryptingKey,
+    decrypting_pkcs1: Pkcs1PrivateDecryptingKey,
 }
 
 impl RsaKey {
     pub(super) fn open(private: &Secret<Vec<u8>>, public: &[u8]) -> Result<Self, EngineError> {
         let broken = || EngineError::Internal("an RSA key does not open".to_owned());
-        let encrypting = PublicEncryptingKey::from_der(public).ok().and_then(|key| OaepPublicEncryptingKey::new(key).ok());
+        let encrypting = PublicEncryptingKey::from_der(public).map_err(|_| broken())?;
         let (n, e) = der::rsa_public(public).ok_or_else(broken)?;
         let has_private = !private.expose().is_empty();
         Ok(Self {
             private: has_private.then(|| Private::open(private).ok_or_else(broken)).transpose()?,
-            encrypting: encrypting.ok_or_else(broken)?,
+            encrypting_pkcs1: Pkcs1PublicEncryptingKey::new(encrypting.clone()).map_err(|_| broken())?,
+            encrypting: OaepPublicEncryptingKey::new(encrypting).map_err(|_| broken())?,
             public: rsa::PublicKey::new(number(&n), number(&e)).map_err(|_| broken())?,
         })
     }
 
-    /// Encrypts with OAEP, SHA-256 and no label.
-    pub(super) fn encrypt(&self, plaintext: &[u8]) -> Result<Vec<u8>, EngineError> {
+    pub(super) fn encrypt(&self, scheme: PaddingScheme, plaintext: &[u8]) -> Result<Vec<u8>, EngineError> {
         let mut out = vec![0; self.encrypting.ciphertext_size()];
         let too_long = "failed to RSA encrypt the plaintext: crypto/rsa: message too long for RSA key size";
-        let encrypted = self.encrypting.encrypt(&OAEP_SHA256_MGF1SHA256, plaintext, &mut out, None);
+        let encrypted = match scheme {
+            PaddingScheme::Oaep => self.encrypting.encrypt(&OAEP_SHA256_MGF1SHA256, plaintext, &mut out, None),
+            PaddingScheme::Pkcs1 => self.encrypting_pkcs1.encrypt(plaintext, &mut out),
+        };
         encrypted.map_err(|_| EngineError::invalid_as_failure(too_long))?;
         Ok(out)
     }
 
     /// `None` if there is no private key.
-    pub(super) fn decrypt(&self, ciphertext: &[u8]) -> Option<Result<Secret<Vec<u8>>, EngineError>> {
+    pub(super) fn decrypt(&self, scheme: PaddingScheme, ciphertext: &[u8]) -> Option<Result<Secret<Vec<u8>>, EngineError>> {
         let failure = "failed to RSA decrypt the ciphertext: crypto/rsa: decryption error";
-        let opened = self.private.as_ref()?.decrypt(&OAEP_SHA256_MGF1SHA256, ciphertext);
+        let opened = match scheme {
+            PaddingScheme::Oaep => self.private.as_ref()?.decrypt(&OAEP_SHA256_MGF1SHA256, ciphertext),
+            PaddingScheme::Pkcs1 => self.private.as_ref()?.decrypt_pkcs1(ciphertext),
+        };
         Some(opened.ok_or_else(|| EngineError::invalid_as_failure(failure)))
     }
 
@@ -197,6 +213,7 @@ impl Private {
         Some(Self {
             pkcs8: pkcs8.clone(),
             signing: KeyPair::from_pkcs8(pkcs8.expose()).ok()?,
+            decrypting_pkcs1: Pkcs1PrivateDecryptingKey::new(decrypting.clone()).ok()?,
             decrypting: OaepPrivateDecryptingKey::new(decrypting).ok()?,
         })
     }
@@ -204,6 +221,13 @@ impl Private {
     fn decrypt(&self, algorithm: &'static OaepAlgorithm, ciphertext: &[u8]) -> Option<Secret<Vec<u8>>> {
         let mut out = vec![0; self.decrypting.min_output_size()];
         let len = self.decrypting.decrypt(algorithm, ciphertext, &mut out, None).ok()?.len();
+        out.truncate(len);
+        Some(Secret::new(out))
+    }
+
+    fn decrypt_pkcs1(&self, ciphertext: &[u8]) -> Option<Secret<Vec<u8>>> {
+        let mut out = vec![0; self.decrypting_pkcs1.min_output_size()];
+        let len = self.decrypting_pkcs1.decrypt(ciphertext, &mut out).ok()?.len();
         out.truncate(len);
         Some(Secret::new(out))
     }
@@ -302,10 +326,13 @@ mod tests {
         assert!(of_numbers(KeyType::Rsa4096, &numbers).is_err(), "it has another size");
         assert_eq!(of_public_numbers(KeyType::Rsa2048, numbers[0].expose(), numbers[1].expose()).unwrap(), public);
         let (whole, half) = (RsaKey::open(&private, &public).unwrap(), RsaKey::open(&Secret::default(), &public).unwrap());
-        let ciphertext = half.encrypt(b"secret").unwrap();
-        assert_eq!(whole.decrypt(&ciphertext).unwrap().unwrap().expose(), b"secret");
-        assert!(half.decrypt(&ciphertext).is_none() && half.sign(Padding::Pkcs1, MessageHash { by: None, bytes: b"a" }).is_none());
-        assert!(whole.decrypt(&ciphertext[1..]).unwrap().is_err());
-        assert!(half.encrypt(&[0; 191]).is_err() && half.encrypt(&[0; 190]).is_ok());
+        let ciphertext = half.encrypt(PaddingScheme::Oaep, b"secret").unwrap();
+        assert_eq!(whole.decrypt(PaddingScheme::Oaep, &ciphertext).unwrap().unwrap().expose(), b"secret");
+        assert!(
+            half.decrypt(PaddingScheme::Oaep, &ciphertext).is_none()
+                && half.sign(Padding::Pkcs1, MessageHash { by: None, bytes: b"a" }).is_none()
+        );
+        assert!(whole.decrypt(PaddingScheme::Oaep, &ciphertext[1..]).unwrap().is_err());
+        assert!(half.encrypt(PaddingScheme::Oaep, &[0; 191]).is_err() && half.encrypt(PaddingScheme::Oaep, &[0; 190]).is_ok());
     }
 }

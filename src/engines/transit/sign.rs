@@ -63,6 +63,9 @@ impl Scheme {
             Some(_) => Padding::Pkcs1,
         };
         let is_hashed = data.flag("prehashed")?.unwrap_or(false);
+        if is_hashed && ring.key_type == KeyType::Ed25519 {
+            return Err(EngineError::invalid("only Pure Ed25519 signatures supported, prehashed must be false"));
+        }
         // Ed25519 never uses a hash.
         let needs_hash = !(is_hashed && padding == Padding::Pkcs1) && ring.key_type != KeyType::Ed25519;
         if hash.is_none() && needs_hash {

@@ -50,10 +50,17 @@ const fn endpoint(pattern: &'static str, operations: &'static [Operation], help:
 const INIT: Fields = Fields::Open(&[&[
     Field::new("secret_shares", FieldType::Integer, "Number of unseal shares to create. Required."),
     Field::new("secret_threshold", FieldType::Integer, "Number of unseal shares that are required to unseal. Required."),
+    Field::new("pgp_keys", FieldType::List, "PGP keys in base64 that encrypt the unseal shares, one for each."),
+    Field::new("recovery_shares", FieldType::Integer, "With auto-unseal: number of recovery shares, instead of secret_shares."),
+    Field::new("recovery_threshold", FieldType::Integer, "With auto-unseal: number of recovery shares that are required."),
+    Field::new("recovery_pgp_keys", FieldType::List, "PGP keys in base64 that encrypt the recovery shares, one for each."),
+    Field::new("root_token_pgp_key", FieldType::Text, "PGP key in base64 that encrypts the root token."),
+    Field::new("stored_shares", FieldType::Integer, "Without effect, as in Vault."),
 ]]);
 const UNSEAL: Fields = Fields::Open(&[&[
     Field::new("key", FieldType::Text, "One unseal share. Required unless reset is true."),
     Field::new("reset", FieldType::Flag, "Whether to discard the shares that were entered before.").with_default("false"),
+    Field::new("migrate", FieldType::Flag, "Whether the share is for a migration of the seal.").with_default("false"),
 ]]);
 const JOIN: Fields = Fields::Open(&[&[
     Field::new("leader_api_addr", FieldType::Text, "URL of the API of any unsealed node of the cluster. Required without auto_join."),

@@ -12,14 +12,15 @@ const SECONDS: std::ops::Range<u64> = 1_700_000_000..2_500_000_000;
 /// Fields of the envelope that differ for each request or server.
 const ENVELOPE_FIELDS: [&str; 2] = ["request_id", "mount_type"];
 
-/// Fields at any level that depend on the connection or the server's version, or that only OpenBao has.
-const SERVER_FIELDS: [&str; 31] = [
+/// Fields at any level that depend on the connection or the server's version, or that only one of OpenBao and Vault has.
+const SERVER_FIELDS: [&str; 36] = [
     "acme_account_deleted_count",
     "acme_account_revoked_count",
     "acme_account_safety_buffer",
     "acme_orders_deleted_count",
     "allow_expired_cert_revocation",
     "allow_globs_in_identity_templates",
+    "authority_key_id",
     "certificate_chain",
     "client_id",
     "current_metadata_version",
@@ -27,7 +28,10 @@ const SERVER_FIELDS: [&str; 31] = [
     "entity_id",
     "internal_backend_uuid",
     "maintain_stored_certificate_counts",
+    "max_crl_entries",
+    "max_startup_backoff_duration",
     "metadata_cas_required",
+    "min_startup_backoff_duration",
     "mount_accessor",
     "mount_running_plugin_version",
     "mount_running_version",
@@ -41,6 +45,7 @@ const SERVER_FIELDS: [&str; 31] = [
     "remote_port",
     "revoked_safety_buffer",
     "running_plugin_version",
+    "serial_number_source",
     "soft_deleted",
     "tidy_invalid_certs",
     "total_acme_account_count",

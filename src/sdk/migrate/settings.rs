@@ -57,7 +57,10 @@ impl RequestFields {
         let find = |name: &str| declared.declared().find(|field| is_same_name(field.name, name));
         let (mut data, mut older, mut unsupported) = (Map::new(), Vec::new(), Vec::new());
         for (name, value) in stored {
-            if let Some(field) = find(&name) {
+            if let Some(field) = find(&name).filter(|field| field.is_refused) {
+                let value = converted(field, value).map(|value| (field.name.to_owned(), value));
+                unsupported.extend((!field.is_neutral(&FieldData(value.into_iter().collect()))).then_some(name));
+            } else if let Some(field) = find(&name) {
                 data.extend(converted(field, value).map(|value| (field.name.to_owned(), value)));
             } else if is_default(&value) {
                 // Nothing is lost.

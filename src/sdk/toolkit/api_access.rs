@@ -22,8 +22,10 @@ pub struct ApiAccess {
     /// URL without a slash at the end.
     pub address: String,
     token: String,
-    ca_cert: String,
-    client_cert: String,
+    /// Certificate authorities to trust, in PEM.
+    pub ca_cert: String,
+    /// Client certificate in PEM.
+    pub client_cert: String,
     client_key: String,
 }
 
@@ -36,23 +38,26 @@ impl ApiAccess {
         Field::new("client_key", Text, "Key of client_cert in PEM. Never returned."),
     ];
 
-    /// Reads a request that replaces the access.
+    /// Returns the access with the fields of a request. Omitted fields keep their values.
     ///
     /// # Errors
     /// If a field is missing or invalid.
-    pub fn from_fields(address: &str, data: &FieldData) -> Result<Self, EngineError> {
+    pub fn updated(self, address: &str, data: &FieldData) -> Result<Self, EngineError> {
         // URLs appear in logs and errors, so they must not contain a password.
         let is_plain = |url: &Url| ["http", "https"].contains(&url.scheme()) && url.username().is_empty() && url.password().is_none();
         let url = Url::parse(address).ok().filter(is_plain);
         let url = url.ok_or_else(|| EngineError::invalid("address must be http://HOST:PORT or https://HOST:PORT, without a user"))?;
-        let text = |field: &str| data.text(field).map(Option::unwrap_or_default);
+        let text = |field: &str, stored: String| data.text(field).map(|sent| sent.unwrap_or(stored));
         let access = Self {
             address: url.as_str().trim_end_matches('/').to_owned(),
-            token: data.required_text("token")?,
-            ca_cert: text("ca_cert")?,
-            client_cert: text("client_cert")?,
-            client_key: text("client_key")?,
+            token: text("token", self.token)?,
+            ca_cert: text("ca_cert", self.ca_cert)?,
+            client_cert: text("client_cert", self.client_cert)?,
+            client_key: text("client_key", self.client_key)?,
         };
+        if access.token.is_empty() {
+            return Err(EngineError::invalid("missing token"));
+        }
         if access.client_cert.is_empty() != access.client_key.is_empty() {
             return Err(EngineError::invalid("client_cert and client_key belong together: set both or none"));
         }

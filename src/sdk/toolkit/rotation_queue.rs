@@ -28,9 +28,12 @@ pub(super) fn take_next_due(due: &PeriodicContext<'_>, storage: &mut Storage<'_>
     if due.is_copy || time.trim_end_matches('/').parse::<u64>().is_ok_and(|time| time > due.now.secs()) {
         return Ok(None);
     }
-    let name = storage.list(&[PREFIX, &time].concat(), &first)?.pop();
-    if let Some(name) = &name {
-        storage.delete(&[PREFIX, &time, name].concat());
+    // Names may contain slashes.
+    let mut name = String::new();
+    while name.is_empty() || name.ends_with('/') {
+        let Some(part) = storage.list(&[PREFIX, &time, &name].concat(), &first)?.pop() else { return Ok(None) };
+        name.push_str(&part);
     }
-    Ok(name)
+    storage.delete(&[PREFIX, &time, &name].concat());
+    Ok(Some(name))
 }

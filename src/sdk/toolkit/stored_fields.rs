@@ -4,7 +4,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
-use crate::{EngineError, Field, FieldData, FieldError, FieldType};
+use crate::{EngineError, Field, FieldData, FieldError};
 use coffer_types::{explain_json_error, fields_of};
 
 /// Returns the request's values for `fields`, converted to their types.
@@ -14,15 +14,7 @@ use coffer_types::{explain_json_error, fields_of};
 pub fn parse_fields<'f>(fields: impl IntoIterator<Item = &'f Field>, data: &FieldData) -> Result<Map<String, Value>, FieldError> {
     let mut values = Map::new();
     for field in fields {
-        let value = match field.field_type {
-            FieldType::Text => data.text(field.name)?.map(Value::from),
-            FieldType::Integer => data.integer(field.name)?.map(Value::from),
-            FieldType::Flag => data.flag(field.name)?.map(Value::from),
-            FieldType::Duration => data.ttl(field.name)?.map(|ttl| Value::from(ttl.0)),
-            FieldType::List => data.texts(field.name)?.map(Value::from),
-            FieldType::Map | FieldType::Json => data.get(field.name).cloned(),
-        };
-        values.extend(value.map(|value| (field.name.to_owned(), value)));
+        values.extend(field.parse(data)?.map(|value| (field.name.to_owned(), value)));
     }
     Ok(values)
 }

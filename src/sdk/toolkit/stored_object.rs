@@ -55,6 +55,15 @@ pub trait StoredObject: Serialize + DeserializeOwned {
         Ok(Reply::keys(storage.list_all(Self::PREFIX)?))
     }
 
+    /// Lists the names in the folder `path` of the request, for objects whose names may contain slashes.
+    ///
+    /// # Errors
+    /// If storage fails.
+    fn list_folder<E>(_: &E, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
+        let folder = call.captures.get("path").trim_end_matches('/').to_lowercase();
+        Ok(Reply::keys(storage.list_all(&[Self::PREFIX, &folder, if folder.is_empty() { "" } else { "/" }].concat())?))
+    }
+
     /// Lists the names of one page, with the request fields `after` and `limit`, or of all objects.
     ///
     /// # Errors

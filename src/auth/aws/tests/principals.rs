@@ -16,7 +16,10 @@ fn arn(resource: &str) -> String {
 /// Creates the role `web` again.
 async fn bind(harness: &mut Harness, resource: &str, resolves_ids: Option<bool>) -> Result<(), String> {
     harness.call(Delete, "role/web", Value::Null).await.unwrap();
-    let role = json!({ "bound_iam_principal_arn": arn(resource), "resolve_aws_unique_ids": resolves_ids });
+    let mut role = json!({ "bound_iam_principal_arn": arn(resource) });
+    if let Some(resolves_ids) = resolves_ids {
+        role["resolve_aws_unique_ids"] = resolves_ids.into();
+    }
     harness.call(Update, "role/web", role).await.map(drop).map_err(|error| error.to_string())
 }
 

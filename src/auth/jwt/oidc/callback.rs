@@ -94,7 +94,7 @@ pub(in crate::jwt) async fn log_in(engine: &Jwt, call: &Call<'_>, storage: &mut 
         ("", id_token) => exchange.verified(id_token).await,
         (code, _) => engine.exchanged.once(&pending, code, || exchange.by_code(code)).await,
     };
-    finish(call, storage, (&pending, &role), claims)
+    finish(call, storage, &opened, (&pending, &role), claims)
 }
 
 /// Completes a login on another device, or returns `authorization_pending`.
@@ -112,12 +112,13 @@ pub(in crate::jwt) async fn poll(engine: &Jwt, call: &Call<'_>, storage: &mut St
         Err(DeviceLoginError::Refused(refusal)) => Err(refusal),
         Err(DeviceLoginError::Wait(why)) => return Err(EngineError::invalid(why)),
     };
-    finish(call, storage, (&pending, &role), claims)
+    finish(call, storage, &opened, (&pending, &role), claims)
 }
 
 fn finish(
     call: &Call<'_>,
     storage: &mut Storage<'_>,
+    opened: &crate::jwt::LoadedConfig,
     (pending, role): (&PendingLogin, &Role),
     claims: Result<Claims, VerificationError>,
 ) -> Result<Reply, EngineError> {
@@ -133,7 +134,7 @@ fn finish(
         tracing::debug!(mount = %call.mount.path, role = pending.role, ?names, "claims of a user");
     }
     pending.end(storage);
-    login::grant(call, &pending.role, role, &claims).inspect_err(|error| login::note(call, &pending.role, error))
+    login::grant(call, opened, &pending.role, role, &claims).inspect_err(|error| login::note(call, &pending.role, error))
 }
 
 /// Stores the provider's response that a browser posts, until the client completes the login.

@@ -38,6 +38,10 @@ fn init(run: &mut Invocation) -> Outcome {
     let client = run.client()?;
     // A printed call doesn't need the server.
     let is_auto = !client.explains() && has_stored_keys(&client);
+    let (unused, instead) = if is_auto { ("pgp-keys", "recovery-pgp-keys") } else { ("recovery-pgp-keys", "pgp-keys") };
+    if !client.explains() && !run.parsed.list(unused).is_empty() {
+        return Err(Failure::local(format!("-{unused} is not applicable to the seal of this server: use -{instead}")));
+    }
     let shares = |flag: &str, default: i64| run.parsed.number(flag).unwrap_or(default);
     let mut body = Map::new();
     if is_auto {

@@ -19,7 +19,9 @@ pub fn pgp_key(file: &str) -> Result<String, Failure> {
     if let Some(user) = file.strip_prefix("keybase:") {
         return Err(failed(format!("keybase: is not supported: save the public key of {user:?} to a file, and name the file")));
     }
-    read_bytes(file.strip_prefix('@').unwrap_or(file)).map(|bytes| in_base64(&bytes)).map_err(failed)
+    let key = in_base64(&read_bytes(file.strip_prefix('@').unwrap_or(file)).map_err(failed)?);
+    // The API takes an empty key for none, and would return the secret in plain text.
+    if key.is_empty() { Err(failed(format!("{file} contains no key"))) } else { Ok(key) }
 }
 
 fn in_base64(bytes: &[u8]) -> String {

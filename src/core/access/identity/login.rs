@@ -24,10 +24,16 @@ pub struct Login {
     pub accessor: String,
     /// Whether the auth method is local to this cluster. Then the alias is too.
     pub is_local: bool,
-    /// Name of the user.
+    /// Name of the user, as in [`AliasRow::name`].
     pub name: String,
+    /// See [`AliasRow::spelling`]. Used for a new alias only: a change would move the user's templated paths.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spelling: Option<String>,
     /// Metadata of the user.
     pub metadata: Metadata,
+    /// Custom metadata from the user or role.
+    #[serde(default, skip_serializing_if = "Metadata::is_empty")]
+    pub role_metadata: Metadata,
     /// Names of the user's groups.
     pub groups: Vec<String>,
 }
@@ -80,11 +86,13 @@ impl IdentityStore {
             }
             return Ok(MatchedEntity { known: resolve(txn, &id)?.map(Arc::new), is_new: true });
         };
-        let is_current = known.entity.aliases.iter().any(|alias| alias.id == place.alias && alias.metadata == login.metadata);
+        let is_current = known.entity.aliases.iter().any(|alias| alias.id == place.alias && alias.metadata == login.metadata)
+            && known.role_metadata.get(&place.alias).unwrap_or(&Metadata::new()) == &login.role_metadata;
         if !is_current {
             let row: Option<AliasRow> = txn.get_json(&keys::alias(login.scope(), &known.entity.id, &place.alias))?;
             if let Some(former) = row {
                 let mut row = AliasRow { metadata: login.metadata.clone(), ..former.clone() };
+                row.set_role_metadata(&login.role_metadata);
                 put_alias(txn, login.scope(), &mut row, Some(&former), now);
             }
         }
@@ -109,10 +117,12 @@ impl IdentityStore {
             canonical_id: entity.to_owned(),
             mount_accessor: login.accessor.clone(),
             name: login.name.clone(),
+            spelling: login.spelling.clone(),
             metadata: login.metadata.clone(),
             created_ms: now.0,
             ..AliasRow::default()
         };
+        alias.set_role_metadata(&login.role_metadata);
         put_alias(txn, login.scope(), &mut alias, None, now);
     }
 }

@@ -1,8 +1,7 @@
-//! Merges entities: one takes over the aliases, groups and policies of the others, and their ids refer to it from then on.
+//! Merges entities: one takes over the aliases and groups of the others, but not their policies. Their ids refer to it from then on.
 
 use super::resolve::find_entity;
 use super::rows::{AliasRow, EntityRow, aliases_of, delete_alias, forget_mfa_keys, groups_of, put_alias, put_entity, set_member};
-use crate::access::policy::sanitize;
 use crate::base::identity_keys as keys;
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
@@ -47,7 +46,6 @@ pub fn merge(txn: &mut Txn, merge: &Merge, now: Timestamp) -> Result<(), EngineE
         txn.delete(keys::entity(&from.id));
         txn.delete(keys::entity_name(&NamespaceId::in_suffix(&from.id), &from.name));
         txn.put_json(keys::merged(&from.id), &into.id);
-        into.policies = sanitize([into.policies, from.policies].concat());
         into.merged.push(from.id);
         into.merged.extend(from.merged);
     }

@@ -8,6 +8,7 @@ use crate::access::policy::sanitize;
 use crate::base::identity_keys as keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::Entity;
+use coffer_sdk::entity::Metadata;
 use coffer_sdk::entity::{EntityAlias, EntityGroup};
 use coffer_types::NamespaceId;
 
@@ -25,6 +26,8 @@ pub struct ResolvedEntity {
     pub direct: Vec<String>,
     /// External groups that it is a member of: group id, and accessor of the auth method.
     pub external: Vec<(String, String)>,
+    /// Custom metadata that logins have set, by alias id. Aliases without any are absent.
+    pub role_metadata: BTreeMap<String, Metadata>,
 }
 
 /// Returns the stored entity `id`, or the one that it was merged into.
@@ -64,10 +67,13 @@ pub fn resolve(txn: &mut Txn, id: &str) -> Result<Option<ResolvedEntity>, Barrie
         }
         groups.push(EntityGroup { id: group.id, name: group.name, metadata: group.metadata });
     }
-    let aliases = aliases_of(txn, &row.id)?.into_iter().map(|(_, alias)| EntityAlias {
+    let aliases = aliases_of(txn, &row.id)?;
+    let with_metadata = aliases.iter().filter(|(_, alias)| !alias.role_metadata.is_empty());
+    let role_metadata = with_metadata.map(|(_, alias)| (alias.id.clone(), alias.role_metadata.clone())).collect();
+    let aliases = aliases.into_iter().map(|(_, alias)| EntityAlias {
         id: alias.id,
         mount_accessor: alias.mount_accessor,
-        name: alias.name,
+        name: alias.spelling.unwrap_or(alias.name),
         metadata: alias.metadata,
         custom_metadata: alias.custom_metadata,
     });
@@ -80,7 +86,7 @@ pub fn resolve(txn: &mut Txn, id: &str) -> Result<Option<ResolvedEntity>, Barrie
         policies: sanitize(policies),
         external_policies: external_policies.into_iter().map(|(namespace, names)| (namespace, sanitize(names))).collect(),
     };
-    Ok(Some(ResolvedEntity { entity: Arc::new(entity), is_disabled: row.disabled, direct, external }))
+    Ok(Some(ResolvedEntity { entity: Arc::new(entity), is_disabled: row.disabled, direct, external, role_metadata }))
 }
 
 /// Returns these groups and all groups that contain them, each once.

@@ -42,18 +42,40 @@ pub struct AliasRow {
     pub canonical_id: String,
     /// Accessor of the auth method.
     pub mount_accessor: String,
-    /// Name of the user or group at the auth method.
+    /// Name of the user or group at the auth method, as in the index: in lower case if the method's names are case-insensitive.
     pub name: String,
+    /// The name as it was given, if its case differs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spelling: Option<String>,
     /// Metadata from the auth method's last login.
     pub metadata: Metadata,
     /// Metadata from operators.
     pub custom_metadata: Metadata,
+    /// The entries of `custom_metadata` that the user or role of the last login has set.
+    #[serde(skip_serializing_if = "Metadata::is_empty")]
+    pub role_metadata: Metadata,
     /// Ids of entities that had the alias before they were merged.
     pub merged_from: Vec<String>,
     /// Creation time.
     pub created_ms: u64,
     /// Time of the last change.
     pub updated_ms: u64,
+}
+
+impl AliasRow {
+    /// Returns the name for responses and templates.
+    pub fn spelled_name(&self) -> &str {
+        self.spelling.as_ref().unwrap_or(&self.name)
+    }
+
+    /// Replaces the custom metadata that the last login has set. Entries of operators stay.
+    pub fn set_role_metadata(&mut self, metadata: &Metadata) {
+        if self.role_metadata != *metadata {
+            self.custom_metadata.retain(|key, _| !self.role_metadata.contains_key(key));
+            self.custom_metadata.extend(metadata.clone());
+            self.role_metadata.clone_from(metadata);
+        }
+    }
 }
 
 /// Stored group. Its entities have rows of their own.

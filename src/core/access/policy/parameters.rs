@@ -74,8 +74,7 @@ impl Constraints {
         if self.denied.contains_key("*") {
             return false;
         }
-        let is_denied =
-            |(name, value): &(String, &Value)| self.denied.get(name).is_some_and(|values| matches_any(values, value, is_list(name)));
+        let is_denied = |(name, value): &(String, &Value)| self.denied.get(name).is_some_and(|values| matches_any(values, value));
         if sent.iter().any(is_denied) {
             return false;
         }
@@ -84,40 +83,39 @@ impl Constraints {
         }
         let is_open = self.allowed.contains_key("*");
         sent.iter().all(|(name, value)| match self.allowed.get(name) {
-            Some(values) => matches_all(values, value, is_list(name)),
+            Some(values) => matches_all(values, value),
             None => is_open,
         })
     }
 }
 
-/// Reports whether engines split a string at commas in this field: lists of policies and networks, which are what policies constrain.
-fn is_list(field: &str) -> bool {
-    ["policies", "cidrs"].iter().any(|kind| field.contains(kind))
-}
-
-fn parts(text: &str, is_list: bool) -> impl Iterator<Item = Value> {
-    text.split(move |c| is_list && c == ',').map(|part| Value::from(part.trim()))
+/// Splits a text as handlers split lists. Rules don't know the type of a field, so they treat every text as a list.
+fn parts(text: &str) -> impl Iterator<Item = Value> {
+    text.split(',').map(|part| Value::from(part.trim()))
 }
 
 /// Reports whether `value` is in `values`, ignoring case, or is a list with such an element.
-fn matches_any(values: &[Value], value: &Value, is_list: bool) -> bool {
+fn matches_any(values: &[Value], value: &Value) -> bool {
     let is_one = |value: &Value| values.iter().any(|denied| is_like(denied, value, str::to_lowercase));
     values.is_empty()
+        || is_one(value)
         || match value {
-            Value::Array(list) => is_one(value) || list.iter().any(|element| matches_any(values, element, is_list)),
-            Value::String(text) => parts(text, is_list).any(|part| is_one(&part)),
-            value => is_one(value),
+            Value::Array(list) => list.iter().any(|element| matches_any(values, element)),
+            Value::String(text) => parts(text).any(|part| is_one(&part)),
+            _ => false,
         }
 }
 
-/// Reports whether `value` is in `values`, or is a list of such elements only.
-fn matches_all(values: &[Value], value: &Value, is_list: bool) -> bool {
+/// Reports whether `value` is in `values`, or is a list of such elements only. A pattern with a comma is for the complete text.
+fn matches_all(values: &[Value], value: &Value) -> bool {
     let is_one = |value: &Value| values.iter().any(|allowed| is_like(allowed, value, str::to_owned));
+    let has_comma = |allowed: &&Value| allowed.as_str().is_some_and(|pattern| pattern.contains(','));
     values.is_empty()
         || values.contains(value)
+        || values.iter().filter(has_comma).any(|allowed| is_like(allowed, value, str::to_owned))
         || match value {
-            Value::Array(list) => list.iter().all(|element| matches_all(values, element, is_list)),
-            Value::String(text) => parts(text, is_list).all(|part| is_one(&part)),
+            Value::Array(list) => list.iter().all(|element| matches_all(values, element)),
+            Value::String(text) => parts(text).all(|part| is_one(&part)),
             value => is_one(value),
         }
 }
@@ -189,7 +187,8 @@ mod tests {
         check(json!({"policies": ["x*"]}), json!({}), &[], json!({"policies": "x1, x2"}), true);
         check(json!({"policies": ["x*"]}), json!({}), &[], json!({"policies": "x1,y"}), false);
         check(json!({"policies": ["x*"]}), json!({}), &[], json!({"policies": ["x1,y"]}), false);
-        check(json!({"a": ["x*"]}), json!({}), &[], json!({"a": "x1,y"}), true);
+        check(json!({"a": ["x*"]}), json!({}), &[], json!({"a": "x1,y"}), false);
+        check(json!({"a": ["cn=*,o=x"]}), json!({}), &[], json!({"a": "cn=ann,o=x"}), true);
         for value in [json!("BAD"), json!(" bad"), json!("good,bad"), json!(["good", "x,Bad,"])] {
             check(json!({}), json!({"token_policies": ["bad"]}), &[], json!({"token_policies": value}), false);
         }

@@ -19,8 +19,8 @@ pub(crate) struct PathRule {
     pub(super) pattern: String,
     pub(super) capabilities: Capabilities,
     pub(super) constraints: Constraints,
-    /// Keys that are accepted for compatibility but not supported.
-    idle_keys: Vec<&'static str>,
+    /// Conditions that Coffer can't enforce. A rule with one denies its path.
+    unenforceable: Vec<&'static str>,
 }
 
 /// Parsed policy.
@@ -28,9 +28,6 @@ pub(crate) struct PathRule {
 pub struct Policy {
     pub(crate) rules: Vec<PathRule>,
 }
-
-/// Keys of a `path` block that are accepted but not enforced. Writing one returns a warning.
-const IDLE_KEYS: &[&str] = &["mfa_methods", "control_group"];
 
 const PATH_KEYS: &[&str] = &[
     "capabilities",
@@ -66,7 +63,7 @@ impl PathRule {
 }
 
 impl Policy {
-    /// Returns warnings for the author: rules that never apply, and constraints that aren't enforced.
+    /// Returns warnings for the author: rules that never apply, and rules whose conditions can't be enforced.
     pub(crate) fn find_ineffective_rules(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         for rule in &self.rules {
@@ -76,9 +73,15 @@ impl Policy {
                     rule.pattern
                 ));
             }
-            warnings.extend(rule.idle_keys.iter().map(|key| format!("path {:?}: {key} is not supported and has no effect", rule.pattern)));
         }
+        warnings.extend(self.find_denied_conditions());
         warnings
+    }
+
+    /// Returns a warning for each rule that denies its path because of a condition that can't be enforced.
+    pub(crate) fn find_denied_conditions(&self) -> impl Iterator<Item = String> {
+        let warning = |rule: &PathRule, key| format!("path {:?} is denied: {key} is not supported", rule.pattern);
+        self.rules.iter().flat_map(move |rule| rule.unenforceable.iter().map(move |key| warning(rule, key)))
     }
 
     /// Parses a policy's text.
@@ -124,7 +127,7 @@ fn path_rule(path: &str, body: Vec<HclItem>) -> Result<PathRule, PolicyError> {
         pattern: pattern.to_owned(),
         capabilities: Capabilities::NONE,
         constraints: Constraints::default(),
-        idle_keys: Vec::new(),
+        unenforceable: Vec::new(),
     };
     let mut seen: Vec<String> = Vec::new();
     for HclItem { keys, node, line } in body {
@@ -155,8 +158,13 @@ fn path_rule(path: &str, body: Vec<HclItem>) -> Result<PathRule, PolicyError> {
             "subscribe_event_types" => constraints.event_types = texts(pattern, key, node)?,
             "min_wrapping_ttl" => constraints.min_wrapping_ttl = ttl(pattern, key, node)?,
             "max_wrapping_ttl" => constraints.max_wrapping_ttl = ttl(pattern, key, node)?,
-            _ => rule.idle_keys.extend(IDLE_KEYS.iter().filter(|idle| **idle == key)),
+            "mfa_methods" => rule.unenforceable.extend((!texts(pattern, key, node)?.is_empty()).then_some("mfa_methods")),
+            "control_group" => rule.unenforceable.push("control_group"),
+            _ => {}
         }
+    }
+    if !rule.unenforceable.is_empty() {
+        rule.capabilities = Capabilities::of(&[Capability::Deny]);
     }
     let Constraints { min_wrapping_ttl: min, max_wrapping_ttl: max, .. } = rule.constraints;
     if max.0 > 0 && max < min {

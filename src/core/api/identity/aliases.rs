@@ -21,6 +21,8 @@ pub struct EntityAliasApi(pub(super) IdentityApi);
 const MORE: &[Field] = &[
     Field::new("custom_metadata", FieldType::Map, "Custom metadata as key-value pairs, which templates can use."),
     Field::new("entity_id", FieldType::Text, "The older name of canonical_id."),
+    super::EXTERNAL_ID,
+    Field::refused("issuer", FieldType::Text, super::NO_SCIM),
 ];
 const WITH_ID: &[Field] =
     &[Field::new("id", FieldType::Text, "Id of the alias to update. Default: the alias with the given name, or a new one.")];
@@ -116,14 +118,14 @@ impl EntityAliasApi {
         let is_by_id = by_id.is_some();
         let (accessor, name) = match (&by_id, accessor, name) {
             (Some((_, row)), accessor, name) => {
-                (accessor.unwrap_or_else(|| row.mount_accessor.clone()), name.unwrap_or_else(|| row.name.clone()))
+                (accessor.unwrap_or_else(|| row.mount_accessor.clone()), name.unwrap_or_else(|| row.spelled_name().to_owned()))
             }
             (None, Some(accessor), Some(name)) => (accessor, name),
             _ => return Err(EngineError::invalid("'id' or 'mount_accessor' and 'name' must be provided")),
         };
         let mount = self.0.method(call, &accessor)?;
         let scope = if mount.is_local { Scope::Local } else { Scope::Shared };
-        let name = self.0.user_of(&mount, &name);
+        let (name, spelling) = (self.0.user_of(&mount, &name), name);
         let place: Option<AliasPlace> = txn.get_json(&keys::alias_name(scope, &call.mount.namespace.id, &accessor, &name))?;
         let existing = match (by_id, place) {
             (Some((_, row)), Some(place)) if place.alias != row.id => {
@@ -155,6 +157,7 @@ impl EntityAliasApi {
             created_ms: call.now.0,
             ..AliasRow::default()
         });
+        row.spelling = (spelling != name).then_some(spelling);
         (row.canonical_id, row.mount_accessor, row.name) = (entity, accessor, name);
         if let Some(custom) = metadata_in(call, "custom_metadata")? {
             row.custom_metadata = custom;

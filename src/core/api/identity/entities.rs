@@ -96,7 +96,13 @@ fn by_name(call: &Call<'_>, txn: &mut Txn) -> Result<Option<String>, EngineError
 }
 
 fn names(_: &EntityApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    Ok(Reply::keys(all_below(txn, &keys::entity_names(&call.mount.namespace.id))?))
+    let mut names = Vec::new();
+    // The index has the names in lower case.
+    for id in all_below(txn, &keys::entities(&call.mount.namespace.id))? {
+        names.extend(txn.get_json::<EntityRow>(&keys::entity(&id))?.map(|row| row.name));
+    }
+    names.sort_unstable();
+    Ok(Reply::keys(names))
 }
 
 fn write_by_name(api: &EntityApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {

@@ -84,7 +84,13 @@ fn by_name(call: &Call<'_>, txn: &mut Txn) -> Result<Option<String>, EngineError
 }
 
 fn names(_: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    Ok(Reply::keys(all_below(txn, &keys::group_names(&call.mount.namespace.id))?))
+    let mut names = Vec::new();
+    // The index has the names in lower case.
+    for id in all_below(txn, &keys::groups(&call.mount.namespace.id))? {
+        names.extend(txn.get_json::<GroupRow>(&keys::group(&id))?.map(|row| row.name));
+    }
+    names.sort_unstable();
+    Ok(Reply::keys(names))
 }
 
 fn write_by_name(api: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {

@@ -23,6 +23,7 @@ const TOTP_KIND: &str = "totp";
 const TOTP: Fields = Fields::Typed(&[&[
     METHOD_NAME,
     Field::new("issuer", FieldType::Text, "Issuer that authenticator apps display. Required."),
+    Field::refused("enable_self_enrollment", FieldType::Flag, "Not supported: users generate their key with a token, at totp/generate."),
     Field::new("period", FieldType::Duration, "Lifetime of a passcode, at most one hour.").with_default("30"),
     Field::new("key_size", FieldType::Integer, "Length of generated keys in bytes, 10 to 256.").with_default("20"),
     Field::new("qr_size", FieldType::Integer, "Width of the QR code in pixels; 0 for none.").with_default("200"),

@@ -29,12 +29,10 @@ use crate::access::mfa::Mfa;
 use crate::access::policy::sanitize;
 use crate::base::SystemBackend;
 use crate::mounts::MountTable;
-use coffer_sdk::entity::Metadata;
+use coffer_sdk::entity::{Metadata, check_metadata};
 use coffer_sdk::{Call, EngineError, Field, FieldType};
 use coffer_types::{NamespaceId, Timestamp, object};
 
-/// Metadata limits: number of entries, length of a value, length of a key.
-const METADATA: (usize, usize, usize) = (64, 512, 128);
 /// Maximum length of a name.
 const NAME_BYTES_MAX: usize = 1024;
 
@@ -43,7 +41,11 @@ const NAME: Field = Field::new("name", FieldType::Text, "Name, which is case-ins
 const COMMON: &[Field] = &[
     Field::new("metadata", FieldType::Map, "Custom metadata as key-value pairs, which templates can use."),
     Field::new("policies", FieldType::List, "Policies that are added to those of the tokens."),
+    Field::refused("scim_client_id", FieldType::Text, NO_SCIM),
+    EXTERNAL_ID,
 ];
+const NO_SCIM: &str = "Not supported: Coffer has no SCIM provisioning. Use metadata.";
+const EXTERNAL_ID: Field = Field::refused("external_id", FieldType::Text, NO_SCIM);
 const ALIAS: &[Field] = &[
     Field::new("name", FieldType::Text, "Name of the user or group at the auth method. Required to create an alias."),
     Field::new("mount_accessor", FieldType::Text, "Accessor of the auth method, which sys/auth returns. Required to create an alias."),
@@ -103,7 +105,7 @@ impl IdentityApi {
         object(json!({
             "id": alias.id,
             "canonical_id": alias.canonical_id,
-            "name": alias.name,
+            "name": alias.spelled_name(),
             "mount_accessor": alias.mount_accessor,
             "mount_path": mount.as_ref().map_or("", |mount| &mount.path),
             "mount_type": mount.as_ref().map_or("", |mount| &mount.kind),
@@ -173,17 +175,6 @@ fn policies_in(call: &Call<'_>) -> Result<Option<Vec<String>>, EngineError> {
 
 fn metadata_in(call: &Call<'_>, field: &str) -> Result<Option<Metadata>, EngineError> {
     let Some(metadata) = call.data().text_map(field)? else { return Ok(None) };
-    let (pairs, value, key) = METADATA;
-    if metadata.len() > pairs {
-        return Err(EngineError::Invalid(format!("{field} cannot contain more than {pairs} key/value pairs")));
-    }
-    for (name, text) in &metadata {
-        if name.is_empty() || name.len() > key {
-            return Err(EngineError::Invalid(format!("{field}: key is too long or empty (limit: {key} characters)")));
-        }
-        if text.len() > value {
-            return Err(EngineError::Invalid(format!("{field}: value is too long (limit: {value} characters)")));
-        }
-    }
+    check_metadata(field, &metadata)?;
     Ok(Some(metadata))
 }

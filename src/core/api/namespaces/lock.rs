@@ -42,10 +42,12 @@ impl NamespacesApi {
             let outer = &outer.namespace.path;
             return Err(EngineError::Invalid(format!("cannot unlock namespace {path:?}: ancestor namespace {outer:?} is locked")));
         }
+        let is_above = namespaces.by_id(&call.caller.namespace).is_some_and(|own| own.path.len() < path.len());
         let reply = match call.data().text("unlock_key")?.filter(|key| !key.is_empty()) {
             Some(key) if hash_unlock_key(&key) == *expected => Reply::empty(),
             Some(_) => return Err(EngineError::invalid("incorrect unlock key")),
-            None if self.is_sudo(call)? => Reply::empty().warn(format!("namespace {path:?} was unlocked without its key")),
+            // A lock must hold against the administrators of its own namespace.
+            None if is_above && self.is_sudo(call)? => Reply::empty().warn(format!("namespace {path:?} was unlocked without its key")),
             None => return Err(EngineError::invalid("provided unlock key is empty")),
         };
         txn.put_json(keys::namespace(path.trim_end_matches('/')), &NamespaceRow { unlock_key_hash: None, ..row });

@@ -11,6 +11,7 @@ use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply};
 
 pub(super) const FIELDS: &[Field] = &[
     Field::new("rate", FieldType::Json, "Maximum number of requests of a client in an interval. Required."),
+    Field::refused("type", FieldType::Text, "Not supported: the path selects the type.").with_default("rate-limit"),
     Field::new("interval", FieldType::Duration, "Length of the interval.").with_default("1s"),
     Field::new(
         "block_interval",

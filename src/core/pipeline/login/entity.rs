@@ -54,11 +54,14 @@ impl Pipeline {
         if grant.alias.is_empty() {
             return Ok(LoginEntity::default());
         }
+        let name = if engine.has_case_insensitive_names() { grant.alias.to_lowercase() } else { grant.alias.clone() };
         let login = Login {
             namespace: target.mounted.mount.namespace.id.clone(),
             accessor: target.mounted.row.accessor.clone(),
             is_local: target.mounted.is_local(),
-            name: if engine.has_case_insensitive_names() { grant.alias.to_lowercase() } else { grant.alias.clone() },
+            spelling: (name != grant.alias).then(|| grant.alias.clone()),
+            name,
+            role_metadata: grant.custom_metadata.clone(),
             metadata: grant.alias_metadata.clone(),
             groups: grant.groups.clone(),
         };

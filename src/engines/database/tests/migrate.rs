@@ -35,7 +35,7 @@ async fn moved_connections_create_and_remove_users() {
         "role/es": role("es", &[r#"{"elasticsearch_roles": ["viewer"]}"#]),
         "role/ms": role("ms", &["CREATE LOGIN [{{name}}] WITH PASSWORD = '{{password}}'"]),
     });
-    let notes = ["test/config/c: Coffer has no setting connect_timeout", "test/config/es: Coffer has no setting ca_cert as a file"];
+    let notes = ["test/config/es: Coffer has no setting ca_cert as a file"];
     assert_eq!(migrate(&mut harness, &KIND, rows), notes);
     assert_eq!(harness.data(Read, "config/mongo", Value::Null).await["connection_details"]["connection_url"], mongodb_url);
     let count = || objects.lock().unwrap().len() + users.lock().unwrap().len() + server.logins.lock().unwrap().len();

@@ -12,10 +12,21 @@ use coffer_sdk::{Body, Call, EngineError, Reply, Storage};
 /// `LIST metadata/:path`.
 pub(super) fn list(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Reply, EngineError> {
     let folder = as_folder(path);
+    let excludes_deleted = call.data().flag("exclude_deleted")? == Some(true);
+    if excludes_deleted && (search::is_deep(call)? || call.data().integer("limit")?.is_some_and(|limit| limit > 0)) {
+        return Err(EngineError::invalid("exclude_deleted can't be combined with a limit or a recursive listing"));
+    }
     if search::is_deep(call)? {
         return search::list(call, storage, (LAYOUT, contents), &folder);
     }
-    Ok(Reply::keys(v1::list(call, storage, &[record_name(&folder), plain_name(&folder)])?))
+    let mut names = Vec::new();
+    for name in v1::list(call, storage, &[record_name(&folder), plain_name(&folder)])? {
+        let record = if excludes_deleted && !name.ends_with('/') { load(storage, &format!("{folder}{name}"))? } else { None };
+        if record.is_none_or(|record| record.version(0).is_none_or(|(_, newest)| newest.is_readable(call.now))) {
+            names.push(name);
+        }
+    }
+    Ok(Reply::keys(names))
 }
 
 /// `GET metadata/:path`.

@@ -35,7 +35,7 @@ const MAX_VERSIONS: Field =
 const CAS_REQUIRED: Field = Field::new("cas_required", FieldType::Flag, "Requires the option cas in every write. Default: false.");
 const DELETE_AFTER: Field = Field::new(
     "delete_version_after",
-    FieldType::Text,
+    FieldType::Duration,
     "How long after its creation a version is deleted, as 3h25m; -1s for never. Default: the mount's, or never.",
 );
 const VERSION: Field = Field::new("version", FieldType::Integer, "The version; 0 for the newest. Default: 0.");
@@ -129,7 +129,11 @@ pub(super) static ENDPOINTS: &[Endpoint<KvV2>] = &[
         "Lists the secrets in a folder.",
         SyncHandler(|_, call, storage| metadata::list(call, storage, call.captures.get("path"))),
     )
-    .fields(v1::LISTED),
+    .fields(Fields::Typed(&[
+        v1::PAGES,
+        super::search::DEEP,
+        &[Field::new("exclude_deleted", FieldType::Flag, "Omits secrets whose newest version is deleted.")],
+    ])),
     Endpoint::new(
         "metadata/*path",
         &[Read],

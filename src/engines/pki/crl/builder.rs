@@ -9,10 +9,10 @@ use x509_cert::crl::RevokedCert;
 use super::super::issuer_cache::LoadedIssuer;
 use super::super::issuers::Usage;
 use super::super::revoke::{self, LISTED, RevocationEntry};
-use super::super::unified;
 use super::super::x509::certificate::time;
 use super::super::x509::revocation_list::RevocationList;
 use super::super::x509::serial;
+use super::super::{certs, unified};
 use super::config::{Config, length};
 use super::published::CrlVersion;
 use coffer_sdk::{EngineError, Page, Storage};
@@ -49,6 +49,7 @@ impl CrlBuilder {
     pub(super) fn build(&self, storage: &mut Storage<'_>, version: CrlVersion, content: Content) -> Result<Bytes, EngineError> {
         let (key, key_type) = self.signer.key(Usage::CrlSigning)?;
         let created = version.created().secs();
+        let is_empty = self.config.disable || matches!(content, Content::Delta(_)) && !self.config.enable_delta;
         let list = RevocationList {
             issuer: self.signer.certificate.subject().clone(),
             key_identifier: self.signer.key_identifier.clone(),
@@ -56,7 +57,7 @@ impl CrlBuilder {
             base: if let Content::Delta(base) = content { Some(base.number) } else { None },
             created,
             next: created + length(&self.config.expiry),
-            revoked: if self.config.disable { Vec::new() } else { self.revoked(storage, version, content)? },
+            revoked: if is_empty { Vec::new() } else { self.revoked(storage, version, content)? },
             extensions: Vec::new(),
         };
         let signed = list.sign(key, self.signer.list_algorithm(key_type))?;
@@ -69,6 +70,12 @@ impl CrlBuilder {
             let revoked: Option<RevocationEntry> = storage.get_json(&[revoke::ISSUERS, &serial].concat())?;
             if let Some(revoked) = revoked.filter(|revoked| revoked.authority == self.authority) {
                 all.add(&serial, revoked.at_ms);
+            }
+        }
+        for name in storage.list_all(&format!("{LISTED}{}/", revoke::DELETED_ISSUER))? {
+            let Some((Ok(at_ms), serial)) = name.split_once('.').map(|(at_ms, serial)| (at_ms.parse(), serial)) else { continue };
+            if certs::parsed(storage, serial)?.is_some_and(|certificate| certificate.is_issued_by(&self.signer.certificate)) {
+                all.add(serial, at_ms);
             }
         }
         let (since_ms, since_report) = match content {

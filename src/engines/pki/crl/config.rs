@@ -20,6 +20,8 @@ pub(in super::super) struct Config {
     pub(super) disable: bool,
     pub(super) enable_delta: bool,
     pub(super) expiry: String,
+    /// Below 1: no limit.
+    pub(in super::super) max_crl_entries: i64,
     pub(in super::super) ocsp_disable: bool,
     ocsp_expiry: String,
     pub(in super::super) unified_crl: bool,
@@ -36,6 +38,7 @@ impl Default for Config {
             disable: false,
             enable_delta: false,
             expiry: "72h".to_owned(),
+            max_crl_entries: -1,
             ocsp_disable: false,
             ocsp_expiry: "12h".to_owned(),
             unified_crl: false,
@@ -122,7 +125,11 @@ pub(in super::super) fn read_config(storage: &mut Storage<'_>) -> Result<Reply, 
 
 /// `POST config/crl`: fields that are left out stay the same.
 pub(in super::super) fn write_config(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let config = with_fields(&Config::load(storage)?, fields::OF_CRL, call.data())?;
+    let mut config = with_fields(&Config::load(storage)?, fields::OF_CRL, call.data())?;
+    // Terraform sends an empty text for the default.
+    if config.expiry.is_empty() {
+        config.expiry = Config::default().expiry;
+    }
     config.check()?;
     storage.put_json(ROW, &config);
     Ok(Reply::fields(&config))

@@ -97,7 +97,7 @@ pub(super) fn get(
     now: Timestamp,
 ) -> Result<Option<(Bytes, Timestamp)>, EngineError> {
     let config = Config::load(storage)?;
-    if selector.is_delta && !config.enable_delta || selector.is_unified && !config.unified_crl {
+    if selector.is_unified && !config.unified_crl {
         return Ok(None);
     }
     let is_unified = selector.is_unified || config.unifies_existing_paths();
@@ -195,7 +195,7 @@ impl CrlCache {
     /// Returns the revocations since the complete list that was published last.
     fn delta(&self, storage: &mut Storage<'_>, builder: &CrlBuilder, inputs: &CrlInputs, now: Timestamp) -> Result<CachedCrl, EngineError> {
         let CrlBuilder { config, authority, is_unified, .. } = builder;
-        let base = match published::load(storage, authority, *is_unified)? {
+        let base = match published::load(storage, authority, *is_unified)?.filter(|_| config.enable_delta) {
             Some(published) => published.version,
             None => self.complete(storage, builder, inputs, now)?.version,
         };

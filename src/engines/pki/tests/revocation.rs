@@ -197,7 +197,7 @@ async fn revocation_lists_are_rebuilt_before_they_expire() {
     assert_eq!(raw(&mut harness, "crl").await, first);
     harness.now = start.plus(Ttl(36 * 3600));
     assert_ne!(raw(&mut harness, "crl").await, first);
-    assert!(raw(&mut harness, "crl/delta").await.is_empty());
+    assert!(!raw(&mut harness, "crl/delta").await.is_empty(), "a signed list, also without enable_delta");
 
     harness.now = start;
     write(&mut harness, "roles/r", ANY()).await;

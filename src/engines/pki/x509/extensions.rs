@@ -5,12 +5,10 @@ use x509_cert::der::oid::AssociatedOid;
 use x509_cert::der::oid::db::rfc5280;
 use x509_cert::der::{self, Decode, Encode};
 use x509_cert::ext::Extension;
-use x509_cert::ext::pkix::constraints::name::GeneralSubtree;
 use x509_cert::ext::pkix::crl::dp::DistributionPoint;
 use x509_cert::ext::pkix::name::{DistributionPointName, GeneralName};
 use x509_cert::ext::pkix::{
-    AccessDescription, AuthorityInfoAccessSyntax, AuthorityKeyIdentifier, CrlDistributionPoints, FreshestCrl, NameConstraints,
-    SubjectKeyIdentifier,
+    AccessDescription, AuthorityInfoAccessSyntax, AuthorityKeyIdentifier, CrlDistributionPoints, FreshestCrl, SubjectKeyIdentifier,
 };
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
@@ -76,12 +74,4 @@ pub fn revocation_lists(urls: &[String]) -> der::Result<Option<Extension>> {
 /// Returns the freshest CRL extension, with the URLs of delta lists; `None` without URLs.
 pub fn delta_lists(urls: &[String]) -> der::Result<Option<Extension>> {
     (!urls.is_empty()).then(|| extension(false, &FreshestCrl(points(urls)?))).transpose()
-}
-
-/// Returns the name constraints extension with permitted domains; `None` without domains.
-pub fn permitted_domains(domains: &[String]) -> der::Result<Option<Extension>> {
-    let subtree = |domain| Ok(GeneralSubtree { base: GeneralName::DnsName(Ia5String::new(domain)?), minimum: 0, maximum: None });
-    let permitted = domains.iter().filter(|domain| !domain.is_empty()).map(subtree).collect::<der::Result<Vec<_>>>()?;
-    let constraints = |permitted| NameConstraints { permitted_subtrees: Some(permitted), excluded_subtrees: None };
-    (!permitted.is_empty()).then(|| extension(true, &constraints(permitted))).transpose()
 }

@@ -26,7 +26,7 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// Returns the distinguished name, with its attributes in the usual order.
+    /// Returns the distinguished name, with its attributes in Vault's order: the same fields must result in the same name.
     ///
     /// # Errors
     /// If a text is too long.
@@ -34,12 +34,12 @@ impl Subject {
         let one = std::slice::from_ref;
         let parts: [(ObjectIdentifier, &[String]); 10] = [
             (rfc4519::COUNTRY_NAME, &self.country),
-            (rfc4519::ORGANIZATION_NAME, &self.organization),
-            (rfc4519::ORGANIZATIONAL_UNIT_NAME, &self.ou),
-            (rfc4519::LOCALITY_NAME, &self.locality),
             (rfc4519::ST, &self.province),
+            (rfc4519::LOCALITY_NAME, &self.locality),
             (rfc4519::STREET, &self.street_address),
             (rfc4519::POSTAL_CODE, &self.postal_code),
+            (rfc4519::ORGANIZATION_NAME, &self.organization),
+            (rfc4519::ORGANIZATIONAL_UNIT_NAME, &self.ou),
             (COMMON_NAME, one(&self.common_name)),
             (SERIAL_NUMBER, one(&self.serial_number)),
             (rfc4519::UID, &self.user_ids),

@@ -25,7 +25,9 @@ const PROVIDER: Fields = Fields::Typed(&[&[
 ]]);
 
 static ENDPOINTS: &[Endpoint] = &[
-    Endpoint::new("oidc/provider", &[List], "Lists the OIDC providers.", SyncHandler(list)).id("oidc-list-providers"),
+    Endpoint::new("oidc/provider", &[List], "Lists the OIDC providers.", SyncHandler(list))
+        .fields(Fields::Typed(&[&[Field::new("allowed_client_id", FieldType::Text, "Lists only providers that this client may use.")]]))
+        .id("oidc-list-providers"),
     Endpoint::new("oidc/provider/:name", &[Read], "Reads an OIDC provider.", SyncHandler(read)).id("oidc-read-provider"),
     Endpoint::new("oidc/provider/:name", &[Update], "Creates or updates an OIDC provider.", SyncHandler(write))
         .fields(PROVIDER)
@@ -82,6 +84,9 @@ fn list(api: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engi
     let mut found = all::<Provider>(txn, call, "provider")?;
     if !found.iter().any(|(name, _)| name == DEFAULT) {
         found.extend(OidcApi::provider(txn, call, DEFAULT)?.map(|provider| (DEFAULT.to_owned(), provider)));
+    }
+    if let Some(client_id) = call.data().text("allowed_client_id")?.filter(|id| !id.is_empty()) {
+        found.retain(|(_, provider)| provider.allowed_client_ids.iter().any(|allowed| allowed == "*" || *allowed == client_id));
     }
     let mut key_info = Map::new();
     for (name, provider) in found {
