@@ -9,7 +9,7 @@ export PATH := /usr/lib/ccache:/usr/lib64/ccache:$(PATH)
 export RUST_TEST_THREADS ?= $(shell echo $$((3 * $$(nproc))))
 ARGS ?=
 
-.PHONY: help demo dev release package test upgrade-test fuzz sim jepsen smoke check mutants transcripts bench clients cold-build docs proto fmt setup stop
+.PHONY: help demo dev release package test surface upgrade-test fuzz sim jepsen smoke check mutants transcripts bench clients cold-build docs proto fmt setup stop
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 13
@@ -35,6 +35,11 @@ test: ## Run all tests
 	@deploy/setup.sh --tests
 	@deploy/build.sh --tests
 	cargo test $(ARGS)
+
+VAULT_HOME := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/coffer/vault
+surface: setup ## Check that each request field of Vault is implemented or refused (installs Vault with micromamba)
+	@[ -x $(VAULT_HOME)/bin/vault ] || micromamba create -y -q -p $(VAULT_HOME) -c conda-forge vault=2.0.1
+	COFFER_TEST_VAULT=$(VAULT_HOME)/bin/vault cargo test --test surface
 
 upgrade-test: setup ## Test rolling upgrades from an earlier release, which is built from git (RELEASED=COMMIT)
 	@deploy/build.sh
@@ -75,7 +80,7 @@ bench: setup ## Run the benchmarks against OpenBao and etcd (ARGS="--only kv-wri
 
 check: setup ## Check the format, lints, docs, licences, advisories and project rules
 	cargo fmt --all --check
-	cargo clippy --all-targets --quiet -- -D warnings
+	cargo clippy --all-targets --test surface --quiet -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --document-private-items --quiet
 	@deploy/licences.sh
 	cargo test --quiet --test tidy

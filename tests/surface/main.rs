@@ -1,0 +1,100 @@
+//! Compares the API description with that of a running Vault: each field of an operation that both have is implemented or refused.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+#[allow(dead_code, reason = "shared with other tests")]
+#[path = "../it/process.rs"]
+mod process;
+#[path = "../it/without_cloud.rs"]
+mod without_cloud;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::TcpListener;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::process::Server;
+
+const ENGINES: &str = "aws azure consul database gcp kubernetes ldap nomad pki rabbitmq ssh totp transit";
+const AUTH_METHODS: &str = "approle aws azure cert gcp github jwt kerberos kubernetes ldap okta radius userpass";
+
+/// Parameters that the core reads for every endpoint.
+const COMMON: [&str; 5] = ["list", "read_snapshot_id", "recover_snapshot_id", "X-Vault-Recover-Snapshot-Id", "X-Vault-Recover-Source-Path"];
+
+/// Fields that Vault describes for an operation but doesn't read there.
+const UNREAD: [(&str, &str); 8] = [
+    ("post /auth/radius/login/{}", "username"),
+    ("post /secret/metadata/{}", "exclude_deleted"),
+    ("patch /secret/metadata/{}", "exclude_deleted"),
+    ("get /sys/internal/counters/config", "default_report_months"),
+    ("get /sys/internal/counters/config", "enabled"),
+    ("get /sys/internal/counters/config", "retention_months"),
+    ("post /identity/entity/name/{}", "id"),
+    ("post /identity/group/name/{}", "id"),
+];
+
+/// Refuses every request, whatever its fields are.
+const NO_PLUGINS: &str = "post /sys/plugins/catalog/{}/{}";
+
+struct Vault(Child);
+
+impl Drop for Vault {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Mounts everything, and returns the names of the fields by operation.
+fn fields(call: impl Fn(&str, &str, Value) -> Value) -> BTreeMap<String, BTreeSet<String>> {
+    for (table, kinds) in [("mounts", ENGINES), ("auth", AUTH_METHODS)] {
+        kinds.split(' ').for_each(|kind| drop(call("POST", &format!("/v1/sys/{table}/{kind}"), json!({ "type": kind }))));
+    }
+    let document = call("GET", "/v1/sys/internal/specs/openapi", json!({}));
+    let mut fields: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for (path, item) in document["paths"].as_object().unwrap() {
+        let parts: Vec<&str> = path.trim_end_matches('/').split('/').map(|part| if part.starts_with('{') { "{}" } else { part }).collect();
+        for method in ["get", "post", "patch", "delete"].into_iter().filter(|method| item[method].is_object()) {
+            let query = item[method]["parameters"].as_array().into_iter().flatten().filter_map(|parameter| parameter["name"].as_str());
+            let reference = item[method]["requestBody"]["content"]["application/json"]["schema"]["$ref"].as_str();
+            let schema = reference.and_then(|reference| document.pointer(&reference[1..])?["properties"].as_object());
+            let body = schema.into_iter().flat_map(|properties| properties.keys().map(String::as_str));
+            fields.entry(format!("{method} {}", parts.join("/"))).or_default().extend(query.chain(body).map(str::to_owned));
+        }
+    }
+    fields
+}
+
+fn fields_of_vault() -> BTreeMap<String, BTreeSet<String>> {
+    let program = std::env::var("COFFER_TEST_VAULT").expect("`make surface` installs Vault and sets COFFER_TEST_VAULT");
+    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let mut command = Command::new(program);
+    command.args(["server", "-dev", "-dev-no-store-token", "-dev-root-token-id=root", &format!("-dev-listen-address={address}")]);
+    let _vault = Vault(command.env("CHECKPOINT_DISABLE", "1").stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
+    let call = |method: &str, path: &str, body: Value| {
+        let request = http::Request::builder().method(method).uri(format!("http://{address}{path}")).header("x-vault-token", "root");
+        let mut response = ureq::run(request.body(if method == "GET" { String::new() } else { body.to_string() }).unwrap()).ok()?;
+        Some(serde_json::from_str(&response.body_mut().read_to_string().ok()?).unwrap_or_default())
+    };
+    let is_ready = || call("GET", "/v1/sys/mounts/secret", json!({})).is_some();
+    assert!((0..600).inspect(|_| std::thread::sleep(Duration::from_millis(100))).any(|_| is_ready()), "Vault does not start");
+    fields(|method, path, body| call(method, path, body).unwrap())
+}
+
+#[test]
+fn each_field_of_vault_is_implemented_or_refused() {
+    let home = tempfile::tempdir().unwrap();
+    let server = Server::start(&["-dev", "-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:0", "-log-level=warn"], home.path());
+    let ours = fields(|method, path, body| server.json(method, path, "root", &body).json);
+    let (mut compared, mut dropped) = (0, Vec::new());
+    for (operation, names) in fields_of_vault() {
+        let Some(declared) = ours.get(&operation).filter(|_| operation != NO_PLUGINS) else { continue };
+        compared += names.len();
+        let is_exempt = |name: &str| COMMON.contains(&name) || UNREAD.contains(&(operation.as_str(), name));
+        dropped.extend(names.difference(declared).filter(|name| !is_exempt(name)).map(|name| format!("{operation}: {name}")));
+    }
+    assert!(compared > 2000, "only {compared} fields were compared");
+    assert!(dropped.is_empty(), "neither implemented nor refused:\n{}", dropped.join("\n"));
+}
