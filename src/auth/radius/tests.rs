@@ -141,7 +141,7 @@ async fn users_log_in_with_the_passwords_of_the_server() {
     let grant = log_in(&mut harness, "ann", password).await.unwrap();
     assert_eq!(grant.policies, ["all", "ops"]);
 
-    let body = json!({ "username": "Ann", "password": password });
+    let body = json!({ "username": "Ann", "password": "typed" });
     assert!(matches!(harness.call(Update, "login", body).await.unwrap().body, Body::Login(grant) if grant.alias == "ann"));
 
     let wrong = log_in(&mut harness, "ann", "wrong").await.unwrap_err();

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use serde_json::{Value, json};
 
 use super::KIND;
-use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::Operation::{Delete, Read, Update};
 use coffer_sdk::external::web;
 use coffer_sdk::harness::Harness;
 use coffer_sdk::{Body, LeaseSpec};
@@ -135,6 +135,7 @@ async fn invalid_input_is_rejected_with_the_reason() {
         (&output["kubernetes_role_name"], &output["kubernetes_role_type"], &output["name"]),
         (&json!("view"), &json!("Role"), &json!("a"))
     );
+    harness.call(Delete, "config", json!({})).await.unwrap();
     assert!(harness.call(Update, "config", json!({})).await.is_ok(), "in a pod, nothing is needed");
     let error = refused(&mut harness, "creds/a", json!({ "kubernetes_namespace": "shop" })).await;
     assert!(error.contains("kubernetes_ca_cert and service_account_jwt"), "{error}");

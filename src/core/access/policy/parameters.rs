@@ -192,7 +192,7 @@ mod tests {
         for value in [json!("BAD"), json!(" bad"), json!("good,bad"), json!(["good", "x,Bad,"])] {
             check(json!({}), json!({"token_policies": ["bad"]}), &[], json!({"token_policies": value}), false);
         }
-        check(json!({}), json!({"a": ["bad"]}), &[], json!({"a": "good,bad"}), true);
+        check(json!({}), json!({"a": ["bad"]}), &[], json!({"a": "good,bad"}), false);
         check(json!({}), json!({"a": ["bad"]}), &[], json!({"a": "bad", "A": "good"}), false);
     }
 
