@@ -1,4 +1,4 @@
-//! What a server accepts, it enforces. The expected results are those of Vault 2.0.1, or stricter.
+//! Restrictions in requests are enforced or refused. The expected results are those of Vault 2.0.1, or stricter.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
