@@ -31,10 +31,8 @@ package: setup ## Build a .deb, a .tar.gz and the files for a container image (P
 stop: ## Stop the clusters that `make demo` left running
 	@deploy/demo.sh --stop
 
-test: ## Run all tests
-	@deploy/setup.sh --tests
-	@deploy/build.sh --tests
-	cargo test $(ARGS)
+test: setup ## Install the servers that tests need, run all tests, and list those that were skipped
+	@deploy/test.sh $(ARGS)
 
 VAULT_HOME := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/coffer/vault
 surface: setup ## Check that each request field of Vault is implemented or refused (installs Vault with micromamba)

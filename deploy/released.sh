@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 die() { printf 'released: %s\n' "$*" >&2; exit 1; }
 
-revision=${1:-c5bdec2}
+revision=${1:-3a83311}
 commit=$(git rev-parse --verify --quiet "$revision^{commit}") || die "git has no commit $revision; in a shallow clone, run: git fetch --unshallow"
 home=${XDG_CACHE_HOME:-$HOME/.cache}/coffer/released
 program=$home/coffer-${commit:0:12}

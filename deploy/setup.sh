@@ -1,8 +1,5 @@
 #!/usr/bin/env bash
 # Installs build dependencies, or prints the missing ones.
-#
-#   deploy/setup.sh            build dependencies
-#   deploy/setup.sh --tests    also the browser for tests of the web interface
 set -euo pipefail
 
 command -v cargo >/dev/null || { echo "setup: no Rust toolchain found; install one from https://rustup.rs and run this again" >&2; exit 1; }
@@ -23,10 +20,6 @@ has_libclang || missing+=(libclang-dev)
 can_install() { command -v apt-get >/dev/null && [ "$(id -u)" = 0 ]; }
 # ccache is optional: it is installed if possible, but never reported as missing.
 [ -e /usr/lib/ccache/cc ] || ! can_install || missing+=(ccache)
-if [ "${1:-}" = --tests ] && [ -z "${COFFER_TEST_WITHOUT_BROWSER:-}" ]; then
-  command -v chromium >/dev/null || missing+=(chromium)
-  command -v chromedriver >/dev/null || missing+=(chromium-driver)
-fi
 [ ${#missing[@]} -eq 0 ] && exit 0
 
 if can_install; then
@@ -35,6 +28,5 @@ if can_install; then
   DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}" >/dev/null
 else
   echo "setup: missing ${missing[*]}; on Debian: sudo apt-get install ${missing[*]}" >&2
-  [ "${1:-}" != --tests ] || echo "setup: COFFER_TEST_WITHOUT_BROWSER=1 skips the tests that need a browser" >&2
   exit 1
 fi

@@ -4,7 +4,7 @@ use std::net::TcpStream;
 use std::ops::Deref;
 use std::path::Path;
 
-use super::{Running, command, find, folder, free_port};
+use super::{Running, command, folder, free_port, require_programs};
 
 /// Token with all rights.
 pub const ROOT: &str = "5b1e2f0a-0000-4000-8000-000000000001";
@@ -12,12 +12,9 @@ pub const ROOT: &str = "5b1e2f0a-0000-4000-8000-000000000001";
 pub struct Consul(Running);
 
 impl Consul {
-    /// Starts a server. Prints a note and returns `None` if Consul is not installed.
+    /// Starts a server.
     pub fn start() -> Option<Self> {
-        let Some(program) = find("consul", []) else {
-            eprintln!("NOT TESTED: Consul is not installed (micromamba create -p DIR -c conda-forge consul, and DIR/bin/consul in PATH)");
-            return None;
-        };
+        let [program] = require_programs("consul", "micromamba install -c conda-forge consul", ["consul"])?;
         let start = move |folder: &Path, port: u16| {
             let mut server = command(&program, folder);
             server.args(["agent", "-dev", "-bind=127.0.0.1", "-client=127.0.0.1", "-dns-port=-1", "-grpc-port=-1", "-serf-wan-port=-1"]);

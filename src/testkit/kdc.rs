@@ -19,14 +19,12 @@ pub struct Kdc {
 }
 
 impl Kdc {
-    /// Starts a realm with the service and the users. Returns `None` and prints a message if the programs are not installed.
+    /// Starts a realm with the service and the users.
     pub fn start(users: &[&str]) -> Option<Self> {
         let features = Command::new("curl").arg("--version").output().map(|output| output.stdout).unwrap_or_default();
         let is_installed = ["/usr/sbin/krb5kdc", "/usr/sbin/kadmin.local", "/usr/bin/kinit"].iter().all(|path| Path::new(path).exists());
-        if !is_installed || !String::from_utf8_lossy(&features).contains("SPNEGO") {
-            eprintln!("NOT TESTED: MIT Kerberos is not installed (apt-get install krb5-kdc krb5-admin-server krb5-user curl)");
-            return None;
-        }
+        let is_usable = is_installed && String::from_utf8_lossy(&features).contains("SPNEGO");
+        crate::require("kerberos", "apt-get install krb5-kdc krb5-admin-server krb5-user curl", is_usable.then_some(()))?;
         let mut kdc = Self { folder: tempfile::tempdir().unwrap(), server: None };
         kdc.configure();
         kdc.run("kdb5_util", &["create", "-s", "-P", "master"]);

@@ -11,6 +11,7 @@ pub mod moto;
 pub mod nomad;
 mod postgres;
 mod redis;
+mod requirement;
 pub mod slapd;
 
 use std::fs;
@@ -30,6 +31,7 @@ pub use mariadb::MariaDb;
 pub use mongodb::MongoDb;
 pub use postgres::Postgres;
 pub use redis::Redis;
+pub use requirement::{require, require_programs};
 
 /// User of the servers if root runs the tests: they refuse to run as root.
 const NOBODY: u32 = 65_534;

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 
-use super::{OpenSession, Running, command, find, folder, message};
+use super::{OpenSession, Running, command, folder, message, require_programs};
 
 pub struct MariaDb {
     running: Running,
@@ -20,13 +20,9 @@ fn sql(client: &Path, running: &Running, how: &[&str], sql: &str) -> Result<Stri
 }
 
 impl MariaDb {
-    /// Starts a server with more options. Prints a note and returns `None` if MariaDB is not installed.
+    /// Starts a server with more options.
     pub fn start(options: &[String]) -> Option<Self> {
-        let programs = ["mariadb-install-db", "mariadbd", "mariadb"].map(|program| find(program, []));
-        let [Some(install), Some(server), Some(client)] = programs else {
-            eprintln!("NOT TESTED: MariaDB is not installed (apt-get install mariadb-server)");
-            return None;
-        };
+        let [install, server, client] = require_programs("mariadb", "apt-get install mariadb-server", ["mariadb-install-db", "mariadbd", "mariadb"])?;
         let folder = folder();
         let mut install = command(&install, folder.path());
         install.args(["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db"]).args(QUICK);

@@ -10,7 +10,7 @@ use rsasl::config::SASLConfig;
 use rsasl::mechname::Mechname;
 use rsasl::prelude::{SASLClient, State};
 
-use super::{Running, command, find, folder};
+use super::{Running, command, folder, require_programs};
 
 pub struct MongoDb {
     running: Running,
@@ -58,12 +58,9 @@ impl Client {
 }
 
 impl MongoDb {
-    /// Starts a server with more options. Prints a note and returns `None` if MongoDB is not installed.
+    /// Starts a server with more options.
     pub fn start(options: &[String]) -> Option<Self> {
-        let Some(server) = find("mongod", []) else {
-            eprintln!("NOT TESTED: MongoDB is not installed (micromamba create -p DIR -c conda-forge mongodb, and DIR/bin/mongod in PATH)");
-            return None;
-        };
+        let [server] = require_programs("mongodb", "micromamba install -c conda-forge mongodb", ["mongod"])?;
         let options = options.to_vec();
         let start = move |folder: &std::path::Path, port: u16| {
             let mut server = command(&server, folder);

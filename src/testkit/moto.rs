@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::free_port;
+use crate::{free_port, require_programs};
 
 /// A running server.
 pub struct Moto {
@@ -46,13 +46,14 @@ impl Moto {
         kill(Pid::from_raw(self.process.id().try_into().unwrap()), signal).unwrap();
     }
 
-    /// Starts the server. After `unauthenticated` requests, it verifies signatures and IAM policies. Returns `None` if it is not installed.
+    /// Starts the server. After `unauthenticated` requests, it verifies signatures and IAM policies.
     pub fn start(unauthenticated: Option<u32>) -> Option<Self> {
+        let [program] = require_programs("moto", "pip install 'moto[server]'", ["moto_server"])?;
         let port = free_port();
-        let mut command = Command::new("moto_server");
+        let mut command = Command::new(program);
         command.args(["-H", "127.0.0.1", "-p", &port.to_string()]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         command.envs(unauthenticated.map(|count| ("INITIAL_NO_AUTH_ACTION_COUNT", count.to_string())));
-        let moto = Self { address: format!("127.0.0.1:{port}"), process: command.spawn().ok()? };
+        let moto = Self { address: format!("127.0.0.1:{port}"), process: command.spawn().unwrap() };
         let deadline = Instant::now() + Duration::from_secs(60);
         while ureq::get(format!("http://{}/moto-api/data.json", moto.address)).call().is_err() {
             assert!(Instant::now() < deadline, "moto_server does not respond");

@@ -5,17 +5,14 @@ use std::net::TcpStream;
 use std::ops::Deref;
 use std::path::Path;
 
-use super::{Running, command, find, folder, free_port};
+use super::{Running, command, folder, free_port, require_programs};
 
 pub struct Nomad(Running);
 
 impl Nomad {
-    /// Starts a server. Prints a note and returns `None` if Nomad is not installed.
+    /// Starts a server.
     pub fn start() -> Option<Self> {
-        let Some(program) = find("nomad", []) else {
-            eprintln!("NOT TESTED: Nomad is not installed (micromamba create -p DIR -c conda-forge nomad, and DIR/bin/nomad in PATH)");
-            return None;
-        };
+        let [program] = require_programs("nomad", "micromamba install -c conda-forge nomad", ["nomad"])?;
         let start = move |folder: &Path, port: u16| {
             let own = "http = \"127.0.0.1\"\n rpc = \"127.0.0.1\"\n serf = \"127.0.0.1\"";
             let ports = format!("http = {port}\n rpc = {}\n serf = {}", free_port(), free_port());

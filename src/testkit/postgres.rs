@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{OpenSession, Running, command, find, folder, message};
+use super::{OpenSession, Running, command, find, folder, message, require};
 
 /// A superuser's password.
 const PASSWORD: &str = "of-the-superuser";
@@ -27,15 +27,13 @@ fn sql_as(client: &Path, running: &Running, user: &str, password: &str, sql: &st
 }
 
 impl Postgres {
-    /// Starts a server. Prints a note and returns `None` if PostgreSQL is not installed.
+    /// Starts a server.
     pub fn start() -> Option<Self> {
         // Debian keeps its programs out of the way, by version.
         let versions = || fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().map(|entry| entry.path().join("bin"));
         let programs = ["initdb", "postgres", "psql"].map(|program| find(program, versions()));
-        let [Some(initdb), Some(postgres), Some(client)] = programs else {
-            eprintln!("NOT TESTED: PostgreSQL is not installed (apt-get install postgresql)");
-            return None;
-        };
+        let programs = programs.into_iter().collect::<Option<Vec<_>>>().and_then(|paths| paths.try_into().ok());
+        let [initdb, postgres, client]: [PathBuf; 3] = require("postgres", "apt-get install postgresql", programs)?;
         let folder = folder();
         let password = folder.path().join("password");
         fs::write(&password, PASSWORD).unwrap();

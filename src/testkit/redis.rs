@@ -4,7 +4,7 @@ use std::fs;
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 
-use super::{Running, command, find, folder, message};
+use super::{Running, command, folder, message, require_programs};
 
 /// The first users: one that Coffer logs in with, and a superuser for the test.
 const USERS: &str = "user default off\nuser manager on >first +acl\nuser root on >of-root ~* &* +@all\n";
@@ -24,12 +24,9 @@ fn call(client: &Path, running: &Running, user: &str, password: &str, words: &[&
 }
 
 impl Redis {
-    /// Starts a server with more options. Prints a note and returns `None` if Redis is not installed.
+    /// Starts a server with more options.
     pub fn start(options: &[String]) -> Option<Self> {
-        let [Some(server), Some(client)] = ["redis-server", "redis-cli"].map(|program| find(program, [])) else {
-            eprintln!("NOT TESTED: Redis is not installed (apt-get install redis-server)");
-            return None;
-        };
+        let [server, client] = require_programs("redis", "apt-get install redis-server", ["redis-server", "redis-cli"])?;
         let folder = folder();
         let mut users = command(Path::new("/bin/sh"), folder.path());
         message(&users.args(["-c", "printf %s \"$0\" > users.acl", USERS]).output().unwrap()).unwrap();

@@ -106,12 +106,9 @@ fn certificate(name: &str) -> (String, String) {
 }
 
 impl Slapd {
-    /// Starts a server. Returns `None` and prints a message if OpenLDAP is not installed.
+    /// Starts a server.
     pub fn start() -> Option<Self> {
-        let Some(program) = program() else {
-            eprintln!("NOT TESTED: OpenLDAP is not installed (apt-get install slapd)");
-            return None;
-        };
+        let program = crate::require("slapd", "apt-get install slapd ldap-utils", program())?;
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).unwrap();
         let (fields, client) = (certificate("ldap.example"), certificate("coffer"));

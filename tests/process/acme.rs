@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use coffer_testkit::require;
 use serde_json::json;
 use simple_dns::rdata::{A, RData, TXT};
 use simple_dns::{CLASS, Packet, QTYPE, ResourceRecord, TYPE};
@@ -28,15 +29,11 @@ fn enter_namespace(test: &str) -> bool {
         return true;
     }
     let can = |program: &str, args: &[&str]| Command::new(program).args(args).output().is_ok_and(|output| output.status.success());
-    for (is_available, reason) in [
-        (Path::new(CERTBOT).exists(), "certbot is not installed (apt-get install certbot)"),
-        (can("ip", &["-V"]), "the program ip is not installed (apt-get install iproute2)"),
-        (can("unshare", &["--map-root-user", "--net", "true"]), "network namespaces are not available (unshare --net)"),
-    ] {
-        if !is_available {
-            eprintln!("{reason}: skipping the ACME test");
-            return false;
-        }
+    let has_namespaces = can("ip", &["-V"]) && can("unshare", &["--map-root-user", "--net", "true"]);
+    if require("certbot", "apt-get install certbot", Path::new(CERTBOT).exists().then_some(())).is_none()
+        || require("netns", "apt-get install iproute2, and permit unshare --net", has_namespaces.then_some(())).is_none()
+    {
+        return false;
     }
     let mut again = Command::new("unshare");
     again.args(["--map-root-user", "--net"]).arg(std::env::current_exe().unwrap()).args([test, "--exact", "--nocapture"]);

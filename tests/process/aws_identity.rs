@@ -19,10 +19,7 @@ const TRUST: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","P
 
 /// Starts AWS with a key and a role that may use it. Returns the stanza of the seal, and credentials of the role.
 fn start_aws() -> Option<(Moto, String, Value)> {
-    let Some(moto) = Moto::start(Some(4)) else {
-        eprintln!("skipped: moto_server is not installed (pip install 'moto[server]')");
-        return None;
-    };
+    let moto = Moto::start(Some(4))?;
     let query = |service: &str, parameters: &[(&str, &str)]| {
         let form = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
         moto.call(service, "", "application/x-www-form-urlencoded", &form)

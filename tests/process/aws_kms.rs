@@ -34,10 +34,7 @@ fn change_policy(moto: &Moto, action: &str, parameters: &[(&str, &str)]) {
 
 #[test]
 fn a_cluster_unseals_itself_with_aws_kms_and_reports_denied_access() {
-    let Some(moto) = Moto::start(Some(4)) else {
-        eprintln!("skipped: moto_server is not installed (pip install 'moto[server]')");
-        return;
-    };
+    let Some(moto) = Moto::start(Some(4)) else { return };
     iam(&moto, "CreateUser", &[]);
     let credentials = iam(&moto, "CreateAccessKey", &[]);
     let (access_key, secret_key) =

@@ -58,10 +58,7 @@ fn verify_signatures(moto: &Moto, verifies: bool) {
 
 #[test]
 fn instances_and_principals_of_two_accounts_log_in() {
-    let Some(moto) = Moto::start(None) else {
-        eprintln!("skipped: moto_server is not installed (pip install 'moto[server]')");
-        return;
-    };
+    let Some(moto) = Moto::start(None) else { return };
     let create_user = |name: &str| {
         query(&moto, OWN, "iam", "CreateUser", &[("UserName", name)]);
         query(&moto, OWN, "iam", "CreateAccessKey", &[("UserName", name)])

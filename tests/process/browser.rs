@@ -10,8 +10,6 @@ use serde_json::{Value, json};
 
 use super::node::wait_until;
 
-/// Environment variable that skips the browser tests if there is no browser.
-const WITHOUT: &str = "COFFER_TEST_WITHOUT_BROWSER";
 /// Timeout of a page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Key of element ids in WebDriver responses.
@@ -31,23 +29,10 @@ fn literal(text: &str) -> String {
     format!("concat({}, '')", parts.join(", '\"', "))
 }
 
-fn is_installed(program: &str) -> bool {
-    Command::new(program).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok()
-}
-
 impl Browser {
-    /// Starts a browser with an empty profile. Returns `None` if there is no browser and the user has chosen to skip these tests.
+    /// Starts a browser with an empty profile.
     pub fn start() -> Option<Self> {
-        let missing: Vec<&str> = ["chromium", "chromedriver"].into_iter().filter(|program| !is_installed(program)).collect();
-        if !missing.is_empty() {
-            let missing = missing.join(" and ");
-            assert!(
-                std::env::var_os(WITHOUT).is_some(),
-                "{missing} is not installed: see deploy/setup.sh, or set {WITHOUT}=1 to skip this test"
-            );
-            eprintln!("skipped: {missing} is not installed");
-            return None;
-        }
+        coffer_testkit::require_programs("browser", "apt-get install chromium chromium-driver", ["chromium", "chromedriver"])?;
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let driver =
             Command::new("chromedriver").arg(format!("--port={port}")).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();

@@ -23,7 +23,7 @@ pub struct Storage {
 }
 
 impl Storage {
-    /// Starts `moto_server`. Returns `None` if it is not installed.
+    /// Starts `moto_server`.
     pub fn moto() -> Option<Self> {
         let server = Moto::start(None)?;
         ureq::put(format!("http://{}/{BUCKET}", server.address)).send_empty().unwrap();

@@ -25,11 +25,8 @@ impl SmallDisk {
         fs::create_dir_all(folder).unwrap();
         let size = format!("size={mib}m");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(folder).output();
-        if mounted.is_ok_and(|output| output.status.success()) {
-            return Some(Self(folder.to_owned()));
-        }
-        eprintln!("skipped: this user may not mount a file system");
-        None
+        let disk = mounted.is_ok_and(|output| output.status.success()).then(|| Self(folder.to_owned()));
+        coffer_testkit::require("mount", "run the tests as root", disk)
     }
 
     fn filler(&self) -> PathBuf {

@@ -13,10 +13,7 @@ const LIBRARY: &str = "/usr/lib/softhsm/libsofthsm2.so";
 
 #[test]
 fn a_cluster_unseals_itself_with_a_key_in_an_hsm() {
-    if !Path::new(LIBRARY).exists() {
-        eprintln!("skipped: {LIBRARY} is missing (apt-get install softhsm2)");
-        return;
-    }
+    let Some(()) = coffer_testkit::require("softhsm", "apt-get install softhsm2", Path::new(LIBRARY).exists().then_some(())) else { return };
     let folder = tempfile::tempdir().unwrap();
     let (tokens, settings) = (folder.path().join("tokens"), folder.path().join("softhsm2.conf"));
     fs::create_dir(&tokens).unwrap();

@@ -41,13 +41,10 @@ static INSTALLED: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
 });
 
 impl Provider {
-    /// Starts the provider. Returns `None`, with a message, if Node.js or the package is not available.
+    /// Starts the provider.
     pub fn start() -> Option<Self> {
         let has_tools = succeeds("node", &["--version"]) && succeeds("curl", &["--version"]);
-        let Some(folder) = INSTALLED.as_ref().filter(|_| has_tools) else {
-            eprintln!("skipped: cannot run {PACKAGE} (apt-get install nodejs npm curl)");
-            return None;
-        };
+        let folder = coffer_testkit::require("nodejs", "apt-get install nodejs npm curl", INSTALLED.as_ref().filter(|_| has_tools))?;
         let port = free_ports();
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/oidc_provider.mjs");
         let mut node = Command::new("node");

@@ -15,13 +15,9 @@ use super::replication::start_pair;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Reports whether a program is installed. Prints a message if not.
+/// Reports whether the calling test runs: see [`coffer_testkit::require`].
 fn is_installed(program: &str, package: &str) -> bool {
-    let is_there = Path::new(program).exists();
-    if !is_there {
-        eprintln!("{program} is not installed (apt-get install {package}): skipping this test");
-    }
-    is_there
+    coffer_testkit::require("ssh", &format!("apt-get install {package}"), Path::new(program).exists().then_some(())).is_some()
 }
 
 fn run(program: &str, args: &[&str]) -> (bool, String) {

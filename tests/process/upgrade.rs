@@ -17,13 +17,8 @@ use super::runbooks::by_role;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns the program of a released build, if it is set.
 fn released() -> Option<PathBuf> {
-    let program = std::env::var_os("COFFER_RELEASED").map(PathBuf::from);
-    if program.is_none() {
-        eprintln!("skipped: COFFER_RELEASED is not the path of an earlier release (`make upgrade-test` builds one)");
-    }
-    program
+    coffer_testkit::require("released", "make upgrade-test", std::env::var_os("COFFER_RELEASED").map(PathBuf::from))
 }
 
 /// Objects of a client, created at one time: token, lease, secrets, keys.

@@ -78,13 +78,9 @@ struct FreeRadius {
 }
 
 impl FreeRadius {
-    /// Starts a server. Prints a note and returns `None` if FreeRADIUS is not installed.
+    /// Starts a server.
     fn start() -> Option<Self> {
-        let program = ["/usr/sbin/freeradius", "/usr/sbin/radiusd"].into_iter().find(|program| fs::exists(program).unwrap());
-        let Some(program) = program else {
-            eprintln!("NOT TESTED: FreeRADIUS is not installed (apt-get install freeradius)");
-            return None;
-        };
+        let [program] = coffer_testkit::require_programs("freeradius", "apt-get install freeradius", ["freeradius"])?;
         let folder = tempfile::tempdir().unwrap();
         let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         fs::write(folder.path().join("radiusd.conf"), CONFIG.replace("PORT", &port.to_string())).unwrap();

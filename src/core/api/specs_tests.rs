@@ -1,9 +1,10 @@
 //! The API description is complete, valid, and limited to the mounts that the caller may use.
 
 use std::collections::BTreeSet;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::LazyLock;
 
+use coffer_testkit::require_programs;
 use serde_json::{Value, json};
 
 use crate::testing::{TestCore, bare_request};
@@ -99,20 +100,15 @@ async fn generic_paths_have_the_mount_as_a_parameter() {
     }
 }
 
-/// Requires `pip install openapi-spec-validator`; skipped without it.
 #[tokio::test]
 async fn a_validator_accepts_the_document() {
-    let has_validator = Command::new("python3").args(["-c", "import openapi_spec_validator"]).stderr(Stdio::null()).status();
-    if !has_validator.is_ok_and(|status| status.success()) {
-        eprintln!("the OpenAPI document is not validated: there is no openapi-spec-validator for python3");
-        return;
-    }
+    let Some([validator]) = require_programs("openapi", "pip install openapi-spec-validator", ["openapi-spec-validator"]) else { return };
     let (test, folder) = (with_mounts().await, tempfile::tempdir().unwrap());
     for is_generic in [false, true] {
         let response = test.call(Operation::Read, PATH, json!({ "generic_mount_paths": is_generic })).await.unwrap();
         let file = folder.path().join("openapi.json");
         std::fs::write(&file, response.raw.unwrap().bytes).unwrap();
-        let output = Command::new("python3").args(["-m", "openapi_spec_validator"]).arg(&file).output().unwrap();
+        let output = Command::new(&validator).arg(&file).output().unwrap();
         assert!(output.status.success(), "{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     }
 }

@@ -23,7 +23,7 @@ async fn consul(harness: &Harness, token: &str, method: Method, path: &str, body
     (response.status, serde_json::from_slice(&response.body).unwrap_or_default())
 }
 
-/// Mounts the engine with a new server, which has the policy `read-shop`. `None` if Consul is not installed.
+/// Mounts the engine with a new server, which has the policy `read-shop`.
 async fn mounted() -> Option<(Harness, Consul)> {
     let server = Consul::start()?;
     let mut harness = Harness::new(&KIND, &[]);

@@ -26,7 +26,7 @@ async fn nomad(harness: &Harness, token: &str, method: Method, path: &str, body:
     (response.status, serde_json::from_slice(&response.body).unwrap_or_default())
 }
 
-/// Mounts the engine with a new server, which has the policy `reader`. `None` if Nomad is not installed.
+/// Mounts the engine with a new server, which has the policy `reader`.
 async fn mounted() -> Option<(Harness, Nomad)> {
     let server = Nomad::start()?;
     let mut harness = Harness::new(&KIND, &[]);

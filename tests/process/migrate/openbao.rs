@@ -1,7 +1,5 @@
 //! A complete move from a real OpenBao server, as `docs/move-in.md` describes it: clients write until the old server is sealed, continue on the
 //! new cluster, and miss no write.
-//!
-//! Skipped without the programs `bao`, which `deploy/peers.sh` installs, and `postgres`.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,7 +10,7 @@ use serde_json::{Value, json};
 use super::data;
 use crate::database::{new_user, set_up};
 use crate::node::{Node, free_ports, wait_until};
-use coffer_testkit::Postgres;
+use coffer_testkit::{Postgres, find, require};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const COUNTER: &str = "secret/data/app/counter";
@@ -20,9 +18,7 @@ const COUNTER: &str = "secret/data/app/counter";
 pub(super) fn program() -> Option<PathBuf> {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
     let cache = cache.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cache")));
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders = cache.map(|cache| cache.join("coffer/peers/bin")).into_iter().chain(std::env::split_paths(&path));
-    folders.map(|folder| folder.join("bao")).find(|program| program.is_file())
+    require("openbao", "deploy/peers.sh", find("bao", cache.map(|cache| cache.join("coffer/peers/bin"))))
 }
 
 /// Starts OpenBao, and returns its unseal keys and root token.

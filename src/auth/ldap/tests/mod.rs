@@ -23,7 +23,7 @@ const WRONG: &str = "ldap operation failed: failed to bind as user";
 /// Number of open connections.
 type OpenConnections = Arc<AtomicUsize>;
 
-/// Configures a mount for a server at `ldap.example`. Returns `None` if OpenLDAP is not installed.
+/// Configures a mount for a server at `ldap.example`.
 fn mounted() -> Option<(Harness, Slapd, OpenConnections)> {
     let server = Slapd::start()?;
     let (harness, port, open) = (Harness::new(&KIND, &[]), server.port, OpenConnections::default());

@@ -27,7 +27,7 @@ fn mounted_at(port: u16, usual: u16) -> Harness {
     harness
 }
 
-/// Mounts the engine with a new server. `None` if PostgreSQL is not installed.
+/// Mounts the engine with a new server.
 fn mounted() -> Option<(Harness, Postgres)> {
     let server = Postgres::start()?;
     server.create_manager();

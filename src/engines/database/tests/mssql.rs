@@ -17,7 +17,7 @@ use super::{KIND, created, refused};
 use coffer_sdk::Operation::{Read, Update};
 use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, TestConnector, TlsTrust};
 use coffer_sdk::harness::Harness;
-use coffer_testkit::find;
+use coffer_testkit::require_programs;
 
 pub(super) fn serve(harness: &Harness, port: u16, server: SqlServer) -> Arc<SqlServer> {
     let server = Arc::new(server);
@@ -109,10 +109,7 @@ async fn contained_users_rotate_and_tls_is_not_downgraded() {
 
 #[tokio::test]
 async fn freetds_works_with_the_stand_in() {
-    let Some(program) = find("tsql", []) else {
-        eprintln!("NOT TESTED: FreeTDS is not installed (apt-get install freetds-bin)");
-        return;
-    };
+    let Some([program]) = require_programs("freetds", "apt-get install freetds-bin", ["tsql"]) else { return };
     let (server, listener) =
         (Arc::new(SqlServer { tls: Some(tls().0), ..SqlServer::new() }), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let (folder, port, served) = (tempfile::tempdir().unwrap(), listener.local_addr().unwrap().port(), server.clone());
