@@ -10,7 +10,6 @@ mod directory;
 mod expiry_index;
 mod gcp;
 mod github;
-mod jws;
 mod jwt;
 mod kerberos;
 mod kubernetes;

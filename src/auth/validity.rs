@@ -2,12 +2,12 @@
 //!
 //! [`Leeways`] allow for differing clocks, and for tokens without a beginning or an end.
 //!
-//! Not here: signatures (`jws`), claims that a role binds (`jwt::claims`).
+//! Not here: signatures (`coffer_crypto::jws`), claims that a role binds (`jwt::claims`).
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::jws::{Claims, JwtError};
+use coffer_crypto::jws::{Claims, JwtError};
 use coffer_types::Timestamp;
 
 /// Tolerances in seconds. 0 means the default, a negative value none.

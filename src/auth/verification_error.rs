@@ -1,6 +1,6 @@
 //! Error of the verification of a token that an identity provider or cloud issued.
 
-use super::jws::JwtError;
+use coffer_crypto::jws::JwtError;
 use coffer_sdk::EngineError;
 use coffer_sdk::external::ExternalError;
 

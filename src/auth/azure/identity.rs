@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::resource::Resource;
-use crate::jws::{Claims, JwtError};
+use coffer_crypto::jws::{Claims, JwtError};
 use coffer_types::limits::LOGIN_NAME_BYTES_MAX;
 
 /// Maximum number of groups. Entra includes at most 200 in a token.

@@ -13,11 +13,11 @@ use super::identity::ManagedIdentity;
 use super::resource::{Resource, is_subscription};
 use super::role::Role;
 use super::{Azure, LoadedConfig};
-use crate::jws::JwtError;
 use crate::roles::{LOGIN_ROLE, ROLE, StoredRole, load_from_login_request};
 use crate::validity::{Leeways, check_audience, check_is, check_times};
 use crate::verification_error::VerificationError;
 use crate::{CLOUD_PATIENCE, named};
+use coffer_crypto::jws::JwtError;
 use coffer_sdk::external::ExternalError;
 use coffer_sdk::{Body, Call, EngineError, Field, FieldType, Grant, Reply, Storage};
 

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::jws::{Claims, JwtError};
+use coffer_crypto::jws::{Claims, JwtError};
 use coffer_types::limits::LOGIN_NAME_BYTES_MAX;
 
 /// Values of `iss` in Google's tokens.

@@ -6,9 +6,9 @@ use quick_cache::sync::Cache;
 
 use super::config::Config;
 use super::identity::{is_of_google, subject};
-use crate::jws::{Claims, JwtError, UnverifiedToken};
 use crate::provider::TokenVerifier;
 use crate::verification_error::VerificationError;
+use coffer_crypto::jws::{Claims, JwtError, UnverifiedToken};
 use coffer_sdk::external::Connector;
 use coffer_types::Timestamp;
 

@@ -8,11 +8,11 @@ use super::config::{OF_ACCOUNTS, OF_INSTANCES};
 use super::identity::{Account, Instance, is_of_google, metadata};
 use super::role::{Role, RoleType};
 use super::{Gcp, LoadedConfig};
-use crate::jws::{Claims, JwtError};
 use crate::roles::{LOGIN_ROLE, ROLE, StoredRole, load_from_login_request};
 use crate::validity::{Leeways, audiences, check_times, ends_within};
 use crate::verification_error::VerificationError;
 use crate::{CLOUD_PATIENCE, named};
+use coffer_crypto::jws::{Claims, JwtError};
 use coffer_sdk::external::ExternalError;
 use coffer_sdk::{Body, Call, EngineError, Field, FieldType, Grant, Reply, Storage};
 

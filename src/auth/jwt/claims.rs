@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::role::Role;
-use crate::jws::Claims;
+use coffer_crypto::jws::Claims;
 use coffer_types::limits::LOGIN_NAME_BYTES_MAX;
 use coffer_types::text::glob;
 

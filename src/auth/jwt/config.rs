@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::provider_config::ProviderConfig;
-use crate::jws::{self, VerificationKey};
 use crate::provider::TokenVerifier;
+use coffer_crypto::jws::{self, VerificationKey};
 use coffer_sdk::external::{Connector, ExternalError};
 use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
 

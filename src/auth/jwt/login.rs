@@ -8,10 +8,10 @@ use std::fmt::Display;
 use super::claims;
 use super::role::Role;
 use super::{Jwt, LoadedConfig};
-use crate::jws::Claims;
 use crate::roles::ROLE;
 use crate::verification_error::VerificationError;
 use crate::{named, validity};
+use coffer_crypto::jws::Claims;
 use coffer_sdk::{Body, Call, EngineError, Grant, Reply, Storage};
 
 pub(super) const NO_CONFIGURATION: &str = "could not load configuration";

@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 
-use crate::jws::{Claims, JwtError};
+use coffer_crypto::jws::{Claims, JwtError};
 
 /// A service account.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::account::Account;
 use super::config::Config;
-use crate::jws::JwtError;
 use crate::verification_error::VerificationError;
+use coffer_crypto::jws::JwtError;
 use coffer_sdk::external::rest::encode;
 use coffer_sdk::external::{self, Connector, ExternalError, ExternalRequest};
 use coffer_sdk::kubernetes::Labels;

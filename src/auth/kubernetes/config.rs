@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::jws::{UnverifiedToken, VerificationKey};
+use coffer_crypto::jws::{UnverifiedToken, VerificationKey};
 use coffer_sdk::external::{ExternalError, TlsTrust};
 use coffer_sdk::kubernetes::{authority_of_pod, token_of_pod};
 use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::jws::VerificationKey;
+use coffer_crypto::jws::VerificationKey;
 use coffer_sdk::external::{self, Connector, ExternalError, ExternalRequest, ExternalResponse, TlsTrust};
 
 /// Timeout of a request for metadata or keys.

@@ -4,6 +4,8 @@
 
 pub(super) mod discovery;
 mod refresh_cache;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
@@ -11,8 +13,8 @@ use futures::future::join_all;
 
 use self::discovery::Document;
 pub(super) use self::refresh_cache::RefreshCache;
-use super::jws::{Claims, JwtError, UnverifiedToken, VerificationKey};
 use super::verification_error::VerificationError;
+use coffer_crypto::jws::{Claims, JwtError, UnverifiedToken, VerificationKey};
 use coffer_sdk::external::{Connector, ExternalError, TlsTrust};
 use coffer_types::Timestamp;
 

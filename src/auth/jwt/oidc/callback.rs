@@ -11,10 +11,10 @@ use tokio::sync::OnceCell;
 
 use super::exchange::{DeviceLoginError, Exchange};
 use super::pending::{PendingLogin, ProviderResponse};
-use crate::jws::Claims;
 use crate::jwt::role::Role;
 use crate::jwt::{Jwt, login};
 use crate::verification_error::VerificationError;
+use coffer_crypto::jws::Claims;
 use coffer_sdk::{Body, Call, EngineError, RawBody, Reply, Storage};
 
 /// Maximum number of cached results.

@@ -12,7 +12,6 @@ use serde::de::DeserializeOwned;
 use url::form_urlencoded;
 
 use super::pending::PendingLogin;
-use crate::jws::{Claims, JwtError};
 use crate::jwt::LoadedConfig;
 use crate::jwt::claims::lacks_some;
 use crate::jwt::config::Config;
@@ -20,6 +19,7 @@ use crate::jwt::role::Role;
 use crate::provider::discovery::{self, Document};
 use crate::validity;
 use crate::verification_error::VerificationError;
+use coffer_crypto::jws::{Claims, JwtError};
 use coffer_sdk::external::{self, ExternalError, ExternalRequest};
 use coffer_types::Timestamp;
 

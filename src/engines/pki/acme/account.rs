@@ -8,14 +8,14 @@ use serde_json::{Map, Value, json};
 use super::config::EabPolicy;
 use super::directory::Directory;
 use super::eab::{self, AccountBinding};
-use super::jwk::Jwk;
-use super::jws::{self, Jws};
+use super::jws;
 use super::problem::{
     ACCOUNT_DOES_NOT_EXIST, AcmeError, EXTERNAL_ACCOUNT_REQUIRED, INVALID_CONTACT, MALFORMED, Problem, UNAUTHORIZED, refused,
 };
 use super::{AccountRequest, JSON};
 use crate::pki::role;
 use coffer_crypto::entropy::random_uuid;
+use coffer_crypto::jws::{Jwk, Jws};
 use coffer_sdk::{Call, EngineError, Reply, Storage};
 use coffer_types::Timestamp;
 
@@ -177,13 +177,13 @@ pub fn change_key(ctx: &AccountRequest<'_>, storage: &mut Storage<'_>) -> Result
         account: String,
         old_key: Value,
     }
-    let inner = Jws::read(&jws::read(ctx.payload)?)?;
-    let key = Jwk::read(inner.header.jwk.clone().unwrap_or_default())?;
-    inner.check(&key)?;
+    let inner = jws::read_request(&jws::read(ctx.payload)?)?;
+    let key = jws::read_key(inner.header.jwk.as_ref().unwrap_or(&serde_json::Value::Null))?;
+    jws::check_signature(&inner, &key)?;
     let change: Change = jws::read(&inner.payload)?;
     let url = ctx.directory.url("key-change");
     let account_url = ctx.directory.url(&format!("account/{}", ctx.account_id));
-    if inner.header.url != Some(url) || change.account != account_url || Jwk::read(change.old_key)? != ctx.account.key {
+    if inner.header.url() != Some(&url) || change.account != account_url || jws::read_key(&change.old_key)? != ctx.account.key {
         return Err(refused(MALFORMED, "url, account and oldKey must be those of this request and its account"));
     }
     let row = key_row(&key, &ctx.directory.path);

@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::directory;
-use super::jwk::Jwk;
-use super::jws::{self, Jws};
+use super::jws;
 use super::problem::{AcmeError, MALFORMED, UNAUTHORIZED, refused};
 use crate::pki::role;
 use coffer_crypto::entropy::{random_base62, random_uuid};
+use coffer_crypto::jws::Jwk;
 use coffer_sdk::{Call, EngineError, Page, Reply, Storage};
 use coffer_types::{Secret, Timestamp};
 
@@ -96,8 +96,8 @@ pub fn bind(
     key: &Jwk,
     binding: &Map<String, Value>,
 ) -> Result<AccountBinding, AcmeError> {
-    let binding = Jws::read(binding)?;
-    if binding.header.url.as_deref() != Some(url) || binding.header.nonce.is_some() {
+    let binding = jws::read_request(binding)?;
+    if binding.header.url() != Some(url) || binding.header.nonce().is_some() {
         return Err(refused(MALFORMED, format!("externalAccountBinding must have the url {url}, and no nonce")));
     }
     let unknown = || refused(UNAUTHORIZED, "there is no such key for external accounts of this directory, or it was used");
@@ -105,8 +105,8 @@ pub fn bind(
     let row = [ROWS, &id].concat();
     let given = storage.get_json::<Key>(&row)?.filter(|given| given.directory == directory::path(call)).ok_or_else(unknown)?;
     let secret = base64::Engine::decode(&base64::engine::general_purpose::URL_SAFE_NO_PAD, &given.key);
-    binding.check_secret(&Secret::new(secret.unwrap_or_default()))?;
-    if Jwk::read(jws::read(&binding.payload)?)? != *key {
+    jws::check_binding(&binding, &Secret::new(secret.unwrap_or_default()))?;
+    if jws::read_key(&jws::read(&binding.payload)?)? != *key {
         return Err(refused(MALFORMED, "externalAccountBinding is for another key than the account's"));
     }
     storage.delete(&row);

@@ -10,7 +10,6 @@ pub(super) mod config;
 mod directory;
 pub(super) mod eab;
 mod identifier;
-mod jwk;
 mod jws;
 mod nonces;
 mod order;
@@ -25,11 +24,10 @@ use serde::Serialize;
 use self::account::Account;
 use self::checks::ChallengeValidator;
 use self::directory::Directory;
-use self::jwk::Jwk;
-use self::jws::Jws;
 use self::nonces::Nonces;
 use self::problem::{ACCOUNT_DOES_NOT_EXIST, AcmeError, BAD_NONCE, MALFORMED, Problem, UNAUTHORIZED, refused};
 use super::{Pki, fetch};
+use coffer_crypto::jws::{Jwk, Jws};
 use coffer_sdk::{Call, EngineError, ExternalTask, Mount, Reply, Storage};
 use coffer_types::Timestamp;
 
@@ -119,7 +117,7 @@ async fn answer(engine: &Pki, call: &Call<'_>, storage: &mut Storage<'_>) -> Res
         return Err(Problem::new(MALFORMED, "the content type of a request must be application/jose+json").into());
     }
     let path: Vec<&str> = call.captures.get("request").split('/').collect();
-    let request = Jws::read(&call.data().0)?;
+    let request = jws::read_request(&call.data().0)?;
     let by = signer(engine, call, storage, &directory, &request)?;
     let (account_id, account) = match (&path[..], by) {
         (["revoke-cert"], by) => return revoke::revoke(call, storage, &request, &by),
@@ -154,11 +152,11 @@ fn signer(
     request: &Jws,
 ) -> Result<RequestSigner, AcmeError> {
     let (header, url) = (&request.header, directory.url(call.captures.get("request")));
-    if header.url.as_ref() != Some(&url) {
+    if header.url() != Some(&url) {
         return Err(refused(UNAUTHORIZED, format!("the request is signed for another URL than {url}")));
     }
     let by = match (&header.jwk, &header.kid) {
-        (Some(key), None) => RequestSigner::Key(Jwk::read(key.clone())?),
+        (Some(key), None) => RequestSigner::Key(jws::read_key(key)?),
         (None, Some(kid)) => {
             // The URL of the mount may have changed since the account was created.
             let id = kid.rsplit('/').next().filter(|id| authorization::is_id(id)).unwrap_or_default();
@@ -168,8 +166,8 @@ fn signer(
         _ => return Err(refused(MALFORMED, "a request has either jwk or kid")),
     };
     let (RequestSigner::Key(key) | RequestSigner::Account(_, Account { key, .. })) = &by;
-    request.check(key)?;
-    let is_fresh = header.nonce.as_ref().is_some_and(|nonce| engine.acme.nonces.take(nonce, &call.request.id));
+    jws::check_signature(request, key)?;
+    let is_fresh = header.nonce().and_then(|nonce| nonce.as_str()).is_some_and(|nonce| engine.acme.nonces.take(nonce, &call.request.id));
     if !is_fresh {
         return Err(refused(BAD_NONCE, "the nonce was used before, or is not of this node: use the one of this answer"));
     }

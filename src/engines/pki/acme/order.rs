@@ -196,7 +196,7 @@ fn check(ctx: &AccountRequest<'_>, order: &AcmeOrder, request: &SigningRequest, 
     if extensions::find::<BasicConstraints>(&request.extensions).is_some_and(|constraints| constraints.ca) {
         return Err(refused(BAD_CSR, "the certificate request is one for an authority"));
     }
-    if ctx.account.key.is(&request.key) {
+    if jws::is_same_key(&ctx.account.key, &request.key) {
         return Err(refused(BAD_CSR, "certificate public key must not match account key"));
     }
     Ok(())

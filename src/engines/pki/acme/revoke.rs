@@ -2,12 +2,13 @@
 
 use serde::Deserialize;
 
-use super::jws::{self, Jws};
+use super::jws;
 use super::order::ISSUED;
 use super::problem::{ALREADY_REVOKED, AcmeError, BAD_REVOCATION_REASON, MALFORMED, UNAUTHORIZED, as_problem, refused};
 use super::{JSON, RequestSigner, decode};
 use crate::pki::x509::certificate::ParsedCertificate;
 use crate::pki::{certs, fetch, revoke};
+use coffer_crypto::jws::Jws;
 use coffer_sdk::{Call, Reply, Storage};
 
 pub fn revoke(call: &Call<'_>, storage: &mut Storage<'_>, request: &Jws, by: &RequestSigner) -> Result<Reply, AcmeError> {
@@ -24,7 +25,7 @@ pub fn revoke(call: &Call<'_>, storage: &mut Storage<'_>, request: &Jws, by: &Re
         return Err(refused(MALFORMED, "the certificate is none of this mount"));
     }
     let may_revoke = match by {
-        RequestSigner::Key(key) => key.is(certificate.key()),
+        RequestSigner::Key(key) => jws::is_same_key(key, certificate.key()),
         RequestSigner::Account(id, _) => storage.get_json::<String>(&[ISSUED, &serial].concat())?.as_ref() == Some(id),
     };
     if !may_revoke {

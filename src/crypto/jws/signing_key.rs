@@ -1,26 +1,22 @@
-//! JSON Web Signatures (RFC 7515) and their public keys (RFC 7517): signing, and verifying our own tokens.
-//!
-//! Not here: tokens of other issuers (`auth`), the meaning of claims.
+//! Private keys that sign Coffer's own tokens.
 
-use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der};
+use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::{KeyPair as RsaKeyPair, KeyPairComponents, KeySize, PublicKeyComponents};
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED, ECDSA_P384_SHA384_FIXED_SIGNING,
-    ECDSA_P521_SHA512_FIXED, ECDSA_P521_SHA512_FIXED_SIGNING, ED25519, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair as _,
-    RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512, RSA_PKCS1_SHA256, RSA_PKCS1_SHA384,
-    RSA_PKCS1_SHA512, RsaEncoding, RsaParameters, UnparsedPublicKey, VerificationAlgorithm,
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, EcdsaSigningAlgorithm,
+    Ed25519KeyPair, KeyPair as _, RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RsaEncoding,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use x509_cert::der::asn1::UintRef;
-use x509_cert::der::{Decode, Reader, SliceReader};
 
+use super::jwk::Jwk;
+use super::public_key::PublicKey;
 use coffer_types::{Secret, object};
 
-/// A signature algorithm.
+/// An algorithm that Coffer signs with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Algorithm {
     /// RSA and SHA-256: supported by every verifier.
@@ -74,20 +70,20 @@ impl Algorithm {
         ALGORITHMS.iter().find(|(_, algorithm)| *algorithm == self).map_or("", |(name, _)| name)
     }
 
-    fn curve(self) -> Option<(&'static str, &'static EcdsaSigningAlgorithm, &'static dyn VerificationAlgorithm)> {
+    fn curve(self) -> Option<&'static EcdsaSigningAlgorithm> {
         match self {
-            Self::Es256 => Some(("P-256", &ECDSA_P256_SHA256_FIXED_SIGNING, &ECDSA_P256_SHA256_FIXED)),
-            Self::Es384 => Some(("P-384", &ECDSA_P384_SHA384_FIXED_SIGNING, &ECDSA_P384_SHA384_FIXED)),
-            Self::Es512 => Some(("P-521", &ECDSA_P521_SHA512_FIXED_SIGNING, &ECDSA_P521_SHA512_FIXED)),
+            Self::Es256 => Some(&ECDSA_P256_SHA256_FIXED_SIGNING),
+            Self::Es384 => Some(&ECDSA_P384_SHA384_FIXED_SIGNING),
+            Self::Es512 => Some(&ECDSA_P521_SHA512_FIXED_SIGNING),
             _ => None,
         }
     }
 
-    fn rsa(self) -> (&'static dyn RsaEncoding, &'static RsaParameters) {
+    fn rsa(self) -> &'static dyn RsaEncoding {
         match self {
-            Self::Rs384 => (&RSA_PKCS1_SHA384, &RSA_PKCS1_2048_8192_SHA384),
-            Self::Rs512 => (&RSA_PKCS1_SHA512, &RSA_PKCS1_2048_8192_SHA512),
-            _ => (&RSA_PKCS1_SHA256, &RSA_PKCS1_2048_8192_SHA256),
+            Self::Rs384 => &RSA_PKCS1_SHA384,
+            Self::Rs512 => &RSA_PKCS1_SHA512,
+            _ => &RSA_PKCS1_SHA256,
         }
     }
 }
@@ -116,7 +112,7 @@ impl SigningKey {
     pub fn generate(algorithm: Algorithm) -> Result<(Self, Secret<Vec<u8>>), SigningKeyError> {
         let unusable = |_| SigningKeyError;
         let pkcs8 = match (algorithm.curve(), algorithm) {
-            (Some((_, curve, _)), _) => EcdsaKeyPair::generate_pkcs8(curve, &SystemRandom::new()).map_err(unusable)?.as_ref().to_vec(),
+            (Some(curve), _) => EcdsaKeyPair::generate_pkcs8(curve, &SystemRandom::new()).map_err(unusable)?.as_ref().to_vec(),
             (None, Algorithm::EdDsa) => Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).map_err(unusable)?.as_ref().to_vec(),
             _ => {
                 let pair = RsaKeyPair::generate(KeySize::Rsa2048).map_err(unusable)?;
@@ -135,7 +131,7 @@ impl SigningKey {
     pub fn of_pkcs8(algorithm: Algorithm, pkcs8: &Secret<Vec<u8>>) -> Result<Self, SigningKeyError> {
         let der = pkcs8.expose();
         let pair = match (algorithm.curve(), algorithm) {
-            (Some((_, curve, _)), _) => EcdsaKeyPair::from_pkcs8(curve, der).map(Pair::Ec),
+            (Some(curve), _) => EcdsaKeyPair::from_pkcs8(curve, der).map(Pair::Ec),
             (None, Algorithm::EdDsa) => Ed25519KeyPair::from_pkcs8(der).map(Pair::Ed25519),
             _ => RsaKeyPair::from_pkcs8(der).map(Pair::Rsa),
         };
@@ -153,7 +149,7 @@ impl SigningKey {
             part.map(Secret::new).ok_or(SigningKeyError)
         };
         let pkcs8 = match (algorithm.curve(), algorithm) {
-            (Some((_, curve, _)), _) => {
+            (Some(curve), _) => {
                 let point = [&[4][..], part("x")?.expose(), part("y")?.expose()].concat();
                 let pair = EcdsaKeyPair::from_private_key_and_public_key(curve, part("d")?.expose(), &point);
                 pair.map_err(|_| SigningKeyError)?.to_pkcs8v1().map_err(|_| SigningKeyError)?.as_ref().to_vec()
@@ -194,7 +190,7 @@ impl SigningKey {
         let signature = match &self.pair {
             Pair::Rsa(pair) => {
                 let mut signature = vec![0; pair.public_modulus_len()];
-                pair.sign(self.algorithm.rsa().0, &SystemRandom::new(), message.as_bytes(), &mut signature).map_err(|_| SigningKeyError)?;
+                pair.sign(self.algorithm.rsa(), &SystemRandom::new(), message.as_bytes(), &mut signature).map_err(|_| SigningKeyError)?;
                 signature
             }
             Pair::Ec(pair) => pair.sign(&SystemRandom::new(), message.as_bytes()).map_err(|_| SigningKeyError)?.as_ref().to_vec(),
@@ -208,71 +204,23 @@ impl SigningKey {
     /// # Errors
     /// If the library exports the key in an unknown form.
     pub fn public(&self) -> Result<Map<String, Value>, SigningKeyError> {
-        let key = match &self.pair {
-            Pair::Rsa(pair) => {
-                let (n, e) = modulus_and_exponent(pair.public_key().as_ref()).ok_or(SigningKeyError)?;
-                json!({ "kty": "RSA", "n": encoded(&n), "e": encoded(&e) })
-            }
-            Pair::Ec(pair) => {
-                // Uncompressed: 0x04 ‖ x ‖ y.
-                let point = pair.public_key().as_ref().get(1..).ok_or(SigningKeyError)?;
-                let (x, y) = point.split_at(point.len() / 2);
-                json!({ "kty": "EC", "crv": self.algorithm.curve().map_or("", |curve| curve.0), "x": encoded(x), "y": encoded(y) })
-            }
-            Pair::Ed25519(pair) => json!({ "kty": "OKP", "crv": "Ed25519", "x": encoded(pair.public_key().as_ref()) }),
+        let spki: Result<PublicKeyX509Der<'_>, _> = match &self.pair {
+            Pair::Rsa(pair) => pair.public_key().as_der(),
+            Pair::Ec(pair) => pair.public_key().as_der(),
+            Pair::Ed25519(pair) => pair.public_key().as_der(),
         };
-        let mut key = object(key);
+        let jwk = spki.ok().and_then(|spki| Jwk::of(&PublicKey::from_spki(spki.as_ref())?)).ok_or(SigningKeyError)?;
+        let mut key = object(json!(jwk));
         key.insert("use".to_owned(), json!("sig"));
         key.insert("alg".to_owned(), json!(self.algorithm.name()));
         Ok(key)
     }
 }
 
-/// Modulus and exponent of an `RSAPublicKey` (RFC 8017, A.1.1).
-fn modulus_and_exponent(der: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
-    let mut reader = SliceReader::new(der).ok()?;
-    let numbers = reader.sequence(|reader| {
-        let (n, e) = (UintRef::decode(reader)?, UintRef::decode(reader)?);
-        Ok::<_, x509_cert::der::Error>((n.as_bytes().to_vec(), e.as_bytes().to_vec()))
-    });
-    numbers.ok()
-}
-
-/// Verifies a token and returns its claims. The token's `kid` must name one of the public keys.
-///
-/// # Errors
-/// With a text for the client.
-pub fn verify(text: &str, keys: &[Map<String, Value>]) -> Result<Map<String, Value>, &'static str> {
-    const FORM: &str = "compact JWS format must have three parts";
-    let (message, signature) = text.rsplit_once('.').ok_or(FORM)?;
-    let (head, claims) = message.split_once('.').ok_or(FORM)?;
-    let decoded = |part: &str| URL_SAFE_NO_PAD.decode(part).map_err(|_| "a part is not valid base64");
-    let head: Map<String, Value> = serde_json::from_slice(&decoded(head)?).map_err(|_| "the header is not valid JSON")?;
-    let named =
-        |key: &&Map<String, Value>| key.get("kid").is_some() && key.get("kid") == head.get("kid") && key.get("alg") == head.get("alg");
-    let key = keys.iter().find(named).ok_or("unknown key id")?;
-    if !is_signed(key, message.as_bytes(), &decoded(signature)?) {
-        return Err("invalid signature");
-    }
-    serde_json::from_slice(&decoded(claims)?).map_err(|_| "the claims are not valid JSON")
-}
-
-fn is_signed(key: &Map<String, Value>, message: &[u8], signature: &[u8]) -> bool {
-    let part = |name: &str| key.get(name).and_then(Value::as_str).and_then(|text| URL_SAFE_NO_PAD.decode(text).ok()).unwrap_or_default();
-    let Some(algorithm) = key.get("alg").and_then(Value::as_str).and_then(Algorithm::parse) else { return false };
-    match (algorithm.curve(), algorithm) {
-        (Some((_, _, curve)), _) => {
-            let point = [&[4][..], &part("x"), &part("y")].concat();
-            UnparsedPublicKey::new(curve, point).verify(message, signature).is_ok()
-        }
-        (None, Algorithm::EdDsa) => UnparsedPublicKey::new(&ED25519, part("x")).verify(message, signature).is_ok(),
-        _ => PublicKeyComponents { n: part("n"), e: part("e") }.verify(algorithm.rsa().1, message, signature).is_ok(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::jws::verify;
 
     #[test]
     fn private_jwks_are_loaded() {
