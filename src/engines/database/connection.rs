@@ -11,7 +11,8 @@ use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage};
 use coffer_types::{Secret, object};
 
 /// Fields that are never returned.
-const SECRETS: [&str; 6] = ["password", "private_key", "tls_certificate_key", "client_key", "pem_bundle", "pem_json"];
+const SECRETS: [&str; 7] =
+    ["password", "service_account_json", "private_key", "tls_certificate_key", "client_key", "pem_bundle", "pem_json"];
 
 /// Stored configuration of a connection.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -62,6 +63,11 @@ impl ConnectionConfig {
     /// Returns whether Coffer has no user in the database: each static role logs in as itself.
     pub(super) fn is_self_managed(&self) -> bool {
         self.details().flag("self_managed").ok().flatten().unwrap_or(false)
+    }
+
+    /// Returns whether a write or a reset logs in.
+    pub(super) fn is_verified(&self) -> bool {
+        !self.skips_verification && !self.is_self_managed()
     }
 
     /// Returns the same connection for another user.
@@ -182,13 +188,12 @@ pub(super) async fn write(engine: &Database, call: &Call<'_>, storage: &mut Stor
         connection.next_password = None;
     }
     let failure = |error: EngineError| EngineError::invalid(format!("error creating database object: {error}"));
-    let is_self_managed = connection.is_self_managed();
     // A placeholder user, so that the other settings can be checked.
-    let placeholder_user = is_self_managed.then(|| connection.as_user("user", "password", None));
+    let placeholder_user = connection.is_self_managed().then(|| connection.as_user("user", "password", None));
     let plugin = engine.plugins.open_new(name, placeholder_user.as_ref().unwrap_or(&connection)).map_err(failure)?;
     connection.check_template(call)?;
     connection.skips_verification = data.flag("verify_connection")?.map_or(connection.skips_verification, |verifies| !verifies);
-    if !connection.skips_verification && !is_self_managed {
+    if connection.is_verified() {
         let verified = plugin.verify().await;
         verified.map_err(|error| {
             let text = "error creating database object: error verifying connection:";
@@ -207,16 +212,6 @@ pub(super) fn delete(engine: &Database, call: &Call<'_>, storage: &mut Storage<'
     let name = name(call)?;
     storage.delete(&ConnectionConfig::row(name));
     engine.plugins.close(name);
-    Ok(Reply::empty())
-}
-
-/// `POST reset/:name`: closes all open connections and logs in again.
-pub(super) async fn reset(engine: &Database, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let name = name(call)?;
-    engine.plugins.close(name);
-    if !required(storage, name)?.is_self_managed() {
-        engine.plugins.open(storage, name)?.verify().await.map_err(|error| error.of(name))?;
-    }
     Ok(Reply::empty())
 }
 

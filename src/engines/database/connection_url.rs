@@ -24,7 +24,12 @@ pub(super) fn password(url: &str) -> Option<Range<usize>> {
     before_host
         .or_else(as_parameter)
         .or_else(as_go_has_it)
-        .filter(|result| !result.is_empty() && !url[result.clone()].trim_start().starts_with("{{password}}"))
+        .filter(|result| !result.is_empty() && !is_placeholder(url[result.clone()].trim_start()))
+}
+
+/// Reports whether a value begins with the placeholder of the password, which may be in braces or quotes.
+fn is_placeholder(value: &str) -> bool {
+    ["{{password}}", "{{{password}}}", "\"{{password}}\"", "'{{password}}'"].iter().any(|placeholder| value.starts_with(placeholder))
 }
 
 /// Replaces a password in a URL with five stars.
@@ -67,6 +72,8 @@ mod tests {
             ("me:p@ss/word@tcp(db:3306)/shop?tls=true", "me:*****@tcp(db:3306)/shop?tls=true"),
             ("Server=db;Password=secret;UID=me", "Server=db;Password=*****"),
             ("Server=db;PWD=secret", "Server=db;PWD=*****"),
+            ("odbc:server=db;pwd={{{password}}};uid=me", "odbc:server=db;pwd={{{password}}};uid=me"),
+            ("odbc:server=db;pwd={se;cret}", "odbc:server=db;pwd=*****"),
             ("me@tcp(db:3306)/", "me@tcp(db:3306)/"),
         ] {
             assert_eq!(without_password(url), output);

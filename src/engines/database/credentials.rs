@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
-use super::plugin::{self, DatabaseError, NewUser};
+use super::plugin::{self, NewUser};
 use super::role::Role;
 use super::statement::or_default;
 use super::{Database, DatabaseTask, connection, name, password};
@@ -25,10 +25,13 @@ struct UserLease {
     db_name: String,
     /// Used if the role has been deleted.
     revocation_statements: Vec<String>,
+    /// Database that the user belongs to, for products that need it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user_database: Option<String>,
 }
 
 /// `GET creds/:name`: generates name and password. An external task creates the user once they are stored.
-pub(super) fn create(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
+pub(super) fn create(engine: &Database, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let (role_name, mount) = (name(call)?, call.mount);
     let role = Role::load(storage, role_name)?.ok_or_else(|| EngineError::invalid(format!("unknown role: {role_name}")))?;
     let connection = connection::required(storage, &role.db_name)?;
@@ -56,6 +59,7 @@ pub(super) fn create(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
         role: role_name.to_owned(),
         db_name: role.db_name.clone(),
         revocation_statements: role.revocation_statements.clone(),
+        user_database: engine.plugins.open(storage, &role.db_name)?.user_database(&creation).map_err(|error| error.of(&role.db_name))?,
     };
     let lease = LeaseSpec { ttl: Ttl(role.default_ttl), max_ttl: Ttl(role.max_ttl), renewable: true, internal: fields_of(&leased) };
     let user = NewUser {
@@ -85,9 +89,5 @@ pub(super) async fn revoke(engine: &Database, lease: &LeaseSpec, storage: &mut S
     let role = Role::load(storage, &leased.role)?;
     let statements = role.map_or(leased.revocation_statements, |role| role.revocation_statements);
     let plugin = engine.plugins.open(storage, &leased.db_name)?;
-    match plugin.delete_user(&leased.username, &statements).await {
-        // Revocation may run again, and an operator's statements may fail if the user is already gone.
-        Err(DatabaseError::Refused(_)) if plugin.has_user(&leased.username).await == Ok(false) => Ok(()),
-        deleted => deleted.map_err(|error| error.of(&leased.db_name)),
-    }
+    plugin.revoke(&leased.username, leased.user_database.as_deref(), &statements).await.map_err(|error| error.of(&leased.db_name))
 }

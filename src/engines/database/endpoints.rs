@@ -3,7 +3,7 @@
 use super::connection::{self, ConnectionConfig};
 use super::role::Role;
 use super::static_role::{self, StaticRole};
-use super::{Database, credentials, fields, rotation};
+use super::{Database, credentials, fields, reset, rotation};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::{FromRequest, PasswordRotation, StoredObject};
@@ -25,7 +25,14 @@ pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
         "reset/:name",
         &[Update],
         "Closes the open connections of a database and logs in again.",
-        AsyncHandler(|engine, call, storage| Box::pin(connection::reset(engine, call, storage))),
+        AsyncHandler(|engine, call, storage| Box::pin(reset::reset(engine, call, storage))),
+    )
+    .writes(WriteScope::Nothing),
+    Endpoint::new(
+        "reload/:plugin_name",
+        &[Update],
+        "Resets all connections that use a plugin.",
+        AsyncHandler(|engine, call, storage| Box::pin(reset::reload(engine, call, storage))),
     )
     .writes(WriteScope::Nothing),
     Endpoint::new(
@@ -40,13 +47,8 @@ pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
         .fields(fields::ROLE)
         .exists(Role::exists),
     Endpoint::new("roles/:name", &[Delete], "Deletes a role.", SyncHandler(Role::delete)),
-    Endpoint::new(
-        "creds/:name",
-        &[Read],
-        "Creates a user for the lifetime of a lease.",
-        SyncHandler(|_, call, storage| credentials::create(call, storage)),
-    )
-    .writes(WriteScope::Local),
+    Endpoint::new("creds/:name", &[Read], "Creates a user for the lifetime of a lease.", SyncHandler(credentials::create))
+        .writes(WriteScope::Local),
     Endpoint::new("static-roles", &[List], "Lists static roles.", SyncHandler(StaticRole::list_page)).fields(fields::LIST),
     Endpoint::new("static-roles/:name", &[Read], "Reads a static role.", SyncHandler(StaticRole::read)),
     Endpoint::new(

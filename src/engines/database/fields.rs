@@ -9,6 +9,7 @@ const CREDENTIAL_TYPE: &[Field] = &[
     Field::new("credential_config", Map, "password_policy: takes the place of the connection's."),
 ];
 const DB_NAME: Field = Field::new("db_name", Text, "Name of the connection. Required.");
+const NO_CLOUD_SQL: &str = "Not supported: Coffer logs in with a password or a certificate, at the address in connection_url.";
 
 /// Fields of a connection that belong to its plugin.
 pub(super) const DETAILS: &[Field] = &[
@@ -49,12 +50,20 @@ pub(super) const DETAILS: &[Field] = &[
     Field::new("tls_min_version", Text, "For Cassandra: tls13 requires TLS 1.3. Default: tls12."),
     Field::new("consistency", Text, "For Cassandra: consistency level of statements. Default: QUORUM."),
     Field::new("protocol_version", Integer, "For Cassandra: stored, without effect. Coffer uses version 4."),
-    Field::new("connect_timeout", Json, "For Cassandra: stored, without effect. Coffer has one timeout for all databases."),
+    Field::new("connect_timeout", Json, "For Cassandra: time to connect and log in to one node. Default: 5s."),
+    Field::new("local_datacenter", Text, "For Cassandra: uses only those hosts that are in this data center. Default: all."),
+    Field::new("skip_verification", Flag, "For Cassandra: either value is accepted, as Coffer verifies only the login, not its rights."),
+    Field::new("write_concern", Text, "For MongoDB: JSON with w or wmode, wtimeout and j. Default: a majority, within 10 seconds."),
     Field::new("socket_keep_alive", Json, "For Cassandra: stored, without effect."),
     Field::new("client_cert", Text, "For Elasticsearch: client certificate in PEM."),
     Field::new("client_key", Text, "For Elasticsearch: key of client_cert in PEM. Never returned."),
     Field::new("insecure", Flag, "For Elasticsearch: accepts any server certificate. Default: false."),
     Field::new("use_old_xpack", Flag, "For Elasticsearch 6: uses the paths below _xpack. Default: false."),
+    Field::refused("ca_path", Text, "Not supported: Coffer reads no files for a connection. Set ca_cert."),
+    Field::refused("auth_type", Text, NO_CLOUD_SQL),
+    Field::refused("service_account_json", Text, NO_CLOUD_SQL),
+    Field::refused("use_private_ip", Flag, NO_CLOUD_SQL),
+    Field::refused("use_psc", Flag, NO_CLOUD_SQL),
 ];
 
 pub(super) const LIST: Fields =

@@ -24,6 +24,7 @@ mod plugin;
 mod pool;
 mod postgres;
 mod redis;
+mod reset;
 mod role;
 mod rotation;
 mod schedule;

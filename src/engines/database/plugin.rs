@@ -16,6 +16,7 @@ use coffer_types::{Secret, Timestamp};
 
 /// Time limit of one operation, including the wait for a free connection.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(15);
+const TLS_REQUIRED: &str = " (Coffer requires TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20-Poly1305)";
 
 /// A database product.
 pub(super) struct Product {
@@ -82,6 +83,20 @@ pub(super) trait Plugin: Send + Sync + 'static {
     async fn set_expiration(&self, username: &str, until: Timestamp, statements: &[String]) -> Result<(), DatabaseError>;
     /// Removes a user. A missing user is no error.
     async fn delete_user(&self, username: &str, statements: &[String]) -> Result<(), DatabaseError>;
+
+    /// Returns the database of the user that these statements create, if the product needs it to remove the user.
+    fn user_database(&self, _creation: &[String]) -> Result<Option<String>, DatabaseError> {
+        Ok(None)
+    }
+
+    /// Removes the user of a lease. `database` is the result of [`Plugin::user_database`], if the lease stores it.
+    async fn revoke(&self, username: &str, _database: Option<&str>, statements: &[String]) -> Result<(), DatabaseError> {
+        match self.delete_user(username, statements).await {
+            // Revocation may run again, and an operator's statements may fail if the user is already gone.
+            Err(DatabaseError::Refused(_)) if self.has_user(username).await == Ok(false) => Ok(()),
+            deleted => deleted,
+        }
+    }
 }
 
 /// Error of a database operation. No text contains a password.
@@ -91,11 +106,17 @@ pub(super) enum DatabaseError {
     #[error("{0}")]
     Settings(String),
     /// The database cannot be reached.
-    #[error("{0}")]
+    #[error("{0}{advice}", advice = tls_advice(.0))]
     Unreachable(String),
     /// The database returned an error.
     #[error("{0}")]
     Refused(String),
+}
+
+/// Names the required cipher suites after an alert that servers send if they have none of them.
+fn tls_advice(text: &str) -> &'static str {
+    let is_alert = ["HandshakeFailure", "InsufficientSecurity", "ProtocolVersion"].iter().any(|alert| text.contains(alert));
+    if is_alert && !text.contains(TLS_REQUIRED) { TLS_REQUIRED } else { "" }
 }
 
 impl From<FieldError> for DatabaseError {
@@ -142,7 +163,7 @@ impl DatabaseError {
     pub(super) fn of(self, name: &str) -> EngineError {
         match self {
             Self::Settings(text) => EngineError::Invalid(format!("database {name:?}: {text}")),
-            Self::Unreachable(text) => EngineError::Unavailable(format!("database {name:?} cannot be reached: {text}")),
+            Self::Unreachable(_) => EngineError::Unavailable(format!("database {name:?} cannot be reached: {self}")),
             Self::Refused(text) => EngineError::AsFailure(format!("database {name:?} refused: {text}")),
         }
     }

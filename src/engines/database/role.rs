@@ -30,7 +30,9 @@ fn check_credential_type(data: &FieldData) -> Result<(), EngineError> {
     match data.text("credential_type")?.as_deref() {
         None | Some("" | "password") => {}
         Some(known @ ("rsa_private_key" | "client_certificate")) => {
-            return Err(EngineError::invalid(format!("credential_type {known:?} is not supported, only password is")));
+            return Err(EngineError::invalid(format!(
+                "credential_type {known:?} is not supported: no database plugin of Coffer can use it, only password"
+            )));
         }
         Some(other) => return Err(EngineError::invalid(format!("invalid credential_type {other:?}"))),
     }

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Buf, BufMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -15,9 +14,9 @@ use coffer_sdk::external::{ConnectionStream, Connector};
 
 /// Longest response, in bytes.
 const RESPONSE_BYTES_MAX: u32 = 1024 * 1024;
-/// Time to connect to one of several nodes, so that others are tried within the timeout of an operation.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 const VERSION: u8 = 4;
+/// Consistency level of a query that one node answers.
+const ONE: u16 = 1;
 /// Bit of the version in responses.
 const RESPONSE: u8 = 0x80;
 /// Flag of a response whose body begins with warnings.
@@ -79,7 +78,8 @@ impl pool::Session for Session {
         let mut reason = String::new();
         for (host, port) in &settings.servers {
             for password in &settings.passwords {
-                match Self::log_in(settings, connector.as_ref(), (host, *port), password.expose()).await {
+                let login = timeout(settings.connect_timeout, Self::log_in(settings, connector.as_ref(), (host, *port), password.expose()));
+                match login.await.unwrap_or_else(|_| Err(broken(format!("{host}:{port}: no response within connect_timeout")))) {
                     Ok(session) => return Ok(session),
                     // The other password may be valid.
                     Err(DatabaseError::Refused(text)) => reason = format!("{host}:{port}: {text}"),
@@ -109,32 +109,43 @@ impl Session {
         (host, port): (&str, u16),
         password: &str,
     ) -> Result<Self, DatabaseError> {
-        let connected = timeout(CONNECT_TIMEOUT, connector.connect(host, port)).await;
-        let mut stream = connected.map_err(|_| broken(format!("{host}:{port}: connecting timed out")))?.map_err(broken)?;
+        let mut stream = connector.connect(host, port).await.map_err(broken)?;
         if let Some(trust) = &settings.trust {
             stream = connector.secure(stream, host, trust).await.map_err(broken)?;
         }
         let mut session = Self { stream, consistency: settings.consistency };
         // A map with one entry.
-        if session.request(STARTUP, b"\0\x01\0\x0bCQL_VERSION\0\x053.0.0", &[READY, AUTHENTICATE]).await? == AUTHENTICATE {
+        if session.request(STARTUP, b"\0\x01\0\x0bCQL_VERSION\0\x053.0.0", &[READY, AUTHENTICATE]).await?.0 == AUTHENTICATE {
             // SASL PLAIN (RFC 4616).
             let token = long_bytes(format!("\0{}\0{password}", settings.username).as_bytes())?;
             session.request(AUTH_RESPONSE, &token, &[AUTH_SUCCESS]).await?;
+        }
+        if !settings.datacenter.is_empty() {
+            // The only value of the only row ends the response.
+            let response = session.select("SELECT data_center FROM system.local", ONE).await?;
+            if !response.ends_with(&long_bytes(settings.datacenter.as_bytes())?) {
+                return Err(broken(format!("{host}:{port} is not in the local_datacenter {:?}", settings.datacenter)));
+            }
         }
         Ok(session)
     }
 
     /// Runs one statement.
     pub(super) async fn query(&mut self, statement: &str) -> Result<(), DatabaseError> {
-        let mut body = long_bytes(statement.as_bytes())?;
-        body.put_u16(self.consistency);
-        // Flags: there are no values.
-        body.put_u8(0);
-        self.request(QUERY, &body, &[RESULT]).await.map(drop)
+        self.select(statement, self.consistency).await.map(drop)
     }
 
-    /// Sends a frame and returns the opcode of the response, which must be one of the `expected`.
-    async fn request(&mut self, opcode: u8, body: &[u8], expected: &[u8]) -> Result<u8, DatabaseError> {
+    /// Runs one statement and returns the body of the response.
+    async fn select(&mut self, statement: &str, consistency: u16) -> Result<Vec<u8>, DatabaseError> {
+        let mut body = long_bytes(statement.as_bytes())?;
+        body.put_u16(consistency);
+        // Flags: there are no values.
+        body.put_u8(0);
+        self.request(QUERY, &body, &[RESULT]).await.map(|(_, body)| body)
+    }
+
+    /// Sends a frame and returns opcode and body of the response. The opcode must be one of the `expected`.
+    async fn request(&mut self, opcode: u8, body: &[u8], expected: &[u8]) -> Result<(u8, Vec<u8>), DatabaseError> {
         // No flags, and stream 0: there is one request at a time.
         let frame = [&[VERSION, 0, 0, 0, opcode][..], &long_bytes(body)?].concat();
         self.stream.write_all(&frame).await.map_err(broken)?;
@@ -151,7 +162,7 @@ impl Session {
         self.stream.read_exact(&mut body).await.map_err(broken)?;
         match opcode {
             ERROR => Err(read_error(flags, &body).unwrap_or_else(malformed)),
-            _ if expected.contains(&opcode) => Ok(opcode),
+            _ if expected.contains(&opcode) => Ok((opcode, body)),
             _ => Err(malformed()),
         }
     }

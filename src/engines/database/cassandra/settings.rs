@@ -1,5 +1,7 @@
 //! Settings of a connection to Cassandra.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 use super::super::connection::ConnectionConfig;
@@ -8,6 +10,8 @@ use coffer_sdk::external::{TlsTrust, TlsVersions};
 use coffer_types::{Secret, pem};
 
 const PORT: u16 = 9042;
+/// Default of `connect_timeout`. Further nodes can be tried within the timeout of an operation.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Consistency levels with their numbers in the protocol.
 const CONSISTENCIES: [(&str, u16); 9] = [
     ("ANY", 0),
@@ -28,6 +32,10 @@ pub(super) struct Settings {
     /// Two during a rotation.
     pub(super) passwords: Vec<Secret<String>>,
     pub(super) consistency: u16,
+    /// Time to connect and log in to one node.
+    pub(super) connect_timeout: Duration,
+    /// Empty: any.
+    pub(super) datacenter: String,
     /// Trusted certificates. `None`: no TLS.
     pub(super) trust: Option<TlsTrust>,
 }
@@ -83,6 +91,14 @@ fn trust(connection: &ConnectionConfig) -> Result<Option<TlsTrust>, DatabaseErro
     Ok((has_certificates || details.flag("tls")?.unwrap_or(false)).then_some(trust))
 }
 
+fn connect_timeout(connection: &ConnectionConfig) -> Result<Duration, DatabaseError> {
+    let timeout = match connection.text("connect_timeout").strip_suffix("ms").map(str::parse) {
+        Some(Ok(milliseconds)) => Some(Duration::from_millis(milliseconds)),
+        _ => connection.details().ttl("connect_timeout")?.map(|ttl| ttl.duration()),
+    };
+    Ok(timeout.filter(|timeout| !timeout.is_zero()).unwrap_or(CONNECT_TIMEOUT))
+}
+
 impl Settings {
     pub(super) fn read(connection: &ConnectionConfig) -> Result<Self, DatabaseError> {
         let (hosts, port) = (connection.details().texts("hosts")?.unwrap_or_default(), connection.port(PORT)?);
@@ -95,6 +111,8 @@ impl Settings {
             username: connection.required_text("username")?,
             passwords: connection.passwords()?,
             consistency: consistency.ok_or_else(unknown)?.1,
+            connect_timeout: connect_timeout(connection)?,
+            datacenter: connection.text("local_datacenter").to_owned(),
             trust: trust(connection)?,
         })
     }

@@ -2,22 +2,24 @@
 //!
 //! Statements are JSON: `{"db": "admin", "roles": [{"role": "read", "db": "shop"}]}`. Users have no expiration.
 
-mod login;
+mod relay;
 mod session;
 mod settings;
+mod statement;
+mod url;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use bson::{Document, doc};
-use serde::Deserialize;
+use bson::{Bson, Document, doc};
 
 use super::plugin::{DatabaseError, NewUser, Plugin, Product, broken, with_timeout};
 use super::pool::{Limits, Pool};
-use super::statement;
-use coffer_types::{Timestamp, explain_json_error};
+use coffer_types::Timestamp;
 use session::Session;
 use settings::Settings;
+use statement::{ADMIN, Statement};
 
 /// The plugin `mongodb-database-plugin`.
 pub(super) static PRODUCTS: [Product; 1] = [Product {
@@ -33,83 +35,52 @@ pub(super) static PRODUCTS: [Product; 1] = [Product {
 
 /// Error codes of the server.
 const USER_NOT_FOUND: &str = "[11]";
+const UNAUTHORIZED: &str = "[13]";
 const USER_EXISTS: &str = "[51003]";
 
 struct MongoDb(Pool<Session>);
 
-/// Statement of an operator.
-#[derive(Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Statement {
-    /// Database of the user. Empty: the default.
-    db: String,
-    roles: Vec<Role>,
+/// Returns the documents in an array of a response.
+fn documents<'d>(response: &'d Document, key: &str) -> Result<impl Iterator<Item = &'d Document> + use<'d>, DatabaseError> {
+    Ok(response.get_array(key).map_err(broken)?.iter().filter_map(Bson::as_document))
 }
 
-#[derive(Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Role {
-    role: String,
-    /// Database that the role is for. Default: the user's.
-    db: Option<String>,
+/// Lists the databases in which Coffer's user may create or remove users.
+async fn managed_databases(session: &Session) -> Result<BTreeSet<String>, DatabaseError> {
+    let status = session.call(ADMIN, doc! { "connectionStatus": 1, "showPrivileges": true }).await?;
+    let is_about_users = |action: &Bson| matches!(action.as_str(), Some("createUser" | "dropUser"));
+    let privileges = documents(status.get_document("authInfo").map_err(broken)?, "authenticatedUserPrivileges")?
+        .filter(|privilege| privilege.get_array("actions").is_ok_and(|actions| actions.iter().any(is_about_users)));
+    Ok(privileges.map(|privilege| privilege.get_document("resource").and_then(|one| one.get_str("db")).unwrap_or("").to_owned()).collect())
 }
 
-impl Statement {
-    /// Parses the only statement of `field`.
-    fn parse(field: &str, statements: &[String]) -> Result<Self, DatabaseError> {
-        let invalid = |why: String| {
-            DatabaseError::Settings(format!(
-                r#"{field} must be JSON such as {{"db": "admin", "roles": [{{"role": "read", "db": "shop"}}]}}: {why}"#
-            ))
-        };
-        let [statement] = statements else { return Err(invalid(format!("there are {} statements", statements.len()))) };
-        serde_json::from_str(&statement::decode(statement)).map_err(|error| invalid(explain_json_error(&error)))
-    }
-}
-
-/// Completes a command that changes users: a failover must not undo it.
-fn durable(mut command: Document) -> Document {
-    command.insert("writeConcern", doc! { "w": "majority", "wtimeout": 10_000 });
-    command
-}
-
-/// Removes a user from a database. A missing user is no error.
-async fn drop_user(session: &mut Session, database: &str, username: &str) -> Result<(), DatabaseError> {
-    match session.call(database, durable(doc! { "dropUser": username })).await {
-        Err(DatabaseError::Refused(text)) if text.ends_with(USER_NOT_FOUND) => Ok(()),
-        dropped => dropped.map(drop),
+/// Lists the databases that may have the user of a lease that stores none.
+async fn possible_databases(session: &Session, username: &str) -> Result<BTreeSet<String>, DatabaseError> {
+    match session.call(ADMIN, doc! { "usersInfo": { "forAllDBs": true }, "filter": { "user": username } }).await {
+        Ok(response) => Ok(documents(&response, "users")?.filter_map(|user| user.get_str("db").ok()).map(str::to_owned).collect()),
+        Err(DatabaseError::Refused(text)) if text.ends_with(UNAUTHORIZED) => {
+            // An empty name represents all databases, which cannot be tried one by one.
+            let managed = Some(managed_databases(session).await?).filter(|managed| !managed.is_empty() && !managed.contains(""));
+            managed.ok_or(DatabaseError::Refused(text))
+        }
+        Err(error) => Err(error),
     }
 }
 
 impl MongoDb {
-    /// Lists the databases that have a user called `username`.
-    async fn databases(&self, session: &mut Session, username: &str) -> Result<Vec<String>, DatabaseError> {
-        let settings = &self.0.settings;
-        if username == settings.username {
-            return Ok(vec![settings.auth_source.clone()]);
+    /// Runs a command that changes a user. The error with the code `harmless` counts as success.
+    async fn change(&self, session: &Session, database: &str, mut command: Document, harmless: Option<&str>) -> Result<(), DatabaseError> {
+        let password = command.get_str("pwd").unwrap_or_default().to_owned();
+        command.insert("writeConcern", self.0.settings.write_concern.clone());
+        match session.call(database, command).await {
+            Err(DatabaseError::Refused(text)) if harmless.is_some_and(|code| text.ends_with(code)) => Ok(()),
+            changed => changed.map(drop).map_err(|error| error.redact(&password)),
         }
-        let query = doc! { "usersInfo": { "forAllDBs": true }, "filter": { "user": username } };
-        let response = session.call("admin", query).await?;
-        let users = response.get_array("users").map_err(broken)?.iter().filter_map(|user| user.as_document());
-        Ok(users.filter_map(|user| user.get_str("db").ok()).map(str::to_owned).collect())
     }
 
-    async fn change_password(&self, username: &str, password: &str) -> Result<(), DatabaseError> {
-        let mut session = self.0.begin().await?;
-        let databases = self.databases(&mut session, username).await?;
-        let usual = &self.0.settings.database;
-        let database = match databases.as_slice() {
-            [] => return Err(DatabaseError::Refused(format!("there is no user {username:?}"))),
-            [only] => only,
-            several if several.contains(usual) => usual,
-            several => {
-                let text = format!("databases {} have a user {username:?}: name one in connection_url", several.join(", "));
-                return Err(DatabaseError::Settings(text));
-            }
-        };
-        let changed = session.call(database, durable(doc! { "updateUser": username, "pwd": password })).await;
-        changed.map_err(|error| error.redact(password))?;
-        session.commit().await
+    /// Returns the database of a user whose password rotates. A user of that name in any other database is another user.
+    fn static_database<'s>(&'s self, session: &'s Session, username: &str) -> &'s str {
+        if username == self.0.settings.username { &session.auth_source } else { &self.0.settings.database }
     }
 }
 
@@ -121,80 +92,65 @@ impl Plugin for MongoDb {
 
     async fn has_user(&self, username: &str) -> Result<bool, DatabaseError> {
         with_timeout(async {
-            let mut session = self.0.begin().await?;
-            let databases = self.databases(&mut session, username).await?;
-            session.commit().await.map(|()| !databases.is_empty())
+            let session = self.0.begin().await?;
+            let response = session.call(self.static_database(&session, username), doc! { "usersInfo": username }).await?;
+            let exists = documents(&response, "users")?.next().is_some();
+            session.commit().await.map(|()| exists)
         })
         .await
     }
 
+    fn user_database(&self, creation: &[String]) -> Result<Option<String>, DatabaseError> {
+        Ok(Some(Statement::parse("creation_statements", creation)?.database().to_owned()))
+    }
+
     async fn create_user(&self, user: &NewUser) -> Result<(), DatabaseError> {
-        let Statement { db, roles } = Statement::parse("creation_statements", &user.creation)?;
-        if roles.is_empty() {
-            return Err(DatabaseError::Settings("roles array is required in creation statement".to_owned()));
-        }
-        let database = if db.is_empty() { "admin" } else { &db };
-        let roles = roles.into_iter().map(|role| doc! { "role": role.role, "db": role.db.as_deref().unwrap_or(database) });
-        let command = doc! { "createUser": &user.username, "pwd": &user.password, "roles": roles.collect::<Vec<_>>() };
+        let statement = Statement::parse("creation_statements", &user.creation)?;
+        let command = statement.create_user(&user.username, &user.password)?;
         with_timeout(async {
-            let mut session = self.0.begin().await?;
-            match session.call(database, durable(command)).await {
-                // Names are unique, so an earlier attempt has created this user, but could not store its result.
-                Err(DatabaseError::Refused(text)) if text.ends_with(USER_EXISTS) => {}
-                created => drop(created.map_err(|error| error.redact(&user.password))?),
-            }
+            let session = self.0.begin().await?;
+            // Names are unique, so an existing user is that of an earlier attempt, which could not store its result.
+            self.change(&session, statement.database(), command, Some(USER_EXISTS)).await?;
             session.commit().await
         })
         .await
     }
 
     async fn set_password(&self, username: &str, password: &str, _: &[String]) -> Result<(), DatabaseError> {
-        with_timeout(self.change_password(username, password)).await
+        with_timeout(async {
+            let session = self.0.begin().await?;
+            self.change(&session, self.static_database(&session, username), doc! { "updateUser": username, "pwd": password }, None).await?;
+            session.commit().await
+        })
+        .await
     }
 
     async fn set_expiration(&self, _: &str, _: Timestamp, _: &[String]) -> Result<(), DatabaseError> {
         Ok(())
     }
 
-    /// The server also takes the rights of the user's open sessions.
     async fn delete_user(&self, username: &str, statements: &[String]) -> Result<(), DatabaseError> {
+        self.revoke(username, None, statements).await
+    }
+
+    /// The server also takes the rights of the user's open sessions.
+    async fn revoke(&self, username: &str, database: Option<&str>, statements: &[String]) -> Result<(), DatabaseError> {
         let named = if statements.is_empty() { String::new() } else { Statement::parse("revocation_statements", statements)?.db };
         with_timeout(async {
-            let mut session = self.0.begin().await?;
-            let databases = if named.is_empty() { self.databases(&mut session, username).await? } else { vec![named] };
-            for database in &databases {
-                drop_user(&mut session, database, username).await?;
+            let session = self.0.begin().await?;
+            let databases = match database {
+                Some(database) => BTreeSet::from([database.to_owned()]),
+                None => match possible_databases(&session, username).await {
+                    Err(DatabaseError::Refused(_)) if !named.is_empty() => BTreeSet::new(),
+                    databases => databases?,
+                },
+            };
+            let named = Some(&named).filter(|named| !named.is_empty() && !databases.contains(*named));
+            for database in databases.iter().chain(named) {
+                self.change(&session, database, doc! { "dropUser": username }, Some(USER_NOT_FOUND)).await?;
             }
             session.commit().await
         })
         .await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_statement_is_one_json_object() {
-        let parse = |statements: &[&str]| {
-            Statement::parse("creation_statements", &statements.iter().map(|one| (*one).to_owned()).collect::<Vec<_>>())
-        };
-        let expected = Statement {
-            db: "shop".to_owned(),
-            roles: vec![Role { role: "read".to_owned(), db: None }, Role { role: "dbAdmin".to_owned(), db: Some("other".to_owned()) }],
-        };
-        let text = r#"{"db": "shop", "roles": [{"role": "read"}, {"role": "dbAdmin", "db": "other"}]}"#;
-        assert_eq!(parse(&[text]).unwrap(), expected);
-        assert_eq!(parse(&[&coffer_sdk::base64::encode(text.as_bytes())]).unwrap(), expected);
-        assert_eq!(parse(&["{}"]).unwrap(), Statement::default());
-        for (statements, part) in [
-            (&["{}", "{}"][..], "there are 2 statements"),
-            (&["CREATE"], "expected value"),
-            (&[r#"{"role": "read"}"#], "expected `db` or `roles`"),
-        ] {
-            let error = parse(statements).unwrap_err().to_string();
-            assert!(error.contains("creation_statements must be JSON such as") && error.contains(part), "{error}");
-        }
     }
 }

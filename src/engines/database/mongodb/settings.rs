@@ -1,126 +1,149 @@
 //! Settings of a connection to MongoDB.
 
-use percent_encoding::percent_decode_str;
+use std::time::Duration;
+
+use bson::Document;
+use mongodb::options::{AuthMechanism, ClientOptions, Credential, ServerAddress};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::super::connection::ConnectionConfig;
-use super::super::plugin::{DatabaseError, client_certificate};
-use coffer_sdk::FieldData;
+use super::super::plugin::{DatabaseError, broken};
+use super::statement::{ADMIN, write_concern};
+use super::url::{Url, invalid};
 use coffer_sdk::external::TlsTrust;
 use coffer_types::Secret;
 
 const PORT: u16 = 27017;
-/// Database of users if `connection_url` names none.
-const USERS: &str = "admin";
+/// Default and maximum of the time for a server's first response.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Database of users that log in with a certificate or through LDAP.
+const EXTERNAL: &str = "$external";
+
+/// Host and port.
+pub(super) type Server = (String, u16);
+
+/// Servers, and the options that `mongodb+srv` may read from DNS.
+#[derive(Clone)]
+pub(super) struct Deployment {
+    /// Only the primary of a replica set accepts changes.
+    pub(super) servers: Vec<Server>,
+    pub(super) replica_set: Option<String>,
+    pub(super) is_load_balanced: bool,
+    auth_source: Option<String>,
+}
 
 pub(super) struct Settings {
-    /// Hosts with their ports. Only the primary of a replica set accepts changes.
-    pub(super) servers: Vec<(String, u16)>,
+    deployment: Deployment,
+    /// URL without credentials, with which the driver looks up the servers of `mongodb+srv`.
+    srv_url: Option<String>,
     pub(super) username: String,
     /// Two during a rotation.
-    pub(super) passwords: Vec<Secret<String>>,
-    /// Database that has the user `username`.
-    pub(super) auth_source: String,
+    passwords: Vec<Secret<String>>,
+    /// `None`: the kind of SCRAM that the user has.
+    mechanism: Option<AuthMechanism>,
     /// Database of static users.
     pub(super) database: String,
     /// Trusted certificates. `None`: no TLS.
     pub(super) trust: Option<TlsTrust>,
+    /// Whether only the servers of the URL may be used.
+    pub(super) is_direct: bool,
+    pub(super) app_name: String,
+    pub(super) connect_timeout: Duration,
+    pub(super) write_concern: Document,
 }
 
-fn invalid(text: impl Into<String>) -> DatabaseError {
-    DatabaseError::Settings(text.into())
+/// Parses `HOST` or `HOST:PORT`.
+pub(super) fn parse_server(text: &str) -> Option<Server> {
+    let (host, port) = match text.rsplit_once(':') {
+        Some((host, port)) if !port.ends_with(']') => (host, port.parse().ok()?),
+        _ => (text, PORT),
+    };
+    Some((host.trim_matches(['[', ']']).to_owned(), port)).filter(|(host, _)| !host.is_empty())
 }
 
-/// `connection_url`: `mongodb://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE?OPTION=VALUE`. User and password may be placeholders.
-#[derive(Debug, PartialEq, Eq)]
-struct Address<'u> {
-    username: &'u str,
-    password: &'u str,
-    servers: Vec<(String, u16)>,
-    database: &'u str,
-    options: Vec<(String, &'u str)>,
+/// Returns how to log in. Other mechanisms would use the credentials of Coffer's host.
+fn mechanism(url: &Url, trust: Option<&TlsTrust>) -> Result<Option<AuthMechanism>, DatabaseError> {
+    let has_certificate = trust.is_some_and(|trust| trust.client_certificate.is_some());
+    let mechanism = match url.option("authmechanism").map(str::to_uppercase).as_deref() {
+        None | Some("DEFAULT") => None,
+        Some("SCRAM-SHA-1") => Some(AuthMechanism::ScramSha1),
+        Some("SCRAM-SHA-256") => Some(AuthMechanism::ScramSha256),
+        Some("PLAIN") => Some(AuthMechanism::Plain),
+        Some("MONGODB-X509") if has_certificate => None,
+        Some(_) => return Err(invalid("must have authMechanism=SCRAM-SHA-256, SCRAM-SHA-1, PLAIN, or MONGODB-X509 with a certificate")),
+    };
+    Ok(if has_certificate { Some(AuthMechanism::MongoDbX509) } else { mechanism })
 }
 
-impl<'u> Address<'u> {
-    fn parse(url: &'u str) -> Result<Self, DatabaseError> {
-        let form = || invalid("connection_url must be mongodb://{{username}}:{{password}}@HOST:PORT/");
-        if url.starts_with("mongodb+srv://") {
-            return Err(invalid(
-                "connection_url with mongodb+srv is not supported: write mongodb:// and list the servers, HOST:PORT,HOST:PORT",
-            ));
-        }
-        let rest = url.strip_prefix("mongodb://").ok_or_else(form)?;
-        let (before, options) = rest.split_once('?').unwrap_or((rest, ""));
-        let (authority, database) = before.split_once('/').unwrap_or((before, ""));
-        let (user, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
-        let (username, password) = user.split_once(':').unwrap_or((user, ""));
-        let server = |server: &str| {
-            let (host, port) = match server.rsplit_once(':') {
-                Some((host, port)) if !port.ends_with(']') => (host, port.parse().ok()?),
-                _ => (server, PORT),
-            };
-            let host = host.trim_start_matches('[').trim_end_matches(']');
-            (!host.is_empty()).then(|| (host.to_owned(), port))
-        };
-        let servers = hosts.split(',').map(server).collect::<Option<_>>().ok_or_else(form)?;
-        // Names of options are case-insensitive.
-        let options = options.split('&').filter_map(|option| option.split_once('=')).map(|(name, value)| (name.to_lowercase(), value));
-        Ok(Self { username, password, servers, database, options: options.collect() })
-    }
-
-    fn option(&self, names: &[&str]) -> Option<&'u str> {
-        self.options.iter().find(|(name, _)| names.contains(&name.as_str())).map(|(_, value)| *value)
-    }
-
-    /// Reads whether to use TLS, and which certificates to trust.
-    fn trust(&self, details: &FieldData) -> Result<Option<TlsTrust>, DatabaseError> {
-        for (option, field) in
-            [("tlscafile", "tls_ca"), ("tlscertificatekeyfile", "tls_certificate_key"), ("tlsallowinvalidhostnames", "tls_server_name")]
-        {
-            if self.option(&[option]).is_some() {
-                return Err(invalid(format!("connection_url has the option {option}, which is not supported: set {field}")));
-            }
-        }
-        let text = |field: &str| details.text(field).map(Option::unwrap_or_default);
-        let (authorities, name, client_certificate) = (text("tls_ca")?, text("tls_server_name")?, client_certificate(details)?);
-        let is_configured = !authorities.is_empty() || client_certificate.is_some();
-        let has_tls = match self.option(&["tls", "ssl"]) {
-            Some("true") => true,
-            Some("false") if is_configured => {
-                return Err(invalid("connection_url has tls=false, but tls_ca or a certificate is set: leave out one"));
-            }
-            Some("false") => false,
-            None => is_configured,
-            Some(other) => return Err(invalid(format!("connection_url has tls={other}, which must be true or false"))),
-        };
-        let insecure_skip_verify = self.option(&["tlsinsecure", "tlsallowinvalidcertificates"]) == Some("true");
-        Ok(has_tls.then(|| TlsTrust { authorities, client_certificate, name, insecure_skip_verify, ..TlsTrust::default() }))
-    }
-}
-
-/// Decodes a part of a URL.
-fn decode(part: &str) -> String {
-    percent_decode_str(part).decode_utf8_lossy().into_owned()
+/// The placeholder user makes the driver report the `authSource` of the TXT record.
+fn srv_url(url: &Url) -> Option<String> {
+    let (name, _) = url.servers.first().filter(|_| url.is_srv)?;
+    let option = |option: &str| Some(format!("{option}={}", utf8_percent_encode(url.option(option)?, NON_ALPHANUMERIC)));
+    let options = ["srvservicename", "srvmaxhosts", "replicaset", "loadbalanced", "authsource"].into_iter().filter_map(option);
+    let database = utf8_percent_encode(&url.database, NON_ALPHANUMERIC);
+    Some(format!("mongodb+srv://user@{name}/{database}?{}", options.collect::<Vec<_>>().join("&")))
 }
 
 impl Settings {
     pub(super) fn read(connection: &ConnectionConfig) -> Result<Self, DatabaseError> {
-        let details = connection.details();
-        let url = details.text("connection_url")?.unwrap_or_default();
-        if url.is_empty() {
-            return Err(invalid("connection_url cannot be empty"));
-        }
-        let address = Address::parse(&url)?;
-        let trust = address.trust(&details)?;
-        let username = decode(address.username).replace("{{username}}", connection.text("username"));
-        let has_certificate = trust.as_ref().is_some_and(|trust| trust.client_certificate.is_some());
-        if username.is_empty() && !has_certificate {
-            return Err(invalid("connection_url names no user: it needs {{username}}:{{password}}@"));
+        let url = Url::parse(&connection.required_text("connection_url")?)?;
+        let trust = url.trust(&connection.details())?;
+        let mechanism = mechanism(&url, trust.as_ref())?;
+        let username = url.username.replace("{{username}}", connection.text("username"));
+        if username.is_empty() && mechanism != Some(AuthMechanism::MongoDbX509) {
+            return Err(invalid("names no user: it needs {{username}}:{{password}}@"));
         }
         let known = [Some(connection.text("password")), connection.next_password.as_deref()].into_iter().flatten();
-        let passwords = known.map(|password| Secret::new(decode(address.password).replace("{{password}}", password))).collect();
-        let database = if address.database.is_empty() { USERS.to_owned() } else { decode(address.database) };
-        let auth_source = address.option(&["authsource"]).map_or_else(|| database.clone(), decode);
-        Ok(Self { servers: address.servers, username, passwords, auth_source, database, trust })
+        let timeouts = ["connecttimeoutms", "serverselectiontimeoutms"].into_iter().filter_map(|name| url.option(name)?.parse().ok());
+        Ok(Self {
+            deployment: Deployment {
+                servers: url.servers.clone(),
+                replica_set: url.option("replicaset").map(str::to_owned),
+                is_load_balanced: url.flag("loadbalanced")?.unwrap_or(false),
+                auth_source: url.option("authsource").map(str::to_owned),
+            },
+            srv_url: srv_url(&url),
+            username,
+            passwords: known.map(|password| Secret::new(url.password.replace("{{password}}", password))).collect(),
+            mechanism,
+            database: if url.database.is_empty() { ADMIN.to_owned() } else { url.database.clone() },
+            trust,
+            is_direct: url.flag("directconnection")?.unwrap_or(url.option("connect") == Some("direct")),
+            app_name: url.option("appname").unwrap_or("coffer").to_owned(),
+            connect_timeout: timeouts.filter(|ms| *ms > 0).map(Duration::from_millis).fold(CONNECT_TIMEOUT, Duration::min),
+            write_concern: write_concern(&connection.details().text("write_concern")?.unwrap_or_default())?,
+        })
+    }
+
+    /// Returns the servers: those of the URL, or those that DNS has now.
+    pub(super) async fn deployment(&self) -> Result<Deployment, DatabaseError> {
+        let Some(url) = &self.srv_url else { return Ok(self.deployment.clone()) };
+        let options = ClientOptions::parse(url).await.map_err(|error| broken(error.kind))?;
+        let server = |address| if let ServerAddress::Tcp { host, port } = address { Some((host, port.unwrap_or(PORT))) } else { None };
+        Ok(Deployment {
+            servers: options.hosts.into_iter().filter_map(server).collect(),
+            replica_set: options.repl_set_name,
+            is_load_balanced: options.load_balanced.unwrap_or(false),
+            auth_source: options.credential.and_then(|credential| credential.source),
+        })
+    }
+
+    /// Returns the logins to try, in order.
+    pub(super) fn credentials(&self, deployment: &Deployment) -> Vec<Credential> {
+        let mut credential = Credential::default();
+        (credential.mechanism, credential.source) = (self.mechanism.clone(), Some(EXTERNAL.to_owned()));
+        match self.mechanism {
+            // The server reads the name from the certificate.
+            Some(AuthMechanism::MongoDbX509) => return vec![credential],
+            Some(AuthMechanism::Plain) => {}
+            _ => credential.source = Some(deployment.auth_source.as_ref().unwrap_or(&self.database).clone()),
+        }
+        let with_password = |password: &Secret<String>| {
+            let mut credential = credential.clone();
+            (credential.username, credential.password) = (Some(self.username.clone()), Some(password.expose().clone()));
+            credential
+        };
+        self.passwords.iter().map(with_password).collect()
     }
 }
 
@@ -138,29 +161,36 @@ mod tests {
 
     #[test]
     fn a_url_has_servers_a_user_and_databases() {
-        let settings =
-            read("mongodb://{{username}}:{{password}}@a.example:1,[::1],b/shop?replicaSet=r&authSource=users", json!({})).unwrap();
-        let servers: Vec<_> = settings.servers.iter().map(|(host, port)| (host.as_str(), *port)).collect();
-        assert_eq!(servers, [("a.example", 1), ("::1", PORT), ("b", PORT)]);
-        assert_eq!((settings.username.as_str(), settings.passwords[0].expose().as_str()), ("me", "p@ss%20"));
-        assert_eq!((settings.auth_source.as_str(), settings.database.as_str(), settings.trust.is_none()), ("users", "shop", true));
+        let parts = |url: &str| {
+            let settings = read(url, json!({})).unwrap();
+            let login = settings.credentials(&settings.deployment).remove(0);
+            json!([settings.deployment.servers, login.username, login.password, login.source, settings.database])
+        };
+        assert_eq!(
+            parts("mongodb://{{username}}:{{password}}@a.example:1,[::1],b/shop?compressors=zlib&authSource=users"),
+            json!([[["a.example", 1], ["::1", PORT], ["b", PORT]], "me", "p@ss%20", "users", "shop"])
+        );
         // A password within the URL is encoded.
-        let settings = read("mongodb://a:p%40ss@db", json!({})).unwrap();
-        assert_eq!((settings.username.as_str(), settings.passwords[0].expose().as_str()), ("a", "p@ss"));
-        assert_eq!((settings.auth_source.as_str(), settings.database.as_str()), ("admin", "admin"));
-        for url in [
-            "",
-            "db",
-            "mongodb+srv://a@db",
-            "mongodb://db",
-            "mongodb://a@",
-            "mongodb://a@db:x",
-            "mongodb://a@db,",
-            "mongodb://a@db?tls=yes",
-        ] {
+        assert_eq!(parts("mongodb://a:p%40ss@db"), json!([[["db", PORT]], "a", "p@ss", "admin", "admin"]));
+        for url in ["", "db", "mongodb+srv://a@db:1", "mongodb://db", "mongodb://a@", "mongodb://a@db:x", "mongodb://a@db?tls=yes"] {
             let error = read(url, json!({})).map(drop).unwrap_err().to_string();
             assert!(error.contains("connection_url"), "{url}: {error}");
         }
+    }
+
+    #[test]
+    fn files_and_credentials_of_the_host_are_refused() {
+        for option in ["tlsCAFile=/a", "tlsCertificateKeyFile=/a", "authMechanism=MONGODB-AWS", "authMechanism=MONGODB-OIDC", "proxyHost=a"]
+        {
+            assert!(read(&format!("mongodb://a@db/?{option}"), json!({})).is_err(), "{option}");
+        }
+    }
+
+    #[test]
+    fn a_name_in_dns_implies_tls_and_is_looked_up_without_the_password() {
+        let settings = read("mongodb+srv://{{username}}:{{password}}@a.b.example/shop?w=majority&replicaSet=r", json!({})).unwrap();
+        assert_eq!(settings.srv_url.as_deref(), Some("mongodb+srv://user@a.b.example/shop?replicaset=r"));
+        assert!(settings.trust.is_some() && mongodb::options::ConnectionString::parse(settings.srv_url.unwrap()).is_ok());
     }
 
     #[test]
@@ -177,6 +207,6 @@ mod tests {
         ] {
             assert_eq!(verifies(options, fields), Ok(expected), "{options}");
         }
-        assert!(verifies("tls=false", json!({"tls_ca": "pem"})).is_err() && verifies("tlsCAFile=/a", json!({})).is_err());
+        assert!(verifies("tls=false", json!({"tls_ca": "pem"})).is_err());
     }
 }

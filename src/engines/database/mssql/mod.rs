@@ -3,6 +3,8 @@
 //! Users have no expiration.
 
 pub(super) mod handshake;
+mod options;
+mod rows;
 mod session;
 mod settings;
 pub(super) mod wire;
@@ -36,11 +38,15 @@ struct Dialect {
     /// Prints [`FOUND`] if the user exists.
     find: &'static str,
     set_password: &'static str,
-    /// Batches that remove an existing user. The first ones end its access, in case a later one fails.
+    /// Batches that end the access of an existing user, in case its removal fails.
+    lock_out: &'static [&'static str],
+    /// Batches that remove an existing user.
     remove: &'static [&'static str],
 }
 
 const FOUND: &str = "found";
+/// Numbers of errors that a statement causes if its login or user is already gone.
+const MISSING_ERRORS: [u32; 4] = [15_007, 15_008, 15_151, 15_410];
 const CLOSE_SESSIONS: &str = "DECLARE @sql nvarchar(max) = N''; \
     SELECT @sql += N'BEGIN TRY KILL ' + CAST(session_id AS nvarchar(10)) + N' END TRY BEGIN CATCH END CATCH;' \
     FROM sys.dm_exec_sessions WHERE login_name = N'{{name}}'; EXEC (@sql)";
@@ -51,11 +57,13 @@ const DROP_DATABASE_USERS: &str = "DECLARE @sql nvarchar(max) = N''; \
 const LOGINS: Dialect = Dialect {
     find: "IF EXISTS (SELECT 1 FROM sys.server_principals WHERE name = N'{{name}}') PRINT 'found'",
     set_password: "ALTER LOGIN [{{name}}] WITH PASSWORD = '{{password}}'",
-    remove: &["ALTER LOGIN [{{name}}] DISABLE", CLOSE_SESSIONS, DROP_DATABASE_USERS, "DROP LOGIN [{{name}}]"],
+    lock_out: &["ALTER LOGIN [{{name}}] DISABLE", CLOSE_SESSIONS],
+    remove: &[DROP_DATABASE_USERS, "DROP LOGIN [{{name}}]"],
 };
 const CONTAINED_USERS: Dialect = Dialect {
     find: "IF EXISTS (SELECT 1 FROM sys.database_principals WHERE name = N'{{name}}') PRINT 'found'",
     set_password: "ALTER USER [{{name}}] WITH PASSWORD = '{{password}}'",
+    lock_out: &[],
     remove: &["DROP USER [{{name}}]"],
 };
 
@@ -82,9 +90,46 @@ async fn run(
     Ok(messages)
 }
 
-impl MsSql {
+impl Dialect {
     async fn exists(&self, session: &mut Session, username: &str) -> Result<bool, DatabaseError> {
-        Ok(run(session, &[self.dialect.find], username, &[]).await?.iter().any(|message| message == FOUND))
+        Ok(run(session, &[self.find], username, &[]).await?.iter().any(|message| message == FOUND))
+    }
+}
+
+impl MsSql {
+    /// Reports whether a login or a user of the session's database exists. An operator's statements may create either.
+    async fn has_principal(&self, session: &mut Session, username: &str) -> Result<bool, DatabaseError> {
+        Ok(self.dialect.exists(session, username).await? || CONTAINED_USERS.exists(session, username).await?)
+    }
+
+    async fn remove(&self, session: &mut Session, username: &str) -> Result<(), DatabaseError> {
+        for dialect in [self.dialect, &CONTAINED_USERS] {
+            if dialect.exists(session, username).await? {
+                return run(session, &[dialect.lock_out, dialect.remove].concat(), username, &[]).await.map(drop);
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs each of an operator's texts as one batch, also after an error: an earlier attempt may have removed a part.
+    async fn remove_with(&self, session: &mut Session, username: &str, statements: &[String]) -> Result<(), DatabaseError> {
+        if self.dialect.exists(session, username).await? {
+            match run(session, self.dialect.lock_out, username, &[]).await {
+                // Coffer's login may be allowed nothing but the operator's statements.
+                Ok(_) | Err(DatabaseError::Refused(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let mut errors = Vec::new();
+        for text in statements.iter().flat_map(|text| statement::expand(text)) {
+            errors.extend(session.errors_of(statement::fill(&text, &[("name", username), ("username", username)])?.expose()).await?);
+        }
+        match errors.into_iter().min_by_key(|(number, _)| MISSING_ERRORS.contains(number)) {
+            // These errors also represent a missing right.
+            Some((number, _)) if MISSING_ERRORS.contains(&number) && !self.has_principal(session, username).await? => Ok(()),
+            Some((_, error)) => Err(error),
+            None => Ok(()),
+        }
     }
 }
 
@@ -97,7 +142,7 @@ impl Plugin for MsSql {
     async fn has_user(&self, username: &str) -> Result<bool, DatabaseError> {
         with_timeout(async {
             let mut session = self.pool.begin().await?;
-            let exists = self.exists(&mut session, username).await?;
+            let exists = self.dialect.exists(&mut session, username).await?;
             session.commit().await.map(|()| exists)
         })
         .await
@@ -108,11 +153,11 @@ impl Plugin for MsSql {
         with_timeout(async {
             let mut session = self.pool.begin().await?;
             // Names are unique, so an earlier attempt has created this user, in a transaction and thus completely.
-            if !self.exists(&mut session, &user.username).await? {
+            if !self.has_principal(&mut session, &user.username).await? {
                 session.batch("BEGIN TRANSACTION").await?;
                 let values = [("password", user.password.as_str()), ("expiration", &expiration)];
                 run(&mut session, &statement::split(&user.creation), &user.username, &values).await?;
-                if user.needs_default_revocation && !self.exists(&mut session, &user.username).await? {
+                if user.needs_default_revocation && !self.dialect.exists(&mut session, &user.username).await? {
                     let text = "creation_statements create no login that Coffer could remove: set contained_db or revocation_statements";
                     return Err(DatabaseError::Settings(text.to_owned()));
                 }
@@ -127,7 +172,15 @@ impl Plugin for MsSql {
         let batches = statement::split(&statement::or_default(statements, self.dialect.set_password));
         with_timeout(async {
             let mut session = self.pool.begin().await?;
+            // A later statement that fails must not leave a password that Coffer does not return.
+            let is_transaction = batches.len() > 1;
+            if is_transaction {
+                session.batch("BEGIN TRANSACTION").await?;
+            }
             run(&mut session, &batches, username, &[("password", password)]).await?;
+            if is_transaction {
+                session.batch("COMMIT TRANSACTION").await?;
+            }
             session.commit().await
         })
         .await
@@ -141,12 +194,16 @@ impl Plugin for MsSql {
         with_timeout(async {
             let mut session = self.pool.begin().await?;
             match statements {
-                [] if !self.exists(&mut session, username).await? => {}
-                [] => drop(run(&mut session, self.dialect.remove, username, &[]).await?),
-                _ => drop(run(&mut session, &statement::split(statements), username, &[]).await?),
+                [] => self.remove(&mut session, username).await?,
+                _ => self.remove_with(&mut session, username, statements).await?,
             }
             session.commit().await
         })
         .await
+    }
+
+    /// A missing login does not prove that the user is gone, so an error stays an error.
+    async fn revoke(&self, username: &str, _: Option<&str>, statements: &[String]) -> Result<(), DatabaseError> {
+        self.delete_user(username, statements).await
     }
 }

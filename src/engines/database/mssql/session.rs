@@ -20,6 +20,10 @@ pub(super) struct Session {
     transaction: u64,
 }
 
+fn refused((number, text): &(u32, String)) -> DatabaseError {
+    DatabaseError::Refused(format!("{} [{number}]", if SYNTAX_ERRORS.contains(number) { "syntax error" } else { text }))
+}
+
 impl pool::Session for Session {
     type Settings = Settings;
 
@@ -85,20 +89,27 @@ impl Session {
         Ok(self.request(SQL_BATCH, 0, &wire::batch(self.transaction, sql)).await?.messages)
     }
 
+    /// Runs a batch and returns all its errors, each with its number.
+    pub(super) async fn errors_of(&mut self, sql: &str) -> Result<Vec<(u32, DatabaseError)>, DatabaseError> {
+        let response = self.send(SQL_BATCH, 0, &wire::batch(self.transaction, sql)).await?;
+        Ok(response.errors.iter().map(|error| (error.0, refused(error))).collect())
+    }
+
     async fn exchange(&mut self, kind: u8, status: u8, message: &[u8]) -> Result<Vec<u8>, DatabaseError> {
         self.stream.write_all(&wire::packets(kind, status, message)).await.map_err(broken)?;
         self.stream.flush().await.map_err(broken)?;
         Ok(wire::read_message(&mut self.stream).await?.1)
     }
 
-    async fn request(&mut self, kind: u8, status: u8, message: &[u8]) -> Result<Response, DatabaseError> {
+    async fn send(&mut self, kind: u8, status: u8, message: &[u8]) -> Result<Response, DatabaseError> {
         let response = Response::parse(&self.exchange(kind, status, message).await?).ok_or_else(malformed)?;
         self.transaction = response.transaction.unwrap_or(self.transaction);
-        match response.error {
-            Some((number, _)) if SYNTAX_ERRORS.contains(&number) => Err(DatabaseError::Refused(format!("syntax error [{number}]"))),
-            Some((number, text)) => Err(DatabaseError::Refused(format!("{text} [{number}]"))),
-            None if response.has_rows => Err(DatabaseError::Refused("a statement returns rows, which is not supported".to_owned())),
-            None => Ok(response),
-        }
+        Ok(response)
+    }
+
+    /// Fails with the first error of the response.
+    async fn request(&mut self, kind: u8, status: u8, message: &[u8]) -> Result<Response, DatabaseError> {
+        let response = self.send(kind, status, message).await?;
+        response.errors.first().map(refused).map_or(Ok(response), Err)
     }
 }

@@ -1,25 +1,12 @@
-//! Settings of a connection to SQL Server. `connection_url` is a URL, or `KEY=VALUE` pairs with semicolons.
-
-use std::collections::BTreeMap;
-
-use percent_encoding::percent_decode_str;
+//! Settings of a connection to SQL Server.
 
 use super::super::connection::ConnectionConfig;
 use super::super::plugin::DatabaseError;
+use super::options;
 use coffer_sdk::external::{TlsTrust, TlsVersions};
 use coffer_types::Secret;
 
 const PORT: u16 = 1433;
-/// Other names of options.
-const SYNONYMS: [(&str, &str); 7] = [
-    ("data source", "server"),
-    ("address", "server"),
-    ("uid", "user id"),
-    ("user", "user id"),
-    ("pwd", "password"),
-    ("initial catalog", "database"),
-    ("trust server certificate", "trustservercertificate"),
-];
 
 /// Use of TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,26 +32,6 @@ fn invalid(text: &str) -> DatabaseError {
     DatabaseError::Settings(format!("connection_url {text}"))
 }
 
-/// Returns the options of either form, with names in lower case. The placeholders stay.
-fn options(url: &str) -> BTreeMap<String, String> {
-    let option = |name: &str, value: &str| {
-        let name = name.trim().to_lowercase();
-        (SYNONYMS.iter().find(|(other, _)| *other == name).map_or(name, |(_, usual)| (*usual).to_owned()), value.trim().to_owned())
-    };
-    let Some(rest) = url.strip_prefix("sqlserver://") else {
-        return url.split(';').filter_map(|pair| pair.split_once('=')).map(|(name, value)| option(name, value)).collect();
-    };
-    let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let (user, server) = address.rsplit_once('@').unwrap_or(("", address));
-    let (username, password) = user.split_once(':').unwrap_or((user, ""));
-    let (server, instance) = server.split_once('/').unwrap_or((server, ""));
-    let (host, port) = server.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).unwrap_or((server, ""));
-    let parts = [("server", &*format!("{host}\\{instance}")), ("port", port), ("user id", username), ("password", password)]
-        .map(|(name, value)| option(name, &percent_decode_str(value).decode_utf8_lossy()));
-    let query = url::form_urlencoded::parse(query.as_bytes()).map(|(name, value)| option(&name, &value));
-    parts.into_iter().chain(query).collect()
-}
-
 /// Parses `[tcp:]HOST[\INSTANCE][,PORT]`.
 fn address(server: &str, port: &str) -> Result<(String, u16), DatabaseError> {
     let (server, port) = server.trim_start_matches("tcp:").split_once(',').unwrap_or((server.trim_start_matches("tcp:"), port));
@@ -77,12 +44,13 @@ fn address(server: &str, port: &str) -> Result<(String, u16), DatabaseError> {
     if host.is_empty() {
         return Err(invalid("must be sqlserver://{{username}}:{{password}}@HOST:1433"));
     }
+    let host = if host == "." || host.eq_ignore_ascii_case("(local)") { "localhost" } else { host };
     Ok((host.trim_matches(['[', ']']).to_owned(), port))
 }
 
 impl Settings {
     pub(super) fn read(connection: &ConnectionConfig) -> Result<Self, DatabaseError> {
-        let options = options(connection.text("connection_url"));
+        let options = options::parse(connection.text("connection_url"));
         let option = |name: &str| options.get(name).map_or("", String::as_str);
         let (host, port) = address(option("server"), option("port"))?;
         let username = option("user id").replace("{{username}}", connection.text("username"));
@@ -94,16 +62,16 @@ impl Settings {
         }
         let (authorities, encrypt) = (connection.text("tls_ca").to_owned(), option("encrypt").to_lowercase());
         let encryption = match encrypt.as_str() {
-            "true" | "yes" | "mandatory" => Encryption::Required,
+            "true" | "t" | "1" | "yes" | "mandatory" => Encryption::Required,
             "disable" if !authorities.is_empty() => return Err(invalid("has encrypt=disable, but tls_ca is set: leave out one")),
             "disable" => Encryption::Disabled,
-            "" | "false" | "no" | "optional" if !authorities.is_empty() => Encryption::Required,
-            "" | "false" | "no" | "optional" => Encryption::IfSupported,
+            "" | "false" | "f" | "0" | "no" | "optional" if !authorities.is_empty() => Encryption::Required,
+            "" | "false" | "f" | "0" | "no" | "optional" => Encryption::IfSupported,
             _ => return Err(invalid("must have encrypt=true, false or disable")),
         };
         let insecure_skip_verify = match option("trustservercertificate").to_lowercase().as_str() {
             "" => encrypt.is_empty(),
-            value => matches!(value, "true" | "yes" | "1"),
+            value => matches!(value, "true" | "t" | "yes" | "1"),
         };
         let name = [connection.text("tls_server_name"), option("hostnameincertificate")].into_iter().find(|name| !name.is_empty());
         let trust = TlsTrust {
@@ -137,12 +105,19 @@ mod tests {
             "sqlserver://{{username}}:{{password}}@db:7/instance?database=a+b",
             "server=db;port=7;user id={{username}};password={{password}};database=a b;app name=vault;",
             r"Data Source=tcp:db\instance,7; UID={{username}}; PWD={{password}}; Initial Catalog=a b",
+            "odbc:server=db;port=7;user id={{username}};password={{password}};database={a b};encrypt=0",
+            "odbc:app name={x;port=1}}};server={db,7};uid={{{username}}};pwd={{{password}}} ;;database=a b",
+            r#"Addr=db,7;User ID="{{username}}";Password="{{password}}";Database="a b";App="x;""port=1""#,
         ] {
             let settings = read(url, "").unwrap();
             let actual = json!([settings.host, settings.port, settings.username, settings.passwords[0].expose(), settings.database]);
             assert_eq!(actual, json!(["db", 7, "me", "p;@%20", "a b"]), "{url}");
         }
         assert_eq!(read("sqlserver://a@[::1]", "").map(|settings| (settings.host, settings.port)), Ok(("::1".to_owned(), PORT)));
+        for server in ["(local)", ".", r"(LOCAL)\instance,1433"] {
+            assert_eq!(read(&format!("server={server};uid=a"), "").unwrap().host, "localhost");
+        }
+        assert_eq!(read("odbc:server=db;uid=a;pwd={ b}};c}", "").unwrap().passwords[0].expose(), " b};c");
         for url in ["", "sqlserver://db", "sqlserver://a@db/instance", "sqlserver://a@db:x", "sqlserver://a@db?encrypt=strict"] {
             assert!(read(url, "").is_err(), "{url}");
         }
@@ -152,6 +127,7 @@ mod tests {
     fn certificates_are_verified_with_encrypt_or_an_authority() {
         for (query, tls_ca, encryption, is_verified) in [
             ("", "", Encryption::IfSupported, false),
+            ("encrypt=1", "", Encryption::Required, true),
             ("encrypt=true", "", Encryption::Required, true),
             ("encrypt=true&TrustServerCertificate=true", "", Encryption::Required, false),
             ("TrustServerCertificate=true", "pem", Encryption::Required, true),

@@ -1,9 +1,10 @@
-//! Messages of the Tabular Data Stream protocol, version 7.4 (MS-TDS), as far as logins and batches without rows need them.
+//! Messages of the Tabular Data Stream protocol, version 7.4 (MS-TDS), as far as logins and batches need them.
 
 use bytes::{Buf, BufMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::super::plugin::{DatabaseError, broken};
+use super::rows::{self, COLUMNS, ROW, SPARSE_ROW};
 
 // Types of messages.
 pub const SQL_BATCH: u8 = 0x01;
@@ -129,13 +130,11 @@ pub(super) fn batch(transaction: u64, sql: &str) -> Vec<u8> {
 /// Content of a response to a login or a batch.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Response {
-    /// Number and text of the first error.
-    pub(super) error: Option<(u32, String)>,
+    /// Numbers and texts of errors. A batch continues after most errors.
+    pub(super) errors: Vec<(u32, String)>,
     /// Texts of `PRINT` and other information.
     pub(super) messages: Vec<String>,
     pub(super) is_logged_in: bool,
-    /// Whether a result set follows. The rest of the response is unknown then.
-    pub(super) has_rows: bool,
     /// New descriptor of the transaction; zero after its end.
     pub(super) transaction: Option<u64>,
     /// Server to log in at instead.
@@ -145,17 +144,23 @@ pub(super) struct Response {
 impl Response {
     /// Parses a stream of tokens. Returns `None` if it is invalid.
     pub(super) fn parse(mut tokens: &[u8]) -> Option<Self> {
-        let mut response = Self::default();
+        let (mut response, mut columns) = (Self::default(), Vec::new());
         while let Ok(token) = tokens.try_get_u8() {
             let length = match token {
-                // COLMETADATA.
-                0x81 => return Some(Self { has_rows: true, ..response }),
+                COLUMNS => {
+                    columns = rows::read_columns(&mut tokens)?;
+                    continue;
+                }
+                ROW | SPARSE_ROW => {
+                    rows::skip_row(token, &columns, &mut tokens)?;
+                    continue;
+                }
                 // RETURNSTATUS.
                 0x79 => 4,
                 // DONE, DONEPROC, DONEINPROC.
                 0xFD..=0xFF => 12,
-                // ERROR, INFO, LOGINACK, ENVCHANGE.
-                0xAA | 0xAB | 0xAD | 0xE3 => tokens.try_get_u16_le().ok()?.into(),
+                // TABNAME, COLINFO, ORDER, ERROR, INFO, LOGINACK, ENVCHANGE.
+                0xA4 | 0xA5 | 0xA9 | 0xAA | 0xAB | 0xAD | 0xE3 => tokens.try_get_u16_le().ok()?.into(),
                 _ => return None,
             };
             response.read(token, tokens.split_off(..length)?)?;
@@ -166,7 +171,7 @@ impl Response {
     fn read(&mut self, token: u8, mut data: &[u8]) -> Option<()> {
         match (token, data) {
             // The text follows number, state and severity.
-            (0xAA, _) => _ = self.error.get_or_insert((data.try_get_u32_le().ok()?, read_text(&mut data.get(2..)?)?)),
+            (0xAA, _) => self.errors.push((data.try_get_u32_le().ok()?, read_text(&mut data.get(2..)?)?)),
             (0xAB, _) => self.messages.push(read_text(&mut data.get(6..)?)?),
             (0xAD, _) => self.is_logged_in = true,
             // A transaction begins; is committed, rolled back or ended.
@@ -201,7 +206,7 @@ mod tests {
     #[test]
     fn a_truncated_token_is_invalid() {
         let error = b"\xAA\x12\0\x18\x48\0\0\x01\x0E\x02\0n\0o\0\0\0\x01\0\0\0";
-        assert_eq!(Response::parse(error), Some(Response { error: Some((18_456, "no".to_owned())), ..Response::default() }));
+        assert_eq!(Response::parse(error), Some(Response { errors: vec![(18_456, "no".to_owned())], ..Response::default() }));
         assert!((1..error.len()).all(|end| Response::parse(&error[..end]).is_none()));
         assert_eq!(
             (Response::parse(b"\xAB\x01\0\0"), Response::parse(b"\xE3\x02\0\x08\x08"), Response::parse(b"\x01")),

@@ -61,6 +61,10 @@ async fn session(mut stream: DuplexStream, users: Users) {
                 }
             }
             0x05 => Ok((0x06, vec![0, 0])),
+            // Rows without metadata: one column, one row.
+            0x07 if is_logged_in && long().0 == "SELECT data_center FROM system.local" => {
+                Ok((0x08, [[2_u32, 4, 1, 1, 4].map(u32::to_be_bytes).concat(), b"east".to_vec()].concat()))
+            }
             // Consistency `LOCAL_QUORUM`, and no flags.
             0x07 if is_logged_in && long().1 == [0, 6, 0] => execute(&users, long().0).map(|()| (0x08, vec![0, 0, 0, 1])),
             _ => Err((0x000A, "Unexpected message".to_owned())),

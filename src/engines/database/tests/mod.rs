@@ -1,11 +1,14 @@
 //! Tests with a real PostgreSQL server. What differs for other databases is in their own files.
 
 mod cassandra;
+mod connections;
 mod elasticsearch;
 mod migrate;
 mod mongodb;
 mod mssql;
+mod mssql_rows;
 mod mssql_server;
+mod mssql_vault;
 mod mysql;
 mod redis;
 
@@ -177,7 +180,7 @@ async fn statements_are_parsed_in_all_documented_forms() {
 #[tokio::test]
 async fn passwords_rotate_and_are_only_in_storage() {
     let Some((mut harness, server)) = mounted() else { return };
-    let hashing = json!({"password_authentication": "scram-sha-256", "verify_connection": false});
+    let hashing = json!({"password_authentication": "scram-sha-256"});
     harness.call(Update, "config/pg", connection()).await.unwrap();
     harness.call(Update, "config/pg", hashing).await.unwrap();
     harness.call(Update, "rotate-root/pg", json!({})).await.unwrap();

@@ -42,8 +42,8 @@ async fn a_user_has_its_roles_until_its_lease_is_revoked() {
     let Some((mut harness, server)) = mounted().await else { return };
     let role = |creation: &str| json!({"db_name": "mongo", "creation_statements": creation, "default_ttl": "1h"});
     harness.call(Update, "roles/app", role(CREATION)).await.unwrap();
-    let dialled = harness.connector.called().len();
     let (name, password, lease) = created(&mut harness, "app").await;
+    let dialled = harness.connector.called().len();
     assert!(name.starts_with("v--app-"), "{name}");
     let mut session = server.log_in(&name, &password).unwrap();
     let (find, insert) = (doc! { "find": "things" }, doc! { "insert": "things", "documents": [{ "n": 7 }] });
@@ -61,7 +61,7 @@ async fn a_user_has_its_roles_until_its_lease_is_revoked() {
     harness.revoke(&lease).await.unwrap();
     assert!(session.call("shop", find).is_err(), "an open session has no rights after the revocation");
     assert!(server.log_in(&name, &password).is_err() && users(&server, "first").is_empty());
-    assert_eq!(harness.connector.called().len(), dialled + 1, "all over one connection");
+    assert_eq!(harness.connector.called().len(), dialled, "the connection is reused");
 }
 
 #[tokio::test]
@@ -69,7 +69,10 @@ async fn invalid_statements_and_logins_are_reported() {
     let Some((mut harness, server)) = mounted().await else { return };
     let mut wrong = connection();
     wrong["password"] = json!("wrong");
-    assert!(refused(&mut harness, "config/other", wrong).await.contains("db.example:27017: Authentication failed"));
+    assert!(refused(&mut harness, "config/other", wrong).await.contains("db.example:27017: SCRAM failure: Authentication failed"));
+    let other_set = json!({ "connection_url": "mongodb://{{username}}:{{password}}@db.example/?replicaSet=other&connectTimeoutMS=2000" });
+    let error = refused(&mut harness, "config/mongo", other_set).await;
+    assert!(error.contains("db.example:27017") && !error.contains("first") && !error.contains(".sock"), "{error}");
     for (creation, part) in [
         ("", "empty creation statements"),
         ("CREATE USER", "creation_statements must be JSON such as {\"db\""),
@@ -80,15 +83,74 @@ async fn invalid_statements_and_logins_are_reported() {
         let error = refused(&mut harness, "creds/app", Value::Null).await;
         assert!(error.contains(part), "{error}");
     }
-    // The statement names the database to remove the user from. A missing user is no error, a missing right is.
-    let role = json!({"db_name": "mongo", "creation_statements": CREATION, "revocation_statements": r#"{"db": "$external"}"#});
+    // The user is removed from its database, even if the statement names another.
+    let role = json!({"db_name": "mongo", "creation_statements": CREATION, "revocation_statements": r#"{"db": "shop", "comment": "x"}"#});
     harness.call(Update, "roles/app", role).await.unwrap();
     let (_, _, lease) = created(&mut harness, "app").await;
     harness.revoke(&lease).await.unwrap();
-    assert_eq!(users(&server, "first").len(), 1);
-    harness.call(Update, "roles/app", json!({"revocation_statements": r#"{"db": "admin"}"#})).await.unwrap();
-    harness.revoke(&lease).await.unwrap();
     assert!(users(&server, "first").is_empty());
+
+    // Further keys are accepted, and one that restricts the user is enforced.
+    let creation = r#"{"roles": [{"role": "read"}], "comment": "x", "authenticationRestrictions": [{"clientSource": ["192.0.2.1"]}]}"#;
+    harness.call(Update, "roles/app", json!({"creation_statements": creation})).await.unwrap();
+    let (name, password, _) = created(&mut harness, "app").await;
+    assert!(users(&server, "first") == [name.as_str()] && server.log_in(&name, &password).is_err());
+    harness.call(Update, "config/mongo", json!({"write_concern": r#"{"w": 2}"#})).await.unwrap();
+    assert!(refused(&mut harness, "creds/app", Value::Null).await.contains("cannot use 'w' > 1"));
+}
+
+#[tokio::test]
+async fn the_administrator_of_one_database_revokes_and_rotates() {
+    let Some((mut harness, server)) = mounted().await else { return };
+    let mut manager = server.log_in("manager", "first").unwrap();
+    let limited = doc! { "createUser": "limited", "pwd": "first", "roles": ["userAdmin"], "mechanisms": ["SCRAM-SHA-1"] };
+    manager.call("shop", limited).unwrap();
+    for (database, name) in [("shop", "legacy"), ("billing", "app")] {
+        manager.call(database, doc! { "createUser": name, "pwd": "known", "roles": [] }).unwrap();
+    }
+    let url = "mongodb://{{username}}:{{password}}@db.example/shop";
+    harness.call(Update, "config/mongo", json!({"connection_url": format!("{url}?authSource=admin")})).await.unwrap();
+    let role = |username: &str| json!({"db_name": "mongo", "username": username, "rotation_period": "1h"});
+    assert!(refused(&mut harness, "static-roles/app2", role("app")).await.contains("has no user \"app\""), "billing.app is another user");
+
+    let creation = r#"{"db": "shop", "roles": [{"role": "read"}]}"#;
+    harness.call(Update, "roles/app", json!({"db_name": "mongo", "creation_statements": creation})).await.unwrap();
+    for fields in [json!({}), json!({"connection_url": url, "username": "limited"})] {
+        harness.call(Update, "config/mongo", fields).await.unwrap();
+        let ((_, _, lease), (_, _, mut old_lease)) = (created(&mut harness, "app").await, created(&mut harness, "app").await);
+        // Leases of earlier releases, and those from Vault, store no database.
+        assert_eq!(old_lease.internal.remove("user_database"), Some(json!("shop")));
+        for (lease, left) in [(lease, 1), (old_lease, 0)] {
+            harness.revoke(&lease).await.unwrap();
+            assert_eq!(users(&server, "first").len(), left);
+        }
+    }
+    let mut hashes = || manager.call("shop", doc! { "usersInfo": "legacy", "showCredentials": true }).unwrap();
+    let before = hashes();
+    harness.call(Update, "static-roles/app2", role("legacy")).await.unwrap();
+    assert_ne!(hashes(), before);
+    harness.call(Update, "rotate-root/mongo", json!({})).await.unwrap();
+
+    // Without the right, a revocation fails.
+    let (_, _, mut lease) = created(&mut harness, "app").await;
+    manager.call("shop", doc! { "updateUser": "limited", "roles": [] }).unwrap();
+    for _ in 0..2 {
+        assert!(harness.revoke(&lease).await.unwrap_err().to_string().ends_with("[13]"));
+        lease.internal.remove("user_database");
+    }
+}
+
+#[tokio::test]
+async fn a_server_that_hangs_delays_no_request() {
+    let Some((mut harness, _server)) = mounted().await else { return };
+    harness.connector.listen("hung.example", 27017, |stream| async move {
+        tokio::time::sleep(Duration::from_secs(600)).await;
+        drop(stream);
+    });
+    let url = |hosts: &str| json!({ "connection_url": format!("mongodb://{{{{username}}}}:{{{{password}}}}@{hosts}/") });
+    let written = harness.call(Update, "config/mongo", url("hung.example,down.example,db.example"));
+    tokio::time::timeout(Duration::from_secs(9), written).await.unwrap().unwrap();
+    assert!(refused(&mut harness, "config/mongo", url("down.example")).await.contains("down.example:27017: connection refused"));
 }
 
 #[tokio::test]

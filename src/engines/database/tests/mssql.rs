@@ -19,6 +19,10 @@ use coffer_sdk::external::{ConnectionStream, Connector, ExternalError, TestConne
 use coffer_sdk::harness::Harness;
 use coffer_testkit::require_programs;
 
+pub(super) const CREATE_BOTH: &str = "CREATE LOGIN [{{name}}] WITH PASSWORD = '{{password}}'; CREATE USER [{{name}}] FOR LOGIN [{{name}}]";
+pub(super) const DROP_BOTH: &str = "DECLARE @k nvarchar(max) = N''; EXEC (@k); DROP USER [{{name}}]; DROP LOGIN [{{name}}]";
+pub(super) const ROTATION: &str = "ALTER LOGIN [{{name}}] WITH PASSWORD = '{{password}}'; SELECT * FROM samples";
+
 pub(super) fn serve(harness: &Harness, port: u16, server: SqlServer) -> Arc<SqlServer> {
     let server = Arc::new(server);
     let served = server.clone();
@@ -29,7 +33,7 @@ pub(super) fn serve(harness: &Harness, port: u16, server: SqlServer) -> Arc<SqlS
     server
 }
 
-fn connection(password: &str, options: &str) -> Value {
+pub(super) fn connection(password: &str, options: &str) -> Value {
     json!({
         "plugin_name": "mssql-database-plugin", "allowed_roles": "*", "username": "manager", "password": password,
         "connection_url": format!("sqlserver://{{{{username}}}}:{{{{password}}}}@db.example?database=master&{options}"),
@@ -80,10 +84,8 @@ async fn logins_are_created_in_a_transaction_after_tls_and_a_redirection() {
         ["master: CREATE LOGIN", "shop: USE", "shop: CREATE USER", "master: ALTER LOGIN", "KILL", "DROP USER", "master: DROP LOGIN"];
     assert!(log.len() == expected.len() && log.iter().zip(expected).all(|(batch, part)| batch.contains(part)), "{log:#?}");
 
-    for (statement, error) in [("{{password}}", "syntax error [102]"), ("SELECT 1", "a statement returns rows, which is not supported")] {
-        harness.call(Update, "roles/app", json!({ "creation_statements": [login, statement] })).await.unwrap();
-        assert_eq!(refused(&mut harness, "creds/app", Value::Null).await, format!("database \"ms\" refused: {error}"));
-    }
+    harness.call(Update, "roles/app", json!({ "creation_statements": [login, "{{password}}"] })).await.unwrap();
+    assert_eq!(refused(&mut harness, "creds/app", Value::Null).await, "database \"ms\" refused: syntax error [102]");
     harness.call(Update, "roles/app", json!({ "creation_statements": "CREATE USER [{{name}}] WITHOUT LOGIN" })).await.unwrap();
     assert!(refused(&mut harness, "creds/app", Value::Null).await.contains("no login that Coffer could remove"));
     assert_eq!(server.logins.lock().unwrap().len(), 2);
@@ -107,6 +109,59 @@ async fn contained_users_rotate_and_tls_is_not_downgraded() {
     assert_eq!(server.log.lock().unwrap().pop().unwrap(), format!("master: ALTER USER [legacy] WITH PASSWORD = '{password}'"));
 }
 
+/// Mounts the engine with the connection `ms` and the role `app`.
+async fn with_role(creation: &str, revocation: Value) -> (Harness, Arc<SqlServer>) {
+    let mut harness = Harness::new(&KIND, &[]);
+    let server = serve(&harness, 1433, SqlServer::new());
+    harness.call(Update, "config/ms", connection("first", "encrypt=0")).await.unwrap();
+    let role = json!({ "db_name": "ms", "creation_statements": creation, "revocation_statements": revocation });
+    harness.call(Update, "roles/app", role).await.unwrap();
+    (harness, server)
+}
+
+#[tokio::test]
+async fn a_revocation_fails_while_a_user_without_a_login_remains() {
+    let (mut harness, server) = with_role("CREATE USER [{{name}}] WITH PASSWORD = '{{password}}'", json!("DROP USER [{{name}}]")).await;
+    let (name, _, lease) = created(&mut harness, "app").await;
+    *server.owner.lock().unwrap() = Some(name.clone());
+    // The user remains with the role's statements, with those that miss it, and with the default.
+    for (statements, number) in [("DROP USER [{{name}}]", "[15138]"), ("DROP LOGIN [{{name}}]", "[15151]"), ("", "[15138]")] {
+        harness.call(Update, "roles/app", json!({ "revocation_statements": statements })).await.unwrap();
+        assert!(harness.revoke(&lease).await.unwrap_err().to_string().ends_with(number), "{statements}");
+    }
+    *server.owner.lock().unwrap() = None;
+    harness.revoke(&lease).await.unwrap();
+    assert!(!server.users.lock().unwrap().contains(&name));
+}
+
+#[tokio::test]
+async fn a_retry_removes_the_login_that_was_connected() {
+    for revocation in [json!(DROP_BOTH), json!(["DROP USER [{{name}}]", "DROP LOGIN [{{name}}]"])] {
+        let (mut harness, server) = with_role(CREATE_BOTH, revocation).await;
+        let (name, _, lease) = created(&mut harness, "app").await;
+        *server.connected.lock().unwrap() = Some(name.clone());
+        for _ in 0..2 {
+            assert!(harness.revoke(&lease).await.unwrap_err().to_string().ends_with("[15434]"));
+        }
+        assert!(server.log.lock().unwrap().contains(&format!("master: ALTER LOGIN [{name}] DISABLE")));
+        *server.connected.lock().unwrap() = None;
+        harness.revoke(&lease).await.unwrap();
+        assert!(!server.logins.lock().unwrap().contains_key(&name) && !server.users.lock().unwrap().contains(&name));
+    }
+}
+
+#[tokio::test]
+async fn a_rotation_skips_rows_and_changes_nothing_if_it_fails() {
+    let (mut harness, server) = with_role(CREATE_BOTH, json!([])).await;
+    let role = json!({ "db_name": "ms", "username": "legacy", "rotation_period": "1h", "rotation_statements": ROTATION });
+    harness.call(Update, "static-roles/old", role).await.unwrap();
+    let password = harness.data(Read, "static-creds/old", Value::Null).await["password"].clone();
+    assert_eq!(server.logins.lock().unwrap()["legacy"], password);
+    harness.call(Update, "static-roles/old", json!({ "rotation_statements": [ROTATION, "WRONG"] })).await.unwrap();
+    assert!(refused(&mut harness, "rotate-role/old", json!({})).await.contains("syntax error"));
+    assert_eq!(server.logins.lock().unwrap()["legacy"], password);
+}
+
 #[tokio::test]
 async fn freetds_works_with_the_stand_in() {
     let Some([program]) = require_programs("freetds", "apt-get install freetds-bin", ["tsql"]) else { return };
@@ -124,6 +179,7 @@ async fn freetds_works_with_the_stand_in() {
         "CREATE LOGIN [a] WITH PASSWORD = 'b'",
         "COMMIT TRANSACTION",
         "IF EXISTS ('a') PRINT 'there'",
+        "SELECT * FROM samples",
         "WRONG",
         "quit\n",
     ];
@@ -131,5 +187,6 @@ async fn freetds_works_with_the_stand_in() {
     let output = client.wait_with_output().await.unwrap();
     let output = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(output.contains("there") && output.contains("Msg 102") && output.contains("Incorrect syntax near 'WRONG'"), "{output}");
+    assert!(["123.45", "short", "long", "3 rows affected"].iter().all(|part| output.contains(part)), "{output}");
     assert_eq!(*server.log.lock().unwrap(), ["shop: CREATE LOGIN [a] WITH PASSWORD = 'b'"]);
 }

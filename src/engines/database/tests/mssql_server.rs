@@ -1,6 +1,6 @@
 //! Stand-in for SQL Server: the protocol with TLS, logins and transactions. It recognizes statements, but has no SQL parser.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use bytes::Buf;
@@ -12,16 +12,26 @@ use tokio_rustls::TlsAcceptor;
 
 use super::super::mssql::handshake::HandshakeStream;
 use super::super::mssql::wire::{self, ENCRYPT_NOT_SUPPORTED, ENCRYPT_ON, LOGIN, PRELOGIN, RESET_CONNECTION, SQL_BATCH, utf16};
+use super::super::statement;
+use super::mssql_rows::result_set;
 use coffer_sdk::external::ConnectionStream;
 
+const PROCEDURE_CALL: u8 = 3;
 const RESPONSE: u8 = 4;
+const TRANSACTION_REQUEST: u8 = 14;
 const TRANSACTION: [u8; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
 
 #[derive(Default)]
 pub struct SqlServer {
     /// Passwords by name.
     pub logins: Mutex<BTreeMap<String, String>>,
-    /// Batches that change something, each after the name of its database.
+    /// Users of databases.
+    pub users: Mutex<BTreeSet<String>>,
+    /// Login with a session that cannot be closed.
+    pub connected: Mutex<Option<String>>,
+    /// User that owns a schema.
+    pub owner: Mutex<Option<String>>,
+    /// Statements that change something, each after the name of its database.
     pub log: Mutex<Vec<String>>,
     pub tls: Option<TlsAcceptor>,
     /// Server and port that logins are redirected to.
@@ -56,9 +66,9 @@ async fn send(stream: &mut Box<dyn ConnectionStream>, message: &[u8]) {
     stream.flush().await.unwrap();
 }
 
-/// Ends a response with `DONE`.
-fn done(tokens: Vec<u8>) -> Vec<u8> {
-    let status = if tokens.first() == Some(&0xAA) { 2 } else { 0 };
+/// Ends the response to a statement with `DONE`.
+fn done(tokens: Vec<u8>, has_more: bool) -> Vec<u8> {
+    let status = u8::from(has_more) | if tokens.first() == Some(&0xAA) { 2 } else { 0 };
     [tokens, vec![0xFD, status], vec![0; 11]].concat()
 }
 
@@ -75,7 +85,8 @@ fn credentials(login: &[u8]) -> [String; 3] {
 impl SqlServer {
     /// Creates a server with the logins `manager` and `legacy`.
     pub fn new() -> Self {
-        Self { logins: Mutex::new(["manager", "legacy"].map(|name| (name.to_owned(), "first".to_owned())).into()), ..Self::default() }
+        let logins = Mutex::new(["manager", "legacy"].map(|name| (name.to_owned(), "first".to_owned())).into());
+        Self { logins, users: Mutex::new(["legacy".to_owned()].into()), ..Self::default() }
     }
 
     /// Serves one connection, until the client closes it.
@@ -91,7 +102,7 @@ impl SqlServer {
         let ([LOGIN, ..], login) = wire::read_message(&mut stream).await.ok()? else { panic!("expected a login") };
         let [name, password, default_database] = credentials(&login);
         if self.logins.lock().unwrap().get(&name) != Some(&password) {
-            send(&mut stream, &done(message(18_456, &format!("Login failed for user '{name}'.")))).await;
+            send(&mut stream, &done(message(18_456, &format!("Login failed for user '{name}'.")), false)).await;
             return None;
         }
         let mut tokens = token(0xAD, &[&[1, 0x74, 0, 0, 4, 3], &utf16("SQL"), &[16, 0, 0, 0]]);
@@ -101,17 +112,32 @@ impl SqlServer {
                 &[&[20], &counted(&[&[0][..], &port.to_le_bytes(), &counted(&utf16(server), 2)].concat(), 1), &[0, 0]],
             ));
         }
-        send(&mut stream, &done(tokens)).await;
+        send(&mut stream, &done(tokens, false)).await;
         let (mut database, mut transaction) = (default_database.clone(), None);
         while self.route.is_none() {
-            let ([SQL_BATCH, status, ..], batch) = wire::read_message(&mut stream).await.ok()? else { panic!("expected a batch") };
+            let ([kind, status, ..], batch) = wire::read_message(&mut stream).await.ok()?;
             if status & RESET_CONNECTION != 0 {
                 database.clone_from(&default_database);
             }
             let descriptor = if transaction.is_some() { TRANSACTION } else { [0; 8] };
             assert_eq!(batch[..22], [&[22, 0, 0, 0, 18, 0, 0, 0, 2, 0][..], &descriptor, &[1, 0, 0, 0]].concat());
-            let sql = wire::read_utf16(&mut &batch[22..], batch.len() / 2 - 11).unwrap();
-            send(&mut stream, &done(self.execute(sql.trim(), &mut database, &mut transaction))).await;
+            let sql = match (kind, batch[22]) {
+                (SQL_BATCH, _) => wire::read_utf16(&mut &batch[22..], batch.len() / 2 - 11).unwrap(),
+                (TRANSACTION_REQUEST, 5) => "BEGIN TRANSACTION".to_owned(),
+                (TRANSACTION_REQUEST, 7) => "COMMIT TRANSACTION".to_owned(),
+                // Only Vault sends queries with parameters. They return no rows.
+                (PROCEDURE_CALL, _) => "SET NOCOUNT ON".to_owned(),
+                other => panic!("unexpected request {other:?}"),
+            };
+            let statements = if sql.starts_with("DECLARE @sql") { vec![sql] } else { statement::split(&[sql]) };
+            // A variable ends with its batch. An error ends only its statement.
+            let is_declared = statements.iter().any(|one| one.starts_with("DECLARE @k"));
+            let respond = |(index, one): (usize, &String)| match one.as_str() {
+                "EXEC (@k)" if !is_declared => done(message(137, "Must declare the scalar variable \"@k\"."), false),
+                one => done(self.execute(one, &mut database, &mut transaction), index + 1 < statements.len()),
+            };
+            let response: Vec<u8> = statements.iter().enumerate().flat_map(respond).collect();
+            send(&mut stream, &response).await;
         }
         None
     }
@@ -120,8 +146,10 @@ impl SqlServer {
     fn execute(&self, sql: &str, database: &mut String, transaction: &mut Option<BTreeMap<String, String>>) -> Vec<u8> {
         let mut committed = self.logins.lock().unwrap();
         let logins = transaction.as_mut().unwrap_or(&mut committed);
+        let mut users = self.users.lock().unwrap();
+        let is = |slot: &Mutex<Option<String>>, name: &str| slot.lock().unwrap().as_deref() == Some(name);
         match sql.split(['\'', '[', ']']).map(str::trim).collect::<Vec<_>>()[..] {
-            ["SET NOCOUNT ON"] => return Vec::new(),
+            ["SET NOCOUNT ON" | "EXEC (@k)"] | ["DECLARE @k nvarchar(max) = N", ..] => return Vec::new(),
             ["BEGIN TRANSACTION"] => {
                 *transaction = Some(committed.clone());
                 return token(0xE3, &[&[8, 8], &TRANSACTION, &[0]]);
@@ -131,16 +159,22 @@ impl SqlServer {
                 return token(0xE3, &[&[9, 0, 8], &TRANSACTION]);
             }
             [find, name, ") PRINT", text, ""] if find.starts_with("IF EXISTS") => {
-                return if logins.contains_key(name) { message(0, text) } else { Vec::new() };
+                let exists = if find.contains("database_principals") { users.contains(name) } else { logins.contains_key(name) };
+                return if exists { message(0, text) } else { Vec::new() };
             }
-            ["SELECT 1"] => return vec![0x81, 0, 0],
+            ["select 1" | "SELECT * FROM samples"] => return result_set(),
             ["USE", name, ""] => name.clone_into(database),
             ["CREATE LOGIN", name, ..] if logins.contains_key(name) => return message(15_025, "The server principal already exists."),
-            ["CREATE LOGIN" | "CREATE USER" | "ALTER LOGIN" | "ALTER USER", name, "WITH PASSWORD =", password, ""] => {
+            ["CREATE USER", name, "WITH PASSWORD =" | "FOR LOGIN", ..] => _ = users.insert(name.to_owned()),
+            ["CREATE LOGIN" | "ALTER LOGIN", name, "WITH PASSWORD =", password, ""] => {
                 logins.insert(name.to_owned(), password.to_owned());
             }
-            ["DROP LOGIN" | "DROP USER", name, ""] if logins.remove(name).is_none() => return message(15_151, "It does not exist."),
-            ["DROP LOGIN" | "DROP USER" | "CREATE USER" | "ALTER LOGIN" | "DECLARE @sql nvarchar(max) = N", ..] => {}
+            ["DROP LOGIN", name, ""] if is(&self.connected, name) => return message(15_434, "The user is currently logged in."),
+            ["DROP USER", name, ""] if is(&self.owner, name) => return message(15_138, "The principal owns a schema."),
+            ["DROP LOGIN", name, ""] if logins.remove(name).is_none() => return message(15_151, "The login does not exist."),
+            ["DROP USER", name, ""] if !users.remove(name) => return message(15_151, "The user does not exist."),
+            ["DECLARE @sql nvarchar(max) = N", ..] => users.retain(|name| !sql.contains(&format!("DROP USER [{name}]"))),
+            ["DROP LOGIN" | "DROP USER" | "CREATE USER" | "ALTER LOGIN" | "ALTER USER", ..] => {}
             _ => return message(102, &format!("Incorrect syntax near '{}'.", &sql[..5])),
         }
         self.log.lock().unwrap().push(format!("{database}: {sql}"));
