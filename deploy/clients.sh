@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-clients=(hvac hvac-secondary vaultrs node-vault vault-ruby)
+clients=(hvac hvac-secondary vaultrs node-vault vault-ruby terraform)
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/coffer/clients"
 program="${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/coffer/target}/debug/coffer"
 [ -x "$program" ] || { echo "clients: $program is missing: make clients builds it" >&2; exit 1; }
@@ -96,6 +96,14 @@ node-vault() {
 vault-ruby() {
   checkout vault-ruby https://github.com/hashicorp/vault-ruby 98497c232c280889bbb5e368384e3be19244fa90
   isolated deploy/clients/vault-ruby.sh "$cache/vault-ruby" "$@"
+}
+
+# Terraform's Vault provider, with the configurations in tests/terraform.
+terraform() {
+  local home="${cache%/clients}/vault" servers
+  servers=$(deploy/servers.sh)
+  # With --vault, `vault` must be the real one.
+  isolated env PATH="$home/bin:$servers:$PATH:/usr/sbin" python3 -B tests/terraform/run.py --coffer "$program" --plugins "$home/plugins" "$@"
 }
 
 [ $# -gt 0 ] || { for client in "${clients[@]}"; do "$client"; done; exit; }
