@@ -260,6 +260,24 @@ impl TokenFields {
         Ok(self.grant())
     }
 
+    /// Reports whether the issued tokens have all of `policies`.
+    pub(super) fn includes(&self, policies: &[String]) -> bool {
+        policies.iter().all(|name| self.policies.contains(name) || name == "default" && !self.no_default_policy)
+    }
+
+    /// Replaces the policies unless `policies` is empty, and shortens the maximum lifetime unless `max_ttl` is zero.
+    pub(super) fn restrict(&mut self, policies: Vec<String>, max_ttl: Ttl) {
+        if !policies.is_empty() {
+            self.policies = policies;
+        }
+        let shorter = |limit: u64| [limit, max_ttl.0].into_iter().filter(|limit| *limit != 0).min().unwrap_or(0);
+        self.max_ttl = shorter(self.max_ttl);
+        // Only this limit applies to periodic tokens.
+        if self.period != 0 {
+            self.explicit_max_ttl = shorter(self.explicit_max_ttl);
+        }
+    }
+
     /// Returns the grant of a login.
     pub(super) fn grant(&self) -> Grant {
         Grant {

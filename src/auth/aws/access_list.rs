@@ -78,7 +78,14 @@ impl AccessEntry {
     }
 }
 
-/// Checks and records a login. Returns the nonce for later logins if the client has not chosen one.
+/// Login that the access list allows, and has not recorded yet.
+pub(super) struct CheckedLogin {
+    existing: Option<AccessEntry>,
+    /// Nonce of the request.
+    chosen: Option<String>,
+}
+
+/// Checks a login against the entry of its instance.
 ///
 /// # Errors
 /// If the instance has logged in before, and this login does not prove to come from the same client.
@@ -86,9 +93,8 @@ pub(super) fn admit(
     call: &Call<'_>,
     storage: &mut Storage<'_>,
     document: &IdentityDocument,
-    role_name: &str,
     role: &Role,
-) -> Result<Option<String>, EngineError> {
+) -> Result<CheckedLogin, EngineError> {
     let chosen = call.data().text(NONCE.name)?;
     if chosen.as_ref().is_some_and(|nonce| nonce.len() > NONCE_BYTES_MAX) {
         return Err(EngineError::Invalid(format!("client nonce exceeding the limit of {NONCE_BYTES_MAX} characters")));
@@ -97,6 +103,18 @@ pub(super) fn admit(
     if let Some(entry) = &existing {
         entry.check(chosen.as_deref(), document, role)?;
     }
+    Ok(CheckedLogin { existing, chosen })
+}
+
+/// Records a login. Returns the nonce for later logins if the client has not chosen one.
+pub(super) fn record(
+    call: &Call<'_>,
+    storage: &mut Storage<'_>,
+    CheckedLogin { existing, chosen }: CheckedLogin,
+    document: &IdentityDocument,
+    role_name: &str,
+    role: &Role,
+) -> Option<String> {
     let generated = (chosen.is_none() && !role.allows_one_login).then(|| random_uuid(call.mount.entropy.as_ref()));
     let nonce = chosen.filter(|nonce| !nonce.is_empty() && !role.allows_one_login).or_else(|| generated.clone());
     let (pending_time, now) = (document.pending_time.clone(), call.now.0);
@@ -105,7 +123,7 @@ pub(super) fn admit(
         None => AccessEntry { role: role_name.to_owned(), nonce, pending_time, created_ms: now, updated_ms: now, expires_ms: now },
     };
     entry.prolong(storage, &document.instance_id, call.now, call.mount.max_ttl.max(role.token().grant().max_ttl));
-    Ok(generated)
+    generated
 }
 
 /// Extends the entry at a renewal, because periodic tokens have no maximum TTL.

@@ -85,6 +85,7 @@ impl<'a> AwsApi<'a> {
             subnet: of_instance(&["subnetId"]),
             vpc: of_instance(&["vpcId"]),
             profile_arn: of_instance(&["iamInstanceProfile", "arn"]),
+            description: response,
         })
     }
 
@@ -137,9 +138,8 @@ impl<'a> AwsApi<'a> {
     }
 
     async fn send(&self, service: &AwsService, region: &str, request: AwsRequest) -> Result<AwsResponse, AwsError> {
-        let Config { access_key, secret_key, sts_endpoint, sts_region, .. } = &self.config;
-        let max_retries = self.config.max_retries();
-        let own = AwsClient { connector: self.connector, access_key, secret_key, session_token: None, max_retries, now: self.now };
+        let Config { sts_endpoint, sts_region, .. } = &self.config;
+        let own = self.config.client(self.connector, self.now);
         let Some(access) = &self.access else { return own.send(service, request).await };
         let assume = AwsRequest::new("AssumeRole")
             .with("RoleArn", &access.sts_role)

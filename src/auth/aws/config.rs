@@ -4,8 +4,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use url::Url;
 
-use coffer_sdk::external::aws::endpoint_in;
+use super::rotation::RetiredKey;
+use coffer_sdk::external::Connector;
+use coffer_sdk::external::aws::{AwsClient, endpoint_in};
 use coffer_sdk::{BarrierError, Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
+use coffer_types::Timestamp;
 
 /// Row of the configuration.
 pub(super) const ROW: &str = "config/client";
@@ -46,6 +49,8 @@ pub(super) struct Config {
     pub(super) server_id: String,
     pub(super) allowed_headers: Vec<String>,
     use_sts_region_from_client: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) retired: Option<RetiredKey>,
 }
 
 /// Reports whether `text` has the form of a region. Regions become parts of host names.
@@ -72,8 +77,14 @@ impl Config {
     }
 
     /// Returns the configured number of retries. Below zero: the default.
-    pub(super) fn max_retries(&self) -> i64 {
+    fn max_retries(&self) -> i64 {
         self.max_retries.unwrap_or(-1)
+    }
+
+    /// Returns a client with Coffer's credentials.
+    pub(super) fn client<'c>(&'c self, connector: &'c dyn Connector, now: Timestamp) -> AwsClient<'c> {
+        let Self { access_key, secret_key, .. } = self;
+        AwsClient { connector, access_key, secret_key, session_token: None, max_retries: self.max_retries(), now }
     }
 
     /// Updates the fields that `data` contains.

@@ -3,7 +3,7 @@
 use super::accounts::{self, AccountAccess};
 use super::keys::{self, Certificate};
 use super::role::{self, Role};
-use super::{Aws, access_list, config, document, iam_login, identity, instance, login, principals, tidy};
+use super::{Aws, access_list, config, deny_list, document, iam_login, identity, instance, login, principals, role_tag, rotation, tidy};
 use crate::{roles, token_fields};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
@@ -37,6 +37,13 @@ pub(super) static ENDPOINTS: &[Endpoint<Aws>] = &[
         SyncHandler(|_, _, storage| config::delete(storage)),
     )
     .id("aws-delete-client-configuration"),
+    Endpoint::new(
+        "config/rotate-root",
+        &[Update],
+        "Replaces Coffer's access key with one that only Coffer knows.",
+        AsyncHandler(|aws, call, storage| Box::pin(rotation::rotate(aws, call, storage))),
+    )
+    .id("aws-rotate-root-credentials"),
     Endpoint::new(
         "config/identity",
         &[Read],
@@ -78,20 +85,36 @@ pub(super) static ENDPOINTS: &[Endpoint<Aws>] = &[
     Endpoint::new("config/sts/:account_id", &[Delete], "Deletes the IAM role for an account.", SyncHandler(AccountAccess::delete))
         .id("aws-delete-sts-role"),
     read_tidy("config/tidy/identity-accesslist"),
-    write_tidy("config/tidy/identity-accesslist"),
+    write_tidy("config/tidy/identity-accesslist").fields(Fields::Typed(&[tidy::OF_INSTANCES])),
     delete_tidy("config/tidy/identity-accesslist"),
     list_entries("identity-accesslist"),
     read_entry("identity-accesslist/:instance_id"),
     delete_entry("identity-accesslist/:instance_id"),
-    run_tidy("tidy/identity-accesslist"),
-    // Former names, which hvac uses.
+    run_tidy("tidy/identity-accesslist").writes(WriteScope::Local),
+    read_tidy("config/tidy/roletag-denylist"),
+    write_tidy("config/tidy/roletag-denylist").fields(Fields::Typed(&[tidy::OF_TAGS])),
+    delete_tidy("config/tidy/roletag-denylist"),
+    list_denied_tags("roletag-denylist"),
+    read_denied_tag("roletag-denylist/*role_tag"),
+    deny_tag("roletag-denylist/*role_tag"),
+    delete_denied_tag("roletag-denylist/*role_tag"),
+    run_tidy("tidy/roletag-denylist"),
+    // Former names, which hvac and Terraform use.
     read_tidy("config/tidy/identity-whitelist"),
-    write_tidy("config/tidy/identity-whitelist"),
+    write_tidy("config/tidy/identity-whitelist").fields(Fields::Typed(&[tidy::OF_INSTANCES])),
     delete_tidy("config/tidy/identity-whitelist"),
     list_entries("identity-whitelist"),
     read_entry("identity-whitelist/:instance_id"),
     delete_entry("identity-whitelist/:instance_id"),
-    run_tidy("tidy/identity-whitelist"),
+    run_tidy("tidy/identity-whitelist").writes(WriteScope::Local),
+    read_tidy("config/tidy/roletag-blacklist"),
+    write_tidy("config/tidy/roletag-blacklist").fields(Fields::Typed(&[tidy::OF_TAGS])),
+    delete_tidy("config/tidy/roletag-blacklist"),
+    list_denied_tags("roletag-blacklist"),
+    read_denied_tag("roletag-blacklist/*role_tag"),
+    deny_tag("roletag-blacklist/*role_tag"),
+    delete_denied_tag("roletag-blacklist/*role_tag"),
+    run_tidy("tidy/roletag-blacklist"),
     roles::list_endpoint("role", "aws-list-auth-roles"),
     roles::list_endpoint("roles", "aws-list-auth-roles2"),
     roles::read_endpoint::<_, Role>("aws-read-auth-role"),
@@ -101,6 +124,15 @@ pub(super) static ENDPOINTS: &[Endpoint<Aws>] = &[
         "aws-write-auth-role",
     ),
     roles::delete_endpoint("aws-delete-auth-role"),
+    Endpoint::new(
+        "role/:name/tag",
+        &[Update],
+        "Creates a role tag for instances.",
+        SyncHandler(|_, call, storage| role_tag::create(call, storage)),
+    )
+    .fields(Fields::Typed(&[role_tag::FIELDS]))
+    .writes(WriteScope::Nothing)
+    .id("aws-write-role-tag"),
     Endpoint::new(
         "login",
         &[Update],
@@ -114,19 +146,18 @@ pub(super) static ENDPOINTS: &[Endpoint<Aws>] = &[
 ];
 
 const fn read_tidy(pattern: &'static str) -> Endpoint<Aws> {
-    let help = "Reads the settings for expired entries of the identity access list.";
-    Endpoint::new(pattern, &[Read], help, SyncHandler(|_, _, storage| tidy::read(storage)))
+    let help = "Reads the settings for expired entries of the list.";
+    Endpoint::new(pattern, &[Read], help, SyncHandler(|_, call, storage| tidy::read(call, storage)))
 }
 
 const fn write_tidy(pattern: &'static str) -> Endpoint<Aws> {
-    let help = "Configures when expired entries of the identity access list are deleted.";
+    let help = "Configures when expired entries of the list are deleted.";
     Endpoint::new(pattern, &[Update], help, SyncHandler(|_, call, storage| tidy::write(call, storage)))
-        .fields(Fields::Typed(&[tidy::FIELDS]))
 }
 
 const fn delete_tidy(pattern: &'static str) -> Endpoint<Aws> {
-    let help = "Resets the settings for expired entries of the identity access list.";
-    Endpoint::new(pattern, &[Delete], help, SyncHandler(|_, _, storage| tidy::delete(storage)))
+    let help = "Resets the settings for expired entries of the list.";
+    Endpoint::new(pattern, &[Delete], help, SyncHandler(|_, call, storage| tidy::delete(call, storage)))
 }
 
 const fn list_entries(pattern: &'static str) -> Endpoint<Aws> {
@@ -145,8 +176,27 @@ const fn delete_entry(pattern: &'static str) -> Endpoint<Aws> {
 }
 
 const fn run_tidy(pattern: &'static str) -> Endpoint<Aws> {
-    let help = "Deletes up to 500 expired entries of the identity access list.";
+    let help = "Deletes up to 500 expired entries of the list.";
     Endpoint::new(pattern, &[Update], help, SyncHandler(|_, call, storage| tidy::run(call, storage)))
-        .fields(Fields::Typed(&[&[tidy::SAFETY_BUFFER]]))
-        .writes(WriteScope::Local)
+        .fields(Fields::Typed(&[tidy::OF_REQUESTS]))
+}
+
+const fn list_denied_tags(pattern: &'static str) -> Endpoint<Aws> {
+    let help = "Lists the denied role tags.";
+    Endpoint::new(pattern, &[List], help, SyncHandler(|_, _, storage| deny_list::list(storage)))
+}
+
+const fn read_denied_tag(pattern: &'static str) -> Endpoint<Aws> {
+    let help = "Reads when a role tag was denied, and when the entry expires.";
+    Endpoint::new(pattern, &[Read], help, SyncHandler(|_, call, storage| deny_list::read(call, storage)))
+}
+
+const fn deny_tag(pattern: &'static str) -> Endpoint<Aws> {
+    let help = "Denies logins and renewals with a role tag, which may be in base64.";
+    Endpoint::new(pattern, &[Update], help, SyncHandler(|_, call, storage| deny_list::write(call, storage)))
+}
+
+const fn delete_denied_tag(pattern: &'static str) -> Endpoint<Aws> {
+    let help = "Allows a denied role tag again.";
+    Endpoint::new(pattern, &[Delete], help, SyncHandler(|_, call, storage| deny_list::delete(call, storage)))
 }

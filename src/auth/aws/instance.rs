@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::api::{AwsApi, LookupError};
 use super::arn::Arn;
 use coffer_sdk::FieldType::List;
+use coffer_sdk::external::aws::AwsResponse;
 use coffer_sdk::toolkit::with_fields;
 use coffer_sdk::{EngineError, Field, FieldData};
 use coffer_types::text::glob;
@@ -33,6 +34,14 @@ pub(super) struct Instance {
     pub(super) subnet: String,
     pub(super) vpc: String,
     pub(super) profile_arn: String,
+    pub(super) description: AwsResponse,
+}
+
+impl Instance {
+    /// Returns the value of a tag of the instance itself. Its network interfaces have tags too.
+    pub(super) fn tag(&self, key: &str) -> Option<String> {
+        self.description.tag_at(&["instancesSet", "item", "tagSet", "item"], key).filter(|value| !value.is_empty())
+    }
 }
 
 /// Reports whether `text` has the form of an instance's id.
@@ -72,24 +81,25 @@ impl InstanceConditions {
         }
     }
 
-    /// Checks that the instance is running and meets all conditions.
+    /// Returns the instance if it is running and meets all conditions.
     ///
     /// # Errors
     /// Names the first condition that the instance does not meet.
-    pub(super) async fn check(&self, api: &AwsApi<'_>, instance: InstanceId<'_>) -> Result<(), LookupError> {
+    pub(super) async fn check(&self, api: &AwsApi<'_>, instance: InstanceId<'_>) -> Result<Instance, LookupError> {
         // These need no lookup, so instances of other customers cause no calls.
         check("account ID", &self.bound_account_id, api.account, str::eq)?;
         check("region", &self.bound_region, instance.region, str::eq)?;
         check("instance ID", &self.bound_ec2_instance_id, instance.id, str::eq)?;
-        let Instance { image, subnet, vpc, profile_arn } = api.instance(instance).await?;
-        check("AMI ID", &self.bound_ami_id, &image, str::eq)?;
-        check("subnet ID", &self.bound_subnet_id, &subnet, str::eq)?;
-        check("VPC ID", &self.bound_vpc_id, &vpc, str::eq)?;
-        check("IAM instance profile ARN", &self.bound_iam_instance_profile_arn, &profile_arn, glob)?;
+        let instance = api.instance(instance).await?;
+        let Instance { image, subnet, vpc, profile_arn, .. } = &instance;
+        check("AMI ID", &self.bound_ami_id, image, str::eq)?;
+        check("subnet ID", &self.bound_subnet_id, subnet, str::eq)?;
+        check("VPC ID", &self.bound_vpc_id, vpc, str::eq)?;
+        check("IAM instance profile ARN", &self.bound_iam_instance_profile_arn, profile_arn, glob)?;
         if !self.bound_iam_role_arn.is_empty() {
-            check("IAM role ARN", &self.bound_iam_role_arn, &api.role_of_profile(&profile_arn).await?, glob)?;
+            check("IAM role ARN", &self.bound_iam_role_arn, &api.role_of_profile(profile_arn).await?, glob)?;
         }
-        Ok(())
+        Ok(instance)
     }
 }
 

@@ -1,9 +1,10 @@
-//! Moves in the configuration, roles and the identity access list from Vault.
+//! Moves in the configuration, roles, the identity access list and the denied role tags from Vault.
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::access_list::AccessEntry;
+use super::deny_list::{self, DeniedTag};
 use super::principals::{BoundPrincipals, RESOLVE, depends_on_path};
 use super::{config, tidy};
 use crate::{login_metadata, roles};
@@ -11,13 +12,20 @@ use coffer_migrate::BackupError;
 use coffer_sdk::migrate::MountImport;
 use coffer_types::{Timestamp, fields_of};
 
-/// Settings of a role that only describe its row, or belong to role tags.
-const ROW_ONLY: [&str; 2] = ["hmac_key", "version"];
 /// End of the names of lists in rows.
 const LIST: &str = "_list";
-/// Rows of Vault, which have the former name of the access list.
+/// Rows of Vault, which have the former names of the lists.
 const ENTRIES: &str = "whitelist/identity/";
-const TIDY: &str = "config/tidy/identity-whitelist";
+const DENIED_TAGS: &str = "blacklist/roletag/";
+const TIDY: [(&str, &str); 2] =
+    [("config/tidy/identity-whitelist", tidy::INSTANCES.row), ("config/tidy/roletag-blacklist", tidy::TAGS.row)];
+
+/// Entry of the deny list in a backup.
+#[derive(Deserialize)]
+struct SourceDeniedTag {
+    creation_time: String,
+    expiration_time: String,
+}
 
 /// Entry of the access list in a backup.
 #[derive(Deserialize)]
@@ -40,11 +48,14 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
     import.configure("config/identity", |stored| login_metadata::rename_stored(stored, ["iam", "ec2"]))?;
     import.create_all("config/certificate/", "config/certificate/", "certificates of AWS", |_| {})?;
     import.create_all("config/sts/", "config/sts/", "AWS accounts", |_| {})?;
-    if let Some(stored) = backup.json(&format!("{rows}{TIDY}"))? {
-        import.create(tidy::ROW, stored)?;
+    for (source, path) in TIDY {
+        if let Some(stored) = backup.json(&format!("{rows}{source}"))? {
+            import.create(path, stored)?;
+        }
     }
     import.skip(&["config/version"]);
     roles::migrate(import, "AWS logins", |import, path, stored| adapt_role(import, path, stored, has_credentials))?;
+    migrate_deny_list(import)?;
     migrate_access_list(import)
 }
 
@@ -53,8 +64,9 @@ fn adapt_role(import: &mut MountImport<'_>, path: &str, stored: &mut Map<String,
     *stored = std::mem::take(stored)
         .into_iter()
         .map(|(name, value)| (name.strip_suffix(LIST).unwrap_or(&name).to_owned(), value))
-        .filter(|(name, _)| !ROW_ONLY.contains(&name.as_str()))
+        .filter(|(name, _)| name != "version")
         .collect();
+    let tag_secret = stored.remove("hmac_key").filter(|key| key.as_str().is_some_and(|key| !key.is_empty()));
     let texts = |value: Option<Value>| value.and_then(|value| Vec::deserialize(value).ok()).unwrap_or_default();
     let principals = BoundPrincipals {
         arns: texts(stored.get("bound_iam_principal_arn").cloned()),
@@ -73,7 +85,23 @@ fn adapt_role(import: &mut MountImport<'_>, path: &str, stored: &mut Map<String,
                 .lose(path, "a * matches IAM roles without their paths, until config/client has credentials and the role is written again");
         }
     }
-    fields_of(&principals)
+    let mut row_fields = fields_of(&principals);
+    row_fields.extend(tag_secret.map(|secret| ("tag_secret".to_owned(), secret)));
+    row_fields
+}
+
+/// Rows of Vault are named after their tags, in base64.
+fn migrate_deny_list(import: &mut MountImport<'_>) -> Result<(), BackupError> {
+    let (backup, folder, now) = (import.backup, format!("{}{DENIED_TAGS}", import.entry.rows), import.now);
+    for row in backup.scan(&folder) {
+        let row = row?;
+        let (value, source): (_, SourceDeniedTag) = (deny_list::decoded(&row.key[folder.len()..]), row.json()?);
+        let [created_ms, expires_ms] =
+            [source.creation_time, source.expiration_time].map(|time| Timestamp::parse_rfc3339(&time).unwrap_or(now).0);
+        import.write(|storage| DeniedTag { value, created_ms, expires_ms }.store(storage))?;
+        import.report.carry("denied role tags");
+    }
+    Ok(())
 }
 
 /// Without its entry, a copy of an instance's document could log in without the nonce.

@@ -6,10 +6,11 @@
 //! | `config/identity` | entity aliases and metadata, optional |
 //! | `config/certificate/NAME` | further certificate of AWS |
 //! | `config/sts/ACCOUNT` | IAM role for lookups in the account |
-//! | `config/tidy/identity-accesslist` | retention of expired entries, optional |
+//! | `config/tidy/identity-accesslist`, `config/tidy/roletag-denylist` | retention of expired entries, optional |
 //! | `role/NAME` | role |
 //! | `identity-accesslist/INSTANCE` | nonce of an instance; stays in its cluster |
 //! | `identity-expiration/TIME.INSTANCE` | index of these entries; stays in its cluster |
+//! | `roletag-denylist/HASH`, `roletag-expiration/TIME.HASH` | denied role tag, and the index of these entries |
 
 mod access_list;
 mod accounts;
@@ -17,6 +18,7 @@ mod api;
 mod arn;
 mod caller;
 mod config;
+mod deny_list;
 mod document;
 mod ec2_login;
 mod endpoints;
@@ -30,6 +32,8 @@ mod principals;
 mod renewal;
 mod request;
 mod role;
+mod role_tag;
+mod rotation;
 #[cfg(test)]
 mod tests;
 mod tidy;
@@ -39,13 +43,16 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quick_cache::sync::Cache;
+use serde_json::{Map, Value};
 
 use crate::roles::{load_for_login, role_in};
 use api::{AwsApi, LookupError};
 use coffer_sdk::external::Connector;
 use coffer_sdk::{
-    Call, Engine, EngineError, EngineKind, Field, Grant, Mount, MountClass, PeriodicContext, RenewalRequest, Reply, Storage, open,
+    Call, Engine, EngineError, EngineKind, ExternalTask, Field, Grant, Mount, MountClass, PeriodicContext, RenewalRequest, Reply, Storage,
+    open,
 };
+use coffer_types::Timestamp;
 use principals::PrincipalNames;
 use role::{AuthType, Role};
 
@@ -55,7 +62,8 @@ const FULL_ARNS_MAX: usize = 4096;
 /// Auth method `aws`.
 pub static KIND: EngineKind = EngineKind {
     local: &[access_list::ENTRIES, access_list::EXPIRATIONS],
-    interval: Some(Duration::from_secs(3600)),
+    api_path: |_, row| deny_list::api_path(row),
+    interval: Some(Duration::from_secs(60)),
     login_role: Some(role_in),
     migrate: Some(migrate::migrate),
     ..EngineKind::new("aws", MountClass::Auth, |mount| open(Aws::new(mount), endpoints::ENDPOINTS))
@@ -101,7 +109,20 @@ impl Engine for Aws {
     }
 
     fn periodic(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
-        tidy::periodic(storage, due.now)
+        Ok(tidy::INSTANCES.periodic(storage, due.now)? || !due.is_copy && tidy::TAGS.periodic(storage, due.now)?)
+    }
+
+    fn next_external_task(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<ExternalTask>, EngineError> {
+        rotation::next_task(due, storage)
+    }
+
+    async fn run_external_task(
+        &self,
+        task: &ExternalTask,
+        now: Timestamp,
+        storage: &mut Storage<'_>,
+    ) -> Result<Map<String, Value>, EngineError> {
+        rotation::run_task(self, task.parse()?, now, storage).await
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) const FIELDS: &[Field] = &[
     Field::new(
         RESOLVE,
         FieldType::Flag,
-        "Binds the role to the unique ids of these principals, so that a new one of the same name cannot log in. Default: true if config/client has credentials.",
+        "Binds the role to the unique ids of these principals, so that a new one of the same name cannot log in. Default: true, except for type iam without credentials in config/client.",
     ),
 ];
 
@@ -90,15 +90,15 @@ impl BoundPrincipals {
         connector: &dyn Connector,
         call: &Call<'_>,
         storage: &mut Storage<'_>,
-        has_credentials: bool,
+        can_resolve: bool,
     ) -> Result<(), EngineError> {
-        let default = if call.operation == Operation::Create { has_credentials } else { self.resolves_ids };
+        let default = if call.operation == Operation::Create { can_resolve } else { self.resolves_ids };
         let resolves_ids = call.data().flag(RESOLVE)?.unwrap_or(default);
         if call.data().get(ARNS).is_none() && resolves_ids == self.resolves_ids {
             return Ok(());
         }
         let is_role_with_path = |arn: &String| Arn::parse(arn).is_some_and(|arn| arn.resource.starts_with("role/") && arn.has_path());
-        self.matches_paths |= has_credentials || self.arns.iter().any(is_role_with_path);
+        self.matches_paths |= can_resolve || self.arns.iter().any(is_role_with_path);
         self.resolves_ids = resolves_ids;
         let exact: Vec<&String> = self.arns.iter().filter(|arn| resolves_ids && !arn.ends_with('*')).collect();
         if exact.len() > RESOLVED_MAX {

@@ -1,4 +1,5 @@
 //! Renewal of tokens: the role must still accept the principal, and the instance must be running and meet the role's conditions.
+//! A role tag must still be valid, and on the instance.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -7,7 +8,7 @@ use super::api::{AwsApi, login_error};
 use super::instance::InstanceId;
 use super::principals::PrincipalNames;
 use super::role::{AuthType, Role};
-use super::{Aws, access_list};
+use super::{Aws, access_list, role_tag};
 use crate::roles::{self, ROLE, StoredRole};
 use coffer_sdk::{EngineError, Grant, RenewalRequest, Storage};
 
@@ -26,6 +27,9 @@ pub(super) struct LoginFacts {
     pub(super) instance_id: String,
     #[serde(alias = "inferred_aws_region")]
     pub(super) region: String,
+    /// Role tag of the login.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) tag: Option<String>,
 }
 
 fn load(holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(LoginFacts, Role), EngineError> {
@@ -52,6 +56,11 @@ pub(super) fn check(holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> R
     if role.inferred_region.as_ref().is_some_and(|region| *region != facts.region) {
         return Err(EngineError::invalid("the role now requires an instance that the login did not prove: log in again"));
     }
+    let role = match &facts.tag {
+        Some(tag) => role_tag::restrict(storage, &facts.role, &role, tag, &facts.instance_id)?,
+        None if role.tag_key.is_empty() => role,
+        None => return Err(EngineError::invalid("the role now requires a role tag that the login did not prove: log in again")),
+    };
     let grant = role.token().renewed(holder)?;
     if role.auth_type == AuthType::Ec2 {
         access_list::extend(storage, &facts.instance_id, holder.now)?;
@@ -67,5 +76,9 @@ pub(super) async fn check_instance(aws: &Aws, holder: &RenewalRequest<'_>, stora
     }
     let api = AwsApi::load(aws.connector.as_ref(), storage, &facts.account_id, holder.now)?;
     let instance = InstanceId { id: &facts.instance_id, region: &facts.region };
-    role.instances.check(&api, instance).await.map_err(|error| login_error(error, &aws.mount_path, &facts.role))
+    let instance = role.instances.check(&api, instance).await.map_err(|error| login_error(error, &aws.mount_path, &facts.role))?;
+    if !role.tag_key.is_empty() && instance.tag(&role.tag_key) != facts.tag {
+        return Err(EngineError::Forbidden("the instance no longer has the role tag of the login".to_owned()));
+    }
+    Ok(())
 }

@@ -9,13 +9,15 @@ use super::instance::InstanceConditions;
 use super::principals::{BoundPrincipals, PrincipalNames};
 use crate::roles::{self, StoredRole};
 use crate::token_fields::TokenFields;
-use coffer_crypto::entropy::random_uuid;
+use coffer_crypto::entropy::{random_base62, random_uuid};
 use coffer_sdk::FieldType::{Flag, Text};
 use coffer_sdk::{Call, EngineError, Field, FieldData, Operation, Reply, Storage};
 use coffer_types::{fields_of, object};
 
 /// The only value of `inferred_entity_type`.
 const EC2_INSTANCE: &str = "ec2_instance";
+/// Length of the HMAC key of role tags: 256 bits.
+const TAG_SECRET_CHARS: usize = 43;
 
 pub(super) const FIELDS: &[Field] = &[
     Field::new("auth_type", Text, "Type of the login: iam for a signed request, ec2 for an identity document. Cannot be changed.")
@@ -24,7 +26,7 @@ pub(super) const FIELDS: &[Field] = &[
     Field::new("inferred_aws_region", Text, "Region of the inferred instances. Required with inferred_entity_type."),
     Field::new("allow_instance_migration", Flag, "For type ec2: accepts another nonce after the instance was stopped and started."),
     Field::new("disallow_reauthentication", Flag, "For type ec2: allows one login for each instance."),
-    Field::new("role_tag", Text, "Not supported, so it must be empty."),
+    Field::new("role_tag", Text, "For type ec2: key of the instance's tag that must contain a role tag of this role. Empty: none."),
 ];
 
 /// Type of a login.
@@ -59,7 +61,13 @@ pub(super) struct Role {
     pub(super) inferred_region: Option<String>,
     pub(super) allows_migration: bool,
     pub(super) allows_one_login: bool,
-    token: TokenFields,
+    /// Key of the tag that instances must have, or empty.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) tag_key: String,
+    /// HMAC key of role tags. It outlives changes of `tag_key`, so that tags stay valid.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) tag_secret: String,
+    pub(super) token: TokenFields,
 }
 
 impl Role {
@@ -109,6 +117,8 @@ impl Role {
             "bound_iam_principal_arn and inferred_entity_type require auth_type iam"
         } else if !is_ec2 && (self.allows_migration || self.allows_one_login) {
             "allow_instance_migration and disallow_reauthentication require auth_type ec2"
+        } else if !is_ec2 && !self.tag_key.is_empty() {
+            "role_tag requires auth_type ec2"
         } else if !is_ec2 && !infers && !self.instances.is_empty() {
             "conditions on instances, such as bound_vpc_id, require auth_type ec2 or inferred_entity_type"
         } else if self.allows_migration && self.allows_one_login {
@@ -125,8 +135,9 @@ impl Role {
 impl StoredRole for Role {
     fn update(&mut self, call: &Call<'_>) -> Result<(), EngineError> {
         let data = call.data();
-        if data.text("role_tag")?.is_some_and(|tag| !tag.is_empty()) {
-            return Err(EngineError::invalid("role_tag is not supported: use a role for each set of policies"));
+        self.tag_key = data.text("role_tag")?.unwrap_or(std::mem::take(&mut self.tag_key));
+        if !self.tag_key.is_empty() && self.tag_secret.is_empty() {
+            self.tag_secret = random_base62(call.mount.entropy.as_ref(), TAG_SECRET_CHARS);
         }
         if call.operation == Operation::Create {
             self.role_id = random_uuid(call.mount.entropy.as_ref());
@@ -153,7 +164,7 @@ impl StoredRole for Role {
             "inferred_aws_region": self.inferred_region.as_deref().unwrap_or_default(),
             "inferred_entity_type": self.inferred_entity_type(),
             "role_id": self.role_id,
-            "role_tag": "",
+            "role_tag": self.tag_key,
         }));
         fields.extend(self.principals.show());
         fields.extend(fields_of(&self.instances));
@@ -166,7 +177,8 @@ pub(super) async fn write(aws: &Aws, call: &Call<'_>, storage: &mut Storage<'_>)
     let name = roles::name(call)?;
     let mut role: Role = roles::load(storage, &name)?.unwrap_or_default();
     role.update(call)?;
-    let has_credentials = Config::load(storage)?.has_credentials();
-    role.principals.resolve(aws.connector.as_ref(), call, storage, has_credentials).await?;
+    // A role of type `ec2` has no principals, so it has the default of Vault without a lookup.
+    let can_resolve = role.auth_type == AuthType::Ec2 || Config::load(storage)?.has_credentials();
+    role.principals.resolve(aws.connector.as_ref(), call, storage, can_resolve).await?;
     roles::store(call, storage, &name, &role)
 }

@@ -21,6 +21,32 @@ pub fn texts_at(xml: &str, path: &[&str]) -> Vec<String> {
     texts
 }
 
+/// Returns the text of `value` in the first element at `path` whose `key` has the text `name`, as in a list of tags.
+pub fn value_of_key(xml: &str, path: &[&str], name: &str) -> Option<String> {
+    let (mut open, mut key, mut value) = (Vec::new(), None, None);
+    for token in Tokenizer::from(xml).map_while(Result::ok) {
+        match token {
+            Token::ElementStart { local, .. } => open.push(local.as_str()),
+            Token::Text { text } => match open.split_last() {
+                Some((&"key", parents)) if parents.ends_with(path) => key = Some(plain(text.as_str().trim())),
+                Some((&"value", parents)) if parents.ends_with(path) => value = Some(plain(text.as_str().trim())),
+                _ => {}
+            },
+            Token::ElementEnd { end: ElementEnd::Close(..) | ElementEnd::Empty, .. } => {
+                if open.ends_with(path) {
+                    if key.take().is_some_and(|key| key == name) {
+                        return value;
+                    }
+                    value = None;
+                }
+                open.pop();
+            }
+            _ => {}
+        }
+    }
+    None
+}
+
 /// Replaces the predefined XML entities.
 fn plain(text: &str) -> String {
     let escapes = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#34;", "\""), ("&apos;", "'"), ("&#39;", "'"), ("&amp;", "&")];

@@ -2,6 +2,8 @@
 
 mod instances;
 mod principals;
+mod role_tags;
+mod rotation;
 mod stand_in;
 
 use base64::Engine as _;
@@ -164,7 +166,7 @@ async fn invalid_input_is_refused_with_the_reason() {
         ("role/a", bound("disallow_reauthentication", json!(true)), "require auth_type ec2"),
         ("role/a", bound("inferred_entity_type", json!("ec2_instance")), "requires inferred_aws_region"),
         ("role/a", bound("inferred_aws_region", json!("eu-west-1")), "requires inferred_entity_type"),
-        ("role/a", bound("role_tag", json!("tag")), "role_tag is not supported"),
+        ("role/a", bound("role_tag", json!("tag")), "role_tag requires auth_type ec2"),
         ("config/client", json!({ "access_key": "AKID" }), "must be set together"),
         ("config/client", json!({ "sts_region": "a.example/" }), "must be a region"),
         ("config/certificate/a", json!({ "aws_public_cert": "text" }), "must be a certificate in PEM"),

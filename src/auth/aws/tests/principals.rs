@@ -27,6 +27,17 @@ fn lookups(harness: &Harness) -> usize {
     harness.connector.called().iter().filter(|(host, _)| host == "aws.example").count()
 }
 
+/// Terraform expects its default, whether it sends the field or not.
+#[tokio::test]
+async fn a_role_of_type_ec2_reports_resolved_ids_without_credentials() {
+    let mut harness = Harness::new(&KIND, &[]);
+    for (path, mut role) in [("role/a", json!({})), ("role/b", json!({ "resolve_aws_unique_ids": true }))] {
+        (role["auth_type"], role["bound_ami_id"]) = ("ec2".into(), "ami-1".into());
+        harness.call(Update, path, role).await.unwrap();
+        assert_eq!(harness.data(Read, path, Value::Null).await["resolve_aws_unique_ids"], true);
+    }
+}
+
 #[tokio::test]
 async fn iam_roles_are_compared_with_their_paths() {
     let (mut harness, _) = account().await;

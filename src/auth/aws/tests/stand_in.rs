@@ -62,12 +62,14 @@ pub struct Account {
     pub instance_state: &'static str,
     /// Unique id of the IAM role `team/Web`.
     pub role_id: &'static str,
+    /// Value of the instance's tag `Role`.
+    pub tag: String,
 }
 
 /// Configures a mount with credentials, that trusts the RSA key for `identity`.
 pub async fn account() -> (Harness, Arc<Mutex<Account>>) {
     let mut harness = cloud().await;
-    let account = Arc::new(Mutex::new(Account { owner: ACCOUNT, instance_state: "running", role_id: "AROA1" }));
+    let account = Arc::new(Mutex::new(Account { owner: ACCOUNT, instance_state: "running", role_id: "AROA1", tag: String::new() }));
     let shared = account.clone();
     web::serve(&harness.connector, "aws.example", 443, move |request| {
         let form: HashMap<String, String> = url::form_urlencoded::parse(request.body.as_bytes()).into_owned().collect();
@@ -81,16 +83,18 @@ pub async fn account() -> (Harness, Arc<Mutex<Account>>) {
     (harness, account)
 }
 
-fn respond(Account { owner, instance_state, role_id }: &Account, form: &HashMap<String, String>) -> (u16, String) {
+fn respond(Account { owner, instance_state, role_id, tag }: &Account, form: &HashMap<String, String>) -> (u16, String) {
     let (role_arn, profile_arn) =
         (format!("arn:aws:iam::{owner}:role/team/Web"), format!("arn:aws:iam::{owner}:instance-profile/team/web"));
     let error = |code: &str| (400, format!("<Response><Error><Code>{code}</Code></Error></Response>"));
     let xml = match form["Action"].as_str() {
         "DescribeInstances" if form["InstanceId.1"] == INSTANCE => format!(
             "<reservationSet><item><ownerId>{owner}</ownerId><groupSet/><instancesSet><item>\
-             <networkInterfaceSet><item><subnetId>subnet-other</subnetId><vpcId>vpc-other</vpcId></item></networkInterfaceSet>\
+             <networkInterfaceSet><item><subnetId>subnet-other</subnetId><vpcId>vpc-other</vpcId>\
+             <tagSet><item><key>Other</key><value>{tag}</value></item></tagSet></item></networkInterfaceSet>\
              <instanceId>{INSTANCE}</instanceId><imageId>ami-1</imageId><instanceState><name>{instance_state}</name></instanceState>\
              <subnetId>subnet-1</subnetId><vpcId>vpc-1</vpcId><iamInstanceProfile><arn>{profile_arn}</arn></iamInstanceProfile>\
+             <tagSet><item><key>Other</key><value/></item><item><key>Role</key><value>{tag}</value></item></tagSet>\
              </item></instancesSet></item></reservationSet>"
         ),
         "DescribeInstances" => return error("InvalidInstanceID.NotFound"),

@@ -90,6 +90,11 @@ impl AwsResponse {
         xml::texts_at(&self.0, path)
     }
 
+    /// Returns the value of the tag `key` in EC2's list of tags whose items are at `path`.
+    pub fn tag_at(&self, path: &[&str], key: &str) -> Option<String> {
+        xml::value_of_key(&self.0, path, key)
+    }
+
     /// Returns the text of the first element with this name.
     ///
     /// # Errors
