@@ -1,6 +1,6 @@
 //! Logs in with a keytab: requests a ticket-granting ticket, then a ticket for the service (RFC 4120, sections 3.1 and 3.3).
 //!
-//! Tickets are not stored. Not supported: services of other realms, and FAST (RFC 6113).
+//! Tickets are not stored. Not supported: services of other realms, FAST (RFC 6113), and keys of the user that have a type of RFC 8009.
 
 use picky_asn1::wrapper::{Asn1SequenceOf, IntegerAsn1, OctetStringAsn1};
 use picky_krb::constants::error_codes::KDC_ERR_PREAUTH_REQUIRED;
@@ -14,7 +14,7 @@ use picky_krb::crypto::CipherSuite;
 use picky_krb::data_types::{Checksum, EtypeInfo2, PaData};
 use picky_krb::messages::{AsRep, AsReq, EncAsRepPart, EncTgsRepPart, KdcRep, KdcReqBody, KrbError, TgsRep, TgsReq};
 
-use crate::keytab::{self, KeytabEntry};
+use crate::keytab::{self, EncryptionType, KeytabEntry};
 use crate::requests::{self, Credential, EncryptionKey, encode, encryption_type, kdc_request, principal};
 use crate::{KerberosError, der, kdc, krb5_conf, spnego};
 use coffer_types::Secret;
@@ -66,7 +66,9 @@ impl KeytabLogin<'_> {
             name == self.username && entry.realm == self.realm
         };
         let newest = |suite: CipherSuite| {
-            let entry = entries.iter().filter(is_own).filter(|entry| entry.suite == suite).max_by_key(|entry| entry.version)?;
+            let expected = EncryptionType::AesSha1(suite.clone());
+            let entry =
+                entries.iter().filter(is_own).filter(|entry| entry.encryption_type == expected).max_by_key(|entry| entry.version)?;
             Some(EncryptionKey { suite, bytes: entry.key.clone() })
         };
         let keys: Vec<_> = SUITES.into_iter().filter_map(newest).collect();

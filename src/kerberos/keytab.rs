@@ -16,14 +16,33 @@ pub struct KeytabEntry {
     /// Grows with each change of the principal's keys.
     pub version: u32,
     /// Encryption type.
-    pub suite: CipherSuite,
+    pub encryption_type: EncryptionType,
     /// The key.
     pub key: Secret<Vec<u8>>,
 }
 
-/// Returns the cipher for the number of an encryption type. RC4 and triple DES are deprecated (RFC 8429).
-pub fn cipher_suite(encryption_type: usize) -> Option<CipherSuite> {
-    CipherSuite::try_from(encryption_type).ok().filter(|suite| *suite != CipherSuite::Des3CbcSha1Kd)
+/// Supported encryption type. RC4 and triple DES are deprecated (RFC 8429).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EncryptionType {
+    /// `aes128-cts-hmac-sha1-96` or `aes256-cts-hmac-sha1-96` (RFC 3962).
+    AesSha1(CipherSuite),
+    /// `aes128-cts-hmac-sha256-128` (RFC 8009).
+    Aes128Sha256,
+    /// `aes256-cts-hmac-sha384-192` (RFC 8009).
+    Aes256Sha384,
+}
+
+impl EncryptionType {
+    /// Returns the type with this number.
+    pub fn from_number(number: usize) -> Option<Self> {
+        match number {
+            17 => Some(Self::AesSha1(CipherSuite::Aes128CtsHmacSha196)),
+            18 => Some(Self::AesSha1(CipherSuite::Aes256CtsHmacSha196)),
+            19 => Some(Self::Aes128Sha256),
+            20 => Some(Self::Aes256Sha384),
+            _ => None,
+        }
+    }
 }
 
 /// Reads big-endian fields.
@@ -69,9 +88,15 @@ pub fn parse(file: &[u8]) -> Option<Vec<KeytabEntry>> {
         // Name type and time.
         record.bytes(4 + 4)?;
         let [short_version] = record.array()?;
-        let (suite, key) = (cipher_suite(record.number()?), record.counted_bytes()?);
+        let (encryption_type, key) = (EncryptionType::from_number(record.number()?), record.counted_bytes()?);
         let version = record.array().map(u32::from_be_bytes).filter(|version| *version != 0).unwrap_or(short_version.into());
-        keys.extend(suite.map(|suite| KeytabEntry { principal, realm, version, suite, key: Secret::new(key.to_vec()) }));
+        keys.extend(encryption_type.map(|encryption_type| KeytabEntry {
+            principal,
+            realm,
+            version,
+            encryption_type,
+            key: Secret::new(key.to_vec()),
+        }));
     }
     Some(keys)
 }

@@ -124,7 +124,7 @@ impl Slapd {
              TLSCertificateFile {at}/shown.pem\nTLSCertificateKeyFile {at}/shown.key\n\
              TLSCACertificateFile {at}/client.pem\nTLSVerifyClient demand\n\
              database mdb\nmaxsize 16777216\nsuffix dc=example,dc=org\ndirectory {at}/data\n\
-             access to attrs=userPassword by anonymous auth by * none\naccess to * by * read\n"
+             access to attrs=userPassword by dn.exact=cn=reader,dc=example,dc=org =w by anonymous auth by * none\naccess to * by * read\n"
         );
         write("slapd.conf", &config);
         let mut add = Command::new(&program);

@@ -116,7 +116,7 @@ impl Directory {
 
     /// Returns a connection to the pool if it is bound as the account that searches.
     fn release(&self, connection: Connection) {
-        if self.config.account().is_some() && !self.config.anonymous_group_search {
+        if self.config.has_account() && !self.config.anonymous_group_search {
             self.pool.keep(connection);
         }
     }
@@ -140,8 +140,8 @@ impl Directory {
             }
         }
         let mut connection = self.pool.servers.connect().await?;
-        if let Some(account) = self.config.account() {
-            be(&mut connection, account).await?;
+        if self.config.has_account() {
+            bind_account(&mut connection, &self.config).await?;
         }
         let matched = connection.search(search, 0).await?;
         Ok((connection, only(matched)?))
@@ -160,11 +160,15 @@ impl Directory {
 
     /// Binds as the account that searches for groups: the configured one, anonymous, or the user.
     async fn be_searcher(&self, connection: &mut Connection) -> Result<(), ExternalError> {
-        match self.config.account() {
-            _ if self.config.anonymous_group_search => be(connection, ("", "")).await,
-            Some(account) => be(connection, account).await,
-            None => Ok(()),
+        if self.config.anonymous_group_search {
+            let result = connection.bind("", "").await?;
+            if result.code != LdapResultCode::Success {
+                return Err(refused("a search without an account", &result));
+            }
+        } else if self.config.has_account() {
+            bind_account(connection, &self.config).await?;
         }
+        Ok(())
     }
 
     fn name_of(&self, entry: &LdapSearchResultEntry) -> Result<String, ExternalError> {
@@ -209,11 +213,16 @@ impl Directory {
     }
 }
 
-/// Binds as another account, or anonymously.
-async fn be(connection: &mut Connection, (name, password): (&str, &str)) -> Result<(), ExternalError> {
-    let result = connection.bind(name, password).await?;
-    let who = if name.is_empty() { "a search without an account".to_owned() } else { format!("the login of {name:?}") };
-    if result.code == LdapResultCode::Success { Ok(()) } else { Err(refused(&who, &result)) }
+/// Binds as `binddn`, and returns the password that the directory has accepted: during a rotation, it may be a next one.
+pub(super) async fn bind_account<'c>(connection: &mut Connection, config: &'c Config) -> Result<&'c str, ExternalError> {
+    let (mut password, mut next) = (&config.bindpass, config.next_bindpasses.iter().rev());
+    loop {
+        let result = connection.bind(&config.binddn, password).await?;
+        if result.code == LdapResultCode::Success {
+            return Ok(password);
+        }
+        password = next.next().ok_or_else(|| refused(&format!("the login of {:?}", config.binddn), &result))?;
+    }
 }
 
 /// Reports whether a bind accepted the password.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::DirectoryCache;
+use super::rotation::RotationConfig;
 use crate::token_fields::TokenFields;
 use coffer_sdk::FieldType::{Flag, Integer, Text};
 use coffer_sdk::external::ldap;
@@ -11,7 +12,7 @@ use coffer_sdk::{BarrierError, Call, EngineError, Field, FieldData, Reply, Stora
 use coffer_types::fields_of;
 
 /// Fields that are never returned.
-const SECRETS: [&str; 2] = ["bindpass", "client_tls_key"];
+const SECRETS: [&str; 3] = ["bindpass", "next_bindpasses", "client_tls_key"];
 
 /// Fields, in addition to those of the servers and of the issued tokens.
 pub(crate) const FIELDS: &[Field] = &[
@@ -46,7 +47,7 @@ pub(crate) const FIELDS: &[Field] = &[
         .with_default("never"),
     Field::new("max_page_size", Integer, "Page size of the search for groups. 0: no paging."),
     Field::new("enable_samaccountname_login", Flag, "With upndomain: finds users by their sAMAccountName too."),
-    Field::new("schema", Text, "Stored, without effect: it concerns the rotation of bindpass.").with_default("openldap"),
+    Field::new("schema", Text, "Type of the directory, for the rotation of bindpass: openldap or ad.").with_default("openldap"),
     Field::new("use_pre111_group_cn_behavior", Flag, "Stored, without effect: CN is recognized in any case."),
 ];
 
@@ -75,8 +76,13 @@ pub(crate) struct Config {
     pub(crate) dereference_aliases: String,
     pub(crate) max_page_size: i64,
     pub(crate) enable_samaccountname_login: bool,
-    schema: String,
-    use_pre111_group_cn_behavior: bool,
+    pub(super) schema: String,
+    pub(super) use_pre111_group_cn_behavior: bool,
+    #[serde(skip_serializing_if = "RotationConfig::is_default")]
+    pub(super) rotation: RotationConfig,
+    /// Passwords of unfinished rotations, the newest last. The directory may have one of them instead of `bindpass`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) next_bindpasses: Vec<String>,
     /// Settings of the issued tokens.
     pub(crate) token: TokenFields,
 }
@@ -91,6 +97,9 @@ impl Config {
         let mut config = with_fields(self, declared(), data)?;
         config.userattr.make_ascii_lowercase();
         config.token.update(data)?;
+        if config.binddn != self.binddn || config.bindpass != self.bindpass {
+            config.next_bindpasses.clear();
+        }
         Ok(config)
     }
 
@@ -109,11 +118,19 @@ fn declared() -> impl Iterator<Item = &'static Field> {
     ldap::FIELDS.iter().chain(FIELDS)
 }
 
-/// Updates the fields that the request contains, without calling the directory, which may not be reachable yet.
-pub(crate) fn write(directory: &DirectoryCache, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
+/// Updates the fields that the request contains, without calling the directory, which may not be reachable yet. `rotation` are
+/// the fields of the rotation that the auth method has.
+pub(crate) fn write(
+    directory: &DirectoryCache,
+    rotation: &[Field],
+    call: &Call<'_>,
+    storage: &mut Storage<'_>,
+) -> Result<Reply, EngineError> {
     let before = Config::load(storage, directory.row)?.map_or_else(Config::first, Ok)?;
-    let config = before.updated(call.data())?;
+    let mut config = before.updated(call.data())?;
+    config.rotation = with_fields(&config.rotation, rotation, call.data())?;
     config.check().map_err(EngineError::Invalid)?;
+    config.rotation_servers()?;
     storage.put_json(directory.row, &config);
     directory.close();
     Ok(match call.data().flag("deny_null_bind")? {
@@ -123,10 +140,11 @@ pub(crate) fn write(directory: &DirectoryCache, call: &Call<'_>, storage: &mut S
 }
 
 /// Returns the configuration without secrets.
-pub(crate) fn read(storage: &mut Storage<'_>, row: &str) -> Result<Reply, EngineError> {
+pub(crate) fn read(storage: &mut Storage<'_>, row: &str, rotation: &[Field]) -> Result<Reply, EngineError> {
     let config = Config::load(storage, row)?.map_or_else(Config::first, Ok)?;
     let mut fields = fields_of(&config);
-    fields.retain(|field, _| field != "token" && !SECRETS.contains(&field.as_str()));
+    fields.retain(|field, _| field != "token" && field != "rotation" && !SECRETS.contains(&field.as_str()));
+    fields.extend(fields_of(&config.rotation).into_iter().filter(|(name, _)| rotation.iter().any(|field| field.name == name)));
     fields.extend(config.token.to_response_data());
     Ok(Reply::data(fields))
 }

@@ -7,6 +7,7 @@ pub(crate) mod config;
 mod entries;
 mod filter;
 mod pool;
+pub(crate) mod rotation;
 mod settings;
 
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use client::Directory;
 use coffer_migrate::BackupError;
 use coffer_sdk::external::{Connector, ExternalError};
 use coffer_sdk::migrate::MountImport;
+use coffer_sdk::toolkit::RotationLocks;
 use coffer_sdk::{Call, EngineError, Mount, Reply, Storage};
 use coffer_types::{Revision, RowKey};
 use config::Config;
@@ -33,11 +35,12 @@ pub(crate) struct DirectoryCache {
     connector: Arc<dyn Connector>,
     /// The directory, and the revision of its configuration.
     directory: ArcSwapOption<(Revision, Directory)>,
+    rotation_locks: RotationLocks,
 }
 
 impl DirectoryCache {
     pub(crate) fn new(mount: &Mount, row: &'static str) -> Self {
-        Self { row, connector: mount.connector.clone(), directory: ArcSwapOption::empty() }
+        Self { row, connector: mount.connector.clone(), directory: ArcSwapOption::empty(), rotation_locks: RotationLocks::default() }
     }
 
     /// Returns the directory of the current configuration.
@@ -90,8 +93,7 @@ pub(crate) fn unavailable(mount: &Mount, error: &ExternalError) -> EngineError {
 
 /// Moves in the configuration in `row`, and the policies of users and groups, from Vault and OpenBao.
 pub(crate) fn migrate(import: &mut MountImport<'_>, row: &str) -> Result<(), BackupError> {
-    // Vault uses the schema only to change the password of `binddn`.
-    import.configure(row, |stored| drop(stored.remove("schema")))?;
+    import.configure(row, |_| {})?;
     let stored: Option<Map<String, Value>> = import.backup.json(&format!("{}{row}", import.entry.rows))?;
     let is_case_sensitive = stored.is_some_and(|stored| stored.get("CaseSensitiveNames") == Some(&Value::Bool(true)));
     mapping::migrate(import, &|name| if is_case_sensitive { name.to_owned() } else { name.to_lowercase() })

@@ -23,14 +23,14 @@ impl Config {
         self.group_filter("a", "cn=a").map(drop)
     }
 
-    /// Returns DN and password of the account that searches, if it is configured.
-    pub(super) fn account(&self) -> Option<(&str, &str)> {
-        (!self.binddn.is_empty() && !self.bindpass.is_empty()).then_some((&self.binddn, &self.bindpass))
+    /// Reports whether an account that searches is configured.
+    pub(super) fn has_account(&self) -> bool {
+        !self.binddn.is_empty() && !self.bindpass.is_empty()
     }
 
     /// Reports whether the user's entry is searched for before the bind.
     pub(super) fn discovers(&self) -> bool {
-        self.discoverdn || self.account().is_some()
+        self.discoverdn || self.has_account()
     }
 
     /// Returns the name for the bind of a user who is not searched for.

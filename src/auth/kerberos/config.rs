@@ -51,9 +51,7 @@ impl Config {
             has_name && realm.is_none_or(|realm| realm == key.realm)
         });
         if keys.is_empty() {
-            return Err(EngineError::Invalid(format!(
-                "the keytab has no key of type aes256-cts-hmac-sha1-96 or aes128-cts-hmac-sha1-96 for service_account {account:?}"
-            )));
+            return Err(EngineError::Invalid(format!("the keytab has no key of an AES type for service_account {account:?}")));
         }
         Ok(keys)
     }

@@ -8,6 +8,7 @@
 //! | `group/NAME` | policies |
 //! | `replay/TIME.HASH` | authenticator that has logged in; stays in its cluster |
 
+mod cipher;
 mod config;
 mod login;
 mod replay;
@@ -57,14 +58,14 @@ static ENDPOINTS: &[Endpoint<Kerberos>] = &[
         "config/ldap",
         &[Read],
         "Reads the configuration of the directory, without passwords and keys.",
-        SyncHandler(|_, _, storage| directory::config::read(storage, DIRECTORY)),
+        SyncHandler(|_, _, storage| directory::config::read(storage, DIRECTORY, &[])),
     )
     .id("kerberos-read-ldap-configuration"),
     Endpoint::new(
         "config/ldap",
         &[Update],
         "Configures the directory that has the groups of users, and the issued tokens.",
-        SyncHandler(|kerberos: &Kerberos, call, storage| directory::config::write(&kerberos.directory, call, storage)),
+        SyncHandler(|kerberos: &Kerberos, call, storage| directory::config::write(&kerberos.directory, &[], call, storage)),
     )
     .fields(Fields::Typed(&[ldap::FIELDS, directory::config::FIELDS, token_fields::ALL]))
     .id("kerberos-configure-ldap"),

@@ -5,12 +5,12 @@
 use std::net::IpAddr;
 
 use picky_krb::constants::key_usages::{AP_REQ_AUTHENTICATOR, TICKET_REP};
-use picky_krb::crypto::CipherSuite;
 use picky_krb::data_types::{Authenticator, EncTicketPart, EncTicketPartInner, EncryptedData, KerberosTime, PrincipalName};
 use serde::de::DeserializeOwned;
 
+use super::cipher;
 use coffer_crypto::mac::sha256;
-use coffer_kerberos::keytab::{KeytabEntry, cipher_suite};
+use coffer_kerberos::keytab::{EncryptionType, KeytabEntry};
 use coffer_kerberos::{der, spnego};
 use coffer_types::{Secret, Timestamp, Ttl};
 
@@ -26,7 +26,7 @@ const ANONYMOUS: usize = 16;
 pub(super) enum TicketError {
     #[error("the token contains no Kerberos ticket; Windows sends NTLM if it finds no service principal")]
     NoTicket,
-    #[error("the ticket's encryption type is neither aes256-cts-hmac-sha1-96 nor aes128-cts-hmac-sha1-96")]
+    #[error("the ticket or its session key has another encryption type than AES")]
     EncryptionType,
     #[error("no key of service_account decrypts the ticket to a principal in ASCII")]
     WrongKey,
@@ -61,14 +61,14 @@ pub(super) fn verify(token: &[u8], keys: &[KeytabEntry], address: Option<IpAddr>
     let request = spnego::ap_request(token).ok_or(TicketError::NoTicket)?.0;
     // The ticket's other fields are not authenticated. The key proves the service.
     let encrypted = &request.ticket.0.0.enc_part.0;
-    let suite = suite_of(&encrypted.etype.0.0)?;
-    let decrypt_with = |key: &KeytabEntry| decrypt::<EncTicketPart>(encrypted, &suite, key.key.expose(), TICKET_REP);
-    let mut candidates = keys.iter().filter(|key| key.suite == suite);
+    let encryption_type = type_of(&encrypted.etype.0.0)?;
+    let decrypt_with = |key: &KeytabEntry| decrypt::<EncTicketPart>(encrypted, &encryption_type, &key.key, TICKET_REP);
+    let mut candidates = keys.iter().filter(|key| key.encryption_type == encryption_type);
     let (key, ticket) = candidates.find_map(|key| Some((key, decrypt_with(key)?.0))).ok_or(TicketError::WrongKey)?;
 
     let (session_key, encrypted) = (&ticket.key.0, &request.authenticator.0);
-    let authenticator =
-        decrypt::<Authenticator>(encrypted, &suite_of(&session_key.key_type.0.0)?, &session_key.key_value.0.0, AP_REQ_AUTHENTICATOR);
+    let (session_type, session_key) = (type_of(&session_key.key_type.0.0)?, Secret::new(session_key.key_value.0.0.clone()));
+    let authenticator = decrypt::<Authenticator>(encrypted, &session_type, &session_key, AP_REQ_AUTHENTICATOR);
     let authenticator = authenticator.ok_or(TicketError::WrongAuthenticator)?.0;
     let principal = name_of(&ticket.cname.0);
     if authenticator.crealm.0 != ticket.crealm.0 || name_of(&authenticator.cname.0) != principal {
@@ -107,17 +107,21 @@ fn is_before(time: Timestamp, limit: Timestamp) -> bool {
     time <= limit.plus(CLOCK_SKEW_MAX)
 }
 
-/// Returns the cipher for an encoded integer.
-fn suite_of(encryption_type: &[u8]) -> Result<CipherSuite, TicketError> {
-    match encryption_type {
-        [number] => cipher_suite(usize::from(*number)).ok_or(TicketError::EncryptionType),
+/// Returns the encryption type for an encoded integer.
+fn type_of(integer: &[u8]) -> Result<EncryptionType, TicketError> {
+    match integer {
+        [number] => EncryptionType::from_number(usize::from(*number)).ok_or(TicketError::EncryptionType),
         _ => Err(TicketError::EncryptionType),
     }
 }
 
-fn decrypt<T: DeserializeOwned>(encrypted: &EncryptedData, suite: &CipherSuite, key: &[u8], usage: i32) -> Option<T> {
-    let plaintext = Secret::new(suite.cipher().decrypt(key, usage, &encrypted.cipher.0.0).ok()?);
-    der::decode(plaintext.expose())
+fn decrypt<T: DeserializeOwned>(
+    encrypted: &EncryptedData,
+    encryption_type: &EncryptionType,
+    key: &Secret<Vec<u8>>,
+    usage: i32,
+) -> Option<T> {
+    der::decode(cipher::decrypt(encryption_type, key, usage, &encrypted.cipher.0.0)?.expose())
 }
 
 /// Joins the components of a name. A slash inside of one is escaped, so that different names stay different.

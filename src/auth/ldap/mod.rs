@@ -15,17 +15,20 @@ mod page;
 #[cfg(test)]
 mod tests;
 
-use super::directory::{self, DirectoryCache, config};
+use async_trait::async_trait;
+use serde_json::{Map, Value};
+
+use super::directory::{self, DirectoryCache, config, rotation};
 use super::mapping::{self, GROUPS, OF_GROUPS, OF_USERS, USERS};
 use super::token_fields;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::ldap;
 use coffer_sdk::{
-    Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest, Reply,
-    Storage, WriteScope, open, refused,
+    Access, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, FieldType, Fields, Grant, LoginRules, MountClass,
+    RenewalRequest, Reply, Storage, WriteScope, open, refused,
 };
-use coffer_types::RowKey;
+use coffer_types::{RowKey, Timestamp};
 
 /// Row of the configuration.
 const CONFIG: &str = "config";
@@ -42,27 +45,30 @@ pub static KIND: EngineKind = EngineKind {
 };
 
 const PASSWORD: Field = Field::new("password", FieldType::Text, "Password of the user in the directory. Required.");
-const ROTATION: &[Field] = &[
-    Field::refused("password_policy", FieldType::Text, "Not supported: bindpass is not rotated."),
-    Field::refused("rotation_url", FieldType::Text, "Not supported: bindpass is not rotated."),
-];
 
 static ENDPOINTS: &[Endpoint<Ldap>] = &[
     Endpoint::new(
         "config",
         &[Read],
         "Reads the configuration, without passwords and keys.",
-        SyncHandler(|_, _, storage| config::read(storage, CONFIG)),
+        SyncHandler(|_, _, storage| config::read(storage, CONFIG, rotation::FIELDS)),
     )
     .id("ldap-read-auth-configuration"),
     Endpoint::new(
         "config",
         &[Update],
         "Configures the connection to the directory and the searches.",
-        SyncHandler(|ldap: &Ldap, call, storage| config::write(&ldap.directory, call, storage)),
+        SyncHandler(|ldap: &Ldap, call, storage| config::write(&ldap.directory, rotation::FIELDS, call, storage)),
     )
-    .fields(Fields::Typed(&[ldap::FIELDS, config::FIELDS, token_fields::ALL, ROTATION, refused::ROOT_ROTATION]))
+    .fields(Fields::Typed(&[ldap::FIELDS, config::FIELDS, token_fields::ALL, rotation::FIELDS, refused::ROOT_ROTATION]))
     .id("ldap-configure-auth"),
+    Endpoint::new(
+        "config/rotate-root",
+        &[Update],
+        "Changes the password of binddn to one that only Coffer knows.",
+        AsyncHandler(|ldap: &Ldap, call, storage| Box::pin(ldap.directory.rotate(call, storage))),
+    )
+    .id("ldap-rotate-root-credentials"),
     Endpoint::new(
         "users",
         &[List],
@@ -129,6 +135,7 @@ struct Ldap {
     directory: DirectoryCache,
 }
 
+#[async_trait]
 impl Engine for Ldap {
     fn has_case_insensitive_names(&self) -> bool {
         true
@@ -136,6 +143,15 @@ impl Engine for Ldap {
 
     fn check_renewal(&self, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<Option<Grant>, EngineError> {
         login::renew(holder, storage).map(Some)
+    }
+
+    async fn run_external_task(
+        &self,
+        _: &ExternalTask,
+        _: Timestamp,
+        storage: &mut Storage<'_>,
+    ) -> Result<Map<String, Value>, EngineError> {
+        self.directory.run_rotation(storage).await.map(|()| Map::new())
     }
 
     fn invalidate(&self, changed: &[RowKey]) {

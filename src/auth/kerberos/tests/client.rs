@@ -9,7 +9,7 @@ use coffer_types::{Clock, Secret, SystemClock};
 #[test]
 fn a_client_logs_in_with_the_newest_key_of_its_keytab() {
     let Some(kdc) = Kdc::start(&["alice", "alice/admin", "bob"]) else { return };
-    let service_keys = keytab::parse(&kdc.new_service_key(AES256)).unwrap();
+    let service_keys = keytab::parse(&kdc.new_service_key(&format!("aes256-cts-hmac-sha384-192:normal,{AES256}"))).unwrap();
     let older = Secret::new(kdc.file("users.keytab"));
     kdc.admin("ktadd -k users.keytab -e aes128-cts-hmac-sha1-96:normal alice");
     kdc.admin("ktadd -k users.keytab bob");

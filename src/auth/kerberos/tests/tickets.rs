@@ -1,13 +1,14 @@
 //! Verification of real tickets: times, addresses, and damaged tokens.
 
 use picky_krb::constants::key_usages::{AP_REQ_AUTHENTICATOR, TICKET_REP};
+use picky_krb::crypto::CipherSuite;
 use picky_krb::data_types::EncTicketPart;
 
 use super::AES256;
 use crate::kerberos::ticket::{TicketError, verify};
 use coffer_kerberos::{keytab, spnego};
 use coffer_sdk::base64::decode;
-use coffer_testkit::kdc::Kdc;
+use coffer_testkit::kdc::{Kdc, SERVICE};
 use coffer_types::{Clock, SystemClock, Timestamp, Ttl};
 
 fn token(kdc: &Kdc, kinit: &[&str]) -> Vec<u8> {
@@ -36,8 +37,24 @@ fn times_and_addresses_limit_a_ticket() {
     assert_eq!((error_from("192.0.2.1"), error_from("::ffff:192.0.2.1")), (None, None));
     assert_eq!(error_from("198.51.100.1"), Some(TicketError::WrongAddress));
 
-    kdc.new_service_key("aes256-cts-hmac-sha384-192");
+    kdc.new_service_key("camellia256-cts-cmac");
     assert_eq!(verify(&token(&kdc, &["alice"]), &keys, None, SystemClock.now()).err(), Some(TicketError::EncryptionType));
+}
+
+#[test]
+fn tickets_and_session_keys_may_have_the_types_of_rfc_8009() {
+    let Some(kdc) = Kdc::start(&["alice"]) else { return };
+    for (name, number) in [("aes128-cts-hmac-sha256-128", 19), ("aes256-cts-hmac-sha384-192", 20)] {
+        // As in FreeIPA, the service has a key with SHA-1 too, which the KDC prefers for the session.
+        let keys = keytab::parse(&kdc.new_service_key(&format!("{name}:normal,{AES256}"))).unwrap();
+        for (session_name, session_number) in [(AES256, 18), (name, number)] {
+            kdc.admin(&format!("setstr {SERVICE} session_enctypes {session_name}"));
+            let token = token(&kdc, &["alice"]);
+            let request = spnego::ap_request(&token).unwrap().0;
+            assert_eq!((request.ticket.0.0.enc_part.0.etype.0.0, request.authenticator.0.etype.0.0), (vec![number], vec![session_number]));
+            assert_eq!(verify(&token, &keys, None, SystemClock.now()).unwrap().principal, "alice");
+        }
+    }
 }
 
 #[test]
@@ -59,7 +76,7 @@ fn a_damaged_token_is_refused_or_is_a_replay() {
     assert!(damaged(&file).iter().any(|file| keytab::parse(file).is_none()));
 
     // A client has the session key, so it chooses the content of its authenticator.
-    let (request, cipher) = (spnego::ap_request(&token).unwrap().0, keys[0].suite.cipher());
+    let (request, cipher) = (spnego::ap_request(&token).unwrap().0, CipherSuite::Aes256CtsHmacSha196.cipher());
     let ticket = cipher.decrypt(keys[0].key.expose(), TICKET_REP, &request.ticket.0.0.enc_part.0.cipher.0.0).unwrap();
     let session_key = picky_asn1_der::from_bytes::<EncTicketPart>(&ticket).unwrap().0.key.0.key_value.0.0;
     let encrypted = &request.authenticator.0.cipher.0.0;

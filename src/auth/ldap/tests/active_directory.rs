@@ -3,11 +3,12 @@
 use futures::{SinkExt, StreamExt};
 use ldap3_proto::LdapCodec;
 use ldap3_proto::proto::{
-    LdapBindCred, LdapBindResponse, LdapMsg, LdapOp, LdapPartialAttribute, LdapResult, LdapResultCode, LdapSearchResultEntry,
+    LdapBindCred, LdapBindResponse, LdapFilter, LdapMsg, LdapOp, LdapPartialAttribute, LdapResult, LdapResultCode, LdapSearchResultEntry,
 };
 use tokio::io::DuplexStream;
 use tokio_util::codec::Framed;
 
+const BASE: &str = "DC=corp,DC=example";
 const BOB: &str = "CN=Bob Example,OU=People,DC=corp,DC=example";
 
 fn ended(code: LdapResultCode) -> LdapResult {
@@ -24,6 +25,17 @@ fn builtin(id: u8) -> Vec<u8> {
     vec![1, 2, 0, 0, 0, 0, 0, 5, 32, 0, 0, 0, id, 2, 0, 0]
 }
 
+/// Matches the user principal name, and an account name that differs from it.
+fn matches_bob(filter: &LdapFilter) -> bool {
+    match filter {
+        LdapFilter::Or(filters) => filters.iter().any(matches_bob),
+        LdapFilter::Equality(name, value) => {
+            [("userPrincipalName", "bob@corp.example"), ("sAMAccountName", "rexample")].contains(&(name.as_str(), value.as_str()))
+        }
+        _ => false,
+    }
+}
+
 /// Starts a mock with the user `bob@corp.example`, who has two groups. One of them was deleted.
 pub async fn serve(stream: DuplexStream) {
     let mut wire = Framed::new(stream, LdapCodec::default());
@@ -31,18 +43,19 @@ pub async fn serve(stream: DuplexStream) {
         let mut answers = Vec::new();
         match op {
             LdapOp::BindRequest(requested) => {
-                let is_right = requested.dn == "bob@corp.example" && requested.cred == LdapBindCred::Simple("of-bob".to_owned());
+                let is_right = ["bob@corp.example", BOB].contains(&requested.dn.as_str())
+                    && requested.cred == LdapBindCred::Simple("of-bob".to_owned());
                 let code = if is_right { LdapResultCode::Success } else { LdapResultCode::InvalidCredentials };
                 answers.push(LdapOp::BindResponse(LdapBindResponse { res: ended(code), saslcreds: None }));
             }
             LdapOp::SearchRequest(requested) => {
                 let result = match (requested.base.as_str(), requested.attrs[0].as_str()) {
-                    ("DC=corp,DC=example", "samaccountname") => Some(entry(BOB, "sAMAccountName", vec![b"Bob".to_vec()])),
+                    (BASE, "samaccountname") if matches_bob(&requested.filter) => Some(entry(BOB, "sAMAccountName", vec![b"Bob".to_vec()])),
                     (BOB, "tokenGroups") => Some(entry(BOB, "tokenGroups", vec![builtin(32), builtin(33)])),
                     ("<SID=S-1-5-32-544>", _) => Some(entry("CN=Administrators,CN=Builtin,DC=corp,DC=example", "", Vec::new())),
                     _ => None,
                 };
-                let code = if result.is_some() { LdapResultCode::Success } else { LdapResultCode::NoSuchObject };
+                let code = if result.is_some() || requested.base == BASE { LdapResultCode::Success } else { LdapResultCode::NoSuchObject };
                 answers.extend(result.into_iter().chain([LdapOp::SearchResultDone(ended(code))]));
             }
             _ => return,

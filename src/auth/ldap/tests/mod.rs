@@ -2,6 +2,7 @@
 
 mod active_directory;
 mod network;
+mod rotation;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -236,6 +237,14 @@ async fn active_directory_uses_principal_names_and_token_groups() {
     let grant = log_in(&mut harness, "bob", "of-bob").await.unwrap();
     assert_eq!((grant.alias.as_str(), grant.groups), ("Bob", vec!["Administrators".to_owned()]));
     assert_eq!(log_in(&mut harness, "bob", "x").await.unwrap_err(), WRONG);
+
+    set(&mut harness, "config", json!({ "discoverdn": true })).await;
+    assert_eq!(log_in(&mut harness, "rexample", "of-bob").await.unwrap_err(), WRONG);
+    set(&mut harness, "config", json!({ "enable_samaccountname_login": true })).await;
+    for name in ["bob", "rexample"] {
+        assert_eq!(log_in(&mut harness, name, "of-bob").await.unwrap().alias, "Bob");
+        assert_eq!(log_in(&mut harness, name, "x").await.unwrap_err(), WRONG);
+    }
 }
 
 #[tokio::test]
