@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::token_fields;
 use coffer_migrate::BackupError;
@@ -21,6 +21,11 @@ pub(super) const OF_USERS: Fields =
 
 /// Converts a name to that of its row.
 pub(super) type FoldNameFn<'f> = &'f dyn Fn(&str) -> String;
+
+/// Folds a name that is case-insensitive.
+pub(super) fn folded(name: &str) -> String {
+    name.to_lowercase()
+}
 
 /// Policies of a user or group.
 #[derive(Default, Serialize, Deserialize)]
@@ -72,13 +77,23 @@ pub(super) fn write(folder: &str, folded: FoldNameFn<'_>, call: &Call<'_>, stora
     Ok(Reply::empty())
 }
 
+/// Returns the policies, and the groups of a user as one text.
 pub(super) fn read(folder: &str, folded: FoldNameFn<'_>, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let Some(mapping) = storage.get_json::<PolicyMapping>(&row(folder, folded, call)?)? else { return Ok(Reply::not_found()) };
-    let mut fields = json!({ "policies": mapping.policies });
-    if folder == USERS {
-        fields["groups"] = mapping.groups.into_iter().collect::<Vec<_>>().join(",").into();
-    }
-    Ok(Reply::json(fields))
+    read_as(folder, folded, call, storage, |PolicyMapping { policies, groups }| match folder {
+        USERS => json!({ "groups": Vec::from_iter(groups).join(","), "policies": policies }),
+        _ => json!({ "policies": policies }),
+    })
+}
+
+/// Returns the data that `render` creates from the mapping.
+pub(super) fn read_as(
+    folder: &str,
+    folded: FoldNameFn<'_>,
+    call: &Call<'_>,
+    storage: &mut Storage<'_>,
+    render: impl FnOnce(PolicyMapping) -> Value,
+) -> Result<Reply, EngineError> {
+    Ok(storage.get_json(&row(folder, folded, call)?)?.map_or_else(Reply::not_found, |mapping| Reply::json(render(mapping))))
 }
 
 pub(super) fn delete(folder: &str, folded: FoldNameFn<'_>, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {

@@ -21,7 +21,7 @@ use async_trait::async_trait;
 use quick_cache::sync::Cache;
 use serde_json::json;
 
-use super::mapping::{self, GROUPS, OF_GROUPS, OF_USERS, PolicyMapping, USERS};
+use super::mapping::{self, GROUPS, OF_GROUPS, OF_USERS, USERS, folded};
 use super::token_fields;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
@@ -84,7 +84,9 @@ static ENDPOINTS: &[Endpoint<Okta>] = &[
         "users/*name",
         &[Read],
         "Reads the policies and groups of a user.",
-        SyncHandler(|_, call, storage| read_user(call, storage)),
+        SyncHandler(|_, call, storage| {
+            mapping::read_as(USERS, &folded, call, storage, |user| json!({ "groups": user.groups, "policies": user.policies }))
+        }),
     ),
     Endpoint::new(
         "users/*name",
@@ -138,17 +140,6 @@ static ENDPOINTS: &[Endpoint<Okta>] = &[
         .access(Access::Unauthenticated)
         .id("okta-verify"),
 ];
-
-/// Names are case-insensitive.
-fn folded(name: &str) -> String {
-    name.to_lowercase()
-}
-
-/// Returns the groups as a list, where the other methods return one text.
-fn read_user(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let user = PolicyMapping::load(storage, USERS, &folded(call.captures.get("name").trim()))?;
-    Ok(user.map_or_else(Reply::not_found, |user| Reply::json(json!({ "groups": user.groups, "policies": user.policies }))))
-}
 
 /// Id and time of a request, and Okta's id of its user.
 type ApprovalKey = (RequestId, Timestamp, String);

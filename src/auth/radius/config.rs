@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
-use super::packet::{AccessRequest, NAS_IDENTIFIER, NAS_PORT, PACKET_BYTES_MAX, USER_NAME, VALUE_BYTES_MAX, Verdict};
+use super::packet::{AccessRequest, Forged, NAS_IDENTIFIER, NAS_PORT, PACKET_BYTES_MAX, USER_NAME, VALUE_BYTES_MAX, Verdict};
 use crate::token_fields::{self, TokenFields};
 use coffer_crypto::Entropy;
 use coffer_sdk::external::{Connector, ExternalError};
@@ -82,7 +82,7 @@ impl Config {
         Self::load(storage)?.ok_or_else(|| EngineError::invalid("radius backend not configured"))
     }
 
-    /// Sends a user's password to the server.
+    /// Sends a user's password to the server. If all responses were ignored, returns the reason.
     ///
     /// # Errors
     /// If no valid response arrives in time.
@@ -92,7 +92,7 @@ impl Config {
         password: &str,
         connector: &dyn Connector,
         entropy: &dyn Entropy,
-    ) -> Result<Verdict, ExternalError> {
+    ) -> Result<Result<Verdict, Forged>, ExternalError> {
         let port = self.nas_port.to_be_bytes();
         let mut attributes = vec![(USER_NAME, username.as_bytes()), (NAS_PORT, &port)];
         if !self.nas_identifier.is_empty() {
@@ -102,7 +102,7 @@ impl Config {
         let failed = |why: &dyn std::fmt::Display| ExternalError(format!("{}:{}: {why}", self.host, self.port));
         let socket = connector.connect_udp(&self.host, self.port).await?;
         let deadline = Instant::now() + Duration::from_secs(self.read_timeout);
-        let (mut response, mut reason) = (vec![0; PACKET_BYTES_MAX], failed(&"no response"));
+        let (mut response, mut ignored) = (vec![0; PACKET_BYTES_MAX], None);
         while Instant::now() < deadline {
             socket.send(&request.bytes).await.map_err(|error| failed(&error))?;
             let next_try = deadline.min(Instant::now() + RETRY_INTERVAL);
@@ -110,12 +110,12 @@ impl Config {
             while let Ok(received) = timeout_at(next_try, socket.recv(&mut response)).await {
                 let len = received.map_err(|error| failed(&error))?;
                 match request.verify(&response[..len], self.require_message_authenticator) {
-                    Ok(verdict) => return Ok(verdict),
-                    Err(forged) => reason = failed(&forged),
+                    Ok(verdict) => return Ok(Ok(verdict)),
+                    Err(forged) => ignored = Some(forged),
                 }
             }
         }
-        Err(reason)
+        ignored.map(Err).ok_or_else(|| failed(&"no response"))
     }
 }
 

@@ -36,6 +36,10 @@ pub(super) async fn login(radius: &Radius, call: &Call<'_>, storage: &mut Storag
         warn!(mount = call.mount.path, %error, "failed to query the RADIUS server");
         EngineError::Unavailable("the RADIUS server cannot be reached; see the server's log".to_owned())
     })?;
+    let verdict = verdict.map_err(|reason| {
+        warn!(mount = call.mount.path, %reason, "ignored the response of the RADIUS server");
+        EngineError::Unavailable(format!("the RADIUS server has responded {reason}"))
+    })?;
     match verdict {
         Verdict::Accepted => {}
         Verdict::Rejected => {

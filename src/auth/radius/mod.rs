@@ -17,14 +17,14 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use serde_json::json;
 
-use super::mapping::{self, OF_GROUPS, PolicyMapping, USERS};
+use super::mapping::{self, OF_GROUPS, USERS, folded};
 use super::token_fields;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
 use coffer_sdk::{
-    Access, Call, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest,
-    Reply, Storage, WriteScope, open,
+    Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest, Reply,
+    Storage, WriteScope, open,
 };
 
 const LOGIN: LoginRules = LoginRules { alias: "username", refusal: "access denied by the authentication server" };
@@ -53,7 +53,12 @@ static ENDPOINTS: &[Endpoint<Radius>] = &[
         "Lists users with policies of their own.",
         SyncHandler(|_, _, storage| Ok(Reply::keys(storage.list_all(USERS)?))),
     ),
-    Endpoint::new("users/*name", &[Read], "Reads the policies of a user.", SyncHandler(|_, call, storage| read_user(call, storage))),
+    Endpoint::new(
+        "users/*name",
+        &[Read],
+        "Reads the policies of a user.",
+        SyncHandler(|_, call, storage| mapping::read_as(USERS, &folded, call, storage, |user| json!({ "policies": user.policies }))),
+    ),
     Endpoint::new(
         "users/*name",
         &[Update],
@@ -88,17 +93,6 @@ static ENDPOINTS: &[Endpoint<Radius>] = &[
     .writes(WriteScope::Local)
     .id("radius-login"),
 ];
-
-/// Names are case-insensitive.
-fn folded(name: &str) -> String {
-    name.to_lowercase()
-}
-
-/// Users have no groups here.
-fn read_user(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let user = PolicyMapping::load(storage, USERS, &folded(call.captures.get("name").trim()))?;
-    Ok(user.map_or_else(Reply::not_found, |user| Reply::json(json!({ "policies": user.policies }))))
-}
 
 struct Radius {
     connector: Arc<dyn Connector>,

@@ -56,10 +56,8 @@ pub(super) enum Forged {
 impl fmt::Display for Forged {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Invalid => "invalid response: is the secret that of the server?",
-            Self::Unprotected => {
-                "response without Message-Authenticator: enable it on the server, or set require_message_authenticator=false"
-            }
+            Self::Invalid => "with an invalid authenticator: the secret in config may not be that of the server",
+            Self::Unprotected => "without Message-Authenticator: enable it on the server, or set require_message_authenticator=false",
         })
     }
 }

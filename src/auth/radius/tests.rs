@@ -151,7 +151,8 @@ async fn users_log_in_with_the_passwords_of_the_server() {
     }
 
     // The response for this user could be forged.
-    assert!(matches!(log_in(&mut harness, "old", "pw").await, Err(EngineError::Unavailable(_))));
+    let error = log_in(&mut harness, "old", "pw").await.unwrap_err();
+    assert!(matches!(&error, EngineError::Unavailable(text) if text.contains("has responded without Message-Authenticator")), "{error}");
     harness.call(Update, "config", json!({ "require_message_authenticator": false })).await.unwrap();
     assert!(log_in(&mut harness, "old", "pw").await.is_ok());
 
