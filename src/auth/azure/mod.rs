@@ -42,6 +42,8 @@ pub static KIND: EngineKind = EngineKind {
 };
 
 const OF_ROLES: Fields = Fields::Typed(&[role::FIELDS, token_fields::ALL, token_fields::OLD, token_fields::OLD_COUNTS]);
+const NO_ROTATION: &str =
+    "Not supported: add a client secret to the application, write it to config as client_secret, then remove the old one.";
 
 static ENDPOINTS: &[Endpoint<Azure>] = &[
     Endpoint::new("config", &[Read], "Reads the configuration, without the secret.", SyncHandler(|_, _, storage| config::read(storage)))
@@ -56,6 +58,8 @@ static ENDPOINTS: &[Endpoint<Azure>] = &[
     .id("azure-configure-auth"),
     Endpoint::new("config", &[Delete], "Deletes the configuration.", SyncHandler(|_, _, storage| config::delete(storage)))
         .id("azure-delete-auth-configuration"),
+    Endpoint::new("rotate-root", &[Update], NO_ROTATION, SyncHandler(|_, _, _| Err(EngineError::invalid(NO_ROTATION))))
+        .id("azure-rotate-root-credentials"),
     roles::list_endpoint("role", "azure-list-auth-roles"),
     roles::read_endpoint::<_, Role>("azure-read-auth-role"),
     roles::write_endpoint::<_, Role>(OF_ROLES, "azure-write-auth-role"),

@@ -246,3 +246,9 @@ async fn invalid_input_is_refused_with_the_reason() {
     let missing = Map::new();
     assert!(matches!(harness.call(Read, "config", Value::Object(missing)).await.unwrap().body, Body::Missing(_)));
 }
+
+#[tokio::test]
+async fn a_rotation_is_refused_with_the_manual_steps() {
+    let error = Harness::new(&KIND, &[]).call(Update, "rotate-root", Value::Null).await.unwrap_err();
+    assert!(matches!(&error, coffer_sdk::EngineError::Invalid(text) if text.contains("write it to config")), "{error}");
+}

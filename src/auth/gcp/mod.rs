@@ -51,6 +51,7 @@ const EDIT: Fields = Fields::Typed(&[&[
     Field::new("add", FieldType::List, "Values to add. Labels have the form name:value."),
     Field::new("remove", FieldType::List, "Values to remove. Labels are removed by name."),
 ]]);
+const NO_ROTATION: &str = "Not supported: create a key of the service account, write it to config as credentials, then delete the old one.";
 
 static ENDPOINTS: &[Endpoint<Gcp>] = &[
     Endpoint::new(
@@ -68,6 +69,8 @@ static ENDPOINTS: &[Endpoint<Gcp>] = &[
     )
     .fields(Fields::Typed(&[config::FIELDS, refused::ROOT_ROTATION, refused::IDENTITY_TOKEN, refused::SERVICE_ACCOUNT]))
     .id("google-cloud-configure-auth"),
+    Endpoint::new("config/rotate-root", &[Update], NO_ROTATION, SyncHandler(|_, _, _| Err(EngineError::invalid(NO_ROTATION))))
+        .id("google-cloud-rotate-auth-root-credentials"),
     roles::list_endpoint("role", "google-cloud-list-roles"),
     roles::list_endpoint("roles", "google-cloud-list-roles2"),
     roles::read_endpoint::<_, Role>("google-cloud-read-role"),

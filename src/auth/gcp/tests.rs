@@ -304,3 +304,9 @@ async fn invalid_input_is_refused_with_the_reason() {
     assert_eq!((&output["client_email"], &output["iam_alias"]), (&json!("coffer@ops.iam.gserviceaccount.com"), &json!("role_id")));
     assert!(!output.to_string().contains("PRIVATE"));
 }
+
+#[tokio::test]
+async fn a_rotation_is_refused_with_the_manual_steps() {
+    let error = Harness::new(&KIND, &[]).call(Update, "config/rotate-root", Value::Null).await.unwrap_err();
+    assert!(matches!(&error, coffer_sdk::EngineError::Invalid(text) if text.contains("write it to config")), "{error}");
+}
