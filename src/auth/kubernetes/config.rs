@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use coffer_crypto::jws::{UnverifiedToken, VerificationKey};
+use coffer_crypto::jws::VerificationKey;
 use coffer_sdk::external::{ExternalError, TlsTrust};
 use coffer_sdk::kubernetes::{authority_of_pod, token_of_pod};
 use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
@@ -78,8 +78,9 @@ impl Config {
         if config.host.is_empty() {
             return Err(EngineError::invalid("no host provided"));
         }
-        if !config.reviewer.is_empty() && UnverifiedToken::parse(&config.reviewer, &[]).is_err() {
-            return Err(EngineError::invalid_as_failure("not a compact JWS"));
+        // The API accepts other bearer tokens than JWTs, such as static ones.
+        if !config.reviewer.chars().all(|c| c.is_ascii_graphic()) {
+            return Err(EngineError::invalid("token_reviewer_jwt must be a bearer token: ASCII without spaces"));
         }
         if config.pem_keys.iter().any(|pem| VerificationKey::from_pem(pem).is_none()) {
             return Err(EngineError::invalid("data does not contain any valid RSA or ECDSA public keys"));

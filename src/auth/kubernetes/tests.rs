@@ -18,9 +18,9 @@ const HOST: &str = "https://k8s.example:6443";
 type Accounts = Arc<Mutex<Vec<(String, Value)>>>;
 
 /// Configures a mount for a mock API at [`HOST`], which accepts calls with the reviewer's token only.
-async fn cluster(signer: &Signer) -> (Harness, Accounts, String) {
+async fn cluster() -> (Harness, Accounts, String) {
     let mut harness = Harness::new(&KIND, &[]);
-    let (accounts, reviewer) = (Accounts::default(), signer.sign(&json!({ "sub": "reviewer" })));
+    let (accounts, reviewer) = (Accounts::default(), "a-static-token".to_owned());
     let (known, bearer) = (accounts.clone(), format!("Bearer {reviewer}"));
     web::serve(&harness.connector, "k8s.example", 6443, move |requested| {
         if requested.authorization != bearer {
@@ -42,6 +42,12 @@ async fn cluster(signer: &Signer) -> (Harness, Accounts, String) {
                 (201, json!({ "kind": "TokenReview", "status": status }))
             }
             ("GET", "/api/v1/namespaces/shop") => (200, json!({ "metadata": { "name": "shop", "labels": { "env": "prod" } } })),
+            ("GET", "/api/v1/namespaces/default/serviceaccounts/web") => {
+                let annotations = json!({ "vault.hashicorp.com/alias-metadata-team": "blue", "other": "a",
+                    "vault.hashicorp.com/alias-metadata-service_account_name": "admin" });
+                (200, json!({ "metadata": { "annotations": annotations } }))
+            }
+            ("GET", "/api/v1/namespaces/default/serviceaccounts/hidden") => (403, Value::Null),
             ("GET", _) => (200, json!({ "metadata": {} })),
             _ => (404, Value::Null),
         }
@@ -76,7 +82,7 @@ async fn log_in(harness: &mut Harness, token: &str) -> Result<Grant, String> {
 #[tokio::test]
 async fn a_pod_logs_in_and_renews_while_its_account_exists() {
     let signer = Signer::new("RS256", "k");
-    let (mut harness, accounts, _) = cluster(&signer).await;
+    let (mut harness, accounts, _) = cluster().await;
     let role = json!({ "bound_service_account_names": "web,api-*", "bound_service_account_namespaces": "default", "token_policies": "app",
         "token_ttl": "20m" });
     harness.call(Update, "role/app", role).await.unwrap();
@@ -108,11 +114,29 @@ async fn a_pod_logs_in_and_renews_while_its_account_exists() {
     harness.check_renewal_external(&RenewalRequest { internal: &Map::new(), ..holder }).await.unwrap();
 }
 
+#[tokio::test]
+async fn annotations_become_alias_metadata_but_replace_no_verified_value() {
+    let signer = Signer::new("ES256", "k");
+    let (mut harness, accounts, reviewer) = cluster().await;
+    let role = json!({ "bound_service_account_names": "*", "bound_service_account_namespaces": "default" });
+    harness.call(Update, "role/app", role).await.unwrap();
+    let [web, hidden] = ["web", "hidden"].map(|name| known(&harness, &signer, &accounts, "default", name));
+    let mut expected = log_in(&mut harness, &web).await.unwrap().alias_metadata;
+    assert_eq!(expected.insert("team".to_owned(), "blue".to_owned()), None);
+
+    let config = json!({ "kubernetes_host": HOST, "kubernetes_ca_cert": "PEM", "token_reviewer_jwt": reviewer,
+        "use_annotations_as_alias_metadata": true });
+    harness.call(Update, "config", config).await.unwrap();
+    let grant = log_in(&mut harness, &web).await.unwrap();
+    assert_eq!((grant.alias_metadata, grant.metadata.get("team")), (expected, None));
+    assert_eq!(log_in(&mut harness, &hidden).await.unwrap_err(), "permission denied");
+}
+
 /// The API server reviews the token for the requested audiences, and returns those that it accepts.
 #[tokio::test]
 async fn a_token_for_another_audience_is_refused() {
     let signer = Signer::new("RS256", "k");
-    let (mut harness, accounts, _) = cluster(&signer).await;
+    let (mut harness, accounts, _) = cluster().await;
     let role = json!({ "bound_service_account_names": "web", "bound_service_account_namespaces": "default" });
     harness.call(Update, "role/app", role).await.unwrap();
     let token = known(&harness, &signer, &accounts, "default", "web");
@@ -134,7 +158,7 @@ async fn a_token_for_another_audience_is_refused() {
 #[tokio::test]
 async fn the_api_reviews_only_tokens_that_could_log_in() {
     let (signer, stranger) = (Signer::new("ES256", "k"), Signer::new("ES256", "k"));
-    let (mut harness, accounts, reviewer) = cluster(&signer).await;
+    let (mut harness, accounts, reviewer) = cluster().await;
     let config = json!({ "kubernetes_host": HOST, "kubernetes_ca_cert": "PEM", "token_reviewer_jwt": reviewer, "pem_keys": signer.pem(),
         "issuer": "https://issuer", "disable_iss_validation": false });
     harness.call(Update, "config", config).await.unwrap();
@@ -172,7 +196,7 @@ async fn the_api_reviews_only_tokens_that_could_log_in() {
 #[tokio::test]
 async fn namespaces_can_be_selected_by_label() {
     let signer = Signer::new("ES256", "k");
-    let (mut harness, accounts, _) = cluster(&signer).await;
+    let (mut harness, accounts, _) = cluster().await;
     let role = json!({ "bound_service_account_names": "*", "bound_service_account_namespaces": "default",
         "bound_service_account_namespace_selector": "{\"matchLabels\": {\"env\": \"prod\"}}" });
     harness.call(Update, "role/app", role).await.unwrap();
@@ -197,7 +221,7 @@ async fn invalid_input_is_refused_with_the_reason() {
     };
     for (path, body, part) in [
         ("config", json!({}), "no host provided"),
-        ("config", host(json!({ "kubernetes_ca_cert": "x", "token_reviewer_jwt": "x" })), "not a compact JWS"),
+        ("config", host(json!({ "kubernetes_ca_cert": "x", "token_reviewer_jwt": "a b" })), "must be a bearer token"),
         ("config", host(json!({ "kubernetes_ca_cert": "x", "pem_keys": "x" })), "valid RSA or ECDSA public keys"),
         ("role/a", json!({}), "\"bound_service_account_names\" can not be empty"),
         ("role/a", json!({ "bound_service_account_names": "a" }), "\"bound_service_account_namespaces\" can not be empty"),
