@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use super::tests::{Party, UNMET, authority, log_in, numbered, params, trusting};
+use coffer_sdk::Operation::Update;
 use coffer_sdk::harness::Harness;
-use coffer_types::{Clock, SystemClock};
+use coffer_types::{Clock, SystemClock, Ttl};
 
 /// Index of certificates: serial number 1 is valid, 2 is revoked. All others are unknown.
 const INDEX: &str = "V\t400101000000Z\t\t01\tunknown\t/CN=a\nR\t400101000000Z\t251201000000Z\t02\tunknown\t/CN=a\n";
@@ -89,5 +90,38 @@ async fn a_login_requires_a_valid_ocsp_response() {
             ["good", "revoked"].iter().any(|known| case.starts_with(known)) && case != "good, says another client",
             "{case}"
         );
+    }
+}
+
+#[tokio::test]
+async fn a_response_must_be_recent_also_in_the_cache() {
+    let (folder, root) = (tempfile::tempdir().unwrap(), Party::alone(authority("Root")));
+    let client = root.issue(numbered("a", 1));
+    let mut harness = asking(folder.path(), &root, Some(&root), json!({ "ocsp_this_update_max_age": "1h" })).await;
+    log_in(&mut harness, &[&client], json!({})).await.unwrap();
+    // The responder's clock does not advance, so each of its responses is two hours old.
+    harness.now = harness.now.plus(Ttl(2 * 3600));
+    assert_eq!(log_in(&mut harness, &[&client], json!({})).await.unwrap_err(), UNMET);
+    assert_eq!(harness.connector.called().len(), 2);
+    for max_age in ["3h", "0"] {
+        harness.call(Update, "certs/app", json!({ "ocsp_this_update_max_age": max_age })).await.unwrap();
+        log_in(&mut harness, &[&client], json!({})).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn only_failures_of_the_responder_are_retried() {
+    let (folder, root) = (tempfile::tempdir().unwrap(), Party::alone(authority("Root")));
+    let client = root.issue(numbered("a", 1));
+    for (status, retries, requests) in [(503, 0, 1), (503, 2, 3), (404, 2, 1)] {
+        let mut harness = asking(folder.path(), &root, None, json!({ "ocsp_max_retries": retries })).await;
+        harness.connector.listen("ocsp.example", 80, move |stream| async move {
+            let mut stream = BufReader::new(stream);
+            stream.read_line(&mut String::new()).await.unwrap();
+            stream.write_all(format!("HTTP/1.1 {status} No\r\ncontent-length: 0\r\n\r\n").as_bytes()).await.unwrap();
+            stream.read_to_end(&mut Vec::new()).await.unwrap();
+        });
+        assert_eq!(log_in(&mut harness, &[&client], json!({})).await.unwrap_err(), UNMET);
+        assert_eq!(harness.connector.called().len(), requests, "{status} with {retries} retries");
     }
 }

@@ -268,6 +268,7 @@ async fn certificates_must_meet_the_roles_constraints() {
     let root = Party::alone(authority("Root"));
     let mut params = params("web.example.com");
     params.distinguished_name.push(DnType::OrganizationalUnitName, "ops");
+    params.distinguished_name.push(DnType::OrganizationName, "Example");
     params.subject_alt_names = vec![
         SanType::DnsName("a.example.com".try_into().unwrap()),
         SanType::Rfc822Name("bob@example.com".try_into().unwrap()),
@@ -285,6 +286,7 @@ async fn certificates_must_meet_the_roles_constraints() {
         ("allowed_dns_sans", "a.example.com", "web.example.com"),
         ("allowed_email_sans", "*@example.com", "a.example.com"),
         ("allowed_uri_sans", "spiffe://example.com/*", "https://*"),
+        ("allowed_organizations", "other,Exa*", "ops"),
         ("allowed_organizational_units", "dev,o*s", "dev"),
         ("required_extensions", "1.2.3.4:prod-*", "1.2.3.4:test-*"),
         ("required_extensions", "1.2.3.4:*,hex:1.2.3.5:02012A", "1.2.3.4:prod-*,1.2.3.6:*"),

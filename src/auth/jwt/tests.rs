@@ -54,6 +54,20 @@ async fn a_token_of_a_known_key_logs_in() {
     assert!(txn.is_read_only(), "a login writes nothing of its own");
 }
 
+#[tokio::test]
+async fn the_provider_determines_how_groups_are_split() {
+    let signer = Signer::new("ES256", "k");
+    for (provider, groups) in [("ibmisam", ["a", "b,c"].as_slice()), ("secureauth", &["a b", "c"]), ("azure", &["a b,c"])] {
+        let provider_config = json!({ "provider": provider });
+        let mut harness = configured(json!({ "jwt_validation_pubkeys": signer.pem(), "provider_config": provider_config })).await;
+        let token = signer.sign(&claims(&harness, &json!({ "groups": "a b,c" })));
+        assert_eq!(log_in(&mut harness, &token).await.unwrap().groups, groups, "{provider}");
+        assert_eq!(harness.data(Read, "config", Value::Null).await["provider_config"], provider_config);
+        let fetching = json!({ "jwt_validation_pubkeys": signer.pem(), "provider_config": { "provider": provider, "fetch_groups": true } });
+        assert!(harness.call(Update, "config", fetching).await.unwrap_err().to_string().contains("fetch_groups is not supported"));
+    }
+}
+
 /// The reason is logged, not returned: all invalid tokens get the same error.
 #[tokio::test]
 async fn all_invalid_tokens_get_the_same_error() {
