@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::auth::{AutoAuth, TokenRejectionNotifier, TokenWatch, sink};
 use super::config::Config;
-use super::proxy::{BoundListener, Cache, Proxy, keep_cache};
+use super::proxy::{BoundListener, Cache, NamespacePrefix, Proxy, keep_cache};
 use super::render::{Plan, Renderer};
 use super::{persist, supervisor};
 use coffer_cli::{Client, Connection};
@@ -23,8 +23,10 @@ pub struct Setup {
     pub config: Config,
     /// Templates of the configuration.
     pub plan: Plan,
-    /// Connection to the server.
+    /// Connection to the server, in the namespace of the login.
     pub connection: Connection,
+    /// Namespace of the secrets in templates.
+    pub template_namespace: Option<String>,
 }
 
 /// Result of a task.
@@ -42,7 +44,7 @@ type AgentTasks = JoinSet<Result<TaskExit, String>>;
 /// # Errors
 /// The failure that has stopped the agent.
 pub async fn run(setup: Setup, reload: impl Fn() -> Option<(Config, Plan)>) -> Result<u8, String> {
-    let Setup { config, plan, connection } = setup;
+    let Setup { config, plan, connection, template_namespace } = setup;
     telemetry::install_metrics();
     let listen = |kind| signal(kind).map_err(|error| format!("cannot listen for signals: {error}"));
     let (mut hangup, mut terminate, mut interrupt) =
@@ -57,7 +59,7 @@ pub async fn run(setup: Setup, reload: impl Fn() -> Option<(Config, Plan)>) -> R
     let _pid_file = config.pid_file.as_deref().map(PidFile::write).transpose()?;
     let (plans, plans_receiver) = watch::channel(Arc::new(plan));
     let mut parts = AgentTasks::new();
-    let (sessions, mut awaited) = log_in(&mut parts, &config, &connection, plans_receiver, &doubts, &stop)?;
+    let (sessions, mut awaited) = log_in(&mut parts, &config, &connection, template_namespace, plans_receiver, &doubts, &stop)?;
     if !bound.is_empty() {
         serve(&mut parts, &config, &connection, bound, sessions, doubts, &stop)?;
     }
@@ -117,16 +119,14 @@ fn log_in(
     parts: &mut AgentTasks,
     config: &Config,
     connection: &Connection,
+    template_namespace: Option<String>,
     plans: watch::Receiver<Arc<Plan>>,
     doubts: &TokenRejectionNotifier,
     stop: &CancellationToken,
 ) -> Result<(Option<TokenWatch>, usize), String> {
     let Some(auto_auth) = config.auto_auth.clone() else { return Ok((None, 0)) };
     let (restored, cache_file) = config.persist.as_ref().map(persist::open).transpose()?.unwrap_or_default();
-    // The token is valid in the namespace of its login, so templates and sinks use that namespace too.
-    let namespace =
-        connection.namespace.clone().or_else(|| auto_auth.login.namespace.as_ref().map(|path| path.trim_matches('/').to_owned()));
-    let connection = Connection { namespace, closes_idle: config.closes_idle.auto_auth, ..connection.clone() };
+    let connection = Connection { closes_idle: config.closes_idle.auto_auth, ..connection.clone() };
     let only_once = config.exit_after_auth;
     let backoff = (auto_auth.login.min_backoff, auto_auth.login.max_backoff);
     let token = restored.as_ref().map(|state| state.token.clone());
@@ -144,7 +144,7 @@ fn log_in(
     });
     let (variables, variables_receiver) = watch::channel(None);
     let renderer = Renderer {
-        connection: Connection { closes_idle: config.closes_idle.templates, ..connection },
+        connection: Connection { namespace: template_namespace, closes_idle: config.closes_idle.templates, ..connection },
         plans,
         sessions: sessions.clone(),
         doubts: doubts.clone(),
@@ -174,20 +174,22 @@ fn serve(
     doubts: TokenRejectionNotifier,
     stop: &CancellationToken,
 ) -> Result<(), String> {
+    let namespace_prefix = NamespacePrefix(connection.namespace.clone().filter(|_| config.prepends_namespace));
     // Wrapping, namespace and retries of a request are the client's choice, not the agent's.
     let connection =
         Connection { retries: 0, wrap_ttl: None, namespace: None, closes_idle: config.closes_idle.proxy, ..connection.clone() };
     let client = Client::at(connection).map_err(|failure| failure.text)?;
     let cache = config.has_cache.then(|| Arc::new(Cache::default()));
     if let Some(cache) = cache.clone() {
-        let client = client.clone();
+        let (client, prefix) = (client.clone(), namespace_prefix.clone());
         spawn(parts, stop, async move {
-            keep_cache(cache, client).await;
+            keep_cache(cache, client, prefix).await;
             Ok(TaskExit::Done)
         });
     }
     let proxy = Proxy {
         client,
+        namespace_prefix,
         token_use: config.token_use.unwrap_or_default(),
         sessions,
         doubts,

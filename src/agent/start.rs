@@ -37,9 +37,10 @@ fn start(role: Role, name: &str, words: &[String]) -> Result<u8, String> {
         return Err(format!("unexpected argument {word:?}: {name} takes flags only"));
     }
     let (config, plan) = read(role, &parsed)?;
-    let connection = Connection::of_agent(&parsed, &config.server).map_err(|failure| failure.text)?;
+    let connect = |server| Connection::of_agent(&parsed, &server).map_err(|failure| failure.text);
     // The configuration sets response wrapping for each part.
-    let connection = Connection { wrap_ttl: None, ..connection };
+    let connection = Connection { wrap_ttl: None, ..connect(config.login_server())? };
+    let template_namespace = connect(config.template_server())?.namespace;
     let logs = Logs::start(&config.log.options()).map_err(|error| error.to_string())?;
     for warning in &config.warnings {
         tracing::warn!("{warning}");
@@ -51,7 +52,7 @@ fn start(role: Role, name: &str, words: &[String]) -> Result<u8, String> {
     let title = if role == Role::Proxy { "Proxy" } else { "Agent" };
     say(&format!("==> Vault {title} started! Log data will stream in below:\n"));
     let reload = move || reload(role, &parsed, &logs);
-    let ended = runtime.block_on(run::run(Setup { config, plan, connection }, reload));
+    let ended = runtime.block_on(run::run(Setup { config, plan, connection, template_namespace }, reload));
     // A call may still wait for the server.
     runtime.shutdown_timeout(Duration::from_millis(100));
     ended
@@ -100,7 +101,6 @@ fn reload(role: Role, parsed: &Parsed, logs: &Logs) -> Option<(Config, Plan)> {
     }
 }
 
-/// The file has been checked before.
 /// Prints a line. Ignores a closed output.
 fn say(text: &str) {
     let _ = writeln!(std::io::stdout(), "{text}");

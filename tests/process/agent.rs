@@ -308,3 +308,38 @@ fn a_token_that_may_not_subscribe_polls() {
     wait_until("the agent has read the secret again", TIMEOUT, || text("v2") == "two");
     assert!(token.is_empty() || text("token") == token, "a refusal causes no new login");
 }
+
+#[test]
+fn the_agent_logs_in_at_one_namespace_and_reads_from_another() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let cluster = Cluster::start(folder, "tenants", 1);
+    let (node, root) = (cluster.active(), &cluster.root);
+    for (path, body) in [
+        ("sys/namespaces/org", json!({})),
+        ("org/sys/namespaces/app", json!({})),
+        ("org/sys/auth/approle", json!({"type": "approle"})),
+        ("org/sys/policies/acl/app", json!({"policy": "path \"app/kv/*\" { capabilities = [\"read\"] }"})),
+        ("org/auth/approle/role/app", json!({"role_id": "app", "token_policies": "app"})),
+        ("org/app/sys/mounts/kv", json!({"type": "kv"})),
+        ("org/app/kv/db", json!({"password": "one"})),
+    ] {
+        node.put_ok(path, root, &body);
+    }
+    let secret_id = node.put_ok("org/auth/approle/role/app/secret-id", root, &json!({}));
+    fs::write(folder.join("role-id"), "app").unwrap();
+    fs::write(folder.join("secret-id"), secret_id["data"]["secret_id"].as_str().unwrap()).unwrap();
+    let port = free_ports();
+    let login =
+        login(node.port).replace("vault {", "vault {\nnamespace = \"org/app\"").replace("max_backoff", "namespace = \"org\"\nmax_backoff");
+    let rest = r#"
+        template { contents = "{{ with secret \"kv/db\" }}{{ .Data.password }}{{ end }}" destination = "password" }
+        api_proxy { use_auto_auth_token = true prepend_configured_namespace = true }
+        listener "tcp" { address = "127.0.0.1:PORT" tls_disable = true max_request_size = 8 }"#;
+    let _agent = Agent::start(folder, &format!("{login}{}", rest.replace("PORT", &port.to_string())));
+    wait_until("the template is rendered", TIMEOUT, || fs::read_to_string(folder.join("password")).is_ok_and(|text| text == "one"));
+    assert_eq!(call(port, "GET", "v1/kv/db", &[("x-vault-namespace", "app")]).1["data"]["password"], "one");
+    assert_eq!(call(port, "GET", "v1/app/kv/db", &[]).1["data"]["password"], "one");
+    let too_large = ureq::put(format!("http://127.0.0.1:{port}/v1/app/kv/db")).send(r#"{"password": "two"}"#);
+    assert!(matches!(too_large, Err(ureq::Error::StatusCode(413))), "{too_large:?}");
+}

@@ -1,10 +1,31 @@
 //! `listener`: addresses of the agent for clients.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use super::{mode, owner};
+use super::{mode, owner, refuse};
 use crate::file::Owner;
 use coffer_config_file::{ConfigError, Stanza, StanzaReader, unknown};
+use coffer_types::limits::BODY_BYTES_MAX;
+
+/// Restrictions of a server's listener that the agent doesn't enforce.
+pub const SERVER_ONLY: &[&str] = &[
+    "x_forwarded_for_reject_not_authorized",
+    "x_forwarded_for_reject_not_present",
+    "x_forwarded_for_authorized_addrs",
+    "proxy_protocol_behavior",
+    "proxy_protocol_authorized_addrs",
+    "redact_addresses",
+    "redact_cluster_name",
+    "redact_version",
+    "disable_replication_status_endpoints",
+    "max_json_depth",
+    "max_json_string_value_length",
+    "max_json_object_entry_count",
+    "max_json_array_element_count",
+    "max_json_token",
+    "chroot_namespace",
+];
 
 /// The stanza `listener`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +40,10 @@ pub struct Listener {
     pub only_metrics: bool,
     /// Whether `/agent/v1/quit` ends the agent.
     pub may_quit: bool,
+    /// Largest body of a request, in bytes.
+    pub request_bytes_max: usize,
+    /// Time limit for the response to a request.
+    pub request_duration_max: Option<Duration>,
 }
 
 /// Address of a listener.
@@ -46,6 +71,19 @@ pub struct Tls {
     pub key_file: PathBuf,
     /// PEM: authorities of client certificates, which are then required.
     pub client_ca_file: Option<PathBuf>,
+    /// Accepted versions. Not empty.
+    pub versions: Vec<TlsVersion>,
+}
+
+/// Version of TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TlsVersion {
+    /// 1.0 and 1.1, which are never accepted.
+    Obsolete,
+    /// 1.2.
+    Tls12,
+    /// 1.3.
+    Tls13,
 }
 
 /// Reads the stanza.
@@ -75,17 +113,25 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Li
     let mut path = |name: &str| Ok::<_, ConfigError>(fields.text(name)?.map(PathBuf::from));
     let (cert_file, key_file, client_ca_file) = (path("tls_cert_file")?, path("tls_key_file")?, path("tls_client_ca_file")?);
     let demands_cert = fields.flag("tls_require_and_verify_client_cert")?.unwrap_or(false);
+    let versions = tls_versions(&mut fields, file, block.line)?;
     let tls = match (cert_file, key_file) {
         _ if is_plain => None,
         (Some(cert_file), Some(key_file)) => {
             if demands_cert && client_ca_file.is_none() {
                 return invalid("tls_require_and_verify_client_cert needs tls_client_ca_file".to_owned());
             }
-            Some(Tls { cert_file, key_file, client_ca_file: client_ca_file.filter(|_| demands_cert) })
+            Some(Tls { cert_file, key_file, client_ca_file: client_ca_file.filter(|_| demands_cert), versions })
         }
         _ if matches!(listen_address, ListenAddress::Unix { .. }) => None,
         _ => return invalid("listener needs tls_cert_file and tls_key_file, or tls_disable = true".to_owned()),
     };
+    if demands_cert && tls.is_none() {
+        return invalid("tls_require_and_verify_client_cert needs TLS: set tls_cert_file and tls_key_file, without tls_disable".to_owned());
+    }
+    refuse(&mut fields, file, SERVER_ONLY, "set it in the listener of the server")?;
+    let request_bytes = fields.bound("max_request_size")?.filter(|bytes| *bytes > 0).and_then(|bytes| usize::try_from(bytes).ok());
+    let request_bytes_max = request_bytes.unwrap_or(BODY_BYTES_MAX);
+    let request_duration_max = fields.ttl("max_request_duration")?.filter(|ttl| ttl.0 > 0).map(|ttl| ttl.duration());
     let only_metrics = match fields.text("role")?.as_deref() {
         None | Some("default") => false,
         Some("metrics_only") => true,
@@ -104,5 +150,27 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Li
             name => warnings.push(unknown(file, name, inner.line)),
         }
     }
-    Ok(Listener { listen_address, tls, requires_header, only_metrics, may_quit })
+    Ok(Listener { listen_address, tls, requires_header, only_metrics, may_quit, request_bytes_max, request_duration_max })
+}
+
+/// Reads the range of versions.
+fn tls_versions(fields: &mut StanzaReader<'_>, file: &str, line: usize) -> Result<Vec<TlsVersion>, ConfigError> {
+    let parse = |text: &str| match text {
+        "tls10" | "tls11" => Some(TlsVersion::Obsolete),
+        "tls12" => Some(TlsVersion::Tls12),
+        "tls13" => Some(TlsVersion::Tls13),
+        _ => None,
+    };
+    let min = fields.known_text("tls_min_version", parse, "tls12 or tls13")?.unwrap_or(TlsVersion::Tls12);
+    let max = fields.known_text("tls_max_version", parse, "tls12 or tls13")?.unwrap_or(TlsVersion::Tls13);
+    let versions: Vec<_> = [TlsVersion::Tls13, TlsVersion::Tls12].into_iter().filter(|version| (min..=max).contains(version)).collect();
+    if versions.is_empty() {
+        return Err(ConfigError::at(file, line, "tls_min_version and tls_max_version must permit tls12 or tls13"));
+    }
+    // The list applies to TLS 1.2 only.
+    if versions.contains(&TlsVersion::Tls12) {
+        refuse(fields, file, &["tls_cipher_suites"], "all suites use ECDHE and an AEAD; remove it, or set tls_min_version to tls13")?;
+    }
+    fields.accept(&["tls_cipher_suites"]);
+    Ok(versions)
 }

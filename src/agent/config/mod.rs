@@ -17,9 +17,11 @@ mod tests;
 
 use std::path::PathBuf;
 
+use serde_json::Value;
+
 pub use auto_auth::{AutoAuth, Login, Method, Sink};
 pub use keep_alive::ClosesIdle;
-pub use listener::{ListenAddress, Listener, Tls};
+pub use listener::{ListenAddress, Listener, Tls, TlsVersion};
 pub use persist::Persist;
 pub use templates::{Command, Exec, Output, Rendering, Source, TemplateConfig};
 
@@ -92,6 +94,8 @@ pub struct Config {
     pub listeners: Vec<Listener>,
     /// `api_proxy`.
     pub token_use: Option<TokenUse>,
+    /// Whether the namespace of the login precedes the namespace of each forwarded request.
+    pub prepends_namespace: bool,
     /// Whether responses with leases and tokens are cached.
     pub has_cache: bool,
     /// `persist` in `cache`.
@@ -119,6 +123,7 @@ impl Default for Config {
             exec: None,
             listeners: Vec::new(),
             token_use: None,
+            prepends_namespace: false,
             has_cache: false,
             persist: None,
             closes_idle: ClosesIdle::default(),
@@ -149,6 +154,20 @@ impl Config {
         Ok(config)
     }
 
+    /// Returns the server for logins. The namespace of the method has priority over that of `vault`.
+    pub fn login_server(&self) -> ServerInFile {
+        ServerInFile { namespace: self.method_namespace().or_else(|| self.server.namespace.clone()), ..self.server.clone() }
+    }
+
+    /// Returns the server for templates. The namespace of `vault` has priority over that of the method.
+    pub fn template_server(&self) -> ServerInFile {
+        ServerInFile { namespace: self.server.namespace.clone().or_else(|| self.method_namespace()), ..self.server.clone() }
+    }
+
+    fn method_namespace(&self) -> Option<String> {
+        self.auto_auth.as_ref()?.login.namespace.clone()
+    }
+
     fn merge(&mut self, file: &str, root: &Stanza) -> Result<(), ConfigError> {
         let mut fields = StanzaReader::of(file, root);
         self.pid_file = fields.text("pid_file")?.map(PathBuf::from).or(self.pid_file.take());
@@ -168,7 +187,7 @@ impl Config {
             match name {
                 "vault" => self.vault(file, block)?,
                 "auto_auth" => self.auto_auth = Some(auto_auth::read(&mut self.warnings, file, block)?),
-                "api_proxy" => self.token_use = token_use(&mut self.warnings, file, block)?.or(self.token_use),
+                "api_proxy" => self.api_proxy(file, block)?,
                 "cache" => self.cache(file, block)?,
                 "listener" => self.listeners.push(listener::read(&mut self.warnings, file, block)?),
                 "template" | "env_template" => self.templates.push(templates::read(&mut self.warnings, file, block)?),
@@ -217,9 +236,19 @@ impl Config {
         Ok(())
     }
 
+    fn api_proxy(&mut self, file: &str, block: &Stanza) -> Result<(), ConfigError> {
+        let mut fields = StanzaReader::of(file, block);
+        self.token_use = token_use(&mut fields, file)?.or(self.token_use);
+        self.prepends_namespace = fields.flag("prepend_configured_namespace")?.unwrap_or(self.prepends_namespace);
+        fields.finish(&mut self.warnings);
+        Ok(())
+    }
+
     fn cache(&mut self, file: &str, block: &Stanza) -> Result<(), ConfigError> {
-        self.has_cache = true;
-        self.token_use = self.token_use.or(token_use(&mut self.warnings, file, block)?);
+        let mut fields = StanzaReader::of(file, block);
+        self.has_cache = !fields.flag("disable_caching_dynamic_secrets")?.unwrap_or(false);
+        self.token_use = self.token_use.or(token_use(&mut fields, file)?);
+        fields.finish(&mut self.warnings);
         for inner in &block.blocks {
             match inner.name.as_str() {
                 "persist" => self.persist = Some(persist::read(&mut self.warnings, file, inner)?),
@@ -275,17 +304,30 @@ impl Config {
 }
 
 /// Reads `use_auto_auth_token`.
-fn token_use(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Option<TokenUse>, ConfigError> {
-    let mut fields = StanzaReader::of(file, block);
-    let configured = fields.any("use_auto_auth_token");
-    fields.finish(warnings);
-    let Some(configured) = configured else { return Ok(None) };
+fn token_use(fields: &mut StanzaReader<'_>, file: &str) -> Result<Option<TokenUse>, ConfigError> {
+    let Some(configured) = fields.any("use_auto_auth_token") else { return Ok(None) };
     let text = configured.value.as_str().map_or_else(|| configured.value.to_string(), str::to_owned);
     match parse_lenient_bool(&text) {
         Some(true) => Ok(Some(TokenUse::Fallback)),
         Some(false) => Ok(Some(TokenUse::Client)),
         None if text.eq_ignore_ascii_case("force") => Ok(Some(TokenUse::Force)),
         None => Err(ConfigError::at(file, configured.line, "use_auto_auth_token must be true, false or \"force\"")),
+    }
+}
+
+/// Rejects unsupported keys that restrict something: a warning would leave the agent running without the restriction. Values that restrict
+/// nothing are accepted.
+fn refuse(fields: &mut StanzaReader<'_>, file: &str, names: &[&str], remedy: &str) -> Result<(), ConfigError> {
+    let is_neutral = |value: &Value| match value {
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_i64() == Some(0),
+        Value::String(text) => text.is_empty() || parse_lenient_bool(text) == Some(false),
+        Value::Array(values) => values.is_empty(),
+        Value::Null | Value::Object(_) => false,
+    };
+    match names.iter().filter_map(|name| fields.any(name)).find(|field| !is_neutral(&field.value)) {
+        Some(field) => Err(ConfigError::at(file, field.line, format!("{} is not supported: {remedy}", field.name))),
+        None => Ok(()),
     }
 }
 

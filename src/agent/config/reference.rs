@@ -26,7 +26,7 @@ pub const STANZAS: &[StanzaKeys] = &[
         help: "The server. Flags and the environment override these keys.",
         keys: &[
             key("address", "https://127.0.0.1:8200", "URL of the server"),
-            key("namespace", "", "Namespace of all requests"),
+            key("namespace", "", "Namespace of templates, and of the auth method if that has none"),
             key("ca_cert", "", "PEM file with the server's authority"),
             key("ca_path", "", "Folder of such files"),
             key("client_cert", "", "PEM file with a client certificate"),
@@ -46,7 +46,11 @@ pub const STANZAS: &[StanzaKeys] = &[
         keys: &[
             key("type", "", "Type, if the stanza has no label"),
             key("mount_path", "auth/TYPE", "Path of the auth method"),
-            key("namespace", "", "Namespace of the auth method, and of templates. `namespace` of `vault` overrides it"),
+            key(
+                "namespace",
+                "",
+                "Namespace of the auth method, and of templates if `vault` has none. `-namespace` and `VAULT_NAMESPACE` override it",
+            ),
             key("wrap_ttl", "", "Wraps the token for a sink, with this TTL"),
             key("min_backoff", "1s", "First delay after a failed login"),
             key("max_backoff", "5m", "Maximum delay"),
@@ -150,12 +154,22 @@ pub const STANZAS: &[StanzaKeys] = &[
     StanzaKeys {
         title: "api_proxy",
         help: "Forwards requests of the listeners to the server.",
-        keys: &[key("use_auto_auth_token", "false", "`true`: requests without a token get the agent's; `\"force\"`: all requests")],
+        keys: &[
+            key("use_auto_auth_token", "false", "`true`: requests without a token get the agent's; `\"force\"`: all requests"),
+            key(
+                "prepend_configured_namespace",
+                "false",
+                "Puts the namespace of the auth method, or else of `vault`, before the namespace of each request",
+            ),
+        ],
     },
     StanzaKeys {
         title: "cache",
         help: "Enables the cache for responses with a lease or a token.",
-        keys: &[key("use_auto_auth_token", "false", "As in `api_proxy`")],
+        keys: &[
+            key("use_auto_auth_token", "false", "As in `api_proxy`"),
+            key("disable_caching_dynamic_secrets", "false", "Caches no responses"),
+        ],
     },
     StanzaKeys {
         title: "cache / persist \"TYPE\"",
@@ -187,6 +201,10 @@ pub const STANZAS: &[StanzaKeys] = &[
                 "false",
                 "Requires the header `X-Vault-Request`, which clients of Vault send and browsers do not",
             ),
+            key("tls_min_version", "tls12", "Oldest version of TLS: `tls12` or `tls13`"),
+            key("tls_max_version", "tls13", "Newest version of TLS"),
+            key("max_request_size", "33554432", "Largest body of a request, in bytes"),
+            key("max_request_duration", "", "Time after which a request gets status 504"),
             key("role", "default", "`metrics_only`: serves only `/agent/v1/metrics`"),
         ],
     },
@@ -219,7 +237,8 @@ listener "tcp" { tls_disable = true
   agent_api { } }
 listener "unix" { address = "s" }
 "#;
-    let rejected = ["dh_type", "dh_path", "aad", "aad_env_var", "function_denylist", "function_blacklist"];
+    let rejected = ["dh_type", "dh_path", "aad", "aad_env_var", "function_denylist", "function_blacklist", "env", "tls_cipher_suites"];
+    let rejected = [&rejected, super::listener::SERVER_ONLY].concat();
     coffer_config_file::reference::check(STANZAS, &rejected, || {
         for (kind, config) in methods {
             let method = format!(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::{mode, owner};
+use super::{mode, owner, refuse};
 use crate::file::Owner;
 use coffer_config_file::{ConfigError, Stanza, StanzaReader, unknown};
 use coffer_template::Delimiters;
@@ -122,6 +122,9 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Te
         if block.label.is_empty() {
             return invalid("env_template needs the name of its variable: env_template \"NAME\" { }".to_owned());
         }
+        if block.fields.iter().any(|field| field.name == "sandbox_path") {
+            return invalid("sandbox_path is not supported: only a template that renders a file has a sandbox".to_owned());
+        }
         Output::Variable(block.label.clone())
     } else {
         let Some(path) = fields.text("destination")? else { return invalid("template needs a destination".to_owned()) };
@@ -153,10 +156,20 @@ fn command(warnings: &mut Vec<String>, file: &str, block: &Stanza, fields: &mut 
         let mut fields = StanzaReader::of(file, inner);
         result = words(&mut fields, file, "command")?.or(result);
         timeout = fields.ttl("timeout")?.or(timeout);
+        refuse_env(&mut fields, file, inner)?;
         fields.finish(warnings);
     }
     let timeout = timeout.filter(|ttl| ttl.0 > 0).map_or(COMMAND_TIMEOUT, |ttl| ttl.duration());
     Ok(result.map(|words| Command { words, timeout }))
+}
+
+/// Rejects `env` in `exec`: ignoring its lists would pass the denied variables to the command.
+fn refuse_env(fields: &mut StanzaReader<'_>, file: &str, exec: &Stanza) -> Result<(), ConfigError> {
+    const REMEDY: &str = "commands inherit the agent's variables; start the command with env(1) to remove some";
+    match exec.blocks.iter().find(|inner| inner.name == "env") {
+        Some(inner) => Err(ConfigError::at(file, inner.line, format!("env is not supported: {REMEDY}"))),
+        None => refuse(fields, file, &["env"], REMEDY),
+    }
 }
 
 /// Reads a list of words, or a line for the shell.
@@ -226,6 +239,7 @@ pub fn exec(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Ex
         restarts: fields.known_text("restart_on_secret_changes", restarts, "always or never")?.unwrap_or(true),
         stop_signal: fields.known_text("restart_stop_signal", signal, "the name of a signal, such as SIGTERM")?.unwrap_or(Signal::SIGTERM),
     };
+    refuse_env(&mut fields, file, block)?;
     fields.finish(warnings);
     Ok(exec)
 }

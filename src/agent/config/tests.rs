@@ -110,15 +110,32 @@ fn json_is_equivalent_to_hcl() {
 
 #[test]
 fn settings_without_effect_cause_a_warning() {
-    let text = "frob = 1\nauto_auth {\n  method \"token_file\" { config = { token_file_path = \"t\" } }\n  sink \"file\" { config = { path = \"x\" } }\n}\ncache {\n  persist \"kubernetes\" { path = \"/p\" }\n}\nlistener \"tcp\" {\n  tls_disable = true\n  max_request_size = 5\n}\n";
+    let text = "frob = 1\nauto_auth {\n  method \"token_file\" { config = { token_file_path = \"t\" } }\n  sink \"file\" { config = { path = \"x\" } }\n}\ncache {\n  persist \"kubernetes\" { path = \"/p\" }\n}\nlistener \"tcp\" {\n  tls_disable = true\n  tls_ticket_file = 5\n}\n";
     let warnings = read(Role::Proxy, text).unwrap().warnings;
     assert_eq!(
         warnings,
         [
             "unknown or unsupported field frob found in configuration at a.hcl:1",
-            "unknown or unsupported field max_request_size found in configuration at a.hcl:11",
+            "unknown or unsupported field tls_ticket_file found in configuration at a.hcl:11",
         ]
     );
+}
+
+#[test]
+fn restrictions_with_neutral_values_are_accepted() {
+    let text = r#"cache { disable_caching_dynamic_secrets = true }
+        listener "tcp" { tls_disable = true chroot_namespace = "" redact_version = false tls_min_version = "tls13" tls_cipher_suites = "A" }"#;
+    let config = read(Role::Proxy, text).unwrap();
+    assert_eq!((config.warnings, config.has_cache), (Vec::new(), false));
+}
+
+#[test]
+fn logins_prefer_the_namespace_of_the_method_and_templates_that_of_vault() {
+    for (method, vault, expected) in [("org", "org/app", ["org", "org/app"]), ("org", "", ["org", "org"]), ("", "app", ["app", "app"])] {
+        let text = COMPLETE.replace("vault {", &format!("vault {{ namespace = {vault:?}"));
+        let config = read(Role::Agent, &text.replace("min_backoff", &format!("namespace = {method:?} min_backoff"))).unwrap();
+        assert_eq!([config.login_server(), config.template_server()].map(|server| server.namespace.unwrap()), expected);
+    }
 }
 
 #[test]
@@ -146,6 +163,17 @@ fn errors_contain_the_line() {
         (&format!("{login}{sink}api_proxy {{ use_auto_auth_token = true }}"), "use_auto_auth_token needs a listener"),
         ("listener \"tcp\" { }", "a.hcl:1: listener needs tls_cert_file and tls_key_file, or tls_disable = true"),
         ("listener \"tcp\" { address = \"8100\" tls_disable = true }", "a.hcl:1: address \"8100\" must be a host and a port"),
+        ("listener \"tcp\" { tls_disable = true chroot_namespace = \"a\" }", "a.hcl:1: chroot_namespace is not supported"),
+        ("listener \"tcp\" { tls_disable = true redact_version = \"true\" }", "a.hcl:1: redact_version is not supported"),
+        ("listener \"tcp\" { tls_cipher_suites = \"TLS_X\" }", "a.hcl:1: tls_cipher_suites is not supported"),
+        ("listener \"tcp\" { tls_max_version = \"tls11\" }", "a.hcl:1: tls_min_version and tls_max_version must permit"),
+        (
+            "listener \"unix\" { address = \"s\" tls_require_and_verify_client_cert = true }",
+            "a.hcl:1: tls_require_and_verify_client_cert needs TLS",
+        ),
+        ("env_template \"A\" { contents = \"x\" sandbox_path = \"/a\" }", "a.hcl:1: sandbox_path is not supported"),
+        ("exec { command = \"a\"\n env { pristine = true } }", "a.hcl:2: env is not supported"),
+        ("template { contents = \"x\" destination = \"y\"\n exec { env = { denylist = [\"A\"] } } }", "a.hcl:2: env is not supported"),
         ("cache { persist \"disk\" { path = \"p\" } }", "a.hcl:1: persist \"disk\" is not supported"),
         ("disable_keep_alives = [\"all\"]", "disable_keep_alives accepts auto-auth"),
         ("cache { }\ncache { }", "a.hcl:2: only one cache stanza"),

@@ -68,6 +68,8 @@ pub struct Renewal {
     pub key: Key,
     /// Token for the call.
     pub token: Option<Secret<String>>,
+    /// Namespace that the client has sent.
+    pub namespace: String,
     /// Path and body of the call.
     pub call: ApiCall,
 }
@@ -151,7 +153,8 @@ impl Cache {
     /// Caches a response that has a token or lease. `own`: the agent's token.
     pub fn keep(&self, key: Key, request: &ProxyRequest, response: &ProxiedResponse, own: Option<&Secret<String>>) -> bool {
         let is_wrapped = request.header("x-vault-wrap-ttl").is_some();
-        if response.status != 200 || is_wrapped || must_reach_the_server(path_of(request)) || response.body.len() > RESPONSE_BYTES_MAX {
+        if response.status != 200 || is_wrapped || must_reach_the_server(core_path_of(request)) || response.body.len() > RESPONSE_BYTES_MAX
+        {
             return false;
         }
         let Ok(body) = serde_json::from_slice::<Value>(&response.body) else { return false };
@@ -170,7 +173,7 @@ impl Cache {
             gift,
             owner: request.token.clone(),
             path: path_of(request).to_owned(),
-            namespace: request.header("x-vault-namespace").unwrap_or_default().trim_matches('/').to_owned(),
+            namespace: request.header(super::NAMESPACE_HEADER).unwrap_or_default().trim_matches('/').to_owned(),
             lifetime,
             granted,
             due: due(lifetime, granted),
@@ -236,13 +239,12 @@ impl Cache {
         let mut entries = self.entries();
         let is_due = |entry: &Entry| entry.due.is_some_and(|due| due <= now);
         entries.retain(|_, entry| !is_due(entry) || matches!(entry.lifetime.next(0.0), RenewalStep::Renew(_)));
-        let renewal = |(key, entry): (&Key, &Entry)| match &entry.gift {
-            CachedGrant::Token { token, .. } => {
-                Renewal { key: *key, token: Some(token.clone()), call: ApiCall::put("auth/token/renew-self", json!({})) }
-            }
-            CachedGrant::Lease(id) => {
-                Renewal { key: *key, token: entry.owner.clone(), call: ApiCall::put("sys/leases/renew", json!({ "lease_id": id })) }
-            }
+        let renewal = |(key, entry): (&Key, &Entry)| {
+            let (token, call) = match &entry.gift {
+                CachedGrant::Token { token, .. } => (Some(token.clone()), ApiCall::put("auth/token/renew-self", json!({}))),
+                CachedGrant::Lease(id) => (entry.owner.clone(), ApiCall::put("sys/leases/renew", json!({ "lease_id": id }))),
+            };
+            Renewal { key: *key, token, namespace: entry.namespace.clone(), call }
         };
         entries.iter().filter(|(_, entry)| is_due(entry)).map(renewal).collect()
     }
@@ -302,6 +304,14 @@ fn path_of(request: &ProxyRequest) -> &str {
     path.strip_prefix("/v1/").unwrap_or(path)
 }
 
+/// Returns the path from `sys/`, `identity/` or `auth/` on, because a namespace may precede them. Other paths are unchanged. A mount path that
+/// is mistaken for one of these only bypasses the cache.
+fn core_path_of(request: &ProxyRequest) -> &str {
+    let path = path_of(request);
+    let mut suffixes = std::iter::successors(Some(path), |rest| Some(rest.split_once('/')?.1));
+    suffixes.find(|rest| ["sys/", "identity/", "auth/"].iter().any(|start| rest.starts_with(start))).unwrap_or(path)
+}
+
 /// Returns what a request revokes, if any.
 fn ended_by(request: &ProxyRequest) -> Option<EvictionSelector> {
     if request.only_reads() {
@@ -309,7 +319,7 @@ fn ended_by(request: &ProxyRequest) -> Option<EvictionSelector> {
     }
     let body = serde_json::from_slice::<Value>(&request.body).unwrap_or_default();
     let text = |name: &str| body.get(name).and_then(Value::as_str).map(str::to_owned);
-    let path = path_of(request).trim_end_matches('/');
+    let path = core_path_of(request).trim_end_matches('/');
     let after = |start: &str| path.strip_prefix(start).and_then(|rest| rest.strip_prefix('/')).map(str::to_owned);
     match path {
         "auth/token/revoke" | "auth/token/revoke-orphan" => text("token").map(EvictionSelector::Token),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::stream::{self, StreamExt};
 use serde_json::Value;
 
+use super::NamespacePrefix;
 use super::cache::{Cache, Renewal};
 use crate::auth::{ask, until};
 use coffer_cli::Client;
@@ -13,7 +14,7 @@ use coffer_cli::Client;
 const CONCURRENT_CALLS_MAX: usize = 8;
 
 /// Runs until the agent stops. `client` has no token.
-pub async fn run(cache: Arc<Cache>, client: Client) {
+pub async fn run(cache: Arc<Cache>, client: Client, prefix: NamespacePrefix) {
     loop {
         let due = cache.next_due().map(tokio::time::Instant::from_std);
         tokio::select! {
@@ -21,12 +22,12 @@ pub async fn run(cache: Arc<Cache>, client: Client) {
             () = cache.has_more.notified() => continue,
         }
         let renewals = cache.due(std::time::Instant::now());
-        stream::iter(renewals).for_each_concurrent(CONCURRENT_CALLS_MAX, |renewal| renew(&cache, &client, renewal)).await;
+        stream::iter(renewals).for_each_concurrent(CONCURRENT_CALLS_MAX, |renewal| renew(&cache, &client, &prefix, renewal)).await;
     }
 }
 
-async fn renew(cache: &Cache, client: &Client, renewal: Renewal) {
-    let client = client.clone().with_token(renewal.token);
+async fn renew(cache: &Cache, client: &Client, prefix: &NamespacePrefix, renewal: Renewal) {
+    let client = client.clone().with_token(renewal.token).in_namespace(&prefix.join(&renewal.namespace));
     // An unreachable server also drops the response: the next request gets a new one.
     let response = ask(&client, renewal.call).await.ok().flatten();
     let terms = response.as_ref().and_then(|response| {

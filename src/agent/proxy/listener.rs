@@ -25,7 +25,6 @@ use super::tls::Identity;
 use super::{HOP_BY_HOP, Proxy, ProxyRequest, agent_api, failure};
 use crate::config::{ListenAddress, Listener};
 use coffer_cli::ProxiedResponse;
-use coffer_types::limits::BODY_BYTES_MAX;
 use coffer_types::listening;
 
 /// Most connections at a time. Clients are applications on the same machine.
@@ -175,7 +174,7 @@ async fn respond(proxy: Arc<Proxy>, settings: &Listener, request: Request<Incomi
     if settings.requires_header && !settings.only_metrics && !is_marked {
         return failure(StatusCode::PRECONDITION_FAILED, "missing 'X-Vault-Request' header");
     }
-    let body = match tokio::time::timeout(ARRIVAL_TIMEOUT, Limited::new(body, BODY_BYTES_MAX).collect()).await {
+    let body = match tokio::time::timeout(ARRIVAL_TIMEOUT, Limited::new(body, settings.request_bytes_max).collect()).await {
         Ok(Ok(body)) => body.to_bytes(),
         Ok(Err(error)) if error.is::<LengthLimitError>() => return failure(StatusCode::PAYLOAD_TOO_LARGE, "http: request body too large"),
         Ok(Err(_)) => return failure(StatusCode::BAD_REQUEST, "the request body is incomplete"),
@@ -183,10 +182,13 @@ async fn respond(proxy: Arc<Proxy>, settings: &Listener, request: Request<Incomi
     };
     let path = head.uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
     let proxy_request = ProxyRequest::new(head.method, path, &head.headers, body);
-    match agent_api::serve(&proxy, settings, &proxy_request) {
-        Some(proxied) => proxied,
-        None => proxy.serve(proxy_request).await,
+    if let Some(response) = agent_api::serve(&proxy, settings, &proxy_request) {
+        return response;
     }
+    let response = proxy.serve(proxy_request);
+    let Some(limit) = settings.request_duration_max else { return response.await };
+    let timed_out = |_| failure(StatusCode::GATEWAY_TIMEOUT, "the server has not responded within max_request_duration");
+    tokio::time::timeout(limit, response).await.unwrap_or_else(timed_out)
 }
 
 fn into_http(proxied: ProxiedResponse) -> Response<Full<Bytes>> {

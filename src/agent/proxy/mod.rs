@@ -45,10 +45,36 @@ const HOP_BY_HOP: &[&str] = &[
     "x-vault-token",
 ];
 
+const NAMESPACE_HEADER: &str = "x-vault-namespace";
+
+/// Namespace that precedes the namespace of each client request, if `prepend_configured_namespace` is set.
+#[derive(Clone, Debug, Default)]
+pub struct NamespacePrefix(pub Option<String>);
+
+impl NamespacePrefix {
+    /// Returns the namespace for the server, given that of the client.
+    fn join(&self, namespace: &str) -> String {
+        let path = format!("{}/{}", self.0.as_deref().unwrap_or_default(), namespace.trim_matches('/'));
+        path.trim_matches('/').to_owned()
+    }
+
+    /// Returns the headers of `request` for the server.
+    fn headers(&self, request: &ProxyRequest) -> Vec<(String, String)> {
+        let mut headers = request.headers.clone();
+        if self.0.is_some() {
+            headers.retain(|(name, _)| name != NAMESPACE_HEADER);
+            headers.push((NAMESPACE_HEADER.to_owned(), self.join(request.header(NAMESPACE_HEADER).unwrap_or_default())));
+        }
+        headers
+    }
+}
+
 /// State that all listeners share.
 pub struct Proxy {
     /// Client for the server, without a token.
     pub client: Client,
+    /// Namespace below which all requests run.
+    pub namespace_prefix: NamespacePrefix,
     /// Which token to forward.
     pub token_use: TokenUse,
     /// The agent's token, if it has auto-auth.
@@ -147,7 +173,8 @@ impl Proxy {
         let mut tries = 0;
         loop {
             let (client, this) = (self.client.clone().with_token(request.token.clone()), request.clone());
-            let response = blocking(move || client.pass(this.method.as_str(), &this.path, this.headers, &this.body)).await;
+            let headers = self.namespace_prefix.headers(request);
+            let response = blocking(move || client.pass(this.method.as_str(), &this.path, headers, &this.body)).await;
             let may_help = match &response {
                 Ok(response) => matches!(response.status, 412 | 503) || (request.only_reads() && matches!(response.status, 502 | 504)),
                 Err(error) => request.only_reads() && matches!(error, CallError::Unreachable(_)),

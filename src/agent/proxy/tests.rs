@@ -7,7 +7,7 @@ use http::{HeaderMap, Method};
 use serde_json::{Value, json};
 
 use super::cache::{self, Cache, EvictionSelector};
-use super::{ProxyRequest, agent_api};
+use super::{NAMESPACE_HEADER, NamespacePrefix, ProxyRequest, agent_api};
 use coffer_cli::ProxiedResponse;
 use coffer_types::Secret;
 
@@ -48,6 +48,9 @@ fn only_responses_with_a_lease_or_token_are_cached() {
         (proxy_request("POST", "auth/token/create", "stranger", "{}"), login("t", false), false),
         (proxy_request("POST", "auth/token/renew-self", "own", "{}"), login("own", true), false),
         (proxy_request("POST", "sys/wrapping/unwrap", "own", "{}"), lease("x"), false),
+        (proxy_request("POST", "org/app/sys/wrapping/unwrap", "own", "{}"), lease("x"), false),
+        (proxy_request("POST", "org/auth/token/renew-self", "own", "{}"), login("own", true), false),
+        (proxy_request("POST", "org/auth/approle/login", "", "{}"), login("t", true), true),
         (proxy_request("GET", "database/creds/app", "own", ""), json!({"lease_id": "", "wrap_info": {"token": "w"}, "auth": null}), false),
     ] {
         assert_eq!(keeps(&Cache::default(), &request, &response), expected, "{request:?}");
@@ -93,6 +96,7 @@ fn a_revocation_evicts_all_dependent_responses() {
         (proxy_request("POST", "auth/token/revoke", "own", r#"{"token": "child"}"#), 2),
         (proxy_request("POST", "auth/token/revoke-accessor", "own", r#"{"accessor": "a-child"}"#), 2),
         (proxy_request("POST", "auth/token/revoke-self", "own", ""), 3),
+        (proxy_request("POST", "org/auth/token/revoke-self", "own", ""), 3),
         (proxy_request("PUT", "sys/leases/revoke", "own", r#"{"lease_id": "db/creds/own/1"}"#), 1),
         (proxy_request("PUT", "sys/leases/revoke-prefix/db/creds", "own", ""), 2),
         (proxy_request("GET", "auth/token/lookup-self", "own", ""), 0),
@@ -134,4 +138,29 @@ fn renewed_leases_stay_cached_and_others_are_evicted() {
     assert!(cache.due(Instant::now() + Duration::from_secs(10)).is_empty(), "its longest time was near: it is forgotten");
     cache.renewed(&all[0].key, None);
     assert!(cache.forget(&EvictionSelector::All) <= 2);
+}
+
+#[test]
+fn the_configured_namespace_precedes_that_of_the_client() {
+    let cases: [(Option<&str>, &[&str], &[&str]); 5] = [
+        (Some("org"), &[], &["org"]),
+        (Some("org"), &["/app/"], &["org/app"]),
+        (Some("org"), &["app", "other"], &["org/app"]),
+        (None, &["app/"], &["app/"]),
+        (None, &[], &[]),
+    ];
+    for (prefix, sent, expected) in cases {
+        let mut request = proxy_request("GET", "kv/a", "own", "");
+        request.headers.extend(sent.iter().map(|namespace| (NAMESPACE_HEADER.to_owned(), (*namespace).to_owned())));
+        let headers = NamespacePrefix(prefix.map(str::to_owned)).headers(&request);
+        assert_eq!(headers.into_iter().map(|(_, value)| value).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
+fn a_lease_is_renewed_in_the_namespace_of_its_request() {
+    let (cache, mut request) = (Cache::default(), proxy_request("GET", "db/creds/a", "own", ""));
+    request.headers.push((NAMESPACE_HEADER.to_owned(), "app/".to_owned()));
+    assert!(keeps(&cache, &request, &lease("db/creds/a/1")));
+    assert_eq!(cache.due(Instant::now() + Duration::from_secs(3000))[0].namespace, "app");
 }

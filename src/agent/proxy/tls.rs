@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use rustls::ServerConfig;
+use rustls::version::{TLS12, TLS13};
 
-use crate::config::Tls;
+use crate::config::{Tls, TlsVersion};
 use coffer_tls as tls;
 
 /// The current certificate.
@@ -35,6 +36,37 @@ impl Identity {
 
 fn read(files: &Tls) -> Result<Arc<ServerConfig>, String> {
     let clients = files.client_ca_file.as_deref().map(tls::trusted_clients).transpose()?;
-    let (config, _) = tls::server_config(&files.cert_file, &files.key_file, clients, rustls::DEFAULT_VERSIONS)?;
+    let supported = [(TlsVersion::Tls13, &TLS13), (TlsVersion::Tls12, &TLS12)].into_iter();
+    let versions: Vec<_> = supported.filter(|(version, _)| files.versions.contains(version)).map(|(_, protocol)| protocol).collect();
+    let (config, _) = tls::server_config(&files.cert_file, &files.key_file, clients, &versions)?;
     Ok(Arc::new(config))
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
+
+    use super::*;
+
+    async fn connects(accepted: TlsVersion, offered: &'static SupportedProtocolVersion) -> bool {
+        let folder = tempfile::tempdir().unwrap();
+        let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let (cert_file, key_file) = (folder.path().join("cert"), folder.path().join("key"));
+        std::fs::write(&cert_file, generated.cert.pem()).unwrap();
+        std::fs::write(&key_file, generated.signing_key.serialize_pem()).unwrap();
+        let acceptor = Identity::load(Tls { cert_file, key_file, client_ca_file: None, versions: vec![accepted] }).unwrap().acceptor();
+        let mut roots = RootCertStore::empty();
+        roots.add(generated.cert.der().clone()).unwrap();
+        let config = ClientConfig::builder_with_provider(acceptor.config().crypto_provider().clone()).with_protocol_versions(&[offered]);
+        let connector = tokio_rustls::TlsConnector::from(Arc::new(config.unwrap().with_root_certificates(roots).with_no_client_auth()));
+        let (client, server) = tokio::io::duplex(16 * 1024);
+        let (_client, server) = tokio::join!(connector.connect("localhost".try_into().unwrap(), client), acceptor.accept(server));
+        server.is_ok()
+    }
+
+    #[tokio::test]
+    async fn only_configured_versions_are_accepted() {
+        assert!(connects(TlsVersion::Tls13, &TLS13).await && connects(TlsVersion::Tls12, &TLS12).await);
+        assert!(!connects(TlsVersion::Tls13, &TLS12).await && !connects(TlsVersion::Tls12, &TLS13).await);
+    }
 }
