@@ -5,7 +5,7 @@ use pgp::crypto::sym::SymmetricKeyAlgorithm;
 use pgp::packet::{KeyFlags, Signature, SignatureType};
 use pgp::types::{KeyDetails, Tag};
 
-use super::entropy::{Entropy, EntropyRng};
+use super::entropy::{Entropy, EntropyRng, OsEntropy};
 use coffer_types::Timestamp;
 
 /// Maximum size of a key, in bytes. Keys with many signatures and a photo are smaller.
@@ -26,6 +26,12 @@ pub enum PgpError {
     /// No part of the key with this fingerprint can be used for encryption.
     #[error("the PGP key {0} cannot encrypt: it is expired, revoked, or only for signatures")]
     Unusable(String),
+    /// All encrypting parts of the key with this fingerprint use unsupported algorithms.
+    #[error(
+        "the PGP key {0} encrypts only with an unsupported algorithm, such as ElGamal or a Brainpool curve: add a subkey with \
+         `gpg --quick-add-key {0} rsa3072 encr`, and export the key again"
+    )]
+    Algorithm(String),
     /// The library has failed.
     #[error("failed to encrypt with the PGP key {0}")]
     Failed(String),
@@ -65,14 +71,22 @@ impl PgpKey {
         let own = own_signature(&key).filter(|own| !is_revoked(&key) && !is_expired(&key.primary_key, own, seconds));
         let unusable = || PgpError::Unusable(fingerprint(&key));
         let own = own.ok_or_else(unusable)?;
-        let usable = key.public_subkeys.iter().filter(|subkey| encrypts(&key, subkey, seconds));
-        let subkey = usable.max_by_key(|subkey| subkey.created_at()).cloned();
+        let mut subkeys: Vec<_> = key.public_subkeys.iter().filter(|subkey| encrypts(&key, subkey, seconds)).cloned().collect();
+        subkeys.sort_by_key(KeyDetails::created_at);
         // Old keys have no flags, and may be used for everything.
-        let is_usable = own.key_flags() == KeyFlags::default() || may_encrypt(own);
-        if subkey.is_none() && !(is_usable && key.algorithm().can_encrypt()) {
+        let primary_encrypts = (own.key_flags() == KeyFlags::default() || may_encrypt(own)) && key.algorithm().can_encrypt();
+        if subkeys.is_empty() && !primary_encrypts {
             return Err(unusable());
         }
-        Ok(Self { subkey, key })
+        // The library parses more algorithms and curves than it encrypts with, and has no list of them: try the newest part first.
+        let mut candidate = Self { key, subkey: None };
+        for subkey in subkeys.into_iter().rev().map(Some).chain(primary_encrypts.then_some(None)) {
+            candidate.subkey = subkey;
+            if candidate.encrypt(&OsEntropy, b"trial").is_ok() {
+                return Ok(candidate);
+            }
+        }
+        Err(PgpError::Algorithm(candidate.fingerprint()))
     }
 
     /// Returns the fingerprint in hexadecimal.
