@@ -20,6 +20,8 @@ pub enum Kind {
     Number,
     /// A duration: `90`, `90s`, `1h30m`.
     Time,
+    /// A duration, or `system` for the server's setting.
+    TimeOrSystem,
     /// Repeatable.
     List,
     /// Repeatable `key=value`.
@@ -56,6 +58,10 @@ impl Flag {
     pub const fn time(name: &'static str, text: &'static str) -> Self {
         Self { name, alias: None, kind: Kind::Time, text }
     }
+    /// Creates a flag with a duration or `system`.
+    pub const fn time_or_system(name: &'static str, text: &'static str) -> Self {
+        Self { name, alias: None, kind: Kind::TimeOrSystem, text }
+    }
     /// Creates a repeatable flag.
     pub const fn list(name: &'static str, text: &'static str) -> Self {
         Self { name, alias: None, kind: Kind::List, text }
@@ -77,12 +83,13 @@ impl Flag {
             Kind::Text | Kind::List => true,
             Kind::Number => value.parse::<i64>().is_ok(),
             Kind::Time => Ttl::parse(value).is_ok(),
+            Kind::TimeOrSystem => value == "system" || Ttl::parse(value).is_ok(),
             Kind::Pairs => value.contains('='),
         };
         let reason = match self.kind {
             Kind::Switch => "parse error",
             Kind::Number => "not a whole number",
-            Kind::Time => "not a duration",
+            Kind::Time | Kind::TimeOrSystem => "not a duration",
             _ => "missing = in KV pair",
         };
         if is_valid { Ok(()) } else { Err(format!("invalid value {value:?} for flag -{}: {reason}", self.name)) }
@@ -115,8 +122,7 @@ impl Parsed {
                 break;
             }
             let Some((name, inline)) = split(arg) else {
-                // `$(cat FILE)` keeps a byte-order mark.
-                parsed.args.push(arg.trim_start_matches(BYTE_ORDER_MARK).to_owned());
+                parsed.args.push(arg.clone());
                 continue;
             };
             if name.is_empty() || name.starts_with('-') {
@@ -177,6 +183,13 @@ impl Parsed {
                 Ok(Some(format!("WARNING! This command has no such flags, so they are sent as data: {}", names.join(", "))))
             }
             Some((name, _)) => Err(undefined(name)),
+        }
+    }
+
+    /// Removes the byte-order mark that `$(cat FILE)` keeps before a key or a token. Not for data, where U+FEFF is a character.
+    pub fn remove_byte_order_marks(&mut self) {
+        for arg in &mut self.args {
+            *arg = arg.trim_start_matches(BYTE_ORDER_MARK).to_owned();
         }
     }
 

@@ -85,6 +85,7 @@ pub const GROUPS: &[Group] = &[
     Group { name: "operator replication", summary: "Show replication between clusters" },
     Group { name: "pki", summary: "Check PKI mounts" },
     Group { name: "plugin", summary: "Show the built-in plugins" },
+    Group { name: "plugin runtime", summary: "Show the runtimes of external plugins" },
     Group { name: "policy", summary: "Interact with policies" },
     Group { name: "print", summary: "Print what this client uses" },
     Group { name: "replication", summary: "Show replication between clusters" },

@@ -146,5 +146,23 @@ fn refusal(response: &Response<Option<Vec<u8>>>) -> SubscribeError {
     let location = response.headers().get("location").and_then(|to| to.to_str().ok()).filter(|_| response.status().is_redirection());
     let body: Value = serde_json::from_slice(response.body().as_deref().unwrap_or_default()).unwrap_or_default();
     let errors: Vec<&str> = body["errors"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    SubscribeError::Refused { status: response.status().as_u16(), errors: errors.join("; "), location: location.map(str::to_owned) }
+    SubscribeError::Refused { status: response.status().as_u16(), errors: errors.join("; "), location: location.map(with_http_scheme) }
+}
+
+/// Replaces `ws` with `http`, and `wss` with `https`.
+fn with_http_scheme(url: &str) -> String {
+    url.strip_prefix("ws").map_or_else(|| url.to_owned(), |rest| format!("http{rest}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_may_have_the_scheme_of_a_websocket() {
+        for (sent, expected) in [("wss://a/v1", "https://a/v1"), ("ws://a/v1", "http://a/v1"), ("https://a/v1", "https://a/v1")] {
+            let error = refusal(&Response::builder().status(307).header("location", sent).body(None).unwrap());
+            assert!(matches!(&error, SubscribeError::Refused { location: Some(to), .. } if to == expected), "{error:?}");
+        }
+    }
 }

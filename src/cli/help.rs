@@ -81,7 +81,7 @@ fn value(kind: Kind) -> &'static str {
         Kind::Switch => "",
         Kind::Text | Kind::List => "=<string>",
         Kind::Number => "=<int>",
-        Kind::Time => "=<duration>",
+        Kind::Time | Kind::TimeOrSystem => "=<duration>",
         Kind::Pairs => "=<key=value>",
     }
 }

@@ -36,7 +36,7 @@ pub fn data(args: &[String], stdin: &mut dyn Read) -> Result<Map<String, Value>,
         } else if value.starts_with("\\@") {
             value[1..].to_owned()
         } else {
-            value.trim_start_matches(text::BYTE_ORDER_MARK).to_owned()
+            value.to_owned()
         };
         add(&mut members, key, Value::String(value));
     }
@@ -136,6 +136,7 @@ mod tests {
         check(&["a=b", "c=d=e", "empty="], "", r#"{"a":"b","c":"d=e","empty":""}"#);
         check(&["a=1", "a=2", "a=3"], "", r#"{"a":["1","2","3"]}"#);
         check(&["a=\\@x"], "", r#"{"a":"@x"}"#);
+        check(&["a=\u{feff}x"], "", "{\"a\":\"\u{feff}x\"}");
         check(&["a=-"], "in\n", r#"{"a":"in\n"}"#);
         check(&["-"], r#"{"n":1,"b":true}"#, r#"{"n":1,"b":true}"#);
         check(&[&format!("a=@{}", file.display())], "", r#"{"a":"line\n"}"#);

@@ -112,11 +112,15 @@ fn dispatch(program: &str, words: &[String], local: LocalTools) -> Outcome {
     if let Some((command, count)) = command::find(words) {
         let rest = [early, words.get(count..).unwrap_or_default()].concat();
         let read = if command.prints == command::OutputKind::Program { Parsed::read_before } else { Parsed::read };
-        let parsed = read(&command.all_flags(), &rest).map_err(Failure::local)?;
+        let mut parsed = read(&command.all_flags(), &rest).map_err(Failure::local)?;
         if parsed.help {
             return Err(Failure::output(help::command(program, command)));
         }
-        if let Some(warning) = parsed.check_unknown(command.arguments.contains("K=V")).map_err(Failure::local)? {
+        let takes_data = command.arguments.contains("K=V");
+        if !takes_data {
+            parsed.remove_byte_order_marks();
+        }
+        if let Some(warning) = parsed.check_unknown(takes_data).map_err(Failure::local)? {
             let _ = writeln!(std::io::stderr(), "{}", screen::err(&warning));
         }
         return run_command(program, command, parsed, local);

@@ -48,6 +48,14 @@ impl Shell<'_> {
         assert_eq!((output.code, output.out.trim_end()), (Some(0), out), "{args:?}: {output:?}");
     }
 
+    /// Runs a line that must succeed, and returns its output.
+    #[track_caller]
+    fn must(&self, line: &str) -> String {
+        let output = self.run(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(output.code, Some(0), "{line}: {output:?}");
+        output.out
+    }
+
     /// Checks that the command fails with this error.
     #[track_caller]
     fn check_failure(&self, env: &[(&str, &str)], args: &[&str], part: &str) {
@@ -73,6 +81,8 @@ fn commands_return_the_expected_output() {
     errors_name_the_setting(&shell);
     printed_calls_are_valid(&shell);
     commands_match_vault(&shell);
+    mounts_are_tuned_and_moved(&shell);
+    a_capped_renewal_can_fail_the_command(&shell);
     issuers_are_compared(&shell);
     authorities_are_issued_and_reissued(&shell);
     the_state_of_a_server_is_archived(&shell);
@@ -115,6 +125,10 @@ fn tokens_and_data_have_several_formats(shell: &Shell<'_>) {
     assert_eq!(shell.run(&["kv", "put", "secret/y", "@data.json", "@key=value"]).code, Some(0));
     let read: Value = serde_json::from_str(&shell.run(&["kv", "get", "-format=json", "secret/y"]).out).unwrap();
     assert_eq!(read["data"]["data"], json!({ "@key": "value", "a": "ü" }));
+    assert_eq!(shell.run(&["kv", "put", "secret/y", "\u{feff}k=\u{feff}v"]).code, Some(0));
+    shell.check(&["kv", "get", "-field=\u{feff}k", "secret/y"], "\u{feff}v");
+    shell.check(&["login", "-no-store", "-field=token", "token=\u{feff}root"], "root");
+    shell.check(&["token", "lookup", "-field=id", "\u{feff}root"], "root");
     shell.check_failure(&[], &["token", "capabilities", "a,b"], "No capabilities found");
 }
 
@@ -185,12 +199,14 @@ fn commands_match_vault(shell: &Shell<'_>) {
         ("plugin info", 1, "Not enough arguments (expected 1 or 2, got 0)"),
         ("pki health-check nowhere", 1, "non-PKI mount: path cert/ca did not exist: route entry not found"),
         ("plugin deregister secret nope", 2, "Error deregistering plugin named nope: Error making API request."),
-        ("plugin reload -plugin=nope", 2, "Error reloading plugin/mounts: Error making API request."),
+        ("plugin reload -mounts=nope", 2, "Error reloading plugin/mounts: Error making API request."),
     ] {
         let output = shell.run(&line.split(' ').collect::<Vec<_>>());
         assert!(output.code == Some(code) && output.err.contains(error), "{line}: {output:?}");
     }
     shell.check(&["operator", "raft", "autopilot", "set-config", "-max-trailing-logs=500"], "");
+    assert!(shell.must("plugin reload -type=secret -plugin=kv").starts_with("Success!"));
+    shell.check(&["plugin", "runtime", "list", "-format=json"], "[]");
     shell.check(&["plugin", "info", "-field=args", "secret", "kv"], "[]");
     let state: Value = serde_json::from_str(&shell.run(&["operator", "raft", "autopilot", "state", "-format=json"]).out).unwrap();
     assert!(state["FailureTolerance"] == 0 && state["Servers"]["dev"]["ID"] == "dev", "{state}");
@@ -201,12 +217,27 @@ fn commands_match_vault(shell: &Shell<'_>) {
     );
 }
 
+fn mounts_are_tuned_and_moved(shell: &Shell<'_>) {
+    shell
+        .must("auth enable -default-lease-ttl=system -max-lease-ttl=1h -trim-request-trailing-slashes=false -identity-token-key= userpass");
+    shell.check(&["read", "-field=max_lease_ttl", "sys/auth/userpass/tune"], "3600");
+    shell.must("auth tune -max-lease-ttl=system -user-lockout-counter-reset-duration=7m userpass");
+    shell.check(&["read", "-field=max_lease_ttl", "sys/auth/userpass/tune"], "2764800");
+    shell.check(&["read", "-field=user_lockout_counter_reset_duration", "sys/auth/userpass/tune"], "420");
+    shell.must("namespace create team");
+    shell.must("auth move auth/userpass team/auth/userpass");
+    assert!(shell.must("auth list -namespace=team").contains("userpass/") && !shell.must("auth list").contains("userpass/"));
+}
+
+fn a_capped_renewal_can_fail_the_command(shell: &Shell<'_>) {
+    let token = shell.must("token create -policy=default -ttl=10m -explicit-max-ttl=1h -field=token");
+    shell.must(&format!("token renew -increment=2h {token}"));
+    shell.must(&format!("token renew -increment=20m -fail-if-not-fulfilled {token}"));
+    shell.check_failure(&[], &["token", "renew", "-increment=2h", "-fail-if-not-fulfilled", &token], "less than the requested 7200s");
+}
+
 fn issuers_are_compared(shell: &Shell<'_>) {
-    let must = |line: &str| {
-        let output = shell.run(&line.split(' ').collect::<Vec<_>>());
-        assert_eq!(output.code, Some(0), "{line}: {output:?}");
-        output.out
-    };
+    let must = |line: &str| shell.must(line);
     for mount in ["root", "int", "other"] {
         must(&format!("secrets enable -path={mount} pki"));
     }
@@ -302,6 +333,11 @@ fn events_are_printed(shell: &Shell<'_>) {
     let (data, metadata) = (&event["data"], &event["data"]["event"]["metadata"]);
     assert_eq!((&data["event_type"], &metadata["data_path"]), (&json!("kv-v2/data-write"), &json!("secret/data/events/a")), "{event}");
     assert!(metadata["current_version"].is_string() && !line.contains("\"c\""), "{event}");
+    shell.must("namespace create tenant");
+    shell.must("secrets enable -namespace=tenant -version=2 kv");
+    let subscribe = ["events", "subscribe", "-namespaces=/tenant/", "-filter=data_path == \"kv/data/a\"", "kv*"];
+    let event: Value = serde_json::from_str(&first_line(shell, &subscribe, &["kv", "put", "-namespace=tenant", "kv/a", "b=c"])).unwrap();
+    assert_eq!(event["data"]["namespace"], "tenant/", "{event}");
     let refused = shell.run(&["events", "subscribe", "-filter=x", "kv*"]);
-    assert!(refused.code == Some(2) && refused.err.contains("filter is not supported"), "{refused:?}");
+    assert!(refused.code == Some(2) && refused.err.contains("invalid filter"), "{refused:?}");
 }

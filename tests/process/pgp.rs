@@ -21,11 +21,17 @@ impl Drop for Gpg {
 }
 
 impl Gpg {
+    fn new() -> Option<Self> {
+        coffer_testkit::require_programs("gpg", "apt-get install gnupg", ["gpg"])?;
+        // The path of the agent's socket must be short.
+        Some(Self(tempfile::Builder::new().prefix("gpg").tempdir_in("/tmp").unwrap()))
+    }
+
     fn run(&self, args: &[&str], input: &[u8]) -> Vec<u8> {
         let mut command = Command::new("gpg");
         command.arg("--homedir").arg(self.0.path()).args(["--batch", "--quiet", "--pinentry-mode", "loopback", "--passphrase", ""]);
         command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().expect("this test needs gpg: install gnupg");
+        let mut child = command.spawn().unwrap();
         child.stdin.take().unwrap().write_all(input).unwrap();
         let output = child.wait_with_output().unwrap();
         assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
@@ -38,6 +44,14 @@ impl Gpg {
         let file = self.0.path().join(name);
         std::fs::write(&file, self.run(&[export, &["--export", name]].concat(), &[])).unwrap();
         file
+    }
+
+    /// Adds a subkey for encryption, and exports the key to its file again.
+    fn add_subkey(&self, name: &str, algorithm: &str) {
+        let listing = String::from_utf8(self.run(&["--with-colons", "--list-keys", name], &[])).unwrap();
+        let fingerprint = listing.lines().find_map(|line| line.strip_prefix("fpr")).unwrap().trim_matches(':');
+        self.run(&["--quick-add-key", fingerprint, algorithm, "encr"], &[]);
+        std::fs::write(self.0.path().join(name), self.run(&["--export", name], &[])).unwrap();
     }
 
     fn decrypt(&self, base64: &Value) -> String {
@@ -58,7 +72,7 @@ fn run(node: &Node, token: &str, args: &[&str]) -> Value {
 
 #[test]
 fn gpg_decrypts_shares_and_root_tokens() {
-    let gpg = Gpg(tempfile::Builder::new().prefix("gpg").tempdir_in("/tmp").unwrap());
+    let Some(gpg) = Gpg::new() else { return };
     let ann = gpg.create("ann", "default", &["--armor"]);
     let bob = gpg.create("bob", "future-default", &[]);
     let signer = gpg.create("signer", "ed25519", &["--armor"]);
@@ -94,8 +108,8 @@ fn gpg_decrypts_shares_and_root_tokens() {
         let print = print.as_str().unwrap();
         assert_eq!((&backup["keys"][print][0], &backup["keys_base64"][print][0]), (&done["keys"][n], &done["keys_base64"][n]));
     }
-    let printed = node.coffer(&["operator", "rekey", "-backup-retrieve"], &[("VAULT_TOKEN", &root)]);
-    assert!(printed.0 == 0 && printed.1.contains(backup["nonce"].as_str().unwrap()), "{}", printed.1);
+    let printed = run(&node, &root, &["operator", "rekey", "-backup-retrieve"]);
+    assert_eq!(printed["data"], json!({"Keys": backup["keys"], "KeysB64": backup["keys_base64"], "Nonce": backup["nonce"]}));
     assert_eq!(node.coffer(&["operator", "rekey", "-backup-delete"], &[("VAULT_TOKEN", &root)]).0, 0);
     let (status, response) = node.get("sys/rekey/backup", &root).unwrap();
     assert!(status == 400 && response["errors"][0] == "no backed-up keys found", "{response}");
@@ -113,4 +127,38 @@ fn gpg_decrypts_shares_and_root_tokens() {
     node.start();
     node.unseal(&new);
     assert_eq!(node.health(), 200);
+}
+
+#[test]
+fn init_refuses_keys_that_would_not_encrypt() {
+    let Some(gpg) = Gpg::new() else { return };
+    let old = gpg.create("old", "dsa1024", &[]);
+    gpg.add_subkey("old", "elg1024");
+    let carriage_returns = gpg.create("ann", "future-default", &["--armor"]);
+    std::fs::write(&carriage_returns, std::fs::read_to_string(&carriage_returns).unwrap().replace('\n', "\r")).unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Node::new(folder.path(), "pgp", "pgp-0", free_ports(), &[]);
+    let seal = format!("seal \"static\" {{\ncurrent_key_id = \"a\"\ncurrent_key = \"{}\"\n}}", "ab".repeat(32));
+    node.configure("storage \"raft\" {", &format!("{seal}\nstorage \"raft\" {{"));
+    node.start();
+
+    let old_key = format!("-recovery-pgp-keys={}", old.display());
+    let init = ["operator", "init", "-recovery-shares=1", "-recovery-threshold=1"];
+    for (flag, part) in [
+        (format!("-pgp-keys={}", old.display()), "-pgp-keys is not applicable to the seal of this server"),
+        (format!("-root-token-pgp-key={}", carriage_returns.display()), "contains no key"),
+        ("-recovery-pgp-keys=".to_owned(), "-recovery-pgp-keys names no file"),
+        (old_key.clone(), "Code: 400"),
+        (old_key.clone(), "such as ElGamal or a Brainpool curve: add a subkey"),
+    ] {
+        let (code, output) = node.coffer(&[&init[..], &[&flag]].concat(), &[]);
+        assert!(code != 0 && output.contains(part), "{flag}: {output}");
+        assert_eq!(node.get("sys/init", "").unwrap().1["initialized"], false, "{flag}");
+    }
+
+    // The supported subkey is used, although an unsupported one is newer.
+    gpg.add_subkey("old", "rsa2048");
+    gpg.add_subkey("old", "brainpoolP256r1");
+    let created = run(&node, "", &[&init[..], &[&old_key]].concat());
+    assert!(hex::decode(gpg.decrypt(&created["recovery_keys_b64"][0])).is_ok());
 }

@@ -36,6 +36,9 @@ pub const COMMANDS: &[Command] = &[
             flags::ENTROPY,
             flags::TOKEN_TYPE,
             flags::VERSION,
+            flags::IDENTITY_TOKEN_KEY,
+            flags::OVERRIDE_PIN,
+            flags::TRIM_SLASHES,
         ],
         prints: OutputKind::Text,
         run: enable,
@@ -67,6 +70,9 @@ pub const COMMANDS: &[Command] = &[
             flags::PLUGIN_VERSION,
             flags::TOKEN_TYPE,
             flags::VERSION,
+            flags::IDENTITY_TOKEN_KEY,
+            flags::OVERRIDE_PIN,
+            flags::TRIM_SLASHES,
             Flag::number("user-lockout-threshold", "Failed logins until a user is locked out."),
             Flag::time("user-lockout-duration", "How long a user is locked out."),
             Flag::time("user-lockout-counter-reset-duration", "Time after which failed logins no longer count."),
@@ -79,7 +85,7 @@ pub const COMMANDS: &[Command] = &[
         name: "auth move",
         summary: "Move an auth method to another path",
         arguments: "SOURCE TARGET",
-        examples: &["auth move ci/ build/"],
+        examples: &["auth move ci/ build/", "auth move auth/ci team/auth/ci"],
         flags: &[],
         prints: OutputKind::Text,
         run: move_method,
@@ -128,7 +134,9 @@ fn lockout_of(run: &Invocation) -> Map<String, Value> {
     if let Some(threshold) = run.parsed.number("user-lockout-threshold") {
         lockout.insert("lockout_threshold".into(), threshold.to_string().into());
     }
-    for (flag, field) in [("user-lockout-duration", "lockout_duration"), ("user-lockout-counter-reset-duration", "lockout_counter_reset")] {
+    for (flag, field) in
+        [("user-lockout-duration", "lockout_duration"), ("user-lockout-counter-reset-duration", "lockout_counter_reset_duration")]
+    {
         if let Some(ttl) = run.parsed.time(flag) {
             lockout.insert(field.into(), format!("{}s", ttl.0).into());
         }
@@ -159,9 +167,9 @@ fn move_method(run: &mut Invocation) -> Outcome {
     move_mount(run, "auth method", &source, &target, &below_auth(&source), &below_auth(&target))
 }
 
-/// Returns the path in the table of all mounts. Users may omit the `auth/`.
+/// Returns the path in the table of all mounts. Users may omit the `auth/`, unless a namespace precedes it.
 fn below_auth(path: &str) -> String {
-    if path.starts_with("auth/") { path.to_owned() } else { format!("auth/{path}") }
+    if path.starts_with("auth/") || path.trim_end_matches('/').contains("/auth/") { path.to_owned() } else { format!("auth/{path}") }
 }
 
 fn list(run: &mut Invocation) -> Outcome {
@@ -220,4 +228,16 @@ fn help(run: &mut Invocation) -> Outcome {
     })?;
     run.print(&format!("Usage: {} {line}\n\n  Logs in with the {kind} auth method. Prompts for a missing password or token.", run.program));
     Ok(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_namespace_may_precede_the_path_of_a_method() {
+        for (path, expected) in [("ci/", "auth/ci/"), ("auth/ci/", "auth/ci/"), ("b/auth/ci/", "b/auth/ci/"), ("b/auth/", "auth/b/auth/")] {
+            assert_eq!(below_auth(path), expected);
+        }
+    }
 }

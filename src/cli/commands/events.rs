@@ -13,8 +13,8 @@ pub const COMMANDS: &[Command] = &[Command {
     arguments: "TYPE",
     examples: &["events subscribe kv-v2/data-write", "events subscribe 'kv*'"],
     flags: &[
-        Flag::list("namespaces", "Pattern of namespaces whose events to print; repeatable."),
-        Flag::text("filter", "Filter expression."),
+        Flag::list("namespaces", "Pattern of further namespaces whose events to print, below the current one. Repeatable."),
+        Flag::text("filter", "Print only events that match an expression, such as data_path == \"kv/data/a\"."),
     ],
     prints: OutputKind::Text,
     run: subscribe,
@@ -25,7 +25,7 @@ fn subscribe(run: &mut Invocation) -> Outcome {
     let mut call =
         ApiCall::get(format!("sys/events/subscribe/{}", run.path(0))).with("json", "true").with_some("filter", run.text("filter"));
     for namespace in run.parsed.list("namespaces") {
-        call = call.with("namespaces", namespace);
+        call = call.with("namespaces", namespace.trim().trim_matches('/'));
     }
     let opened = EventStream::open(&run.client()?, &call);
     let (mut events, _close_guard) = opened.map_err(|error| Failure::remote(format!("Error subscribing to events: {error}")))?;

@@ -6,8 +6,9 @@ use crate::args::Flag;
 use crate::invocation::Invocation;
 
 pub const DESCRIPTION: Flag = Flag::text("description", "Description of the mount.");
-pub const DEFAULT_TTL: Flag = Flag::time("default-lease-ttl", "Default lifetime of leases and tokens.");
-pub const MAX_TTL: Flag = Flag::time("max-lease-ttl", "Longest lifetime of leases and tokens.");
+pub const DEFAULT_TTL: Flag =
+    Flag::time_or_system("default-lease-ttl", "Default lifetime of leases and tokens. `system`: that of the server.");
+pub const MAX_TTL: Flag = Flag::time_or_system("max-lease-ttl", "Longest lifetime of leases and tokens. `system`: that of the server.");
 pub const AUDIT_REQUEST: Flag = Flag::list("audit-non-hmac-request-keys", "A request field that audit devices write in plain; repeatable.");
 pub const AUDIT_RESPONSE: Flag =
     Flag::list("audit-non-hmac-response-keys", "A response field that audit devices write in plain; repeatable.");
@@ -25,13 +26,18 @@ pub const PATH: Flag = Flag::text("path", "Path of the mount. Default: the type.
 pub const VERSION: Flag = Flag::number("version", "Version of the engine, such as 2 for kv.");
 pub const TOKEN_TYPE: Flag = Flag::text("token-type", "Type of issued tokens: default-service, default-batch, service or batch.");
 pub const MANAGED_KEYS: Flag = Flag::list("allowed-managed-keys", "A managed key the mount may use; repeatable.");
+pub const DELEGATED_AUTH: Flag =
+    Flag::list("delegated-auth-accessors", "Accessor of an auth method that the engine may log in with. Repeatable.");
+pub const IDENTITY_TOKEN_KEY: Flag = Flag::text("identity-token-key", "Key that signs the identity tokens of the plugin.");
+pub const OVERRIDE_PIN: Flag = Flag::switch("override-pinned-version", "Use -plugin-version although another version is pinned.");
+pub const TRIM_SLASHES: Flag = Flag::switch("trim-request-trailing-slashes", "Remove a final slash from the paths of requests.");
 
 /// Returns the configuration from the specified flags.
 pub fn config_of(run: &Invocation) -> Map<String, Value> {
     let mut config = Map::new();
     for (flag, field) in [("default-lease-ttl", "default_lease_ttl"), ("max-lease-ttl", "max_lease_ttl")] {
-        if let Some(ttl) = run.parsed.time(flag) {
-            config.insert(field.into(), format!("{}s", ttl.0).into());
+        if let Some(text) = run.text(flag) {
+            config.insert(field.into(), run.parsed.time(flag).map_or_else(|| text.to_owned(), |ttl| format!("{}s", ttl.0)).into());
         }
     }
     for flag in [
@@ -40,6 +46,7 @@ pub fn config_of(run: &Invocation) -> Map<String, Value> {
         "passthrough-request-headers",
         "allowed-response-headers",
         "allowed-managed-keys",
+        "delegated-auth-accessors",
     ] {
         if run.parsed.has(flag) {
             let values: Vec<String> =
@@ -47,13 +54,15 @@ pub fn config_of(run: &Invocation) -> Map<String, Value> {
             config.insert(flag.replace('-', "_"), values.into());
         }
     }
-    for flag in ["listing-visibility", "token-type", "plugin-version"] {
+    for flag in ["listing-visibility", "token-type", "plugin-version", "identity-token-key"] {
         if let Some(text) = run.text(flag) {
             config.insert(flag.replace('-', "_"), text.into());
         }
     }
-    if run.is("force-no-cache") {
-        config.insert("force_no_cache".into(), true.into());
+    for flag in ["force-no-cache", "trim-request-trailing-slashes", "override-pinned-version"] {
+        if run.parsed.has(flag) {
+            config.insert(flag.replace('-', "_"), run.is(flag).into());
+        }
     }
     config
 }

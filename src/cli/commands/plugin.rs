@@ -2,9 +2,10 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::args::Flag;
+use crate::args::{Flag, Parsed};
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
+use crate::config::Connection;
 use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
@@ -38,6 +39,10 @@ pub const COMMANDS: &[Command] = &[
             Flag::text("sha256", "SHA-256 of the plugin's binary. Required."),
             Flag::text("command", "Command that starts the plugin. Default: NAME."),
             Flag::list("args", "Arguments of the command; repeatable."),
+            Flag::list("env", "Variable of the command, as NAME=VALUE. Repeatable."),
+            Flag::text("oci_image", "Container image of the plugin."),
+            Flag::text("runtime", "Runtime of -oci_image."),
+            Flag::switch("download", "The server downloads the plugin."),
             Flag::text("version", "Version of the plugin."),
         ],
         prints: OutputKind::Text,
@@ -54,11 +59,12 @@ pub const COMMANDS: &[Command] = &[
     },
     Command {
         name: "plugin reload",
-        summary: "Restart an external plugin",
+        summary: "Reload a plugin, or the plugins of some mounts",
         arguments: "",
-        examples: &["plugin reload -plugin=my-plugin"],
+        examples: &["plugin reload -type=secret -plugin=kv", "plugin reload -mounts=secret/"],
         flags: &[
             Flag::text("plugin", "Name of the plugin."),
+            Flag::text("type", "Type of -plugin: auth, database or secret. Default: all."),
             Flag::list("mounts", "Paths of the mounts whose plugins restart; repeatable."),
             Flag::text("scope", "`global` for all nodes."),
         ],
@@ -73,6 +79,15 @@ pub const COMMANDS: &[Command] = &[
         flags: &[],
         prints: OutputKind::Format,
         run: reload_status,
+    },
+    Command {
+        name: "plugin runtime list",
+        summary: "List the runtimes of external plugins",
+        arguments: "",
+        examples: &["plugin runtime list"],
+        flags: &[Flag::text("type", "Type of the runtimes: container. Default: all.")],
+        prints: OutputKind::Format,
+        run: list_runtimes,
     },
 ];
 
@@ -145,6 +160,10 @@ fn register(run: &mut Invocation) -> Outcome {
         "type": kind,
         "command": run.text("command").unwrap_or(&name),
         "args": run.parsed.list("args"),
+        "env": run.parsed.list("env"),
+        "oci_image": run.text("oci_image").unwrap_or_default(),
+        "runtime": run.text("runtime").unwrap_or_default(),
+        "download": run.is("download"),
         "sha256": run.text("sha256").unwrap_or_default(),
         "version": run.text("version").unwrap_or_default(),
     });
@@ -163,14 +182,56 @@ fn deregister(run: &mut Invocation) -> Outcome {
 
 fn reload(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
-    let (plugin, mounts) = (run.text("plugin").unwrap_or_default().to_owned(), run.parsed.list("mounts").to_vec());
+    let call = reload_call(&run.parsed, Connection::read(&run.parsed)?.namespace.is_some())?;
+    let response = run.run_call(&call, "Error reloading plugin/mounts")?.unwrap_or_default();
+    run.warn_of(&response);
+    let reloaded = match run.parsed.list("mounts") {
+        [] => format!("plugin: {}", run.text("plugin").unwrap_or_default()),
+        mounts => format!("mounts: [{}]", mounts.join(" ")),
+    };
+    run.print_message(&match members_of(&response).get("reload_id").and_then(Value::as_str).filter(|id| !id.is_empty()) {
+        Some(id) => format!("Success! Reloading {reloaded}, reload_id: {id}"),
+        None => format!("Success! Reloaded {reloaded}"),
+    });
+    Ok(0)
+}
+
+/// In the root namespace, a plugin is reloaded in all namespaces.
+fn reload_call(parsed: &Parsed, is_in_namespace: bool) -> Result<ApiCall, Failure> {
+    let [plugin, kind, scope] = ["plugin", "type", "scope"].map(|flag| parsed.text(flag).unwrap_or_default());
+    let mounts = parsed.list("mounts");
     if plugin.is_empty() == mounts.is_empty() {
         return Err(Failure::local("Must specify exactly one of -plugin or -mounts"));
     }
-    let body = json!({ "plugin": plugin, "mounts": mounts, "scope": run.text("scope").unwrap_or_default() });
-    run.run_call(&ApiCall::put("sys/plugins/reload/backend", body), "Error reloading plugin/mounts")?;
-    let reloaded = if plugin.is_empty() { format!("mounts: {mounts:?}") } else { format!("plugin: {plugin}") };
-    run.print_message(&format!("Success! Reloaded {reloaded}"));
+    if !matches!(scope, "" | "global") {
+        return Err(Failure::local(format!("Invalid reload scope: {scope}")));
+    }
+    if kind.is_empty() && (is_in_namespace || plugin.is_empty()) {
+        return Ok(ApiCall::put("sys/plugins/reload/backend", json!({ "plugin": plugin, "mounts": mounts, "scope": scope })));
+    }
+    if plugin.is_empty() {
+        return Err(Failure::local("Cannot specify -type with -mounts"));
+    }
+    let kind = if kind.is_empty() { "unknown" } else { check_type(kind).map(|()| kind)? };
+    Ok(ApiCall::put(format!("sys/plugins/reload/{kind}/{plugin}"), json!({ "scope": scope })))
+}
+
+fn list_runtimes(run: &mut Invocation) -> Outcome {
+    run.expect_args(0, 0)?;
+    // Containers are the only type, so the flag removes no runtime from the list.
+    if let Some(kind) = run.text("type").filter(|kind| !matches!(*kind, "" | "container")) {
+        return Err(Failure::remote(format!("Error parsing type: {kind:?} is not a supported plugin runtime type")));
+    }
+    let call = ApiCall::get("sys/plugins/runtimes/catalog");
+    let catalog = members_of(&run.run_call(&call, "Error listing available plugin runtimes")?.unwrap_or_default());
+    let runtimes = catalog.get("runtimes").and_then(Value::as_array).cloned().unwrap_or_default();
+    if run.is_structured() {
+        run.print_structured(&runtimes.into());
+        return Ok(0);
+    }
+    let fields = ["name", "type", "oci_runtime", "cgroup_parent", "cpu_nanos", "memory_bytes"];
+    let rows = runtimes.iter().map(|runtime| fields.map(|field| runtime.get(field).map(go_text).unwrap_or_default()).to_vec()).collect();
+    run.print(&table::with_heading(&["Name", "Type", "OCI Runtime", "Parent Cgroup", "CPU Nanos", "Memory Bytes"], rows));
     Ok(0)
 }
 
@@ -210,6 +271,22 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_reload_selects_a_plugin_or_mounts() {
+        let flags = COMMANDS.iter().find(|command| command.name == "plugin reload").unwrap().flags;
+        for (line, expected) in [
+            ("-type=secret -plugin=kv -scope=global", r#"sys/plugins/reload/secret/kv {"scope":"global"}"#),
+            ("-plugin=kv", r#"sys/plugins/reload/unknown/kv {"scope":""}"#),
+            ("-mounts=a -mounts=b", r#"sys/plugins/reload/backend {"plugin":"","mounts":["a","b"],"scope":""}"#),
+            ("-mounts=a -type=auth", "Cannot specify -type with -mounts"),
+            ("-mounts=a -plugin=kv", "Must specify exactly one of -plugin or -mounts"),
+            ("-plugin=kv -scope=all", "Invalid reload scope: all"),
+        ] {
+            let call = reload_call(&Parsed::read(&[flags], &line.split(' ').map(str::to_owned).collect::<Vec<_>>()).unwrap(), false);
+            assert_eq!(call.map_or_else(|failure| failure.text, |call| format!("{} {}", call.path, call.body.unwrap())), expected);
+        }
+    }
 
     #[test]
     fn a_type_selects_its_plugins() {

@@ -50,7 +50,11 @@ pub const COMMANDS: &[Command] = &[
         summary: "Extend a token",
         arguments: "[TOKEN]",
         examples: &["token renew", "token renew -increment=30m hvs.CAESI..."],
-        flags: &[ACCESSOR, Flag::time("increment", "Requested lifetime from now.").or("i")],
+        flags: &[
+            ACCESSOR,
+            Flag::time("increment", "Requested lifetime from now.").or("i"),
+            Flag::switch("fail-if-not-fulfilled", "Exit with code 1 if the new lifetime is shorter than -increment."),
+        ],
         prints: OutputKind::Field,
         run: renew,
     },
@@ -145,8 +149,12 @@ fn renew(run: &mut Invocation) -> Outcome {
         (false, true) => ApiCall::post("auth/token/renew-accessor", json!({ "accessor": token, "increment": increment })),
         (false, false) => ApiCall::put("auth/token/renew", json!({ "token": token, "increment": increment })),
     };
-    let response = run.run_call(&call, "Error renewing token")?;
-    run.show_secret(&response.unwrap_or_default())
+    let response = run.run_call(&call, "Error renewing token")?.unwrap_or_default();
+    let granted = response.get("auth").and_then(|auth| auth["lease_duration"].as_u64()).unwrap_or(0);
+    if run.is("fail-if-not-fulfilled") && granted < increment {
+        return Err(Failure::local(format!("The token was renewed for {granted}s, less than the requested {increment}s")));
+    }
+    run.show_secret(&response)
 }
 
 fn revoke(run: &mut Invocation) -> Outcome {

@@ -8,12 +8,12 @@ use crate::failure::Failure;
 use crate::input::read_file;
 use crate::invocation::{Invocation, members_of};
 use crate::prompt;
-use coffer_types::Secret;
+use coffer_types::{Secret, text};
 
 /// Returns the token: `TOKEN`, `@file` or `-`, each also after `token=`.
 fn token_of(run: &Invocation) -> Result<Secret<String>, Failure> {
     let argument = run.arg(0);
-    match argument.strip_prefix("token=").unwrap_or(argument).trim() {
+    match text::trim(argument.strip_prefix("token=").unwrap_or(argument)) {
         "" => prompt::secret("Token (will be hidden): ", run.may_ask()),
         "-" => prompt::secret("", true),
         argument => {

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::pgp_key::{pgp_key, pgp_keys};
-use crate::args::Flag;
+use crate::args::{Flag, Parsed};
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
@@ -38,9 +38,8 @@ fn init(run: &mut Invocation) -> Outcome {
     let client = run.client()?;
     // A printed call doesn't need the server.
     let is_auto = !client.explains() && has_stored_keys(&client);
-    let (unused, instead) = if is_auto { ("pgp-keys", "recovery-pgp-keys") } else { ("recovery-pgp-keys", "pgp-keys") };
-    if !client.explains() && !run.parsed.list(unused).is_empty() {
-        return Err(Failure::local(format!("-{unused} is not applicable to the seal of this server: use -{instead}")));
+    if !client.explains() {
+        check_flags_of_seal(&run.parsed, is_auto)?;
     }
     let shares = |flag: &str, default: i64| run.parsed.number(flag).unwrap_or(default);
     let mut body = Map::new();
@@ -66,6 +65,19 @@ fn init(run: &mut Invocation) -> Outcome {
         run.print(&human_form(&created, &body, is_auto, &run.program));
     }
     Ok(0)
+}
+
+/// Rejects flags for the other kind of keys: the server would return more shares than requested, or unencrypted ones.
+fn check_flags_of_seal(parsed: &Parsed, is_auto: bool) -> Result<(), Failure> {
+    for (unseal, recovery) in
+        [("pgp-keys", "recovery-pgp-keys"), ("key-shares", "recovery-shares"), ("key-threshold", "recovery-threshold")]
+    {
+        let (unused, instead) = if is_auto { (unseal, recovery) } else { (recovery, unseal) };
+        if parsed.has(unused) && parsed.number(unused) != Some(0) {
+            return Err(Failure::local(format!("-{unused} is not applicable to the seal of this server: use -{instead}")));
+        }
+    }
+    Ok(())
 }
 
 fn has_stored_keys(client: &crate::client::Client) -> bool {
@@ -147,6 +159,22 @@ mod tests {
 
     fn object(value: Value) -> Map<String, Value> {
         value.as_object().unwrap().clone()
+    }
+
+    #[test]
+    fn flags_for_the_other_kind_of_seal_are_rejected() {
+        for (flag, is_auto, is_accepted) in [
+            ("-pgp-keys=k.asc", true, false),
+            ("-pgp-keys=k.asc", false, true),
+            ("-recovery-pgp-keys=k.asc", false, false),
+            ("-recovery-pgp-keys=k.asc", true, true),
+            ("-key-shares=1", true, false),
+            ("-key-shares=0", true, true),
+            ("-recovery-threshold=1", false, false),
+        ] {
+            let parsed = Parsed::read(&[COMMANDS[0].flags], &[flag.to_owned()]).unwrap();
+            assert_eq!(check_flags_of_seal(&parsed, is_auto).is_ok(), is_accepted, "{flag} {is_auto}");
+        }
     }
 
     #[test]

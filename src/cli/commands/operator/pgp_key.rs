@@ -10,7 +10,9 @@ use crate::invocation::Invocation;
 /// Reads the keys of a flag, which is a list of files.
 pub fn pgp_keys(run: &Invocation, flag: &str) -> Result<Vec<String>, Failure> {
     let files = run.parsed.list(flag).iter().flat_map(|list| list.split(',')).map(str::trim).filter(|file| !file.is_empty());
-    files.map(pgp_key).collect()
+    let keys = files.map(pgp_key).collect::<Result<Vec<_>, _>>()?;
+    // An unset shell variable must not turn encrypted shares into plain ones.
+    if keys.is_empty() && run.parsed.has(flag) { Err(Failure::local(format!("-{flag} names no file"))) } else { Ok(keys) }
 }
 
 /// Reads a key from a file: binary, armored or in base64.
@@ -49,6 +51,15 @@ mod tests {
         let armored = "Key of Ann\n-----BEGIN PGP PUBLIC KEY BLOCK-----\r\nComment: a: b\r\n\r\nmQEN\r\nAAE=\r\n=njUN\r\n-----END PGP PUBLIC KEY BLOCK-----\r\n";
         for bytes in [armored.as_bytes(), b"mQEN\nAAE=\n", &[0x99, 0x01, 0x0d, 0x00, 0x01]] {
             assert_eq!(in_base64(bytes), "mQENAAE=");
+        }
+    }
+
+    #[test]
+    fn a_file_that_yields_no_key_is_an_error() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for text in ["", " \n", "-----BEGIN PGP PUBLIC KEY BLOCK-----\r\rmQEN\r-----END PGP PUBLIC KEY BLOCK-----\r"] {
+            std::fs::write(&file, text).unwrap();
+            assert!(pgp_key(file.path().to_str().unwrap()).unwrap_err().text.ends_with("contains no key"), "{text:?}");
         }
     }
 

@@ -54,8 +54,10 @@ fn rekey(run: &mut Invocation) -> Outcome {
         Ok(0)
     } else if run.is("backup-retrieve") {
         let response = run.run_call(&ApiCall::get(backup), "Error retrieving rekey stored keys")?.unwrap_or_default();
-        run.show_members(&members_of(&response));
-        Ok(0)
+        let stored = members_of(&response);
+        // Scripts read the names that Vault's command line prints.
+        let data = json!({ "Keys": stored.get("keys"), "KeysB64": stored.get("keys_base64"), "Nonce": stored.get("nonce") });
+        run.show_secret(&Map::from_iter([("data".to_owned(), data)]))
     } else if run.is("init") {
         init(run, family)
     } else if run.is("cancel") {

@@ -23,7 +23,9 @@ pub const COMMANDS: &[Command] = &[Command {
     run: usage,
 }];
 
-const HEADING: [&str; 4] = ["Namespace path", "Distinct entities", "Non-Entity tokens", "Active clients"];
+const HEADING: [&str; 6] = ["Namespace path", "Entity Clients", "Non-Entity clients", "Secret syncs", "ACME clients", "Active clients"];
+/// Fields of the columns after the first.
+const COUNTS: [&str; 5] = ["entity_clients", "non_entity_clients", "secret_syncs", "acme_clients", "clients"];
 
 fn usage(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
@@ -53,19 +55,17 @@ fn as_time(text: &str) -> String {
     }
 }
 
+/// Returns a row for each namespace, sorted by path, and the total.
 fn rows(report: &Map<String, Value>) -> Vec<Vec<String>> {
-    let counts = |of: &Map<String, Value>| {
-        ["distinct_entities", "non_entity_tokens", "clients"].map(|name| of.get(name).map_or_else(|| "0".to_owned(), go_text))
+    let row = |label: &str, counts: &Value| {
+        let counts = COUNTS.map(|name| counts.get(name).map_or_else(|| "0".to_owned(), go_text));
+        std::iter::once(if label.is_empty() { "[root]" } else { label }.to_owned()).chain(counts).collect()
     };
-    let mut rows = Vec::new();
-    for namespace in report.get("by_namespace").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_object) {
-        let path = namespace.get("namespace_path").map(go_text).filter(|path| !path.is_empty()).unwrap_or_else(|| "[root]".to_owned());
-        let none = Map::new();
-        rows.push([vec![path], counts(namespace.get("counts").and_then(Value::as_object).unwrap_or(&none)).to_vec()].concat());
-    }
-    let none = Map::new();
-    rows.push([vec!["Total".to_owned()], counts(report.get("total").and_then(Value::as_object).unwrap_or(&none)).to_vec()].concat());
-    rows
+    let namespaces = report.get("by_namespace").and_then(Value::as_array).into_iter().flatten();
+    let mut namespaces: Vec<_> = namespaces.map(|entry| (entry["namespace_path"].as_str().unwrap_or_default(), &entry["counts"])).collect();
+    namespaces.sort_by_key(|(path, _)| *path);
+    namespaces.push(("Total", report.get("total").unwrap_or(&Value::Null)));
+    namespaces.into_iter().map(|(label, counts)| row(label, counts)).collect()
 }
 
 #[cfg(test)]
@@ -76,11 +76,11 @@ mod tests {
 
     #[test]
     fn clients_are_listed_by_namespace() {
-        let counts = json!({"distinct_entities": 3, "non_entity_tokens": 2, "clients": 5});
-        let report = json!({"by_namespace": [{"namespace_path": "", "counts": counts}], "total": counts});
-        let rows = rows(report.as_object().unwrap());
-        assert_eq!(rows[0], ["[root]", "3", "2", "5"]);
-        assert_eq!(rows[1][0], "Total");
+        let counts = |entities: u64| json!({"entity_clients": entities, "non_entity_clients": 2, "clients": entities + 2});
+        let entry = |path: &str, entities| json!({"namespace_path": path, "counts": counts(entities)});
+        let report = json!({"by_namespace": [entry("b/", 4), entry("", 1), entry("a/", 2)], "total": counts(7)});
+        let rows: Vec<_> = rows(report.as_object().unwrap()).iter().map(|row| row.join(" ")).collect();
+        assert_eq!(rows, ["[root] 1 2 0 0 3", "a/ 2 2 0 0 4", "b/ 4 2 0 0 6", "Total 7 2 0 0 9"]);
         assert_eq!(as_time("2026-01"), "2026-01-01T00:00:00Z");
     }
 }
