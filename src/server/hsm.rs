@@ -1,12 +1,14 @@
 //! `seal "pkcs11"`: an AES key of a hardware security module encrypts the auto-unseal key. `cryptoki` calls the vendor's library.
 
+mod library;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
+use cryptoki::context::Pkcs11;
 use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::Mechanism;
 use cryptoki::mechanism::aead::GcmParams;
@@ -17,6 +19,7 @@ use cryptoki::types::AuthPin;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
+use self::library::with_library;
 use coffer_core::node::seal::{Unsealer, WrappedKey};
 use coffer_crypto::{OsEntropy, entropy};
 use coffer_types::Secret;
@@ -51,35 +54,36 @@ pub struct HsmKey {
     pub label: String,
     /// Whether to generate the key if it is missing.
     pub is_generated: bool,
+    /// Whether the module generates the nonce, and requires a zeroed buffer for it.
+    pub module_generates_iv: bool,
 }
 
 /// Client of a module. Calls block and run one at a time, so a silent module occupies a single thread.
 #[derive(Clone, Debug)]
 pub struct Hsm {
     key: HsmKey,
-    /// The library, once it is loaded.
-    library: Arc<Mutex<Option<Pkcs11>>>,
+    /// The error after the module has rejected the PIN. There is no further login, because modules lock the user after a few failures.
+    pin_error: Arc<Mutex<Option<String>>>,
 }
 
 impl Hsm {
     /// Doesn't load the library yet.
     pub fn new(key: HsmKey) -> Self {
-        Self { key, library: Arc::default() }
+        Self { key, pin_error: Arc::default() }
     }
 
     async fn call<T: Send + 'static>(
         &self,
         run: impl FnOnce(&HsmKey, &Session) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
-        let (key, library) = (self.key.clone(), self.library.clone());
+        let (key, pin_error) = (self.key.clone(), self.pin_error.clone());
         let call = async move {
-            let mut library = library.lock_owned().await;
+            let mut pin_error = pin_error.lock_owned().await;
+            if let Some(error) = pin_error.clone() {
+                return Err(error);
+            }
             let call = tokio::task::spawn_blocking(move || {
-                let context = match library.clone() {
-                    Some(context) => context,
-                    None => library.insert(load(&key.library)?).clone(),
-                };
-                run(&key, &log_in(&key, &context)?)
+                with_library(&key.library, |library| run(&key, &log_in(&key, library, &mut pin_error)?))
             });
             call.await.map_err(|error| error.to_string())?
         };
@@ -94,16 +98,8 @@ fn failed(what: &str) -> impl Fn(Error) -> String {
     }
 }
 
-fn load(path: &str) -> Result<Pkcs11, String> {
-    let library = Pkcs11::new(path).map_err(failed("failed to load the library"))?;
-    match library.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)) {
-        // Another seal uses the same library.
-        Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => Ok(library),
-        Err(error) => Err(failed("failed to initialize the library")(error)),
-    }
-}
-
-fn log_in(key: &HsmKey, library: &Pkcs11) -> Result<Session, String> {
+/// Opens a session. Sets `pin_error` if the module rejects the PIN.
+fn log_in(key: &HsmKey, library: &Pkcs11, pin_error: &mut Option<String>) -> Result<Session, String> {
     let error = failed("failed to log in to the module");
     let has_label = |slot: &Slot, label: &str| library.get_token_info(*slot).is_ok_and(|token| token.label() == label);
     let slot = match &key.token {
@@ -116,6 +112,10 @@ fn log_in(key: &HsmKey, library: &Pkcs11) -> Result<Session, String> {
     let session = library.open_rw_session(slot).map_err(&error)?;
     match session.login(UserType::User, Some(&AuthPin::from(key.pin.expose().clone()))) {
         Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(session),
+        Err(reason @ Error::Pkcs11(RvError::PinIncorrect | RvError::PinLocked | RvError::PinInvalid | RvError::PinLenRange, _)) => {
+            let text = format!("{}; logins are stopped to avoid a lockout: correct the PIN and restart this node", error(reason));
+            Err(pin_error.insert(text).clone())
+        }
         Err(reason) => Err(error(reason)),
     }
 }
@@ -161,11 +161,14 @@ impl Unsealer for Hsm {
                 None if key.is_generated => generate(session, &key.label)?,
                 None => return Err(format!("the token has no key {:?}: create an AES key, or set generate_key = \"true\"", key.label)),
             };
-            let mut nonce: [u8; NONCE_BYTES] = entropy::random(&OsEntropy);
+            let mut nonce: [u8; NONCE_BYTES] = if key.module_generates_iv { [0; NONCE_BYTES] } else { entropy::random(&OsEntropy) };
             let error = failed("failed to encrypt");
             let parameters = GcmParams::new(&mut nonce, CONTEXT, TAG_BITS.into()).map_err(&error)?;
             let ciphertext = session.encrypt(&Mechanism::AesGcm(parameters), handle, plain.expose()).map_err(&error)?;
-            // Some modules replace the nonce.
+            // Some modules replace the nonce. A constant nonce would break AES-GCM, so such a ciphertext is never stored.
+            if nonce == [0; NONCE_BYTES] {
+                return Err("the module has not generated an IV: remove module_generates_iv".to_owned());
+            }
             Ok([&nonce[..], &ciphertext].concat())
         });
         Ok(Some(WrappedKey { key_id: self.key.label.clone(), ciphertext: STANDARD.encode(encrypted.await?) }))

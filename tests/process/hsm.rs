@@ -1,57 +1,102 @@
 //! Auto-unseal with a hardware security module: SoftHSM, a PKCS #11 library that keeps keys in files.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use serde_json::json;
+
 use super::cluster::Cluster;
-use super::node::{Node, wait_until};
+use super::node::{Node, free_ports, wait_until};
 
 const LIBRARY: &str = "/usr/lib/softhsm/libsofthsm2.so";
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A module with one token.
+struct SoftHsm {
+    folder: tempfile::TempDir,
+    token: PathBuf,
+    /// File of the token that SoftHSM truncates and rewrites at every login, and its intact contents.
+    login_file: (PathBuf, Vec<u8>),
+}
+
+impl SoftHsm {
+    fn new() -> Option<Self> {
+        coffer_testkit::require("softhsm", "apt-get install softhsm2", Path::new(LIBRARY).exists().then_some(()))?;
+        let folder = tempfile::tempdir().unwrap();
+        let (tokens, settings) = (folder.path().join("tokens"), folder.path().join("softhsm2.conf"));
+        fs::create_dir(&tokens).unwrap();
+        fs::write(&settings, format!("directories.tokendir = {}\n", tokens.display())).unwrap();
+        let args = ["--init-token", "--free", "--label", "coffer", "--pin", "1234", "--so-pin", "5678"];
+        let output = Command::new("softhsm2-util").args(args).env("SOFTHSM2_CONF", &settings).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let token = fs::read_dir(&tokens).unwrap().next().unwrap().unwrap().path();
+        let login_file = (token.join("token.object"), fs::read(token.join("token.object")).unwrap());
+        Some(Self { folder, token, login_file })
+    }
+
+    fn configure(&self, node: &mut Node, more: &str) {
+        node.env.push(("SOFTHSM2_CONF", self.folder.path().join("softhsm2.conf").display().to_string()));
+        let keys = "token_label = \"coffer\"\npin = \"1234\"\nkey_label = \"unseal\"\ngenerate_key = \"true\"";
+        node.configure("storage \"raft\" {", &format!("seal \"pkcs11\" {{\nlib = \"{LIBRARY}\"\n{keys}\n{more}\n}}\nstorage \"raft\" {{"));
+    }
+
+    /// Kills a node. That can destroy the token during a login, so its file is restored.
+    fn kill(&self, node: &mut Node) {
+        node.kill();
+        fs::write(&self.login_file.0, &self.login_file.1).unwrap();
+    }
+}
+
+fn wait_for_warning(node: &Node, part: &str) {
+    wait_until(part, TIMEOUT, || node.get("sys/seal-status", "").unwrap().1["warnings"].to_string().contains(part));
+}
 
 #[test]
 fn a_cluster_unseals_itself_with_a_key_in_an_hsm() {
-    let Some(()) = coffer_testkit::require("softhsm", "apt-get install softhsm2", Path::new(LIBRARY).exists().then_some(())) else { return };
-    let folder = tempfile::tempdir().unwrap();
-    let (tokens, settings) = (folder.path().join("tokens"), folder.path().join("softhsm2.conf"));
-    fs::create_dir(&tokens).unwrap();
-    fs::write(&settings, format!("directories.tokendir = {}\n", tokens.display())).unwrap();
-    let token = ["--init-token", "--free", "--label", "coffer", "--pin", "1234", "--so-pin", "5678"];
-    let output = Command::new("softhsm2-util").args(token).env("SOFTHSM2_CONF", &settings).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    // SoftHSM truncates and rewrites this file at every login, so killing a node can destroy the token.
-    let token_file = fs::read_dir(&tokens).unwrap().next().unwrap().unwrap().path().join("token.object");
-    let intact_token = fs::read(&token_file).unwrap();
-    let kill = |node: &mut Node| {
-        node.kill();
-        fs::write(&token_file, &intact_token).unwrap();
-    };
-
-    let script = folder.path().join("coffer");
-    let text = format!("#!/bin/sh\nSOFTHSM2_CONF='{}' exec '{}' \"$@\"\n", settings.display(), env!("CARGO_BIN_EXE_coffer"));
-    fs::write(&script, text).unwrap();
-    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
-    let seal = format!(
-        "seal \"pkcs11\" {{\n  lib = \"{LIBRARY}\"\n  token_label = \"coffer\"\n  pin = \"1234\"\n  key_label = \"unseal\"\n  generate_key = \"true\"\n}}"
-    );
-    let mut cluster = Cluster::start_with(folder.path(), "hsm", 1, |node| {
-        node.program.clone_from(&script);
-        node.configure("storage \"raft\" {", &format!("{seal}\nstorage \"raft\" {{"));
-    });
+    let Some(hsm) = SoftHsm::new() else { return };
+    let mut cluster = Cluster::start_with(hsm.folder.path(), "hsm", 1, |node| hsm.configure(node, ""));
     let node = &mut cluster.nodes[0];
     assert_eq!(node.get("sys/seal-status", "").unwrap().1["type"], "pkcs11");
-    kill(node);
-    node.start();
-    wait_until("the node unseals itself", Duration::from_secs(60), || node.health() == 200);
 
-    // The module rejects the PIN.
-    kill(node);
-    node.configure("pin = \"1234\"", "pin = \"4321\"");
+    // The token appears after the node has started.
+    hsm.kill(node);
+    let unplugged = hsm.folder.path().join("unplugged");
+    fs::rename(&hsm.token, &unplugged).unwrap();
     node.start();
-    wait_until("the node reports the wrong PIN", Duration::from_secs(60), || {
-        node.get("sys/seal-status", "").unwrap().1["warnings"].to_string().contains("PinIncorrect")
-    });
-    assert!(!fs::read_to_string(node.log_path()).unwrap().contains("4321"));
+    wait_for_warning(node, "the module has no token");
+    fs::rename(&unplugged, &hsm.token).unwrap();
+    wait_until("the node unseals itself", TIMEOUT, || node.health() == 200);
+
+    // The module rejects the PIN, and receives no second login.
+    hsm.kill(node);
+    node.configure("pin = \"1234\"", "pin = \"wrong-pin\"");
+    let last_login = || fs::metadata(&hsm.login_file.0).unwrap().modified().unwrap();
+    let before_start = last_login();
+    node.start();
+    wait_for_warning(node, "PinIncorrect");
+    let log = || fs::read_to_string(node.log_path()).unwrap();
+    let (rejected_login, failures) = (last_login(), log().matches("PinIncorrect").count());
+    assert!(rejected_login > before_start, "the module records failed logins");
+    wait_until("the node has retried", TIMEOUT, || log().matches("PinIncorrect").count() >= failures + 2);
+    assert_eq!(last_login(), rejected_login);
+    assert!(log().contains("correct the PIN and restart") && !log().contains("wrong-pin"));
+
+    hsm.kill(node);
+    node.configure("wrong-pin", "1234");
+    node.start();
+    wait_until("the node unseals itself", TIMEOUT, || node.health() == 200);
+}
+
+/// SoftHSM uses the IV that it receives.
+#[test]
+fn a_key_is_never_stored_with_a_zeroed_iv() {
+    let Some(hsm) = SoftHsm::new() else { return };
+    let mut node = Node::new(hsm.folder.path(), "hsm", "hsm-0", free_ports(), &[]);
+    hsm.configure(&mut node, "module_generates_iv = \"true\"");
+    node.start();
+    let (status, response) = node.put("sys/init", "", &json!({"recovery_shares": 1, "recovery_threshold": 1})).unwrap();
+    assert!(status >= 400 && response.to_string().contains("the module has not generated an IV"), "{status} {response}");
+    assert_eq!(node.get("sys/init", "").unwrap().1["initialized"], false);
 }

@@ -154,7 +154,7 @@ pub const STANZAS: &[StanzaKeys] = &[
         help: "Auto-unseal by a key of AWS KMS. Credentials may also be `file://PATH` or `env://NAME`. They need `kms:Encrypt` and `kms:Decrypt`. Without them, the node uses the [role of its pod or instance](../operations.md#cloud-identities).",
         keys: &[
             key("kms_key_id", "", "Id, ARN or alias of a symmetric key. Required. `VAULT_AWSKMS_SEAL_KEY_ID` overrides it"),
-            key("region", "us-east-1", "Region of the key. `AWS_REGION`, `AWS_DEFAULT_REGION`"),
+            key("region", "us-east-1", "Region of the key, or of a replica of a multi-Region key. `AWS_REGION`, `AWS_DEFAULT_REGION`"),
             key("access_key", "", "Access key. `AWS_ACCESS_KEY_ID`"),
             key("secret_key", "", "Secret of the access key. `AWS_SECRET_ACCESS_KEY`"),
             key("session_token", "", "Session token of temporary credentials. `AWS_SESSION_TOKEN`"),
@@ -223,6 +223,7 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("pin", "", "PIN of the user, also as `file://PATH` or `env://NAME`. Required. `VAULT_HSM_PIN`"),
             key("key_label", "", "Label of the key. Required. `VAULT_HSM_KEY_LABEL`"),
             key("generate_key", "false", "Generates the key if it is missing. `VAULT_HSM_GENERATE_KEY`"),
+            key("module_generates_iv", "false", "Passes a zeroed IV that the module fills, as AWS CloudHSM requires"),
             key("mechanism", "CKM_AES_GCM", "Only `CKM_AES_GCM` (`0x1087`) is supported. `VAULT_HSM_MECHANISM`"),
         ],
     },

@@ -2,12 +2,14 @@
 
 use super::ConfigError;
 use super::settings::Settings;
+use crate::server::s3::aws_domain;
 use coffer_sdk::external::aws::AwsService;
 use coffer_sdk::external::credentials::{AwsCredentials, AwsRole, AwsSource, ContainerToken};
 use coffer_types::Secret;
 
 const ROLE_ARN: &str = "AWS_ROLE_ARN";
 const STS_ENDPOINT: &str = "AWS_ENDPOINT_URL_STS";
+const USE_FIPS: &str = "AWS_USE_FIPS_ENDPOINT";
 const RELATIVE_URI: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
 const FULL_URI: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
 const METADATA_DISABLED: &str = "AWS_EC2_METADATA_DISABLED";
@@ -33,6 +35,11 @@ pub(super) fn source(settings: &Settings<'_>, region: &str) -> Result<AwsSource,
     Ok(AwsSource::AssumedRole { role: role(settings, region, arn)?, caller: Box::new(source) })
 }
 
+/// Reports whether the default endpoints are those with FIPS 140 validation.
+pub(super) fn uses_fips(settings: &Settings<'_>) -> Result<bool, ConfigError> {
+    settings.flag(settings.variable(&[USE_FIPS]), USE_FIPS)
+}
+
 fn access_key(settings: &Settings<'_>) -> Result<Option<AwsCredentials>, ConfigError> {
     // A key of the stanza never mixes with a secret of the environment.
     let is_own = settings.own("access_key").is_some() || settings.own("secret_key").is_some();
@@ -54,6 +61,9 @@ fn access_key(settings: &Settings<'_>) -> Result<Option<AwsCredentials>, ConfigE
 
 fn role(settings: &Settings<'_>, region: &str, arn: String) -> Result<AwsRole, ConfigError> {
     let endpoint = settings.variable(&[STS_ENDPOINT]).map(|url| settings.origin(STS_ENDPOINT, &url)).transpose()?;
+    // In GovCloud, the standard endpoint of STS is the validated one.
+    let is_fips = uses_fips(settings)? && !region.starts_with("us-gov-");
+    let endpoint = endpoint.or_else(|| is_fips.then(|| format!("https://sts-fips.{region}.{}", aws_domain(region))));
     let session_name =
         settings.own_first("role_session_name", &["AWS_ROLE_SESSION_NAME"]).unwrap_or_else(|| DEFAULT_SESSION_NAME.to_owned());
     Ok(AwsRole { arn, session_name, sts: AwsService::sts(region, &endpoint.unwrap_or_default()) })

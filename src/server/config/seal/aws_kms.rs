@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::settings::Settings;
 use super::{Config, ConfigError, aws_credentials};
+use crate::server::aws_kms::RegionalKms;
 use crate::server::connector::Network;
 use crate::server::s3::aws_domain;
 use coffer_core::node::seal::{AwsKms, Unsealer};
@@ -26,14 +27,15 @@ const KEY_ID: &str = "VAULT_AWSKMS_SEAL_KEY_ID";
 const DEFAULT_REGION: &str = "us-east-1";
 
 pub(super) fn unsealer(settings: &Settings<'_>, _: &Config) -> Result<Arc<dyn Unsealer>, ConfigError> {
-    Ok(Arc::new(aws_kms(settings)?))
+    Ok(Arc::new(RegionalKms(aws_kms(settings)?)))
 }
 
 pub(super) fn aws_kms(settings: &Settings<'_>) -> Result<AwsKms, ConfigError> {
     let region = settings.own_first("region", &["AWS_REGION", "AWS_DEFAULT_REGION"]).unwrap_or_else(|| DEFAULT_REGION.to_owned());
     let region = settings.word("region", &region)?;
     let endpoint = settings.own_first("endpoint", &["AWS_KMS_ENDPOINT", "AWS_ENDPOINT_URL_KMS"]);
-    let endpoint = endpoint.unwrap_or_else(|| format!("https://kms.{region}.{}", aws_domain(&region)));
+    let service = if aws_credentials::uses_fips(settings)? { "kms-fips" } else { "kms" };
+    let endpoint = endpoint.unwrap_or_else(|| format!("https://{service}.{region}.{}", aws_domain(&region)));
     Ok(AwsKms {
         credentials: CredentialCache::new(aws_credentials::source(settings, &region)?),
         endpoint: settings.origin("endpoint", &endpoint)?,
@@ -47,7 +49,7 @@ pub(super) fn aws_kms(settings: &Settings<'_>) -> Result<AwsKms, ConfigError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::config::seal::testing::with_settings;
+    use crate::server::config::seal::testing::{parsed, with_settings};
     use coffer_sdk::external::credentials::AwsSource;
 
     /// Environment with all variables.
@@ -86,6 +88,25 @@ mod tests {
             ["https://kms.cn-north-1.amazonaws.com.cn", "cn-north-1", "key", "id", "secret", ""],
         );
         check(KEYS, all, ["https://env:1", "eu-west-1", "env-key", "id", "secret", ""]);
+    }
+
+    #[test]
+    fn fips_endpoints_are_selected_unless_an_endpoint_is_configured() {
+        let keys = "access_key = \"id\" secret_key = \"secret\" kms_key_id = \"key\" role_arn = \"arn:role\"";
+        let endpoints = |stanza: &str, value: &str| {
+            let kms = parsed("awskms", &format!("{keys} {stanza}"), &format!("AWS_USE_FIPS_ENDPOINT={value}"), aws_kms)?;
+            let AwsSource::AssumedRole { role, .. } = kms.credentials.source() else { panic!("{:?}", kms.credentials) };
+            Ok::<_, String>(format!("{} {}", kms.endpoint, role.sts.url))
+        };
+        for (stanza, value, expected) in [
+            ("", "true", "https://kms-fips.us-east-1.amazonaws.com https://sts-fips.us-east-1.amazonaws.com"),
+            ("", "false", "https://kms.us-east-1.amazonaws.com https://sts.us-east-1.amazonaws.com"),
+            ("region = \"us-gov-west-1\"", "true", "https://kms-fips.us-gov-west-1.amazonaws.com https://sts.us-gov-west-1.amazonaws.com"),
+            ("endpoint = \"https://vpc\"", "true", "https://vpc https://sts-fips.us-east-1.amazonaws.com"),
+        ] {
+            assert_eq!(endpoints(stanza, value).unwrap(), expected);
+        }
+        assert!(endpoints("", "maybe").unwrap_err().contains("AWS_USE_FIPS_ENDPOINT must be true or false"));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use super::{Config, ConfigError};
 use crate::server::hsm::{Hsm, HsmKey, Token};
 use coffer_core::node::seal::Unsealer;
 
-pub(super) const KEYS: &[&str] = &["lib", "slot", "token_label", "pin", "key_label", "mechanism", "generate_key"];
+pub(super) const KEYS: &[&str] = &["lib", "slot", "token_label", "pin", "key_label", "mechanism", "generate_key", "module_generates_iv"];
 
 /// Names and number of AES-GCM in PKCS #11.
 const MECHANISMS: [&str; 3] = ["0x1087", "4231", "CKM_AES_GCM"];
@@ -36,6 +36,7 @@ fn key(settings: &Settings<'_>) -> Result<HsmKey, ConfigError> {
         pin: settings.text_of("pin", &needed("pin", "VAULT_HSM_PIN")?)?,
         label: needed("key_label", "VAULT_HSM_KEY_LABEL")?,
         is_generated: settings.flag(value("generate_key", "VAULT_HSM_GENERATE_KEY"), "generate_key")?,
+        module_generates_iv: settings.flag(settings.own("module_generates_iv"), "module_generates_iv")?,
     })
 }
 

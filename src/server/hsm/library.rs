@@ -1,0 +1,62 @@
+//! Loaded PKCS #11 libraries. A library has one state in a process, which all seals that name it share.
+//!
+//! Many libraries detect tokens and connect to their module only in `C_Initialize`. So a library is finalized after a failed call, once no
+//! other seal has a session in it, and the next call initializes it again.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
+use cryptoki::error::{Error, RvError};
+
+use super::failed;
+
+/// Libraries by their canonical path. They are never unloaded, because they may have started threads.
+static LIBRARIES: Mutex<BTreeMap<PathBuf, Arc<Mutex<Library>>>> = Mutex::new(BTreeMap::new());
+
+#[derive(Default)]
+struct Library {
+    context: Option<Pkcs11>,
+    /// Number of running calls.
+    calls: usize,
+    /// Whether a call has failed since the library was initialized.
+    has_failed: bool,
+}
+
+/// Runs `call` with the initialized library at `path`. Blocks.
+pub(super) fn with_library<T>(path: &str, call: impl FnOnce(&Pkcs11) -> Result<T, String>) -> Result<T, String> {
+    let canonical = Path::new(path).canonicalize().unwrap_or_else(|_| path.into());
+    let library = locked(&LIBRARIES).entry(canonical).or_default().clone();
+    let context = locked(&library).begin_call(path)?;
+    let result = call(&context);
+    locked(&library).end_call(context, result.is_err());
+    result
+}
+
+impl Library {
+    fn begin_call(&mut self, path: &str) -> Result<Pkcs11, String> {
+        let context = match self.context.clone() {
+            Some(context) => context,
+            None => self.context.insert(Pkcs11::new(path).map_err(failed("failed to load the library"))?).clone(),
+        };
+        match context.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)) {
+            Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => self.calls += 1,
+            Err(error) => return Err(failed("failed to initialize the library")(error)),
+        }
+        Ok(context)
+    }
+
+    fn end_call(&mut self, context: Pkcs11, has_failed: bool) {
+        self.calls -= 1;
+        self.has_failed |= has_failed;
+        if self.calls == 0 && std::mem::take(&mut self.has_failed) {
+            // The error of the call is reported. If the library stays initialized, the next failure finalizes it.
+            let _ = context.finalize();
+        }
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
