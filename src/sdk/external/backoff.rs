@@ -43,6 +43,19 @@ impl Backoff {
         is_transient: impl Fn(&E) -> bool,
         attempt: impl Fn() -> F,
     ) -> Result<T, E> {
+        self.retry_within(DEADLINE, is_transient, attempt).await
+    }
+
+    /// Repeats `attempt` as [`Self::retry`] does, but begins no attempt after `deadline`.
+    ///
+    /// # Errors
+    /// With the error of the last attempt.
+    pub async fn retry_within<T, E: RetryAfter, F: Future<Output = Result<T, E>>>(
+        self,
+        deadline: Duration,
+        is_transient: impl Fn(&E) -> bool,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, E> {
         let (began, mut delay) = (Instant::now(), self.first_delay.min(self.max_delay));
         for _ in 0..self.retries {
             let error = match attempt().await {
@@ -50,7 +63,7 @@ impl Backoff {
                 result => return result,
             };
             let wait = error.retry_after().unwrap_or_default().max(with_jitter(delay));
-            if wait > DEADLINE.saturating_sub(began.elapsed()) {
+            if wait > deadline.saturating_sub(began.elapsed()) {
                 return Err(error);
             }
             sleep(wait).await;

@@ -15,6 +15,7 @@ pub mod rest;
 #[cfg(any(test, feature = "sim", feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod testing;
+mod token_cache;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod web;
@@ -32,6 +33,7 @@ pub use self::backoff::{Backoff, RetryAfter};
 pub use self::http::{ExternalRequest, ExternalResponse, HttpConnection, HttpRoute, call};
 #[cfg(any(test, feature = "sim", feature = "testing"))]
 pub use testing::TestConnector;
+pub use token_cache::TokenCache;
 
 use super::EngineError;
 use coffer_types::Secret;

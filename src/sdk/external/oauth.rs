@@ -57,7 +57,11 @@ impl ClientCredentials<'_> {
         Ok(self.access_token(connector).await?.token)
     }
 
-    pub(super) async fn access_token(&self, connector: &dyn Connector) -> Result<AccessToken, ExternalError> {
+    /// Requests an access token, and returns it with its lifetime.
+    ///
+    /// # Errors
+    /// If the provider is unreachable or rejects the credentials.
+    pub async fn access_token(&self, connector: &dyn Connector) -> Result<AccessToken, ExternalError> {
         let form = [
             ("grant_type", "client_credentials"),
             ("client_id", self.client_id),

@@ -49,7 +49,17 @@ impl RestError {
 
     /// Reports whether the service is overloaded or has failed, or another request has changed the same object.
     pub fn is_busy(&self) -> bool {
-        matches!(self.status, Some(409 | 412 | 429 | 500 | 502..=504))
+        self.is_overloaded() || self.is_conflict()
+    }
+
+    /// Reports whether the service is overloaded or has failed.
+    pub fn is_overloaded(&self) -> bool {
+        matches!(self.status, Some(429 | 500 | 502..=504))
+    }
+
+    /// Reports whether another request has changed the same object.
+    pub fn is_conflict(&self) -> bool {
+        matches!(self.status, Some(409 | 412))
     }
 
     /// Reports whether the service has rejected the request, and would do so again.

@@ -28,6 +28,16 @@ pub struct RecordedRequest {
 
 /// Serves requests to `host` with `answer`.
 pub fn serve(connector: &TestConnector, host: &str, port: u16, answer: impl Fn(&RecordedRequest) -> (u16, Value) + Send + Sync + 'static) {
+    serve_with_headers(connector, host, port, move |request| (answer(request), HeaderMap::new()));
+}
+
+/// Serves requests to `host` with `answer`, which also returns the headers of the response.
+pub fn serve_with_headers(
+    connector: &TestConnector,
+    host: &str,
+    port: u16,
+    answer: impl Fn(&RecordedRequest) -> ((u16, Value), HeaderMap) + Send + Sync + 'static,
+) {
     let answer = Arc::new(answer);
     connector.listen(host, port, move |stream| {
         let answer = answer.clone();
@@ -40,9 +50,11 @@ pub fn serve(connector: &TestConnector, host: &str, port: u16, answer: impl Fn(&
                     let (authorization, headers) = (head(header::AUTHORIZATION), request.headers().clone());
                     let body = request.into_body().collect().await.unwrap().to_bytes();
                     let body = String::from_utf8(body.to_vec()).unwrap();
-                    let (status, said) = answer(&RecordedRequest { method, path, authorization, headers, body });
+                    let ((status, said), headers) = answer(&RecordedRequest { method, path, authorization, headers, body });
                     let said = if let Value::String(text) = said { text } else { said.to_string() };
-                    Ok::<_, Infallible>(Response::builder().status(status).body(Full::new(Bytes::from(said))).unwrap())
+                    let mut response = Response::builder().status(status).body(Full::new(Bytes::from(said))).unwrap();
+                    *response.headers_mut() = headers;
+                    Ok::<_, Infallible>(response)
                 }
             });
             let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
