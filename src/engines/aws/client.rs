@@ -3,6 +3,7 @@
 pub(super) use coffer_sdk::external::aws::{AwsError, AwsRequest, AwsResponse};
 
 use super::config::Root;
+use coffer_sdk::EngineError;
 use coffer_sdk::external::Connector;
 use coffer_sdk::external::aws::AwsClient;
 use coffer_types::Timestamp;
@@ -20,9 +21,15 @@ impl Client<'_> {
         self.signing().send(&self.root.iam(), request).await
     }
 
-    /// Calls the Security Token Service.
-    pub(super) async fn sts(&self, request: AwsRequest) -> Result<AwsResponse, AwsError> {
-        self.signing().send(&self.root.sts(), request).await
+    /// Calls the Security Token Service, and its fallbacks while it is unreachable.
+    pub(super) async fn sts(&self, request: impl Fn() -> Result<AwsRequest, EngineError>) -> Result<AwsResponse, EngineError> {
+        let mut result = self.signing().send(&self.root.sts(), request()?).await;
+        for fallback in self.root.sts_fallbacks() {
+            if matches!(result, Err(AwsError::Away(_))) {
+                result = self.signing().send(&fallback, request()?).await;
+            }
+        }
+        Ok(result?)
     }
 
     fn signing(&self) -> AwsClient<'_> {

@@ -3,13 +3,17 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::endpoints::ROOT_SETTINGS;
 use super::naming;
 use coffer_sdk::external::aws::{AwsService, endpoint_in};
+use coffer_sdk::toolkit::with_fields;
 use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage};
-use coffer_types::{Ttl, fields_of};
+use coffer_types::{Ttl, object};
 
 const ROOT: &str = "config/root";
 const LEASE: &str = "config/lease";
+/// Most fallbacks of STS. Each can take the time of all retries.
+const FALLBACKS_MAX: usize = 8;
 
 /// A replaced access key.
 #[derive(Clone, Serialize, Deserialize)]
@@ -29,6 +33,10 @@ pub(super) struct Root {
     iam_endpoint: String,
     sts_endpoint: String,
     sts_region: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    sts_fallback_endpoints: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    sts_fallback_regions: Vec<String>,
     /// Below zero: the default.
     pub(super) max_retries: i64,
     pub(super) username_template: String,
@@ -58,42 +66,55 @@ impl Root {
         AwsService::iam(&self.region, &self.iam_endpoint)
     }
 
+    fn sts_region(&self) -> &str {
+        if self.sts_region.is_empty() { &self.region } else { &self.sts_region }
+    }
+
     pub(super) fn sts(&self) -> AwsService {
-        AwsService::sts(if self.sts_region.is_empty() { &self.region } else { &self.sts_region }, &self.sts_endpoint)
+        AwsService::sts(self.sts_region(), &self.sts_endpoint)
+    }
+
+    pub(super) fn sts_fallbacks(&self) -> Vec<AwsService> {
+        let (endpoints, regions) = (&self.sts_fallback_endpoints, &self.sts_fallback_regions);
+        let service = |at: usize| {
+            AwsService::sts(regions.get(at).map_or(self.sts_region(), String::as_str), endpoints.get(at).map_or("", String::as_str))
+        };
+        (0..endpoints.len().max(regions.len())).map(service).collect()
     }
 }
 
 /// `POST config/root`. Omitted fields keep their values. Does not connect: AWS may not be reachable yet.
 pub(super) fn write_root(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let stored = Root::load(storage)?.unwrap_or_else(|| Root { max_retries: -1, ..Root::default() });
-    let mut data = FieldData(fields_of(&stored));
-    data.0.extend(call.data().0.clone());
-    let data = &data;
-    let text = |field: &str| data.text(field).map(Option::unwrap_or_default);
-    let (access_key, secret_key) = (text("access_key")?, text("secret_key")?);
-    if access_key.is_empty() || secret_key.is_empty() {
+    let mut root = with_fields(&stored, ROOT_SETTINGS, call.data())?;
+    if root.access_key.is_empty() || root.secret_key.is_empty() {
         return Err(EngineError::invalid(
             "access_key and secret_key are required: credentials are not looked for in the server's environment",
         ));
     }
-    if !access_key.chars().all(|c| c.is_ascii_alphanumeric()) {
+    if !root.access_key.chars().all(|c| c.is_ascii_alphanumeric()) {
         return Err(EngineError::invalid("access_key must consist of letters and digits, as in AKIAIOSFODNN7EXAMPLE"));
     }
-    let region = |field: &str| match text(field)? {
-        region if region.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-') => Ok(region),
-        _ => Err(EngineError::invalid(format!("{field} must be a region of AWS, as in eu-west-1"))),
-    };
-    let root = Root {
-        retired: stored.retired.filter(|_| access_key == stored.access_key),
-        access_key,
-        secret_key,
-        region: region("region")?,
-        iam_endpoint: endpoint_in(data, "iam_endpoint")?.unwrap_or_default(),
-        sts_endpoint: endpoint_in(data, "sts_endpoint")?.unwrap_or_default(),
-        sts_region: region("sts_region")?,
-        max_retries: data.integer("max_retries")?.unwrap_or(-1),
-        username_template: text("username_template")?,
-    };
+    let (endpoints, regions) = (root.sts_fallback_endpoints.len(), root.sts_fallback_regions.len());
+    if endpoints.max(regions) > FALLBACKS_MAX || (endpoints != regions && endpoints.min(regions) > 0) {
+        let text = format!("sts_fallback_endpoints and sts_fallback_regions must have equally many entries, {FALLBACKS_MAX} at most");
+        return Err(EngineError::Invalid(text));
+    }
+    for endpoint in &root.sts_fallback_endpoints {
+        endpoint_in(&FieldData(object(json!({ "sts_fallback_endpoints": endpoint }))), "sts_fallback_endpoints")?;
+    }
+    let fallbacks = root.sts_fallback_regions.iter().map(|region| ("sts_fallback_regions", region));
+    for (field, region) in [("region", &root.region), ("sts_region", &root.sts_region)].into_iter().chain(fallbacks) {
+        if !region.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-') {
+            return Err(EngineError::invalid(format!("{field} must be a region of AWS, as in eu-west-1")));
+        }
+    }
+    for field in ["iam_endpoint", "sts_endpoint"] {
+        endpoint_in(call.data(), field)?;
+    }
+    if root.access_key != stored.access_key {
+        root.retired = None;
+    }
     naming::check(&root.username_template, call)?;
     root.store(storage);
     Ok(Reply::empty())
@@ -108,6 +129,8 @@ pub(super) fn read_root(storage: &mut Storage<'_>) -> Result<Reply, EngineError>
         "max_retries": root.max_retries,
         "region": root.region,
         "sts_endpoint": root.sts_endpoint,
+        "sts_fallback_endpoints": root.sts_fallback_endpoints,
+        "sts_fallback_regions": root.sts_fallback_regions,
         "sts_region": root.sts_region,
         "username_template": root.username_template,
     })))

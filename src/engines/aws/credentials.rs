@@ -6,7 +6,7 @@ use super::client::{AwsError, AwsRequest, AwsResponse, Client};
 use super::config::Root;
 use super::naming::{self, NameTarget, USER_MAX};
 use super::role::{CredentialType, Role};
-use super::{Aws, name, users};
+use super::{Aws, name, session_policy, users};
 use coffer_sdk::toolkit::StoredObject;
 use coffer_sdk::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
 use coffer_types::{Timestamp, Ttl};
@@ -34,12 +34,6 @@ fn role_arn<'r>(role: &'r Role, role_name: &str, requested: &str) -> Result<&'r 
     }
 }
 
-/// Limits a session to the policies of the role.
-fn limited(request: AwsRequest, role: &Role) -> AwsRequest {
-    let request = request.with("Policy", &role.policy_document);
-    role.policy_arns.iter().zip(1..).fold(request, |request, (arn, at)| request.with(format!("PolicyArns.member.{at}.arn"), arn))
-}
-
 /// `GET creds/:name`.
 pub(super) async fn create(engine: &Aws, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let (role_name, data) = (name(call)?, call.data());
@@ -48,25 +42,31 @@ pub(super) async fn create(engine: &Aws, call: &Call<'_>, storage: &mut Storage<
     let name_of = |named| naming::name(&root.username_template, named, role_name, call);
     let seconds = duration(&role, call)?.to_string();
     let text = |field: &str| data.text(field).map(Option::unwrap_or_default);
-    let request = match role.credential_type {
-        CredentialType::IamUser => return users::create(role_name, role, name_of(NameTarget::User)?, call, storage),
-        CredentialType::AssumedRole => {
-            let requested = text("role_session_name")?;
-            let session = if requested.is_empty() { name_of(NameTarget::User)? } else { requested.chars().take(USER_MAX).collect() };
-            let request = AwsRequest::new("AssumeRole")
-                .with("RoleArn", role_arn(&role, role_name, &text("role_arn")?)?)
-                .with("RoleSessionName", &session);
-            limited(request, &role).with("ExternalId", &role.external_id).with_tags(&role.session_tags)
-        }
-        CredentialType::FederationToken => {
-            limited(AwsRequest::new("GetFederationToken").with("Name", &name_of(NameTarget::Federated)?), &role)
-        }
-        CredentialType::SessionToken => {
-            AwsRequest::new("GetSessionToken").with("SerialNumber", &role.mfa_serial_number).with("TokenCode", &text("mfa_code")?)
-        }
-    };
+    if role.credential_type == CredentialType::IamUser {
+        return users::create(role_name, role, name_of(NameTarget::User)?, call, storage);
+    }
     let client = Client { connector: engine.connector.as_ref(), root: &root, now: call.now };
-    let response = client.sts(request.with("DurationSeconds", &seconds)).await?;
+    let policy = session_policy::load(&role, &client).await?;
+    let request = || -> Result<AwsRequest, EngineError> {
+        let request = match role.credential_type {
+            CredentialType::AssumedRole => {
+                let requested = text("role_session_name")?;
+                let session = if requested.is_empty() { name_of(NameTarget::User)? } else { requested.chars().take(USER_MAX).collect() };
+                AwsRequest::new("AssumeRole")
+                    .with("RoleArn", role_arn(&role, role_name, &text("role_arn")?)?)
+                    .with("RoleSessionName", &session)
+                    .with("ExternalId", &role.external_id)
+                    .with_tags(&role.session_tags)
+            }
+            CredentialType::FederationToken => AwsRequest::new("GetFederationToken").with("Name", &name_of(NameTarget::Federated)?),
+            CredentialType::IamUser => return Err(EngineError::Internal("a user is no session".to_owned())),
+            CredentialType::SessionToken => {
+                AwsRequest::new("GetSessionToken").with("SerialNumber", &role.mfa_serial_number).with("TokenCode", &text("mfa_code")?)
+            }
+        };
+        Ok(policy.limit(request).with("DurationSeconds", &seconds))
+    };
+    let response = client.sts(request).await?;
     session(&response, call.now)
 }
 

@@ -1,6 +1,7 @@
 //! Endpoints of the engine.
 
 use super::role::Role;
+use super::static_role::{self, StaticRole};
 use super::{Aws, config, credentials, rotation};
 use coffer_sdk::FieldType::{Duration, Integer, List as Texts, Map, Text};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
@@ -9,23 +10,20 @@ use coffer_sdk::refused;
 use coffer_sdk::toolkit::{FromRequest, StoredObject};
 use coffer_sdk::{Endpoint, Field, Fields, Operation, WriteScope};
 
-const ROOT: Fields = Fields::Typed(&[
-    refused::ROOT_ROTATION,
-    refused::IDENTITY_TOKEN,
-    refused::ROLE_ARN,
-    &[
-        Field::refused("sts_fallback_endpoints", Texts, "Not supported: only sts_endpoint is called."),
-        Field::refused("sts_fallback_regions", Texts, "Not supported: only sts_endpoint is called."),
-        Field::new("access_key", Text, "Access key of the user that creates others. Required."),
-        Field::new("secret_key", Text, "Secret key of that user. Never returned. Required."),
-        Field::new("region", Text, "AWS region, such as eu-west-1."),
-        Field::new("iam_endpoint", Text, "URL of IAM. Default: that of AWS."),
-        Field::new("sts_endpoint", Text, "URL of the Security Token Service. Default: that of AWS."),
-        Field::new("sts_region", Text, "Region of the Security Token Service. Default: region."),
-        Field::new("max_retries", Integer, "Most retries while AWS is busy; -1 for the default of 3.").with_default("-1"),
-        Field::new("username_template", Text, "Template for names of new users and sessions. Default: Vault's."),
-    ],
-]);
+/// Settings that `config/root` stores.
+pub(super) const ROOT_SETTINGS: &[Field] = &[
+    Field::new("access_key", Text, "Access key of the user that creates others. Required."),
+    Field::new("secret_key", Text, "Secret key of that user. Never returned. Required."),
+    Field::new("region", Text, "AWS region, such as eu-west-1."),
+    Field::new("iam_endpoint", Text, "URL of IAM. Default: that of AWS."),
+    Field::new("sts_endpoint", Text, "URL of the Security Token Service. Default: that of AWS."),
+    Field::new("sts_region", Text, "Region of the Security Token Service. Default: region."),
+    Field::new("sts_fallback_endpoints", Texts, "URLs of the Security Token Service to try in order while it is unreachable."),
+    Field::new("sts_fallback_regions", Texts, "Region of each fallback endpoint. Without endpoints: regions whose own URLs are tried."),
+    Field::new("max_retries", Integer, "Most retries while AWS is busy; -1 for the default of 3.").with_default("-1"),
+    Field::new("username_template", Text, "Template for names of new users and sessions. Default: Vault's."),
+];
+const ROOT: Fields = Fields::Typed(&[refused::ROOT_ROTATION, refused::IDENTITY_TOKEN, refused::ROLE_ARN, ROOT_SETTINGS]);
 const LEASE: Fields = Fields::Typed(&[&[
     Field::new("lease", Duration, "TTL of a new user's lease. Required."),
     Field::new("lease_max", Duration, "Maximum TTL of the lease. Required."),
@@ -37,7 +35,7 @@ const ROLE: Fields = Fields::Typed(&[&[
     Field::new("role_arns", Texts, "For assumed_role: ARNs of the AWS roles that may be assumed."),
     Field::new("external_id", Text, "For assumed_role: external ID that those roles require."),
     Field::new("session_tags", Map, "For assumed_role: tags of the session."),
-    Field::new("iam_groups", Texts, "For iam_user: groups of new users."),
+    Field::new("iam_groups", Texts, "Groups of new users, or groups whose policies limit the rights of a session."),
     Field::new("iam_tags", Map, "For iam_user: tags of new users."),
     Field::new("user_path", Text, "For iam_user: path of new users, such as /vault/."),
     Field::new("permissions_boundary_arn", Text, "For iam_user: permissions boundary of new users."),
@@ -46,6 +44,14 @@ const ROLE: Fields = Fields::Typed(&[&[
     Field::new("max_sts_ttl", Duration, "Maximum duration of a session."),
     Field::new("policy", Text, "Old name of policy_document. Rejected."),
     Field::new("arn", Text, "Old name of policy_arns and role_arns. Rejected."),
+]]);
+const OWN_ACCOUNT: &str = "Not supported: the user must be in the account of config/root.";
+const STATIC_ROLE: Fields = Fields::Typed(&[&[
+    Field::new("username", Text, "Name of an existing IAM user. Required."),
+    Field::new("rotation_period", Duration, "Interval between rotations, at least 1 minute. Required."),
+    Field::refused("assume_role_arn", Text, OWN_ACCOUNT),
+    Field::refused("assume_role_session_name", Text, OWN_ACCOUNT),
+    Field::refused("external_id", Text, OWN_ACCOUNT),
 ]]);
 const CREDENTIALS: Fields = Fields::Typed(&[&[
     Field::new("ttl", Duration, "Duration of the session."),
@@ -91,6 +97,31 @@ pub(super) static ENDPOINTS: &[Endpoint<Aws>] = &[
     Endpoint::new("roles/:name", &[Read], "Reads a role.", SyncHandler(Role::read)),
     Endpoint::new("roles/:name", &[Update], "Creates or updates a role.", SyncHandler(Role::write)).fields(ROLE),
     Endpoint::new("roles/:name", &[Delete], "Deletes a role.", SyncHandler(Role::delete)),
+    Endpoint::new("static-roles", &[List], "Lists static roles.", SyncHandler(StaticRole::list)).id("aws-list-static-roles"),
+    Endpoint::new("static-roles/:name", &[Read], "Reads a static role.", SyncHandler(|_, call, storage| static_role::read(call, storage)))
+        .id("aws-read-static-roles-name"),
+    Endpoint::new(
+        "static-roles/:name",
+        &[Update],
+        "Creates or updates a static role, and creates the key of a new one.",
+        AsyncHandler(|engine, call, storage| Box::pin(static_role::write(engine, call, storage))),
+    )
+    .fields(STATIC_ROLE)
+    .id("aws-write-static-roles-name"),
+    Endpoint::new(
+        "static-roles/:name",
+        &[Delete],
+        "Deletes a static role and its keys.",
+        SyncHandler(|_, call, storage| static_role::delete(call, storage)),
+    )
+    .id("aws-delete-static-roles-name"),
+    Endpoint::new(
+        "static-creds/:name",
+        &[Read],
+        "Reads the access key of a static role.",
+        SyncHandler(|_, call, storage| static_role::credentials(call, storage)),
+    )
+    .id("aws-read-static-creds-name"),
     credentials_endpoint("creds/:name", Read).id("aws-generate-credentials"),
     credentials_endpoint("creds/:name", Update).id("aws-generate-credentials-with-parameters"),
     credentials_endpoint("sts/:name", Read).id("aws-generate-sts-credentials"),

@@ -1,6 +1,13 @@
-//! Secrets engine `aws`: credentials for Amazon Web Services, of dynamic users or of temporary sessions.
+//! Secrets engine `aws`: credentials for Amazon Web Services, of dynamic users, temporary sessions or existing users.
 //!
-//! Rows of a mount: `config/root`, `config/lease` and `role/NAME`. All are shared. Each cluster creates users for its own leases.
+//! | Row | Content |
+//! | --- | --- |
+//! | `config/root`, `config/lease` | Coffer's own key, and TTLs |
+//! | `role/NAME` | role |
+//! | `static-roles/NAME`, `due/TIME/NAME` | static role with its key, and the time of its next rotation |
+//! | `static-users/ID` | name of the static role of an IAM user |
+//!
+//! All are shared. Each cluster creates users for its own leases. Only the primary rotates keys.
 //!
 //! Not here: logins by identities of AWS (`auth::aws`).
 
@@ -13,6 +20,9 @@ mod naming;
 mod page;
 mod role;
 mod rotation;
+mod session_policy;
+mod static_keys;
+mod static_role;
 #[cfg(test)]
 mod tests;
 mod users;
@@ -29,25 +39,28 @@ use config::Root;
 use role::Role;
 
 use coffer_sdk::external::Connector;
-use coffer_sdk::toolkit::{name_in_path, roles_api_path};
-use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::toolkit::{RotationLocks, name_in_path, roles_api_path};
+use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 
-/// Interval between two looks for old keys to delete.
+/// Interval between two checks for keys to rotate or delete.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Engine type `aws`.
 pub static KIND: EngineKind = EngineKind {
     page: Some(&page::PAGE),
-    api_path: roles_api_path,
+    api_path,
     interval: Some(INTERVAL),
     migrate: Some(migrate::migrate),
     migrate_lease: Some(migrate::migrate_lease),
-    ..EngineKind::new("aws", MountClass::Secret, |mount| open(Aws { connector: mount.connector }, endpoints::ENDPOINTS))
+    ..EngineKind::new("aws", MountClass::Secret, |mount| {
+        open(Aws { connector: mount.connector, rotation_locks: RotationLocks::default() }, endpoints::ENDPOINTS)
+    })
 };
 
 struct Aws {
     connector: Arc<dyn Connector>,
+    rotation_locks: RotationLocks,
 }
 
 /// External task: a change in AWS.
@@ -63,6 +76,15 @@ enum AwsTask {
     RotateRoot,
     DeleteKey {
         access_key: String,
+    },
+    RotateStaticRole {
+        name: String,
+        rotation_id: String,
+    },
+    /// Deletes the keys of a deleted static role.
+    DeleteUserKeys {
+        username: String,
+        access_keys: Vec<String>,
     },
 }
 
@@ -82,6 +104,14 @@ impl Engine for Aws {
             }
             AwsTask::RotateRoot => rotation::run_root_rotation(self, now, storage).await,
             AwsTask::DeleteKey { access_key } => rotation::delete_key(self, &access_key, now, storage).await.map(|()| Map::new()),
+            AwsTask::RotateStaticRole { name, rotation_id } => {
+                static_keys::rotate(self, &name, &rotation_id, now, storage).await.map(|()| Map::new()).map_err(EngineError::into_retryable)
+            }
+            AwsTask::DeleteUserKeys { username, access_keys } => {
+                let root = Root::required(storage)?;
+                let client = Client { connector: self.connector.as_ref(), root: &root, now };
+                static_keys::delete(&client, &username, &access_keys).await.map(|()| Map::new()).map_err(EngineError::into_retryable)
+            }
         }
     }
 
@@ -96,11 +126,20 @@ impl Engine for Aws {
     }
 
     fn next_external_task(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<ExternalTask>, EngineError> {
-        rotation::next_due(due, storage)
+        rotation::next_due(due, storage)?.map_or_else(|| static_role::next_due(due, storage), |task| Ok(Some(task)))
     }
 }
 
 /// Reads the name in the request's path.
 fn name<'c>(call: &Call<'c>) -> Result<&'c str, EngineError> {
     name_in_path(call, "name")
+}
+
+/// Returns the API path of a row.
+fn api_path(mount: &Mount, row: &str) -> String {
+    match row.strip_prefix("due/").and_then(|rest| rest.split_once('/')) {
+        Some((_, name)) => format!("static-roles/{name}"),
+        None if row.starts_with(static_role::OWNERS) => "static-roles".to_owned(),
+        None => roles_api_path(mount, row),
+    }
 }

@@ -131,7 +131,7 @@ impl Role {
             ("session_tags", !self.session_tags.is_empty(), &[AssumedRole]),
             ("policy_arns", !self.policy_arns.is_empty(), &[IamUser, AssumedRole, FederationToken]),
             ("policy_document", !self.policy_document.is_empty(), &[IamUser, AssumedRole, FederationToken]),
-            ("iam_groups", !self.iam_groups.is_empty(), &[IamUser]),
+            ("iam_groups", !self.iam_groups.is_empty(), &[IamUser, AssumedRole, FederationToken]),
             ("iam_tags", !self.iam_tags.is_empty(), &[IamUser]),
             ("user_path", !self.user_path.is_empty(), &[IamUser]),
             ("permissions_boundary_arn", !self.permissions_boundary_arn.is_empty(), &[IamUser]),
@@ -149,8 +149,10 @@ impl Role {
         if !path.is_empty() && !is_path {
             return Err("user_path must begin and end with a slash, as in /vault/".to_owned());
         }
-        if is(&[FederationToken]) && self.policy_arns.is_empty() && self.policy_document.is_empty() {
-            return Err("must specify at least one of policy_arns or policy_document with federation_token credential_type".to_owned());
+        if is(&[FederationToken]) && self.policy_arns.is_empty() && self.policy_document.is_empty() && self.iam_groups.is_empty() {
+            return Err(
+                "must specify at least one of policy_arns, policy_document or iam_groups with federation_token credential_type".to_owned()
+            );
         }
         if self.max_sts_ttl > 0 && self.default_sts_ttl > self.max_sts_ttl {
             return Err("\"default_sts_ttl\" value must be less than or equal to \"max_sts_ttl\" value".to_owned());

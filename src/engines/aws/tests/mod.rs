@@ -1,5 +1,7 @@
 //! The engine with a stand-in for IAM and STS that keeps users as AWS does: it deletes none that has something, and gives two keys to each.
 
+mod moto;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
@@ -48,6 +50,17 @@ impl Cloud {
             );
         }
         let user = if of("UserName").is_empty() { "coffer".to_owned() } else { of("UserName") };
+        match (action.as_str(), of("GroupName").as_str()) {
+            ("ListAttachedGroupPolicies", "dev") => return (200, json!("<r><member><PolicyArn>arn:g</PolicyArn></member></r>")),
+            ("ListGroupPolicies", "dev") => return (200, json!("<r><member>own</member></r>")),
+            ("ListGroupPolicies", "large") => return (200, json!("<r><IsTruncated>true</IsTruncated></r>")),
+            ("ListAttachedGroupPolicies" | "ListGroupPolicies", _) => return (200, json!("<r/>")),
+            ("GetGroupPolicy", _) => {
+                let document = "%7B%22Statement%22%3A%7B%22Sid%22%3A%22a%22%2C%22Effect%22%3A%22Deny%22%7D%7D";
+                return (200, json!(format!("<r><PolicyDocument>{document}</PolicyDocument></r>")));
+            }
+            _ => {}
+        }
         if action == "CreateUser" {
             let is_there = self.users.insert(user, BTreeSet::new()).is_some();
             return if is_there { refusal(409, "EntityAlreadyExists") } else { (200, json!("<r/>")) };
@@ -193,6 +206,42 @@ async fn session_leases_expire_without_a_revocation() {
 }
 
 #[tokio::test]
+async fn a_session_is_limited_to_the_policies_of_its_groups() {
+    let (mut harness, cloud) = cloud().await;
+    let document = json!({ "Statement": [{ "Sid": "a", "Effect": "Allow" }] }).to_string();
+    let role = json!({ "credential_type": "assumed_role", "role_arns": "arn:r", "iam_groups": "dev", "policy_arns": "arn:p,arn:g",
+        "policy_document": document });
+    harness.call(Update, "roles/app", role).await.unwrap();
+    leased(&mut harness, "creds/app", json!({})).await;
+    let request = cloud.lock().unwrap().asked.pop().unwrap();
+    let arns: Vec<_> = request.iter().filter(|(name, _)| name.starts_with("PolicyArns")).map(|(_, arn)| arn).collect();
+    assert_eq!(arns, ["arn:g", "arn:p"]);
+    let policy: Value = serde_json::from_str(&request["Policy"]).unwrap();
+    assert_eq!(policy["Statement"], json!([{ "Effect": "Deny" }, { "Effect": "Allow" }]));
+    for (group, part) in [("empty", "have no policies"), ("large", "too many policies")] {
+        harness.call(Update, "roles/app", json!({ "iam_groups": group, "policy_arns": null, "policy_document": "" })).await.unwrap();
+        assert!(refused(&mut harness, "creds/app", json!({})).await.contains(part), "{group}");
+    }
+}
+
+#[tokio::test]
+async fn fallbacks_of_sts_are_tried_in_order_until_one_responds() {
+    let (mut harness, cloud) = cloud().await;
+    let (endpoints, regions) = (json!(["http://b.example", "http://sts.example", "http://c.example"]), json!(["b", "eu-west-1", "c"]));
+    let root = json!({ "sts_endpoint": "http://a.example", "sts_region": "a", "sts_fallback_endpoints": endpoints, "sts_fallback_regions": regions });
+    harness.call(Update, "config/root", root).await.unwrap();
+    let root = harness.data(Read, "config/root", Value::Null).await;
+    assert_eq!([&root["sts_fallback_endpoints"], &root["sts_fallback_regions"]], [&endpoints, &regions]);
+    harness.call(Update, "roles/app", json!({ "credential_type": "session_token" })).await.unwrap();
+    leased(&mut harness, "creds/app", json!({})).await;
+    cloud.lock().unwrap().refuses.insert("GetSessionToken");
+    assert!(refused(&mut harness, "creds/app", json!({})).await.contains("AccessDenied"));
+    let hosts: Vec<String> = harness.connector.called().into_iter().map(|(host, _)| host).collect();
+    assert_eq!(hosts, ["a.example", "b.example", "sts.example"].repeat(2));
+    assert!(refused(&mut harness, "config/root", json!({ "sts_fallback_regions": "b" })).await.contains("equally many"));
+}
+
+#[tokio::test]
 async fn the_root_key_is_rotated_and_the_old_one_deleted_later() {
     let (mut harness, cloud) = cloud().await;
     let Body::Data(result) = harness.call(Update, "config/rotate-root", json!({})).await.unwrap().body else { panic!("it says which") };
@@ -224,6 +273,9 @@ async fn invalid_input_is_rejected_with_the_reason() {
         ("config/root", root("region", "eu-west-1.evil"), "region of AWS"),
         ("config/root", root("iam_endpoint", "https://iam.example/x"), "must be a URL"),
         ("config/root", root("username_template", "{{ .RoleName }}"), "the same name"),
+        ("config/root", root("sts_fallback_regions", "eu-west-1,a.b"), "region of AWS"),
+        ("config/root", root("sts_fallback_endpoints", "https://sts.example/x"), "must be a URL"),
+        ("config/root", root("sts_fallback_regions", "a,b,c,d,e,f,g,h,i"), "8 at most"),
         ("config/lease", json!({ "lease": "1h" }), "'lease_max' is a required parameter"),
         ("config/lease", json!({ "lease": "2h", "lease_max": "1h" }), "longer than lease_max"),
         ("roles/b", json!({}), "did not supply credential_type"),
