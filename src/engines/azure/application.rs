@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::client::Client;
-use coffer_sdk::external::rest::{RestError, encode, required, retry};
+use coffer_sdk::external::rest::{RestError, encode, required};
 use coffer_types::Timestamp;
 
 /// Key of an application in Microsoft Graph.
@@ -74,7 +74,7 @@ impl Application {
     /// Calls an action of the application, which may be too new for the replica that receives the request.
     async fn act(&self, client: &Client<'_>, action: &str, body: &Value) -> Result<Value, RestError> {
         let path = format!("applications/{}/{action}", encode(&self.object_id));
-        retry(|error| error.is_busy() || error.is(404), || client.graph(Method::POST, &path, body)).await
+        client.retry_replication(|error| error.is_conflict() || error.is(404), || client.graph(Method::POST, &path, body)).await
     }
 
     /// Adds the password `name`. Replaces that of an earlier attempt, which no client has received.

@@ -1,25 +1,29 @@
 //! Requests to Microsoft Graph and Azure Resource Manager, as Coffer's application.
 
+use std::time::Duration;
+
 use http::{HeaderName, HeaderValue, Method};
 use serde_json::Value;
-use tokio::sync::OnceCell;
+use tokio::time::Instant;
 
+use super::Azure;
 use super::config::Config;
-use coffer_sdk::external::json_api::bearer;
 use coffer_sdk::external::oauth::ClientCredentials;
 use coffer_sdk::external::rest::{self, RestError, encode};
-use coffer_sdk::external::{Connector, TlsTrust};
-use coffer_types::Secret;
+use coffer_sdk::external::{Backoff, TlsTrust};
+use coffer_types::{Secret, Timestamp};
 
 /// API version of role definitions and role assignments.
 const AUTHORIZATION_VERSION: &str = "2022-04-01";
+/// Longest time that one request or task waits for the replication of new objects.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(80);
 
-/// Client for one request or task. Requests each of its two access tokens at the first use.
+/// Client for one request or task. Retries each call while Azure is overloaded.
 pub(super) struct Client<'c> {
-    connector: &'c dyn Connector,
+    engine: &'c Azure,
     pub(super) config: Config,
-    graph_token: OnceCell<Secret<String>>,
-    management_token: OnceCell<Secret<String>>,
+    now: Timestamp,
+    began: Instant,
 }
 
 /// Encodes the id of a resource or a scope as the path of a URL.
@@ -33,28 +37,46 @@ pub(super) fn filter(property: &str, value: &str) -> String {
 }
 
 impl<'c> Client<'c> {
-    pub(super) fn new(connector: &'c dyn Connector, config: Config) -> Self {
-        Self { connector, config, graph_token: OnceCell::new(), management_token: OnceCell::new() }
+    pub(super) fn new(engine: &'c Azure, config: Config, now: Timestamp) -> Self {
+        Self { engine, config, now, began: Instant::now() }
     }
 
-    async fn authorization(&self, host: &str, token: &OnceCell<Secret<String>>) -> Result<(HeaderName, HeaderValue), RestError> {
-        let credentials = ClientCredentials {
-            token_url: &format!("https://{}/{}/oauth2/v2.0/token", self.config.cloud().login, self.config.tenant_id),
-            client_id: &self.config.client_id,
-            client_secret: &Secret::new(self.config.client_secret.clone()),
-            scope: &format!("https://{host}/.default"),
+    async fn send(
+        &self,
+        method: Method,
+        (host, path): (&str, &str),
+        header: Option<(HeaderName, HeaderValue)>,
+        body: &Value,
+    ) -> Result<Value, RestError> {
+        let (connector, Config { tenant_id, client_id, client_secret, .. }) = (self.engine.connector.as_ref(), &self.config);
+        let token_url = format!("https://{}/{tenant_id}/oauth2/v2.0/token", self.config.cloud().login);
+        let (scope, url, trust) = (format!("https://{host}/.default"), format!("https://{host}{path}"), TlsTrust::default());
+        let credentials =
+            ClientCredentials { token_url: &token_url, client_id, client_secret: &Secret::new(client_secret.clone()), scope: &scope };
+        let fetch = async { Ok(credentials.access_token(connector).await?) };
+        let send = |authorization| {
+            let headers = header.clone().into_iter().chain([authorization]).collect();
+            rest::send(connector, (method.clone(), &url), headers, body, &trust)
         };
-        Ok(bearer(token.get_or_try_init(|| credentials.token(self.connector)).await?)?)
+        Box::pin(self.engine.tokens.call(&[&token_url, client_id, client_secret, &scope], self.now, fetch, send)).await
+    }
+
+    /// Repeats `attempt` while its error `is_delay`: the replica that has received the request lacks a new object.
+    pub(super) async fn retry_replication<T, F: Future<Output = Result<T, RestError>>>(
+        &self,
+        is_delay: impl Fn(&RestError) -> bool,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, RestError> {
+        let deadline = REPLICATION_TIMEOUT.saturating_sub(self.began.elapsed());
+        let result = Backoff::new(u32::MAX).retry_within(deadline, &is_delay, attempt).await;
+        // A delay of Azure is no error of the client.
+        result.map_err(|error| if is_delay(&error) { RestError { status: None, ..error } } else { error })
     }
 
     /// Calls Microsoft Graph. `PATCH` creates a missing object.
     pub(super) async fn graph(&self, method: Method, path: &str, body: &Value) -> Result<Value, RestError> {
-        let host = self.config.cloud().graph;
-        let mut headers = vec![self.authorization(host, &self.graph_token).await?];
-        if method == Method::PATCH {
-            headers.push((HeaderName::from_static("prefer"), HeaderValue::from_static("create-if-missing")));
-        }
-        rest::send(self.connector, (method, &format!("https://{host}/v1.0/{path}")), headers, body, &TlsTrust::default()).await
+        let header = (method == Method::PATCH).then(|| (HeaderName::from_static("prefer"), HeaderValue::from_static("create-if-missing")));
+        self.send(method, (self.config.cloud().graph, &format!("/v1.0/{path}")), header, body).await
     }
 
     /// Reads an object of Microsoft Graph. Returns `None` if it does not exist.
@@ -69,9 +91,8 @@ impl<'c> Client<'c> {
 
     /// Calls Azure Resource Manager. `path` begins with a slash.
     pub(super) async fn management(&self, method: Method, path: &str, body: &Value) -> Result<Value, RestError> {
-        let (host, separator) = (self.config.cloud().management, if path.contains('?') { '&' } else { '?' });
-        let url = format!("https://{host}{path}{separator}api-version={AUTHORIZATION_VERSION}");
-        let headers = vec![self.authorization(host, &self.management_token).await?];
-        rest::send(self.connector, (method, &url), headers, body, &TlsTrust::default()).await
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let path = format!("{path}{separator}api-version={AUTHORIZATION_VERSION}");
+        self.send(method, (self.config.cloud().management, &path), None, body).await
     }
 }

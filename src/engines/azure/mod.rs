@@ -31,7 +31,7 @@ use config::Config;
 use credentials::Credential;
 use principal::Principal;
 
-use coffer_sdk::external::Connector;
+use coffer_sdk::external::{Connector, TokenCache};
 use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 
@@ -44,16 +44,19 @@ pub static KIND: EngineKind = EngineKind {
     interval: Some(INTERVAL),
     migrate: Some(migrate::migrate),
     migrate_lease: Some(migrate::migrate_lease),
-    ..EngineKind::new("azure", MountClass::Secret, |mount| open(Azure { connector: mount.connector }, endpoints::ENDPOINTS))
+    ..EngineKind::new("azure", MountClass::Secret, |mount| {
+        open(Azure { connector: mount.connector, tokens: TokenCache::default() }, endpoints::ENDPOINTS)
+    })
 };
 
 struct Azure {
     connector: Arc<dyn Connector>,
+    tokens: TokenCache,
 }
 
 impl Azure {
-    fn client(&self, storage: &mut Storage<'_>) -> Result<Client<'_>, EngineError> {
-        Ok(Client::new(self.connector.as_ref(), Config::required(storage)?))
+    fn client(&self, now: Timestamp, storage: &mut Storage<'_>) -> Result<Client<'_>, EngineError> {
+        Ok(Client::new(self, Config::required(storage)?, now))
     }
 }
 
@@ -85,7 +88,7 @@ impl Engine for Azure {
         now: Timestamp,
         storage: &mut Storage<'_>,
     ) -> Result<Map<String, Value>, EngineError> {
-        let client = self.client(storage).map_err(EngineError::into_retryable)?;
+        let client = self.client(now, storage).map_err(EngineError::into_retryable)?;
         match task.parse()? {
             AzureTask::Issue { credential, password_name, until_ms } => {
                 return credentials::issue(&client, &credential, &password_name, Timestamp(until_ms)).await;
@@ -101,7 +104,7 @@ impl Engine for Azure {
     }
 
     async fn revoke(&self, lease: &LeaseSpec, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
-        credentials::revoke(&self.client(storage)?, &lease.parse_internal()?, due.now).await
+        credentials::revoke(&self.client(due.now, storage)?, &lease.parse_internal()?, due.now).await
     }
 
     fn next_external_task(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<ExternalTask>, EngineError> {

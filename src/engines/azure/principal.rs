@@ -54,8 +54,8 @@ impl Rights {
             // With the type, Azure accepts a service principal that is not yet replicated.
             let properties = json!({ "roleDefinitionId": role_id, "principalId": principal_id, "principalType": "ServicePrincipal" });
             let (path, body) = (resource_path(id), json!({ "properties": properties }));
-            let is_transient = |error: &RestError| error.is_busy() && !error.is(409) || error.text.contains("PrincipalNotFound");
-            match retry(is_transient, || client.management(Method::PUT, &path, &body)).await {
+            let is_delay = |error: &RestError| error.is(412) || error.text.contains("PrincipalNotFound");
+            match client.retry_replication(is_delay, || client.management(Method::PUT, &path, &body)).await {
                 Err(error) if !error.text.contains("RoleAssignmentExists") => return Err(error),
                 _ => {}
             }
@@ -63,7 +63,10 @@ impl Rights {
         let member = json!({ "@odata.id": format!("https://{}/v1.0/directoryObjects/{principal_id}", client.config.cloud().graph) });
         for group in &self.groups {
             let path = format!("groups/{}/members/$ref", encode(group));
-            match retry(|error| error.is_busy() || error.is(404), || client.graph(Method::POST, &path, &member)).await {
+            match client
+                .retry_replication(|error| error.is_conflict() || error.is(404), || client.graph(Method::POST, &path, &member))
+                .await
+            {
                 Err(error) if !error.text.contains("already exist") => return Err(error),
                 _ => {}
             }
@@ -90,16 +93,14 @@ impl Principal {
     /// Creates what is missing, and withdraws the `obsolete` rights. Idempotent.
     pub(super) async fn ensure(&self, client: &Client<'_>, obsolete: &Rights) -> Result<Application, RestError> {
         let path = self.application.path();
-        let application = match retry(RestError::is_busy, || client.graph(Method::PATCH, &path, &self.properties)).await? {
+        let application = match retry(RestError::is_conflict, || client.graph(Method::PATCH, &path, &self.properties)).await? {
             // Only a new application is returned.
-            Value::Null => self.application.read(client).await?,
+            Value::Null => client.retry_replication(|error| error.is(404), || self.application.read(client)).await?,
             created => Application::parse(&created)?,
         };
         // A replica that lacks the new application responds with one of these.
-        let is_transient = |error: &RestError| error.is_busy() || matches!(error.status, Some(400 | 403 | 404));
-        let principal_id = retry(is_transient, || ensure_service_principal(client, &application)).await;
-        // A delay of Azure is no error of the client.
-        let principal_id = principal_id.map_err(|error| RestError { status: None, ..error })?;
+        let is_delay = |error: &RestError| error.is_conflict() || matches!(error.status, Some(400 | 403 | 404));
+        let principal_id = client.retry_replication(is_delay, || ensure_service_principal(client, &application)).await?;
         obsolete.withdraw(client, &principal_id).await?;
         self.rights.grant(client, &principal_id).await?;
         Ok(application)

@@ -137,7 +137,7 @@ pub(super) async fn write(engine: &Azure, call: &Call<'_>, storage: &mut Storage
     role.tags.sort_unstable();
     role.tags.dedup();
     role.check(&existing).map_err(EngineError::Invalid)?;
-    let client = engine.client(storage)?;
+    let client = engine.client(call.now, storage)?;
     role.azure_roles = rights::roles(&client, call.data()).await?.unwrap_or(existing.azure_roles);
     role.azure_groups = rights::groups(&client, call.data()).await?.unwrap_or(existing.azure_groups);
     if !role.persist_app && !role.application_object_id.is_empty() {

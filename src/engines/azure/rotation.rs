@@ -34,7 +34,8 @@ fn own_application(client: &Client<'_>) -> ApplicationKey {
 
 /// `POST rotate-root`. Logs in first: with wrong credentials, no task must be stored that would rotate later.
 pub(super) async fn rotate(engine: &Azure, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let client = engine.client(storage)?;
+    engine.tokens.clear();
+    let client = engine.client(call.now, storage)?;
     if client.config.password_ttl().0 < 2 * ACTIVATION_DELAY.0 {
         return Err(EngineError::invalid("root_password_ttl must be at least two minutes"));
     }

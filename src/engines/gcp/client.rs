@@ -3,10 +3,9 @@
 use http::{HeaderName, HeaderValue, Method};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::sync::OnceCell;
 
+use super::Gcp;
 use coffer_sdk::base64;
-use coffer_sdk::external::json_api::bearer;
 use coffer_sdk::external::oauth::{AccessToken, GOOGLE_SCOPE, ServiceAccount};
 use coffer_sdk::external::rest::{self, RestError, encode, required, retry};
 use coffer_sdk::external::{Connector, ExternalError, TlsTrust};
@@ -52,17 +51,16 @@ pub(super) fn path_of(name: &str) -> String {
     name.split('/').map(encode).collect::<Vec<_>>().join("/")
 }
 
-/// Client for one request or task. Requests its access token at the first use.
+/// Client for one request or task. Retries each call while Google is overloaded.
 pub(super) struct Client<'c> {
-    connector: &'c dyn Connector,
+    engine: &'c Gcp,
     pub(super) key: SigningKey,
     pub(super) now: Timestamp,
-    token: OnceCell<AccessToken>,
 }
 
 impl<'c> Client<'c> {
-    pub(super) fn new(connector: &'c dyn Connector, key: SigningKey, now: Timestamp) -> Self {
-        Self { connector, key, now, token: OnceCell::new() }
+    pub(super) fn new(engine: &'c Gcp, key: SigningKey, now: Timestamp) -> Self {
+        Self { engine, key, now }
     }
 
     /// Calls `https://SERVICE.googleapis.com/PATH`, with a further header if there is one.
@@ -73,10 +71,14 @@ impl<'c> Client<'c> {
         header: Option<(HeaderName, HeaderValue)>,
         body: &Value,
     ) -> Result<Value, RestError> {
-        let token = self.token.get_or_try_init(|| self.key.token(self.connector, self.now, GOOGLE_SCOPE)).await?;
-        let (url, headers) =
-            (format!("https://{service}.googleapis.com/{path}"), header.into_iter().chain([bearer(&token.token)?]).collect());
-        rest::send(self.connector, (method, &url), headers, body, &TlsTrust::default()).await
+        let (connector, file) = (self.engine.connector.as_ref(), &self.key.file);
+        let (url, trust) = (format!("https://{service}.googleapis.com/{path}"), TlsTrust::default());
+        let send = |authorization| {
+            let headers = header.clone().into_iter().chain([authorization]).collect();
+            rest::send(connector, (method.clone(), &url), headers, body, &trust)
+        };
+        let (credentials, fetch) = (json!(file).to_string(), self.key.token(connector, self.now, GOOGLE_SCOPE));
+        Box::pin(self.engine.tokens.call(&[&credentials], self.now, fetch, send)).await
     }
 
     /// Calls IAM for the resource `name`.
@@ -93,7 +95,7 @@ impl<'c> Client<'c> {
     /// Creates a key of the service account with the resource name `account`, which may be too new for the replica that is called.
     pub(super) async fn create_key(&self, account: &str, options: &Value) -> Result<Value, RestError> {
         let keys = format!("{account}/keys");
-        retry(|error| error.is_busy() || error.is(404), || self.iam(Method::POST, &keys, options)).await
+        retry(|error| error.is_conflict() || error.is(404), || self.iam(Method::POST, &keys, options)).await
     }
 
     pub(super) async fn create_signing_key(&self, account: &str) -> Result<SigningKey, RestError> {

@@ -62,6 +62,7 @@ pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply,
 
 /// `POST config/rotate-root`. Logs in first: with wrong credentials, no task must be stored that would rotate later.
 pub(super) async fn rotate(engine: &Gcp, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
+    engine.tokens.clear();
     let client = engine.client(call.now, storage)?;
     client.iam(Method::GET, &client.key.name, &Value::Null).await?;
     Ok(Reply::data(Map::new()).completed_by_task(fields_of(&GcpTask::RotateRoot { key_name: client.key.name })))

@@ -38,7 +38,7 @@ use client::Client;
 use config::Config;
 use credentials::KeyRequest;
 
-use coffer_sdk::external::Connector;
+use coffer_sdk::external::{Connector, TokenCache};
 use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 
@@ -53,16 +53,19 @@ pub static KIND: EngineKind = EngineKind {
     interval: Some(INTERVAL),
     migrate: Some(migrate::migrate),
     migrate_lease: Some(migrate::migrate_lease),
-    ..EngineKind::new("gcp", MountClass::Secret, |mount| open(Gcp { connector: mount.connector }, endpoints::ENDPOINTS))
+    ..EngineKind::new("gcp", MountClass::Secret, |mount| {
+        open(Gcp { connector: mount.connector, tokens: TokenCache::default() }, endpoints::ENDPOINTS)
+    })
 };
 
 struct Gcp {
     connector: Arc<dyn Connector>,
+    tokens: TokenCache,
 }
 
 impl Gcp {
     fn client(&self, now: Timestamp, storage: &mut Storage<'_>) -> Result<Client<'_>, EngineError> {
-        Ok(Client::new(self.connector.as_ref(), Config::root_key(storage)?, now))
+        Ok(Client::new(self, Config::root_key(storage)?, now))
     }
 }
 

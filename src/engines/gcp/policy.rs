@@ -96,5 +96,5 @@ pub(super) async fn update(
         write(client, resource, policy.into()).await
     };
     // Other services learn of a new service account with a delay.
-    retry(|error| error.is_busy() || (error.is(400) && error.text.contains(email)), attempt).await
+    retry(|error| error.is_conflict() || (error.is(400) && error.text.contains(email)), attempt).await
 }

@@ -1,5 +1,6 @@
 //! Tests with a stand-in for Azure.
 
+mod delays;
 mod tenant;
 
 use std::sync::{Arc, Mutex};

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
+use http::HeaderMap;
+use http::header::RETRY_AFTER;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use coffer_sdk::external::TestConnector;
-use coffer_sdk::external::web::{RecordedRequest, serve};
+use coffer_sdk::external::web::{RecordedRequest, serve_with_headers};
 
 pub const READER: &str = "/subscriptions/sub/providers/Microsoft.Authorization/roleDefinitions/reader";
 const GRAPH: &str = "graph.microsoft.com";
@@ -28,7 +30,22 @@ pub struct Tenant {
     pub lag: u32,
     /// Whether Azure Resource Manager rejects changes.
     pub is_read_only: bool,
+    /// Responses that replace the next regular ones.
+    pub faults: Vec<Fault>,
+    /// Method and path of all requests.
+    pub requests: Vec<String>,
     serial: u32,
+}
+
+/// Error response to one request.
+#[derive(Clone)]
+pub struct Fault {
+    /// Part of the method and path of the request.
+    pub request: &'static str,
+    pub status: u16,
+    pub code: &'static str,
+    /// In seconds.
+    pub retry_after: Option<u32>,
 }
 
 fn error(status: u16, code: &str, message: &str) -> (u16, Value) {
@@ -56,7 +73,14 @@ impl Tenant {
         let tenant = Arc::new(Mutex::new(tenant));
         for host in ["login.microsoftonline.com", GRAPH, MANAGEMENT] {
             let tenant = tenant.clone();
-            serve(connector, host, 443, move |request| tenant.lock().unwrap().respond(host, request));
+            serve_with_headers(connector, host, 443, move |request| {
+                let (mut tenant, line) = (tenant.lock().unwrap(), format!("{} {}", request.method, request.path));
+                let position = tenant.faults.iter().position(|fault| line.contains(fault.request));
+                tenant.requests.push(line);
+                let Some(position) = position else { return (tenant.respond(host, request), HeaderMap::new()) };
+                let Fault { status, code, retry_after, .. } = tenant.faults.remove(position);
+                (error(status, code, "Try again."), retry_after.map(|seconds| (RETRY_AFTER, seconds.into())).into_iter().collect())
+            });
         }
         tenant
     }

@@ -60,6 +60,10 @@ pub struct Cloud {
     pub conflicts: u32,
     /// Number of requests for a token that fail, as for a key that is not yet replicated.
     pub lag: u32,
+    /// Number of writes of policies that fail with the status 500.
+    pub failures: u32,
+    /// Number of requests for a token so far.
+    pub token_requests: u32,
     etag: u32,
     serial: u32,
 }
@@ -108,6 +112,7 @@ impl Cloud {
 
     fn respond(&mut self, service: &str, request: &RecordedRequest) -> (u16, Value) {
         if service == "oauth2" {
+            self.token_requests += 1;
             return self.token(request);
         }
         if request.authorization != format!("Bearer {ROOT} for {GOOGLE_SCOPE}") {
@@ -117,6 +122,10 @@ impl Cloud {
         let field = if service == "bigquery" { "access" } else { "bindings" };
         match POLICIES.iter().find(|(other, _, _)| *other == service) {
             Some((_, read, _)) if line == *read => (200, json!({ "etag": self.etag.to_string(), (field): self.policies.get(service) })),
+            Some((_, _, write)) if line == *write && self.failures > 0 => {
+                self.failures -= 1;
+                error(500, "INTERNAL")
+            }
             Some((_, _, write)) if line == *write => self.write_policy(service, field, request, &body),
             _ if service.starts_with("iam") => self.iam(&request.method, &request.path, &body),
             _ => error(403, "PERMISSION_DENIED"),

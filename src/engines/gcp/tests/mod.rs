@@ -201,6 +201,19 @@ async fn tokens_of_an_impersonated_account_have_its_lifetime() {
 }
 
 #[tokio::test]
+async fn a_failed_write_of_a_policy_is_retried_and_one_token_serves_all_requests() {
+    let (mut harness, cloud) = mounted().await;
+    cloud.lock().unwrap().failures = 1;
+    let roleset = json!({ "project": "shop", "bindings": bindings(&[(PROJECT, "roles/a")]), "secret_type": "service_account_key" });
+    harness.call(Update, "roleset/app", roleset).await.unwrap();
+    for _ in 0..5 {
+        leased(&mut harness, "roleset/app/key", json!({})).await;
+    }
+    let cloud = cloud.lock().unwrap();
+    assert_eq!((cloud.failures, cloud.token_requests, &cloud.policies["cloudresourcemanager"][0]["role"]), (0, 1, &json!("roles/a")));
+}
+
+#[tokio::test]
 async fn the_old_root_key_is_deleted_a_minute_after_a_rotation() {
     let (mut harness, cloud) = mounted().await;
     harness.repeats_tasks = false;
