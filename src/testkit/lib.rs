@@ -5,11 +5,14 @@
 
 pub mod consul;
 pub mod kdc;
+pub mod kubernetes;
 mod mariadb;
+pub mod minio;
 pub mod mongodb;
 pub mod moto;
 pub mod nomad;
 mod postgres;
+pub mod rabbitmq;
 mod redis;
 mod requirement;
 pub mod slapd;

@@ -87,3 +87,25 @@ pub(super) fn delete(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     storage.delete(ROW);
     Ok(Reply::empty())
 }
+
+/// `GET check`: succeeds if this node runs in a pod, which has the address of the API in its environment. `is_set` looks a variable up.
+pub(super) fn check(is_set: impl Fn(&str) -> bool) -> Result<Reply, EngineError> {
+    let missing: Vec<_> = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT_HTTPS"].into_iter().filter(|name| !is_set(name)).collect();
+    if missing.is_empty() {
+        Ok(Reply::empty())
+    } else {
+        Err(EngineError::invalid(format!("missing environment variables: {}", missing.join(", "))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::check;
+
+    #[test]
+    fn the_check_names_the_variables_that_are_missing() {
+        check(|_| true).unwrap();
+        let error = check(|name| name.ends_with("HOST")).unwrap_err();
+        assert_eq!(error.to_string(), "missing environment variables: KUBERNETES_SERVICE_PORT_HTTPS");
+    }
+}

@@ -52,6 +52,13 @@ pub(super) static ENDPOINTS: &[Endpoint<Kubernetes>] = &[
         "Deletes the configuration: the node's own cluster is used.",
         SyncHandler(|_, _, storage| config::delete(storage)),
     ),
+    Endpoint::new(
+        "check",
+        &[Read],
+        "Checks whether this node runs in a pod, and so needs no kubernetes_host.",
+        SyncHandler(|_, _, _| config::check(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()))),
+    )
+    .id("kubernetes-check-configuration"),
     Endpoint::new("roles", &[List], "Lists roles.", SyncHandler(Role::list)),
     Endpoint::new("roles/:name", &[Read], "Reads a role.", SyncHandler(|_, call, storage| role::read(call, storage))),
     Endpoint::new("roles/:name", &[Update], "Creates or updates a role.", SyncHandler(Role::write)).fields(ROLE).exists(Role::exists),

@@ -1,5 +1,7 @@
 //! Promises of the engine, over a store in memory and a stand-in for RabbitMQ's management API.
 
+mod server;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 

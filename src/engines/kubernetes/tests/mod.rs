@@ -1,5 +1,7 @@
 //! The engine with a stand-in for the API of a cluster that keeps what is made there.
 
+mod server;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
