@@ -21,6 +21,7 @@ mod ssh;
 mod test_backup;
 mod totp;
 mod transit;
+mod undelivered;
 
 use coffer_sdk::EngineKind;
 

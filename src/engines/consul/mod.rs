@@ -1,8 +1,10 @@
 //! Secrets engine `consul`: ACL tokens of Consul, created on demand and deleted with their lease.
 //!
-//! Rows of a mount: `config/access` and `roles/NAME`. All are shared. Each cluster creates tokens for its own leases.
+//! Rows of a mount: `config/access` and `roles/NAME`. Both are shared. Each cluster creates tokens for its own leases, and
+//! marks them in local rows ([`undelivered`]).
 //! A handler generates both ids of the token. An external task creates the token once they are stored.
 
+mod access;
 mod credentials;
 mod migrate;
 mod role;
@@ -13,23 +15,25 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use http::{HeaderName, Method};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use role::Role;
 
+use crate::undelivered;
 use coffer_sdk::FieldType::{Duration, Flag, List as Texts, Text};
 use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
 use coffer_sdk::toolkit::{ApiAccess, FromRequest, StoredObject};
 use coffer_sdk::{
-    Call, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, MountClass, PeriodicContext, Reply, Storage,
-    WriteScope, open,
+    Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, MountClass, PeriodicContext, Storage, WriteScope,
+    open,
 };
 use coffer_types::Timestamp;
 
 /// Engine type `consul`.
 pub static KIND: EngineKind = EngineKind {
+    local: &[undelivered::ROWS],
     migrate: Some(migrate::migrate),
     migrate_lease: Some(migrate::migrate_lease),
     ..EngineKind::new("consul", MountClass::Secret, |mount| open(Consul { connector: mount.connector }, ENDPOINTS))
@@ -56,13 +60,13 @@ const ROLE: &[Field] = &[
 ];
 
 static ENDPOINTS: &[Endpoint<Consul>] = &[
-    Endpoint::new("config/access", &[Read], "Reads the address of Consul.", SyncHandler(|_, _, storage| read_access(storage)))
+    Endpoint::new("config/access", &[Read], "Reads the address of Consul.", SyncHandler(|_, _, storage| access::read(storage)))
         .id("consul-read-access-configuration"),
     Endpoint::new(
         "config/access",
         &[Update],
-        "Sets the address of Consul, and the token that creates others.",
-        SyncHandler(|_, call, storage| write_access(call, storage)),
+        "Sets the address of Consul, and the token that creates others. Without a token, bootstraps Consul's ACLs.",
+        SyncHandler(|_, call, storage| access::write(call, storage)),
     )
     .fields(Fields::Typed(&[ADDRESS, ApiAccess::FIELDS]))
     .id("consul-configure-access"),
@@ -82,28 +86,16 @@ static ENDPOINTS: &[Endpoint<Consul>] = &[
     .id("consul-generate-credentials"),
 ];
 
-fn read_access(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let Some(access) = ApiAccess::load(storage)? else { return Ok(Reply::not_found()) };
-    let (scheme, address) = access.address.split_once("://").unwrap_or_default();
-    Ok(Reply::json(json!({ "address": address, "scheme": scheme })))
-}
-
-fn write_access(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let (mut address, scheme) = (call.data().required_text("address")?, call.data().text("scheme")?);
-    if !address.contains("://") {
-        address = format!("{}://{address}", scheme.as_deref().filter(|scheme| !scheme.is_empty()).unwrap_or("http"));
-    }
-    ApiAccess::load(storage)?.unwrap_or_default().updated(&address, call.data())?.store(storage);
-    Ok(Reply::empty())
-}
-
 struct Consul {
     connector: Arc<dyn Connector>,
 }
 
 impl Consul {
     async fn call(&self, method: Method, path: &str, body: &Value, storage: &mut Storage<'_>) -> Result<Value, EngineError> {
-        let access = ApiAccess::required(storage)?;
+        self.call_with(&ApiAccess::required(storage)?, method, path, body).await
+    }
+
+    async fn call_with(&self, access: &ApiAccess, method: Method, path: &str, body: &Value) -> Result<Value, EngineError> {
         access.call(self.connector.as_ref(), HeaderName::from_static("x-consul-token"), (method, path), body).await
     }
 }
@@ -116,7 +108,12 @@ impl Engine for Consul {
         _: Timestamp,
         storage: &mut Storage<'_>,
     ) -> Result<Map<String, Value>, EngineError> {
-        credentials::create_token(self, task, storage).await.map(|()| Map::new())
+        if task.0.contains_key("access") {
+            task.parse::<access::Bootstrap>()?.run(self, storage).await?;
+        } else {
+            credentials::create_token(self, task, storage).await?;
+        }
+        Ok(Map::new())
     }
 
     async fn revoke(&self, lease: &LeaseSpec, _: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {

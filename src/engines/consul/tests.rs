@@ -1,5 +1,6 @@
 //! Tests with a real Consul server.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use http::{HeaderName, HeaderValue, Method};
@@ -8,9 +9,9 @@ use serde_json::{Value, json};
 use super::KIND;
 use crate::test_backup::{migrate, moved_lease};
 use coffer_sdk::Operation::{Delete, Read, Update};
-use coffer_sdk::external::{ExternalRequest, TlsTrust, call};
+use coffer_sdk::external::{ExternalRequest, TlsTrust, call, web};
 use coffer_sdk::harness::Harness;
-use coffer_sdk::{Body, LeaseSpec};
+use coffer_sdk::{Body, EngineError, LeaseSpec, PeriodicContext};
 use coffer_testkit::consul::{Consul, ROOT};
 use coffer_types::Ttl;
 
@@ -83,6 +84,8 @@ async fn errors_name_the_cause_and_no_token() {
         error.ends_with("PUT http://consul.example:8500/v1/acl/token returned 500: No such ACL policy with name \"nothing\""),
         "{error}"
     );
+    let error = refused(&mut harness, "config/access", json!({ "address": "consul.example:8500", "token": "" })).await;
+    assert!(error.contains("missing token") && error.contains("bootstrap no longer allowed"), "{error}");
     let wrong = "00000000-0000-4000-8000-000000000009";
     harness.call(Update, "config/access", json!({ "address": "http://consul.example:8500/", "token": wrong })).await.unwrap();
     let error = refused(&mut harness, "creds/app", Value::Null).await;
@@ -92,10 +95,71 @@ async fn errors_name_the_cause_and_no_token() {
 }
 
 #[tokio::test]
+async fn only_the_lease_of_a_failed_creation_ends_without_consul() {
+    let Some((mut harness, _server)) = mounted().await else { return };
+    harness.call(Update, "roles/app", json!({ "policies": "read-shop" })).await.unwrap();
+    harness.call(Update, "roles/broken", json!({ "policies": "nothing" })).await.unwrap();
+    let (_, delivered) = leased(&mut harness, "app").await;
+    for (address, token) in [("consul.example:8500", ROOT), ("consul.example:8500", "wrong"), ("other.example:8500", ROOT)] {
+        harness.call(Update, "config/access", json!({ "address": address, "token": token })).await.unwrap();
+        let (txn, reply) = harness.run(Read, "creds/broken", Value::Null).await.unwrap();
+        assert!(harness.commit(txn));
+        harness.run_external_task(&reply.intent.unwrap()).await.unwrap_err();
+        let Body::Leased(_, lease) = reply.body else { panic!("credentials have a lease") };
+        let (due, mut txn) = (PeriodicContext { mount: &harness.mount, now: harness.now, is_copy: false }, harness.begin());
+        harness.engine.engine().revoke(&lease, &due, &mut txn.storage(&harness.mount.id, harness.mount.scope, KIND.local)).await.unwrap();
+        assert!(harness.commit(txn));
+        assert_eq!(harness.rows(), 3, "the access and the roles");
+    }
+    assert!(matches!(harness.revoke(&delivered).await, Err(EngineError::Unavailable(_))));
+}
+
+/// Serves a Consul without bootstrapped ACLs, and returns the requests for tokens. `is_recent`: as version 1.15, not as 1.7.
+fn stand_in(harness: &Harness, is_recent: bool) -> Arc<Mutex<Vec<(String, Value)>>> {
+    let (requests, management) = (Arc::new(Mutex::new(Vec::new())), Mutex::new(Value::Null));
+    let recorded = requests.clone();
+    web::serve(&harness.connector, "consul.example", 8500, move |request| {
+        let (mut management, body) = (management.lock().unwrap(), serde_json::from_str::<Value>(&request.body).unwrap_or_default());
+        match request.path.as_str() {
+            "/v1/acl/bootstrap" if management.is_null() => {
+                *management = if is_recent { body["BootstrapSecret"].clone() } else { json!(ROOT) }
+            }
+            "/v1/acl/bootstrap" => return (403, json!("ACL bootstrap no longer allowed")),
+            _ if *management != request.headers["x-consul-token"].to_str().unwrap() => return (403, json!("ACL not found")),
+            "/v1/acl/token/self" => {}
+            path => recorded.lock().unwrap().push((format!("{} {path}", request.method), body)),
+        }
+        (200, json!({ "SecretID": *management }))
+    });
+    requests
+}
+
+#[tokio::test]
+async fn a_bootstrapped_mount_creates_and_deletes_tokens_in_the_namespace_of_their_role() {
+    for is_recent in [true, false] {
+        let mut harness = Harness::new(&KIND, &[]);
+        let requests = stand_in(&harness, is_recent);
+        harness.repeats_tasks = is_recent;
+        for _ in 0..2 {
+            harness.call(Update, "config/access", json!({ "address": "consul.example:8500" })).await.unwrap();
+        }
+        let role = json!({ "node_identities": "server-1:dc1", "consul_namespace": "team a", "partition": "p1" });
+        harness.call(Update, "roles/app", role).await.unwrap();
+        let (_, lease) = leased(&mut harness, "app").await;
+        harness.call(Delete, "roles/app", Value::Null).await.unwrap();
+        harness.revoke(&lease).await.unwrap();
+        let requests = requests.lock().unwrap();
+        let ((created, token), (deleted, _)) = (&requests[0], requests.last().unwrap());
+        assert_eq!(created, "PUT /v1/acl/token?ns=team%20a&partition=p1");
+        assert_eq!(token["NodeIdentities"], json!([{ "NodeName": "server-1", "Datacenter": "dc1" }]));
+        assert_eq!(*deleted, format!("DELETE /v1/acl/token/{}?ns=team%20a&partition=p1", token["AccessorID"].as_str().unwrap()));
+    }
+}
+
+#[tokio::test]
 async fn invalid_settings_are_rejected() {
     let mut harness = Harness::new(&KIND, &[]);
     for (path, data, part) in [
-        ("config/access", json!({ "address": "a" }), "missing token"),
         ("config/access", json!({ "address": "http://me:hunter2@a", "token": "t" }), "without a user"),
         ("config/access", json!({ "address": "a", "scheme": "unix", "token": "t" }), "address must be"),
         ("config/access", json!({ "address": "a", "token": "t", "client_key": "k" }), "belong together"),

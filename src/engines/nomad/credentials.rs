@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::Nomad;
+use super::access::Access;
 use super::role::Role;
+use crate::undelivered;
 use coffer_sdk::toolkit::username_template::{self, UsernameContext};
 use coffer_sdk::toolkit::{StoredObject, name_in_path};
 use coffer_sdk::{Body, Call, EngineError, ExternalTask, LeaseSpec, Reply, Storage};
@@ -18,7 +20,7 @@ const LEASE_CONFIG: &str = "config/lease";
 /// Names must be unique: a token is found by its name.
 const NAME_TEMPLATE: &str = r#"{{ printf "vault-%s-%s-%s" (.RoleName | truncate 18) (.DisplayName | truncate 18) (random 20) }}"#;
 /// Longest name of a token in old versions of Nomad, in characters.
-pub(super) const NAME_MAX: usize = 64;
+const NAME_MAX: usize = 64;
 
 /// TTLs of leases. Zero: the mount's default.
 #[derive(Default, Serialize, Deserialize)]
@@ -51,6 +53,8 @@ pub(super) fn create(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
     let role_name = name_in_path(call, "name")?;
     let role = Role::load(storage, role_name)?.ok_or_else(|| EngineError::invalid(format!("role {role_name:?} not found")))?;
     let name = username_template::generate(NAME_TEMPLATE, NAME_MAX, UsernameContext::new(call, role_name)).map_err(EngineError::Invalid)?;
+    let name = Access::shorten(storage, &name)?;
+    undelivered::mark(storage, &name);
     let LeaseConfig { ttl, max_ttl } = storage.get_json(LEASE_CONFIG)?.unwrap_or_default();
     let lease = LeaseSpec { ttl, max_ttl, renewable: true, internal: object(json!({ "name": name })) };
     let token = json!({ "Name": name, "Type": role.kind, "Policies": role.policies, "Global": role.global });
@@ -81,6 +85,7 @@ pub(super) async fn create_token(
     delete_tokens(engine, ("Name", name), storage).await?;
     let token = engine.call(Method::POST, "token", &Value::Object(task.0.clone()), storage).await?;
     storage.put_json(&[ACCESSORS, name].concat(), &token["AccessorID"]);
+    undelivered::clear(storage, name);
     Ok(object(json!({ "secret_id": token["SecretID"], "accessor_id": token["AccessorID"] })))
 }
 
@@ -96,5 +101,6 @@ pub(super) async fn revoke(engine: &Nomad, lease: &LeaseSpec, storage: &mut Stor
         delete_tokens(engine, ("AccessorID", &accessor), storage).await?;
         storage.delete(&row);
     }
-    delete_tokens(engine, key, storage).await
+    let deleted = delete_tokens(engine, key, storage).await;
+    undelivered::settle(storage, key.1, deleted)
 }

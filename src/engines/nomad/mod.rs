@@ -1,9 +1,10 @@
 //! Secrets engine `nomad`: ACL tokens of Nomad, created on demand and deleted with their lease.
 //!
 //! Rows of a mount: `config/access`, `config/lease` and `role/NAME`. All are shared. Each cluster creates tokens for its own
-//! leases, and stores their accessors in local rows `accessor/NAME`.
+//! leases, and stores their accessors in local rows `accessor/NAME`, after a mark of [`undelivered`].
 //! Nomad generates the ids of a token, so a handler generates only its name, and the response is complete after the external task.
 
+mod access;
 mod credentials;
 mod migrate;
 mod role;
@@ -14,25 +15,26 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use http::{HeaderName, Method};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use role::Role;
 
-use coffer_sdk::FieldType::{self, Duration, Flag, List as Texts, Text};
+use crate::undelivered;
+use coffer_sdk::FieldType::{Duration, Flag, Integer, List as Texts, Text};
 use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
 use coffer_sdk::migrate::same_lease_data;
 use coffer_sdk::toolkit::{ApiAccess, FromRequest, StoredObject};
 use coffer_sdk::{
-    Call, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, MountClass, PeriodicContext, Reply, Storage,
+    Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, MountClass, PeriodicContext, Reply, Storage,
     WriteScope, open,
 };
 use coffer_types::Timestamp;
 
 /// Engine type `nomad`.
 pub static KIND: EngineKind = EngineKind {
-    local: &[credentials::ACCESSORS],
+    local: &[credentials::ACCESSORS, undelivered::ROWS],
     migrate: Some(migrate::migrate),
     migrate_lease: Some(|_, data| same_lease_data(data, "accessor_id")),
     ..EngineKind::new("nomad", MountClass::Secret, |mount| open(Nomad { connector: mount.connector }, ENDPOINTS))
@@ -40,12 +42,7 @@ pub static KIND: EngineKind = EngineKind {
 
 const ADDRESS: &[Field] = &[
     Field::new("address", Text, "URL of Nomad's HTTP API: https://HOST:4646. Required."),
-    Field::refused(
-        "max_token_name_length",
-        FieldType::Integer,
-        "Not supported: names have at most 64 characters, which all versions of Nomad accept.",
-    )
-    .with_default("256"),
+    Field::new("max_token_name_length", Integer, "Maximum length of names of tokens, at least 16. Names never exceed 64 characters."),
 ];
 const LEASE: &[Field] = &[
     Field::new("ttl", Duration, "TTL of a lease. Default: the mount's."),
@@ -58,13 +55,13 @@ const ROLE: &[Field] = &[
 ];
 
 static ENDPOINTS: &[Endpoint<Nomad>] = &[
-    Endpoint::new("config/access", &[Read], "Reads the address of Nomad.", SyncHandler(|_, _, storage| read_access(storage)))
+    Endpoint::new("config/access", &[Read], "Reads the address of Nomad.", SyncHandler(|_, _, storage| access::read(storage)))
         .id("nomad-read-access-configuration"),
     Endpoint::new(
         "config/access",
         &[Update],
         "Sets the address of Nomad, and the token that creates others.",
-        SyncHandler(|_, call, storage| write_access(call, storage)),
+        SyncHandler(|_, call, storage| access::write(call, storage)),
     )
     .fields(Fields::Typed(&[ADDRESS, ApiAccess::FIELDS]))
     .id("nomad-configure-access"),
@@ -116,22 +113,6 @@ static ENDPOINTS: &[Endpoint<Nomad>] = &[
     .writes(WriteScope::Local)
     .id("nomad-generate-credentials"),
 ];
-
-fn read_access(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    Ok(ApiAccess::load(storage)?.map_or_else(Reply::not_found, |access| {
-        Reply::json(json!({ "address": access.address, "ca_cert": access.ca_cert, "client_cert": access.client_cert }))
-    }))
-}
-
-fn write_access(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let stored = ApiAccess::load(storage)?.unwrap_or_default();
-    let address = call.data().text("address")?.unwrap_or_else(|| stored.address.clone());
-    if address.is_empty() {
-        return Err(EngineError::invalid("missing address"));
-    }
-    stored.updated(&address, call.data())?.store(storage);
-    Ok(Reply::empty())
-}
 
 struct Nomad {
     connector: Arc<dyn Connector>,

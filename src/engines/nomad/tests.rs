@@ -83,11 +83,31 @@ async fn a_token_has_the_rights_of_its_role_until_its_lease_is_revoked() {
 }
 
 #[tokio::test]
+async fn a_token_has_a_name_within_the_limit_and_is_revoked_after_a_rename() {
+    let Some((mut harness, _server)) = mounted().await else { return };
+    harness.call(Update, "config/access", json!({ "max_token_name_length": 25 })).await.unwrap();
+    harness.call(Update, "config/access", json!({ "token": ROOT })).await.unwrap();
+    assert_eq!(harness.data(Read, "config/access", Value::Null).await["max_token_name_length"], 25);
+    harness.call(Update, "role/application", json!({ "policies": "reader" })).await.unwrap();
+    let (token, lease) = leased(&mut harness, "application").await;
+    let (path, secret) = (format!("acl/token/{}", token["accessor_id"].as_str().unwrap()), token["secret_id"].as_str().unwrap());
+    let (_, mut stored) = nomad(&harness, ROOT, Method::GET, &path, Value::Null).await;
+    assert!(stored["Name"].as_str().is_some_and(|name| name.len() == 25 && name.starts_with("vault-app")), "{}", stored["Name"]);
+
+    stored["Name"] = json!("renamed");
+    assert_eq!(nomad(&harness, ROOT, Method::POST, &path, stored).await.1["Name"], "renamed");
+    assert_eq!(nomad(&harness, secret, Method::GET, "jobs", Value::Null).await.0, 200);
+    harness.revoke(&lease).await.unwrap();
+    assert_eq!((nomad(&harness, secret, Method::GET, "jobs", Value::Null).await.0, harness.rows()), (403, 2));
+}
+
+#[tokio::test]
 async fn invalid_settings_are_rejected() {
     let mut harness = Harness::new(&KIND, &[]);
     for (path, data, part) in [
         ("config/access", json!({ "token": "t" }), "missing address"),
         ("config/access", json!({ "address": "nomad.example:4646", "token": "t" }), "address must be"),
+        ("config/access", json!({ "address": "http://a", "token": "t", "max_token_name_length": 15 }), "at least 16"),
         ("role/app", json!({}), "policies cannot be empty when using client tokens"),
         ("role/app", json!({ "type": "management", "policies": "a" }), "policies should be empty when using management tokens"),
         ("role/app", json!({ "type": "other" }), "type must be \"client\" or \"management\""),
