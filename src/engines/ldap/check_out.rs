@@ -16,7 +16,8 @@ use coffer_types::{Ttl, fields_of};
 const ID_CHARS: usize = 20;
 
 pub(super) fn row(set: &str, username: &str) -> String {
-    format!("account/{set}/{username}")
+    // Both names may contain slashes, and no set has a colon.
+    format!("account/{}/{username}", set.replace('/', ":"))
 }
 
 /// An account of a set.

@@ -27,6 +27,8 @@ pub(super) struct Config {
     pub(super) userattr: String,
     pub(super) upndomain: String,
     schema: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    credential_type: String,
     /// Password policy for new passwords. Empty: the engine's default.
     pub(super) password_policy: String,
     pub(super) skip_static_role_import_rotation: bool,
@@ -34,6 +36,15 @@ pub(super) struct Config {
     pub(super) next_bindpass: Option<String>,
     /// Last rotation of `bindpass`, in seconds since the epoch. Zero: never.
     pub(super) rotated: u64,
+}
+
+/// Kind of the directory's passwords, which decides their attribute and format.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PasswordKind {
+    OpenLdap,
+    ActiveDirectory,
+    RacfPassword,
+    RacfPhrase,
 }
 
 fn declared() -> impl Iterator<Item = &'static Field> {
@@ -45,7 +56,12 @@ impl Config {
     fn updated(&self, data: &FieldData) -> Result<Self, EngineError> {
         let mut config = with_fields(self, declared(), data)?;
         if config.userattr.is_empty() {
-            config.userattr = if config.is_active_directory() { "userPrincipalName" } else { "cn" }.to_owned();
+            config.userattr = match config.password_kind() {
+                PasswordKind::OpenLdap => "cn",
+                PasswordKind::ActiveDirectory => "userPrincipalName",
+                PasswordKind::RacfPassword | PasswordKind::RacfPhrase => "racfid",
+            }
+            .to_owned();
         }
         Ok(config)
     }
@@ -59,8 +75,11 @@ impl Config {
 
     fn check(&self) -> Result<(), String> {
         self.servers.check()?;
-        if !["openldap", "ad"].contains(&self.schema.as_str()) {
-            return Err(format!("the configured schema {:?} is not valid: it must be openldap or ad", self.schema));
+        if !["openldap", "ad", "racf"].contains(&self.schema.as_str()) {
+            return Err(format!("the configured schema {:?} is not valid: it must be openldap, ad or racf", self.schema));
+        }
+        if !["", "password"].contains(&self.credential_type.as_str()) && self.password_kind() != PasswordKind::RacfPhrase {
+            return Err("credential_type must be password, or phrase with schema=racf".to_owned());
         }
         if !is_attribute(&self.userattr) {
             return Err(format!("userattr must be the name of an attribute, not {:?}", self.userattr));
@@ -68,9 +87,13 @@ impl Config {
         Ok(())
     }
 
-    /// Returns whether the directory is Active Directory, which stores passwords as `unicodePwd`.
-    pub(super) fn is_active_directory(&self) -> bool {
-        self.schema == "ad"
+    pub(super) fn password_kind(&self) -> PasswordKind {
+        match (self.schema.as_str(), self.credential_type.as_str()) {
+            ("ad", _) => PasswordKind::ActiveDirectory,
+            ("racf", "phrase") => PasswordKind::RacfPhrase,
+            ("racf", _) => PasswordKind::RacfPassword,
+            _ => PasswordKind::OpenLdap,
+        }
     }
 
     /// Returns the name that Coffer logs in with.

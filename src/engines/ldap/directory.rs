@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Ldap;
 use super::account::Account;
-use super::config::{self, Config};
+use super::config::{self, Config, PasswordKind};
 use coffer_sdk::external::ExternalError;
 use coffer_sdk::external::ldap::{Connection, Servers, look_at};
 use coffer_sdk::{EngineError, Storage};
@@ -111,10 +111,19 @@ impl Session {
     /// Changes the password of an account.
     pub(super) async fn set_password(&mut self, username: &str, dn: &str, password: &str) -> Result<(), EngineError> {
         let dn = if dn.is_empty() { self.find(username, dn).await? } else { dn.to_owned() };
-        let (attribute, value) =
-            if self.config.is_active_directory() { ("unicodePwd", quoted_utf16(password)) } else { ("userPassword", password.into()) };
-        let modification = LdapPartialAttribute { atype: attribute.to_owned(), vals: vec![value] };
-        let changes = vec![LdapModify { operation: LdapModifyType::Replace, modification }];
+        // RACF would otherwise require the user to change the password at the first login.
+        let not_expired = ("racfAttributes", Vec::from("noexpired"));
+        let attributes = match self.config.password_kind() {
+            PasswordKind::OpenLdap => vec![("userPassword", Vec::from(password))],
+            PasswordKind::ActiveDirectory => vec![("unicodePwd", quoted_utf16(password))],
+            PasswordKind::RacfPassword => vec![("racfPassword", Vec::from(password)), not_expired],
+            PasswordKind::RacfPhrase => vec![("racfPassPhrase", Vec::from(password)), not_expired],
+        };
+        let replace = |(attribute, value): (&str, Vec<u8>)| LdapModify {
+            operation: LdapModifyType::Replace,
+            modification: LdapPartialAttribute { atype: attribute.to_owned(), vals: vec![value] },
+        };
+        let changes = attributes.into_iter().map(replace).collect();
         let result = self.change(LdapOp::ModifyRequest(LdapModifyRequest { dn: dn.clone(), changes })).await?;
         match result.code {
             LdapResultCode::Success => Ok(()),

@@ -7,7 +7,7 @@ use super::{Ldap, check_out, config, credentials, fields, rotation};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::{FromRequest, PasswordRotation, StoredObject};
-use coffer_sdk::{Endpoint, WriteScope};
+use coffer_sdk::{Endpoint, Fields, WriteScope};
 
 pub(super) static ENDPOINTS: &[Endpoint<Ldap>] = &[
     Endpoint::new(
@@ -60,17 +60,37 @@ pub(super) static ENDPOINTS: &[Endpoint<Ldap>] = &[
         SyncHandler(|_, call, storage| StaticRole::rotate_now(call, storage, |name| format!("role doesn't exist: {name}"))),
     )
     .fields(fields::ROTATE_ROLE),
-    Endpoint::new("library", &[List], "Lists sets of service accounts.", SyncHandler(LibrarySet::list)),
+    Endpoint::new("library/*path", &[List], "Lists the sets of service accounts in a folder.", SyncHandler(LibrarySet::list_folder)),
     Endpoint::new(
-        "library/manage/:name/check-in",
+        "library/manage/*name/check-in",
         &[Update],
         "Checks in service accounts of any borrower.",
         SyncHandler(|_, call, storage| check_out::check_in(true, call, storage)),
     )
     .fields(fields::CHECK_IN),
-    Endpoint::new("library/:name", &[Read], "Reads a set of service accounts.", SyncHandler(LibrarySet::read)),
     Endpoint::new(
-        "library/:name",
+        "library/*name/check-out",
+        &[Update],
+        "Checks out a service account.",
+        SyncHandler(|_, call, storage| check_out::check_out(call, storage)),
+    )
+    .fields(fields::CHECK_OUT),
+    Endpoint::new(
+        "library/*name/check-in",
+        &[Update],
+        "Checks in service accounts.",
+        SyncHandler(|_, call, storage| check_out::check_in(false, call, storage)),
+    )
+    .fields(fields::CHECK_IN),
+    Endpoint::new(
+        "library/*name/status",
+        &[Read],
+        "Reads the borrowers of service accounts.",
+        SyncHandler(|_, call, storage| check_out::status(call, storage)),
+    ),
+    Endpoint::new("library/*name", &[Read], "Reads a set of service accounts.", SyncHandler(LibrarySet::read)),
+    Endpoint::new(
+        "library/*name",
         &[Update],
         "Creates or updates a set of service accounts.",
         AsyncHandler(|engine, call, storage| Box::pin(library::write(engine, call, storage))),
@@ -78,35 +98,15 @@ pub(super) static ENDPOINTS: &[Endpoint<Ldap>] = &[
     .fields(fields::SET)
     .exists(LibrarySet::exists),
     Endpoint::new(
-        "library/:name",
+        "library/*name",
         &[Delete],
         "Deletes a set whose accounts are all checked in.",
         SyncHandler(|_, call, storage| library::delete(call, storage)),
     ),
-    Endpoint::new(
-        "library/:name/check-out",
-        &[Update],
-        "Checks out a service account.",
-        SyncHandler(|_, call, storage| check_out::check_out(call, storage)),
-    )
-    .fields(fields::CHECK_OUT),
-    Endpoint::new(
-        "library/:name/check-in",
-        &[Update],
-        "Checks in service accounts.",
-        SyncHandler(|_, call, storage| check_out::check_in(false, call, storage)),
-    )
-    .fields(fields::CHECK_IN),
-    Endpoint::new(
-        "library/:name/status",
-        &[Read],
-        "Reads the borrowers of service accounts.",
-        SyncHandler(|_, call, storage| check_out::status(call, storage)),
-    ),
     Endpoint::new("role/*path", &[List], "Lists the roles in a folder.", SyncHandler(Role::list_folder)),
     Endpoint::new("role/*name", &[Read], "Reads a role.", SyncHandler(Role::read)),
     Endpoint::new("role/*name", &[Update], "Creates or updates a role.", SyncHandler(Role::write))
-        .fields(fields::ROLE)
+        .fields(Fields::Typed(&[fields::ROLE]))
         .exists(Role::exists),
     Endpoint::new("role/*name", &[Delete], "Deletes a role.", SyncHandler(Role::delete)),
     Endpoint::new(

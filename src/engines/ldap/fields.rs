@@ -10,15 +10,15 @@ pub(super) const CONFIG: &[Field] = &[
     Field::new("binddn", Text, "Account that changes passwords. Required."),
     Field::new("bindpass", Text, "Password of that account. Never returned."),
     Field::new("userdn", Text, "Distinguished name below which accounts are searched for."),
-    Field::new("userattr", Text, "Attribute with the username. Default: cn, with schema=ad userPrincipalName."),
+    Field::new("userattr", Text, "Attribute with the username. Default: cn, with schema=ad userPrincipalName, with racf racfid."),
     Field::new("upndomain", Text, "Domain for the login to Active Directory, as BINDDN@UPNDOMAIN."),
-    Field::new("schema", Text, "Type of the directory: openldap (userPassword) or ad (unicodePwd).").with_default("openldap"),
-    Field::new("password_policy", Text, "Password policy for new passwords. Default: 64 letters and digits."),
+    Field::new("schema", Text, "Type of the directory: openldap (userPassword), ad (unicodePwd) or racf.").with_default("openldap"),
+    Field::new("credential_type", Text, "password, or with schema=racf phrase for password phrases.").with_default("password"),
+    Field::new("password_policy", Text, "Password policy for new passwords. Default: 64 letters and digits; 8 for passwords of RACF."),
     Field::new("skip_static_role_import_rotation", Flag, "Default of skip_import_rotation for static roles."),
 ];
 const OF_LOGINS: &str = "Without effect, as in Vault: it is a setting of the auth method.";
 const NOT_USED: &[Field] = &[
-    Field::refused("credential_type", Text, "Not supported: there are no password phrases.").with_default("password"),
     Field::refused("length", Integer, "Not supported: use password_policy.").with_default("64"),
     Field::refused("ttl", Duration, "Not supported: set default_ttl in a role."),
     Field::refused("max_ttl", Duration, "Not supported: set it in a role."),
@@ -61,11 +61,11 @@ pub(super) const SET: Fields = Fields::Typed(&[&[
 pub(super) const CHECK_OUT: Fields = Fields::Typed(&[&[Field::new("ttl", Duration, "TTL of the check-out, if shorter than the set's.")]]);
 pub(super) const CHECK_IN: Fields = Fields::Typed(&[&[ACCOUNTS]]);
 
-pub(super) const ROLE: Fields = Fields::Typed(&[&[
+pub(super) const ROLE: &[Field] = &[
     Field::new("creation_ldif", Text, "LDIF that creates an account, with {{.Username}} and {{.Password}}; also in base64. Required."),
     Field::new("deletion_ldif", Text, "LDIF that removes the account. Required."),
     Field::new("rollback_ldif", Text, "LDIF that cleans up after a failed creation, before deletion_ldif."),
     Field::new("username_template", Text, "Template for names of new accounts. Default: Vault's."),
     Field::new("default_ttl", Duration, "TTL of a lease. Default: the mount's."),
     Field::new("max_ttl", Duration, "Maximum TTL of a lease. Default: the mount's."),
-]]);
+];

@@ -50,6 +50,9 @@ pub(super) fn required(storage: &mut Storage<'_>, name: &str) -> Result<LibraryS
 /// `POST library/:name`. Omitted fields keep their values. Rotates the passwords of added accounts at once.
 pub(super) async fn write(engine: &Ldap, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let (name, data) = (name(call)?, call.data());
+    if name.starts_with("manage/") || ["/check-out", "/check-in", "/status"].iter().any(|end| name.ends_with(end)) {
+        return Err(EngineError::invalid(format!("{name:?} is the path of an operation, and can't be the name of a set")));
+    }
     let before = LibrarySet::load(storage, &name)?;
     let mut set = before.clone().unwrap_or_default();
     if let Some(names) = data.texts("service_account_names")? {

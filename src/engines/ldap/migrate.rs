@@ -86,6 +86,10 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
         if let Some(Value::Object(servers)) = stored.remove("LDAP") {
             stored.extend(servers);
         }
+        // Vault stores the number of the type.
+        if let Some(number) = stored.get("credential_type").and_then(Value::as_u64) {
+            stored.insert("credential_type".to_owned(), json!(if number == 2 { "phrase" } else { "password" }));
+        }
         WITHOUT_EFFECT.iter().for_each(|name| drop(stored.remove(*name)));
     })?;
     import.create_all("role/", "role/", "LDAP roles", |stored| {

@@ -146,7 +146,7 @@ fn api_path(row: &str) -> String {
         Some(("due", rest)) => format!("static-role/{}", rest.split_once('/').unwrap_or_default().1),
         // The owner is a static role or a set, so its name is unknown here.
         Some(("managed", _)) => "static-role".to_owned(),
-        Some(("account", rest)) => format!("library/{}", rest.split('/').next().unwrap_or_default()),
+        Some(("account", rest)) => format!("library/{}", rest.split('/').next().unwrap_or_default().replace(':', "/")),
         _ => row.to_owned(),
     }
 }

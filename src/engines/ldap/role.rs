@@ -3,12 +3,11 @@
 use ldap3_proto::proto::LdapOp;
 use serde::{Deserialize, Serialize};
 
-use super::ldif;
 use super::template::TemplateValues;
+use super::{fields, ldif};
 use coffer_sdk::toolkit::username_template::{self, UsernameContext};
-use coffer_sdk::toolkit::{FromRequest, StoredObject};
-use coffer_sdk::{Call, EngineError, FieldData, Storage, base64};
-use coffer_types::fields_of;
+use coffer_sdk::toolkit::{FromRequest, StoredObject, with_fields};
+use coffer_sdk::{Call, EngineError, Storage, base64};
 
 /// Default of `username_template`.
 const USERNAME: &str = "v_{{.DisplayName}}_{{.RoleName}}_{{random 10}}_{{unix_time}}";
@@ -64,23 +63,13 @@ impl StoredObject for Role {
 impl FromRequest for Role {
     /// Omitted fields keep their values.
     fn from_request(existing: Option<Self>, call: &Call<'_>, _: &mut Storage<'_>) -> Result<Self, EngineError> {
-        let mut data = FieldData(fields_of(&existing.unwrap_or_default()));
-        data.0.extend(call.data().0.clone().into_iter().filter(|(_, value)| !value.is_null()));
-        let text = |field: &str| data.text(field).map(Option::unwrap_or_default);
+        let mut role = with_fields(&existing.unwrap_or_default(), fields::ROLE, call.data())?;
         // LDIF may be sent in base64, which has no colon.
-        let ldif = |field: &str| {
-            let text = text(field)?;
-            let decoded = base64::decode(&text).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-            Ok::<_, EngineError>(decoded.unwrap_or(text))
-        };
-        let role = Self {
-            creation_ldif: ldif("creation_ldif")?,
-            deletion_ldif: ldif("deletion_ldif")?,
-            rollback_ldif: ldif("rollback_ldif")?,
-            username_template: text("username_template")?,
-            default_ttl: data.ttl("default_ttl")?.unwrap_or_default().0,
-            max_ttl: data.ttl("max_ttl")?.unwrap_or_default().0,
-        };
+        for ldif in [&mut role.creation_ldif, &mut role.deletion_ldif, &mut role.rollback_ldif] {
+            if let Some(decoded) = base64::decode(ldif).ok().and_then(|bytes| String::from_utf8(bytes).ok()) {
+                *ldif = decoded;
+            }
+        }
         for (field, ldif) in [("creation_ldif", &role.creation_ldif), ("deletion_ldif", &role.deletion_ldif)] {
             if ldif.is_empty() {
                 return Err(EngineError::invalid(format!("missing {field}")));

@@ -98,7 +98,7 @@ impl Directory {
                 for change in requested.changes {
                     let LdapPartialAttribute { atype, vals } = change.modification;
                     assert_eq!(change.operation, LdapModifyType::Replace, "the engine does nothing else by itself");
-                    if entry.get(&atype.to_lowercase()) == Some(&vals) {
+                    if atype != "racfAttributes" && entry.get(&atype.to_lowercase()) == Some(&vals) {
                         return LdapResultCode::ConstraintViolation;
                     }
                     entry.insert(atype.to_lowercase(), vals);

@@ -66,6 +66,59 @@ async fn passwords_rotate_and_are_only_in_storage() {
 }
 
 #[tokio::test]
+async fn racf_gets_passwords_or_phrases_that_are_not_expired() {
+    let (mut harness, directory) = mounted().await;
+    assert!(refused(&mut harness, "config", json!({ "credential_type": "phrase" })).await.contains("with schema=racf"));
+    harness.call(Update, "config", json!({ "schema": "racf", "userattr": "" })).await.unwrap();
+    assert_eq!(harness.data(Read, "config", Value::Null).await["userattr"], "racfid");
+    harness.call(Update, "static-role/app", json!({ "username": "alice", "dn": ALICE, "rotation_period": 60 })).await.unwrap();
+    for (credential_type, attribute, length) in [("password", "racfpassword", 8), ("phrase", "racfpassphrase", 64)] {
+        harness.call(Update, "config", json!({ "credential_type": credential_type })).await.unwrap();
+        harness.call(Update, "rotate-role/app", json!({})).await.unwrap();
+        let password = password(&mut harness, "app").await;
+        assert_eq!((password.len(), directory.value(ALICE, attribute)), (length, Some(password.into_bytes())));
+    }
+    assert_eq!(directory.value(ALICE, "racfattributes"), Some(b"noexpired".to_vec()));
+
+    for (number, credential_type) in [(1, "password"), (2, "phrase")] {
+        let rows = json!({ "config": { "LDAP": { "url": "ldap://ldap.example", "schema": "racf", "credential_type": number } } });
+        assert_eq!(crate::test_backup::migrate(&mut harness, &KIND, rows), [""; 0]);
+        assert_eq!(harness.data(Read, "config", Value::Null).await["credential_type"], credential_type);
+    }
+}
+
+#[tokio::test]
+async fn names_with_slashes_are_listed_by_folder_and_work_like_others() {
+    let (mut harness, directory) = mounted().await;
+    harness.call(Update, "static-role/Team/a/app", json!({ "username": "alice", "rotation_period": 60 })).await.unwrap();
+    harness.call(Update, "library/team/a/app", json!({ "service_account_names": "bob" })).await.unwrap();
+    harness.call(Update, "role/team/a/app", roles::role()).await.unwrap();
+    for kind in ["static-role", "library", "role"] {
+        for (folder, name) in [("", "team/"), ("/", "team/"), ("/team", "a/"), ("/Team/a/", "app")] {
+            assert_eq!(harness.data(List, &format!("{kind}{folder}"), Value::Null).await["keys"], json!([name]), "{kind}{folder}");
+        }
+    }
+    harness.now = harness.now.plus(Ttl(60));
+    assert_eq!(harness.run_due_external_tasks().await.unwrap(), 1);
+    assert!(directory.lets_in(ALICE, &password(&mut harness, "team/a/app").await));
+    let Body::Leased(account, lease) = harness.call(Read, "creds/team/a/app", Value::Null).await.unwrap().body else {
+        panic!("expected a lease")
+    };
+    let (dn, secret) = (account["distinguished_names"][0].as_str().unwrap(), account["password"].as_str().unwrap());
+    assert!(directory.lets_in(dn, secret));
+    harness.revoke(&lease).await.unwrap();
+    assert!(!directory.lets_in(dn, secret));
+    for check_in in ["library/team/a/app/check-in", "library/manage/team/a/app/check-in"] {
+        harness.call(Update, "library/team/a/app/check-out", json!({})).await.unwrap();
+        assert_eq!(harness.data(Read, "library/team/a/app/status", Value::Null).await["bob"]["available"], false);
+        assert_eq!(harness.data(Update, check_in, json!({})).await["check_ins"], json!(["bob"]));
+    }
+    for name in ["team/status", "manage/team"] {
+        assert!(refused(&mut harness, &format!("library/{name}"), json!({})).await.contains("the path of an operation"));
+    }
+}
+
+#[tokio::test]
 async fn an_interrupted_password_change_keeps_a_valid_password() {
     let (mut harness, directory) = mounted().await;
     harness.call(Update, "static-role/app", json!({ "username": "alice", "rotation_period": 60 })).await.unwrap();
@@ -156,7 +209,7 @@ async fn invalid_input_is_rejected_with_a_solution_and_changes_nothing() {
     harness.call(Update, "static-role/left", left).await.unwrap();
     let rows = harness.rows();
     for (path, sent, part) in [
-        ("config", json!({ "schema": "racf" }), "must be openldap or ad"),
+        ("config", json!({ "schema": "other" }), "must be openldap, ad or racf"),
         ("config", json!({ "userattr": "a=b" }), "userattr must be the name of an attribute"),
         ("config", json!({ "url": "http://a" }), "invalid LDAP scheme"),
         ("config", json!({ "password_policy": "none" }), "no password policy"),

@@ -7,7 +7,7 @@ use super::{mounted, refused};
 use coffer_sdk::Body;
 use coffer_sdk::Operation::{Delete, Read, Update};
 
-fn role() -> Value {
+pub(super) fn role() -> Value {
     json!({
         "creation_ldif": "dn: cn={{.Username}},ou=people,dc=x\nobjectClass: person\ncn: {{.Username}}\nuserPassword: {{.Password}}",
         "deletion_ldif": "dn: cn=gone,dc=x\nchangetype: modify\ndelete: member\n-\n\ndn: cn={{.Username}},ou=people,dc=x\nchangetype: delete",
