@@ -23,7 +23,7 @@ mod tests;
 
 use arc_swap::ArcSwapOption;
 use async_trait::async_trait;
-use serde_json::Map;
+use serde_json::{Map, json};
 
 use authority::Authority;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
@@ -144,6 +144,13 @@ static ENDPOINTS: &[Endpoint<Ssh>] = &[
     )
     .fields(fields::LOOKUP)
     .writes(WriteScope::Nothing),
+    Endpoint::new(
+        "tidy/dynamic-keys",
+        &[Delete],
+        "Deletes the host keys of Vault's former dynamic keys. Coffer never has any.",
+        SyncHandler(|_, _, _| Ok(Reply::json(json!({ "message": "Removed 0 of 0 host keys." })))),
+    )
+    .id("ssh-tidy-dynamic-host-keys"),
     Endpoint::new(
         "config/zeroaddress",
         &[Read],

@@ -77,16 +77,19 @@ impl CaRole {
         if allowed.trim() == "*" {
             return Ok(requested);
         }
+        let has_comma = |name: &&str| !is_list_placeholder(name) && fill_name(name, entity).is_some_and(|value| value.contains(','));
+        let hint = parts(allowed).find(has_comma).filter(|_| has_templates);
+        let hint = hint.map(|name| format!(": {name} allows nothing, because its value has a comma")).unwrap_or_default();
         let allowed: Vec<String> = names(allowed, has_templates, entity).collect();
         if allowed.is_empty() {
-            return refused("role is not configured to allow any principals");
+            return refused(format!("role is not configured to allow any principals{hint}"));
         }
         let is_allowed = |name: &str| match of {
             CertType::User => allowed.iter().any(|user| user == name),
             CertType::Host => allowed.iter().any(|domain| self.is_host_of(domain, name)),
         };
         match requested.iter().find(|name| !is_allowed(name)) {
-            Some(name) => refused(format!("{name} is not a valid value for valid_principals")),
+            Some(name) => refused(format!("{name} is not a valid value for valid_principals{hint}")),
             None => Ok(requested),
         }
     }
@@ -173,11 +176,19 @@ impl CaRole {
     }
 }
 
-/// Returns the names in a comma-separated list, with templates filled in. Values with a comma are rejected: no user has such a name, and as several
-/// names they would allow more than the role means.
+/// Reports whether `name` is one placeholder for metadata that only operators write, and may therefore stand for a list.
+fn is_list_placeholder(name: &str) -> bool {
+    let placeholder = name.strip_prefix("{{").and_then(|rest| rest.strip_suffix("}}")).filter(|rest| !rest.contains("{{"));
+    let Some(rest) = placeholder.and_then(|rest| rest.trim().strip_prefix("identity.entity.")) else { return false };
+    matches!(rest.split('.').collect::<Vec<_>>()[..], ["metadata", ..] | ["aliases", _, "custom_metadata", ..])
+}
+
+/// Returns the names in a comma-separated list, with templates filled in. Other values with a comma than those of [`is_list_placeholder`]
+/// are left out: as several names, they would allow more than the role means.
 fn names(list: &str, has_templates: bool, entity: Option<&Entity>) -> impl Iterator<Item = String> {
-    let filled = move |name: &str| fill_name(name, entity).filter(|name| !name.contains(','));
-    parts(list).filter_map(move |name| if has_templates { filled(name) } else { Some(name.to_owned()) })
+    let filled = move |name: &str| fill_name(name, entity).filter(|value| !value.contains(',') || is_list_placeholder(name));
+    let values = parts(list).filter_map(move |name| if has_templates { filled(name) } else { Some(name.to_owned()) });
+    values.flat_map(|value| parts(&value).map(str::to_owned).collect::<Vec<_>>())
 }
 
 /// Returns the names of `requested` that are not in the list `allowed`.
@@ -259,8 +270,16 @@ mod tests {
         for_all["allow_empty_principals"] = json!(true);
         check(CertType::User, for_all, None, Err("is no user name for this caller"));
         let list = "{{identity.entity.metadata.logins}}";
+        check(CertType::User, of_entity(list), None, Ok(&["ada", "deploy"]));
+        check(CertType::User, of_entity(list), Some("deploy"), Ok(&["deploy"]));
+        check(CertType::User, of_entity(list), Some("ada,root"), Err("root is not a valid value"));
+        assert!(is_list_placeholder("{{ identity.entity.aliases.a.custom_metadata.b }}"));
+        assert!(!is_list_placeholder("{{identity.entity.aliases.a.metadata.custom_metadata.b}}"));
+        assert!(!is_list_placeholder("{{identity.entity.metadata.a}}-{{identity.entity.name}}"));
+        // The second name would lack the prefix.
+        let list = "dev-{{identity.entity.metadata.logins}}";
         check(CertType::User, of_entity(list), None, Err("is no user name for this caller"));
-        check(CertType::User, of_entity(list), Some("ada"), Err("not configured to allow any"));
+        check(CertType::User, of_entity(list), Some("deploy"), Err("its value has a comma"));
         check(
             CertType::User,
             json!({ "allowed_users": "*", "default_user": list, "default_user_template": true }),

@@ -27,6 +27,13 @@ fn certificate(response: &Value) -> Certificate {
 }
 
 #[tokio::test]
+async fn tidying_dynamic_keys_changes_nothing() {
+    let mut ssh = with_authority("ed25519", json!({ "allow_user_certificates": true })).await;
+    assert_eq!(ssh.data(Delete, "tidy/dynamic-keys", Value::Null).await["message"], "Removed 0 of 0 host keys.");
+    assert_eq!(ssh.rows(), 2);
+}
+
+#[tokio::test]
 async fn a_certificate_has_the_requested_content() {
     let role = json!({ "allow_user_certificates": true, "allowed_users": "*", "allowed_extensions": "*", "not_before_duration": 60 });
     let mut ssh = with_authority("ed25519", role).await;
