@@ -142,7 +142,7 @@ pub(super) const OF_VERBATIM: &[Field] = &[
     Field::new("key_usage", List, "The key usages, if the request has none.").with_default("DigitalSignature,KeyAgreement,KeyEncipherment"),
     Field::new("ext_key_usage", List, "The extended key usages, if the request has none."),
     Field::new("ext_key_usage_oids", List, "The extended key usages as OIDs, if the request has none."),
-    // With a role, its issuer signs.
+    // With a role, only its issuer is accepted.
     ISSUER_REF,
     SIGNATURE_BITS,
     USE_PSS,

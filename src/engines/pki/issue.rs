@@ -198,10 +198,11 @@ async fn certify(engine: &Pki, call: &Call<'_>, storage: &mut Storage<'_>, order
         named => named,
     };
     let signer = engine.signers.open(storage, reference)?;
-    let is_of_role = order.subject.is_none() && call.captures.get("ref").is_empty();
-    let requested = data.text("issuer_ref")?.filter(|name| is_of_role && !name.is_empty() && name != DEFAULT);
+    let requested = data.text("issuer_ref")?.filter(|name| !name.is_empty() && name != DEFAULT);
     if requested.map(|name| ISSUERS.resolve(storage, &name)).transpose()?.is_some_and(|id| id != signer.issuer.issuer_id) {
-        return Err(EngineError::invalid("issuer_ref is not the issuer of the role: use the path issuer/NAME/… for another one"));
+        return Err(EngineError::invalid(
+            "issuer_ref is not the issuer of the role or the path: use the path issuer/NAME/… for another one",
+        ));
     }
     let certified = sign_and_keep(call, storage, &order, &signer, data, signer.issuer.leaf_not_after_behavior).await?;
     let IssuedCertificate { der, serial, validity: Validity { not_before, not_after }, warning } = certified;

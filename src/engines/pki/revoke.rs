@@ -2,6 +2,7 @@
 //!
 //! Rows: `revoked/SERIAL`, the time and the authority; `listed/AUTHORITY/MILLISECONDS.SERIAL`, whose names alone are enough for a
 //! revocation list; and `revoked-issuers/SERIAL`, which is shared. An authority is a subject with a key; it may have several certificates.
+//! `cluster/listed-count/AUTHORITY` caches the length of a list for `max_crl_entries`. Other changes of the list delete it.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -20,6 +21,7 @@ use coffer_types::{Secret, Timestamp};
 pub(super) const REVOKED: &str = "revoked/";
 pub(super) const LISTED: &str = "listed/";
 pub(super) const ISSUERS: &str = "revoked-issuers/";
+const LISTED_COUNT: &str = "cluster/listed-count/";
 /// The authority of certificates whose issuer is deleted. They are on its list if the issuer is imported again.
 pub(super) const DELETED_ISSUER: &str = "00";
 
@@ -63,6 +65,7 @@ pub(super) fn forget(storage: &mut Storage<'_>, serial: &str) -> Result<bool, Ba
     let row = [REVOKED, serial].concat();
     let Some(revoked) = storage.get_json::<RevocationEntry>(&row)? else { return Ok(false) };
     storage.delete(&listed(serial, &revoked));
+    storage.delete(&[LISTED_COUNT, &revoked.authority].concat());
     storage.delete(&row);
     Ok(true)
 }
@@ -164,7 +167,7 @@ pub(super) fn revoke_now(
     if certificate.not_after() <= now.secs() {
         return Ok(Reply::empty().warn(format!("certificate with serial {serial} already expired; refusing to add to CRL")));
     }
-    check_capacity(storage, &authority)?;
+    reserve_entry(storage, &authority)?;
     if !is_stored {
         certs::store(storage, &serial, &certificate.der, certificate.not_after());
     }
@@ -174,10 +177,19 @@ pub(super) fn revoke_now(
     Ok(answer(now))
 }
 
-/// Enforces `max_crl_entries`.
-fn check_capacity(storage: &mut Storage<'_>, authority: &str) -> Result<(), EngineError> {
-    let Ok(limit @ 1..) = usize::try_from(crl::Config::load(storage)?.max_crl_entries) else { return Ok(()) };
-    if storage.list_all(&format!("{LISTED}{authority}/"))?.len() < limit {
+/// Counts a new entry of a list, and enforces `max_crl_entries`.
+fn reserve_entry(storage: &mut Storage<'_>, authority: &str) -> Result<(), EngineError> {
+    let row = [LISTED_COUNT, authority].concat();
+    let cached = storage.get_json::<usize>(&row)?;
+    let Ok(limit @ 1..) = usize::try_from(crl::Config::load(storage)?.max_crl_entries) else {
+        if cached.is_some() {
+            storage.delete(&row);
+        }
+        return Ok(());
+    };
+    let count = cached.map_or_else(|| storage.list_all(&format!("{LISTED}{authority}/")).map(|entries| entries.len()), Ok)?;
+    if count < limit {
+        storage.put_json(&row, &(count + 1));
         return Ok(());
     }
     Err(EngineError::invalid_as_failure(format!("the revocation list has {limit} entries: tidy it, or raise max_crl_entries")))

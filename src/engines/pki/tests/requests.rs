@@ -99,9 +99,14 @@ async fn the_field_issuer_ref_selects_the_issuer_that_signs() {
     write(&mut harness, "root/rotate/internal", second).await;
     openssl.run("req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout leaf.key -out leaf.csr -subj /CN=a.b");
     let csr = openssl.read("leaf.csr");
-    for (path, issuer) in [("root/sign-intermediate", "Second"), ("sign-verbatim", "Second"), ("sign-verbatim/any", "Root")] {
+    for (path, issuer) in [("root/sign-intermediate", "Second"), ("sign-verbatim", "Second"), ("issuer/second/sign-verbatim/any", "Second")]
+    {
         let signed = write(&mut harness, path, json!({ "csr": csr, "common_name": "a.b", "ttl": "5m", "issuer_ref": "second" })).await;
         openssl.write("leaf.pem", text(&signed, "certificate"));
         assert_eq!(openssl.run("x509 -in leaf.pem -noout -issuer").trim(), format!("issuer=CN = {issuer}"), "{path}");
+    }
+    for path in ["sign/any", "sign-verbatim/any", "issuer/default/sign/any", "issuer/default/sign-verbatim"] {
+        let error = refused(&mut harness, path, json!({ "csr": csr, "ttl": "5m", "issuer_ref": "second" })).await;
+        assert!(error.contains("issuer_ref is not the issuer"), "{path}: {error}");
     }
 }

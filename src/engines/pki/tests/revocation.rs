@@ -364,3 +364,23 @@ async fn the_status_of_one_certificate_can_be_read() {
         assert_eq!(raw(&mut harness, &format!("ocsp/{request}")).await, [0x30, 3, 0x0a, 1, 6]);
     }
 }
+
+#[tokio::test]
+async fn max_crl_entries_counts_revocations_from_before_the_limit_and_not_tidied_ones() {
+    async fn revoke_new(harness: &mut Harness) -> bool {
+        let issued = write(harness, "issue/r", json!({ "common_name": "a.b", "ttl": "1m" })).await;
+        harness.call(Operation::Update, "revoke", json!({ "serial_number": issued["serial_number"] })).await.is_ok()
+    }
+    let (mut harness, _) = with_root("ec").await;
+    write(&mut harness, "roles/r", ANY()).await;
+    for (limit, expected) in [(2, &[true, true, false][..]), (-1, &[true]), (4, &[true, false])] {
+        write(&mut harness, "config/crl", json!({ "max_crl_entries": limit })).await;
+        for expected in expected {
+            assert_eq!(revoke_new(&mut harness).await, *expected, "{limit}");
+        }
+    }
+    harness.now = harness.now.plus(Ttl(120));
+    harness.call(Operation::Update, "tidy", json!({ "tidy_revoked_certs": true, "safety_buffer": 1 })).await.unwrap();
+    harness.run_periodic(false).unwrap();
+    assert!(revoke_new(&mut harness).await);
+}
