@@ -4,9 +4,10 @@ use std::sync::LazyLock;
 
 use serde_json::{Map, Value};
 
+use super::attribution::Attribution;
 use super::record::{Config, KeyRecord, OTHER_VERSION, Version};
 use super::{load, load_config, missing_with, save, value_name, version_name};
-use coffer_sdk::{Call, EngineError, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Operation, Reply, Storage};
 
 /// Maximum depth of objects for `subkeys` and patches. The HTTP layer accepts no deeper body.
 const DEPTH_MAX: usize = coffer_types::limits::JSON_DEPTH_MAX;
@@ -119,6 +120,12 @@ pub(super) fn add(
     value: &Map<String, Value>,
 ) -> Reply {
     let (number, too_old) = record.add_version(config, call.now);
+    let operation = match call.operation {
+        Operation::Create => "create",
+        Operation::Patch => "patch",
+        _ => "update",
+    };
+    record.attribute_newest(Attribution::new(call, operation));
     storage.put_json(&version_name(path, number), value);
     for old in too_old {
         let name = value_name(path, &record, old);

@@ -124,7 +124,7 @@ fn take_secret(import: &mut MountImport<'_>, folder: &str, salt: &Secret<Vec<u8>
         let deletion_ms = Some(ProtoTime::timestamp(version.deleted).0).filter(|ms| *ms > 0);
         let deleted = deletion_ms.is_some_and(|ms| ms <= now.0);
         let created_ms = ProtoTime::timestamp(version.created).0;
-        versions.insert(*number, Version { created_ms, deletion_ms, deleted, destroyed });
+        versions.insert(*number, Version { created_ms, deletion_ms, deleted, destroyed, ..Version::default() });
     }
     if source.metadata_cas_required {
         import.report.change(import.path, "metadata_cas_required has no effect");
@@ -139,7 +139,7 @@ fn take_secret(import: &mut MountImport<'_>, folder: &str, salt: &Secret<Vec<u8>
         delete_version_after: delete_after(source.delete_version_after),
         custom_metadata: Some(source.custom_metadata.into_iter().collect()).filter(|metadata: &BTreeMap<_, _>| !metadata.is_empty()),
         versions,
-        first_is_plain: false,
+        ..KeyRecord::default()
     };
     import.write(|storage| storage.put_json(&record_name(&source.path), &record))?;
     import.report.carry("secrets");

@@ -3,6 +3,7 @@
 //! Rows of a mount: `config`; `metadata/PATH`, the key's record; `version/PATH/N`, one version's value. A write puts record and
 //! version in one transaction. In a mount that was version 1, first versions may lie where that put them (`v1_upgrade`).
 
+mod attribution;
 mod compare;
 mod data;
 mod metadata;

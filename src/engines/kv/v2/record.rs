@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::attribution::Attribution;
 use coffer_types::{Timestamp, Ttl};
 
 /// Maximum number of versions if neither mount nor key has a setting.
@@ -47,7 +48,7 @@ pub(super) struct Config {
 }
 
 /// The record of one version.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Version {
     #[serde(rename = "c", alias = "created_ms")]
     pub(super) created_ms: u64,
@@ -58,6 +59,10 @@ pub(super) struct Version {
     pub(super) deleted: bool,
     #[serde(rename = "x", alias = "destroyed", default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) destroyed: bool,
+    #[serde(rename = "cb", default, skip_serializing_if = "Option::is_none")]
+    pub(super) created_by: Option<Attribution>,
+    #[serde(rename = "db", default, skip_serializing_if = "Option::is_none")]
+    pub(super) deleted_by: Option<Attribution>,
 }
 
 /// The state of a key at a point in time.
@@ -88,6 +93,9 @@ pub(super) struct KeyRecord {
     /// Whether the first version is in the row of version 1 of the engine.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) first_is_plain: bool,
+    /// Client of the last change of the versions.
+    #[serde(rename = "ub", default, skip_serializing_if = "Option::is_none")]
+    pub(super) last_updated_by: Option<Attribution>,
 }
 
 fn show_time(ms: Option<u64>) -> String {
@@ -123,7 +131,7 @@ impl KeyRecord {
         self.current += 1;
         self.updated_ms = now.0;
         let deletion_ms = self.delete_after(config).map(|secs| now.plus(Ttl(secs)).0);
-        self.versions.insert(self.current, Version { created_ms: now.0, deletion_ms, deleted: false, destroyed: false });
+        self.versions.insert(self.current, Version { created_ms: now.0, deletion_ms, ..Version::default() });
         let limit = match self.max_versions.max(config.max_versions) {
             0 => VERSIONS_DEFAULT,
             limit => limit,
@@ -138,6 +146,14 @@ impl KeyRecord {
         (self.current, too_old)
     }
 
+    /// Records the client that has added the newest version.
+    pub(super) fn attribute_newest(&mut self, by: Attribution) {
+        if let Some(version) = self.versions.get_mut(&self.current) {
+            version.created_by = Some(by.clone());
+        }
+        self.last_updated_by = Some(by);
+    }
+
     /// Returns the age in seconds at which versions are deleted: the smaller value of mount and key. `None` if one of them is "never".
     fn delete_after(&self, config: &Config) -> Option<u64> {
         match (config.delete_version_after, self.delete_version_after) {
@@ -148,15 +164,20 @@ impl KeyRecord {
     }
 
     /// Marks versions as deleted. Unknown, deleted and destroyed ones stay the same. Returns whether anything changed.
-    pub(super) fn delete(&mut self, numbers: &[u64], now: Timestamp) -> bool {
-        self.change(numbers, |version| {
+    pub(super) fn delete(&mut self, numbers: &[u64], now: Timestamp, by: Option<Attribution>) -> bool {
+        let changed = self.change(numbers, |version| {
             let is_alive = version.is_readable(now);
             if is_alive {
                 version.deletion_ms = Some(now.0);
                 version.deleted = true;
+                version.deleted_by.clone_from(&by);
             }
             is_alive
-        })
+        });
+        if changed {
+            self.last_updated_by = by;
+        }
+        changed
     }
 
     /// Undeletes versions that are not destroyed. Their `delete_version_after` starts again. Returns whether anything changed.
@@ -166,6 +187,7 @@ impl KeyRecord {
             if !version.destroyed {
                 version.deletion_ms = delete_after.map(|secs| now.plus(Ttl(secs)).0);
                 version.deleted = false;
+                version.deleted_by = None;
             }
             !version.destroyed
         })
@@ -238,15 +260,19 @@ impl KeyRecord {
             .versions
             .iter()
             .map(|(number, version)| {
-                let output = json!({
+                let mut output = json!({
                     "created_time": show_time(Some(version.created_ms)),
                     "deletion_time": show_time(version.deletion_ms),
                     "destroyed": version.destroyed,
                 });
+                if version.created_by.is_some() || version.deleted_by.is_some() {
+                    output["created_by"] = version.created_by.as_ref().map(Attribution::to_response_data).into();
+                    output["deleted_by"] = version.deleted_by.as_ref().map(Attribution::to_response_data).into();
+                }
                 (number.to_string(), output)
             })
             .collect();
-        json!({
+        let mut data = json!({
             "cas_required": self.cas_required,
             "created_time": show_time(Some(self.created_ms)),
             "current_version": self.current,
@@ -256,7 +282,11 @@ impl KeyRecord {
             "oldest_version": self.oldest,
             "updated_time": show_time(Some(self.updated_ms)),
             "versions": versions,
-        })
+        });
+        if let Some(by) = &self.last_updated_by {
+            data["last_updated_by"] = by.to_response_data();
+        }
+        data
     }
 
     /// Updates the time of the last change.
@@ -306,11 +336,11 @@ mod tests {
         let (mut record, config) = (KeyRecord::new(Timestamp(0)), Config::default());
         record.add_version(&config, Timestamp(1));
         record.add_version(&config, Timestamp(1));
-        assert!(record.delete(&[1], Timestamp(100)));
+        assert!(record.delete(&[1], Timestamp(100), None));
         let is_readable =
             |record: &KeyRecord, number, now| record.version(number).is_some_and(|(_, version)| version.is_readable(Timestamp(now)));
         assert!(!is_readable(&record, 1, 5) && is_readable(&record, 2, 5));
-        assert!(!record.delete(&[1], Timestamp(5)), "it is deleted already");
+        assert!(!record.delete(&[1], Timestamp(5), None), "it is deleted already");
         let stored: KeyRecord = serde_json::from_slice(&serde_json::to_vec(&record).unwrap()).unwrap();
         assert!(!is_readable(&stored, 1, 5));
         assert!(record.undelete(&[1], &config, Timestamp(5)));
@@ -322,7 +352,7 @@ mod tests {
         let (mut record, config) =
             (KeyRecord::new(Timestamp(0)), Config { delete_version_after: DeleteAfter::Secs(5), ..Config::default() });
         record.add_version(&config, Timestamp(1));
-        record.delete(&[1], Timestamp(100));
+        record.delete(&[1], Timestamp(100), None);
         assert!(record.undelete(&[1], &config, Timestamp(1000)));
         let is_readable = |now| record.version(1).is_some_and(|(_, version)| version.is_readable(Timestamp(now)));
         assert!(is_readable(5999) && !is_readable(6000));
@@ -342,7 +372,7 @@ mod tests {
         check(&record, 10, PastState::Version(1));
         check(&record, 29, PastState::Version(2));
         check(&record, 30, PastState::Same);
-        record.delete(&[3], Timestamp(40));
+        record.delete(&[3], Timestamp(40), None);
         check(&record, 9, PastState::Same);
         check(&record, 39, PastState::Version(3));
         check(&record, 40, PastState::Same);
@@ -364,7 +394,7 @@ mod tests {
         assert!(record.check_cas(Some(1), &config).is_err());
         assert!(record.check_cas(None, &Config { cas_required: true, ..config.clone() }).is_err());
         record.add_version(&config, Timestamp(1));
-        record.delete(&[1], Timestamp(2));
+        record.delete(&[1], Timestamp(2), None);
         assert!(record.check_cas(Some(0), &config).is_err(), "a deleted version keeps its number");
         assert!(record.check_cas(Some(1), &config).is_ok());
     }

@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::super::as_folder;
 use super::super::walk::{Walk, WalkItem};
+use super::attribution::Attribution;
 use super::data::{add, value_of};
 use super::record::{Config, PastState};
 use super::{LAYOUT, load, load_config, save};
@@ -111,7 +112,7 @@ fn one(
         (PastState::Absent, _) if !may(&[Operation::Delete]) => outcome.denied.push(below.to_owned()),
         (PastState::Absent, _) => {
             outcome.deleted.push(below.to_owned());
-            if !is_dry && record.delete(&[record.current], call.now) {
+            if !is_dry && record.delete(&[record.current], call.now, Some(Attribution::new(call, "delete"))) {
                 save(storage, path, &record);
             }
         }

@@ -146,3 +146,38 @@ async fn null_and_empty_values_count_as_omitted() {
     assert_eq!(kv.data(Read, "metadata/app", Value::Null).await["custom_metadata"], Value::Null);
     assert!(kv.call(Update, "metadata/app", json!({ "delete_version_after": "-1s" })).await.is_err());
 }
+
+#[tokio::test]
+async fn metadata_names_the_clients_that_have_changed_the_versions() {
+    let mut kv = mounted();
+    kv.caller.display_name = "token".to_owned();
+    put(&mut kv, json!({})).await;
+    (kv.caller.display_name, kv.caller.entity_id) = ("ann".to_owned(), "e1".to_owned());
+    put(&mut kv, json!({})).await;
+    kv.call(Update, "delete/app", json!({ "versions": [1] })).await.unwrap();
+    let ann = |operation: &str| json!({ "actor": "ann", "operation": operation, "entity_id": "e1", "client_id": "e1" });
+    let metadata = kv.data(Read, "metadata/app", Value::Null).await;
+    let (first, second) = (&metadata["versions"]["1"], &metadata["versions"]["2"]);
+    assert_eq!([&first["created_by"], &second["created_by"]], [&json!({ "actor": "token", "operation": "create" }), &ann("update")]);
+    assert_eq!([&first["deleted_by"], &second["deleted_by"], &metadata["last_updated_by"]], [&ann("delete"), &Value::Null, &ann("delete")]);
+    kv.call(Update, "undelete/app", json!({ "versions": [1] })).await.unwrap();
+    let metadata = kv.data(Read, "metadata/app", Value::Null).await;
+    assert_eq!([&metadata["versions"]["1"]["deleted_by"], &metadata["last_updated_by"]], [&Value::Null, &ann("undelete")]);
+}
+
+#[tokio::test]
+async fn exclude_deleted_omits_secrets_whose_newest_version_is_gone() {
+    let mut kv = mounted();
+    for name in ["deleted", "destroyed", "folder/a", "rewritten"] {
+        kv.data(Update, &format!("data/team/{name}"), json!({ "data": {} })).await;
+    }
+    for name in ["deleted", "rewritten"] {
+        kv.call(Delete, &format!("data/team/{name}"), Value::Null).await.unwrap();
+    }
+    kv.call(Update, "destroy/team/destroyed", json!({ "versions": [1] })).await.unwrap();
+    kv.data(Update, "data/team/rewritten", json!({ "data": {} })).await;
+    for (excludes, keys) in [(true, json!(["folder/", "rewritten"])), (false, json!(["deleted", "destroyed", "folder/", "rewritten"]))] {
+        assert_eq!(kv.data(Operation::List, "metadata/team", json!({ "exclude_deleted": excludes })).await["keys"], keys);
+    }
+    kv.call(Operation::List, "metadata/team", json!({ "exclude_deleted": true, "limit": 1 })).await.unwrap_err();
+}

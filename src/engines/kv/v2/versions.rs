@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::attribution::Attribution;
 use super::{load, load_config, save, value_name};
 use coffer_sdk::{Call, EngineError, Reply, Storage};
 
@@ -28,7 +29,7 @@ fn asked_versions(call: &Call<'_>, missing: &str) -> Result<Vec<u64>, EngineErro
 /// `DELETE data/:path`.
 pub(super) fn delete_newest(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Reply, EngineError> {
     if let Some(mut record) = load(storage, path)?
-        && record.delete(&[record.current], call.now)
+        && record.delete(&[record.current], call.now, Some(Attribution::new(call, "delete")))
     {
         save(storage, path, &record);
     }
@@ -39,7 +40,7 @@ pub(super) fn delete_newest(call: &Call<'_>, storage: &mut Storage<'_>, path: &s
 pub(super) fn delete(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Reply, EngineError> {
     let numbers = asked_versions(call, "No version number provided")?;
     if let Some(mut record) = load(storage, path)?
-        && record.delete(&numbers, call.now)
+        && record.delete(&numbers, call.now, Some(Attribution::new(call, "delete")))
     {
         save(storage, path, &record);
     }
@@ -53,6 +54,7 @@ pub(super) fn undelete(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -
     if let Some(mut record) = load(storage, path)?
         && record.undelete(&numbers, &config, call.now)
     {
+        record.last_updated_by = Some(Attribution::new(call, "undelete"));
         save(storage, path, &record);
     }
     Ok(Reply::empty())

@@ -1,0 +1,37 @@
+//! Attribution: the client that has created or deleted a version.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use coffer_sdk::Call;
+
+/// Longest stored display name, in characters: the record of a key has one for each version.
+const ACTOR_MAX: usize = 128;
+
+/// Client and operation of a change.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Attribution {
+    /// Display name of the token.
+    #[serde(rename = "a")]
+    actor: String,
+    #[serde(rename = "o")]
+    operation: String,
+    #[serde(rename = "e", default, skip_serializing_if = "String::is_empty")]
+    entity_id: String,
+}
+
+impl Attribution {
+    pub(super) fn new(call: &Call<'_>, operation: &str) -> Self {
+        let actor = call.caller.display_name.chars().take(ACTOR_MAX).collect();
+        Self { actor, operation: operation.to_owned(), entity_id: call.caller.entity_id.clone() }
+    }
+
+    /// Returns the value in responses. The id of a client with an entity is that of the entity.
+    pub(super) fn to_response_data(&self) -> Value {
+        let mut data = json!({ "actor": self.actor, "operation": self.operation });
+        if !self.entity_id.is_empty() {
+            (data["entity_id"], data["client_id"]) = (json!(self.entity_id), json!(self.entity_id));
+        }
+        data
+    }
+}
