@@ -77,7 +77,7 @@ def coverage_errors(schema: set[str], entries: list[dict[str, Any]]) -> list[str
     ]
 
 
-def report(lifecycle: Lifecycle, expected: list[ExpectedFault]) -> bool:
+def report(lifecycle: Lifecycle, expected: list[ExpectedFault], *, has_all_groups: bool) -> bool:
     """Prints a line for each resource type, followed by its faults. Returns whether all is as expected."""
     totals = {"ok": 0, "known": 0, "FAILED": 0}
     addresses = lifecycle.addresses | {fault.address for fault in lifecycle.faults} | {entry.address for entry in expected}
@@ -96,7 +96,8 @@ def report(lifecycle: Lifecycle, expected: list[ExpectedFault]) -> bool:
             # The later steps leave out a resource that is broken.
             if not any(map(entry.matches, faults)) and (entry.is_known_fault or entry.address not in lifecycle.broken)
         ]
-        if "change" not in steps and kind not in map(type_of, {NO_RESOURCE, *lifecycle.broken}):
+        # A single group can use a type, such as a mount, that only another group changes.
+        if has_all_groups and "change" not in steps and kind not in map(type_of, {NO_RESOURCE, *lifecycle.broken}):
             errors.append("change: no resource of this type changed")
         known = [f"known: {entry.step} {entry.address}: {entry.subject}" for entry in entries if entry.is_known_fault]
         result = "FAILED" if errors else "known" if known else "ok"
@@ -142,6 +143,7 @@ def parse_arguments() -> argparse.Namespace:
     if invalid := set(arguments.groups) - set(available):
         parser.error(f"cannot run {', '.join(sorted(invalid))}; use: {', '.join(available)}")
     arguments.groups = sorted(set(arguments.groups)) or available
+    arguments.has_all_groups = set(arguments.groups) == set(available)
     if arguments.keep and arguments.keep.exists():
         parser.error(f"{arguments.keep} exists")
     return arguments
@@ -178,7 +180,7 @@ def main() -> int:
         lifecycle.run(expected["import_ids"])
 
     modes = {"vault"} if arguments.vault else {"coffer", "namespace"} if arguments.namespace else {"coffer"}
-    is_clean = report(lifecycle, expected_faults(expected, modes, addresses))
+    is_clean = report(lifecycle, expected_faults(expected, modes, addresses), has_all_groups=arguments.has_all_groups)
     for error in errors:
         print(f"terraform: {error}")
     return 0 if is_clean and not errors else 1

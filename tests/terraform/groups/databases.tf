@@ -152,6 +152,20 @@ resource "vault_database_secret_backend_connection" "redis" {
     port     = 18453
     username = "admin"
     password = "secret"
+    ca_cert  = ""
+  }
+}
+
+# Without a ca_cert, the provider sends "0" for it.
+resource "vault_database_secret_backend_connection" "redis_defaults" {
+  backend       = vault_mount.database.path
+  name          = "redis-defaults"
+  allowed_roles = local.policies
+  redis {
+    host     = "127.0.0.1"
+    port     = 18453
+    username = "admin"
+    password = "secret"
   }
 }
 
