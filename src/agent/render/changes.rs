@@ -42,12 +42,13 @@ impl Change {
     fn of_event(event: &Value) -> Option<Self> {
         let data = &event["data"];
         let (path, mount) = (data["event"]["metadata"]["path"].as_str()?, data["plugin_info"]["mount_path"].as_str()?);
+        let namespace = data["namespace"].as_str().unwrap_or_default();
         if !data["event_type"].as_str()?.starts_with("kv-v2/") {
-            return Some(Self::Secret(vec![path.to_owned()]));
+            return Some(Self::Secret(vec![format!("{namespace}{path}")]));
         }
         // The path is that of the request, such as `secret/destroy/app`.
         let (_endpoint, name) = path.strip_prefix(mount)?.split_once('/')?;
-        Some(Self::Secret(["data", "metadata"].map(|endpoint| format!("{mount}{endpoint}/{name}")).into()))
+        Some(Self::Secret(["data", "metadata"].map(|endpoint| format!("{namespace}{mount}{endpoint}/{name}")).into()))
     }
 
     /// Reports whether a read of `watched` may now return something else. Paths of events may begin with a namespace.
@@ -83,7 +84,9 @@ async fn subscribe(client: Client, mut backoff: Backoff, changes: mpsc::Sender<C
     let mut has_logged_refusal = false;
     loop {
         let (client, started) = (client.clone(), Instant::now());
-        let opened = blocking(move || EventStream::open(&client, &ApiCall::get("sys/events/subscribe/kv*").with("json", "true"))).await;
+        // Templates may read secrets of namespaces below that of the client.
+        let call = ApiCall::get("sys/events/subscribe/kv*").with("json", "true").with("namespaces", "*");
+        let opened = blocking(move || EventStream::open(&client, &call)).await;
         let ended = match opened {
             Ok((events, _close_guard)) => {
                 tracing::info!("subscribed to changes of secrets");
@@ -148,6 +151,8 @@ mod tests {
             let change = Change::of_event(&json!({ "data": data }));
             assert_eq!(change.is_some_and(|change| change.affects(&watched)), is_affected, "{path} {watched:?}");
         }
+        let data = json!({ "event_type": "kv-v1/write", "namespace": "team/", "event": { "metadata": { "path": "kv/a" } }, "plugin_info": { "mount_path": "kv/" } });
+        assert_eq!(Change::of_event(&json!({ "data": data })), Some(Change::Secret(vec!["team/kv/a".to_owned()])));
         assert_eq!(Change::of_event(&json!([])), None);
     }
 }
