@@ -64,6 +64,8 @@ pub struct IssuedToken<'a> {
     pub client_token: &'a Secret<String>,
     /// As in `userpass-tester`.
     pub display_name: &'a str,
+    /// Whether the login has created its entity.
+    pub has_new_entity: bool,
     /// The `auth` block of the response.
     pub block: &'a Map<String, Value>,
 }

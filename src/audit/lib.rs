@@ -8,14 +8,15 @@
 mod broker;
 mod device;
 mod event;
+mod expression;
 mod file;
-mod filter;
 mod hasher;
 mod last_resort;
 mod line;
 mod metrics;
 mod queue;
 mod retry_open;
+mod selection;
 mod socket;
 mod syslog;
 
@@ -28,11 +29,12 @@ use bytes::Bytes;
 pub use broker::{AuditHealth, Broker, DeviceMap, log};
 pub use device::Device;
 pub use event::{AuditWrapInfo, Event, IssuedToken, Phase, PolicyDecision, RequestMount, ResponseInfo, TokenInfo};
-pub use filter::{Filter, Selection};
+pub use expression::Filter;
 pub use hasher::{Hasher, Options};
 pub use last_resort::LastResort;
 pub use metrics::show_devices;
 pub use retry_open::RetryOpen;
+pub use selection::Selection;
 
 /// A record could not be written, or a device not opened. The text is for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

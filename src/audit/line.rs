@@ -8,6 +8,7 @@ use serde_json::ser::{Formatter, Serializer};
 use serde_json::{Map, Value, json};
 
 use super::{Event, Hasher, IssuedToken, Phase, PolicyDecision, RequestMount};
+use coffer_sdk::Request;
 
 /// Skips empty values.
 struct Fields(Map<String, Value>);
@@ -139,6 +140,7 @@ fn login(made: &IssuedToken<'_>, hasher: &Hasher) -> Map<String, Value> {
     for name in ["policies", "token_policies", "identity_policies", "metadata", "entity_id", "token_type"] {
         auth.add(name, made.block.get(name).cloned().unwrap_or_default());
     }
+    auth.add("entity_created", made.has_new_entity.then_some(true));
     for (name, field) in [("num_uses", "num_uses"), ("token_ttl", "lease_duration")] {
         auth.add_number(name, made.block.get(field).and_then(Value::as_u64).unwrap_or_default());
     }
@@ -172,6 +174,7 @@ fn request(event: &Event<'_>, hasher: &Hasher, plain: &[String]) -> Map<String, 
     request.add("namespace", event.namespace.map_or_else(|| json!({"id": "root"}), |own| json!({"id": own.id, "path": own.path})));
     request.add("path", event.namespace.map_or(path, |own| own.relative(path)));
     request.add("data", hasher.request_data(&asked.data.0, plain));
+    request.add("request_uri", request_uri(asked, hasher, plain));
     if let Some(remote) = asked.connection.remote {
         request.add("remote_address", remote.ip().to_string());
         request.add("remote_port", remote.port());
@@ -186,6 +189,21 @@ fn request(event: &Event<'_>, hasher: &Hasher, plain: &[String]) -> Map<String, 
     });
     request.add("headers", told.collect::<Map<_, _>>());
     request.0
+}
+
+/// Returns the URI of a read with a query. Values that could be secrets are hashed.
+fn request_uri(request: &Request, hasher: &Hasher, plain: &[String]) -> Option<String> {
+    const HARMLESS: [&str; 5] = ["depth", "exclude_deleted", "format", "limit", "version"];
+    if request.operation.is_write() || request.data.0.is_empty() {
+        return None;
+    }
+    let parameter = |(name, value): (&String, &Value)| {
+        let value = if HARMLESS.contains(&name.as_str()) { value.clone() } else { hasher.field(name, value, plain) };
+        format!("{name}={}", value.as_str().map_or_else(|| value.to_string(), str::to_owned))
+    };
+    let path = request.path.as_str();
+    let query: Vec<String> = request.data.0.iter().map(parameter).collect();
+    Some(format!("/v1/{}?{}", path.strip_prefix(&request.namespace).unwrap_or(path), query.join("&")))
 }
 
 fn response(event: &Event<'_>, hasher: &Hasher, plain: &[String]) -> Map<String, Value> {
@@ -220,6 +238,9 @@ fn response(event: &Event<'_>, hasher: &Hasher, plain: &[String]) -> Map<String,
 }
 
 fn listed_or_hashed(data: &Map<String, Value>, event: &Event<'_>, hasher: &Hasher, plain: &[String]) -> Value {
+    if event.request.path.as_str().ends_with("sys/wrapping/unwrap") {
+        return hasher.request_data(data, plain);
+    }
     if event.operation != coffer_sdk::Operation::List || !hasher.options.elide_list_responses {
         return hasher.map(data, plain);
     }
@@ -288,7 +309,7 @@ mod tests {
         let block = json!({"accessor": "canary-5", "policies": ["default"], "num_uses": 3, "more": "canary-7"});
         let answer = ResponseInfo {
             data: data.as_object(),
-            login: Some(IssuedToken { client_token: &token, display_name: "d", block: block.as_object().unwrap() }),
+            login: Some(IssuedToken { client_token: &token, display_name: "d", has_new_entity: false, block: block.as_object().unwrap() }),
             wrapped: Some(AuditWrapInfo {
                 token: &token,
                 accessor: "canary-6",

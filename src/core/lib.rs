@@ -31,7 +31,7 @@ pub use coffer_replication::AuditTrialResult;
 pub use mounts::Cors;
 pub use node_service::NodeService;
 pub use observer::CoreObserver;
-pub use pipeline::RateLimitDecision;
+pub use pipeline::{CHROOT_HEADER, RateLimitDecision};
 pub use replication::{
     BootstrapPackage, FORWARDED_HEADER, ForwardError, PeerNodeService, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,
     RawRequest, RawResponse, RequestServer, SecondaryService, Upstream,

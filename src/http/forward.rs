@@ -8,7 +8,7 @@ use coffer_types::WalIndex;
 
 const SNAPSHOT: &str = "sys/storage/raft/snapshot";
 /// Only the active node has events, and their stream can't be forwarded.
-const EVENTS: &str = "sys/events/subscribe/";
+const EVENTS: &str = "/sys/events/subscribe/";
 
 /// Reports whether a request's body is received only after authentication, because it is too large for memory.
 pub fn is_upload(method: &str, uri: &str) -> bool {
@@ -44,10 +44,13 @@ pub async fn forward_request(core: &Core, active: Option<&ActiveNode>, raw: RawR
     let Some(active) = active else { return ForwardOutcome::NotYet(no_active()) };
     let wants_no_forwarding = refuses_forwarding(&raw);
     let path = path_of(&raw.uri);
-    let to = redirect(&active.member.api_addr, raw.uri.as_str());
+    // Some libraries follow the redirect of a WebSocket only to `ws://` or `wss://`.
+    let is_websocket = parse::header(&raw, "upgrade").is_some_and(|protocol| protocol.eq_ignore_ascii_case("websocket"));
+    let address = &active.member.api_addr;
+    let to = redirect(&if is_websocket { address.replacen("http", "ws", 1) } else { address.clone() }, raw.uri.as_str());
     // The active node has authorized the request, and this node serves it.
     let is_snapshot = path == SNAPSHOT && matches!(raw.method.as_str(), "GET" | "HEAD");
-    if wants_no_forwarding || takes_snapshot(path) && !is_snapshot || path.starts_with(EVENTS) {
+    if wants_no_forwarding || takes_snapshot(path) && !is_snapshot || raw.method == "GET" && raw.uri.contains(EVENTS) {
         return ForwardOutcome::Answered(to.into_raw());
     }
     let token = parse::token(&raw).ok().flatten();

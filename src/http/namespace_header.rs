@@ -1,5 +1,7 @@
 //! `X-Vault-Namespace`: the `chroot_namespace` of a listener, and the echo in responses.
 
+use coffer_core::CHROOT_HEADER;
+
 /// Name of the header.
 pub(super) const NAMESPACE_HEADER: &str = "x-vault-namespace";
 
@@ -18,6 +20,8 @@ pub(super) fn enter(chroot: &str, headers: &mut Vec<(String, Vec<u8>)>) {
     if !is_sent {
         headers.push((NAMESPACE_HEADER.to_owned(), chroot.as_bytes().to_vec()));
     }
+    headers.retain(|(name, _)| name != CHROOT_HEADER);
+    headers.push((CHROOT_HEADER.to_owned(), chroot.as_bytes().to_vec()));
 }
 
 #[cfg(test)]

@@ -78,6 +78,8 @@ pub struct Api {
     outage: Arc<Outage<Option<NodeId>>>,
     pub(super) ui: Arc<Ui>,
     metrics: Arc<RequestMetrics>,
+    /// While a web page is rendered: the `chroot_namespace` of the browser's listener.
+    pub(super) page_chroot: Option<Arc<str>>,
 }
 
 impl fmt::Debug for Api {
@@ -96,6 +98,7 @@ impl Api {
             outage: Arc::default(),
             ui: Arc::default(),
             metrics: Arc::default(),
+            page_chroot: None,
         }
     }
 

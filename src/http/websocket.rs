@@ -1,10 +1,13 @@
 //! WebSocket connections (RFC 6455): a client that requests one receives each line of a streamed body as a message.
 
+use std::time::Duration;
+
 use futures::{SinkExt, StreamExt};
 use http::header::{CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, UPGRADE};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -14,6 +17,8 @@ use coffer_sdk::ChunkStream;
 
 /// Largest message from a client, in bytes. Clients only send control messages.
 const MESSAGE_BYTES_MAX: usize = 4096;
+/// Time after which a client that accepts no data is disconnected.
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client's request to replace HTTP by WebSocket messages.
 pub struct WebSocketUpgrade {
@@ -54,13 +59,15 @@ impl WebSocketUpgrade {
 /// Sends each line as a message until the lines end or the client disconnects.
 async fn send(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin, mut lines: ChunkStream) {
     let config = WebSocketConfig::default().max_message_size(Some(MESSAGE_BYTES_MAX)).max_frame_size(Some(MESSAGE_BYTES_MAX));
+    // The default buffers take a quarter of a megabyte for each client.
+    let config = config.read_buffer_size(MESSAGE_BYTES_MAX).write_buffer_size(0);
     let mut socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
     loop {
         tokio::select! {
             line = lines.next() => {
                 let Some(Ok(line)) = line else { break };
                 let text = String::from_utf8_lossy(&line).trim_end().to_owned();
-                if socket.send(Message::text(text)).await.is_err() {
+                if !matches!(timeout(SEND_TIMEOUT, socket.send(Message::text(text))).await, Ok(Ok(()))) {
                     return;
                 }
             }
@@ -72,5 +79,5 @@ async fn send(stream: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
         }
     }
     // The client may be gone.
-    let _ = socket.close(None).await;
+    let _ = timeout(SEND_TIMEOUT, socket.close(None)).await;
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -21,6 +22,8 @@ pub struct Reply {
     pub refresh: Ttl,
     /// External task to run after the commit.
     pub intent: Option<ExternalTask>,
+    /// Timeout of the external task, instead of the default.
+    pub task_timeout: Option<Duration>,
     /// Whether the client gets the response before the external task has run.
     pub runs_in_background: bool,
     /// Whether the external task adds data to the response.
@@ -113,6 +116,8 @@ pub struct AuthInfo {
     pub client_token: Secret<String>,
     /// Display name for the audit log; not part of the response.
     pub display_name: String,
+    /// Whether the login has created its entity, for the audit log; not part of the response.
+    pub has_new_entity: bool,
     /// Other fields of the block.
     pub fields: Map<String, Value>,
 }
@@ -283,6 +288,11 @@ impl Reply {
     #[must_use]
     pub fn completed_by_task(self, task: Map<String, Value>) -> Self {
         Self { awaits_task_result: true, ..self.with_external_task(task) }
+    }
+    /// Gives the external task another timeout than 30 s. It must end before the request's limit, by default 90 s.
+    #[must_use]
+    pub fn with_task_timeout(self, timeout: Duration) -> Self {
+        Self { task_timeout: Some(timeout), ..self }
     }
     /// Adds an external task that runs in the background. The response is sent immediately; the task stores its result in rows.
     #[must_use]

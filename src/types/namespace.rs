@@ -94,11 +94,13 @@ impl Namespace {
 }
 
 /// Paths below `sys/` that namespaces other than root have. Everything else is about the cluster.
-const SYSTEM_PATHS: [&str; 21] = [
+const SYSTEM_PATHS: [&str; 24] = [
     "auth",
     "capabilities",
     "capabilities-accessor",
     "capabilities-self",
+    "events/subscribe",
+    "internal/counters/activity",
     "internal/specs",
     "internal/ui",
     "leases",
@@ -107,6 +109,7 @@ const SYSTEM_PATHS: [&str; 21] = [
     "mounts",
     "namespaces",
     "plugins/catalog",
+    "plugins/reload/backend",
     "policies",
     "policy",
     "remount",

@@ -1,7 +1,7 @@
 //! The version of the API.
 
 /// The version of the Vault API that clients receive. They choose features by it.
-pub const API_VERSION: &str = "1.20.4";
+pub const API_VERSION: &str = "2.0.1";
 
 /// The build date that clients receive.
 pub const BUILD_DATE: &str = "2026-01-01T00:00:00Z";

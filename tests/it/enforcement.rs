@@ -197,3 +197,39 @@ fn a_mount_of_a_namespace_is_found_by_its_path_and_a_lock_holds_against_its_admi
     assert_eq!(dev.status(&token, "POST", "a/sys/namespaces/api-lock/unlock", json!({})), 400);
     dev.write("sys/namespaces/api-lock/unlock/a", json!({}));
 }
+
+#[test]
+fn audit_records_trace_logins_queries_and_unwrapped_tokens() {
+    let dev = Dev::start();
+    let log = dev.home.path().join("audit.log");
+    let last = || serde_json::from_str::<Value>(std::fs::read_to_string(&log).unwrap().lines().last().unwrap()).unwrap();
+    dev.write("sys/audit/file", json!({ "type": "file", "options": { "file_path": log, "hmac_accessor": "false" } }));
+    dev.write("sys/auth/userpass", json!({ "type": "userpass" }));
+    dev.write("auth/userpass/users/ann", json!({ "password": "right" }));
+
+    dev.refuses("auth/userpass/login/ann", json!({ "password": "wrong" }), "invalid username or password");
+    assert!(last()["error"] == "invalid credentials" && text(&last()["response"]["data"]["error"]).starts_with("hmac-"), "{}", last());
+    for expected in [json!(true), Value::Null] {
+        dev.write("auth/userpass/login/ann", json!({ "password": "right" }));
+        assert_eq!(last()["auth"]["entity_created"], expected);
+    }
+
+    dev.status("root", "GET", "secret/data/a?version=1&code=confidential", json!({}));
+    assert!(text(&last()["request"]["request_uri"]).starts_with("/v1/secret/data/a?version=1&code=hmac-"), "{}", last());
+
+    let mut create = ureq::post(format!("http://{}/v1/auth/token/create", dev.server.address)).header("x-vault-token", "root");
+    create = create.header("x-vault-wrap-ttl", "60");
+    let wrapped = create.send_empty().unwrap().body_mut().read_json::<Value>().unwrap()["wrap_info"].take();
+    assert_eq!(dev.status(&text(&wrapped["token"]), "POST", "sys/wrapping/unwrap", json!({})), 200);
+    assert_eq!((&last()["response"]["auth"]["accessor"], &last()["auth"]["token_ttl"]), (&wrapped["wrapped_accessor"], &json!(60)));
+
+    assert!(last()["request"]["headers"]["user-agent"].is_array());
+    dev.ok("DELETE", "sys/config/auditing/request-headers/User-Agent", json!({}));
+    let headers = dev.read("sys/config/auditing/request-headers")["headers"].take();
+    assert_eq!(headers, json!({ "correlation-id": { "hmac": false }, "x-correlation-id": { "hmac": false } }));
+    assert!(last()["request"]["headers"].is_null());
+
+    let fallback = json!({ "type": "file", "options": { "file_path": "discard", "fallback": "true" } });
+    dev.write("sys/audit/first", fallback.clone());
+    dev.refuses("sys/audit/second", fallback, "only one audit device can be the fallback");
+}

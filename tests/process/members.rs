@@ -118,3 +118,16 @@ fn a_stopping_node_forwards_late_requests() {
     let longest = responses.iter().map(|(_, took, _)| *took).max().unwrap();
     assert!(longest < Duration::from_secs(5), "{longest:?}");
 }
+
+#[test]
+fn autopilot_removes_a_dead_node() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(folder.path(), "dead", 4);
+    let settings =
+        json!({"cleanup_dead_servers": true, "min_quorum": 3, "last_contact_threshold": "2s", "dead_server_last_contact_threshold": "1m"});
+    cluster.active().put_ok("sys/storage/raft/autopilot/configuration", &cluster.root, &settings);
+    let dead = (cluster.active_index() + 1) % 4;
+    cluster.nodes[dead].kill();
+    wait_until("the dead node is removed", 5 * TIMEOUT, || peers(&cluster).len() == 3);
+    assert!(!peers(&cluster).contains(&format!("dead-{dead}")));
+}

@@ -49,8 +49,7 @@ fn a_root_token_is_generated_through_standbys_with_shares_and_password() {
     check_error(node.put(update, "", &json!({ "nonce": attempt_status["nonce"] })), 400, "'key' must be specified");
     assert_eq!(provide(&cluster, update, &attempt_status["nonce"], &cluster.keys[..1])["progress"], 1);
     check_error(node.put(update, "", &json!({ "key": share, "nonce": attempt_status["nonce"] })), 400, "already been provided");
-    check_error(node.call("DELETE", attempt, "", None), 400, "the nonce of the operation is required");
-    assert_eq!(node.call("DELETE", attempt, "", Some(&json!({ "nonce": attempt_status["nonce"] }))).unwrap().0, 204);
+    assert_eq!(node.call("DELETE", attempt, "", None).unwrap().0, 204);
     assert_eq!(node.get(attempt, "").unwrap().1["started"], false);
 
     // An attempt ends when its node is no longer active.

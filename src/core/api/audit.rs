@@ -9,7 +9,7 @@ use crate::audit::AuditTrials;
 use crate::audit::TestEvent;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, keys};
-use coffer_audit::AuditError;
+use coffer_audit::{AuditError, Selection};
 use coffer_barrier::Txn;
 use coffer_crypto::Entropy;
 use coffer_sdk::Operation::{Delete, Read, Update};
@@ -125,6 +125,11 @@ impl AuditApi {
         };
         if row.options.get("exclude").is_some_and(|rules| !rules.is_empty()) {
             return Err(EngineError::invalid("the option exclude is not supported: every field would be recorded"));
+        }
+        let is_fallback = |row: &AuditRow| matches!(Selection::parse(&row.options), Ok(Selection::Fallback));
+        let enabled = self.trials.table.enabled().map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        if let Some((other, _)) = enabled.iter().find(|(_, device)| is_fallback(&row) && is_fallback(&device.row)) {
+            return Err(EngineError::invalid(format!("only one audit device can be the fallback, and {other} is")));
         }
         let scope = if data.flag("local")?.unwrap_or(false) { Scope::Local } else { Scope::Shared };
         for scope in [Scope::Local, Scope::Shared] {

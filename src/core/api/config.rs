@@ -6,7 +6,7 @@ use serde_json::{Map, json};
 use super::CoreOptions;
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler, keys};
-use crate::mounts::Cors;
+use crate::mounts::{Cors, DEFAULT_AUDITED_HEADERS, read_audited_headers};
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Access, Call, EngineError, Field, FieldType, Fields, Operation, Reply, WriteScope};
@@ -127,7 +127,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "config/auditing/request-headers/:header",
         &[Delete],
         "Removes a request header from audit records.",
-        SyncHandler(|_, call, txn| remove(txn, &format!("{AUDITED}{}", header(call)))),
+        SyncHandler(|_, call, txn| stop_auditing(call, txn)),
     )
     .id("auditing-disable-request-header"),
 ];
@@ -234,18 +234,22 @@ fn set_ui_header(call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
 const AUDITED: &str = "audited-headers/";
 
 fn audited_headers(txn: &mut Txn) -> Result<Reply, EngineError> {
-    let mut headers = Map::new();
-    for name in txn.children(&keys::configs(AUDITED), None, usize::MAX)? {
-        let hmac: Option<bool> = txn.get_json(&keys::config(&format!("{AUDITED}{name}")))?;
-        headers.insert(name, json!({ "hmac": hmac.unwrap_or(false) }));
-    }
+    let headers: Map<_, _> = read_audited_headers(txn)?.into_iter().map(|(name, hmac)| (name, json!({ "hmac": hmac }))).collect();
     Ok(Reply::json(json!({ "headers": headers })))
 }
 
 fn audited(call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let hmac: Option<bool> = txn.get_json(&keys::config(&format!("{AUDITED}{}", header(call))))?;
+    let hmac = read_audited_headers(txn)?.remove(&header(call));
     let hmac = hmac.ok_or_else(|| EngineError::invalid("Could not find header in config"))?;
     Ok(Reply::data(Map::from_iter([(call.captures.get("header").to_owned(), json!({ "hmac": hmac }))])))
+}
+
+fn stop_auditing(call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    let name = header(call);
+    if DEFAULT_AUDITED_HEADERS.contains(&name.as_str()) {
+        txn.put_json(keys::unaudited_header(&name), &true);
+    }
+    remove(txn, &format!("{AUDITED}{name}"))
 }
 
 fn audit(call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {

@@ -29,6 +29,8 @@ const fn open_read(pattern: &'static str, help: &'static str, handler: SystemHan
     Endpoint::new(pattern, &[Operation::Read], help, handler).fields(Fields::Any).access(Access::Unauthenticated)
 }
 
+const NO_MESSAGES: &str = "Returns the banners of the web page, of which there are none.";
+
 static ENDPOINTS: &[Endpoint] = &[
     open_read(
         "internal/ui/mounts",
@@ -48,6 +50,8 @@ static ENDPOINTS: &[Endpoint] = &[
         SyncHandler(|api, call, _| api.namespaces(call)),
     )
     .id("internal-ui-list-namespaces"),
+    open_read("internal/ui/authenticated-messages", NO_MESSAGES, SyncHandler(|_, _, _| Ok(Reply::json(json!({}))))),
+    open_read("internal/ui/unauthenticated-messages", NO_MESSAGES, SyncHandler(|_, _, _| Ok(Reply::json(json!({}))))),
 ];
 
 impl SystemApi for InternalUiApi {
@@ -98,6 +102,12 @@ impl InternalUiApi {
                 path.trim_end_matches('/')
             ))
         };
+        // A caller without rights in the namespace gets the response for a missing one, so that names can't be probed.
+        let acl = self.policies.acl_for_caller(call.caller)?;
+        let is_own = call.caller.namespace == call.mount.namespace.id;
+        if call.caller.policies.is_empty() || !(is_own || acl.reaches(&call.mount.namespace.path)) {
+            return Err(EngineError::Denied);
+        }
         let router = self.mounts.router().map_err(|error| EngineError::Internal(error.to_string()))?;
         // The path may begin with namespaces below that of the request.
         let (own, namespaces) = (&call.mount.namespace, self.mounts.namespaces()?);
@@ -106,8 +116,7 @@ impl InternalUiApi {
         let path = namespace.relative(&complete);
         let built_in = || self.mounts.built_in_at(namespace, path).map(|(mounted, _)| mounted);
         let mounted = router.find(&namespace.id, path).map(|(mounted, _)| mounted.clone()).or_else(built_in).ok_or_else(denied)?;
-        let acl = self.policies.acl_for_caller(call.caller)?;
-        if call.caller.policies.is_empty() || !acl.reaches(&mounted.mount.path) {
+        if !acl.reaches(&mounted.mount.path) {
             return Err(denied());
         }
         let mut details = with_path(&mounted);

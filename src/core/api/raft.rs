@@ -62,15 +62,23 @@ const AUTOPILOT: Fields = Fields::Open(&[&[
     Field::new(
         "server_stabilization_time",
         FieldType::Duration,
-        "Time that a new node must be healthy before it becomes a voter. Default: unchanged, initially 10s.",
+        "Only stored: a new node becomes a voter once it has caught up. Default: unchanged, initially 10s.",
     ),
     Field::new(
         "max_trailing_logs",
         FieldType::Integer,
         "Maximum number of log entries that a healthy node may lag behind. Default: unchanged, initially 1000.",
     ),
-    Field::new("min_quorum", FieldType::Integer, "Minimum number of nodes in the cluster. Default: unchanged, initially 0."),
-    Field::new("cleanup_dead_servers", FieldType::Flag, "Not supported: nodes are never removed automatically."),
+    Field::new(
+        "min_quorum",
+        FieldType::Integer,
+        "Number of voters below which dead nodes are not removed; at least 3 for that. Default: unchanged, initially 0.",
+    ),
+    Field::new(
+        "cleanup_dead_servers",
+        FieldType::Flag,
+        "Whether to remove dead nodes, down to min_quorum voters. Default: unchanged, initially false.",
+    ),
     Field::new("disable_upgrade_migration", FieldType::Flag, "Not supported."),
 ]]);
 
@@ -280,7 +288,7 @@ fn configuration(raft: &RaftStatus) -> Value {
     json!({ "config": { "index": 0, "servers": servers } })
 }
 
-/// Applies and validates the fields of a request. Removing dead servers automatically is not supported.
+/// Applies and validates the fields of a request.
 fn changed_autopilot(mut config: Map<String, Value>, data: &FieldData) -> Result<Map<String, Value>, EngineError> {
     for field in ["last_contact_threshold", "dead_server_last_contact_threshold", "server_stabilization_time"] {
         if let Some(ttl) = data.ttl(field)? {
@@ -295,15 +303,14 @@ fn changed_autopilot(mut config: Map<String, Value>, data: &FieldData) -> Result
             config.insert(field.to_owned(), json!(number));
         }
     }
-    if data.flag("cleanup_dead_servers")? == Some(true) {
-        let min_quorum = config.get("min_quorum").and_then(Value::as_i64).unwrap_or(0);
-        return Err(EngineError::Invalid(if min_quorum < 3 {
-            format!(
-                "min_quorum must be set when cleanup_dead_servers is set and it should at least be 3; cleanup_dead_servers: true, min_quorum: {min_quorum}"
-            )
-        } else {
-            "cleanup_dead_servers is not supported by this server".to_owned()
-        }));
+    if let Some(is_enabled) = data.flag("cleanup_dead_servers")? {
+        config.insert("cleanup_dead_servers".to_owned(), json!(is_enabled));
+    }
+    let min_quorum = config.get("min_quorum").and_then(Value::as_i64).unwrap_or(0);
+    if config.get("cleanup_dead_servers") == Some(&json!(true)) && min_quorum < 3 {
+        return Err(EngineError::Invalid(format!(
+            "min_quorum must be set when cleanup_dead_servers is set and it should at least be 3; cleanup_dead_servers: true, min_quorum: {min_quorum}"
+        )));
     }
     if data.flag("disable_upgrade_migration")? == Some(true) {
         return Err(EngineError::invalid("disable_upgrade_migration is only available in Vault Enterprise"));

@@ -105,6 +105,9 @@ impl RemountApi {
         let Some((scope, row)) = find_row(txn, &from_namespace.id, from_class, from)? else {
             return Err(EngineError::invalid(format!("no matching mount at \"{full_from}\"")));
         };
+        if let Some(child) = namespaces.at(&format!("{complete_to}/")) {
+            return Err(EngineError::invalid(format!("existing namespace at {}", call.mount.namespace.relative(&child.namespace.path))));
+        }
         if self.0.router()?.check_free(&to_namespace.id, &full_to).is_err() || find_row(txn, &to_namespace.id, to_class, to)?.is_some() {
             return Err(EngineError::invalid(format!("path already in use at \"{full_to}\"")));
         }

@@ -73,7 +73,7 @@ const fn generate_root(access: Access) -> [Endpoint; 7] {
         endpoint("generate-root", &[Update], BEGIN, AsyncHandler(|api, call, txn| once(txn, api.root_begin(call))))
             .fields(BEGIN_ROOT)
             .access(access),
-        endpoint("generate-root", &[Delete], CANCEL_HELP, AsyncHandler(|api, call, txn| once(txn, api.root_cancel(call))))
+        endpoint("generate-root", &[Delete], CANCEL_HELP, AsyncHandler(|api, _, txn| once(txn, api.root_cancel())))
             .fields(CANCEL)
             .access(access),
         endpoint("generate-root/attempt", &[Read], STATUS, AsyncHandler(|api, _, txn| once(txn, api.root_status())))
@@ -83,7 +83,7 @@ const fn generate_root(access: Access) -> [Endpoint; 7] {
             .fields(BEGIN_ROOT)
             .access(access)
             .id("root-token-generation-initialize"),
-        endpoint("generate-root/attempt", &[Delete], CANCEL_HELP, AsyncHandler(|api, call, txn| once(txn, api.root_cancel(call))))
+        endpoint("generate-root/attempt", &[Delete], CANCEL_HELP, AsyncHandler(|api, _, txn| once(txn, api.root_cancel())))
             .fields(CANCEL)
             .access(access)
             .id("root-token-generation-cancel"),
@@ -211,7 +211,7 @@ static DR_TOKEN: &[Endpoint] = &[
     dr_token(
         "replication/dr/secondary/generate-operation-token/attempt",
         &[Delete],
-        AsyncHandler(|api, call, _| Box::pin(api.dr_token(api.root_cancel(call)))),
+        AsyncHandler(|api, _, _| Box::pin(api.dr_token(api.root_cancel()))),
     )
     .fields(CANCEL),
     dr_token(
@@ -303,8 +303,8 @@ impl KeyShareApi {
     async fn root_begin(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         bare(self.seal.generate_root_start(&fields(call)?))
     }
-    async fn root_cancel(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        may_cancel(call, &self.seal.generate_root_status().map_err(engine_error)?.nonce)?;
+    /// Requires no nonce: Vault's command line sends none, and the status shows it to every client.
+    async fn root_cancel(&self) -> Result<Reply, EngineError> {
         done(self.seal.generate_root_cancel())
     }
     async fn root_share(&self, call: &Call<'_>) -> Result<Reply, EngineError> {

@@ -80,6 +80,9 @@ static ENDPOINTS: &[Endpoint] = &[
     )
     .fields(CREATE)
     .id("token-create-against-role"),
+    Endpoint::new("lookup", &[Read], "Looks up a token.", SyncHandler(|api, call, txn| api.look_up(call, txn)))
+        .fields(OF_TOKEN)
+        .id("token-look-up-get"),
     Endpoint::new("lookup", &[Update], "Looks up a token.", SyncHandler(|api, call, txn| api.look_up(call, txn)))
         .fields(OF_TOKEN)
         .writes(WriteScope::Nothing)

@@ -2,7 +2,7 @@
 
 use super::mounts::{MountsApi, change_epoch, find_row, is_protected};
 use super::{mount_config, mount_view};
-use crate::base::keys;
+use crate::base::{NamespaceRow, keys};
 use crate::mounts;
 use crate::mounts::MountEntry;
 use coffer_barrier::Txn;
@@ -15,6 +15,11 @@ const UPGRADING: &str =
 /// Returns class and path of the mount. `mounts/auth/PATH/tune` refers to an auth method too.
 fn mount_of<'a>(api: &MountsApi, call: &Call<'a>) -> (MountClass, &'a str) {
     let path = call.captures.get("path");
+    // Terraform tunes this auth method by the path of its configuration.
+    let is_gcp = |path: &&str| {
+        api.mounts.cached_router().at(&call.mount.namespace.id, &format!("{path}/")).is_some_and(|mounted| mounted.row.kind == "gcp")
+    };
+    let path = path.strip_suffix("/config").filter(is_gcp).unwrap_or(path);
     match path.strip_prefix("auth/") {
         Some(path) if api.class == MountClass::Secret => (MountClass::Auth, path),
         _ => (api.class, path),
@@ -25,10 +30,10 @@ fn mount_of<'a>(api: &MountsApi, call: &Call<'a>) -> (MountClass, &'a str) {
 pub(super) fn read(api: &MountsApi, call: &Call<'_>, _: &mut Txn) -> Result<Reply, EngineError> {
     let (class, path) = mount_of(api, call);
     let (router, full) = (api.router()?, mounts::full_path(class, path));
-    let mounted = router
-        .at(&call.mount.namespace.id, &full)
-        .ok_or_else(|| EngineError::invalid(format!("cannot fetch sysview for path \"{full}\"")))?;
-    Ok(Reply::data(mount_view::tuning(mounted)))
+    let built_in = || api.mounts.built_in_at(&call.mount.namespace, &full).filter(|(_, rest)| rest.is_empty()).map(|(mounted, _)| mounted);
+    let mounted = router.at(&call.mount.namespace.id, &full).cloned().or_else(built_in);
+    let mounted = mounted.ok_or_else(|| EngineError::invalid(format!("cannot fetch sysview for path \"{full}\"")))?;
+    Ok(Reply::data(mount_view::tuning(&mounted)))
 }
 
 /// Changes the settings. Absent fields keep their values.
@@ -38,18 +43,13 @@ pub(super) fn write(api: &MountsApi, call: &Call<'_>, txn: &mut Txn) -> Result<R
     if class == MountClass::Secret && is_protected(path) {
         return Err(EngineError::invalid(format!("cannot tune \"{full}\"")));
     }
+    if !namespace.is_root() && full == "auth/token/" {
+        return tune_token_mount(api, call, txn);
+    }
     let Some((scope, mut row)) = find_row(txn, &namespace.id, class, path)? else {
         return Err(EngineError::invalid(format!("tune of path \"{full}\" failed: no mount entry found")));
     };
-    let data = call.data();
-    check_fixed(&row, scope, data)?;
-    let is_lockable = api.mounts.is_lockable(class, &row.kind);
-    mount_config::change(&mut row, class, is_lockable, data)?;
-    mount_config::check_tuned_ttls(&row.config)?;
-    if let Some(description) = data.text("description")? {
-        row.description = description;
-    }
-    let reply = change_options(&mut row, data)?;
+    let reply = change(api, &mut row, class, scope, call.data())?;
     if !reply.warnings.is_empty()
         && let Some(upgraded) = api.mounts.open(scope, namespace, class, path, row.clone())
         && let Some((kind, engine)) = upgraded.engine()
@@ -59,6 +59,28 @@ pub(super) fn write(api: &MountsApi, call: &Call<'_>, txn: &mut Txn) -> Result<R
     change_epoch(txn, scope, &namespace.id)?;
     txn.put_json(keys::mount(scope, &namespace.id, class, path), &row);
     Ok(reply)
+}
+
+/// Tunes `auth/token/` of a namespace other than root, which has no row of its own.
+fn tune_token_mount(api: &MountsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    let (namespace, deleted) = (&call.mount.namespace, || EngineError::invalid("the namespace was deleted"));
+    let key = keys::namespace(namespace.path.trim_end_matches('/'));
+    let stored: NamespaceRow = txn.get_json(&key)?.ok_or_else(deleted)?;
+    let mut row = api.mounts.built_in_at(namespace, "auth/token/").ok_or_else(deleted)?.0.row.clone();
+    let reply = change(api, &mut row, MountClass::Auth, Scope::Shared, call.data())?;
+    txn.put_json(key, &NamespaceRow { token_mount: Some(serde_json::json!(row)), ..stored });
+    Ok(reply)
+}
+
+fn change(api: &MountsApi, row: &mut MountEntry, class: MountClass, scope: Scope, data: &FieldData) -> Result<Reply, EngineError> {
+    check_fixed(row, scope, data)?;
+    let is_lockable = api.mounts.is_lockable(class, &row.kind);
+    mount_config::change(row, class, is_lockable, data)?;
+    mount_config::check_tuned_ttls(&row.config)?;
+    if let Some(description) = data.text("description")? {
+        row.description = description;
+    }
+    change_options(row, data)
 }
 
 /// Rejects changes of properties that are set when a mount is enabled. Ignoring them would be dangerous: a client that requests a local

@@ -82,7 +82,8 @@ impl Services {
             Arc::new(api::ConfigApi(self.options.clone())),
             Arc::new(self.in_flight.clone()),
             Arc::new(self.events.clone()),
-            Arc::new(api::ServerInfoApi { mounts: self.mounts.clone(), audit_kinds }),
+            Arc::new(api::ServerInfoApi),
+            Arc::new(api::PluginsApi { mounts: self.mounts.clone(), audit_kinds }),
         ];
         let (tokens, policies, identities) = (self.tokens.clone(), self.policies.clone(), self.identities.clone());
         let token = api::TokenApi::new(tokens.clone(), policies.clone(), self.mounts.clone(), identities.clone());

@@ -440,6 +440,10 @@ pub fn token_lease(hash: &str, id: &str) -> RowKey {
 pub fn token_leases(hash: &str) -> KeyPrefix {
     KeyPrefix::new(Scope::Local, format!("sys/lease/token/{hash}/"))
 }
+/// Marks a header that is audited by default as removed.
+pub fn unaudited_header(name: &str) -> RowKey {
+    config(&format!("unaudited-headers/{name}"))
+}
 /// Client activity: the client `id` (`entity/…` or `token/…`) was active in `month`. `mount` is the id of the auth method.
 pub fn active_client(month: Month, mount: &str, id: &str) -> RowKey {
     RowKey::local(format!("{}{mount}/{id}", active_clients_in(month).path))

@@ -31,6 +31,9 @@ pub struct NamespaceRow {
     /// Hash of the key that unlocks the API of the namespace. `None` if it is not locked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unlock_key_hash: Option<String>,
+    /// Mount entry of `auth/token/`, once it is tuned. In this row, it is replicated wherever the namespace is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token_mount: Option<serde_json::Value>,
 }
 
 /// Returns the stored form of the key that unlocks the API of a namespace.

@@ -63,6 +63,8 @@ impl MountTable {
             kind: format!("ns_{kind}"),
             ..default_row(kind)
         };
+        let tuned = || serde_json::from_value(self.namespaces().ok()?.at(&namespace.path)?.row.token_mount.clone()?).ok();
+        let row = (built_in == TOKEN).then(tuned).flatten().unwrap_or(row);
         self.open(if built_in == CUBBYHOLE { Scope::Local } else { Scope::Shared }, namespace, class, path, row)
     }
 

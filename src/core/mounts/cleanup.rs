@@ -15,7 +15,7 @@ use super::load::read_rows;
 use super::{MountTable, MountTombstone, all_paths};
 use crate::access::identity::IdentityStore;
 use crate::access::lease::LeaseManager;
-use crate::access::{oidc, quota};
+use crate::access::oidc;
 use crate::base::{Namespaces, NodeContext, WriteError, keys};
 use coffer_barrier::Txn;
 use coffer_sdk::MountClass;
@@ -214,7 +214,6 @@ impl Sweeper {
                 let path = [namespace.path.as_str(), &location.full_path()].concat();
                 let bury = self.context.write(|txn| {
                     txn.delete(location.row(scope));
-                    quota::mount_moved(txn, &path, None)?;
                     let tombstone = MountTombstone { namespace: namespace.id.clone(), path: path.clone(), row: row.clone() };
                     txn.put_json(keys::mount_tombstone(scope, &row.uuid), &tombstone);
                     Ok(())

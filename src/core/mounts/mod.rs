@@ -31,7 +31,7 @@ pub use periodic::{PeriodicRunner, PeriodicSchedule};
 pub use router::{MountConflict, Router};
 pub use row::{MountBackend, MountConfig, MountEntry, MountTombstone, MountedEngine, SystemTtls};
 pub use service::MountTableService;
-pub use settings::{Cors, RuntimeSettings};
+pub use settings::{Cors, DEFAULT_AUDITED_HEADERS, RuntimeSettings, read_audited_headers};
 
 use crate::access::password_policy::PasswordPolicyStore;
 use crate::base::{DerivedState, Namespaces, NodeContext, RowSet, SealedError, WriteError, keys};
@@ -204,6 +204,11 @@ impl MountTable {
     /// Marks the complete table as stale.
     pub fn invalidate_all(&self) {
         self.cache.invalidate_all();
+    }
+
+    /// Opens the engine of `mounted` again on this node, which drops its caches and connections.
+    pub fn reopen(&self, mounted: &MountedEngine) {
+        self.cache.invalidate(&[&mounted.row_key()]);
     }
 
     fn pending(&self) -> MutexGuard<'_, PendingInvalidations> {

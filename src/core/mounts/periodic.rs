@@ -84,7 +84,7 @@ async fn run(context: Arc<NodeContext>, mounts: Arc<MountTable>, leases: Arc<Lea
     loop {
         let is_held = context.is_held().unwrap_or(true);
         for mounted in schedule.next(&mounts).await {
-            // Auth methods change no accounts in external systems.
+            // In external systems, auth methods only complete rotations that an operator has requested.
             if is_held && mounted.class == MountClass::Secret {
                 continue;
             }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use coffer_sdk::{Backend, EngineKind, Mount, MountClass};
-use coffer_types::{NamespaceId, Scope, Ttl};
+use coffer_types::{NamespaceId, RowKey, Scope, Ttl};
 
 /// Row of the mount table: configuration of a mount.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,6 +119,13 @@ impl MountedEngine {
     /// Reports whether the mount is local, which means not replicated.
     pub fn is_local(&self) -> bool {
         self.mount.scope == Scope::Local
+    }
+
+    /// Returns the key of the mount's row.
+    pub fn row_key(&self) -> RowKey {
+        let path = self.mount.local_path().trim_end_matches('/');
+        let path = if self.class == MountClass::Auth { path.strip_prefix("auth/").unwrap_or(path) } else { path };
+        crate::base::keys::mount(self.mount.scope, &self.mount.namespace.id, self.class, path)
     }
 }
 

@@ -61,16 +61,30 @@ impl RuntimeSettings {
     }
 }
 
-fn read_all(txn: &mut Txn) -> Result<StoredSettings, BarrierError> {
+/// Headers that audit records contain unless an operator removes them.
+pub const DEFAULT_AUDITED_HEADERS: [&str; 3] = ["correlation-id", "x-correlation-id", "user-agent"];
+
+/// Returns the request headers that audit records contain, and whether their values are hashed.
+///
+/// # Errors
+/// If storage cannot be read.
+pub fn read_audited_headers(txn: &mut Txn) -> Result<BTreeMap<String, bool>, BarrierError> {
     let prefix = keys::configs("audited-headers/");
     let mut headers = BTreeMap::new();
     for key in all_paths(txn, &prefix)? {
         let name = key.path[prefix.path.len()..].to_owned();
         headers.insert(name, txn.get_json(&key)?.unwrap_or(true));
     }
-    for name in ["correlation-id", "x-correlation-id", "user-agent"] {
-        headers.entry(name.to_owned()).or_insert(false);
+    for name in DEFAULT_AUDITED_HEADERS {
+        if !txn.exists(&keys::unaudited_header(name))? {
+            headers.entry(name.to_owned()).or_insert(false);
+        }
     }
+    Ok(headers)
+}
+
+fn read_all(txn: &mut Txn) -> Result<StoredSettings, BarrierError> {
+    let headers = read_audited_headers(txn)?;
     let cors: Option<Cors> = txn.get_json(&keys::config("cors"))?;
     Ok(StoredSettings { cors: cors.filter(|cors| cors.enabled).map(Arc::new), audited_headers: Arc::new(headers) })
 }

@@ -16,8 +16,8 @@ use crate::base::{RequestError, Response};
 use crate::mounts::{MountTableError, MountedEngine};
 use coffer_audit as audit;
 use coffer_audit::{AuditWrapInfo, Event, IssuedToken, Phase, PolicyDecision, RequestMount, ResponseInfo, TokenInfo};
-use coffer_sdk::{Caller, EngineError, MountClass, Operation};
-use coffer_types::{Namespace, Timestamp};
+use coffer_sdk::{AuthInfo, Caller, EngineError, MountClass, Operation};
+use coffer_types::{Namespace, Secret, Timestamp};
 
 use super::identify::RequestIdentity;
 use super::permit::Permit;
@@ -33,6 +33,7 @@ pub(super) struct AuditTrail<'r> {
     mounted: Option<Arc<MountedEngine>>,
     caller: Arc<Caller>,
     token: Option<TokenInfo<'static>>,
+    has_limited_token: bool,
     policy_result: Option<Result<Vec<String>, ()>>,
     operation: Operation,
     is_logged: bool,
@@ -56,6 +57,7 @@ impl<'r> AuditTrail<'r> {
             mounted: None,
             caller: Arc::default(),
             token: None,
+            has_limited_token: false,
             policy_result: None,
             operation,
             is_logged: false,
@@ -74,7 +76,8 @@ impl<'r> AuditTrail<'r> {
 
     pub(super) fn set_identity(&mut self, identity: &RequestIdentity) {
         self.caller = identity.caller.clone();
-        self.token = identity.token.as_ref().map(|token| TokenInfo {
+        self.has_limited_token = identity.token.as_ref().is_some_and(|token| token.entry.num_uses > 0);
+        self.token = identity.token.as_ref().or(identity.optional_token.as_ref()).map(|token| TokenInfo {
             token_type: token.entry.kind_name(),
             ttl: token.entry.creation_ttl_secs,
             issued: Timestamp(token.entry.issued_ms),
@@ -98,7 +101,7 @@ impl<'r> AuditTrail<'r> {
 
     /// Reports whether the token has a limited number of uses, which rejected requests consume too.
     pub(super) fn has_limited_token(&self) -> bool {
-        self.token.is_some_and(|token| token.remaining_uses > 0)
+        self.has_limited_token
     }
 
     /// Records the request, once for all retries.
@@ -115,14 +118,15 @@ impl<'r> AuditTrail<'r> {
         // The request may have enabled or disabled devices.
         self.devices = self.pipeline.audit.devices().unwrap_or_else(|_| self.devices.clone());
         let empty = Vec::new();
-        let unwrapped = self.unwrapped(response);
+        let (unwrapped, unwrapped_auth) = self.unwrapped(response).unwrap_or_default();
         let info = ResponseInfo {
             data: response.data.as_ref().or(unwrapped.as_ref()).filter(|_| response.wrap_info.is_none()),
             lease_id: &response.lease_id,
             warnings: if response.wrap_info.is_some() { &empty } else { &response.warnings },
-            login: response.auth.as_ref().filter(|_| response.wrap_info.is_none()).map(|auth| IssuedToken {
+            login: response.auth.as_ref().or(unwrapped_auth.as_ref()).filter(|_| response.wrap_info.is_none()).map(|auth| IssuedToken {
                 client_token: &auth.client_token,
                 display_name: &auth.display_name,
+                has_new_entity: auth.has_new_entity,
                 block: &auth.fields,
             }),
             wrapped: response.wrap_info.as_ref().map(|wrap| AuditWrapInfo {
@@ -137,14 +141,16 @@ impl<'r> AuditTrail<'r> {
         self.log(Phase::Response, None, Some(info)).await.map_err(|()| RequestError::AuditResponse)
     }
 
-    /// Returns the data of an unwrapped response, which the client receives as the text that was wrapped.
-    fn unwrapped(&self, response: &Response) -> Option<Map<String, Value>> {
+    /// Returns the data and the token of an unwrapped response, which the client receives as the text that was wrapped.
+    fn unwrapped(&self, response: &Response) -> Option<(Option<Map<String, Value>>, Option<AuthInfo>)> {
         let raw = response.raw.as_ref().filter(|_| self.is_about_wrapping && !self.initial_devices.is_empty())?;
         let mut envelope: Map<String, Value> = serde_json::from_slice(&raw.bytes).ok()?;
-        match envelope.remove("data")? {
-            Value::Object(data) => Some(data),
-            _ => None,
-        }
+        let mut object = |name: &str| serde_json::from_value::<Map<String, Value>>(envelope.remove(name)?).ok();
+        let auth = object("auth").map(|fields| {
+            let client_token = Secret::new(fields.get("client_token").and_then(Value::as_str).unwrap_or_default().to_owned());
+            AuthInfo { client_token, display_name: String::new(), has_new_entity: false, fields }
+        });
+        Some((object("data"), auth))
     }
 
     /// Records a rejected request. Returns the error for the client.
@@ -152,10 +158,13 @@ impl<'r> AuditTrail<'r> {
         if matches!(error, RequestError::Audit) {
             return error;
         }
+        let (status, errors) = (self.pipeline.error_status)(&error);
         let text = match &error {
             RequestError::Denied if self.ctx.request.token.is_none() => error.to_string(),
-            _ => (self.pipeline.error_status)(&error).1.join("; "),
+            RequestError::Engine(EngineError::BadLogin { .. }) => "invalid credentials".to_owned(),
+            _ => errors.join("; "),
         };
+        let data = (status == 400).then(|| Map::from_iter([("error".to_owned(), errors.join("; ").into())]));
         // A request to a locked namespace is rejected before it is routed.
         if let (None, Ok(namespaces)) = (&self.mounted, self.pipeline.context.namespaces()) {
             self.namespace = namespaces.of_path(self.ctx.request.path.as_str()).clone();
@@ -166,7 +175,7 @@ impl<'r> AuditTrail<'r> {
         }
         self.is_logged = true;
         // Ignore a failure: the client must learn whether a write happened.
-        let _ = self.log(Phase::Response, Some(&text), None).await;
+        let _ = self.log(Phase::Response, Some(&text), Some(ResponseInfo { data: data.as_ref(), ..ResponseInfo::default() })).await;
         error
     }
 

@@ -1,4 +1,4 @@
-//! Events about key-value secrets, under Vault's names: see `api::events`.
+//! Events about key-value secrets and databases, under Vault's names: see `api::events`.
 
 use std::collections::HashSet;
 
@@ -10,12 +10,15 @@ use crate::api::Event;
 use crate::base::Response;
 use crate::mounts::MountedEngine;
 use coffer_sdk::Mount;
-use coffer_sdk::Operation::{self, Create, Delete, Patch, Update};
+use coffer_sdk::Operation::{self, Create, Delete, Patch, Read, Update};
 use coffer_state_machine::AppliedEntry;
 use coffer_types::Scope;
 
-/// Returns the event of a completed request, if it has changed a key-value secret.
-pub(super) fn kv_event(request: &AuthorizedRequest<'_>, response: &Response) -> Option<Event> {
+/// Returns the event of a completed request, if it has one.
+pub(super) fn event_of(request: &AuthorizedRequest<'_>, response: &Response) -> Option<Event> {
+    if request.target.mounted.row.kind == "database" {
+        return database_event(&request.target.mounted, request.target.path, request.operation);
+    }
     let version = response.data.as_ref().and_then(|data| data.get("version")).and_then(Value::as_u64);
     event(&request.target.mounted, request.target.path, request.operation, version)
 }
@@ -65,7 +68,7 @@ fn is_version_2(mount: &Mount) -> bool {
 }
 
 fn event(mounted: &MountedEngine, path: &str, operation: Operation, current_version: Option<u64>) -> Option<Event> {
-    if mounted.row.kind != "kv" {
+    if mounted.row.kind != "kv" || !operation.is_write() {
         return None;
     }
     let mount = &mounted.mount;
@@ -75,23 +78,50 @@ fn event(mounted: &MountedEngine, path: &str, operation: Operation, current_vers
     } else {
         ("v1", if operation == Delete { "delete" } else { "write" }, path.to_owned())
     };
-    let data_path = format!("{}{secret}", mount.path);
+    let data_path = format!("{}{secret}", mount.local_path());
     let mut metadata = Map::from_iter([
         ("operation".to_owned(), operation.into()),
-        ("path".to_owned(), format!("{}{path}", mount.path).into()),
+        ("path".to_owned(), format!("{}{path}", mount.local_path()).into()),
         ("data_path".to_owned(), data_path.as_str().into()),
         ("modified".to_owned(), "true".into()),
     ]);
     if let Some(current) = current_version {
         metadata.insert("current_version".to_owned(), current.to_string().into());
     }
-    Some(Event {
-        kind: format!("kv-{version}/{operation}"),
-        path: data_path,
+    Some(of_mount(mounted, format!("kv-{version}/{operation}"), &data_path, metadata))
+}
+
+fn database_event(mounted: &MountedEngine, path: &str, operation: Operation) -> Option<Event> {
+    let (endpoint, name) = path.split_once('/')?;
+    let operation = match (endpoint, operation) {
+        ("config", Create | Update) => "config-write",
+        ("config", Delete) => "config-delete",
+        ("creds", Read) => "creds-create",
+        ("roles", Create) => "role-create",
+        ("roles", Update) => "role-update",
+        ("roles", Delete) => "role-delete",
+        ("static-roles", Create) => "static-role-create",
+        ("static-roles", Update) => "static-role-update",
+        ("static-roles", Delete) => "static-role-delete",
+        ("rotate-role", Update) => "rotate",
+        ("reload" | "reset" | "rotate-root", Update) => endpoint,
+        _ => return None,
+    };
+    let path = format!("{}{path}", mounted.mount.local_path());
+    let metadata = coffer_types::object(json!({ "operation": operation, "path": path, "name": name, "modified": "true" }));
+    Some(of_mount(mounted, format!("database/{operation}"), &path, metadata))
+}
+
+/// `path` is relative to the namespace.
+fn of_mount(mounted: &MountedEngine, kind: String, path: &str, metadata: Map<String, Value>) -> Event {
+    let MountedEngine { mount, row, .. } = mounted;
+    Event {
+        kind,
+        path: format!("{}{path}", mount.namespace.path),
         namespace: mount.namespace.path.clone(),
         metadata,
-        plugin: json!({ "mount_class": "secret", "mount_accessor": mount.accessor, "mount_path": mount.path, "plugin": "kv" }),
-    })
+        plugin: json!({ "mount_class": "secret", "mount_accessor": mount.accessor, "mount_path": mount.local_path(), "plugin": row.kind }),
+    }
 }
 
 /// Returns Vault's name of a change, and the path of the secret.

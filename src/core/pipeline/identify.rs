@@ -17,6 +17,8 @@ use super::{Pipeline, RequestContext, RequestOrigin};
 pub(super) struct RequestIdentity {
     /// The token, if the endpoint needs one. Unauthenticated endpoints consume no use.
     pub(super) token: Option<ValidToken>,
+    /// The token of a request to an unauthenticated endpoint, for the audit log.
+    pub(super) optional_token: Option<ValidToken>,
     /// The caller, as engines and audit records see it.
     pub(super) caller: Arc<Caller>,
 }
@@ -33,7 +35,7 @@ impl Pipeline {
         routed: &RoutedRequest<'_>,
     ) -> Result<RequestIdentity, RequestError> {
         if let RequestOrigin::Secondary { caller, .. } = ctx.origin {
-            return Ok(RequestIdentity { token: None, caller: Arc::new(self.identities.resolve_caller(caller.clone())?) });
+            return Ok(RequestIdentity { caller: Arc::new(self.identities.resolve_caller(caller.clone())?), ..RequestIdentity::default() });
         }
         let is_open = routed.access() == Access::Unauthenticated;
         // Tokens are copied rows of the primary there, and complete only after the first comparison: see `authorize`.
@@ -57,7 +59,8 @@ impl Pipeline {
                 Err(RequestError::NoActive)
             }
             Ok(identified) => match self.identities.resolve_caller(identified.caller()) {
-                Ok(caller) => Ok(RequestIdentity { token: Some(identified).filter(|_| !is_open), caller: Arc::new(caller) }),
+                Ok(caller) if is_open => Ok(RequestIdentity { token: None, optional_token: Some(identified), caller: Arc::new(caller) }),
+                Ok(caller) => Ok(RequestIdentity { token: Some(identified), optional_token: None, caller: Arc::new(caller) }),
                 Err(EngineError::Denied) if is_open => Ok(RequestIdentity::default()),
                 Err(EngineError::Denied) => Err(RequestError::Denied),
                 Err(error) => Err(error.into()),

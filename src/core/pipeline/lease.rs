@@ -19,15 +19,17 @@ impl Pipeline {
         txn: &mut Txn,
     ) -> Result<(Response, Option<PendingTask>), EngineError> {
         let (task, mode) = (reply.intent.take(), TaskMode::of(&reply));
+        let timeout = reply.task_timeout;
         let response = self.build_response(request, reply, login, txn)?;
         let mounted = &request.target.mounted;
-        if task.is_some() && response.lease_id.is_empty() && mounted.class == MountClass::Secret {
+        let changes_accounts = mounted.class == MountClass::Secret || request.target.path.ends_with("rotate-root");
+        if task.is_some() && response.lease_id.is_empty() && changes_accounts {
             Hold::check(txn, "changing accounts of an external system")?;
         }
         let task = task.map(|task| {
             let lease_id = Some(&response.lease_id).filter(|id| !id.is_empty());
             let lease_id = lease_id.map(|id| [mounted.mount.namespace.path.as_str(), id].concat()).unwrap_or_default();
-            let id = self.leases.add_task(txn, &mounted.mount, &lease_id, task, request.ctx.now);
+            let id = self.leases.add_task(txn, &mounted.mount, &lease_id, task, timeout, request.ctx.now);
             PendingTask { id, mode }
         });
         Ok((response, task))

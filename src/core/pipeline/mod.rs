@@ -51,6 +51,7 @@ use std::time::Instant;
 
 use metrics::Histogram;
 
+pub use namespace::CHROOT_HEADER;
 pub use primary::PrimaryForwarder;
 pub use quota::RateLimitDecision;
 pub use reports::ClusterReportService;

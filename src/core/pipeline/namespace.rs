@@ -8,10 +8,13 @@ use crate::base::{Namespaces, RequestError};
 use coffer_sdk::{EngineError, Operation, Request};
 use coffer_types::{ApiPath, Namespace, NamespaceId};
 
+/// Header with the `chroot_namespace` of the listener that received a request. A client that sends it only restricts itself.
+pub const CHROOT_HEADER: &str = "x-coffer-chroot-namespace";
+
 /// Reports whether a namespace other than root has the endpoint at `path`, which is relative to the namespace.
 pub(super) fn is_in_namespaces(operation: Operation, path: &str) -> bool {
     // The web interface reads `sys/ha-status` in the root namespace, so the shared list omits it.
-    (coffer_types::is_in_namespaces(path) || path == "sys/ha-status") && !(operation.is_write() && path.starts_with("sys/plugins/"))
+    (coffer_types::is_in_namespaces(path) || path == "sys/ha-status") && !(operation.is_write() && path.starts_with("sys/plugins/catalog"))
 }
 
 /// Rejects requests to a namespace whose API an operator has locked, or that is below one.
@@ -30,6 +33,15 @@ pub(super) fn check_lock(namespaces: &Namespaces, namespace: &Namespace, path: &
         }
         _ => Ok(()),
     }
+}
+
+/// Rejects a request that has moved to `namespace` outside of its listener's. Tokens from above are valid there, so they may manage
+/// themselves.
+pub(super) fn check_chroot(request: &Request, namespace: &Namespace) -> Result<(), RequestError> {
+    let Some(chroot) = request.headers.get(CHROOT_HEADER).and_then(|values| values.last()) else { return Ok(()) };
+    let (chroot, path) = (format!("{chroot}/"), request.path.as_str());
+    let is_about_own_token = namespace.relative(path).strip_prefix("auth/token/").is_some_and(|action| action.ends_with("-self"));
+    if path.starts_with(&chroot) || is_about_own_token && chroot.starts_with(&namespace.path) { Ok(()) } else { Err(RequestError::Denied) }
 }
 
 impl Pipeline {
@@ -53,7 +65,7 @@ impl Pipeline {
 
     /// Returns the complete path of a request in the namespace of the token, the lease or the wrapped response that it is about. `None` if the
     /// request stays where it is.
-    fn path_in_own_namespace(&self, request: &Request) -> Option<ApiPath> {
+    pub(super) fn path_in_own_namespace(&self, request: &Request) -> Option<ApiPath> {
         let namespaces = self.context.namespaces().ok().filter(|namespaces| !namespaces.is_empty())?;
         let namespace = namespaces.of_path(request.path.as_str());
         let path = namespace.relative(request.path.as_str());

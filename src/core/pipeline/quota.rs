@@ -32,7 +32,13 @@ impl Pipeline {
     pub async fn admit(&self, path: &str, remote: Option<IpAddr>, request: Option<&Request>) -> RateLimitDecision {
         let (state, name, is_audited) = {
             let rules = self.quotas.rules();
-            if rules.rate_limits.is_empty() || rules.config.exempts(path) {
+            if rules.rate_limits.is_empty() {
+                return RateLimitDecision::default();
+            }
+            // A request counts in the namespace that it runs in.
+            let moved = request.and_then(|request| self.path_in_own_namespace(request));
+            let path = moved.as_ref().map_or(path, |moved| moved.as_str());
+            if rules.config.exempts(path) {
                 return RateLimitDecision::default();
             }
             let role = request.filter(|_| rules.rate_limits.tell_roles(path)).and_then(|request| self.role_of(request));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::namespace::{check_lock, is_in_namespaces};
+use super::namespace::{check_chroot, check_lock, is_in_namespaces};
 use super::{Pipeline, RequestContext};
 use crate::base::{RequestError, SystemBackend};
 use crate::mounts::{MountBackend, MountTableError, MountedEngine};
@@ -190,6 +190,7 @@ impl Pipeline {
         })?;
         let (namespaces, path) = (self.context.namespaces()?, request.path.as_str());
         let namespace = namespaces.of_path(path).clone();
+        check_chroot(request, &namespace)?;
         check_lock(&namespaces, &namespace, path)?;
         let path = namespace.relative(path);
         // A header that names a missing namespace isn't the beginning of a path.

@@ -2,7 +2,7 @@
 //!
 //! Futures of rare stages are boxed: they would make the future of every request larger.
 
-use super::events::kv_event;
+use super::events::event_of;
 use super::mount_metrics::NewToken;
 use super::permit::AuthorizedRequest;
 use super::wrap::WrapRequest;
@@ -61,12 +61,10 @@ impl Pipeline {
             return Ok(None);
         }
         new_token.into_iter().for_each(NewToken::record);
-        if request.operation.is_write() {
-            self.events.publish(|| kv_event(request, &response));
-        }
         if let Some(task) = task {
             Box::pin(self.run_external_task(request, task, wrapping, &mut response, row_lock)).await?;
         }
+        self.events.publish(|| event_of(request, &response));
         Ok(Some(response))
     }
 

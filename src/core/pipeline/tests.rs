@@ -24,6 +24,7 @@ mod leadership;
 mod namespaces;
 mod secondary;
 mod standby;
+mod tenants;
 
 /// Test engine that stores numbers.
 struct Numbers;

@@ -17,6 +17,8 @@ use coffer_types::{Secret, Timestamp};
 const AUTHORIZATION_VERSION: &str = "2022-04-01";
 /// Longest time that one request or task waits for the replication of new objects.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(80);
+/// Timeout of a task that waits for replication.
+pub(super) const TASK_TIMEOUT: Duration = Duration::from_secs(85);
 
 /// Client for one request or task. Retries each call while Azure is overloaded.
 pub(super) struct Client<'c> {

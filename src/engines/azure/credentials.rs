@@ -55,7 +55,7 @@ pub(super) fn create(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
     let internal = fields_of(&LeaseData { credential: credential.clone(), created_ms: call.now.0 });
     let task = AzureTask::Issue { credential, password_name: name, until_ms: call.now.plus(max_ttl).plus(GRACE_PERIOD).0 };
     let lease = LeaseSpec { ttl: role.ttl, max_ttl, renewable: true, internal };
-    Ok(Reply::from(Body::Leased(Map::new(), lease)).completed_by_task(fields_of(&task)))
+    Ok(Reply::from(Body::Leased(Map::new(), lease)).completed_by_task(fields_of(&task)).with_task_timeout(super::client::TASK_TIMEOUT))
 }
 
 /// External task: creates the credentials and returns them.

@@ -148,7 +148,8 @@ pub(super) async fn write(engine: &Azure, call: &Call<'_>, storage: &mut Storage
     let mut reply = Reply::empty();
     if role.persist_app {
         role.update_persisted(call.mount.entropy.as_ref());
-        reply = reply.with_external_task(fields_of(&AzureTask::Persist { role: name.clone() }));
+        reply =
+            reply.with_external_task(fields_of(&AzureTask::Persist { role: name.clone() })).with_task_timeout(super::client::TASK_TIMEOUT);
     }
     storage.put_json(&Role::row(&name), &role);
     Ok(reply)

@@ -6,8 +6,8 @@ use coffer_core::node::health::{Health, HealthKind};
 use coffer_types::parse_bool;
 
 /// Returns the response to a probe. Responses to HEAD requests have no body.
-pub fn response(health: &Health, head: &RequestHead) -> HttpResponse {
-    match status(health.kind, |name| head.query(name)) {
+pub fn response(health: &Health, serves_reads: bool, head: &RequestHead) -> HttpResponse {
+    match status(health.kind, serves_reads, |name| head.query(name)) {
         Ok(status) => HttpResponse::json(status, health),
         Err(HealthQueryError::Flag(name)) => HttpResponse::error(400, format!("bad value for {name} parameter")),
         Err(HealthQueryError::Code) => HttpResponse::errors(400, Vec::new()),
@@ -47,13 +47,13 @@ const CODES: &[&str] = &[
     "activecode",
 ];
 
-fn status<'q>(kind: HealthKind, query: impl Fn(&str) -> Option<&'q str>) -> Result<u16, HealthQueryError> {
+/// A standby that `serves_reads` is Vault's performance standby, but has the status of other standbys by default.
+fn status<'q>(kind: HealthKind, serves_reads: bool, query: impl Fn(&str) -> Option<&'q str>) -> Result<u16, HealthQueryError> {
     let flag = |name: &'static str| match query(name) {
         None | Some("") => Ok(false),
         Some(text) => parse_bool(text).ok_or(HealthQueryError::Flag(name)),
     };
-    let is_standby_ok = flag("standbyok")?;
-    flag("perfstandbyok")?;
+    let is_standby_ok = flag("standbyok")? | (flag("perfstandbyok")? && serves_reads);
     let code = |name: &str| match query(name) {
         None | Some("") => Ok(None),
         // Statuses below 200 aren't final.
@@ -64,7 +64,8 @@ fn status<'q>(kind: HealthKind, query: impl Fn(&str) -> Option<&'q str>) -> Resu
     }
     let kind = if kind == HealthKind::Standby && is_standby_ok { HealthKind::Active } else { kind };
     let (name, default) = default_of(kind);
-    Ok(code(name)?.unwrap_or(default))
+    let of_performance_standby = code("performancestandbycode")?.filter(|_| kind == HealthKind::Standby && serves_reads);
+    Ok(code(name)?.or(of_performance_standby).unwrap_or(default))
 }
 
 #[cfg(test)]
@@ -73,7 +74,7 @@ mod tests {
 
     #[track_caller]
     fn check(kind: HealthKind, query: &[(&str, &'static str)], expected: Result<u16, HealthQueryError>) {
-        let result = status(kind, |name| query.iter().find(|(key, _)| *key == name).map(|(_, value)| *value));
+        let result = status(kind, true, |name| query.iter().find(|(key, _)| *key == name).map(|(_, value)| *value));
         assert_eq!(result, expected, "{kind:?} {query:?}");
     }
 
@@ -85,6 +86,9 @@ mod tests {
         check(HealthKind::Uninitialized, &[], Ok(501));
         check(HealthKind::Standby, &[("standbyok", "true")], Ok(200));
         check(HealthKind::Standby, &[("standbyok", "true"), ("activecode", "204")], Ok(204));
+        check(HealthKind::Standby, &[("perfstandbyok", "true")], Ok(200));
+        check(HealthKind::Standby, &[("performancestandbycode", "473")], Ok(473));
+        assert_eq!(status(HealthKind::Standby, false, |name| (name == "perfstandbyok").then_some("true")), Ok(429));
         check(HealthKind::Standby, &[("standbyok", "")], Ok(429));
         check(HealthKind::Unhealthy, &[("standbyok", "true")], Ok(474));
         check(HealthKind::Unaudited, &[("standbyok", "true"), ("activecode", "204")], Ok(474));

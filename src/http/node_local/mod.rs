@@ -87,7 +87,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "health",
         &[Read],
         "Returns the state of this node, also as the HTTP status.",
-        SyncHandler(|request| health::response(&request.core.health(), request.head)),
+        SyncHandler(|request| health::response(&request.core.health(), request.core.has_standby_reads(), request.head)),
     )
     .id("read-health-status"),
     endpoint("live", &[Read], "Reports that the process runs (liveness probe).", SyncHandler(|_| probes::live())),

@@ -11,8 +11,9 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::serve::{Api, RequestSource};
+use super::{namespace_header, parse};
 use coffer_core::access::policy::{Acl, Explanation, Policy};
-use coffer_core::{NodeState, RawRequest, RawResponse};
+use coffer_core::{CHROOT_HEADER, NodeState, RawRequest, RawResponse};
 use coffer_sdk::{EngineKind, Entity, Fields, Mount, MountClass, Operation, Route};
 use coffer_types::{MountId, NamespaceId, Scope, Timestamp, Ttl};
 use coffer_ui::{EngineKindInfo, Node, Peer, PolicyDecision, Request, Response, UiResponse};
@@ -29,10 +30,12 @@ const CONTEXT: &[u8] = b"coffer page session v1";
 /// Serves a browser, or returns the API request that serves it.
 pub async fn respond(api: &Api, raw: &RawRequest) -> ControlFlow<RawResponse, RawRequest> {
     let RawRequest { method, uri, headers, body, remote, .. } = raw.clone();
-    match api.ui.handle(api, &Request { method, uri, headers, body, remote }).await {
+    let mut api = api.clone();
+    api.page_chroot = parse::header(raw, CHROOT_HEADER).map(Into::into);
+    match api.ui.handle(&api, &Request { method, uri, headers, body, remote }).await {
         UiResponse::Page(Response { status, headers, body }) => ControlFlow::Break(RawResponse { status, headers, body, streamed: None }),
         // Only the form that restores a snapshot has a streamed body.
-        UiResponse::OfApi(request) => ControlFlow::Continue(RawRequest { upload: raw.upload.clone(), ..raw_of(request) }),
+        UiResponse::OfApi(request) => ControlFlow::Continue(RawRequest { upload: raw.upload.clone(), ..api.raw_of(request) }),
     }
 }
 
@@ -47,18 +50,19 @@ impl Api {
             }
         }
     }
-}
 
-fn raw_of(request: Request) -> RawRequest {
-    let Request { method, uri, headers, body, remote } = request;
-    RawRequest { method, uri, headers, body, remote, ..RawRequest::default() }
+    fn raw_of(&self, request: Request) -> RawRequest {
+        let Request { method, uri, mut headers, body, remote } = request;
+        namespace_header::enter(self.page_chroot.as_deref().unwrap_or_default(), &mut headers);
+        RawRequest { method, uri, headers, body, remote, ..RawRequest::default() }
+    }
 }
 
 #[async_trait]
 impl Node for Api {
     async fn call(&self, request: Request) -> Response {
         let RawResponse { status, headers, body, .. } =
-            self.route(raw_of(request), RequestSource::Client { unauthenticated_metrics: false }).await;
+            self.route(self.raw_of(request), RequestSource::Client { unauthenticated_metrics: false }).await;
         Response { status, headers, body }
     }
 
@@ -139,7 +143,7 @@ impl Node for Api {
     async fn ask_peer(&self, name: &str, request: Request) -> Option<Response> {
         let status = self.core.context().raft.status().borrow().clone();
         let peer = status.peers.iter().find(|peer| peer.member.name == name)?;
-        let forwarded = self.core.upstream().to_node(&peer.member, raw_of(request));
+        let forwarded = self.core.upstream().to_node(&peer.member, self.raw_of(request));
         let RawResponse { status, headers, body, .. } = tokio::time::timeout(PEER_TIMEOUT, forwarded).await.ok()?.ok()?;
         Some(Response { status, headers, body })
     }
@@ -148,7 +152,7 @@ impl Node for Api {
         if !matches!(self.core.node_state(), NodeState::Standby { .. }) {
             return None;
         }
-        let forwarded = self.core.upstream().to_active(raw_of(request));
+        let forwarded = self.core.upstream().to_active(self.raw_of(request));
         let RawResponse { status, headers, body, .. } = tokio::time::timeout(PEER_TIMEOUT, forwarded).await.ok()?.ok()?;
         Some(Response { status, headers, body })
     }

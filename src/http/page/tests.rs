@@ -106,3 +106,18 @@ async fn permissions_of_others_are_tested_with_the_rights_of_the_signed_in_user(
     assert_eq!(result(&root, "kv/a/shared", "list").await, "Allowed: ann may list kv/a/shared. ");
     assert_eq!(result(&helper, "kv/team/x", "read").await, "No result: you don't have permission to read the policy group");
 }
+
+#[tokio::test]
+async fn the_page_of_a_chrooted_listener_stays_in_its_namespace() {
+    let test = TestCore::new(coffer_engines::ALL).await;
+    let api = Api::new(test.core.clone(), Options { ui: true, ..Options::default() });
+    test.data(Operation::Update, "sys/namespaces/team", json!({})).await;
+    for path in ["sys/mounts/of-root", "team/sys/mounts/of-team"] {
+        test.data(Operation::Update, path, json!({ "type": "kv" })).await;
+    }
+    let cookie = cookie_of(&api, test.root.expose()).await;
+    for uri in ["/ui/secrets/", "/ui/secrets/?namespace=root"] {
+        let (_, _, html) = page(&api, "GET", uri, &[("cookie", &cookie), (CHROOT_HEADER, "team")], "").await;
+        assert!(html.contains("of-team") && !html.contains("of-root"), "{html}");
+    }
+}

@@ -13,20 +13,16 @@ fn logins_of_vault_are_carried() {
     let mut node = Node::new(folder.path(), "new", "new-0", free_ports(), &[]);
     node.start();
     let (keys, backup) = (keys_file(folder.path(), "logins"), sample("logins.snap"));
-    let (code, output) = node.coffer(&["operator", "migrate", &keys, &backup], &[]);
-    assert!(code == 2 && output.contains("role_tag is not supported"), "{output}");
     // Each server of Vault 2 has the mount `agent-registry`, which is empty here and needs no decision.
-    let (code, output) = node.coffer(&["operator", "migrate", &keys, "-accept=auth/aws/role/tagged", &backup], &[]);
+    let (code, output) = node.coffer(&["operator", "migrate", &keys, &backup], &[]);
     assert_eq!(code, 0, "{output}");
     wait_until("the node is active", Duration::from_secs(30), || node.health() == 200);
 
-    let (mut seen, root) = (json_of("logins.seen.json"), json_of("logins.keys.json")["root_token"].as_str().unwrap().to_owned());
-    // Vault's default, which only matters for changes of passwords.
-    seen["auth/kerberos/config/ldap"].as_object_mut().unwrap().remove("schema").unwrap();
+    let (seen, root) = (json_of("logins.seen.json"), json_of("logins.keys.json")["root_token"].as_str().unwrap().to_owned());
     for (path, expected) in seen.as_object().unwrap().iter().filter(|(path, _)| path.contains('/')) {
         check_equal(expected, &data(&node, path, &root), path);
     }
-    assert_eq!(node.get("auth/aws/role/tagged", &root).unwrap().0, 404, "without its tag, the role would allow more");
+    assert_eq!(data(&node, "auth/aws/role/tagged", &root)["role_tag"], "VaultRole");
     // An update checks the stored keytab.
     node.put_ok("auth/kerberos/config", &root, &json!({ "service_account": "HTTP/vault.example.com@EXAMPLE.COM" }));
 

@@ -22,10 +22,10 @@ use coffer_types::Scope;
 use coffer_types::Timestamp;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 
-/// Timeout of one attempt.
+/// Default timeout of one attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Age at which a task counts as abandoned: its own request has ended by then.
-const ABANDONED_AFTER_MS: u64 = 60_000;
+/// Time after its timeout at which a task counts as abandoned: its own request has ended by then.
+const ABANDONED_AFTER_MS: u64 = 30_000;
 const ID_CHARS: usize = 24;
 
 /// Stored task.
@@ -38,15 +38,38 @@ struct StoredExternalTask {
     intent: ExternalTask,
     due_ms: u64,
     failures: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timeout_secs: Option<u64>,
+}
+
+impl StoredExternalTask {
+    fn timeout(&self) -> Duration {
+        self.timeout_secs.map_or(ATTEMPT_TIMEOUT, Duration::from_secs)
+    }
 }
 
 impl LeaseManager {
     /// Stores a task and returns its id for [`Self::run_task`]. `lease_id` is empty if the task belongs to no lease.
-    pub fn add_task(&self, txn: &mut Txn, mount: &Mount, lease_id: &str, intent: ExternalTask, now: Timestamp) -> String {
+    pub fn add_task(
+        &self,
+        txn: &mut Txn,
+        mount: &Mount,
+        lease_id: &str,
+        intent: ExternalTask,
+        timeout: Option<Duration>,
+        now: Timestamp,
+    ) -> String {
         let is_leased = !lease_id.is_empty();
         let id = if is_leased { lease_id.to_owned() } else { random_base62(self.ctx.entropy.as_ref(), ID_CHARS) };
-        let stored =
-            StoredExternalTask { mount_id: mount.id.to_string(), is_leased, intent, due_ms: now.0 + ABANDONED_AFTER_MS, failures: 0 };
+        let due_ms = now.0 + timeout.unwrap_or(ATTEMPT_TIMEOUT).as_secs() * 1000 + ABANDONED_AFTER_MS;
+        let stored = StoredExternalTask {
+            mount_id: mount.id.to_string(),
+            is_leased,
+            intent,
+            due_ms,
+            failures: 0,
+            timeout_secs: timeout.map(|timeout| timeout.as_secs()),
+        };
         Self::write_intent(txn, &id, &stored);
         id
     }
@@ -73,7 +96,8 @@ impl LeaseManager {
     /// # Errors
     /// If the task failed. A lease that belongs to it is revoked. Other tasks are retried, unless they can never succeed.
     pub async fn run_task(&self, id: &str) -> Result<Map<String, Value>, EngineError> {
-        let tried = timeout(ATTEMPT_TIMEOUT, self.try_intent(id)).await;
+        let stored: Option<StoredExternalTask> = self.begin()?.get_json(&keys::external_task(id))?;
+        let tried = timeout(stored.unwrap_or_default().timeout(), self.try_intent(id)).await;
         // The task may still take effect. Whatever it created is revoked once the task counts as abandoned.
         let Ok(done) = tried else { return Err(EngineError::Unavailable("the external system did not respond in time".to_owned())) };
         let error = match done {
@@ -154,7 +178,7 @@ impl LeaseManager {
             return self.settle(txn, self.ctx.now()).await;
         }
         drop(txn);
-        let tried = timeout(ATTEMPT_TIMEOUT, self.try_intent(id)).await;
+        let tried = timeout(stored.timeout(), self.try_intent(id)).await;
         let Err(error) = tried.unwrap_or_else(|_| Err(EngineError::Unavailable("no response in time".to_owned()))) else { return Ok(()) };
         metrics::intent_failed();
         tracing::warn!(mount = stored.mount_id, failures = stored.failures + 1, %error, "an external task of a mount failed and will be retried");

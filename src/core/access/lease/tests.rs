@@ -142,7 +142,7 @@ async fn intended(world: &TokenFixture, what: serde_json::Value) -> String {
     let written = world.write(|txn| {
         let token = world.tokens.find(txn, &world.root, world.now())?;
         let lease = world.leases.register(txn, NewLease { path: "db/creds/a", mount: &mount, spec: &spec, token: &token }, world.now())?;
-        Ok(world.leases.add_task(txn, &mount, &lease.id, intent.clone(), world.now()))
+        Ok(world.leases.add_task(txn, &mount, &lease.id, intent.clone(), None, world.now()))
     });
     written.await.unwrap()
 }
@@ -201,7 +201,7 @@ async fn an_intent_without_a_lease_is_tried_until_it_is_done_or_never_can_be() {
     let mount = world.mount("db/");
     let intend = async |what: serde_json::Value| {
         let intent = ExternalTask(what.as_object().unwrap().clone());
-        world.write(|txn| Ok(world.leases.add_task(txn, &mount, "", intent.clone(), world.now()))).await.unwrap()
+        world.write(|txn| Ok(world.leases.add_task(txn, &mount, "", intent.clone(), None, world.now()))).await.unwrap()
     };
     let impossible = intend(json!({"impossible": true})).await;
     assert!(world.leases.run_task(&impossible).await.is_err());

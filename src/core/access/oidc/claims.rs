@@ -37,6 +37,9 @@ fn render(template: &str, value: impl Fn(&str) -> Result<Value, String>) -> Resu
     let mut rest = template.as_str();
     while let Some((before, after)) = rest.split_once("{{") {
         let (name, after) = after.split_once("}}").ok_or("unbalanced templating characters")?;
+        // A placeholder that is a complete string stands for its value too, because JSON encoders can only write it with quotes.
+        let unquoted = before.strip_suffix('"').filter(|before| !before.ends_with('\\')).zip(after.strip_prefix('"'));
+        let (before, after) = unquoted.unwrap_or((before, after));
         text.push_str(before);
         text.push_str(&value(name.trim())?.to_string());
         rest = after;
@@ -45,9 +48,9 @@ fn render(template: &str, value: impl Fn(&str) -> Result<Value, String>) -> Resu
     match serde_json::from_str(&text) {
         Ok(Value::Object(claims)) => Ok(claims),
         Ok(_) => Err("error parsing template JSON: it is not an object".to_owned()),
-        Err(error) => Err(format!(
-            "error parsing template JSON: {error}. Write placeholders without quotes, because they are replaced by complete JSON values"
-        )),
+        Err(error) => {
+            Err(format!("error parsing template JSON: {error}. A placeholder stands for a complete JSON value, not for a part of a string"))
+        }
     }
 }
 
@@ -124,6 +127,14 @@ fn of_alias(alias: &EntityAlias, name: &str) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_quoted_placeholder_stands_for_its_value() {
+        let template = r#"{"groups": "{{identity.entity.groups.names}}", "name": "{{identity.entity.name}}"}"#;
+        let entity = Entity { name: "a\"b".to_owned(), ..Entity::default() };
+        assert_eq!(check(template), Ok(()));
+        assert_eq!(Value::Object(fill(template, &entity, Timestamp(0)).unwrap()), json!({ "groups": [], "name": "a\"b" }));
+    }
     use coffer_sdk::entity::EntityGroup;
 
     fn claimed(template: &str) -> Result<Value, String> {
@@ -150,9 +161,9 @@ mod tests {
     #[test]
     fn invalid_templates_are_rejected() {
         for (template, part) in [
-            (r#"{"a": "{{identity.entity.groups.names}}"}"#, "without quotes"),
-            (r#"{"a": "{{identity.entity.metadata}}"}"#, "without quotes"),
-            (r#"{"a": "{{identity.entity.name}}"}"#, "without quotes"),
+            (r#"{"a": "in {{identity.entity.groups.names}}"}"#, "part of a string"),
+            (r#"{"a": "{{identity.entity.metadata}}!"}"#, "part of a string"),
+            (r#"{"a": "user-{{identity.entity.name}}"}"#, "part of a string"),
             (r#"{"a": {{identity.entity.nmae}}}"#, "unknown template parameter"),
             (r#"{"a": {{identity.entity.name}"#, "unbalanced"),
             (r#"{"a": }"#, "error parsing template JSON"),

@@ -38,14 +38,9 @@ impl Oidc {
         Self { ctx, api_addr }
     }
 
-    /// Returns the issuer address that `namespace` has configured, or this node's own.
-    ///
-    /// # Errors
-    /// If storage cannot be read.
-    pub fn address(&self, txn: &mut Txn, namespace: &Namespace) -> Result<String, BarrierError> {
-        let config: rows::Config = txn.get_json(&identity_keys::oidc(&namespace.id, "config", ""))?.unwrap_or_default();
-        let own = if self.api_addr.is_empty() { self.ctx.own_api_addr() } else { self.api_addr.clone() };
-        Ok(if config.issuer.is_empty() { own } else { config.issuer })
+    /// Returns the issuer address of tokens and providers that have none configured.
+    pub fn default_address(&self) -> String {
+        if self.api_addr.is_empty() { self.ctx.own_api_addr() } else { self.api_addr.clone() }
     }
 
     /// Returns the claim `iss` of a namespace's identity tokens.
@@ -53,7 +48,9 @@ impl Oidc {
     /// # Errors
     /// If storage cannot be read.
     pub fn issuer(&self, txn: &mut Txn, namespace: &Namespace) -> Result<String, BarrierError> {
-        Ok(format!("{}/v1/{}identity/oidc", self.address(txn, namespace)?, namespace.path))
+        let config: rows::Config = txn.get_json(&identity_keys::oidc(&namespace.id, "config", ""))?.unwrap_or_default();
+        let address = if config.issuer.is_empty() { self.default_address() } else { config.issuer };
+        Ok(format!("{address}/v1/{}identity/oidc", namespace.path))
     }
 
     /// Returns `entity` as the templates of `namespace` see it: without its groups in other tenants, which are neither above nor below.

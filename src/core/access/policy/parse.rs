@@ -20,7 +20,7 @@ pub(crate) struct PathRule {
     pub(super) capabilities: Capabilities,
     pub(super) constraints: Constraints,
     /// Conditions that Coffer can't enforce. A rule with one denies its path.
-    unenforceable: Vec<&'static str>,
+    pub(super) unenforceable: Vec<&'static str>,
 }
 
 /// Parsed policy.

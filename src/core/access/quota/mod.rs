@@ -147,6 +147,18 @@ pub fn read_rules<R: DeserializeOwned>(txn: &mut Txn, under: &KeyPrefix) -> Resu
 /// # Errors
 /// If storage cannot be read.
 pub fn mount_moved(txn: &mut Txn, from: &str, to: Option<&str>) -> Result<(), BarrierError> {
+    move_quotas(txn, &|mount| mount == from, to)
+}
+
+/// Deletes the quotas of the namespace at `path`, and of the mounts and namespaces in it.
+///
+/// # Errors
+/// If storage cannot be read.
+pub fn namespace_deleted(txn: &mut Txn, path: &str) -> Result<(), BarrierError> {
+    move_quotas(txn, &|mount| mount.starts_with(path), None)
+}
+
+fn move_quotas(txn: &mut Txn, from: &dyn Fn(&str) -> bool, to: Option<&str>) -> Result<(), BarrierError> {
     // A local mount of a secondary has no quotas of its own.
     if txn.reader().capabilities().may_write(Scope::Shared) {
         move_rules::<RateLimit>(txn, &keys::rate_limits(), |rule| &mut rule.place, from, to)?;
@@ -159,13 +171,13 @@ fn move_rules<R: Serialize + DeserializeOwned>(
     txn: &mut Txn,
     under: &KeyPrefix,
     place: fn(&mut R) -> &mut QuotaTarget,
-    from: &str,
+    from: &dyn Fn(&str) -> bool,
     to: Option<&str>,
 ) -> Result<(), BarrierError> {
     for (name, mut rule) in read_rules::<R>(txn, under)? {
         let (row, place) = (RowKey::new(under.scope, format!("{}{name}", under.path)), place(&mut rule));
         match to {
-            _ if place.mount != from => {}
+            _ if !from(&place.mount) => {}
             Some(to) => {
                 to.clone_into(&mut place.mount);
                 txn.put_json(row, &rule);

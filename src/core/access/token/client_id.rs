@@ -10,10 +10,8 @@ use coffer_sdk::Caller;
 const BETWEEN: u8 = 0x7f;
 /// Terminates the policies.
 const AFTER: u8 = 0;
-/// Name of the only namespace.
-const NAMESPACE: &[u8] = b"root";
 
-/// Returns the entity id. Without an entity, returns a hash that all tokens with the same policies share, in Vault's format. Empty for
+/// Returns the entity id. Without an entity, returns a hash that all tokens with the same policies and namespace share, in Vault's format. Empty for
 /// requests without a token.
 pub fn client_id(caller: &Caller) -> String {
     if !caller.entity_id.is_empty() || caller.policies.is_empty() {
@@ -23,7 +21,7 @@ pub fn client_id(caller: &Caller) -> String {
     policies.sort_unstable();
     let mut named: Vec<u8> = policies.join(&char::from(BETWEEN).to_string()).into_bytes();
     named.push(AFTER);
-    named.extend_from_slice(NAMESPACE);
+    named.extend_from_slice(caller.namespace.to_string().as_bytes());
     STANDARD.encode(sha256(&named))
 }
 

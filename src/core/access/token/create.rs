@@ -72,8 +72,11 @@ impl TokenStore {
         }
         let token = spec.id.unwrap_or_else(|| id::service_token(self.ctx.entropy.as_ref(), &entry.namespace));
         let key = self.hash_token(txn, &token)?;
-        if txn.exists(&keys::token(&key))? {
-            return Err(EngineError::invalid("cannot create a token with a duplicate ID"));
+        if let Some(existing) = super::entry::read_entry(txn, &key)? {
+            return Err(match existing.is_revoked {
+                true => EngineError::Unavailable("a token with this ID is being revoked: try again".to_owned()),
+                false => EngineError::invalid("cannot create a token with a duplicate ID"),
+            });
         }
         let before = txn.bytes_written();
         write_token(txn, &key, &entry);

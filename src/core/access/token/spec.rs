@@ -99,5 +99,5 @@ pub(crate) fn auth_block(token: Secret<String>, entry: &TokenEntry, entity: Opti
     if !of_identity.is_empty() {
         fields.insert("identity_policies".to_owned(), json!(of_identity));
     }
-    AuthInfo { client_token: token, display_name: entry.display_name.clone(), fields }
+    AuthInfo { client_token: token, has_new_entity: false, display_name: entry.display_name.clone(), fields }
 }

@@ -24,6 +24,7 @@ const MORE: &[Field] = &[
     super::EXTERNAL_ID,
     Field::refused("issuer", FieldType::Text, super::NO_SCIM),
 ];
+const PERSONA: &[Field] = &[Field::refused("metadata", FieldType::Map, "Not supported: logins set it. Use custom_metadata.")];
 const WITH_ID: &[Field] =
     &[Field::new("id", FieldType::Text, "Id of the alias to update. Default: the alias with the given name, or a new one.")];
 
@@ -51,6 +52,15 @@ static ENDPOINTS: &[Endpoint] = &[
     })
     .fields(Fields::Typed(&[ALIAS, MORE])),
     endpoint("alias/id/:id", &[Delete], "Does the same as entity-alias/id.", delete),
+    endpoint("persona", &[Update], "Does the same as entity-alias.", |api, call, txn| api.write(call, txn, None))
+        .fields(Fields::Typed(&[ALIAS, MORE, WITH_ID, PERSONA])),
+    endpoint("persona/id", &[List], "Does the same as entity-alias/id.", |api, call, txn| api.list(call, txn)),
+    endpoint("persona/id/:id", &[Read], "Does the same as entity-alias/id.", |api, call, txn| api.read(txn, call.captures.get("id"))),
+    endpoint("persona/id/:id", &[Update], "Does the same as entity-alias/id.", |api, call, txn| {
+        api.write(call, txn, Some(call.captures.get("id").to_owned()))
+    })
+    .fields(Fields::Typed(&[ALIAS, MORE, PERSONA])),
+    endpoint("persona/id/:id", &[Delete], "Does the same as entity-alias/id.", delete),
 ];
 
 const fn endpoint(

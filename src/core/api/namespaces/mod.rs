@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::mounts::change_epoch;
 use crate::access::policy::PolicyStore;
+use crate::access::quota;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{NamespaceRow, NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::mounts::MountTable;
@@ -190,7 +191,7 @@ impl NamespacesApi {
         if self.context.namespaces()?.by_id(&id).is_some() || txn.exists(&keys::namespace_tombstone(&id))? {
             return Err(EngineError::Unavailable("the generated id is in use: try again".to_owned()));
         }
-        let row = NamespaceRow { id: id.clone(), custom_metadata: metadata(call, BTreeMap::new())?, unlock_key_hash: None };
+        let row = NamespaceRow { id: id.clone(), custom_metadata: metadata(call, BTreeMap::new())?, ..NamespaceRow::default() };
         change_epoch(txn, Scope::Shared, &parent.id)?;
         txn.put_json(keys::namespace(path.trim_end_matches('/')), &row);
         Ok(Reply::data(info(&Namespace { id, path }, &row)))
@@ -232,6 +233,7 @@ impl NamespacesApi {
         }
         // A namespace that is created below this one at the same time causes a conflict.
         change_epoch(txn, Scope::Shared, &row.id)?;
+        quota::namespace_deleted(txn, &path)?;
         bury(txn, &Namespace { id: row.id, path });
         Ok(Reply::json(json!({ "status": "in-progress" })).warn(QUEUED))
     }

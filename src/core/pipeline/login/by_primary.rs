@@ -17,7 +17,7 @@ impl Pipeline {
         login: &Reply,
     ) -> Result<Response, RequestError> {
         let done = self.response_of_primary(request).await?;
-        let LoginEntity { resolved: entity, warning } = match &login.body {
+        let LoginEntity { resolved: entity, is_new, warning } = match &login.body {
             // The auth method is shared, so the login writes no local rows here.
             Body::Login(grant) => self.login_entity(request, grant, &mut self.context.begin().map_err(|_| RequestError::Sealed)?).await?,
             _ => LoginEntity::default(),
@@ -34,6 +34,7 @@ impl Pipeline {
             let mut reply = login.clone();
             let token = self.create_login_token(request, &mut reply, entity.as_deref(), factor.as_ref(), txn)?;
             let mut response = self.build_response(request, reply, token, txn)?;
+            response.auth.iter_mut().for_each(|auth| auth.has_new_entity = is_new);
             // Both clusters return warnings about the fields.
             let more: Vec<String> = done.warnings.iter().filter(|text| !response.warnings.contains(text)).cloned().collect();
             response.warnings.extend(more);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
+use crate::access::identity::login::MatchedEntity;
 use crate::access::identity::{Login, ResolvedEntity, resolve};
 use crate::base::RequestError;
 use crate::pipeline::permit::AuthorizedRequest;
@@ -28,13 +29,15 @@ const NOT_REPLICATED: &str = "the primary has created an entity for this alias, 
 pub(super) struct LoginEntity {
     /// `None` if the auth method returns no user, or the primary is unreachable.
     pub(super) resolved: Option<Arc<ResolvedEntity>>,
+    /// Whether this login has created the entity.
+    pub(super) is_new: bool,
     /// Warning for the client.
     pub(super) warning: Option<&'static str>,
 }
 
-impl From<Option<Arc<ResolvedEntity>>> for LoginEntity {
-    fn from(resolved: Option<Arc<ResolvedEntity>>) -> Self {
-        Self { resolved, warning: None }
+impl From<MatchedEntity> for LoginEntity {
+    fn from(matched: MatchedEntity) -> Self {
+        Self { resolved: matched.known, is_new: matched.is_new, warning: None }
     }
 }
 
@@ -68,7 +71,7 @@ impl Pipeline {
         let entity = if txn.reader().role().is_secondary() {
             self.login_entity_on_secondary(*ctx, &login, txn).await?
         } else {
-            self.identities.admit(txn, &login, ctx.now).map_err(EngineError::from)?.known.into()
+            self.identities.admit(txn, &login, ctx.now).map_err(EngineError::from)?.into()
         };
         let is_disabled = entity.resolved.as_ref().is_some_and(|entity| entity.is_disabled);
         if is_disabled { Err(RequestError::Denied) } else { Ok(entity) }
@@ -80,15 +83,15 @@ impl Pipeline {
         let existing = self.identities.admit(&mut probe, login, ctx.now).map_err(EngineError::from)?;
         if !probe.writes(Scope::Shared) {
             if probe.writes(Scope::Local) {
-                return Ok(self.identities.admit(txn, login, ctx.now).map_err(EngineError::from)?.known.into());
+                return Ok(self.identities.admit(txn, login, ctx.now).map_err(EngineError::from)?.into());
             }
-            return Ok(existing.known.into());
+            return Ok(existing.into());
         }
-        let no_entity = Ok(LoginEntity { resolved: None, warning: Some(NO_ENTITY) });
+        let no_entity = Ok(LoginEntity { resolved: None, is_new: false, warning: Some(NO_ENTITY) });
         let response = match self.primary.send(entity_request(ctx, login), false).await {
             Ok(response) => response,
             // The entity exists here, though its metadata may be outdated.
-            Err(_) if !existing.is_new => return Ok(existing.known.into()),
+            Err(_) if !existing.is_new => return Ok(existing.into()),
             Err(error) => {
                 tracing::warn!(%error, "login without an entity: the primary is unreachable");
                 return no_entity;
@@ -103,7 +106,7 @@ impl Pipeline {
         if login.is_local {
             self.identities.link(txn, login, id, ctx.now);
         }
-        Ok(Some(entity).into())
+        Ok(LoginEntity { resolved: Some(entity), is_new: existing.is_new, warning: None })
     }
 
     /// Requests the entity of a new token from the primary. `txn` has created one, which a secondary may not commit. The request runs again

@@ -45,7 +45,8 @@ impl Pipeline {
                 let entity = self.login_entity(request, grant, txn).await?;
                 reply.warnings.extend(entity.warning.map(str::to_owned));
                 let factor = self.second_factor(txn, request, entity.resolved.as_deref()).await?;
-                self.create_login_token(request, reply, entity.resolved.as_deref(), factor.as_ref(), txn)?
+                let login = self.create_login_token(request, reply, entity.resolved.as_deref(), factor.as_ref(), txn)?;
+                login.map(|login| LoginToken { auth: AuthInfo { has_new_entity: entity.is_new, ..login.auth }, ..login })
             }
             _ => None,
         };

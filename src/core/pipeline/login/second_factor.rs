@@ -95,7 +95,7 @@ impl Pipeline {
             "mfa_requirement": { "mfa_request_id": id, "mfa_constraints": constraints },
             "num_uses": 0,
         }));
-        Ok(Some(AuthInfo { client_token: Secret::default(), display_name: grant.display_name.clone(), fields }))
+        Ok(Some(AuthInfo { client_token: Secret::default(), has_new_entity: false, display_name: grant.display_name.clone(), fields }))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Client counts: which clients were active in each month, as `sys/internal/counters/activity` reports.
 //!
-//! A client is an entity, or all tokens without an entity that have the same policies. Each client is one row per month. Requests only touch
+//! A client is an entity, or all tokens without an entity that have the same policies and namespace. Each client is one row per month. Requests only touch
 //! memory: [`service`] stores new clients once a minute, so a crash loses at most the clients whose only requests of the month were in that
 //! minute.
 //!
@@ -11,16 +11,14 @@ mod service;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use serde::{Deserialize, Serialize};
 
-pub use report::{ActivityReport, ClientCounts, CountsByMount};
+pub use report::{ActiveClient, ActivityReport, ClientCounts, CountsByMount};
 pub use service::ActivityService;
-
-use report::ActiveClient;
 
 use super::{TokenEntry, client_id};
 use crate::access::policy::RESPONSE_WRAPPING;
@@ -29,7 +27,7 @@ use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::Caller;
 use coffer_storage::{ReadView, StorageError};
 use coffer_types::limits::PAGE_NAMES_MAX;
-use coffer_types::{Month, RowKey, Term, Timestamp};
+use coffer_types::{Month, NamespaceId, RowKey, Term, Timestamp};
 
 /// Most clients in memory. When they are exceeded, all are cleared and compared with the stored ones again.
 const CLIENTS_IN_MEMORY_MAX: usize = 100_000;
@@ -84,7 +82,9 @@ struct SeenClients {
     counted_by: Option<Term>,
     entities: HashSet<String>,
     /// Policies of tokens without an entity.
-    policies: HashSet<Vec<String>>,
+    policies: HashMap<NamespaceId, HashSet<Vec<String>>>,
+    /// Number of `entities` and sets of `policies`.
+    count: usize,
     /// Rows that may not be stored yet.
     unsaved: Vec<RowKey>,
 }
@@ -121,33 +121,39 @@ impl ActivityLog {
         false
     }
 
-    /// Counts the clients that were active from the month `first` to the month `last`. Reads every name, so call it on a blocking thread.
+    /// Visits the clients of each month from `first` to `last`, some of them twice. Reads every name, so call it on a blocking thread.
     ///
     /// # Errors
     /// If the store cannot be read.
-    pub fn report(&self, reader: &dyn ReadView, first: Month, last: Month) -> Result<ActivityReport, StorageError> {
+    pub fn scan(
+        &self,
+        reader: &dyn ReadView,
+        first: Month,
+        last: Month,
+        mut visit: impl FnMut(ActiveClient<'_>),
+    ) -> Result<(), StorageError> {
         let unsaved = self.seen().unsaved.clone();
-        let mut report = ActivityReport::default();
         let mut month = first;
         while month <= last {
             let under = keys::active_clients_in(month);
             let mut after = None::<Arc<str>>;
             loop {
                 let stored = reader.list(&under, after.as_deref(), PAGE_NAMES_MAX)?;
-                stored.iter().filter_map(|path| ActiveClient::parse(path)).for_each(|client| report.add(client));
+                stored.iter().filter_map(|path| ActiveClient::parse(path)).for_each(&mut visit);
                 match stored.last() {
                     Some(last) if stored.len() == PAGE_NAMES_MAX => after = Some(last.clone()),
                     _ => break,
                 }
             }
-            unsaved
-                .iter()
-                .filter(|row| under.contains(row))
-                .filter_map(|row| ActiveClient::parse(&row.path))
-                .for_each(|client| report.add(client));
+            unsaved.iter().filter(|row| under.contains(row)).filter_map(|row| ActiveClient::parse(&row.path)).for_each(&mut visit);
             month = month.next();
         }
-        Ok(report)
+        Ok(())
+    }
+
+    /// Returns the first month whose clients are stored.
+    pub fn oldest_retained(&self, config: ActivityConfig) -> Month {
+        Month::of(self.context.now()).minus(config.retention_months)
     }
 
     fn seen(&self) -> RwLockReadGuard<'_, SeenClients> {
@@ -166,28 +172,28 @@ fn is_client(token: &TokenEntry) -> bool {
 impl SeenClients {
     fn contains(&self, token: &TokenEntry, month: Month, counted_by: Option<Term>) -> bool {
         let is_known = match token.entity_id.as_str() {
-            "" => self.policies.contains(&token.policies),
+            "" => self.policies.get(&token.namespace).is_some_and(|sets| sets.contains(&token.policies)),
             entity_id => self.entities.contains(entity_id),
         };
         is_known && self.month == Some(month) && self.counted_by == counted_by
     }
 
     fn insert(&mut self, token: &TokenEntry, month: Month, counted_by: Option<Term>) {
-        if self.month != Some(month) || self.counted_by != counted_by || self.entities.len() + self.policies.len() >= CLIENTS_IN_MEMORY_MAX
-        {
+        if self.month != Some(month) || self.counted_by != counted_by || self.count >= CLIENTS_IN_MEMORY_MAX {
             self.entities.clear();
             self.policies.clear();
-            (self.month, self.counted_by) = (Some(month), counted_by);
+            (self.month, self.counted_by, self.count) = (Some(month), counted_by, 0);
         }
         let (is_new, kind) = match token.entity_id.as_str() {
-            "" => (self.policies.insert(token.policies.clone()), "token"),
+            "" => (self.policies.entry(token.namespace.clone()).or_default().insert(token.policies.clone()), "token"),
             entity_id => (self.entities.insert(entity_id.to_owned()), "entity"),
         };
+        self.count += usize::from(is_new);
         if is_new && counted_by.is_none() {
             let mount = if token.mount_id.is_empty() { TOKEN_MOUNT } else { &token.mount_id };
-            let caller = Caller { entity_id: token.entity_id.clone(), policies: token.policies.clone(), ..Caller::default() };
-            let id = client_id(&caller);
-            self.unsaved.push(keys::active_client(month, mount, &format!("{kind}/{id}")));
+            let (entity_id, policies, namespace) = (token.entity_id.clone(), token.policies.clone(), token.namespace.clone());
+            let id = client_id(&Caller { entity_id, policies, namespace, ..Caller::default() });
+            self.unsaved.push(keys::active_client(month, &token.namespace.add_suffix(mount.to_owned()), &format!("{kind}/{id}")));
         }
     }
 }

@@ -10,7 +10,7 @@ use coffer_types::Month;
 pub struct ActiveClient<'a> {
     /// Month of the activity.
     pub month: Month,
-    /// Id of the auth method, or `token`.
+    /// Id of the auth method, or `token`, with the suffix of its namespace.
     pub mount: &'a str,
     /// Kind and id, such as `entity/ID`.
     pub id: &'a str,

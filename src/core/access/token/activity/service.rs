@@ -82,7 +82,7 @@ impl ActivityLog {
             store.await?;
             self.seen_mut().unsaved.drain(..rows.len());
         }
-        self.delete(&keys::active_clients(), Some(month.minus(config.retention_months))).await
+        self.delete(&keys::active_clients(), Some(self.oldest_retained(config))).await
     }
 
     fn next_unsaved(&self) -> Option<Vec<RowKey>> {

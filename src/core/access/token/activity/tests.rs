@@ -128,3 +128,26 @@ async fn invalid_periods_and_settings_are_rejected() {
         test.call(Update, "sys/internal/counters/config", settings).await.unwrap_err();
     }
 }
+
+#[tokio::test]
+async fn each_namespace_has_a_row_and_sees_only_itself_and_those_below() {
+    let test = with_users().await;
+    for path in ["sys/namespaces/a", "a/sys/namespaces/sub", "sys/namespaces/b"] {
+        test.call(Update, path, json!({})).await.unwrap();
+    }
+    for namespace in ["", "a/", "a/sub/", "b/"] {
+        let created = test.call(Update, &format!("{namespace}auth/token/create"), json!({ "policies": ["default"] })).await.unwrap();
+        test.call_as(&created.auth.unwrap().client_token, Read, "auth/token/lookup-self", Value::Null).await.unwrap();
+    }
+    for (namespace, expected) in [("", &["", "a/", "a/sub/", "b/"][..]), ("a/", &["a/", "a/sub/"])] {
+        let report = test.data(Read, &format!("{namespace}sys/internal/counters/activity/monthly"), Value::Null).await;
+        let rows = report["by_namespace"].as_array().unwrap();
+        assert_eq!(rows.iter().map(|row| row["namespace_path"].as_str().unwrap()).collect::<Vec<_>>(), expected);
+        assert!(rows.iter().all(|row| row["counts"]["clients"] == 1) && report["clients"] == expected.len(), "{report}");
+    }
+    assert_eq!(report(&test, json!({ "limit_namespaces": 3 })).await["by_namespace"].as_array().unwrap().len(), 3);
+
+    let export = test.call(Read, "b/sys/internal/counters/activity/export", json!({ "format": "csv" })).await.unwrap().raw.unwrap().bytes;
+    let lines: Vec<&str> = std::str::from_utf8(&export).unwrap().lines().collect();
+    assert!(lines.len() == 2 && lines[0].starts_with("client_id,") && lines[1].contains(",b/,,auth/token/,token,2026-01-01"), "{lines:?}");
+}

@@ -147,7 +147,7 @@ fn exchange(api: &OidcTokenApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply,
     let access = api.0.tokens.create(txn, spec, call.now)?.token;
     let mut said = claims_of(&api.0, txn, &authorization.scopes, &known.entity, call)?;
     said.extend(object(json!({
-        "iss": api.0.issuer(txn, call, name, &provider)?.0,
+        "iss": api.0.issuer(call, name, &provider).0,
         "sub": known.entity.id,
         "aud": client_id,
         "iat": call.now.secs(),

@@ -77,7 +77,8 @@ async fn codes_and_access_tokens_are_valid_at_the_provider_of_their_namespace_on
     }
     let provider = |namespace: &str, rest: &str| format!("{namespace}identity/oidc/provider/default/{rest}");
     let discovery = said(test.call(Read, &provider("a/", ".well-known/openid-configuration"), Value::Null).await.unwrap()).1;
-    assert_eq!(discovery["issuer"], "https://coffer.example/v1/a/identity/oidc/provider/default");
+    // `identity/oidc/config` concerns identity tokens only, and this core has no `api_addr`.
+    assert_eq!(discovery["issuer"], "/v1/a/identity/oidc/provider/default");
     assert_eq!(discovery["authorization_endpoint"], "https://coffer.example/ui/vault/a/identity/oidc/provider/default/authorize");
 
     let fields = json!({

@@ -66,17 +66,17 @@ impl OidcApi {
     }
 
     /// Returns the issuer in a provider's tokens, and its address without the path.
-    pub(super) fn issuer(&self, txn: &mut Txn, call: &Call<'_>, name: &str, provider: &Provider) -> Result<(String, String), EngineError> {
-        let address = if provider.issuer.is_empty() { self.oidc.address(txn, &call.mount.namespace)? } else { provider.issuer.clone() };
-        Ok((format!("{address}/v1/{}identity/oidc/provider/{name}", call.mount.namespace.path), address))
+    pub(super) fn issuer(&self, call: &Call<'_>, name: &str, provider: &Provider) -> (String, String) {
+        let address = if provider.issuer.is_empty() { self.oidc.default_address() } else { provider.issuer.clone() };
+        (format!("{address}/v1/{}identity/oidc/provider/{name}", call.mount.namespace.path), address)
     }
 
-    fn to_data(&self, txn: &mut Txn, call: &Call<'_>, name: &str, provider: &Provider) -> Result<Map<String, Value>, EngineError> {
-        Ok(object(json!({
-            "issuer": self.issuer(txn, call, name, provider)?.0,
+    fn to_data(&self, call: &Call<'_>, name: &str, provider: &Provider) -> Map<String, Value> {
+        object(json!({
+            "issuer": self.issuer(call, name, provider).0,
             "allowed_client_ids": provider.allowed_client_ids,
             "scopes_supported": provider.scopes_supported,
-        })))
+        }))
     }
 }
 
@@ -90,7 +90,7 @@ fn list(api: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engi
     }
     let mut key_info = Map::new();
     for (name, provider) in found {
-        key_info.insert(name.clone(), Value::Object(api.0.to_data(txn, call, &name, &provider)?));
+        key_info.insert(name.clone(), Value::Object(api.0.to_data(call, &name, &provider)));
     }
     Ok(crate::api::identity::listing(key_info))
 }
@@ -98,7 +98,7 @@ fn list(api: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engi
 fn read(api: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let name = call.captures.get("name");
     Ok(match OidcApi::provider(txn, call, name)? {
-        Some(provider) => Reply::data(api.0.to_data(txn, call, name, &provider)?),
+        Some(provider) => Reply::data(api.0.to_data(call, name, &provider)),
         None => Reply::not_found(),
     })
 }
@@ -130,7 +130,7 @@ fn delete(_: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engi
 fn discover(api: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let name = call.captures.get("name");
     let Some(provider) = OidcApi::provider(txn, call, name)? else { return Ok(Reply::not_found()) };
-    let (issuer, address) = api.0.issuer(txn, call, name, &provider)?;
+    let (issuer, address) = api.0.issuer(call, name, &provider);
     let scopes: Vec<&str> = provider.scopes_supported.iter().map(String::as_str).chain(["openid"]).collect();
     Ok(Body::Bare(object(json!({
         "issuer": issuer,

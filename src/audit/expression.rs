@@ -1,75 +1,20 @@
-//! The options `filter` and `fallback`: which records a device gets. Pure.
-//!
-//! A filter is an expression in Vault's syntax, such as `namespace == "team/" and not operation == read`.
+//! Filter expressions in Vault's syntax, such as `namespace == "team/" and not operation == read`. Pure.
 
-use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::vec::IntoIter;
 
 use regex::Regex;
 
-use super::{AuditError, Event, option};
-
 /// Maximum length of a filter, in bytes.
 const FILTER_BYTES_MAX: usize = 4096;
 /// Maximum nesting of parentheses and negations, which the parser follows by recursion.
 const DEPTH_MAX: usize = 32;
-/// Fields of a record that a filter can test.
-const FIELDS: [&str; 5] = ["mount_point", "mount_type", "namespace", "operation", "path"];
-
-/// Records that a device gets.
-#[derive(Debug, Default)]
-pub enum Selection {
-    /// Every record.
-    #[default]
-    All,
-    /// Records that match.
-    Filter(Filter),
-    /// Records that no other device has written.
-    Fallback,
-}
-
-impl Selection {
-    /// Reads the options of a device.
-    ///
-    /// # Errors
-    /// If the filter is invalid, or the device is also the fallback.
-    pub fn parse(options: &BTreeMap<String, String>) -> Result<Self, AuditError> {
-        match (option(options, "filter"), super::flag(options, "fallback", false)?) {
-            (None, false) => Ok(Self::All),
-            (None, true) => Ok(Self::Fallback),
-            (Some(text), false) => {
-                Filter::parse(text).map(Self::Filter).map_err(|error| AuditError::Options(format!("option filter: {error}")))
-            }
-            (Some(_), true) => Err(AuditError::Options("a fallback device cannot have a filter".to_owned())),
-        }
-    }
-
-    /// Reports whether the device gets the record of `event`, whatever other devices do.
-    pub(super) fn includes(&self, event: &Event<'_>) -> bool {
-        match self {
-            Self::All => true,
-            Self::Fallback => false,
-            Self::Filter(Filter(expression)) => {
-                let (mount_point, mount_type) = event.place.map_or(("", ""), |mount| (mount.mount_point, mount.mount_type));
-                let (namespace, path) = (event.namespace.map_or("", |namespace| &namespace.path), event.request.path.as_str());
-                expression.matches(&[
-                    mount_point,
-                    mount_type,
-                    namespace,
-                    event.operation.name(),
-                    path.strip_prefix(namespace).unwrap_or(path),
-                ])
-            }
-        }
-    }
-}
 
 /// Parsed filter.
 #[derive(Debug)]
-pub struct Filter(Expression);
+pub struct Filter<const N: usize>(Expression);
 
-/// Numbers are indexes of [`FIELDS`].
+/// Numbers are indexes of fields.
 #[derive(Debug)]
 enum Expression {
     Equals(usize, String),
@@ -81,7 +26,7 @@ enum Expression {
 }
 
 impl Expression {
-    fn matches(&self, values: &[&str; FIELDS.len()]) -> bool {
+    fn matches(&self, values: &[&str]) -> bool {
         match self {
             Self::Equals(field, text) => values[*field] == text,
             Self::Contains(field, text) => values[*field].contains(text.as_str()),
@@ -97,14 +42,23 @@ impl Expression {
     }
 }
 
-impl Filter {
-    fn parse(text: &str) -> Result<Self, String> {
+impl<const N: usize> Filter<N> {
+    /// Reports whether `values`, in the order of the fields, satisfy the filter.
+    pub fn matches(&self, values: [&str; N]) -> bool {
+        self.0.matches(&values)
+    }
+
+    /// Parses a filter that may test `fields`.
+    ///
+    /// # Errors
+    /// If the filter is invalid. The text is for the client.
+    pub fn parse(text: &str, fields: &[&str; N]) -> Result<Self, String> {
         if text.len() > FILTER_BYTES_MAX {
             return Err(format!("it is longer than {FILTER_BYTES_MAX} bytes"));
         }
-        let mut parser = Parser(tokens(text)?.into_iter().peekable());
+        let mut parser = Parser { tokens: tokens(text)?.into_iter().peekable(), fields };
         let expression = parser.any(0)?;
-        parser.0.next().map_or(Ok(Self(expression)), |token| Err(format!("unexpected {token}")))
+        parser.tokens.next().map_or(Ok(Self(expression)), |token| Err(format!("unexpected {token}")))
     }
 }
 
@@ -120,10 +74,6 @@ fn tokens(text: &str) -> Result<Vec<&str>, String> {
     Ok(tokens)
 }
 
-fn field(token: &str) -> Result<usize, String> {
-    FIELDS.iter().position(|field| *field == token).ok_or_else(|| format!("unknown field {token}: use {}", FIELDS.join(", ")))
-}
-
 fn value(token: &str) -> Result<String, String> {
     match token.chars().next() {
         Some('"') => serde_json::from_str(token).map_err(|_| format!("invalid escape sequence in {token}")),
@@ -133,15 +83,22 @@ fn value(token: &str) -> Result<String, String> {
 }
 
 /// Recursive descent parser: `not` binds most tightly, then `and`, then `or`.
-struct Parser<'t>(Peekable<IntoIter<&'t str>>);
+struct Parser<'t> {
+    tokens: Peekable<IntoIter<&'t str>>,
+    fields: &'t [&'t str],
+}
 
 impl<'t> Parser<'t> {
     fn take(&mut self) -> Result<&'t str, String> {
-        self.0.next().ok_or_else(|| "the expression is incomplete".to_owned())
+        self.tokens.next().ok_or_else(|| "the expression is incomplete".to_owned())
+    }
+
+    fn field(&self, name: &str) -> Result<usize, String> {
+        self.fields.iter().position(|field| *field == name).ok_or_else(|| format!("unknown field {name}: use {}", self.fields.join(", ")))
     }
 
     fn skip(&mut self, token: &str) -> bool {
-        self.0.next_if(|next| *next == token).is_some()
+        self.tokens.next_if(|next| *next == token).is_some()
     }
 
     fn any(&mut self, depth: usize) -> Result<Expression, String> {
@@ -173,12 +130,14 @@ impl<'t> Parser<'t> {
     fn comparison(&mut self, left: &str) -> Result<Expression, String> {
         let is_negated = self.skip("not");
         let expression = match self.take()? {
-            operator @ ("==" | "!=") if !is_negated => Expression::Equals(field(left)?, value(self.take()?)?).negated_if(operator == "!="),
-            "contains" => Expression::Contains(field(left)?, value(self.take()?)?),
-            "in" => Expression::Contains(field(self.take()?)?, value(left)?),
-            "matches" => Expression::Matches(field(left)?, Regex::new(&value(self.take()?)?).map_err(|error| error.to_string())?),
+            operator @ ("==" | "!=") if !is_negated => {
+                Expression::Equals(self.field(left)?, value(self.take()?)?).negated_if(operator == "!=")
+            }
+            "contains" => Expression::Contains(self.field(left)?, value(self.take()?)?),
+            "in" => Expression::Contains(self.take().and_then(|name| self.field(name))?, value(left)?),
+            "matches" => Expression::Matches(self.field(left)?, Regex::new(&value(self.take()?)?).map_err(|error| error.to_string())?),
             "is" if !is_negated => {
-                let empty = Expression::Equals(field(left)?, String::new()).negated_if(self.skip("not"));
+                let empty = Expression::Equals(self.field(left)?, String::new()).negated_if(self.skip("not"));
                 self.skip("empty").then_some(empty).ok_or("`is` needs `empty` or `not empty`")?
             }
             other => return Err(format!("unknown operator {other}")),
@@ -190,6 +149,7 @@ impl<'t> Parser<'t> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::selection::FIELDS;
 
     #[test]
     fn filters_test_the_fields_of_a_record() {
@@ -204,7 +164,7 @@ mod tests {
             ("(mount_type == kv or operation == list) and namespace is empty", false),
             ("not operation == read or not mount_type == kv", false),
         ] {
-            assert_eq!(Filter::parse(text).unwrap().0.matches(&["team/kv/", "kv", "team/", "read", "kv/x"]), expected, "{text}");
+            assert_eq!(Filter::parse(text, &FIELDS).unwrap().matches(["team/kv/", "kv", "team/", "read", "kv/x"]), expected, "{text}");
         }
     }
 
@@ -221,7 +181,7 @@ mod tests {
             ("path matches `(`", "unclosed group"),
             ("(".repeat(1000).as_str(), "levels"),
         ] {
-            let error = Filter::parse(text).unwrap_err();
+            let error = Filter::parse(text, &FIELDS).unwrap_err();
             assert!(error.contains(part), "{text}: {error}");
         }
     }

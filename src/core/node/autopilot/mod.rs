@@ -1,6 +1,8 @@
-//! Autopilot: health of the cluster's nodes, measured by the active node. It only reports, and removes no nodes.
+//! Autopilot: health of the cluster's nodes, measured by the active node. It removes dead nodes, if an operator enables that.
 //!
 //! Not here: the API (`api::raft`), response times of peers and promotion of learners (`raft`).
+
+mod dead_servers;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,12 +16,13 @@ use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, ke
 use coffer_barrier::{BarrierError, Txn};
 use coffer_raft::{Peer, PeerContact, PeerContacts, RaftStatus};
 use coffer_types::{API_VERSION, NodeId, Timestamp, Ttl, go_duration};
+use dead_servers::{DeadServerDetector, Observation};
 
 const HEALTHY: &str = "vault.autopilot.healthy";
 const FAILURE_TOLERANCE: &str = "vault.autopilot.failure_tolerance";
 const NODE_HEALTHY: &str = "vault.autopilot.node.healthy";
 
-/// Interval of measurements for metrics.
+/// Interval of health checks.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// Returns the stored settings, or the defaults.
@@ -140,7 +143,8 @@ impl Autopilot {
         shown(&self.look(settings), &self.ctx.raft.status().borrow())
     }
 
-    fn measure(&self) {
+    /// Sets the metrics, and removes a dead node.
+    async fn check(&self, detector: &mut DeadServerDetector) {
         let Ok(settings) = self.ctx.begin().map_err(drop).and_then(|mut txn| settings(&mut txn).map_err(drop)) else { return };
         let servers: Vec<Server> = self.look(&settings).into_iter().map(|(server, _)| server).collect();
         let truth = |is: bool| if is { 1.0 } else { 0.0 };
@@ -148,6 +152,22 @@ impl Autopilot {
         metrics::gauge!(FAILURE_TOLERANCE).set(f64::from(u32::try_from(failure_tolerance(&servers)).unwrap_or(u32::MAX)));
         for server in &servers {
             metrics::gauge!(NODE_HEALTHY, "node_id" => server.peer.member.name.clone()).set(truth(server.is_healthy));
+        }
+        let observe = |Server { peer, node_status, .. }: &Server| Observation {
+            id: peer.id,
+            is_voter: peer.is_voter,
+            is_alive: *node_status == "alive",
+        };
+        let dead = detector.observe(&servers.iter().map(observe).collect::<Vec<_>>(), LOOK_EVERY, &settings);
+        if let Some(Server { peer, .. }) = servers.iter().find(|server| Some(server.peer.id) == dead) {
+            let node = peer.member.name.as_str();
+            match self.ctx.raft.remove_peer(peer.id).await {
+                Ok(()) => {
+                    metrics::gauge!(NODE_HEALTHY, "node_id" => node.to_owned()).set(f64::NAN);
+                    tracing::warn!(node, "dead node removed from the cluster");
+                }
+                Err(error) => tracing::warn!(node, %error, "failed to remove a dead node"),
+            }
         }
     }
 }
@@ -165,10 +185,11 @@ impl ActiveNodeService for Arc<Autopilot> {
     async fn start(&self) -> Result<(), StartError> {
         let autopilot = self.clone();
         self.task.start(async move {
-            let mut tick = tokio::time::interval(LOOK_EVERY);
+            let (mut tick, mut detector) = (tokio::time::interval(LOOK_EVERY), DeadServerDetector::default());
+            tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
             loop {
                 tick.tick().await;
-                autopilot.measure();
+                autopilot.check(&mut detector).await;
             }
         });
         Ok(())
