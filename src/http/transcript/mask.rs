@@ -12,44 +12,20 @@ const SECONDS: std::ops::Range<u64> = 1_700_000_000..2_500_000_000;
 /// Fields of the envelope that differ for each request or server.
 const ENVELOPE_FIELDS: [&str; 2] = ["request_id", "mount_type"];
 
-/// Fields at any level that depend on the connection or the server's version, or that only one of OpenBao and Vault has.
-const SERVER_FIELDS: [&str; 36] = [
-    "acme_account_deleted_count",
-    "acme_account_revoked_count",
-    "acme_account_safety_buffer",
-    "acme_orders_deleted_count",
-    "allow_expired_cert_revocation",
-    "allow_globs_in_identity_templates",
-    "authority_key_id",
-    "certificate_chain",
+/// Fields at any level that depend on the connection, the server's version or its random numbers.
+const SERVER_FIELDS: [&str; 12] = [
     "client_id",
-    "current_metadata_version",
-    "entity_created",
     "entity_id",
     "internal_backend_uuid",
-    "maintain_stored_certificate_counts",
-    "max_crl_entries",
-    "max_startup_backoff_duration",
-    "metadata_cas_required",
-    "min_startup_backoff_duration",
     "mount_accessor",
     "mount_running_plugin_version",
     "mount_running_version",
     "namespace",
     "namespace_id",
     "not_before",
-    "not_before_bound",
-    "page_size",
-    "publish_stored_certificate_count_metrics",
     "remote_address",
     "remote_port",
-    "revoked_safety_buffer",
     "running_plugin_version",
-    "serial_number_source",
-    "soft_deleted",
-    "tidy_invalid_certs",
-    "total_acme_account_count",
-    "token_strictly_bind_ip",
 ];
 
 /// Values of the server that sent the response.
@@ -128,17 +104,17 @@ fn text(text: &str, context: &MaskContext<'_>) -> String {
         return labels.collect();
     }
     // The serial number of a certificate, or the hash of a key.
-    if named.len() == 59 && named.split(':').all(|byte| byte.len() == 2) {
+    if (53..=59).contains(&named.len()) && named.split(':').all(|byte| byte.len() == 2) {
         return "<serial>".to_owned();
     }
     let is_token = ["hvs.", "hvb.", "s.", "b.", "hmac-sha256:"].iter().any(|start| named.starts_with(start)) && named.len() > 20;
     if is_token { "<secret>".to_owned() } else { normalized(&named) }
 }
 
-/// Returns an error text without the frame that Go adds to lists of errors, and with the same product name.
+/// Returns an error text without the frame that Go adds to lists of errors.
 fn normalized(text: &str) -> String {
     let framed = text.split_once(" occurred:\n").map(|(_, list)| list.trim().trim_start_matches("* "));
     // Some servers return two errors for an unknown token.
     let first = framed.map_or(text, |list| list.split('\n').next().unwrap_or(list));
-    first.replace("OpenBao", "Vault").replace("'bao ", "'vault ")
+    first.to_owned()
 }

@@ -1,4 +1,4 @@
-//! Transcripts: requests of clients, with the responses of OpenBao to compare this server's with. The README of `tests/transcripts` describes
+//! Transcripts: requests of clients, with the responses of Vault to compare this server's with. The README of `tests/transcripts` describes
 //! the format.
 //!
 //! Not here: which parts of a response are compared (`mask`), the servers (`tests`).
@@ -50,7 +50,7 @@ pub struct Step {
     headers: Vec<(String, String)>,
     /// Names for parts of the response, with their JSON pointers.
     variables: Vec<(String, String)>,
-    /// Response of OpenBao.
+    /// Response of Vault.
     pub theirs: Option<RecordedResponse>,
     /// Response of this server, if it differs on purpose.
     pub ours: Option<RecordedResponse>,

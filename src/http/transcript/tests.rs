@@ -17,12 +17,15 @@ use coffer_types::{Clock, SystemClock};
 static KINDS: LazyLock<Vec<&'static EngineKind>> =
     LazyLock::new(|| [coffer_engines::ALL, coffer_auth::ALL, &[&coffer_engines::example::KIND]].concat());
 
-/// Variable that `make transcripts` sets to record responses instead of comparing them: the path of OpenBao's program to record its responses, or
+/// Variable that `make transcripts` sets to record responses instead of comparing them: the path of Vault's program to record its responses, or
 /// `own` for those of this server that differ.
 const WRITE: &str = "TRANSCRIPTS_WRITE";
 
-/// First line of a transcript of an engine that OpenBao lacks.
+/// First line of a transcript of an engine that Vault lacks.
 const ONLY_COFFER: &str = "# Only Coffer has this engine.";
+
+/// Beginning of a comment that exempts the next step from the comparison in a namespace.
+const DIFFERS_IN_NAMESPACE: &str = "# Differs in a namespace";
 
 /// Transcripts of the core, and those in the folders of engines and auth methods.
 fn files() -> Vec<PathBuf> {
@@ -61,30 +64,56 @@ async fn change_active_node(test: &TestCore) {
     }
 }
 
+/// Circumstances that must not change a response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Variant {
+    Plain,
+    ActiveNodeChanges,
+    /// Only statuses are compared, because ids and paths contain the namespace.
+    InNamespace,
+}
+
 /// Plays `file`, and returns the steps whose response differs from the recorded one.
-async fn differences(file: &PathBuf, changes_node: bool) -> Vec<String> {
+async fn differences(file: &PathBuf, variant: Variant) -> Vec<String> {
     let test = TestCore::new(&KINDS).await;
     let folder = tempfile::tempdir().unwrap();
     let mut player = TranscriptPlayer::new(test.root.expose(), folder.path().to_str().unwrap());
-    let mut different = Vec::new();
+    if variant == Variant::InNamespace {
+        test.call(coffer_sdk::Operation::Update, "sys/namespaces/team", serde_json::json!({})).await.unwrap();
+    }
+    let (mut different, mut is_marked) = (Vec::new(), false);
     for part in read(&std::fs::read_to_string(file).unwrap()).unwrap() {
-        let Part::Step(step) = part else { continue };
-        if changes_node {
-            change_active_node(&test).await;
+        let step = match part {
+            Part::Step(step) => step,
+            Part::Text(text) => {
+                is_marked |= text.starts_with(DIFFERS_IN_NAMESPACE);
+                continue;
+            }
+        };
+        let is_for_namespaces = coffer_types::is_in_namespaces(&step.path);
+        let is_exempt = variant == Variant::InNamespace && (std::mem::take(&mut is_marked) || !is_for_namespaces);
+        let mut request = player.request(&step);
+        match variant {
+            Variant::ActiveNodeChanges => change_active_node(&test).await,
+            Variant::InNamespace if is_for_namespaces => {
+                request.headers.push(("x-vault-namespace".to_owned(), b"team".to_vec()));
+            }
+            _ => {}
         }
-        let response = player.record(&step, &serve(&test, player.request(&step)).await, test.node.clock.now());
+        let response = player.record(&step, &serve(&test, request).await, test.node.clock.now());
         let expected = step.ours.as_ref().or(step.theirs.as_ref());
-        if expected != Some(&response) {
+        if !is_exempt && !expected.is_some_and(|expected| *expected == response || variant == Variant::InNamespace && expected.status == response.status)
+        {
             different.push(format!("{step}\nreturned\n{response}"));
         }
     }
     different
 }
 
-async fn check(changes_node: bool, files: impl Iterator<Item = PathBuf>) {
+async fn check(variant: Variant, files: impl Iterator<Item = PathBuf>) {
     let mut different = Vec::new();
     for file in files {
-        different.extend(differences(&file, changes_node).await.into_iter().map(|text| format!("{}: {text}", file.display())));
+        different.extend(differences(&file, variant).await.into_iter().map(|text| format!("{}: {text}", file.display())));
     }
     assert!(different.is_empty(), "{} responses differ:\n\n{}", different.len(), different.join("\n\n"));
 }
@@ -93,28 +122,24 @@ async fn check(changes_node: bool, files: impl Iterator<Item = PathBuf>) {
 async fn responses_are_those_of_another_server() {
     match std::env::var(WRITE) {
         Ok(server) => record(Some(server).filter(|server| server != "own")).await,
-        Err(_) => check(false, files().into_iter()).await,
+        Err(_) => check(Variant::Plain, files().into_iter()).await,
     }
 }
 
 #[tokio::test]
 async fn responses_are_the_same_after_each_change_of_the_active_node() {
     // Operations with key shares are cancelled by a change of the active node.
-    check(true, files().into_iter().filter(|file| !file.ends_with("shares.txt"))).await;
+    check(Variant::ActiveNodeChanges, files().into_iter().filter(|file| !file.ends_with("shares.txt"))).await;
 }
 
-/// Configuration with which OpenBao behaves like Vault.
-const CONFIG: &str = r#"
-unsafe_allow_api_audit_creation = true
-listener "tcp" {
-  address = "ADDRESS"
-  tls_disable = true
-  disable_unauthed_rekey_endpoints = false
-  disable_unauthed_generate_root_endpoints = false
+#[tokio::test]
+async fn statuses_are_the_same_in_a_namespace() {
+    // These need root tokens, or tokens with chosen ids, throughout.
+    let is_of_root = |file: &PathBuf| file.ends_with("audit.txt") || file.ends_with("tokens.txt");
+    check(Variant::InNamespace, files().into_iter().filter(|file| !is_of_root(file))).await;
 }
-"#;
 
-/// A running OpenBao, stopped on drop.
+/// A running Vault, stopped on drop.
 struct Peer {
     process: std::process::Child,
     folder: tempfile::TempDir,
@@ -134,18 +159,18 @@ impl Peer {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let address = format!("127.0.0.1:{port}");
         let folder = tempfile::tempdir().unwrap();
-        let config = folder.path().join("config.hcl");
-        std::fs::write(&config, CONFIG.replace("ADDRESS", &address)).unwrap();
-        let config = format!("-config={}", config.display());
         let process = std::process::Command::new(program)
-            .args(["server", "-dev", "-dev-root-token-id=root", "-dev-no-store-token", "-dev-listen-address=127.0.0.1:0", &config])
+            .args(["server", "-dev", "-dev-root-token-id=root", "-dev-no-store-token", &format!("-dev-listen-address={address}")])
+            .env("CHECKPOINT_DISABLE", "1")
             .stdout(std::process::Stdio::null())
             .stderr(std::process::Stdio::null())
             .spawn()
             .unwrap();
         let mut peer = Self { process, folder, address };
-        let health = || RawRequest { method: "GET".to_owned(), uri: "/v1/sys/health".to_owned(), ..RawRequest::default() };
-        while peer.send(health()).await.is_none_or(|response| response.status != 200) {
+        // The mount `secret/` is the last part of the server's set-up.
+        let (uri, headers) = ("/v1/secret/config", vec![("x-vault-token".to_owned(), b"root".to_vec())]);
+        let probe = RawRequest { method: "GET".to_owned(), uri: uri.to_owned(), headers, ..RawRequest::default() };
+        while peer.send(probe.clone()).await.is_none_or(|response| response.status != 200) {
             assert!(peer.process.try_wait().unwrap().is_none(), "{program} stopped");
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
@@ -186,7 +211,11 @@ async fn record(program: Option<String>) {
                 Part::Step(mut step) => {
                     let request = player.request(&step);
                     match &peer {
-                        Some(peer) => step.theirs = Some(player.record(&step, &peer.send(request).await.unwrap(), SystemClock.now())),
+                        Some(peer) => {
+                            // Vault closes the connection if a handler panics.
+                            let response = peer.send(request).await.unwrap_or(RawResponse { status: 500, ..RawResponse::default() });
+                            step.theirs = Some(player.record(&step, &response, SystemClock.now()));
+                        }
                         None => {
                             let response = player.record(&step, &serve(&test, request).await, test.node.clock.now());
                             step.ours = Some(response).filter(|response| step.theirs.as_ref() != Some(response));
