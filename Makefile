@@ -35,8 +35,8 @@ test: setup ## Install the servers that tests need, run all tests, and list thos
 	@deploy/test.sh $(ARGS)
 
 VAULT_HOME := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/coffer/vault
-surface: setup ## Check that each request field of Vault is implemented or refused (installs Vault with micromamba)
-	@[ -x $(VAULT_HOME)/bin/vault ] || micromamba create -y -q -p $(VAULT_HOME) -c conda-forge vault=2.0.1
+surface: setup ## Check that each operation and request field of Vault is implemented or refused (installs Vault with micromamba)
+	@deploy/servers.sh >/dev/null
 	COFFER_TEST_VAULT=$(VAULT_HOME)/bin/vault cargo test --test surface
 
 upgrade-test: setup ## Test rolling upgrades from an earlier release, which is built from git (RELEASED=COMMIT)
@@ -67,9 +67,11 @@ mutants: setup ## Run mutation tests on lines that differ from BASE, by default 
 	@git diff $(or $(BASE),main) -- src >$(CARGO_TARGET_DIR)/mutants.diff
 	cargo mutants --in-diff $(CARGO_TARGET_DIR)/mutants.diff --output $(CARGO_TARGET_DIR) --jobs 1 $(ARGS) -- --lib
 
-transcripts: setup ## Record responses of OpenBao, and Coffer's where they differ, in all transcripts
-	@deploy/peers.sh
-	TRANSCRIPTS_WRITE="$${XDG_CACHE_HOME:-$$HOME/.cache}/coffer/peers/bin/bao" cargo test --quiet --lib responses_are_those_of_another_server
+# Vault runs in a network namespace of its own, because its plugins call the services that transcripts configure.
+transcripts: setup ## Record responses of Vault, and Coffer's where they differ, in all transcripts
+	@deploy/servers.sh >/dev/null
+	@cargo test --quiet --lib --no-run
+	TRANSCRIPTS_WRITE=$(VAULT_HOME)/bin/vault unshare --net --map-root-user sh -c 'ip link set lo up && cargo test --offline --quiet --lib responses_are_those_of_another_server'
 	TRANSCRIPTS_WRITE=own cargo test --quiet --lib responses_are_those_of_another_server
 
 bench: setup ## Run the benchmarks against OpenBao and etcd (ARGS="--only kv-write --quick", --help)
@@ -81,9 +83,10 @@ check: setup ## Check the format, lints, docs, licences, advisories and project 
 	cargo clippy --all-targets --test surface --quiet -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --document-private-items --quiet
 	@deploy/licences.sh
+	@deploy/lint.sh
 	cargo test --quiet --test tidy
 
-clients: setup ## Run the test suites of third-party client libraries against this build (ARGS="hvac -k transit")
+clients: setup ## Run the test suites of third-party client libraries, and Terraform, against this build (ARGS="hvac -k transit")
 	@deploy/build.sh
 	@deploy/clients.sh $(ARGS)
 

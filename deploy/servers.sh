@@ -25,6 +25,7 @@ done <<'EOF'
 /usr/sbin/kadmin.local krb5-admin-server
 /usr/bin/kinit krb5-user
 /usr/bin/curl curl
+/usr/bin/gpg gnupg
 /usr/bin/tsql freetds-bin
 /usr/bin/chromium chromium
 /usr/bin/chromedriver chromium-driver
@@ -57,4 +58,4 @@ if [ ! -e "$python/bin/moto_server" ] || [ ! -e "$python/bin/openapi-spec-valida
     failed moto
 fi
 deploy/peers.sh
-echo "$servers/bin:$servers-2/bin:$python/bin" >&3
+echo "$servers/bin:$servers-2/bin:$python/bin:$cache/vault/bin" >&3

@@ -22,7 +22,8 @@ fn sql(client: &Path, running: &Running, how: &[&str], sql: &str) -> Result<Stri
 impl MariaDb {
     /// Starts a server with more options.
     pub fn start(options: &[String]) -> Option<Self> {
-        let [install, server, client] = require_programs("mariadb", "apt-get install mariadb-server", ["mariadb-install-db", "mariadbd", "mariadb"])?;
+        let [install, server, client] =
+            require_programs("mariadb", "apt-get install mariadb-server", ["mariadb-install-db", "mariadbd", "mariadb"])?;
         let folder = folder();
         let mut install = command(&install, folder.path());
         install.args(["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db"]).args(QUICK);

@@ -23,7 +23,7 @@ pub fn require<T>(name: &str, remedy: &str, resource: Option<T>) -> Option<T> {
     let record = format!("{name} ({remedy})\t{}\n", std::thread::current().name().unwrap_or("unnamed test"));
     match env::var_os(SKIP_LOG) {
         Some(path) => File::options().append(true).create(true).open(path).unwrap().write_all(record.as_bytes()).unwrap(),
-        None => write!(std::io::stderr(), "skipped: {record}").unwrap(),
+        None => std::io::stderr().write_all(format!("skipped: {record}").as_bytes()).unwrap(),
     }
     None
 }

@@ -1,4 +1,5 @@
-//! Compares the API description with that of a running Vault: each field of an operation that both have is implemented or refused.
+//! Compares the API description with that of a running Vault: each operation is served or listed here, and each of its fields is
+//! implemented or refused.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -35,8 +36,40 @@ const UNREAD: [(&str, &str); 8] = [
     ("post /identity/group/name/{}", "id"),
 ];
 
-/// Refuses every request, whatever its fields are.
-const NO_PLUGINS: &str = "post /sys/plugins/catalog/{}/{}";
+/// Paths that refuse every write, whatever its fields are.
+const NO_PLUGINS: [&str; 3] = ["post /sys/plugins/catalog/", "post /sys/plugins/pins/", "post /sys/plugins/runtimes/"];
+
+/// Prefixes of the paths that Coffer doesn't serve.
+const NOT_SERVED: &[&str] = &[
+    // Vault's community edition describes these, and refuses them.
+    "/sys/config/control-group",
+    "/sys/config/oauth-resource-server",
+    "/sys/control-group/",
+    "/sys/license/",
+    "/sys/managed-keys/",
+    "/sys/mfa/method",
+    "/sys/plugins/reload/backend/status",
+    "/sys/policies/egp",
+    "/sys/policies/rgp",
+    "/sys/reporting/",
+    "/sys/sealwrap/",
+    // Vault's licence, runtime and internals.
+    "/sys/activation-flags/",
+    "/sys/billing/",
+    "/sys/config/reload/",
+    "/sys/internal/inspect/",
+    "/sys/pprof",
+    "/sys/replication/dr/secondary/config/reload/",
+    "/sys/replication/dr/secondary/license/",
+    // Disabled by default.
+    "/sys/raw",
+    // For external plugins.
+    "/identity/oidc/{}/.well-known/",
+    "/sys/plugins/catalog/{}",
+    "/sys/well-known",
+    // Not implemented.
+    "/identity/mfa/method/pingid",
+];
 
 struct Vault(Child);
 
@@ -83,14 +116,32 @@ fn fields_of_vault() -> BTreeMap<String, BTreeSet<String>> {
     fields(|method, path, body| call(method, path, body).unwrap())
 }
 
+/// Sends a request, because a wildcard may serve an operation that the API description lacks.
+fn is_served_or_listed(server: &Server, operation: &str) -> bool {
+    let (method, pattern) = operation.split_once(' ').unwrap();
+    let parts: Vec<&str> =
+        pattern.split('/').map(|part| part.split_once('{').map_or(part, |(name, _)| if name.is_empty() { "x" } else { name })).collect();
+    let is_served = |query: &str| {
+        let response = server.json(&method.to_uppercase(), &format!("/v1{}{query}", parts.join("/")), "root", &json!({}));
+        response.status != 405 && !response.text.contains("unsupported path")
+    };
+    NOT_SERVED.iter().any(|prefix| pattern.starts_with(prefix)) || is_served("") || method == "get" && is_served("?list=true")
+}
+
 #[test]
-fn each_field_of_vault_is_implemented_or_refused() {
+fn each_operation_and_field_of_vault_is_implemented_or_refused() {
     let home = tempfile::tempdir().unwrap();
     let server = Server::start(&["-dev", "-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:0", "-log-level=warn"], home.path());
     let ours = fields(|method, path, body| server.json(method, path, "root", &body).json);
     let (mut compared, mut dropped) = (0, Vec::new());
     for (operation, names) in fields_of_vault() {
-        let Some(declared) = ours.get(&operation).filter(|_| operation != NO_PLUGINS) else { continue };
+        if NO_PLUGINS.iter().any(|prefix| operation.starts_with(prefix)) {
+            continue;
+        }
+        let Some(declared) = ours.get(&operation) else {
+            dropped.extend((!is_served_or_listed(&server, &operation)).then_some(operation));
+            continue;
+        };
         compared += names.len();
         let is_exempt = |name: &str| COMMON.contains(&name) || UNREAD.contains(&(operation.as_str(), name));
         dropped.extend(names.difference(declared).filter(|name| !is_exempt(name)).map(|name| format!("{operation}: {name}")));
