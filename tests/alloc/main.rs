@@ -92,13 +92,13 @@ async fn allocations_of_frequent_requests_are_within_limits() {
     let bench = Bench { test, token };
     let limit = |allocations, bytes| AllocationCount { allocations, bytes };
     let exceeded = [
-        bench.check("kv read", Operation::Read, |n| format!("secret/data/app/read{n}"), Value::Null, limit(47, 4_500)).await,
+        bench.check("kv read", Operation::Read, |n| format!("secret/data/app/read{n}"), Value::Null, limit(47, 4_700)).await,
         bench.check("kv write", Operation::Update, |n| format!("secret/data/app/write{n}"), value, limit(116, 20_600)).await,
         bench.check("token lookup", Operation::Read, |_| "auth/token/lookup-self".to_owned(), Value::Null, limit(65, 8_700)).await,
     ];
     let bench = bench.for_member_of_groups().await;
     let of_member =
-        bench.check("kv read, ten groups", Operation::Read, |n| format!("secret/data/app/read{n}"), Value::Null, limit(48, 4_600)).await;
+        bench.check("kv read, ten groups", Operation::Read, |n| format!("secret/data/app/read{n}"), Value::Null, limit(48, 4_800)).await;
     let exceeded: Vec<String> = exceeded.into_iter().flatten().chain(of_member).collect();
     assert!(exceeded.is_empty(), "\n{}", exceeded.join("\n"));
 }

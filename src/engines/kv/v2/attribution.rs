@@ -9,7 +9,7 @@ use coffer_sdk::Call;
 const ACTOR_MAX: usize = 128;
 
 /// Client and operation of a change.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Attribution {
     /// Display name of the token.
     #[serde(rename = "a")]

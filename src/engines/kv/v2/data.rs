@@ -2,11 +2,12 @@
 
 use std::sync::LazyLock;
 
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
 use super::attribution::Attribution;
 use super::record::{Config, KeyRecord, OTHER_VERSION, Version};
-use super::{load, load_config, missing_with, save, value_name, version_name};
+use super::{load, load_as, load_config, missing_with, save, value_name, version_name};
 use coffer_sdk::{Call, EngineError, Operation, Reply, Storage};
 
 /// Maximum depth of objects for `subkeys` and patches. The HTTP layer accepts no deeper body.
@@ -16,7 +17,12 @@ fn asked_version(call: &Call<'_>) -> Result<u64, EngineError> {
     Ok(super::count(call.data(), "version")?.unwrap_or(0))
 }
 
-pub(super) fn value_of(storage: &mut Storage<'_>, path: &str, record: &KeyRecord, number: u64) -> Result<Map<String, Value>, EngineError> {
+pub(super) fn value_of<A: Default>(
+    storage: &mut Storage<'_>,
+    path: &str,
+    record: &KeyRecord<A>,
+    number: u64,
+) -> Result<Map<String, Value>, EngineError> {
     storage.get_json(&value_name(path, record, number))?.ok_or_else(|| EngineError::Internal("a version's value is not stored".to_owned()))
 }
 
@@ -38,7 +44,7 @@ fn show(
     field: &str,
     shape: impl FnOnce(Map<String, Value>) -> Result<Value, EngineError>,
 ) -> Result<Reply, EngineError> {
-    let Some(record) = load(storage, path)? else { return Ok(Reply::not_found()) };
+    let Some(record) = load_as::<IgnoredAny>(storage, path)? else { return Ok(Reply::not_found()) };
     let result = record.version(asked_version(call)?);
     let Some((number, version)) = result else { return Ok(Reply::not_found()) };
     let mut output = Map::with_capacity(2);

@@ -129,7 +129,7 @@ fn take_secret(import: &mut MountImport<'_>, folder: &str, salt: &Secret<Vec<u8>
     if source.metadata_cas_required {
         import.report.change(import.path, "metadata_cas_required has no effect");
     }
-    let record = KeyRecord {
+    let record: KeyRecord = KeyRecord {
         current: source.current,
         oldest: source.oldest,
         created_ms: ProtoTime::timestamp(source.created).0,

@@ -221,11 +221,15 @@ fn version_name(path: &str, number: u64) -> String {
 }
 
 /// Returns the row with the data of a version.
-fn value_name(path: &str, record: &KeyRecord, number: u64) -> String {
+fn value_name<A: Default>(path: &str, record: &KeyRecord<A>, number: u64) -> String {
     if record.is_v1_value(number) { plain_name(path) } else { version_name(path, number) }
 }
 
 fn load(storage: &mut Storage<'_>, path: &str) -> Result<Option<KeyRecord>, EngineError> {
+    load_as(storage, path)
+}
+
+fn load_as<A: Default + serde::de::DeserializeOwned>(storage: &mut Storage<'_>, path: &str) -> Result<Option<KeyRecord<A>>, EngineError> {
     match storage.get_json(&record_name(path))? {
         Some(record) => Ok(Some(record)),
         None => Ok(v1_upgrade::v1_upgrade_time(storage, path)?.map(KeyRecord::of_version_1)),

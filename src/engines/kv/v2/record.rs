@@ -49,7 +49,7 @@ pub(super) struct Config {
 
 /// The record of one version.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Version {
+pub(super) struct Version<A = Attribution> {
     #[serde(rename = "c", alias = "created_ms")]
     pub(super) created_ms: u64,
     #[serde(rename = "d", alias = "deletion_ms", default, skip_serializing_if = "Option::is_none")]
@@ -60,9 +60,9 @@ pub(super) struct Version {
     #[serde(rename = "x", alias = "destroyed", default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) destroyed: bool,
     #[serde(rename = "cb", default, skip_serializing_if = "Option::is_none")]
-    pub(super) created_by: Option<Attribution>,
+    pub(super) created_by: Option<A>,
     #[serde(rename = "db", default, skip_serializing_if = "Option::is_none")]
-    pub(super) deleted_by: Option<Attribution>,
+    pub(super) deleted_by: Option<A>,
 }
 
 /// The state of a key at a point in time.
@@ -78,9 +78,9 @@ pub(super) enum PastState {
     Lost,
 }
 
-/// The record of a key.
+/// The record of a key. Reads of data use `IgnoredAny` for `A`, so that they allocate nothing for attributions.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(super) struct KeyRecord {
+pub(super) struct KeyRecord<A = Attribution> {
     pub(super) current: u64,
     pub(super) oldest: u64,
     pub(super) created_ms: u64,
@@ -89,30 +89,24 @@ pub(super) struct KeyRecord {
     pub(super) cas_required: bool,
     pub(super) delete_version_after: DeleteAfter,
     pub(super) custom_metadata: Option<BTreeMap<String, String>>,
-    pub(super) versions: BTreeMap<u64, Version>,
+    pub(super) versions: BTreeMap<u64, Version<A>>,
     /// Whether the first version is in the row of version 1 of the engine.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) first_is_plain: bool,
     /// Client of the last change of the versions.
     #[serde(rename = "ub", default, skip_serializing_if = "Option::is_none")]
-    pub(super) last_updated_by: Option<Attribution>,
+    pub(super) last_updated_by: Option<A>,
 }
 
 fn show_time(ms: Option<u64>) -> String {
     ms.map_or_else(String::new, |ms| Timestamp(ms).rfc3339())
 }
 
-impl KeyRecord {
-    /// Returns a key without versions.
-    pub(super) fn new(now: Timestamp) -> Self {
-        Self { created_ms: now.0, updated_ms: now.0, ..Self::default() }
-    }
-
+impl<A: Default> KeyRecord<A> {
     /// Returns a key whose only version is the secret that version 1 of the engine had at its path.
     pub(super) fn of_version_1(upgraded: Timestamp) -> Self {
-        let mut record = Self { first_is_plain: true, oldest: 1, ..Self::new(upgraded) };
-        record.add_version(&Config::default(), upgraded);
-        record
+        let versions = BTreeMap::from([(1, Version { created_ms: upgraded.0, ..Version::default() })]);
+        Self { current: 1, oldest: 1, created_ms: upgraded.0, updated_ms: upgraded.0, versions, first_is_plain: true, ..Self::default() }
     }
 
     /// Reports whether the data of this version is in the row of version 1 of the engine.
@@ -121,9 +115,27 @@ impl KeyRecord {
     }
 
     /// Returns the version `number`; zero for the newest.
-    pub(super) fn version(&self, number: u64) -> Option<(u64, &Version)> {
+    pub(super) fn version(&self, number: u64) -> Option<(u64, &Version<A>)> {
         let number = if number == 0 { self.current } else { number };
         self.versions.get(&number).map(|version| (number, version))
+    }
+
+    /// Returns the `metadata` block of one version.
+    pub(super) fn show_version(&self, number: u64, version: &Version<A>) -> Map<String, Value> {
+        let mut output = Map::with_capacity(5);
+        output.insert("created_time".to_owned(), show_time(Some(version.created_ms)).into());
+        output.insert("custom_metadata".to_owned(), json!(self.custom_metadata));
+        output.insert("deletion_time".to_owned(), show_time(version.deletion_ms).into());
+        output.insert("destroyed".to_owned(), version.destroyed.into());
+        output.insert("version".to_owned(), number.into());
+        output
+    }
+}
+
+impl KeyRecord {
+    /// Returns a key without versions.
+    pub(super) fn new(now: Timestamp) -> Self {
+        Self { created_ms: now.0, updated_ms: now.0, ..Self::default() }
     }
 
     /// Adds a version. Returns its number, and the numbers of versions that exceed the maximum.
@@ -243,17 +255,6 @@ impl KeyRecord {
         self.versions.keys().copied()
     }
 
-    /// Returns the `metadata` block of one version.
-    pub(super) fn show_version(&self, number: u64, version: &Version) -> Map<String, Value> {
-        let mut output = Map::with_capacity(5);
-        output.insert("created_time".to_owned(), show_time(Some(version.created_ms)).into());
-        output.insert("custom_metadata".to_owned(), json!(self.custom_metadata));
-        output.insert("deletion_time".to_owned(), show_time(version.deletion_ms).into());
-        output.insert("destroyed".to_owned(), version.destroyed.into());
-        output.insert("version".to_owned(), number.into());
-        output
-    }
-
     /// The response to `GET metadata/:path`.
     pub(super) fn to_response_data(&self) -> Value {
         let versions: Map<String, Value> = self
@@ -295,7 +296,7 @@ impl KeyRecord {
     }
 }
 
-impl Version {
+impl<A> Version<A> {
     /// Reports whether the version may be read. A deletion in the future does not hide it.
     pub(super) fn is_readable(&self, now: Timestamp) -> bool {
         !self.destroyed && !self.deleted && self.deletion_ms.is_none_or(|at| at > now.0)
