@@ -41,6 +41,8 @@ hvac() {
   local excluded=(
     # Needs TLS 1.1.
     api/auth_methods/test_ldap.py::TestLdap::test_configure_6_update_config_with_non_defaults
+    # Expects an error without kubernetes_ca_cert. Vault 2.0.1 accepts that too.
+    api/auth_methods/test_kubernetes.py::TestKubernetes::test_configure_5_missing_kubernetes_ca_cert
     # Coffer returns 400 for an unknown issuer, not 500, which clients retry.
     api/secrets_engines/test_pki.py::TestPki::test_delete_issuer
     # Requests a certificate that is valid for every user. Vault rejects it as well since 1.17.6.

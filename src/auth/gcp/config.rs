@@ -11,7 +11,8 @@ use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage}
 pub(super) const ROW: &str = "config";
 
 pub(super) const FIELDS: &[Field] = &[
-    Field::refused("google_certs_endpoint", FieldType::Text, "Not supported, nor by Vault. Use custom_endpoint."),
+    Field::refused("google_certs_endpoint", FieldType::Text, "Not supported, nor by Vault. Use custom_endpoint.")
+        .with_default("https://www.googleapis.com/oauth2/v3/certs"),
     Field::new(
         "credentials",
         FieldType::Text,

@@ -21,7 +21,8 @@ impl Settings {
     pub(super) fn read(connection: &ConnectionConfig) -> Result<Self, DatabaseError> {
         let invalid = |text: &str| DatabaseError::Settings(text.to_owned());
         let details = connection.details();
-        let authorities = details.text("ca_cert")?.unwrap_or_default();
+        // Terraform sends "0" for a certificate that is not set.
+        let authorities = details.text("ca_cert")?.filter(|text| text != "0").unwrap_or_default();
         let has_tls = details.flag("tls")?.unwrap_or(!authorities.is_empty());
         if !has_tls && !authorities.is_empty() {
             return Err(invalid("there is a ca_cert, but tls is false: leave out one of them"));
