@@ -3,7 +3,6 @@
 mod addresses;
 mod args;
 pub mod assembly;
-mod aws_kms;
 mod banner;
 #[cfg(test)]
 mod certificate_expiry_tests;

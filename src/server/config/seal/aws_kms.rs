@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::settings::Settings;
 use super::{Config, ConfigError, aws_credentials};
-use crate::server::aws_kms::RegionalKms;
 use crate::server::connector::Network;
 use crate::server::s3::aws_domain;
 use coffer_core::node::seal::{AwsKms, Unsealer};
@@ -27,7 +26,7 @@ const KEY_ID: &str = "VAULT_AWSKMS_SEAL_KEY_ID";
 const DEFAULT_REGION: &str = "us-east-1";
 
 pub(super) fn unsealer(settings: &Settings<'_>, _: &Config) -> Result<Arc<dyn Unsealer>, ConfigError> {
-    Ok(Arc::new(RegionalKms(aws_kms(settings)?)))
+    Ok(Arc::new(aws_kms(settings)?))
 }
 
 pub(super) fn aws_kms(settings: &Settings<'_>) -> Result<AwsKms, ConfigError> {

@@ -90,11 +90,22 @@ impl Unsealer for AwsKms {
     }
 
     async fn decrypt(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
-        let request = json!({ "CiphertextBlob": wrapped.ciphertext, "KeyId": wrapped.key_id });
+        let request = json!({ "CiphertextBlob": wrapped.ciphertext, "KeyId": replica_arn(&wrapped.key_id, &self.region) });
         let (plain, _) = self.call("Decrypt", &request, "Plaintext").await.map_err(|error| error.to_string())?;
         let plain = Secret::new(plain);
         let key = STANDARD.decode(plain.expose()).map_err(|_| format!("the response of {} is not valid base64", self.endpoint))?;
         Ok(Some(Secret::new(key)))
+    }
+}
+
+/// Returns the ARN of the replica in `region`, because KMS rejects that of another region.
+/// Related keys have ARNs that differ only in the region, and ids that begin with `mrk-`.
+fn replica_arn(arn: &str, region: &str) -> String {
+    match arn.splitn(6, ':').collect::<Vec<_>>()[..] {
+        ["arn", partition, "kms", _, account, key] if key.starts_with("key/mrk-") => {
+            format!("arn:{partition}:kms:{region}:{account}:{key}")
+        }
+        _ => arn.to_owned(),
     }
 }
 
@@ -157,5 +168,25 @@ mod tests {
         web::serve(&connector, "kms", 8080, |_| (400, json!({ "__type": "AccessDeniedException", "Message": "not authorized" })));
         let error = kms(connector).encrypt(&Secret::new(b"key".to_vec())).await.unwrap_err();
         assert_eq!(error, "http://kms:8080/ returned 400: AccessDeniedException not authorized");
+    }
+
+    /// A stand-in, because `moto_server` cannot decrypt with multi-Region keys.
+    #[tokio::test]
+    async fn a_replica_decrypts_the_key_of_another_region() {
+        let connector = TestConnector::default();
+        web::serve(&connector, "kms", 8080, |request| match request.body.as_str() {
+            r#"{"CiphertextBlob":"AA==","KeyId":"arn:aws:kms:eu-west-1:1:key/mrk-ab"}"# => (200, json!({ "Plaintext": "a2V5" })),
+            _ => (400, json!({ "__type": "NotFoundException", "message": "Invalid arn us-east-1" })),
+        });
+        let wrapped = WrappedKey { key_id: "arn:aws:kms:us-east-1:1:key/mrk-ab".into(), ciphertext: "AA==".into() };
+        assert!(kms(connector).decrypt(&wrapped).await.unwrap().unwrap().ct_eq(b"key"));
+    }
+
+    #[test]
+    fn only_a_multi_region_key_is_named_in_the_configured_region() {
+        assert_eq!(replica_arn("arn:aws:kms:us-east-1:1:key/mrk-ab", "eu-west-1"), "arn:aws:kms:eu-west-1:1:key/mrk-ab");
+        for other in ["arn:aws:kms:us-east-1:1:key/ab", "arn:aws:kms:us-east-1:1:alias/mrk-ab", "mrk-ab", ""] {
+            assert_eq!(replica_arn(other, "eu-west-1"), other);
+        }
     }
 }
