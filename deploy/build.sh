@@ -44,11 +44,13 @@ finish_step() { # step, whether it is fresh
 print_progress() {
   [ $((SECONDS - printed)) -ge 20 ] || return 0
   printed=$SECONDS
-  local left=$remaining about="less than a minute"
+  local left=$remaining about="less than a minute left"
   [ "$done" -lt 10 ] || left=$((remaining * last / done))
   left=$((left - (SECONDS - last)))
-  [ "$left" -lt 60 ] || about="about $(((left + 59) / 60)) min"
-  printf '  %d:%02d elapsed, %s left\n' $((SECONDS / 60)) $((SECONDS % 60)) "$about"
+  [ "$left" -lt 60 ] || about="about $(((left + 59) / 60)) min left"
+  # An estimate that has passed is replaced by the crates that are being compiled.
+  [ "$left" -ge 0 ] || about="still compiling $( { pgrep -a -g 0 rustc || true; } | sed -n 's/.*--crate-name \([^ ]*\).*/\1/p' | sort -u | xargs)"
+  printf '  %d:%02d elapsed, %s\n' $((SECONDS / 60)) $((SECONDS % 60)) "$about"
 }
 
 while :; do
