@@ -220,13 +220,14 @@ fn audit_records_trace_logins_queries_and_unwrapped_tokens() {
     let mut create = ureq::post(format!("http://{}/v1/auth/token/create", dev.server.address)).header("x-vault-token", "root");
     create = create.header("x-vault-wrap-ttl", "60");
     let wrapped = create.send_empty().unwrap().body_mut().read_json::<Value>().unwrap()["wrap_info"].take();
+    assert!(last()["request"]["headers"]["user-agent"].is_array());
     assert_eq!(dev.status(&text(&wrapped["token"]), "POST", "sys/wrapping/unwrap", json!({})), 200);
     assert_eq!((&last()["response"]["auth"]["accessor"], &last()["auth"]["token_ttl"]), (&wrapped["wrapped_accessor"], &json!(60)));
 
-    assert!(last()["request"]["headers"]["user-agent"].is_array());
     dev.ok("DELETE", "sys/config/auditing/request-headers/User-Agent", json!({}));
     let headers = dev.read("sys/config/auditing/request-headers")["headers"].take();
     assert_eq!(headers, json!({ "correlation-id": { "hmac": false }, "x-correlation-id": { "hmac": false } }));
+    ureq::get(format!("http://{}/v1/sys/mounts", dev.server.address)).header("x-vault-token", "root").call().unwrap();
     assert!(last()["request"]["headers"].is_null());
 
     let fallback = json!({ "type": "file", "options": { "file_path": "discard", "fallback": "true" } });

@@ -102,7 +102,9 @@ async fn differences(file: &PathBuf, variant: Variant) -> Vec<String> {
         }
         let response = player.record(&step, &serve(&test, request).await, test.node.clock.now());
         let expected = step.ours.as_ref().or(step.theirs.as_ref());
-        if !is_exempt && !expected.is_some_and(|expected| *expected == response || variant == Variant::InNamespace && expected.status == response.status)
+        if !is_exempt
+            && !expected
+                .is_some_and(|expected| *expected == response || variant == Variant::InNamespace && expected.status == response.status)
         {
             different.push(format!("{step}\nreturned\n{response}"));
         }

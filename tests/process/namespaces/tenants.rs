@@ -61,7 +61,9 @@ fn tenant(root: Client<'_>, name: &'static str) -> Tenant {
 /// Returns the requests that list or read, with `{}` for each placeholder.
 fn reads(client: Client<'_>) -> Vec<String> {
     let document = client.expect("GET sys/internal/specs/openapi", 200);
-    let paths = document["paths"].as_object().unwrap().iter().filter(|(_, item)| item["get"].is_object());
+    // A subscription to events never ends.
+    let paths =
+        document["paths"].as_object().unwrap().iter().filter(|(path, item)| item["get"].is_object() && !path.starts_with("/sys/events/"));
     let pattern =
         |path: &str| path[1..].split('/').map(|part| if part.starts_with('{') { "{}" } else { part }).collect::<Vec<_>>().join("/");
     paths.flat_map(|(path, _)| ["GET", "LIST"].map(|method| format!("{method} {}", pattern(path)))).collect()

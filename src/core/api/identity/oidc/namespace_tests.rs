@@ -79,7 +79,7 @@ async fn codes_and_access_tokens_are_valid_at_the_provider_of_their_namespace_on
     let discovery = said(test.call(Read, &provider("a/", ".well-known/openid-configuration"), Value::Null).await.unwrap()).1;
     // `identity/oidc/config` concerns identity tokens only, and this core has no `api_addr`.
     assert_eq!(discovery["issuer"], "/v1/a/identity/oidc/provider/default");
-    assert_eq!(discovery["authorization_endpoint"], "https://coffer.example/ui/vault/a/identity/oidc/provider/default/authorize");
+    assert_eq!(discovery["authorization_endpoint"], "/ui/vault/a/identity/oidc/provider/default/authorize");
 
     let fields = json!({
         "response_type": "code", "client_id": clients[0]["client_id"], "redirect_uri": "https://app.example/cb", "scope": "openid",
