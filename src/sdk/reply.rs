@@ -289,7 +289,7 @@ impl Reply {
     pub fn completed_by_task(self, task: Map<String, Value>) -> Self {
         Self { awaits_task_result: true, ..self.with_external_task(task) }
     }
-    /// Gives the external task another timeout than 30 s. It must end before the request's limit, by default 90 s.
+    /// Replaces the external task's timeout of 30 s. The task must end within the request's limit, by default 90 s.
     #[must_use]
     pub fn with_task_timeout(self, timeout: Duration) -> Self {
         Self { task_timeout: Some(timeout), ..self }

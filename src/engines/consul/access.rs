@@ -13,7 +13,7 @@ use coffer_types::{fields_of, object};
 /// External task: bootstraps the ACLs, and stores `access` with the first token.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Bootstrap {
-    /// Has `secret` as its token.
+    /// Uses `secret` as the token.
     access: ApiAccess,
     /// Proposed token. Consul 1.15 and later uses it, so a retry finds the token of an interrupted attempt. Earlier versions generate one.
     secret: String,

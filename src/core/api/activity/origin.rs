@@ -7,7 +7,7 @@ use crate::mounts::{MountTable, Router};
 use coffer_sdk::EngineError;
 use coffer_types::{Namespace, NamespaceId};
 
-/// Where a client has logged in.
+/// Namespace and auth method of a client.
 pub(super) struct Origin {
     pub(super) namespace_id: NamespaceId,
     pub(super) namespace_path: String,
