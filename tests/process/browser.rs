@@ -167,6 +167,22 @@ impl Browser {
         self.script(script) == true
     }
 
+    /// Makes the page learn from its poll that an operation is complete, before it gets the response to the form that completed it.
+    pub fn delay_form_response_until_a_poll_is_redirected(&self) {
+        self.script(
+            r#"
+            const original = fetch;
+            const { promise: redirected, resolve } = Promise.withResolvers();
+            window.fetch = async (url, options) => {
+              const response = await original(url, options);
+              if (response.redirected) setTimeout(resolve, 500);
+              if (options?.method === "POST") await redirected;
+              return response;
+            };
+            "#,
+        );
+    }
+
     /// Returns a masked value without showing it.
     #[track_caller]
     pub fn hidden(&self, name: &str) -> String {

@@ -355,8 +355,12 @@ fn entities_second_factors_and_deleted_secrets_are_managed_in_a_browser() {
     let password = browser.hidden("One-time password");
     browser.tick("I have stored them");
     browser.press("Continue to the shares");
-    for share in &shares {
+    for (provided, share) in shares.iter().enumerate() {
+        browser.sees(&format!("{provided}/{} keys provided", shares.len()));
         browser.fill("Key share", share);
+        if provided + 1 == shares.len() {
+            browser.delay_form_response_until_a_poll_is_redirected();
+        }
         browser.press("Give this share");
     }
     browser.fill("One-time password", &password);

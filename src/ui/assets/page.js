@@ -108,10 +108,11 @@ document.addEventListener("submit", async (event) => {
   button.disabled = false;
 });
 
-const fetched = async (url) => {
+const fetched = async (url, element) => {
   const answer = await fetch(url, { headers: { accept: "text/html" } });
-  // Unsealed by somebody else, or signed out: there is another page now.
-  if (answer.redirected) location.reload();
+  // A redirect means that the page is obsolete: unsealed, completed or signed out. If this page's own form caused that, its response is
+  // on the way or has replaced `element`, and a reload would discard values that are shown only once.
+  if (answer.redirected && element.isConnected && !document.querySelector("main").inert) location.reload();
   if (!answer.ok || answer.redirected) throw new Error("no part");
   return new DOMParser().parseFromString(await answer.text(), "text/html").body;
 };
@@ -124,7 +125,7 @@ const keep = (part) => {
     if (!document.hidden && !isUsed) {
       try {
         const scrolled = [...all(".scroll", part)].map((table) => table.scrollLeft);
-        part.replaceChildren(...(await fetched(part.dataset.live)).childNodes);
+        part.replaceChildren(...(await fetched(part.dataset.live, part)).childNodes);
         ready(part);
         all(".scroll", part).forEach((table, at) => (table.scrollLeft = scrolled[at] ?? 0));
         part.classList.remove("stale");
@@ -171,7 +172,7 @@ const end = new IntersectionObserver((seen) => {
     end.unobserve(target);
     const url = new URL(target.href);
     url.searchParams.set("part", "rows");
-    fetched(url).then((body) => {
+    fetched(url, target).then((body) => {
       const rows = [...body.children];
       target.closest("li").replaceWith(...rows);
       rows.forEach(ready);
