@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/operations.md#monitoring explains the metrics and what to do.
+# Alert rules for Prometheus. docs/monitoring.md explains the metrics and what to do.
 groups:
   - name: coffer
     rules:

@@ -1,4 +1,4 @@
-//! The runbooks of `docs/operations.md` for disaster recovery, command by command, while clients write.
+//! The runbooks of `docs/runbooks/dr.md`, command by command, while clients write.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Runs the commands of a runbook in `docs/operations.md`, in order and at the nodes that the page names.
+//! Runs the commands of a section of the manual, in order and at the nodes that the page names.
 //!
 //! `old$ coffer …` runs at the target `old`. The word `TOKEN` is replaced with the output of the last command with `-field`, and `DR_TOKEN`
 //! with the operator's DR token. Manual steps (typing keys and tokens, confirming, `systemctl`) are simulated.
@@ -31,13 +31,20 @@ pub struct CommandTarget {
     pub ca_file: Option<PathBuf>,
 }
 
+/// Returns the code blocks in `language` between a heading and the next one. Exactly one section of the manual must have both.
+pub fn blocks(heading: &str, language: &str) -> Vec<String> {
+    let files = ["docs", "docs/runbooks"].into_iter().flat_map(|folder| fs::read_dir(folder).unwrap()).map(|entry| entry.unwrap().path());
+    let manual: String = files.filter(|file| file.is_file()).map(|file| format!("\n{}", fs::read_to_string(file).unwrap())).collect();
+    let (title, fence) = (format!(" {heading}\n"), format!("```{language}\n"));
+    let sections = manual.split("\n#").filter_map(|section| section.trim_start_matches('#').strip_prefix(&title));
+    let sections: Vec<_> = sections.filter(|section| section.contains(&fence)).collect();
+    assert_eq!(sections.len(), 1, "sections {heading:?} with {language} blocks");
+    sections[0].split(&fence).skip(1).filter_map(|rest| rest.split("```").next()).map(str::to_owned).collect()
+}
+
 /// Returns the commands below a heading as (target, command).
 pub fn commands(heading: &str) -> Vec<(String, String)> {
-    let page = fs::read_to_string("docs/operations.md").unwrap().replace("\n### ", "\n## ");
-    let section = page.split("\n## ").find_map(|section| section.strip_prefix(&format!("{heading}\n")));
-    let section = section.unwrap_or_else(|| panic!("docs/operations.md has no {heading:?}"));
-    let blocks = section.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let text = blocks.collect::<String>().replace("\\\n", " ");
+    let text = blocks(heading, "sh").concat().replace("\\\n", " ");
     let commands_of_section: Vec<_> =
         text.lines().filter_map(|line| line.split_once("$ ")).map(|(target, command)| (target.to_owned(), command.to_owned())).collect();
     assert!(!commands_of_section.is_empty(), "{heading:?} has no commands");

@@ -1,4 +1,4 @@
-//! The runbooks of `docs/operations.md`, command by command: each ends with a working cluster and all its data.
+//! The runbooks of `docs/runbooks`, command by command: each ends with a working cluster and all its data.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,4 @@
-//! Promise 9: after the faults have ended, the runbooks of docs/operations.md lead to a healthy set.
+//! Promise 9: after the faults have ended, the runbooks of docs/runbooks lead to a healthy set.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

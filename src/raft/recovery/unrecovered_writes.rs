@@ -5,7 +5,7 @@
 //! as a [`RecoveryPoint`]. A node that was left out requests that point, counts the writes in its log beyond it, and stores the number, so
 //! that operators see it before they erase the data.
 //!
-//! Not here: how a node learns that it was left out (`fence`, `watcher`), how operators get the writes back (`docs/operations.md`).
+//! Not here: how a node learns that it was left out (`fence`, `watcher`), how operators get the writes back (`docs/runbooks/quorum.md`).
 
 use std::fs::{self, File};
 use std::io::{self, Write};

@@ -125,7 +125,7 @@ pub const STANZAS: &[StanzaKeys] = &[
     },
     StanzaKeys {
         title: "seal",
-        help: "Keys of all seals. For [several seals](../operations.md#several-seals), the stanza must contain all values: `VAULT_…` variables have no effect.",
+        help: "Keys of all seals. For [several seals](../seals.md#several-seals), the stanza must contain all values: `VAULT_…` variables have no effect.",
         keys: &[
             key("disabled", "false", "Marks the seal that the cluster is migrated from"),
             key("name", "", "Name of one of several seals. Default: the type"),
@@ -151,7 +151,7 @@ pub const STANZAS: &[StanzaKeys] = &[
     },
     StanzaKeys {
         title: "seal \"awskms\"",
-        help: "Auto-unseal by a key of AWS KMS. Credentials may also be `file://PATH` or `env://NAME`. They need `kms:Encrypt` and `kms:Decrypt`. Without them, the node uses the [role of its pod or instance](../operations.md#cloud-identities).",
+        help: "Auto-unseal by a key of AWS KMS. Credentials may also be `file://PATH` or `env://NAME`. They need `kms:Encrypt` and `kms:Decrypt`. Without them, the node uses the [role of its pod or instance](../seals.md#cloud-identities).",
         keys: &[
             key("kms_key_id", "", "Id, ARN or alias of a symmetric key. Required. `VAULT_AWSKMS_SEAL_KEY_ID` overrides it"),
             key("region", "us-east-1", "Region of the key, or of a replica of a multi-Region key. `AWS_REGION`, `AWS_DEFAULT_REGION`"),
@@ -174,7 +174,7 @@ pub const STANZAS: &[StanzaKeys] = &[
     },
     StanzaKeys {
         title: "seal \"azurekeyvault\"",
-        help: "Auto-unseal by an RSA key of Azure Key Vault or a managed HSM. The identity needs the key permissions `wrapKey` and `unwrapKey`. Without `client_secret`, the node uses its [workload identity or managed identity](../operations.md#cloud-identities).",
+        help: "Auto-unseal by an RSA key of Azure Key Vault or a managed HSM. The identity needs the key permissions `wrapKey` and `unwrapKey`. Without `client_secret`, the node uses its [workload identity or managed identity](../seals.md#cloud-identities).",
         keys: &[
             key("vault_name", "", "Name of the vault. Required. `VAULT_AZUREKEYVAULT_VAULT_NAME` overrides it"),
             key("key_name", "", "Name of the key. Required. `VAULT_AZUREKEYVAULT_KEY_NAME` overrides it"),
@@ -195,7 +195,7 @@ pub const STANZAS: &[StanzaKeys] = &[
     },
     StanzaKeys {
         title: "seal \"gcpckms\"",
-        help: "Auto-unseal by a symmetric key of Google Cloud KMS. The service account needs the role Cloud KMS CryptoKey Encrypter/Decrypter. Without `credentials`, the node uses the [service account of its pod or instance](../operations.md#cloud-identities).",
+        help: "Auto-unseal by a symmetric key of Google Cloud KMS. The service account needs the role Cloud KMS CryptoKey Encrypter/Decrypter. Without `credentials`, the node uses the [service account of its pod or instance](../seals.md#cloud-identities).",
         keys: &[
             key("project", "", "Project of the key. Required. `GOOGLE_PROJECT`"),
             key("region", "", "Location of the key ring, such as `global`. Required. `GOOGLE_REGION`"),

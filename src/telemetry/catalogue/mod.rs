@@ -119,7 +119,7 @@ pub fn metric_tables() -> String {
         format!("\n## {title}\n\n| Metric | Kind | Unit | Description |\n| --- | --- | --- | --- |\n{rows}")
     };
     let text = "\nIn Prometheus' format, dots and dashes in names are underscores. How to read and watch them: \
-                [operations](../operations.md#monitoring).\n";
+                [monitoring](../monitoring.md).\n";
     format!("{text}{}", GROUPS.iter().map(table).collect::<String>())
 }
 
