@@ -8,10 +8,10 @@
 mod go_live;
 mod install;
 mod new_cluster;
-mod progress;
-mod report;
+pub(super) mod progress;
+pub(super) mod report;
 mod source_keys;
-mod verify;
+pub(super) mod verify;
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Seek};
@@ -72,7 +72,7 @@ pub const COMMANDS: &[Command] = &[Command {
 }];
 
 /// Exit code if a loss must be accepted first, or the servers differ.
-const UNDECIDED: u8 = 2;
+pub(super) const UNDECIDED: u8 = 2;
 
 fn migrate(run: &mut Invocation) -> Outcome {
     if run.text("config").is_some() {

@@ -27,7 +27,7 @@ pub(super) fn with_progress<T>(operation: &Operation, count: impl Fn() -> u64 + 
 }
 
 /// Runs `work`, and shows the result of `line` on a terminal, given the elapsed time.
-pub(super) fn with_line<T>(line: impl Fn(Duration) -> String + Sync, work: impl FnOnce() -> T) -> T {
+pub(crate) fn with_line<T>(line: impl Fn(Duration) -> String + Sync, work: impl FnOnce() -> T) -> T {
     if !io::stderr().is_terminal() {
         return work();
     }

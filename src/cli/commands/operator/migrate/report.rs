@@ -35,7 +35,7 @@ fn structured(survey: &Survey, report: &MigrationReport) -> Value {
 }
 
 /// Formats a number of objects. `plural` ends with its noun, unless "of" or "with" follows the noun.
-pub(super) fn quantity(count: u64, plural: &str) -> String {
+pub(crate) fn quantity(count: u64, plural: &str) -> String {
     let (noun, rest) = plural.split_at(plural.find(" of ").or_else(|| plural.find(" with ")).unwrap_or(plural.len()));
     match (count, noun.strip_suffix("ies"), noun.strip_suffix('s')) {
         (1, Some(stem), _) => format!("1 {stem}y{rest}"),

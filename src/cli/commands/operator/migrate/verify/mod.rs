@@ -4,10 +4,10 @@
 
 mod kv;
 mod objects;
-mod servers;
+pub(crate) mod servers;
 mod tokens;
 mod transit;
-mod values;
+pub(crate) mod values;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -114,7 +114,7 @@ pub(super) fn read(client: &Client, call: &ApiCall) -> Result<ReadResult, Failur
 }
 
 /// Returns the errors of a response in one line.
-fn reason(error: &CallError) -> String {
+pub(crate) fn reason(error: &CallError) -> String {
     let CallError::Refused { status, body, .. } = error else { return error.to_string() };
     let errors = serde_json::from_slice::<Map<String, Value>>(body).ok().and_then(|body| body.get("errors").cloned());
     let texts: Vec<String> = errors.iter().filter_map(Value::as_array).flatten().filter_map(Value::as_str).map(str::to_owned).collect();

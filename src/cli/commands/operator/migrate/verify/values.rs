@@ -9,7 +9,7 @@ const API: &str = "/v1/";
 
 /// Returns the fields that both servers return with different values. A field of only one server is not a difference: the servers may have
 /// different versions.
-pub(super) fn different_fields(old: &Value, new: &Value) -> Vec<String> {
+pub(crate) fn different_fields(old: &Value, new: &Value) -> Vec<String> {
     let mut fields = Vec::new();
     compare(old, new, "", &mut fields);
     fields
@@ -61,7 +61,7 @@ fn is_same_endpoint(old: &str, new: &str) -> bool {
     endpoint(old).is_some_and(|path| endpoint(new) == Some(path))
 }
 
-fn is_empty(value: &Value) -> bool {
+pub(crate) fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
         Value::Bool(true) => false,
