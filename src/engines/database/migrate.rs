@@ -74,6 +74,8 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
             rename(stored, &FILES);
         }
         rename(stored, &[("root_credentials_rotate_statements", "root_rotation_statements")]);
+        // The connection uses Coffer's plugin of that name.
+        stored.retain(|name, value| name != "plugin_version" || value == "");
         stored.insert("verify_connection".to_owned(), false.into());
     })?;
     import.create_all("role/", "roles/", "database roles", |stored| {
