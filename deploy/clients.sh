@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-clients=(hvac hvac-secondary vaultrs node-vault vault-ruby terraform)
+clients=(hvac hvac-secondary hvac-namespace vaultrs node-vault vault-ruby terraform)
 cache="${XDG_CACHE_HOME:-$HOME/.cache}/coffer/clients"
 program="${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/coffer/target}/debug/coffer"
 [ -x "$program" ] || { echo "clients: $program is missing: make clients builds it" >&2; exit 1; }
@@ -71,6 +71,23 @@ hvac-secondary() {
     v1/test_system_backend.py::TestSystemBackend::test_rotate
   )
   hvac -p hvac_secondary "${excluded[@]/#/--deselect=$tests/}" "$@"
+}
+
+# hvac's tests inside a namespace.
+hvac-namespace() {
+  local tests=tests/integration_tests excluded=(
+    # These paths exist only in the root namespace.
+    api/system_backend/test_{audit,health,init,key,leader,quota,raft,seal}.py
+    v1/test_system_backend.py::TestSystemBackend::test_{audit_,get_backed_up_keys,rekey_multi,rotate,seal_unseal,start_generate_root_,unseal_multi}
+    # Expect the root policy, which no other namespace has, in a list or in a child token.
+    {api/system_backend/test_policy.py::TestPolicy,v1/test_system_backend.py::TestSystemBackend}::test_{json_,}policy_manipulation
+    v1/test_system_backend.py::TestSystemBackend::test_wrapped_client_token_success
+    v1/test_integration.py::IntegrationTest::test_self_auth_token_manipulation
+    # Their JWKS URL and their redirect URI are URLs of the root namespace.
+    api/auth_methods/test_jwt.py::TestJWT::test_jwt_login_0_success
+    api/auth_methods/test_oidc.py::TestOIDC::test_oidc_callback_0_success
+  )
+  hvac -p hvac_namespace "${excluded[@]/#/--deselect=$tests/}" "$@"
 }
 
 # Downloads one commit of a repository.

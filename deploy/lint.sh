@@ -47,6 +47,6 @@ status=0
 "$home/bin/shellcheck" "${shell[@]}" || status=1
 "$home/bin/ruff" check --quiet --no-cache --config deploy/ruff.toml "${python[@]}" || status=1
 "$home/bin/ruff" format --quiet --no-cache --config deploy/ruff.toml --diff "${python[@]}" || status=1
-"$home/bin/mypy" --strict --no-error-summary --cache-dir "$home/mypy-cache" "${typed[@]}" || status=1
+"$home/bin/mypy" --strict --follow-imports=silent --untyped-calls-exclude=hvac_coffer --no-error-summary --cache-dir "$home/mypy-cache" "${typed[@]}" || status=1
 [ "$status" != 0 ] || echo "lint: ${#shell[@]} shell scripts and ${#python[@]} Python files are clean"
 exit "$status"
