@@ -24,9 +24,15 @@ mod roles;
 #[cfg(test)]
 mod signer;
 mod task_parts;
+#[cfg(test)]
+#[path = "../engines/test_backup.rs"]
+#[expect(dead_code, reason = "only secrets engines have leases, and rows that are written by hand")]
+mod test_backup;
 mod token_fields;
 mod userpass;
 mod validity;
+#[cfg(test)]
+mod vault_rows_tests;
 mod verification_error;
 
 use std::time::Duration;

@@ -22,6 +22,8 @@ mod test_backup;
 mod totp;
 mod transit;
 mod undelivered;
+#[cfg(test)]
+mod vault_rows_tests;
 
 use coffer_sdk::EngineKind;
 

@@ -43,7 +43,7 @@ fn body(operation: Operation, path: &str, response: Response) -> HttpResponse {
             _ => HttpResponse::empty(204),
         };
     }
-    HttpResponse::json(response.status.unwrap_or(200), &response.envelope(path))
+    HttpResponse::serialized(response.status.unwrap_or(200), response.envelope(path).to_json().map(String::into_bytes))
 }
 
 #[cfg(test)]

@@ -44,7 +44,11 @@ impl HttpResponse {
     }
     /// A JSON object and a line end.
     pub fn json(status: u16, body: &impl Serialize) -> Self {
-        match serde_json::to_vec(body) {
+        Self::serialized(status, serde_json::to_vec(body))
+    }
+    /// A body that is serialized as JSON.
+    pub fn serialized(status: u16, json: serde_json::Result<Vec<u8>>) -> Self {
+        match json {
             Ok(mut bytes) => {
                 bytes.push(b'\n');
                 Self::bytes(status, JSON, bytes)

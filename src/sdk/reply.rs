@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{Call, EngineError, StreamedBody};
+use super::{Call, EngineError, ExactNumbers, StreamedBody};
 use coffer_types::{Secret, Timestamp, Ttl, explain_json_error, fields_of};
 
 /// Response of an engine to one request.
@@ -16,6 +16,8 @@ use coffer_types::{Secret, Timestamp, Ttl, explain_json_error, fields_of};
 pub struct Reply {
     /// Body of the response.
     pub body: Body,
+    /// Numbers of the data in `body` that the client receives as they are stored.
+    pub exact_numbers: Option<ExactNumbers>,
     /// Warnings for the client.
     pub warnings: Vec<String>,
     /// Time after which the client should read the data again: returned as `lease_duration`, without a lease. Zero for none.

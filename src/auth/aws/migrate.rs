@@ -43,8 +43,7 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
     let (backup, rows) = (import.backup, &import.entry.rows);
     let client: Map<String, Value> = backup.json(&format!("{rows}{}", config::ROW))?.unwrap_or_default();
     let has_credentials = client.get("access_key").is_some_and(|key| *key != "");
-    // Coffer always uses the region that the client signed for.
-    import.configure(config::ROW, |stored| drop(stored.remove("use_sts_region_from_client")))?;
+    import.configure(config::ROW, |_| {})?;
     import.configure("config/identity", |stored| login_metadata::rename_stored(stored, ["iam", "ec2"]))?;
     import.create_all("config/certificate/", "config/certificate/", "certificates of AWS", |_| {})?;
     import.create_all("config/sts/", "config/sts/", "AWS accounts", |_| {})?;

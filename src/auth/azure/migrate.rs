@@ -3,18 +3,14 @@
 use coffer_migrate::BackupError;
 use coffer_sdk::migrate::MountImport;
 
-/// Settings of the rotation of the client secret, and of retries, which Coffer doesn't have.
-const WITHOUT_EFFECT: [&str; 10] = [
+/// Records of the rotation of the client secret, which Coffer doesn't rotate.
+const WITHOUT_EFFECT: [&str; 6] = [
     "client_secret_key_id",
-    "max_retries",
-    "max_retry_delay",
     "new_client_secret",
     "new_client_secret_created",
     "new_client_secret_expiration_date",
     "new_client_secret_key_id",
-    "retry_delay",
     "root_password_expiration_date",
-    "root_password_ttl",
 ];
 
 pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {

@@ -2,6 +2,8 @@
 //!
 //! A certificate is revoked if a list of its issuer contains its serial number. Uploaded lists are trusted. Fetched lists can be modified on the way,
 //! so they must be signed by their issuer, if a role trusts an authority of that name, and must not be older than the stored list.
+//!
+//! A list that was moved in has only serial numbers. They apply to all issuers, as in Vault, until the list is uploaded or fetched again.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -9,6 +11,7 @@ use std::sync::Arc;
 use quick_cache::sync::Cache;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use x509_parser::num_bigint::BigUint;
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 use x509_parser::x509::X509Name;
 
@@ -63,7 +66,8 @@ impl Default for CrlCache {
 /// Parsed list.
 pub(super) struct CachedCrl {
     revision: Option<Revision>,
-    issuer: String,
+    /// `None` for a list that was moved in.
+    issuer: Option<String>,
     serials: HashSet<Vec<u8>>,
 }
 
@@ -86,9 +90,13 @@ impl CrlCache {
             return Ok(Some(cached));
         }
         let Some(der) = storage.get(&row)? else { return Ok(None) };
-        let read = parse(der.expose())?;
-        let serials = read.iter_revoked_certificates().map(|revoked| revoked.serial().to_bytes_be()).collect();
-        let opened = Arc::new(CachedCrl { revision, issuer: written(read.issuer()), serials });
+        let (issuer, serials) = if let Some(serials) = moved_serials(der.expose()) {
+            (None, serials)
+        } else {
+            let list = parse(der.expose())?;
+            (Some(written(list.issuer())), list.iter_revoked_certificates().map(|revoked| revoked.serial().to_bytes_be()).collect())
+        };
+        let opened = Arc::new(CachedCrl { revision, issuer, serials });
         if revision.is_some() {
             self.0.insert(name, opened.clone());
         }
@@ -100,7 +108,8 @@ impl CachedCrl {
     /// Reports whether the list contains a DER certificate.
     pub(super) fn has(&self, certificate: &[u8]) -> bool {
         let Ok((_, read)) = X509Certificate::from_der(certificate) else { return true };
-        self.serials.contains(&read.tbs_certificate.serial.to_bytes_be()) && self.issuer == written(read.issuer())
+        self.serials.contains(&read.tbs_certificate.serial.to_bytes_be())
+            && self.issuer.as_ref().is_none_or(|issuer| *issuer == written(read.issuer()))
     }
 }
 
@@ -131,7 +140,7 @@ pub(super) fn read(engine: &Cert, call: &Call<'_>, storage: &mut Storage<'_>) ->
 }
 
 fn decimal(serial: &[u8]) -> String {
-    x509_parser::num_bigint::BigUint::from_bytes_be(serial).to_string()
+    BigUint::from_bytes_be(serial).to_string()
 }
 
 fn required(storage: &mut Storage<'_>, name: &str) -> Result<Source, EngineError> {
@@ -179,9 +188,15 @@ fn save(storage: &mut Storage<'_>, name: &str, url: String, der: &[u8], now: Tim
     Ok(())
 }
 
-/// Stores the URL of a list that is fetched as soon as possible.
-pub(super) fn put_unfetched(storage: &mut Storage<'_>, name: &str, url: String) {
-    storage.put_json(&source_row(name), &Source { url, fetch_at: 0, valid_until: 0 });
+/// Stores a list that is moved in. With a URL, the list is fetched as soon as possible.
+pub(super) fn put_moved(storage: &mut Storage<'_>, name: &str, (url, valid_until): (String, u64), serials: &[BigUint]) {
+    storage.put_json(&source_row(name), &Source { url, fetch_at: 0, valid_until });
+    storage.put_json(&list_row(name), &serials.iter().map(|serial| base64::encode(&serial.to_bytes_be())).collect::<Vec<_>>());
+}
+
+/// Parses the row of a list that was moved in: a JSON array instead of DER.
+fn moved_serials(row: &[u8]) -> Option<HashSet<Vec<u8>>> {
+    serde_json::from_slice::<Vec<String>>(row).ok()?.iter().map(|serial| base64::decode(serial).ok()).collect()
 }
 
 async fn fetch(engine: &Cert, url: &str) -> Result<Vec<u8>, String> {
@@ -238,7 +253,7 @@ pub(super) async fn refresh(engine: &Cert, intent: &ExternalTask, now: Timestamp
 
 fn replace(storage: &mut Storage<'_>, name: &str, url: String, der: &[u8], now: Timestamp) -> Result<(), EngineError> {
     let new = parse(der)?;
-    if let Some(stored) = storage.get(&list_row(name))? {
+    if let Some(stored) = storage.get(&list_row(name))?.filter(|stored| moved_serials(stored.expose()).is_none()) {
         let old = parse(stored.expose())?;
         if written(old.issuer()) != written(new.issuer()) || old.last_update() > new.last_update() {
             return Err(EngineError::invalid("the fetched list is older, or has another issuer"));

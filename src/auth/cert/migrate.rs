@@ -1,23 +1,31 @@
 //! Moves in the configuration, roles and revocation lists from Vault and OpenBao.
 //!
-//! The backup has only the serial numbers of a revocation list. A list with a URL is fetched again; the others must be uploaded again.
+//! The backup has only the serial numbers of a revocation list, which is what the old server checks.
+
+use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
+use x509_parser::num_bigint::BigUint;
 
 use super::crl;
-use coffer_migrate::BackupError;
+use coffer_migrate::{BackupError, timestamp};
 use coffer_sdk::migrate::MountImport;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct SourceList {
     cdp: Option<SourceOrigin>,
+    /// The keys are decimal numbers.
+    serials: Option<BTreeMap<String, IgnoredAny>>,
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
+#[serde(default)]
 struct SourceOrigin {
+    #[serde(alias = "Url")]
     url: String,
+    valid_until: String,
 }
 
 pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
@@ -35,14 +43,20 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
         let row = row?;
         let name = row.key[folder.len()..].to_owned();
         let list: SourceList = row.json()?;
-        let subject = format!("crls/{name}");
-        match list.cdp.map(|origin| origin.url).filter(|url| !url.is_empty()) {
-            Some(url) => {
-                import.write(|storage| crl::put_unfetched(storage, &name, url))?;
-                import.lose(&subject, "revoked certificates can log in until the list is fetched again, within a minute after the move");
+        let mut serials = Vec::new();
+        for serial in list.serials.unwrap_or_default().into_keys() {
+            match serial.parse::<BigUint>() {
+                Ok(serial) => serials.push(serial),
+                Err(_) => import.lose(
+                    &format!("crls/{name}"),
+                    "a certificate with a negative serial number can log in until the list is uploaded again",
+                ),
             }
-            None => import.lose(&subject, "revoked certificates can log in until the list is uploaded again"),
         }
+        let SourceOrigin { url, valid_until } = list.cdp.unwrap_or_default();
+        let valid_until = timestamp(&valid_until).unwrap_or_default().secs();
+        import.write(|storage| crl::put_moved(storage, &name, (url, valid_until), &serials))?;
+        import.report.carry("revocation lists");
     }
     Ok(())
 }

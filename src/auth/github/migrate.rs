@@ -5,6 +5,7 @@ use coffer_sdk::migrate::MountImport;
 
 pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
     import.configure("config", |_| {})?;
-    import.create_all("struct/map/teams/", "map/teams/", "GitHub teams", |_| {})?;
-    import.create_all("struct/map/users/", "map/users/", "GitHub users", |_| {})
+    // `key` repeats the name of the row.
+    import.create_all("struct/map/teams/", "map/teams/", "GitHub teams", |stored| drop(stored.remove("key")))?;
+    import.create_all("struct/map/users/", "map/users/", "GitHub users", |stored| drop(stored.remove("key")))
 }

@@ -21,6 +21,17 @@ impl Response {
 }
 
 impl Envelope<'_> {
+    /// Serializes the envelope, with the exact numbers of the response.
+    ///
+    /// # Errors
+    /// If the envelope has no JSON form.
+    pub fn to_json(&self) -> serde_json::Result<String> {
+        match &self.response.exact_numbers {
+            Some(exact) => exact.clone().inside("data").render(self),
+            None => serde_json::to_string(self),
+        }
+    }
+
     /// Returns the path without the namespaces in front of `sys/`. No namespace is called `sys`.
     fn path_in_namespace(&self) -> &str {
         let is_prefixed = self.response.mount_type == "ns_system" && !self.path.starts_with("sys/");

@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use super::{CommitError, WriteError};
 pub use coffer_sdk::{AuthInfo, WrapInfo};
-use coffer_sdk::{EngineError, RawBody, StreamedBody};
+use coffer_sdk::{EngineError, ExactNumbers, RawBody, StreamedBody};
 use coffer_state_machine::WalPositions;
 
 /// The envelope of a successful request.
@@ -22,6 +22,8 @@ pub struct Response {
     pub lease_duration: u64,
     /// Requested data.
     pub data: Option<Map<String, Value>>,
+    /// Numbers of `data` that the client receives as they are stored.
+    pub exact_numbers: Option<ExactNumbers>,
     /// The body is `data` alone, without the envelope.
     pub is_bare: bool,
     /// Wrapping token, set instead of `data` for a wrapped response.

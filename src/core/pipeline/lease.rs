@@ -43,10 +43,10 @@ impl Pipeline {
         login: Option<LoginToken>,
         txn: &mut Txn,
     ) -> Result<Response, EngineError> {
-        let Reply { body, warnings, refresh, status, headers, .. } = reply;
+        let Reply { body, exact_numbers, warnings, refresh, status, headers, .. } = reply;
         // An empty response stays empty: it has no body for warnings about fields.
         let is_empty = matches!(body, Body::Empty | Body::Accepted | Body::Missing(_)) && warnings.is_empty() && login.is_none();
-        let mut response = Response { warnings, status, headers, lease_duration: refresh.0, ..request.empty_response() };
+        let mut response = Response { exact_numbers, warnings, status, headers, lease_duration: refresh.0, ..request.empty_response() };
         if let Some(LoginToken { auth, is_pending }) = login {
             response.auth = Some(auth);
             if is_pending {

@@ -37,6 +37,10 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
         // A role of several types is rejected.
         if let Some(Value::Array(types)) = stored.remove("credential_types") {
             let types: Vec<&str> = types.iter().filter_map(Value::as_str).collect();
+            // Vault accepts the tags of users in all roles, where they have no effect.
+            if !types.contains(&"iam_user") {
+                stored.remove("iam_tags");
+            }
             stored.insert("credential_type".to_owned(), types.join(",").into());
         }
     })?;

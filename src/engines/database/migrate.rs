@@ -79,6 +79,7 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
         stored.insert("verify_connection".to_owned(), false.into());
     })?;
     import.create_all("role/", "roles/", "database roles", |stored| {
+        stored.remove("name");
         if let Some(Value::Object(mut statements)) = stored.remove("statements") {
             rename(&mut statements, &STATEMENTS);
             stored.extend(statements);

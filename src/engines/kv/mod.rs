@@ -1,7 +1,10 @@
 //! `kv`: static secrets. Version 1 stores one JSON object per path; version 2 stores versions of it, with compare-and-set.
 
 mod migrate;
+#[cfg(test)]
+mod moved_tests;
 mod search;
+mod secret_data;
 mod v1;
 mod v1_upgrade;
 mod v2;

@@ -3,6 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::search::{self, SearchableSecret};
+use super::secret_data::SecretData;
 use super::walk::Layout;
 use super::{PLAIN, as_folder, plain_name, v1_upgrade};
 use coffer_sdk::Handler::SyncHandler;
@@ -38,9 +39,11 @@ pub(super) static ENDPOINTS: &[Endpoint<KvV1>] = &[
 
 fn read(_: &KvV1, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     v1_upgrade::check_not_upgraded(storage)?;
-    let Some(stored) = storage.get_json::<Map<String, Value>>(&plain_name(call.path))? else { return Ok(Reply::not_found()) };
-    let refresh = refresh_of(&stored).unwrap_or(call.mount.default_ttl);
-    Ok(Reply { refresh, ..Reply::data(stored) })
+    let Some(SecretData { fields, exact_numbers }) = SecretData::load(storage, &plain_name(call.path))? else {
+        return Ok(Reply::not_found());
+    };
+    let refresh = refresh_of(&fields).unwrap_or(call.mount.default_ttl);
+    Ok(Reply { refresh, exact_numbers, ..Reply::data(fields) })
 }
 
 fn list_folder(_: &KvV1, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {

@@ -12,13 +12,15 @@ use super::revoke::{self, RevocationEntry};
 use super::role::{ROWS as ROLES, Role};
 use super::urls::{self, Urls};
 use super::validity::LeafNotAfter;
+use super::x509::algorithm::Algorithm;
 use super::x509::certificate::ParsedCertificate;
 use super::x509::key_pair::KeyPair;
+use super::x509::key_type::KeyType;
 use super::x509::pem;
 use super::{acme, certs, chain, crl, keys};
-use coffer_migrate::{BackupError, timestamp};
+use coffer_migrate::{BackupError, seconds};
 use coffer_sdk::migrate::{MountImport, rename};
-use coffer_types::{Secret, Timestamp};
+use coffer_types::{Secret, Timestamp, Ttl};
 
 /// Bits of an issuer's `usage`.
 const USAGES: [(u32, Usage); 3] = [(2, Usage::IssuingCertificates), (4, Usage::CrlSigning), (8, Usage::OcspSigning)];
@@ -35,23 +37,33 @@ const ROLE_FIELDS: [(&str, &str); 8] = [
     ("issuer", "issuer_ref"),
 ];
 
-/// Revocation lists, which are created again, ACME orders, which take minutes, and records of completed work.
-const WITHOUT_EQUIVALENT: [&str; 5] = ["acme/account-thumbprints/", "acme/orders", "config/legacyMigrationBundleLog", "crl", "delta-wal/"];
+/// Revocation lists, which are created again, and records of completed work.
+const WITHOUT_EQUIVALENT: [&str; 6] =
+    ["config/auto-tidy-last-run", UPGRADE_LOG, "crl", "delta-wal/", "unified-crls/", "unified-delta-wal/"];
+
+/// Row that exists once the only authority of an old mount has become an issuer, and the rows that this authority has left behind.
+const UPGRADE_LOG: &str = "config/legacyMigrationBundleLog";
+const UPGRADED: [&str; 2] = ["ca", "config/ca_bundle"];
+
+/// Values of `revocation_signature_algorithm` by their number.
+const ALGORITHMS: [(u8, &str); 10] = [
+    (4, "SHA256WithRSA"),
+    (5, "SHA384WithRSA"),
+    (6, "SHA512WithRSA"),
+    (10, "ECDSAWithSHA256"),
+    (11, "ECDSAWithSHA384"),
+    (12, "ECDSAWithSHA512"),
+    (13, "SHA256WithRSAPSS"),
+    (14, "SHA384WithRSAPSS"),
+    (15, "SHA512WithRSAPSS"),
+    (16, "Ed25519"),
+];
+
+/// Object identifier of the curve P-224, in DER.
+const P224: &[u8] = b"\x06\x05\x2b\x81\x04\x00\x21";
 
 /// Value of `not_before_bound` without an effect. Coffer doesn't have the others.
 const DEFAULT_BOUND: &str = "permit";
-
-/// Names of the ACME settings in the row, and in the API.
-const ACME_FIELDS: [(&str, &str); 2] = [("allowed_issuers=", "allowed_issuers"), ("eab_policy_name", "eab_policy")];
-
-/// Settings that only change how fast the old server tidies, and its metrics.
-const TIDY_PACE: [&str; 5] = [
-    "maintain_stored_certificate_counts",
-    "page_size",
-    "pause_duration",
-    "publish_stored_certificate_count_metrics",
-    "tidy_move_legacy_ca_bundle",
-];
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -63,6 +75,7 @@ struct SourceIssuer {
     manual_chain: Option<Vec<String>>,
     not_after_behavior: u8,
     usage: u32,
+    revocation_signature_algorithm: u8,
     revoked: bool,
     /// In seconds since 1970.
     revocation_time: u64,
@@ -75,15 +88,6 @@ struct SourceKey {
     name: String,
     private_key_type: String,
     private_key: String,
-}
-
-/// Key for an external ACME account.
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct SourceAccountKey {
-    private_bytes: String,
-    acme_directory: String,
-    created_on: String,
 }
 
 #[derive(Deserialize)]
@@ -99,10 +103,12 @@ struct SourceRevocation {
 
 pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
     let (backup, rows) = (import.backup, &import.entry.rows);
-    take_keys(import)?;
-    let authorities = take_issuers(import)?;
+    let lost_keys = take_keys(import)?;
+    let authorities = take_issuers(import, &lost_keys)?;
     for (row, references) in [("config/issuers", &ISSUERS), ("config/keys", &KEYS)] {
-        if let Some(defaults) = backup.json::<Defaults>(&format!("{rows}{row}"))? {
+        if let Some(defaults) =
+            backup.json::<Defaults>(&format!("{rows}{row}"))?.filter(|defaults| !lost_keys.contains_key(&defaults.default))
+        {
             import.write(|storage| references.set_defaults(storage, &defaults))?;
         }
     }
@@ -118,59 +124,62 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
     take_roles(import)?;
     take_certificates(import)?;
     take_revocations(import, &authorities)?;
-    import.configure("config/auto-tidy", |stored| TIDY_PACE.iter().for_each(|name| drop(stored.remove(*name))))?;
-    take_acme(import)?;
+    import.configure("config/auto-tidy", |stored| {
+        // OpenBao's number of certificates per transaction.
+        stored.remove("page_size");
+        if let Some(pause) = stored.get("pause_duration").and_then(Value::as_u64) {
+            stored.insert("pause_duration".to_owned(), Ttl(seconds(pause)).go_string().into());
+        }
+    })?;
+    acme::migrate::migrate(import)?;
+    if backup.count(&format!("{rows}{UPGRADE_LOG}"))? > 0 {
+        import.skip(&UPGRADED);
+    }
     import.skip(&WITHOUT_EQUIVALENT);
     Ok(())
 }
 
-/// Carries the configuration and the keys for external accounts. Clients register their accounts again.
-fn take_acme(import: &mut MountImport<'_>) -> Result<(), BackupError> {
-    let (backup, rows) = (import.backup, &import.entry.rows);
-    import.store_config(acme::config::ROW, &ACME_FIELDS, |fields| acme::config::Config::default().updated(fields))?;
-    let folder = format!("{rows}acme/eab/");
-    for stored in backup.scan(&folder) {
-        let stored = stored?;
-        let id = stored.key[folder.len()..].to_owned();
-        let key: SourceAccountKey = stored.json()?;
-        // The API has the same bytes in the URL-safe form.
-        let text = key.private_bytes.trim_end_matches('=').replace('+', "-").replace('/', "_");
-        let created = timestamp(&key.created_on).unwrap_or(import.now);
-        import.write(|storage| acme::eab::save(storage, &id, text, key.acme_directory, created))?;
-        import.report.carry("ACME account keys");
-    }
-    if backup.count(&format!("{rows}acme/accounts/"))? > 0 {
-        import.report.change(format!("{}acme/", import.path), "clients register their ACME accounts again");
-    }
-    Ok(())
-}
-
-fn take_keys(import: &mut MountImport<'_>) -> Result<(), BackupError> {
-    let (backup, folder) = (import.backup, format!("{}config/key/", import.entry.rows));
+/// Returns the keys that are not carried, each with the reason.
+fn take_keys(import: &mut MountImport<'_>) -> Result<HashMap<String, String>, BackupError> {
+    let (backup, folder, mut lost) = (import.backup, format!("{}config/key/", import.entry.rows), HashMap::new());
     for stored in backup.scan(&folder) {
         let stored = stored?;
         let id = stored.key[folder.len()..].to_owned();
         let source: SourceKey = stored.json()?;
         let private = Secret::new(source.private_key);
         let blocks = pem::blocks(private.expose()).unwrap_or_default();
-        let Some(key) = blocks.iter().find_map(|(label, der)| KeyPair::of_pem(label, der)) else {
-            import.lose(
-                &format!("key/{id}"),
-                format!("keys of type {:?} are not supported, or are outside of the old server", source.private_key_type),
-            );
-            continue;
+        let saved = match blocks.iter().find_map(|(label, der)| KeyPair::of_pem(label, der)) {
+            Some(key) => import.write(|storage| keys::save(storage, &id, &source.name, &key))?.map_err(|error| error.to_string()),
+            None if blocks.iter().any(|(_, der)| der.windows(P224.len()).any(|bytes| bytes == P224)) => {
+                Err("Coffer doesn't support the curve P-224".to_owned())
+            }
+            None => Err(format!("the key of type {:?} is not supported, or is outside of the old server", source.private_key_type)),
         };
-        let saved = import.write(|storage| keys::save(storage, &id, &source.name, &key))?;
         match saved {
             Ok(()) => import.report.carry("PKI keys"),
-            Err(error) => import.lose(&format!("key/{id}"), error),
+            Err(reason) => {
+                import.lose(&format!("key/{id}"), &reason);
+                lost.insert(id, reason);
+            }
         }
     }
-    Ok(())
+    Ok(lost)
+}
+
+/// Returns the `revocation_signature_algorithm` of an issuer; empty for the default.
+fn list_algorithm(import: &mut MountImport<'_>, subject: &str, number: u8, certificate: &ParsedCertificate) -> String {
+    let Some(key) = KeyType::of(certificate.key()).filter(|_| number != 0) else { return String::new() };
+    let algorithm = ALGORITHMS.iter().find(|(known, _)| *known == number).and_then(|(_, name)| Algorithm::parse(name));
+    let algorithm = algorithm.filter(|algorithm| algorithm.is_of(key));
+    if algorithm.is_none() {
+        let default = Algorithm::of(key, 0, false).name();
+        import.report.change([import.path, subject].concat(), format!("revocation lists are signed with {default}"));
+    }
+    algorithm.map_or("", Algorithm::name).to_owned()
 }
 
 /// Returns the authority of each issuer.
-fn take_issuers(import: &mut MountImport<'_>) -> Result<HashMap<String, String>, BackupError> {
+fn take_issuers(import: &mut MountImport<'_>, lost_keys: &HashMap<String, String>) -> Result<HashMap<String, String>, BackupError> {
     let (backup, folder) = (import.backup, format!("{}config/issuer/", import.entry.rows));
     let (mut sources, mut certificates) = (Vec::new(), Vec::new());
     for stored in backup.scan(&folder) {
@@ -187,10 +196,15 @@ fn take_issuers(import: &mut MountImport<'_>) -> Result<HashMap<String, String>,
         authorities.insert(source.id.clone(), authority);
         let mut usage: BTreeSet<Usage> = USAGES.into_iter().filter(|(bit, _)| source.usage & bit != 0).map(|(_, usage)| usage).collect();
         usage.insert(Usage::ReadOnly);
+        let subject = format!("issuer/{}", if source.name.is_empty() { &source.id } else { &source.name });
+        let lost_key = lost_keys.get(&source.key_id);
+        if let Some(reason) = lost_key {
+            import.lose(&subject, format!("the issuer has no key, and signs no certificates or revocation lists: {reason}"));
+        }
         let issuer = Issuer {
             issuer_id: source.id.clone(),
             issuer_name: source.name.clone(),
-            key_id: source.key_id.clone(),
+            key_id: if lost_key.is_some() { String::new() } else { source.key_id.clone() },
             certificate: pem::encode(pem::CERTIFICATE, &certificate.der),
             chain: chain.into_iter().map(|at| sources[at].id.clone()).collect(),
             manual_chain: source.manual_chain.clone().unwrap_or_default(),
@@ -201,7 +215,7 @@ fn take_issuers(import: &mut MountImport<'_>) -> Result<HashMap<String, String>,
                 _ => LeafNotAfter::AlwaysErr,
             },
             usage,
-            revocation_signature_algorithm: String::new(),
+            revocation_signature_algorithm: list_algorithm(import, &subject, source.revocation_signature_algorithm, certificate),
             revoked_ms: if source.revoked { Timestamp::from_secs(source.revocation_time).0 } else { 0 },
             urls: source.aia_uris.clone().unwrap_or_default(),
         };
@@ -224,6 +238,8 @@ fn take_roles(import: &mut MountImport<'_>) -> Result<(), BackupError> {
         let name = stored.key[folder.len()..].to_owned();
         let mut settings: Map<String, Value> = stored.json()?;
         rename(&mut settings, &ROLE_FIELDS);
+        // Coffer stores no metadata of certificates. Rows with such metadata are in the report.
+        settings.remove("no_store_metadata");
         if settings.get("not_before_bound").is_some_and(|bound| *bound == DEFAULT_BOUND) {
             settings.remove("not_before_bound");
         }

@@ -152,7 +152,11 @@ fn entry(ring: &TransitKey, version: &Version) -> Result<Entry, EngineError> {
     let mut entry = Entry {
         hmac_key: Some(base64::encode(hmac_key.expose())),
         time: created.rfc3339(),
-        convergent_version: if ring.convergent { 3 } else { 0 },
+        convergent_version: match (ring.convergent, version.has_context_nonces) {
+            (false, _) => 0,
+            (true, true) => 2,
+            (true, false) => 3,
+        },
         creation_time: created.secs(),
         certificate_chain: Some(version.certificate_chain.clone()).filter(|chain| !chain.is_empty()),
         ..Entry::default()
@@ -227,11 +231,13 @@ pub(super) fn read(backup: &str, entropy: &dyn Entropy) -> Result<(String, Trans
         let at = number.checked_sub(policy.archive_min_version).and_then(|at| usize::try_from(at).ok());
         let entry = policy.keys.get(&number).or_else(|| archived.get(at?));
         let entry = entry.ok_or_else(|| refused(format!("version {number} is missing")))?;
-        if ring.convergent && ![0, 3].contains(&entry.convergent_version) {
-            return Err(refused("convergent encryption is only known in its third version".to_owned()));
+        // Versions of the oldest keys have no number of their own.
+        let convergent = if entry.convergent_version == 0 { policy.convergent_version } else { entry.convergent_version };
+        if ring.convergent && ![-1, 2, 3].contains(&convergent) {
+            return Err(refused("convergent encryption is only supported in its versions 2 and 3".to_owned()));
         }
-        version(&ring, entry, entropy)
-            .ok_or_else(|| refused(format!("version {number} is not a valid key of type {}", ring.key_type.name())))
+        let invalid = || refused(format!("version {number} is not a valid key of type {}", ring.key_type.name()));
+        Ok(Version { has_context_nonces: ring.convergent && convergent == 2, ..version(&ring, entry, entropy).ok_or_else(invalid)? })
     });
     let versions: Vec<Version> = versions.collect::<Result<_, _>>()?;
     let rotated = versions.last().map_or(0, |version| Timestamp(version.created).secs());

@@ -126,6 +126,7 @@ pub(super) fn derive(kdf: Kdf, key: &Secret<Vec<u8>>, context: &[u8], len: usize
 pub(super) fn encrypt(
     ring: &TransitKey,
     (cipher, key): (&Cipher, &Secret<Vec<u8>>),
+    has_context_nonces: bool,
     with: AeadInputs<'_>,
     plaintext: &[u8],
     entropy: &dyn Entropy,
@@ -134,8 +135,10 @@ pub(super) fn encrypt(
     let nonce = &mut nonce[..cipher.nonce_bytes()];
     let sealed = if ring.convergent {
         let key_bytes = ring.key_type.key_bytes(0);
-        let derived = derive(ring.kdf, key, with.context, key_bytes + NONCE_KEY_BYTES)?;
+        let nonce_key_bytes = if has_context_nonces { 0 } else { NONCE_KEY_BYTES };
+        let derived = derive(ring.kdf, key, with.context, key_bytes + nonce_key_bytes)?;
         let (key, nonce_key) = derived.expose().split_at(key_bytes);
+        let nonce_key = if has_context_nonces { with.context } else { nonce_key };
         nonce.copy_from_slice(&MacKey::new(nonce_key).sign(plaintext)[..nonce.len()]);
         Cipher::new(ring.key_type, key)?.seal(nonce, with.associated, plaintext)
     } else {
@@ -187,7 +190,7 @@ mod tests {
             for (derived, convergent) in [(false, false), (true, false), (true, true)] {
                 let ring = TransitKey { derived, convergent, ..TransitKey::new(key_type) };
                 let with = AeadInputs { context: b"c", associated: b"a" };
-                let encrypt = || encrypt(&ring, (&cipher, &key), with, b"text", &entropy).unwrap();
+                let encrypt = || encrypt(&ring, (&cipher, &key), false, with, b"text", &entropy).unwrap();
                 let (one, two) = (encrypt(), encrypt());
                 assert_eq!(one == two, convergent, "{key_type:?}");
                 let open = |with, ciphertext: &[u8]| decrypt(&ring, (&cipher, &key), with, ciphertext);
@@ -213,7 +216,7 @@ mod tests {
     fn an_empty_text_can_be_encrypted() {
         let key = Secret::new(vec![1; 32]);
         let (cipher, ring) = (Cipher::new(KeyType::Aes256, key.expose()).unwrap(), TransitKey::new(KeyType::Aes256));
-        let ciphertext = encrypt(&ring, (&cipher, &key), NOTHING, b"", &SeededEntropy::new(1)).unwrap();
+        let ciphertext = encrypt(&ring, (&cipher, &key), false, NOTHING, b"", &SeededEntropy::new(1)).unwrap();
         assert_eq!(ciphertext.len(), 28);
         assert!(decrypt(&ring, (&cipher, &key), NOTHING, &ciphertext).unwrap().expose().is_empty());
     }

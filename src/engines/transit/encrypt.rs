@@ -75,8 +75,8 @@ impl ToEncrypt {
         let (number, version) = &self.version;
         let created = match &version.key {
             VersionCipher::Cipher(cipher) => {
-                let key = (cipher, &version.material.private);
-                cipher::encrypt(&self.key.ring, key, self.extra.with(), self.text.expose(), self.entropy.as_ref())?
+                let (key, with) = ((cipher, &version.material.private), self.extra.with());
+                cipher::encrypt(&self.key.ring, key, version.has_context_nonces, with, self.text.expose(), self.entropy.as_ref())?
             }
             VersionCipher::Rsa(key) => key.encrypt(self.extra.padding, self.text.expose())?,
             _ => return Err(unfit("encryption", &self.key.ring)),

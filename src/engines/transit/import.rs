@@ -19,7 +19,7 @@ use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage, base64};
 use coffer_types::Secret;
 
 /// Row of the wrapping key.
-const WRAPPING_KEY: &str = "wrapping-key";
+pub(super) const WRAPPING_KEY: &str = "wrapping-key";
 const WRAPPING_TYPE: KeyType = KeyType::Rsa4096;
 /// Length of the wrapped AES key, in bytes.
 const WRAPPED_KEY_BYTES: usize = 512;

@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::import::WRAPPING_KEY;
 use super::transit_key::{self, TransitKey};
 use super::{backup_form, settings};
 use coffer_migrate::BackupError;
@@ -12,6 +13,8 @@ use coffer_types::Secret;
 
 const KEYS: &str = "policy/";
 const ARCHIVES: &str = "archive/";
+/// Name of the wrapping key among the keys.
+const WRAPPING_NAME: &str = "import/wrapping-key";
 /// Type of HMAC keys in OpenBao. In Vault, keys of this type are outside of the server.
 const HMAC_OF_OPENBAO: u64 = 10;
 
@@ -49,6 +52,10 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
         let parts: [&[u8]; 5] = [br#"{"policy":"#, stored.value.expose(), br#","archived_keys":"#, archive.expose(), b"}"];
         let text = Secret::new(base64::encode(Secret::new(parts.concat()).expose()));
         match backup_form::read(text.expose(), &import.entropy(&name)) {
+            Ok((_, _, versions)) if name == WRAPPING_NAME => {
+                import.write(|storage| versions.last().map(|version| storage.put_json(WRAPPING_KEY, &version.material)))?;
+                import.report.carry("wrapping keys");
+            }
             Ok((_, key, versions)) => {
                 let key = TransitKey { restored: None, ..key };
                 for (number, version) in (key.first()..).zip(&versions) {
@@ -57,7 +64,7 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
                 import.write(|storage| transit_key::save(storage, &name, None, &key))?;
                 import.report.carry("transit keys");
             }
-            Err(error) => import.lose(&subject, error),
+            Err(error) => import.lose(&subject, format!("the key is not carried, so its data can't be decrypted or verified: {error}")),
         }
     }
     Ok(())

@@ -46,6 +46,8 @@ pub(super) struct OpenVersion {
     pub(super) key: VersionCipher,
     /// Other keys of the same version, for decryption only.
     pub(super) siblings: Vec<Self>,
+    /// See [`transit_key::Version::has_context_nonces`].
+    pub(super) has_context_nonces: bool,
 }
 
 /// The loaded key of a version, for operations other than HMACs.
@@ -94,8 +96,10 @@ impl OpenKey {
             return Ok(kept);
         }
         let stored = transit_key::version(storage, &self.name, number)?;
-        let open =
-            |material, siblings| VersionCipher::open(self.ring.key_type, &material).map(|key| OpenVersion { material, key, siblings });
+        let has_context_nonces = stored.has_context_nonces;
+        let open = |material, siblings| {
+            VersionCipher::open(self.ring.key_type, &material).map(|key| OpenVersion { material, key, siblings, has_context_nonces })
+        };
         let siblings = stored.siblings.into_iter().map(|material| open(material, Vec::new())).collect::<Result<_, _>>()?;
         let opened = Arc::new(open(stored.material, siblings)?);
         let mut versions = self.versions.write().unwrap_or_else(PoisonError::into_inner);

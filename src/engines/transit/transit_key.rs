@@ -79,11 +79,14 @@ pub(super) struct Version {
     /// Material that other primaries have created for the same version: see `merge`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) siblings: Vec<Material>,
+    /// Whether the context is the key that generates nonces, as in Vault's second version of convergent encryption.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_context_nonces: bool,
 }
 
 impl Version {
     pub(super) fn new(created: u64, material: Material) -> Self {
-        Self { created, material, certificate_chain: Vec::new(), siblings: Vec::new() }
+        Self { created, material, certificate_chain: Vec::new(), siblings: Vec::new(), has_context_nonces: false }
     }
 
     /// Returns the certificate chain in PEM; empty if there is none.

@@ -115,7 +115,7 @@ impl ResponseWrapper {
             is_missing: response.is_missing,
         };
         let is_empty = response.data.is_none() && response.auth.is_none() && response.lease_id.is_empty() && response.warnings.is_empty();
-        let payload = if is_empty { String::new() } else { serde_json::to_string(&response.envelope("")).expect("an envelope is JSON") };
+        let payload = if is_empty { String::new() } else { response.envelope("").to_json().expect("an envelope is JSON") };
         let (payload, namespace) = (Secret::new(payload), namespace.id.clone());
         self.store(txn, WrappedResponse { payload, origin, namespace, path: path.to_owned(), ttl, is_jwt }, now)
     }

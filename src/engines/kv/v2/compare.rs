@@ -36,7 +36,7 @@ fn at(
         return Ok(Map::new());
     }
     match record.version(number) {
-        Some((_, version)) if version.is_readable(call.now) => value_of(storage, path, record, number),
+        Some((_, version)) if version.is_readable(call.now) => Ok(value_of(storage, path, record, number)?.fields),
         Some(_) => Err(EngineError::Invalid(format!("version {number} is deleted or destroyed"))),
         None => Err(EngineError::Invalid(format!("version {number} does not exist, or was deleted"))),
     }

@@ -5,10 +5,12 @@ use std::sync::LazyLock;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
+use super::super::secret_data::{SecretData, row_of};
 use super::attribution::Attribution;
 use super::record::{Config, KeyRecord, OTHER_VERSION, Version};
 use super::{load, load_as, load_config, missing_with, save, value_name, version_name};
-use coffer_sdk::{Call, EngineError, Operation, Reply, Storage};
+use coffer_sdk::{Call, EngineError, ExactNumbers, Operation, Reply, Storage};
+use coffer_types::Secret;
 
 /// Maximum depth of objects for `subkeys` and patches. The HTTP layer accepts no deeper body.
 const DEPTH_MAX: usize = coffer_types::limits::JSON_DEPTH_MAX;
@@ -22,19 +24,20 @@ pub(super) fn value_of<A: Default>(
     path: &str,
     record: &KeyRecord<A>,
     number: u64,
-) -> Result<Map<String, Value>, EngineError> {
-    storage.get_json(&value_name(path, record, number))?.ok_or_else(|| EngineError::Internal("a version's value is not stored".to_owned()))
+) -> Result<SecretData, EngineError> {
+    SecretData::load(storage, &value_name(path, record, number))?
+        .ok_or_else(|| EngineError::Internal("a version's value is not stored".to_owned()))
 }
 
 /// `GET data/:path`.
 pub(super) fn read(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Reply, EngineError> {
-    show(call, storage, path, "data", |value| Ok(Value::Object(value)))
+    show(call, storage, path, "data", |secret| (Value::Object(secret.fields), secret.exact_numbers.map(|exact| exact.inside("data"))))
 }
 
 /// `GET subkeys/:path`.
 pub(super) fn subkeys(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Reply, EngineError> {
     let depth = super::count(call.data(), "depth")?.and_then(|depth| usize::try_from(depth).ok()).filter(|depth| *depth > 0);
-    show(call, storage, path, "subkeys", |value| Ok(without_values(Value::Object(value), depth.unwrap_or(DEPTH_MAX))))
+    show(call, storage, path, "subkeys", |secret| (without_values(Value::Object(secret.fields), depth.unwrap_or(DEPTH_MAX)), None))
 }
 
 fn show(
@@ -42,17 +45,17 @@ fn show(
     storage: &mut Storage<'_>,
     path: &str,
     field: &str,
-    shape: impl FnOnce(Map<String, Value>) -> Result<Value, EngineError>,
+    shape: impl FnOnce(SecretData) -> (Value, Option<ExactNumbers>),
 ) -> Result<Reply, EngineError> {
     let Some(record) = load_as::<IgnoredAny>(storage, path)? else { return Ok(Reply::not_found()) };
     let result = record.version(asked_version(call)?);
     let Some((number, version)) = result else { return Ok(Reply::not_found()) };
     let mut output = Map::with_capacity(2);
     let is_readable = version.is_readable(call.now);
-    let value = if is_readable { shape(value_of(storage, path, &record, number)?)? } else { Value::Null };
+    let (value, exact_numbers) = if is_readable { shape(value_of(storage, path, &record, number)?) } else { (Value::Null, None) };
     output.insert(field.to_owned(), value);
     output.insert("metadata".to_owned(), record.show_version(number, version).into());
-    Ok(if is_readable { Reply::data(output) } else { missing_with(output) })
+    Ok(if is_readable { Reply { exact_numbers, ..Reply::data(output) } } else { missing_with(output) })
 }
 
 fn without_values(value: Value, depth: usize) -> Value {
@@ -98,7 +101,7 @@ pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> R
     let config = load_config(storage)?;
     let record = load(storage, path)?.unwrap_or_else(|| KeyRecord::new(call.now));
     record.check_cas(cas, &config).map_err(EngineError::invalid)?;
-    Ok(add(call, storage, path, record, &config, value))
+    Ok(add(call, storage, path, record, &config, row_of(value)?))
 }
 
 /// `PATCH data/:path`: a JSON merge patch (RFC 7396) on the newest version.
@@ -113,8 +116,8 @@ pub(super) fn patch(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> R
     }
     record.check_cas(cas, &config).map_err(EngineError::invalid)?;
     let mut value = value_of(storage, path, &record, number)?;
-    merge(&mut value, change);
-    Ok(add(call, storage, path, record, &config, &value))
+    value.patch(change);
+    Ok(add(call, storage, path, record, &config, value.into_row()?))
 }
 
 pub(super) fn add(
@@ -123,7 +126,7 @@ pub(super) fn add(
     path: &str,
     mut record: KeyRecord,
     config: &Config,
-    value: &Map<String, Value>,
+    value: Secret<Vec<u8>>,
 ) -> Reply {
     let (number, too_old) = record.add_version(config, call.now);
     let operation = match call.operation {
@@ -132,7 +135,7 @@ pub(super) fn add(
         _ => "update",
     };
     record.attribute_newest(Attribution::new(call, operation));
-    storage.put_json(&version_name(path, number), value);
+    storage.put(&version_name(path, number), value);
     for old in too_old {
         let name = value_name(path, &record, old);
         storage.delete(&name);
@@ -140,26 +143,4 @@ pub(super) fn add(
     save(storage, path, &record);
     let output: Option<(u64, &Version)> = record.version(number);
     Reply::data(output.map(|(number, version)| record.show_version(number, version)).unwrap_or_default())
-}
-
-fn merge(target: &mut Map<String, Value>, change: &Map<String, Value>) {
-    for (key, value) in change {
-        match value {
-            Value::Null => {
-                target.remove(key);
-            }
-            Value::Object(change) => {
-                let slot = target.entry(key.clone()).or_insert(Value::Null);
-                if !slot.is_object() {
-                    *slot = Value::Object(Map::new());
-                }
-                if let Value::Object(inner) = slot {
-                    merge(inner, change);
-                }
-            }
-            other => {
-                target.insert(key.clone(), other.clone());
-            }
-        }
-    }
 }

@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, HashMap};
 
 use prost::Message;
 
-use super::super::migrate::take_plain;
+use super::super::migrate::{checked, take_plain};
+use super::attribution::Attribution;
 use super::record::{Config, DeleteAfter, KeyRecord, Version};
 use super::{record_name, v1_upgrade, version_name};
 use coffer_crypto::hash::Hash;
 use coffer_migrate::{BackupError, ProtoTime, Row};
 use coffer_sdk::migrate::MountImport;
-use coffer_types::{Secret, json_object};
+use coffer_types::Secret;
 
 /// Number of digits that are a folder in the hash of a version.
 const FOLDER_DIGITS: usize = 3;
@@ -52,6 +53,8 @@ struct SourceRecord {
     delete_version_after: Option<ProtoTime>,
     #[prost(map = "string, string", tag = "10")]
     custom_metadata: HashMap<String, String>,
+    #[prost(message, optional, tag = "11")]
+    last_updated_by: Option<SourceAttribution>,
     #[prost(bool, tag = "400")]
     metadata_cas_required: bool,
 }
@@ -64,6 +67,26 @@ struct SourceVersion {
     deleted: Option<ProtoTime>,
     #[prost(bool, tag = "3")]
     destroyed: bool,
+    #[prost(message, optional, tag = "4")]
+    created_by: Option<SourceAttribution>,
+    #[prost(message, optional, tag = "5")]
+    deleted_by: Option<SourceAttribution>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct SourceAttribution {
+    #[prost(string, tag = "1")]
+    actor: String,
+    #[prost(string, tag = "2")]
+    operation: String,
+    #[prost(string, tag = "3")]
+    entity_id: String,
+    #[prost(string, tag = "4")]
+    client_id: String,
+}
+
+fn attribution(source: Option<SourceAttribution>) -> Option<Attribution> {
+    source.map(|by| Attribution::moved(by.actor, by.operation, by.entity_id, by.client_id))
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -116,15 +139,16 @@ fn take_config(import: &mut MountImport<'_>, source: SourceConfig) -> Result<(),
 
 fn take_secret(import: &mut MountImport<'_>, folder: &str, salt: &Secret<Vec<u8>>, source: SourceRecord) -> Result<(), BackupError> {
     let (now, mut versions) = (import.now, BTreeMap::new());
-    for (number, version) in &source.versions {
+    for (number, version) in source.versions {
         let mut destroyed = version.destroyed;
         if !destroyed {
-            destroyed = !take_version(import, folder, salt, &source.path, *number)?;
+            destroyed = !take_version(import, folder, salt, &source.path, number)?;
         }
         let deletion_ms = Some(ProtoTime::timestamp(version.deleted).0).filter(|ms| *ms > 0);
         let deleted = deletion_ms.is_some_and(|ms| ms <= now.0);
         let created_ms = ProtoTime::timestamp(version.created).0;
-        versions.insert(*number, Version { created_ms, deletion_ms, deleted, destroyed, ..Version::default() });
+        let (created_by, deleted_by) = (attribution(version.created_by), attribution(version.deleted_by));
+        versions.insert(number, Version { created_ms, deletion_ms, deleted, destroyed, created_by, deleted_by });
     }
     if source.metadata_cas_required {
         import.report.change(import.path, "metadata_cas_required has no effect");
@@ -139,6 +163,7 @@ fn take_secret(import: &mut MountImport<'_>, folder: &str, salt: &Secret<Vec<u8>
         delete_version_after: delete_after(source.delete_version_after),
         custom_metadata: Some(source.custom_metadata.into_iter().collect()).filter(|metadata: &BTreeMap<_, _>| !metadata.is_empty()),
         versions,
+        last_updated_by: attribution(source.last_updated_by),
         ..KeyRecord::default()
     };
     import.write(|storage| storage.put_json(&record_name(&source.path), &record))?;
@@ -157,13 +182,7 @@ fn take_version(import: &mut MountImport<'_>, folder: &str, salt: &Secret<Vec<u8
         return Ok(false);
     };
     let data: SourceData = decode(&row, &stored)?;
-    let json = Secret::new(data.json);
-    if let Err(error) = json_object::parse(json.expose()) {
-        import.lose(&subject, error);
-        return Ok(false);
-    }
-    // `null` is stored for a version without data.
-    let json = if json.expose() == b"null" { Secret::new(b"{}".to_vec()) } else { json };
+    let Some(json) = checked(import, &subject, Secret::new(data.json)) else { return Ok(false) };
     import.write(|storage| storage.put(&version_name(path, number), json))?;
     import.report.carry("versions of secrets");
     Ok(true)

@@ -240,7 +240,8 @@ fn load_as<A: Default + serde::de::DeserializeOwned>(storage: &mut Storage<'_>, 
 fn contents(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<SearchableSecret, EngineError> {
     let Some(record) = load(storage, path)? else { return Ok(SearchableSecret::default()) };
     let newest = record.version(0).filter(|(_, version)| version.is_readable(call.now)).map(|(number, _)| number);
-    let members = newest.map(|number| data::value_of(storage, path, &record, number)).transpose()?.unwrap_or_default();
+    let members = newest.map(|number| data::value_of(storage, path, &record, number)).transpose()?;
+    let members = members.map(|secret| secret.fields).unwrap_or_default();
     Ok(SearchableSecret { members, custom_metadata: record.custom_metadata.unwrap_or_default() })
 }
 

@@ -101,7 +101,7 @@ fn one(
         _ => None,
     };
     // The record is written with the value, and both have preconditions.
-    let size = 4 * path.len() + value.as_ref().map_or(0, |value| json!(value).to_string().len());
+    let size = 4 * path.len() + value.as_ref().map_or(0, |value| json!(value.fields).to_string().len());
     let size = if past == PastState::Same { size } else { size + json!(record).to_string().len() };
     if !outcome.has_room(size) {
         return Ok(false);
@@ -124,7 +124,7 @@ fn one(
             }
             outcome.restored.insert(below.to_owned(), json!({ "from": from, "version": record.current + 1 }));
             if !is_dry {
-                add(call, storage, path, record, config, &value);
+                add(call, storage, path, record, config, value.into_row()?);
             }
         }
         _ => {}

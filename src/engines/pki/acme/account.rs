@@ -40,10 +40,10 @@ pub enum Status {
 pub struct Account {
     pub key: Jwk,
     pub status: Status,
-    contact: Vec<String>,
-    directory: String,
-    eab: Option<AccountBinding>,
-    created_ms: u64,
+    pub(super) contact: Vec<String>,
+    pub(super) directory: String,
+    pub(super) eab: Option<AccountBinding>,
+    pub(super) created_ms: u64,
     /// Expiration of the last order, in seconds since 1970.
     #[serde(default)]
     pub busy_until: u64,
@@ -70,6 +70,12 @@ pub fn load(storage: &mut Storage<'_>, id: &str) -> Result<Option<Account>, Acme
 
 pub fn save(storage: &mut Storage<'_>, id: &str, account: &Account) {
     storage.put_json(&[ACCOUNTS, id].concat(), account);
+}
+
+/// Stores a new account, and the row that leads from its key to it.
+pub fn add(storage: &mut Storage<'_>, id: &str, account: &Account) {
+    storage.put_json(&key_row(&account.key, &account.directory), &id);
+    save(storage, id, account);
 }
 
 /// Deletes an account.
@@ -141,8 +147,7 @@ pub fn create(call: &Call<'_>, storage: &mut Storage<'_>, directory: &Directory,
     let id = random_uuid(call.mount.entropy.as_ref());
     let account =
         Account { key, status: Status::Valid, contact, directory: directory.path.clone(), eab, created_ms: call.now.0, busy_until: 0 };
-    storage.put_json(&row, &id);
-    save(storage, &id, &account);
+    add(storage, &id, &account);
     Ok(account.reply(directory, &id)?.with_status(201))
 }
 

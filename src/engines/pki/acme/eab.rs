@@ -30,8 +30,8 @@ struct Key {
 /// The binding of an account.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AccountBinding {
-    id: String,
-    created_ms: u64,
+    pub(super) id: String,
+    pub(super) created_ms: u64,
 }
 
 fn shown(key: &Key) -> Map<String, Value> {

@@ -11,6 +11,7 @@ mod directory;
 pub(super) mod eab;
 mod identifier;
 mod jws;
+pub(super) mod migrate;
 mod nonces;
 mod order;
 mod problem;

@@ -35,7 +35,7 @@ pub(super) fn encode(bytes: impl AsRef<[u8]>) -> String {
 }
 
 pub(super) struct Client {
-    key: EcdsaKeyPair,
+    pub(super) key: EcdsaKeyPair,
     pub(super) directory: &'static str,
     /// The account's URL, once there is one.
     pub(super) kid: Option<String>,

@@ -3,6 +3,7 @@
 mod acme;
 mod acme_client;
 mod authorities;
+mod moved;
 mod requests;
 mod revocation;
 mod unified;

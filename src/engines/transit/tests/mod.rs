@@ -2,6 +2,7 @@
 
 mod certificates;
 mod import;
+mod moved;
 mod openbao;
 
 use serde_json::{Value, json};

@@ -1,0 +1,68 @@
+//! Fields of a stored secret, with the digits of its numbers.
+
+use serde_json::{Map, Value};
+
+use coffer_sdk::{EngineError, ExactNumbers, Storage};
+use coffer_types::Secret;
+
+/// A secret of version 1, or a version of a secret.
+#[derive(PartialEq)]
+pub(super) struct SecretData {
+    pub(super) fields: Map<String, Value>,
+    pub(super) exact_numbers: Option<ExactNumbers>,
+}
+
+impl SecretData {
+    pub(super) fn load(storage: &mut Storage<'_>, row: &str) -> Result<Option<Self>, EngineError> {
+        let Some(json) = storage.get(row)? else { return Ok(None) };
+        let fields = serde_json::from_slice(json.expose()).map_err(|_| EngineError::Internal("a stored secret is damaged".to_owned()))?;
+        Ok(Some(Self { exact_numbers: ExactNumbers::find(json.expose(), &fields), fields }))
+    }
+
+    /// Applies a JSON merge patch (RFC 7396).
+    pub(super) fn patch(&mut self, change: &Map<String, Value>) {
+        merge(&mut self.fields, change);
+        if let Some(exact) = &mut self.exact_numbers {
+            merge(&mut exact.0, change);
+        }
+    }
+
+    /// Returns the content of the row.
+    pub(super) fn into_row(self) -> Result<Secret<Vec<u8>>, EngineError> {
+        match self.exact_numbers {
+            Some(exact) => secret_row(exact.render(&self.fields).map(String::into_bytes)),
+            None => row_of(&self.fields),
+        }
+    }
+}
+
+/// Returns the content of the row of a secret in a request.
+pub(super) fn row_of(fields: &Map<String, Value>) -> Result<Secret<Vec<u8>>, EngineError> {
+    secret_row(serde_json::to_vec(fields))
+}
+
+fn secret_row(json: serde_json::Result<Vec<u8>>) -> Result<Secret<Vec<u8>>, EngineError> {
+    json.map(Secret::new).map_err(|_| EngineError::Internal("a secret cannot be serialized".to_owned()))
+}
+
+fn merge(target: &mut Map<String, Value>, change: &Map<String, Value>) {
+    for (key, value) in change {
+        match value {
+            Value::Null => {
+                target.remove(key);
+            }
+            Value::Object(change) => {
+                let slot = target.entry(key.clone()).or_insert(Value::Null);
+                if !slot.is_object() {
+                    *slot = Value::Object(Map::new());
+                }
+                if let Value::Object(inner) = slot {
+                    merge(inner, change);
+                }
+            }
+            other => {
+                target.insert(key.clone(), other.clone());
+            }
+        }
+    }
+}
