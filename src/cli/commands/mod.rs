@@ -58,6 +58,7 @@ pub const TABLES: &[&[Command]] = &[
     namespace::COMMANDS,
     operator::COMMANDS,
     operator::autopilot::COMMANDS,
+    operator::copy::COMMANDS,
     operator::diagnose::COMMANDS,
     operator::generate_root::COMMANDS,
     operator::init::COMMANDS,

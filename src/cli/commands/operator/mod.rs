@@ -3,6 +3,7 @@
 //! This file: seal, unseal, step-down, key-status, rotate, members.
 
 pub mod autopilot;
+pub mod copy;
 pub mod diagnose;
 pub mod generate_root;
 pub mod init;
