@@ -51,6 +51,20 @@ impl Key {
 struct StoredKeyring {
     master_key: String,
     keys: Vec<StoredKey>,
+    #[serde(default)]
+    rotation_config: KeyRotation,
+}
+
+/// Settings of `sys/rotate/config`, which the keyring contains.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct KeyRotation {
+    /// Whether automatic rotation is disabled.
+    pub disabled: bool,
+    /// Number of encryptions with one key; zero for the default.
+    pub max_operations: i64,
+    /// Maximum age of a key in nanoseconds; zero for no limit.
+    pub interval: u64,
 }
 
 #[derive(Deserialize)]
@@ -60,8 +74,11 @@ struct StoredKey {
     value: String,
 }
 
-/// Data keys by term.
-pub struct Keyring(BTreeMap<u32, Key>);
+/// Data keys by term, and the settings of their rotation.
+pub struct Keyring {
+    keys: BTreeMap<u32, Key>,
+    pub rotation: KeyRotation,
+}
 
 impl Keyring {
     /// Decrypts the row [`KEYRING`]. `None` if the root key is wrong.
@@ -77,7 +94,8 @@ impl Keyring {
             return Err(BackupError::row(row, "the keyring belongs to another root key"));
         }
         let key = |stored: &StoredKey| Ok((stored.term, Key::new(decode(&stored.value)?.expose()).ok_or_else(invalid)?));
-        stored.keys.iter().map(key).collect::<Result<_, _>>().map(Self).map(Some)
+        let keys = stored.keys.iter().map(key).collect::<Result<_, BackupError>>()?;
+        Ok(Some(Self { keys, rotation: stored.rotation_config }))
     }
 
     /// Decrypts the value of `row`.
@@ -86,7 +104,7 @@ impl Keyring {
     /// With the reason.
     pub fn decrypt_row(&self, row: &str, value: &[u8]) -> Result<Secret<Vec<u8>>, BackupError> {
         let term = value.first_chunk().map(|term| u32::from_be_bytes(*term));
-        let key = term.and_then(|term| self.0.get(&term)).ok_or_else(|| BackupError::row(row, "its encryption key is missing"))?;
+        let key = term.and_then(|term| self.keys.get(&term)).ok_or_else(|| BackupError::row(row, "its encryption key is missing"))?;
         key.decrypt_row(row, value).ok_or_else(|| BackupError::row(row, "it was changed"))
     }
 }

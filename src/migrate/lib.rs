@@ -10,6 +10,7 @@ mod compression;
 mod error;
 mod folder;
 mod keyring;
+mod ledger;
 mod mounts;
 mod namespaces;
 #[cfg(any(test, fuzzing))]
@@ -31,6 +32,8 @@ use std::io::{Read, Seek};
 use std::path::Path;
 
 pub use error::BackupError;
+pub use keyring::KeyRotation;
+pub use ledger::{RowCounts, RowOutcome};
 pub use mounts::{MountConfig, MountEntry, MountTable};
 pub use namespaces::Namespace;
 pub use report::{MigrationReport, Note, NoteKind};

@@ -61,6 +61,13 @@ pub struct MountConfig {
     pub token_type: u8,
     /// `user_lockout_config`.
     pub user_lockout_config: Option<BTreeMap<String, serde_json::Value>>,
+    /// `allowed_managed_keys`.
+    pub allowed_managed_keys: Option<Vec<String>>,
+    /// `delegated_auth_accessors`.
+    pub delegated_auth_accessors: Option<Vec<String>>,
+    /// All other settings.
+    #[serde(flatten)]
+    pub other: BTreeMap<String, serde_json::Value>,
 }
 
 /// Mount of a secrets engine, an auth method or an audit device.
@@ -86,6 +93,10 @@ pub struct MountEntry {
     pub options: Option<BTreeMap<String, String>>,
     /// Whether the mount is excluded from replication.
     pub local: bool,
+    /// `seal_wrap`.
+    pub seal_wrap: bool,
+    /// `external_entropy_access`.
+    pub external_entropy_access: bool,
     /// Whether the mount was being removed.
     pub tainted: bool,
     /// Version of the engine, with the product at the end.
@@ -93,6 +104,9 @@ pub struct MountEntry {
     /// Prefix of the mount's rows.
     #[serde(skip)]
     pub rows: String,
+    /// Key of the row that contains this entry.
+    #[serde(skip)]
+    pub table_row: String,
 }
 
 #[derive(Deserialize)]
@@ -109,10 +123,11 @@ impl UnsealedBackup {
         let mut entries = Vec::new();
         for row in table.rows().map(|row| namespace.row(row)) {
             if let Some(stored) = self.json::<StoredTable>(&row)? {
-                entries.extend(stored.entries.unwrap_or_default());
+                entries.extend(stored.entries.into_iter().flatten().map(|entry| MountEntry { table_row: row.clone(), ..entry }));
             }
             for row in self.scan(&format!("{row}/")) {
-                entries.push(row?.json::<MountEntry>()?);
+                let row = row?;
+                entries.push(MountEntry { table_row: row.key.clone(), ..row.json()? });
             }
         }
         for entry in &mut entries {

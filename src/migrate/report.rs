@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use super::ledger::{Ledger, RowCounts};
+
 /// Most different notes. Further ones are only counted.
 const NOTES_MAX: usize = 10_000;
+/// Subject of the decision that stands in for omitted ones.
+const OMITTED: &str = "further-losses";
 
 /// Importance of a note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +30,7 @@ pub struct Note {
 }
 
 /// Report of a move.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct MigrationReport {
     /// Number of carried objects by name, in plural.
     pub carried: BTreeMap<&'static str, u64>,
@@ -34,6 +38,9 @@ pub struct MigrationReport {
     pub notes: BTreeMap<Note, u64>,
     /// Number of objects whose notes are omitted.
     pub omitted: u64,
+    /// Number of rows of the backup by their outcome.
+    pub rows: RowCounts,
+    pub(super) ledger: Ledger,
 }
 
 impl MigrationReport {
@@ -42,8 +49,9 @@ impl MigrationReport {
         *self.carried.entry(objects).or_default() += 1;
     }
 
-    /// Adds a loss, which the operator must accept.
+    /// Adds a loss, which the operator must accept. The row that was decrypted last is counted as reported.
     pub fn lose(&mut self, subject: impl Into<String>, text: impl Into<String>) {
+        self.ledger.report_current();
         self.note(Note { kind: NoteKind::Decision, subject: subject.into(), text: text.into() });
     }
 
@@ -57,6 +65,10 @@ impl MigrationReport {
             *self.notes.entry(note).or_default() += 1;
         } else {
             self.omitted += 1;
+            if note.kind == NoteKind::Decision {
+                let text = "the report is too long to name these objects, which are not carried".to_owned();
+                *self.notes.entry(Note { subject: OMITTED.to_owned(), text, ..note }).or_default() += 1;
+            }
         }
     }
 
@@ -74,6 +86,14 @@ impl MigrationReport {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_loss_needs_a_decision_although_the_report_is_full() {
+        let mut report = MigrationReport::default();
+        (0..NOTES_MAX).for_each(|number| report.change(number.to_string(), "the lease is irrevocable"));
+        report.lose("kv/a", "too large");
+        assert_eq!(report.undecided(&[]).iter().map(|note| &*note.subject).collect::<Vec<_>>(), [OMITTED]);
+    }
 
     #[test]
     fn losses_are_accepted_by_subject_or_folder() {

@@ -24,13 +24,18 @@ pub struct EncryptedRow {
     pub key: String,
     /// Value as it is stored.
     pub value: Vec<u8>,
+    /// Number of rows before this one.
+    pub(super) position: usize,
 }
+
+/// Key, offset and position of a row.
+type IndexEntry = (Box<str>, u64, usize);
 
 /// Writes a [`RowFile`].
 pub struct RowFileWriter<'p> {
     out: BufWriter<File>,
     last: Option<String>,
-    index: Vec<(Box<str>, u64)>,
+    index: Vec<IndexEntry>,
     bytes: u64,
     count: u64,
     progress: &'p mut dyn FnMut(u64),
@@ -50,8 +55,9 @@ impl<'p> RowFileWriter<'p> {
         if key.len() > ROW_BYTES_MAX || value.len() > ROW_BYTES_MAX {
             return Err(BackupError::damaged("a row is too large"));
         }
-        if self.index.last().is_none_or(|(_, at)| self.bytes - at >= INDEX_BYTES) {
-            self.index.push((key.into(), self.bytes));
+        if self.index.last().is_none_or(|(_, at, _)| self.bytes - at >= INDEX_BYTES) {
+            let position = usize::try_from(self.count).map_err(|_| BackupError::damaged("there are too many rows"))?;
+            self.index.push((key.into(), self.bytes, position));
         }
         for length in [key.len(), value.len()] {
             let length = u32::try_from(length).map_err(|_| BackupError::damaged("a row is too large"))?;
@@ -98,7 +104,7 @@ pub fn unnamed_file() -> io::Result<File> {
 #[derive(Debug)]
 pub struct RowFile {
     file: File,
-    index: Vec<(Box<str>, u64)>,
+    index: Vec<IndexEntry>,
     bytes: u64,
     count: u64,
 }
@@ -114,10 +120,11 @@ impl RowFile {
     /// # Errors
     /// If the temporary file cannot be read.
     pub fn get(&self, key: &str) -> Result<Option<Vec<u8>>, BackupError> {
-        match self.scan_from(key, INDEX_BYTES).next().transpose()? {
-            Some(row) if row.key == key => Ok(Some(row.value)),
-            _ => Ok(None),
-        }
+        Ok(self.find(key)?.map(|row| row.value))
+    }
+
+    pub(super) fn find(&self, key: &str) -> Result<Option<EncryptedRow>, BackupError> {
+        Ok(self.scan_from(key, INDEX_BYTES).next().transpose()?.filter(|row| row.key == key))
     }
 
     /// Returns the rows whose keys begin with `prefix`, in ascending order.
@@ -128,16 +135,16 @@ impl RowFile {
 
     /// Returns the rows from `first` on. Reads `buffer_bytes` at a time.
     fn scan_from<'r>(&'r self, first: &'r str, buffer_bytes: u64) -> impl Iterator<Item = Result<EncryptedRow, BackupError>> + 'r {
-        let block = self.index.partition_point(|(key, _)| &**key <= first).saturating_sub(1);
-        let position = self.index.get(block).map_or(self.bytes, |(_, at)| *at);
+        let block = self.index.partition_point(|(key, _, _)| &**key <= first).saturating_sub(1);
+        let (offset, position) = self.index.get(block).map_or((self.bytes, 0), |(_, at, position)| (*at, *position));
         let capacity = usize::try_from(buffer_bytes).unwrap_or(HEAD_BYTES);
-        let mut source = BufReader::with_capacity(capacity, FileRange { file: &self.file, position, end: self.bytes });
-        let rows = std::iter::from_fn(move || next_row(&mut source).map_err(BackupError::Unreadable).transpose());
+        let mut source = BufReader::with_capacity(capacity, FileRange { file: &self.file, position: offset, end: self.bytes });
+        let rows = (position..).map_while(move |position| next_row(&mut source, position).map_err(BackupError::Unreadable).transpose());
         rows.skip_while(move |row| row.as_ref().is_ok_and(|row| &*row.key < first))
     }
 }
 
-fn next_row(source: &mut impl BufRead) -> io::Result<Option<EncryptedRow>> {
+fn next_row(source: &mut impl BufRead, position: usize) -> io::Result<Option<EncryptedRow>> {
     if source.fill_buf()?.is_empty() {
         return Ok(None);
     }
@@ -149,7 +156,7 @@ fn next_row(source: &mut impl BufRead) -> io::Result<Option<EncryptedRow>> {
     source.read_exact(&mut key)?;
     source.read_exact(&mut value)?;
     let key = String::from_utf8(key).map_err(io::Error::other)?;
-    Ok(Some(EncryptedRow { key, value }))
+    Ok(Some(EncryptedRow { key, value, position }))
 }
 
 /// Part of a file. Readers of the same file don't affect each other.

@@ -6,10 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::de::DeserializeOwned;
 
+use super::ledger::{Ledger, RowCounts, RowOutcome};
 use super::read_rows::ReadRows;
 use super::row_file::{EncryptedRow, RowFile};
 use super::seal::UnsealedKeys;
-use super::{BackupError, SealConfig, compression};
+use super::{BackupError, KeyRotation, MigrationReport, SealConfig, compression};
+use coffer_crypto::{OsEntropy, shamir};
 use coffer_types::Secret;
 
 /// Most damaged rows that can be left out.
@@ -29,6 +31,7 @@ pub struct UnsealedBackup {
     rows: RowFile,
     keys: UnsealedKeys,
     read: ReadRows,
+    ledger: Ledger,
     translated: AtomicU64,
     damaged: BTreeMap<String, String>,
     /// Plaintexts instead of those of the backup.
@@ -45,6 +48,7 @@ impl fmt::Debug for UnsealedBackup {
 impl UnsealedBackup {
     pub(super) fn new(rows: RowFile, keys: UnsealedKeys) -> Self {
         Self {
+            ledger: Ledger::new(rows.count()),
             rows,
             keys,
             read: ReadRows::default(),
@@ -66,6 +70,21 @@ impl UnsealedBackup {
         self.keys.unseal_key.as_ref().map(|(key, shares)| (key, shares)).ok_or_else(missing)
     }
 
+    /// Splits [`Self::unseal_key`] into enough new shares to unseal a node. With auto-unseal, the operator has entered none.
+    ///
+    /// # Errors
+    /// If the server had no recovery key.
+    pub fn unseal_shares(&self) -> Result<Vec<Secret<Vec<u8>>>, BackupError> {
+        let (key, config) = self.unseal_key()?;
+        let threshold = u8::try_from(config.secret_threshold).unwrap_or_default();
+        shamir::split(&OsEntropy, key.expose(), threshold, threshold).map_err(|error| BackupError::Keys(error.to_string()))
+    }
+
+    /// Returns the settings of automatic key rotation.
+    pub fn key_rotation(&self) -> KeyRotation {
+        self.keys.keyring.rotation
+    }
+
     /// Returns the encrypted rows. Reading them is not recorded.
     pub fn rows(&self) -> &RowFile {
         &self.rows
@@ -76,6 +95,7 @@ impl UnsealedBackup {
     /// # Errors
     /// If the row is damaged.
     pub fn decrypt(&self, row: &EncryptedRow) -> Result<Secret<Vec<u8>>, BackupError> {
+        self.ledger.begin_row(row.position);
         #[cfg(any(fuzzing, feature = "testing"))]
         if let Some(value) = self.replaced.get(&row.key) {
             return Ok(value.clone());
@@ -115,10 +135,11 @@ impl UnsealedBackup {
     pub fn get(&self, row: &str) -> Result<Option<Secret<Vec<u8>>>, BackupError> {
         self.read.add(row);
         self.translated.fetch_add(1, Ordering::Relaxed);
+        self.ledger.end_row();
         if self.damaged.contains_key(row) {
             return Ok(None);
         }
-        self.rows.get(row)?.map(|value| self.decrypt(&EncryptedRow { key: row.to_owned(), value })).transpose()
+        self.rows.find(row)?.map(|row| self.decrypt(&row)).transpose()
     }
 
     /// Decrypts and decompresses a JSON value. Errors don't contain the value.
@@ -149,22 +170,72 @@ impl UnsealedBackup {
         self.rows.scan(prefix).filter(|row| !row.as_ref().is_ok_and(|row| self.damaged.contains_key(&row.key)))
     }
 
-    /// Records that the rows whose keys begin with `prefix` need no translation, or will be read one by one.
+    /// Records that the rows whose keys begin with `prefix` are bookkeeping, except those that are read one by one.
     pub fn skip(&self, prefix: &str) {
         self.read.add_all(prefix);
     }
 
-    /// Returns the number of rows whose keys begin with `prefix`, without decrypting them.
+    /// Returns the number of rows whose keys begin with `prefix`, without decrypting them. The caller names these rows in the
+    /// report.
     ///
     /// # Errors
     /// If the backup cannot be read.
     pub fn count(&self, prefix: &str) -> Result<usize, BackupError> {
         self.read.add_all(prefix);
-        self.rows.scan(prefix).try_fold(0, |count, row| row.map(|_| count + 1))
+        self.ledger.end_row();
+        self.rows.scan(prefix).try_fold(0, |count, row| {
+            self.ledger.mark(row?.position, RowOutcome::Reported);
+            Ok(count + 1)
+        })
+    }
+
+    /// Records the outcome of a row that was read, but is not carried.
+    ///
+    /// # Errors
+    /// If the backup cannot be read.
+    pub fn record(&self, row: &str, outcome: RowOutcome) -> Result<(), BackupError> {
+        self.ledger.end_row();
+        self.rows.find(row)?.iter().for_each(|row| self.ledger.mark(row.position, outcome));
+        Ok(())
+    }
+
+    /// Begins a translation. Losses in the returned report are attributed to the rows of this backup.
+    pub fn begin_report(&self) -> MigrationReport {
+        self.ledger.clear();
+        MigrationReport { ledger: self.ledger.clone(), ..MigrationReport::default() }
+    }
+
+    /// Returns the key of each row with its outcome. Damaged rows and those of [`Self::unread`] are reported.
+    pub fn outcomes(&self) -> impl Iterator<Item = Result<(String, RowOutcome), BackupError>> {
+        self.rows.scan("").map(|row| {
+            let row = row?;
+            let outcome = match self.ledger.outcome(row.position) {
+                _ if self.damaged.contains_key(&row.key) || !self.read.contains(&row.key) => RowOutcome::Reported,
+                outcome => outcome.unwrap_or(RowOutcome::Bookkeeping),
+            };
+            Ok((row.key, outcome))
+        })
+    }
+
+    /// Counts the [`Self::outcomes`].
+    ///
+    /// # Errors
+    /// If the backup cannot be read.
+    pub fn count_outcomes(&self) -> Result<RowCounts, BackupError> {
+        let mut counts = RowCounts::default();
+        for outcome in self.outcomes() {
+            match outcome?.1 {
+                RowOutcome::Carried => counts.carried += 1,
+                RowOutcome::Bookkeeping => counts.bookkeeping += 1,
+                RowOutcome::Reported => counts.reported += 1,
+            }
+        }
+        Ok(counts)
     }
 
     /// Returns the keys of the rows that no call has read.
     pub fn unread(&self) -> impl Iterator<Item = Result<String, BackupError>> {
+        self.ledger.end_row();
         self.rows.scan("").filter_map(|row| match row {
             Ok(row) => (!self.read.contains(&row.key)).then_some(Ok(row.key)),
             Err(error) => Some(Err(error)),

@@ -32,8 +32,8 @@ pub enum FolderError {
     InUse(PathBuf),
     /// The folder contains data of Vault.
     #[error(
-        "{path} holds data of Vault ({vault_entry}), which this server cannot read: use another folder, and copy the secrets through the API \
-         of the old server"
+        "{path} holds data of Vault ({vault_entry}), which this server cannot read: use another folder, and move the data in with \
+         coffer operator migrate (docs/move-in.md)"
     )]
     Foreign {
         /// The folder.

@@ -2,12 +2,16 @@
 //!
 //! `tests/migrate` has the backups, with what the API of the old server returned.
 
+mod accounting;
+mod auto_unseal;
 mod engines;
 mod failover;
+mod go_live;
 mod logins;
 mod namespace_identity;
 mod openbao;
 mod second_run;
+mod vault;
 mod verify;
 
 use std::fs;
@@ -40,6 +44,28 @@ fn keys_file(folder: &Path, name: &str) -> String {
     let path = folder.join(format!("{name}.txt"));
     fs::write(&path, shares(name).join("\n")).unwrap();
     format!("-keys-file={}", path.display())
+}
+
+/// Starts a cluster of one node, and moves a backup into it without accepting a loss.
+fn moved(folder: &Path, name: &str, backup: &str) -> Node {
+    let mut node = Node::new(folder, name, name, free_ports(), &[]);
+    node.start();
+    let (code, output) = node.coffer(&["operator", "migrate", &keys_file(folder, backup), &sample(&format!("{backup}.snap"))], &[]);
+    assert_eq!(code, 0, "{output}");
+    wait_until("the node is active", Duration::from_secs(30), || node.health() == 200);
+    node
+}
+
+fn root_token(backup: &str) -> String {
+    json_of(&format!("{backup}.keys.json"))["root_token"].as_str().unwrap().to_owned()
+}
+
+/// Returns the flag with a command that responds like the auto-unseal service of `transit-seal.snap`.
+fn unwrap_command() -> String {
+    let keys = json_of("transit-seal.keys.json");
+    let [ciphertext, recovery_key, root_key] =
+        ["recovery_key_ciphertext", "recovery_key_base64", "stored_keys_json"].map(|name| keys[name].as_str().unwrap());
+    format!("-unwrap-command=case $(cat) in '{ciphertext}') echo '{recovery_key}';; *) echo '{root_key}';; esac")
 }
 
 #[track_caller]

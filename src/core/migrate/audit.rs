@@ -10,8 +10,12 @@ pub(super) fn migrate(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, repo
     for device in backup.mounts(&Namespace::ROOT, MountTable::Audit)? {
         let subject = format!("sys/audit/{}", device.path);
         let salt = backup.get(&format!("{}salt", device.rows))?;
-        let (Some(salt), true) = (salt, coffer_audit::ALL.iter().any(|kind| kind.name == device.kind)) else {
-            report.lose(subject, format!("Coffer has no audit device of type {:?}", device.kind));
+        if !coffer_audit::ALL.iter().any(|kind| kind.name == device.kind) {
+            report.lose(subject, format!("Coffer has no audit device of type {:?}, so the device receives no records", device.kind));
+            continue;
+        }
+        let Some(salt) = salt else {
+            report.lose(subject, "the backup has no salt of the device, so the device receives no records: enable it again");
             continue;
         };
         let row = AuditRow {

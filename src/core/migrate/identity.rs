@@ -15,6 +15,8 @@ use coffer_types::Scope;
 const ENTITIES: &str = "packer/buckets/";
 const LOCAL_ALIASES: &str = "packer/local-aliases/buckets/";
 const GROUPS: &str = "packer/group/buckets/";
+/// Ends the id of an entity that a performance secondary caches among its local aliases.
+const CACHED: &str = ".tmp";
 const EXTERNAL: &str = "external";
 
 #[derive(Clone, PartialEq, Message)]
@@ -25,6 +27,8 @@ struct Bucket {
 
 #[derive(Clone, PartialEq, Message)]
 struct Item {
+    #[prost(string, tag = "1")]
+    id: String,
     #[prost(message, optional, tag = "2")]
     message: Option<Any>,
 }
@@ -55,6 +59,13 @@ struct Entity {
     policies: Vec<String>,
     #[prost(bool, tag = "11")]
     disabled: bool,
+}
+
+/// Aliases of one entity at local auth methods.
+#[derive(Clone, PartialEq, Message)]
+struct LocalAliases {
+    #[prost(message, repeated, tag = "1")]
+    aliases: Vec<Alias>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -147,7 +158,9 @@ pub(super) fn migrate(
     }
     for rows in &prefixes {
         each(backup, &format!("{rows}{ENTITIES}"), |entity: Entity| take_entity(entity, sink, report))?;
-        each(backup, &format!("{rows}{LOCAL_ALIASES}"), |alias: Alias| take_alias(Alias { local: true, ..alias }, sink))?;
+        each(backup, &format!("{rows}{LOCAL_ALIASES}"), |local: LocalAliases| {
+            local.aliases.into_iter().try_for_each(|alias| take_alias(Alias { local: true, ..alias }, sink))
+        })?;
         each(backup, &format!("{rows}{GROUPS}"), |group: Group| {
             let children = children.remove(&group.id).unwrap_or_default();
             take_group(group, children, sink)?;
@@ -167,7 +180,9 @@ fn each<M: Message + Default>(
     for row in backup.scan(folder) {
         let row = row?.decompressed()?;
         let invalid = |_| BackupError::row(&row.key, "it is not a valid record");
-        for item in Bucket::decode(row.value.expose().as_slice()).map_err(invalid)?.items {
+        for item in
+            Bucket::decode(row.value.expose().as_slice()).map_err(invalid)?.items.into_iter().filter(|item| !item.id.ends_with(CACHED))
+        {
             take(M::decode(item.message.unwrap_or_default().value.as_slice()).map_err(invalid)?)?;
         }
     }

@@ -60,6 +60,7 @@ pub(super) fn migrate(
     for namespace in namespaces {
         for row in backup.scan(&namespace.row(LEASES)) {
             let mut source: SourceLease = row?.json()?;
+            // Leases of tokens are carried with the tokens.
             let Some(secret) = source.secret.take() else { continue };
             let token = Secret::new(std::mem::take(&mut source.client_token));
             source.lease_id = namespace.complete(&source.lease_id);

@@ -154,7 +154,7 @@ pub(super) fn migrate(
             let source: SourceMethod = decode(&row.key, row.value.expose())?;
             let subject = namespace.complete(&format!("identity/mfa/method/{}/{}", source.kind.to_lowercase(), source.id));
             let Some(method) = source.method() else {
-                report.lose(subject, "Coffer has only TOTP, Duo and Okta as second factors");
+                report.lose(subject, "Coffer has only TOTP, Duo and Okta as second factors, so logins can't use this method");
                 continue;
             };
             sink.write(|txn| txn.put_json(keys::mfa_method(&id_of(namespace), method.id()), &method))?;

@@ -22,6 +22,8 @@ mod quotas;
 mod remaining;
 mod settings;
 mod snapshot_sink;
+#[cfg(test)]
+mod tests;
 mod tokens;
 
 use std::io::Write;
@@ -56,7 +58,7 @@ pub fn translate(
     let values = backup.rows().count().saturating_mul(8);
     let mut sink = SnapshotSink::new(out, &keys, entropy.clone(), now, values)?;
     sink.write(|txn| keys.write(entropy.as_ref(), txn))?;
-    let mut report = MigrationReport::default();
+    let mut report = backup.begin_report();
     let (namespaces, mut carried) = (namespaces::migrate(backup, &mut sink, &mut report)?, CarriedMounts::new());
     for namespace in &namespaces {
         let passwords = policies::migrate(backup, namespace, &mut sink, &mut report)?;
@@ -65,11 +67,12 @@ pub fn translate(
     identity::migrate(backup, &namespaces, &mut sink, &mut report)?;
     mfa::migrate(backup, &namespaces, &mut sink, &mut report)?;
     quotas::migrate(backup, &mut sink, &mut report)?;
-    settings::migrate(backup, &mut sink)?;
+    settings::migrate(backup, &mut sink, &mut report)?;
     audit::migrate(backup, &mut sink, &mut report)?;
     tokens::migrate(backup, &namespaces, &carried, &mut sink, &mut report)?;
     leases::migrate(backup, &namespaces, &carried, &mut sink, &mut report)?;
     remaining::report(backup, &namespaces, &mut report)?;
+    report.rows = backup.count_outcomes()?;
     sink.finish()?;
     Ok(report)
 }

@@ -3,13 +3,17 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use serde_json::Value;
+
 use super::namespaces::id_of;
 use super::offline::Offline;
 use super::snapshot_sink::SnapshotSink;
 use crate::base::keys;
 use crate::mounts::{MountConfig, MountEntry};
 use coffer_crypto::entropy::DerivedEntropy;
-use coffer_migrate::{BackupError, MigrationReport, MountEntry as SourceMount, MountTable, Namespace, UnsealedBackup, seconds, token_type};
+use coffer_migrate::{
+    BackupError, MigrationReport, MountEntry as SourceMount, MountTable, Namespace, RowOutcome, UnsealedBackup, seconds, token_type,
+};
 use coffer_sdk::migrate::{MigrateLeaseFn, MountImport};
 use coffer_sdk::{EngineKind, Mount, MountClass, PasswordGenerator};
 use coffer_types::{MountId, Scope, Ttl};
@@ -74,25 +78,28 @@ pub(super) fn migrate(
                 continue;
             }
             if entry.kind == AGENT_REGISTRY && backup.count(&entry.rows)? == 0 {
-                report.change(&path, "the mount is built into Vault and empty, and is not carried");
                 continue;
             }
             if entry.tainted {
-                backup.skip(&entry.rows);
+                backup.count(&entry.rows)?;
                 report.change(&path, "the mount was being disabled, and is not carried");
                 continue;
             }
             let Some(kind) = kinds.iter().find(|kind| kind.class == class && kind.is_called(&entry.kind)) else {
-                backup.skip(&entry.rows);
-                report.lose(&path, format!("Coffer has no engine of type {:?}", entry.kind));
+                backup.count(&entry.rows)?;
+                report.lose(&path, format!("Coffer has no engine of type {:?}, so the mount and its data are lost", entry.kind));
                 continue;
             };
             let Some(migrate) = kind.migrate else {
-                backup.skip(&entry.rows);
+                backup.count(&entry.rows)?;
                 report.lose(&path, format!("mounts of type {:?} are not carried yet: enable and configure the mount again", entry.kind));
                 continue;
             };
             sink.write(|txn| txn.put_json(key, &row))?;
+            for name in unsupported_settings(entry) {
+                backup.record(&entry.table_row, RowOutcome::Reported)?;
+                report.lose(&path, format!("Coffer has no setting {name}, so the mount works without it"));
+            }
             let (seed, now) = (sink.seed.clone(), sink.now);
             let mount = Mount {
                 id: MountId::new(&entry.uuid),
@@ -141,6 +148,13 @@ pub(super) fn mount_paths(backup: &UnsealedBackup, namespaces: &[Namespace]) -> 
     Ok(paths)
 }
 
+/// Returns the names of tuned settings that Coffer doesn't have.
+fn unsupported_settings(entry: &SourceMount) -> impl Iterator<Item = &String> {
+    // Early releases repeat the type of the mount as `plugin_name`.
+    let is_set = |name: &str, value: &Value| name != "plugin_name" && !value.is_null() && *value != false && *value != "";
+    entry.config.other.iter().filter(move |(name, value)| is_set(name, value)).map(|(name, _)| name)
+}
+
 fn row_of(entry: &SourceMount, class: MountClass) -> MountEntry {
     let config = &entry.config;
     let ttl = |nanoseconds: i64| u64::try_from(nanoseconds).map_or(0, seconds);
@@ -149,6 +163,8 @@ fn row_of(entry: &SourceMount, class: MountClass) -> MountEntry {
         ("audit_non_hmac_response_keys", &config.audit_non_hmac_response_keys),
         ("passthrough_request_headers", &config.passthrough_request_headers),
         ("allowed_response_headers", &config.allowed_response_headers),
+        ("allowed_managed_keys", &config.allowed_managed_keys),
+        ("delegated_auth_accessors", &config.delegated_auth_accessors),
     ];
     let lockout = config.user_lockout_config.iter().flatten().filter_map(|(name, value)| {
         let (_, name) = LOCKOUT.iter().find(|(stored, _)| stored == name)?;
@@ -166,8 +182,8 @@ fn row_of(entry: &SourceMount, class: MountClass) -> MountEntry {
         kind: entry.kind.clone(),
         description: entry.description.clone(),
         options: entry.options.clone().filter(|options| !options.is_empty()),
-        seal_wrap: false,
-        external_entropy_access: false,
+        seal_wrap: entry.seal_wrap,
+        external_entropy_access: entry.external_entropy_access,
         config: MountConfig {
             default_lease_ttl: ttl(config.default_lease_ttl),
             max_lease_ttl: ttl(config.max_lease_ttl),

@@ -24,7 +24,7 @@ pub(super) fn migrate(
             report.change(&namespace.path, "the namespace was being deleted, and is not carried");
         }
         if namespace.has_own_seal || namespace.tainted || left_out.iter().any(|path| namespace.path.starts_with(path)) {
-            backup.skip(&namespace.rows);
+            backup.count(&namespace.rows)?;
             left_out.push(namespace.path);
             continue;
         }

@@ -85,7 +85,10 @@ pub(super) fn migrate(
     take_keys(backup, namespace, rows, sink, report)?;
     each(backup, &format!("{rows}oidc_tokens/roles/"), |name, role: SourceRole| {
         if let Err(error) = claims::check(&role.template) {
-            report.lose(namespace.complete(&format!("identity/oidc/role/{name}")), error);
+            report.lose(
+                namespace.complete(&format!("identity/oidc/role/{name}")),
+                format!("{error}. The role is not carried, so it issues no tokens"),
+            );
             return Ok(());
         }
         let role = Role { key: role.key, client_id: role.client_id, template: role.template, ttl: seconds(role.token_ttl) };
@@ -94,7 +97,10 @@ pub(super) fn migrate(
     })?;
     each(backup, &format!("{rows}oidc_provider/scope/"), |name, scope: OidcScope| {
         if let Err(error) = claims::check(&scope.template) {
-            report.lose(namespace.complete(&format!("identity/oidc/scope/{name}")), error);
+            report.lose(
+                namespace.complete(&format!("identity/oidc/scope/{name}")),
+                format!("{error}. The scope is not carried, so tokens lack its claims"),
+            );
             return Ok(());
         }
         report.carry("OIDC scopes");
@@ -119,7 +125,10 @@ pub(super) fn migrate(
     })?;
     each(backup, &format!("{rows}oidc_provider/client/"), |name, source: SourceClient| {
         if source.client_credentials {
-            report.lose(namespace.complete(&format!("identity/oidc/client/{name}")), "Coffer has no setting client_credentials");
+            report.lose(
+                namespace.complete(&format!("identity/oidc/client/{name}")),
+                "Coffer has no setting client_credentials, so the client can't use that grant",
+            );
         }
         let client = Client {
             client_id: source.client_id,
@@ -182,7 +191,7 @@ fn take_keys(
         let Some(key) = key else {
             report.lose(
                 namespace.complete(&format!("identity/oidc/key/{name}")),
-                "the signing key is damaged, or its algorithm is not supported",
+                "the signing key is damaged, or its algorithm is not supported, so its roles and clients get no tokens",
             );
             return Ok(());
         };

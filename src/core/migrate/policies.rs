@@ -12,13 +12,17 @@ use crate::access::password_policy::{PasswordPolicy, StoredPasswordPolicy};
 use crate::access::policy::Policy;
 use crate::access::policy::cache::StoredPolicy;
 use crate::base::keys;
-use coffer_migrate::{BackupError, MigrationReport, Namespace, UnsealedBackup, timestamp};
+use coffer_migrate::{BackupError, MigrationReport, Namespace, RowOutcome, UnsealedBackup, timestamp};
 use coffer_sdk::PasswordGenerator;
 
 const ACL_POLICIES: &str = "sys/policy/";
 const PASSWORD_POLICIES: &str = "sys/password_policy/";
 /// Policies that every cluster has.
 const RESPONSE_WRAPPING: &str = "response-wrapping";
+/// Hidden policy of Vault for the tokens of control groups, and a path that identifies its text.
+const CONTROL_GROUP: (&str, &str) = ("control-group", "cubbyhole/control-group");
+/// Consequence of a lost ACL policy.
+const NOT_CARRIED: &str = "The policy is not carried: its tokens lose what it allows, and other policies can allow what it denies";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -47,11 +51,12 @@ pub(super) fn migrate(
         let name = row.key[folder.len()..].to_owned();
         let policy: SourcePolicy = row.json()?;
         let subject = namespace.complete(&format!("sys/policies/acl/{name}"));
-        if name == RESPONSE_WRAPPING {
+        if name == RESPONSE_WRAPPING || name == CONTROL_GROUP.0 && policy.raw.contains(CONTROL_GROUP.1) {
+            backup.record(&format!("{folder}{name}"), RowOutcome::Bookkeeping)?;
             continue;
         }
         if timestamp(&policy.expiration).is_some() {
-            report.lose(&subject, "the policy expires in OpenBao, and would never expire in Coffer");
+            report.lose(&subject, format!("the policy expires in OpenBao, and would never expire in Coffer. {NOT_CARRIED}"));
             continue;
         }
         match Policy::parse(&policy.raw) {
@@ -60,7 +65,7 @@ pub(super) fn migrate(
                 sink.write(|txn| txn.put_json(keys::policy(&id, &name), &StoredPolicy { text: policy.raw }))?;
                 report.carry("policies");
             }
-            Err(error) => report.lose(&subject, error.to_string()),
+            Err(error) => report.lose(&subject, format!("{error}. {NOT_CARRIED}")),
         }
     }
     let (mut passwords, folder) = (BTreeMap::new(), namespace.row(PASSWORD_POLICIES));
@@ -74,7 +79,10 @@ pub(super) fn migrate(
                 passwords.insert(name, policy);
                 report.carry("password policies");
             }
-            Err(error) => report.lose(namespace.complete(&format!("sys/policies/password/{name}")), error.to_string()),
+            Err(error) => report.lose(
+                namespace.complete(&format!("sys/policies/password/{name}")),
+                format!("{error}. The policy is not carried, so engines that use it generate no passwords"),
+            ),
         }
     }
     Ok(Arc::new(BackupPasswords { policies: passwords, entropy: sink.entropy.clone() }))

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use super::snapshot_sink::SnapshotSink;
-use crate::access::quota::rules::{QuotaConfig, QuotaTarget, RateLimit};
+use crate::access::quota::rules::{GroupBy, QuotaConfig, QuotaTarget, RateLimit};
 use crate::base::keys;
 use coffer_migrate::{BackupError, MigrationReport, UnsealedBackup, seconds};
 
@@ -22,6 +22,8 @@ struct SourceRateLimit {
     interval: u64,
     block_interval: u64,
     inheritable: bool,
+    group_by: String,
+    secondary_rate: f64,
 }
 
 #[derive(Deserialize)]
@@ -29,6 +31,7 @@ struct SourceConfig {
     enable_rate_limit_audit_logging: bool,
     enable_rate_limit_response_headers: bool,
     rate_limit_exempt_paths: Option<Vec<String>>,
+    absolute_rate_limit_exempt_paths: Option<Vec<String>>,
 }
 
 pub(super) fn migrate(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, report: &mut MigrationReport) -> Result<(), BackupError> {
@@ -40,7 +43,8 @@ pub(super) fn migrate(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, repo
             interval_secs: seconds(source.interval).max(1),
             block_secs: seconds(source.block_interval),
             inheritable: source.inheritable,
-            ..RateLimit::default()
+            group_by: GroupBy::NAMES.iter().find(|(name, _)| *name == source.group_by).map(|(_, group_by)| *group_by).unwrap_or_default(),
+            secondary_rate: source.secondary_rate,
         };
         sink.write(|txn| txn.put_json(keys::rate_limit(&source.name), &quota))?;
         report.carry("rate limits");
@@ -50,7 +54,7 @@ pub(super) fn migrate(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, repo
             audits: source.enable_rate_limit_audit_logging,
             tells: source.enable_rate_limit_response_headers,
             exempt_paths: source.rate_limit_exempt_paths.unwrap_or_default(),
-            ..QuotaConfig::default()
+            absolute_exempt_paths: source.absolute_rate_limit_exempt_paths.unwrap_or_default(),
         };
         sink.write(|txn| txn.put_json(keys::quota_config(), &config))?;
     }

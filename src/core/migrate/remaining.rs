@@ -13,10 +13,19 @@ const LOSSES: &[(&str, &str, &str)] = &[
 const SETTINGS: &[(&str, &str, &str)] = &[
     ("sys/quotas/lease-count/", "sys/quotas/lease-count/", "create the quota again"),
     ("core/login/lockedUsers/", "locked users", "they can log in again"),
+    ("core/plugin-catalog/", "sys/plugins/catalog/", "Coffer runs no external plugins, so they can't be enabled"),
+    ("core/plugin-runtime-catalog/", "sys/plugins/runtimes/catalog/", "Coffer runs no external plugins, so it needs no runtimes"),
+    (
+        "core/raft/autopilot/configuration",
+        "sys/storage/raft/autopilot/configuration",
+        "the new cluster has the default settings, and removes no dead nodes: write the settings again",
+    ),
+    ("sys/activation-flags", "sys/activation-flags", "the flags have no effect in Coffer"),
+    ("sys/counters/activity/log/", "sys/internal/counters/activity", "client counts begin again at zero"),
 ];
 
 /// Rows that a new cluster doesn't need: keys, which the snapshot replaces, indexes, and the state of the old servers.
-const WITHOUT_EQUIVALENT: &[&str] = &[
+const BOOKKEEPING: &[&str] = &[
     "core/autoloaded-license",
     "core/canary-keyring",
     "core/cluster/",
@@ -28,7 +37,6 @@ const WITHOUT_EQUIVALENT: &[&str] = &[
     "core/lock",
     "core/master",
     "core/migration",
-    "core/plugin-catalog/",
     "core/raft/",
     "core/recovery-",
     "core/root-key",
@@ -38,6 +46,8 @@ const WITHOUT_EQUIVALENT: &[&str] = &[
     "core/upgrade/",
     "core/versions/",
     "core/wrapping/",
+    "pki-certificate-counts/",
+    "sys/billing/",
     "sys/counters/",
     "sys/expire/",
     "sys/quotas/default_rate_limit_exempt_paths_toggle",
@@ -58,7 +68,7 @@ pub(super) fn report(backup: &UnsealedBackup, namespaces: &[Namespace], report: 
         for (rows, subject, text) in SETTINGS {
             (0..backup.count(&namespace.row(rows))?).for_each(|_| report.change(namespace.complete(subject), *text));
         }
-        WITHOUT_EQUIVALENT.iter().for_each(|prefix| backup.skip(&namespace.row(prefix)));
+        BOOKKEEPING.iter().for_each(|prefix| backup.skip(&namespace.row(prefix)));
     }
     for (row, reason) in backup.damaged() {
         report.change(row, format!("the damaged row is left out: {reason}"));
@@ -83,9 +93,9 @@ fn report_unread(backup: &UnsealedBackup, namespaces: &[Namespace], report: &mut
             }
             Some((path, rest)) => {
                 let folder = rest.split_inclusive('/').next().unwrap_or_default();
-                report.lose(path, format!("the rows at {folder:?} are unknown to this version of Coffer"));
+                report.lose(path, format!("the rows at {folder:?} are unknown to this version of Coffer, so their content is lost"));
             }
-            None => report.lose(key, "the row is unknown to this version of Coffer"),
+            None => report.lose(key, "the row is unknown to this version of Coffer, so its content is lost"),
         }
     }
     Ok(())

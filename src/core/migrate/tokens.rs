@@ -20,7 +20,7 @@ use crate::access::wrapping::WrapOrigin;
 use crate::base::keys;
 use coffer_crypto::hash::Hash;
 use coffer_crypto::mac::MacKey;
-use coffer_migrate::{BackupError, MigrationReport, MountTable, Namespace, UnsealedBackup, seconds, timestamp};
+use coffer_migrate::{BackupError, MigrationReport, MountTable, Namespace, RowOutcome, UnsealedBackup, seconds, timestamp};
 use coffer_sdk::migrate::api_fields;
 use coffer_types::{Secret, Timestamp};
 
@@ -118,27 +118,38 @@ fn take_tokens(
         let row = row?;
         // Lease ids have the suffix of the namespace.
         let name = id.add_suffix(row.key[folder.len()..].to_owned());
+        let token_row = row.key.clone();
         let token: SourceToken = row.json()?;
+        let lease_row = format!("{leases}{}/{name}", token.path.trim_end_matches('/'));
+        let cubbyhole_rows = cubbyhole.as_ref().map(|mount| match token.cubbyhole_id.as_str() {
+            // Of a token with a chosen id.
+            "" => format!(
+                "{}{}/",
+                mount.rows,
+                sha1(&[mount.uuid.as_bytes(), sha1(&[salt.expose(), token.id.expose().as_bytes()]).as_bytes()])
+            ),
+            id => format!("{}{id}/", mount.rows),
+        });
         if !token.inline_policy.is_empty() || token.no_identity_policies {
-            let text = "the token has an inline policy, or ignores the policies of its entity: log in again";
+            let text = "the token has an inline policy, or ignores the policies of its entity, so it stops working: log in again";
             report.lose(namespace.complete(&format!("auth/token/accessor/{}", token.accessor)), text);
+            backup.record(&lease_row, RowOutcome::Reported)?;
+            cubbyhole_rows.map(|rows| backup.count(&rows)).transpose()?;
             continue;
         }
-        let lease: Option<SourceLease> = backup.json(&format!("{leases}{}/{name}", token.path.trim_end_matches('/')))?;
+        let lease: Option<SourceLease> = backup.json(&lease_row)?;
         let token = SourceToken { path: namespace.complete(&token.path), ..token };
         let hash = |token: &Secret<String>| token_key(hashes, token.expose());
-        let Some(entry) = entry_of(&token, lease, mounts, sink.now, hash) else { continue };
+        let Some(entry) = entry_of(&token, lease, mounts, sink.now, hash) else {
+            [token_row, lease_row].iter().try_for_each(|row| backup.record(row, RowOutcome::Bookkeeping))?;
+            continue;
+        };
         let entry = TokenEntry { namespace: id.clone(), ..entry };
         let key = hash(&token.id);
         sink.write(|txn| write_token(txn, &key, &entry))?;
         report.carry("tokens");
-        if let Some(mount) = &cubbyhole {
-            let id = match token.cubbyhole_id.as_str() {
-                // Of a token with a chosen id.
-                "" => sha1(&[mount.uuid.as_bytes(), sha1(&[salt.expose(), token.id.expose().as_bytes()]).as_bytes()]),
-                id => id.to_owned(),
-            };
-            take_cubbyhole(backup, &format!("{}{id}/", mount.rows), &key, sink, report)?;
+        if let Some(rows) = &cubbyhole_rows {
+            take_cubbyhole(backup, rows, &key, sink, report)?;
         }
     }
     Ok(())
@@ -157,9 +168,10 @@ fn entry_of(
     hash: impl Fn(&Secret<String>) -> String,
 ) -> Option<TokenEntry> {
     let policies = sanitize(token.policies.clone().unwrap_or_default());
-    let is_eternal = lease.is_none() && token.ttl == 0 && policies == ["root"];
     let lease = lease.unwrap_or_default();
     let expires_ms = timestamp(&lease.expire_time).map(|time| time.0);
+    // Only the initial root token has no lease. Others without a TTL have a lease that never expires.
+    let is_eternal = expires_ms.is_none() && token.ttl == 0 && policies == ["root"];
     if token.num_uses < 0 || !is_eternal && expires_ms.is_none_or(|expires| expires <= now.0) {
         return None;
     }
@@ -240,7 +252,10 @@ fn take_roles(
                 sink.write(|txn| txn.put_json(keys::token_role(&id, &name), &role))?;
                 report.carry("token roles");
             }
-            Err(error) => report.lose(namespace.complete(&format!("auth/token/roles/{name}")), error.to_string()),
+            Err(error) => report.lose(
+                namespace.complete(&format!("auth/token/roles/{name}")),
+                format!("{error}. The role is not carried, so it creates no tokens"),
+            ),
         }
     }
     Ok(())

@@ -139,7 +139,7 @@ fn a_server_moves_while_clients_write() {
         assert!(code == 0 && output.contains("Changed since the last run"), "{output}");
         assert_eq!(new.health(), 200, "the new cluster stays unsealed");
         assert!(data(&new, COUNTER, &root)["data"]["count"].as_u64() >= Some(last), "an acknowledged write is missing");
-        let (code, output) = migrate(&["-go-live", &source]);
+        let (code, output) = migrate(&["-go-live", &source, "-source-stopped"]);
         assert!(code == 0 && output.contains("is live"), "{output}");
         new.put_ok("sys/leases/revoke", &root, &json!({ "lease_id": tested }));
         assert_eq!(database.user_count(), 1, "the user of the test is dropped");

@@ -1,44 +1,32 @@
 //! `operator migrate -verify`: names each object that differs between two servers.
 
-use std::path::Path;
-use std::time::Duration;
-
 use serde_json::json;
 
-use super::{json_of, keys_file, sample};
-use crate::node::{Node, free_ports, wait_until};
-
-fn moved(folder: &Path, name: &str) -> Node {
-    let mut node = Node::new(folder, name, name, free_ports(), &[]);
-    node.start();
-    let keys = keys_file(folder, "long-lived");
-    let (code, output) = node.coffer(&["operator", "migrate", &keys, &sample("long-lived.snap")], &[]);
-    assert_eq!(code, 0, "{output}");
-    wait_until("the node is active", Duration::from_secs(30), || node.health() == 200);
-    node
-}
+use super::{moved, root_token};
 
 #[test]
 fn differences_between_servers_are_named() {
     let folder = tempfile::tempdir().unwrap();
     // Any server with the API can be the old one.
-    let (old, new) = (moved(folder.path(), "old"), moved(folder.path(), "new"));
-    let root = json_of("long-lived.keys.json")["root_token"].as_str().unwrap().to_owned();
+    let (mut old, new) = (moved(folder.path(), "old", "long-lived"), moved(folder.path(), "new", "long-lived"));
+    let root = root_token("long-lived");
     let source = format!("-source=http://127.0.0.1:{}", old.port);
     let verify = || new.coffer(&["operator", "migrate", "-verify", &source], &[("VAULT_TOKEN", &root)]);
     let (code, output) = verify();
     assert!(code == 0 && output.contains("no differences"), "{output}");
 
     new.put_ok("secret/data/app/db", &root, &json!({ "data": { "password": "other" } }));
-    new.put_ok("kv1/a", &root, &json!({ "k": "other" }));
+    old.put_ok("kv1/a", &root, &json!({ "k": "other", "removed": 1 }));
+    new.put_ok("kv1/a", &root, &json!({ "k": "other " }));
     new.put_ok("auth/approle/role/app", &root, &json!({ "token_ttl": 60 }));
     old.put_ok("sys/policies/acl/newer", &root, &json!({ "policy": "path \"kv1/*\" { capabilities = [\"read\"] }" }));
     old.put_ok("transit/keys/ed25519/rotate", &root, &json!({}));
+    old.put_ok("sys/quotas/rate-limit/slow", &root, &json!({ "path": "kv1/", "rate": 2 }));
     let (code, output) = verify();
     assert_eq!(code, 2, "{output}");
     for (path, text) in [
         ("secret/metadata/app/db", "different: current_version"),
-        ("kv1/a", "different: k"),
+        ("kv1/a", "different: k, removed"),
         ("auth/approle/role/app", "different: token_ttl"),
         ("sys/policies/acl/newer", "missing on the new server"),
         ("transit/keys/ed25519", "the new server doesn't accept signatures of the old one"),
@@ -46,4 +34,9 @@ fn differences_between_servers_are_named() {
         assert!(output.lines().any(|line| line.contains(path) && line.contains(text)), "{path}: {output}");
     }
     assert!(!output.contains("other\n"), "values are not printed: {output}");
+    assert!(!output.contains("rejects the request"), "a rate limit is not a difference: {output}");
+
+    old.kill();
+    let (code, output) = verify();
+    assert!(code == 1 && output.contains("connection refused"), "{output}");
 }

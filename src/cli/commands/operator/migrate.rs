@@ -35,8 +35,8 @@ pub const COMMANDS: &[Command] = &[Command {
         "operator migrate -accept=auth/oci/ vault.snap",
         "operator migrate -keys-file=keys.txt -output=coffer.snap /var/lib/vault/vault.db",
         "operator migrate -verify -source=https://vault.example.com:8200",
-        "operator migrate -go-live",
-        "operator migrate -unwrap-command='vault write -field=plaintext transit/decrypt/autounseal ciphertext=-' vault.snap",
+        "operator migrate -go-live -source=https://vault.example.com:8200",
+        "operator migrate -unwrap-command='VAULT_ADDR=$SEAL_ADDR VAULT_TOKEN=$SEAL_TOKEN coffer write -field=plaintext transit/decrypt/autounseal ciphertext=-' vault.snap",
     ],
     flags: &[
         Flag::switch("dry-run", "Translate the backup and print the report. Needs no server, and changes nothing."),
@@ -58,12 +58,13 @@ pub const COMMANDS: &[Command] = &[Command {
         ),
         Flag::text(
             "source",
-            "Address of the old server. With -verify, VAULT_TOKEN must be valid there too. With -go-live, the command fails if that server is unsealed.",
+            "Address of the old server. With -verify, VAULT_TOKEN must be valid there too. With -go-live, the command fails unless that server reports that it is sealed.",
         ),
+        Flag::switch("source-stopped", "With -go-live: confirm that the old server is stopped, if it doesn't report its seal status."),
         Flag::switch(
             "force",
             "Replace all data of a cluster that is initialized. A held cluster needs no -force: only differences are written. VAULT_TOKEN must be \
-             allowed to restore snapshots. With -go-live: go live although the old server is unsealed.",
+             allowed to restore snapshots. With -go-live: go live without checking the old server.",
         ),
         Flag::text("config", "Not supported: Coffer has one storage, so there is none to copy to."),
     ],
@@ -81,8 +82,12 @@ fn migrate(run: &mut Invocation) -> Outcome {
              OpenBao, pass a backup of that server: coffer operator migrate -dry-run FILE",
         ));
     }
+    if run.is("source-stopped") && !run.is("go-live") {
+        return Err(Failure::local("-source-stopped is a flag of -go-live"));
+    }
     if run.is("verify") {
-        return verify::verify(run);
+        // Other commands have exit code 2 for errors of a server, which means differences here.
+        return verify::verify(run).map_err(|failure| if failure.is_output { failure } else { Failure::local(failure.text) });
     }
     if run.is("go-live") {
         return go_live::go_live(run);
@@ -95,7 +100,7 @@ fn migrate(run: &mut Invocation) -> Outcome {
     let reading = Operation { name: "read", unit: "rows", total: None };
     let backup = with_progress(&reading, count, || Backup::open(Path::new(&path), &mut progress));
     let backup = backup.map_err(|error| Failure::local(format!("{path}: {error}")))?;
-    let (mut backup, keys) = source_keys::unseal(run, backup)?;
+    let mut backup = source_keys::unseal(run, backup)?;
     let total = Some(backup.rows().count());
     let checking = Operation { name: "checked", unit: "rows", total };
     let survey = without_damaged(run, &mut backup, |backup| with_progress(&checking, count, || backup.survey(&mut progress)))?;
@@ -114,7 +119,7 @@ fn migrate(run: &mut Invocation) -> Outcome {
     }
     match (run.text("output"), target) {
         _ if is_undecided => Ok(UNDECIDED),
-        (_, Some(cluster)) => cluster.restore(run, &snapshot, &keys),
+        (_, Some(cluster)) => cluster.restore(run, &snapshot, &backup.unseal_shares().map_err(failed)?),
         (Some(output), _) if !run.is("dry-run") => write_output(output, &mut snapshot).map(|()| 0),
         _ => Ok(0),
     }

@@ -33,7 +33,9 @@ pub(super) struct TargetCluster {
 }
 
 enum TargetState {
-    New,
+    New {
+        has_auto_unseal: bool,
+    },
     /// An earlier run has initialized the cluster, and was interrupted before the restore.
     Interrupted(NewCluster),
     /// An earlier run has moved the data, and the cluster is not live yet. Only differences are written.
@@ -67,11 +69,8 @@ pub(super) fn find_cluster(run: &mut Invocation) -> Result<TargetCluster, Failur
     if is_initialized && is("sealed") {
         return Err(Failure::remote(format!("the node at {address} is sealed: unseal it first")));
     }
-    if !is_initialized && status.get("type").and_then(Value::as_str) != Some("shamir") {
-        return Err(Failure::remote(format!("the cluster at {address} has auto-unseal: initialize it first, and then use -force")));
-    }
     let state = match (is_initialized, is_held && !run.is("force")) {
-        (false, _) => TargetState::New,
+        (false, _) => TargetState::New { has_auto_unseal: is("recovery_seal") },
         (_, true) => TargetState::Held,
         _ => TargetState::Used,
     };
@@ -91,10 +90,10 @@ fn status(client: &Client) -> Result<Map<String, Value>, Failure> {
 }
 
 impl TargetCluster {
-    /// Replaces the data of the cluster, and unseals this node with the unseal keys of the old server.
+    /// Replaces the data of the cluster, and unseals this node with shares of the old server's unseal key or recovery key.
     pub(super) fn restore(self, run: &Invocation, snapshot: &File, keys: &[Secret<Vec<u8>>]) -> Outcome {
         let cluster = match self.state {
-            TargetState::New => Some(NewCluster::create(&self.client)?),
+            TargetState::New { has_auto_unseal } => Some(NewCluster::create(&self.client, has_auto_unseal)?),
             TargetState::Interrupted(cluster) => Some(cluster),
             TargetState::Held => return update(run, &self.client, snapshot),
             TargetState::Used => None,
@@ -111,19 +110,7 @@ impl TargetCluster {
             .map_err(|error| error.during("Error restoring the translated data"))?;
         NewCluster::forget();
         wait_until("seals itself after the restore", || Ok(status(&client)?.get("sealed") == Some(&Value::Bool(true))))?;
-        let mut is_sealed = true;
-        for key in keys {
-            let call = ApiCall::put("sys/unseal", json!({ "key": hex::encode(key.expose()) }));
-            let status = client.envelope(&call).map_err(|error| error.during("Moved, but failed to unseal"))?.unwrap_or_default();
-            is_sealed = status.get("sealed").and_then(Value::as_bool).unwrap_or(true);
-            if !is_sealed {
-                break;
-            }
-        }
-        let hint = match is_sealed {
-            true => "All nodes are sealed: unseal them with the unseal or recovery keys of the old server.",
-            false => "This node is unsealed. Unseal the others with the same keys.",
-        };
+        let hint = unseal(&client, keys)?;
         run.print_message(&format!(
             "\nSuccess! The cluster at {} has the data of the old server. Its unseal keys, tokens and passwords are valid here.\n{hint}\n\
              The cluster is held: it revokes no leases and rotates no credentials until you run: coffer operator migrate -go-live",
@@ -131,6 +118,26 @@ impl TargetCluster {
         ));
         Ok(0)
     }
+}
+
+/// Unseals the node after the restore. Returns the instruction for the other nodes.
+///
+/// The translated data has a Shamir seal. A node with auto-unseal migrates the cluster to its own seal, and the keys become recovery keys.
+fn unseal(client: &Client, keys: &[Secret<Vec<u8>>]) -> Result<&'static str, Failure> {
+    let is = |name: &str| status(client).map(|status| status.get(name) == Some(&Value::Bool(true)));
+    let migrate = is("migration")?;
+    for key in keys {
+        let call = ApiCall::put("sys/unseal", json!({ "key": hex::encode(key.expose()), "migrate": migrate }));
+        client.send(&call).map_err(|error| error.during("Moved, but failed to unseal"))?;
+    }
+    if is("sealed")? {
+        return Ok("All nodes are sealed: unseal them with the unseal or recovery keys of the old server.");
+    }
+    if !migrate {
+        return Ok("This node is unsealed. Unseal the others with the same keys.");
+    }
+    wait_until("changes the seal to auto-unseal", || Ok(!is("migration")?))?;
+    Ok("This node is unsealed, and the others unseal themselves. The keys of the old server are the recovery keys.")
 }
 
 /// Sends the translated data, and returns the response. Afterwards, the progress is the result of `after`.

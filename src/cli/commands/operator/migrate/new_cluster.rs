@@ -27,15 +27,19 @@ fn path() -> Option<PathBuf> {
 }
 
 impl NewCluster {
-    /// Initializes the cluster at the client's address.
+    /// Initializes the cluster at the client's address. With auto-unseal, its key is a recovery key.
     ///
     /// # Errors
     /// If the cluster cannot be initialized, or the keys cannot be stored.
-    pub(super) fn create(client: &Client) -> Result<Self, Failure> {
-        let init = ApiCall::put("sys/init", json!({ "secret_shares": 1, "secret_threshold": 1 }));
+    pub(super) fn create(client: &Client, has_auto_unseal: bool) -> Result<Self, Failure> {
+        let (shares, keys) = match has_auto_unseal {
+            true => (json!({ "recovery_shares": 1, "recovery_threshold": 1 }), "recovery_keys"),
+            false => (json!({ "secret_shares": 1, "secret_threshold": 1 }), "keys"),
+        };
+        let init = ApiCall::put("sys/init", shares);
         let created = client.envelope(&init).map_err(|error| error.during("Error initializing"))?.unwrap_or_default();
         let text = |value: Option<&Value>| Secret::new(value.and_then(Value::as_str).unwrap_or_default().to_owned());
-        let cluster = Self { key: text(created.get("keys").and_then(|keys| keys.get(0))), token: text(created.get("root_token")) };
+        let cluster = Self { key: text(created.get(keys).and_then(|keys| keys.get(0))), token: text(created.get("root_token")) };
         cluster.store(client.address())?;
         Ok(cluster)
     }

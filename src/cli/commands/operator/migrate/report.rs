@@ -1,10 +1,10 @@
-//! Report of a move: first what is carried, then what needs a decision or changes.
+//! Report of a move: first what needs a decision, then what changes, and what is carried.
 
 use serde_json::{Map, Value, json};
 
 use crate::invocation::Invocation;
 use crate::output::table;
-use coffer_migrate::{MigrationReport, NoteKind, Survey};
+use coffer_migrate::{MigrationReport, NoteKind, RowCounts, Survey};
 
 pub(super) fn print(run: &Invocation, survey: &Survey, report: &MigrationReport) {
     if run.is_structured() {
@@ -26,6 +26,9 @@ fn structured(survey: &Survey, report: &MigrationReport) -> Value {
     json!({
         "server": survey.server,
         "rows": survey.rows,
+        "carried_rows": report.rows.carried,
+        "bookkeeping_rows": report.rows.bookkeeping,
+        "reported_rows": report.rows.reported,
         "mounts": mounts,
         "carried": carried,
         "decisions": notes(NoteKind::Decision),
@@ -46,7 +49,7 @@ pub(crate) fn quantity(count: u64, plural: &str) -> String {
 
 fn text(survey: &Survey, report: &MigrationReport) -> String {
     let carried: Vec<String> = report.carried.iter().map(|(name, count)| quantity(*count, name)).collect();
-    let mut out = format!("{}: {} rows, and the keys decrypt all of them.\nCarried: {}.", survey.server, survey.rows, carried.join(", "));
+    let mut out = format!("{}: {} rows, and the keys decrypt all of them.", survey.server, survey.rows);
     for (kind, heading) in [(NoteKind::Decision, "Needs a decision"), (NoteKind::Change, "Changes")] {
         let notes = report.notes.iter().filter(|(note, _)| note.kind == kind);
         let rows: Vec<Vec<String>> = notes
@@ -62,7 +65,11 @@ fn text(survey: &Survey, report: &MigrationReport) -> String {
     if report.omitted > 0 {
         out.push_str(&format!("\n\nNot listed: {}.", quantity(report.omitted, "more objects with notes")));
     }
-    out
+    let RowCounts { carried: rows, bookkeeping, reported } = report.rows;
+    format!(
+        "{out}\n\nCarried: {}.\nRows: {rows} carried, {bookkeeping} bookkeeping of the old server, {reported} in this report.",
+        carried.join(", ")
+    )
 }
 
 #[cfg(test)]
@@ -77,15 +84,20 @@ mod tests {
     }
 
     #[test]
-    fn the_report_begins_with_what_is_carried() {
+    fn the_report_begins_with_what_needs_a_decision() {
         let survey = Survey { server: "OpenBao 2.6.1".to_owned(), rows: 300, ..Survey::default() };
         let mut report = MigrationReport::default();
         [(); 3].iter().for_each(|()| report.carry("secrets"));
         report.carry("mounts");
         [(); 2].iter().for_each(|()| report.lose("auth/radius/", "no such engine"));
+        report.rows = RowCounts { carried: 200, bookkeeping: 98, reported: 2 };
         let text = text(&survey, &report);
-        assert!(text.starts_with("OpenBao 2.6.1: 300 rows, and the keys decrypt all of them.\nCarried: 1 mount, 3 secrets."), "{text}");
-        assert!(text.contains("Needs a decision\n") && text.contains("no such engine (2 times)") && !text.contains("Changes"), "{text}");
+        assert!(text.starts_with("OpenBao 2.6.1: 300 rows, and the keys decrypt all of them.\n\nNeeds a decision\n"), "{text}");
+        assert!(
+            text.ends_with("Carried: 1 mount, 3 secrets.\nRows: 200 carried, 98 bookkeeping of the old server, 2 in this report."),
+            "{text}"
+        );
+        assert!(text.contains("no such engine (2 times)") && !text.contains("Changes"), "{text}");
         let json = structured(&survey, &report);
         assert_eq!((&json["carried"]["secrets"], &json["decisions"][0]["count"]), (&json!(3), &json!(2)));
     }

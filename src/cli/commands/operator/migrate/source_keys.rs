@@ -19,16 +19,13 @@ const KEYS_BYTES_MAX: u64 = 64 * 1024;
 const STATIC: &str = "static";
 
 /// Unseals `backup`.
-///
-/// Also returns the unseal keys. With auto-unseal there are none.
-pub(super) fn unseal(run: &Invocation, backup: Backup) -> Result<(UnsealedBackup, Vec<Secret<Vec<u8>>>), Failure> {
+pub(super) fn unseal(run: &Invocation, backup: Backup) -> Result<UnsealedBackup, Failure> {
     let seal = backup.seal_config().map_err(failed)?;
     if let Some(command) = run.text("unwrap-command") {
         if seal.is_shamir() {
             return Err(Failure::local("-unwrap-command: the old server has no auto-unseal, so its unseal keys are required"));
         }
-        let backup = backup.unseal(SealKey::Service(&|value| unwrap(command, value))).map_err(failed)?;
-        return Ok((backup, Vec::new()));
+        return backup.unseal(SealKey::Service(&|value| unwrap(command, value))).map_err(failed);
     }
     if !seal.is_shamir() && seal.kind != STATIC {
         return Err(Failure::local(format!(
@@ -41,8 +38,7 @@ pub(super) fn unseal(run: &Invocation, backup: Backup) -> Result<(UnsealedBackup
         Some(path) => from_file(path)?,
         None => from_prompts(run, &seal)?,
     };
-    let backup = backup.unseal(SealKey::Keys(&keys)).map_err(failed)?;
-    Ok((backup, if seal.is_shamir() { keys } else { Vec::new() }))
+    backup.unseal(SealKey::Keys(&keys)).map_err(failed)
 }
 
 fn from_file(path: &str) -> Result<Vec<Secret<Vec<u8>>>, Failure> {
@@ -64,7 +60,14 @@ fn from_prompts(run: &Invocation, seal: &SealConfig) -> Result<Vec<Secret<Vec<u8
     };
     let mut keys = Vec::new();
     for number in 1..=count {
-        let key = prompt::secret(&question(number), run.may_ask())?;
+        let key = prompt::secret(&question(number), run.may_ask()).map_err(|failure| {
+            match failure.text.starts_with("standard input is empty") {
+                true => {
+                    Failure::local(format!("standard input has {} of {count} keys of the old server: pass one in each line", keys.len()))
+                }
+                false => failure,
+            }
+        })?;
         if prompt::is_terminal() {
             eprintln!();
         }

@@ -93,6 +93,7 @@ const OF_NAMESPACE: &[Objects] = &[
 const OF_ROOT: &[Objects] = &[
     ("sys/quotas/rate-limit", "sys/quotas/rate-limit/"),
     ("", "sys/quotas/config"),
+    ("", "sys/rotate/config"),
     ("sys/config/auditing/request-headers", "sys/config/auditing/request-headers/"),
     ("sys/config/ui/headers", "sys/config/ui/headers/"),
 ];

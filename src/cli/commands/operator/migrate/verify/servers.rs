@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use serde_json::{Map, Value};
 
@@ -16,6 +17,10 @@ use crate::invocation::{keys_of, members_of};
 const LISTED_MAX: usize = 10_000;
 /// Longest error text in a difference, in characters.
 const REASON_CHARS_MAX: usize = 200;
+/// First and longest delay after a rate limit has rejected a request.
+const DELAY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
+/// How long one request waits for a rate limit.
+const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// A difference between the servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +42,7 @@ pub(super) struct Servers<'c> {
 }
 
 /// Result of a read: the data, `None` if there is none, or the reason why it can't be read.
-type ReadResult = Result<Option<Value>, String>;
+pub(super) type ReadResult = Result<Option<Value>, String>;
 
 impl Servers<'_> {
     /// Selects the namespace of the next requests.
@@ -69,21 +74,33 @@ impl Servers<'_> {
     /// If a server cannot be reached.
     pub(super) fn compare_calls(&mut self, path: &str, call: &ApiCall) -> Result<(), Failure> {
         let (old, new) = (read(&self.old, call)?, read(&self.new, call)?);
+        self.compare_results(path, &old, &new, different_fields);
+        Ok(())
+    }
+
+    /// Compares the results of both servers. `different` returns the fields that differ.
+    pub(super) fn compare_results(
+        &mut self,
+        path: &str,
+        old: &ReadResult,
+        new: &ReadResult,
+        different: impl Fn(&Value, &Value) -> Vec<String>,
+    ) {
         self.count();
         match (old, new) {
             (Ok(Some(old)), Ok(Some(new))) => {
-                let fields = different_fields(&old, &new);
+                let fields = different(old, new);
                 if !fields.is_empty() {
                     self.differ(path, format!("different: {}", fields.join(", ")));
                 }
             }
+            (Err(reason), Err(_)) if reason.starts_with("403") => self.differ(path, "not compared: the token may not read it"),
             (Ok(None), Ok(None)) | (Err(_), Err(_)) => {}
             (Ok(Some(_)), Ok(None)) => self.differ(path, "missing on the new server"),
             (Ok(None), Ok(Some(_))) => self.differ(path, "missing on the old server"),
             (_, Err(reason)) => self.differ(path, format!("the new server rejects the request: {reason}")),
             (Err(reason), _) => self.differ(path, format!("the old server rejects the request: {reason}")),
         }
-        Ok(())
     }
 
     pub(super) fn count(&self) {
@@ -106,10 +123,27 @@ impl Servers<'_> {
 
 /// Reads data. The error contains the server's reason.
 pub(super) fn read(client: &Client, call: &ApiCall) -> Result<ReadResult, Failure> {
-    match client.find(call) {
+    read_with(|| client.find(call))
+}
+
+/// Returns the data of the envelope that `request` receives. A server that is sealed or keeps limiting requests is an error.
+pub(super) fn read_with(request: impl Fn() -> Result<Option<Map<String, Value>>, CallError>) -> Result<ReadResult, Failure> {
+    match with_back_off(request) {
         Ok(envelope) => Ok(Ok(envelope.map(|envelope| Value::Object(members_of(&envelope))))),
-        Err(error @ CallError::Refused { .. }) => Ok(Err(reason(&error))),
+        Err(error @ CallError::Refused { status, .. }) if !matches!(status, 429 | 502..=504) => Ok(Err(reason(&error))),
         Err(error) => Err(error.during("Error comparing the servers")),
+    }
+}
+
+/// Repeats `request` with exponential back-off while a rate limit rejects it.
+pub(super) fn with_back_off<T>(request: impl Fn() -> Result<T, CallError>) -> Result<T, CallError> {
+    let (started, mut delay) = (Instant::now(), DELAY.0);
+    loop {
+        match request() {
+            Err(CallError::Refused { status: 429, .. }) if started.elapsed() < WAIT_MAX => std::thread::sleep(delay),
+            result => return result,
+        }
+        delay = (delay * 2).min(DELAY.1);
     }
 }
 
@@ -129,7 +163,7 @@ fn is_token_lease(name: &str) -> bool {
 }
 
 fn names(client: &Client, path: &str) -> Result<BTreeSet<String>, Failure> {
-    match client.find(&ApiCall::list(path)) {
+    match with_back_off(|| client.find(&ApiCall::list(path))) {
         Ok(envelope) => {
             let names = envelope.as_ref().and_then(keys_of).unwrap_or_default();
             // Settings are named after headers.

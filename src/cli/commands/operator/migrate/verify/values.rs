@@ -23,6 +23,8 @@ fn compare(old: &Value, new: &Value, path: &str, fields: &mut Vec<String>) {
                 "ttl" => old.contains_key("expire_time"),
                 // Vault issues the lease of a token shortly after it creates the token. Coffer has one time for both.
                 "issue_time" => old.contains_key("creation_time"),
+                // Default of Vault. The default of Coffer is no limit.
+                "max_crl_entries" => old[name] == 100_000 && new.get(name).is_some_and(|limit| *limit == -1),
                 _ => IGNORED.contains(&name),
             };
             for (name, value) in old.iter().filter(|(name, _)| !is_ignored(name)) {
@@ -96,6 +98,8 @@ mod tests {
         check(token(9, "1970-01-01T00:00:10.001Z"), token(9, "1970-01-01T00:00:09Z"), &[]);
         check(token(10, "1970-01-01T00:00:10Z"), token(9, "1970-01-01T00:00:09Z"), &["creation_time"]);
         check(json!({ "issue_time": "1970-01-01T00:00:10Z" }), json!({ "issue_time": "1970-01-01T00:00:09Z" }), &["issue_time"]);
+        check(json!({ "max_crl_entries": 100_000 }), json!({ "max_crl_entries": -1 }), &[]);
+        check(json!({ "max_crl_entries": 50 }), json!({ "max_crl_entries": -1 }), &["max_crl_entries"]);
         check(json!({ "a": true }), json!({ "a": null }), &["a"]);
         check(json!({ "ttl": 9, "expire_time": "x" }), json!({ "ttl": 8, "expire_time": "x" }), &[]);
         check(json!({ "ttl": 9 }), json!({ "ttl": 8 }), &["ttl"]);

@@ -1,0 +1,56 @@
+//! The report of `operator migrate -dry-run` accounts for each row of each test backup.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::{json_of, keys_file, sample, unwrap_command};
+use crate::node::{Node, free_ports};
+
+#[test]
+fn each_row_is_carried_or_bookkeeping_or_in_the_report() {
+    let Some([tar]) = coffer_testkit::require_programs("tar", "install tar", ["tar"]) else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::new(folder.path(), "unused", "unused", free_ports(), &[]);
+    let files = fs::read_dir(sample("")).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
+    let names: Vec<String> = files.filter_map(|file| file.strip_suffix(".keys.json").map(str::to_owned)).collect();
+    assert!(names.len() >= 9, "{names:?}");
+    for name in &names {
+        let keys = match name.as_str() {
+            "transit-seal" => unwrap_command(),
+            "static-seal" => {
+                let file = folder.path().join("static.txt");
+                fs::write(&file, json_of("static-seal.keys.json")["static_key_hex"].as_str().unwrap()).unwrap();
+                format!("-keys-file={}", file.display())
+            }
+            _ => keys_file(folder.path(), name),
+        };
+        let mut backup = sample(&format!("{name}.snap"));
+        if !fs::exists(&backup).unwrap() {
+            backup = folder.path().join(name).display().to_string();
+            fs::create_dir(&backup).unwrap();
+            assert!(Command::new(&tar).args(["-xzf", &sample(&format!("{name}.tar.gz")), "-C", &backup]).status().unwrap().success());
+        }
+        let (code, output) = node.coffer(&["operator", "migrate", "-dry-run", "-format=json", &keys, &backup], &[]);
+        let report: Value = serde_json::Deserializer::from_str(&output).into_iter().next().and_then(Result::ok).expect(&output);
+        let [carried, bookkeeping, reported] =
+            ["carried_rows", "bookkeeping_rows", "reported_rows"].map(|name| report[name].as_u64().unwrap());
+        assert_eq!(carried + bookkeeping + reported, report["rows"], "{name}");
+        assert!(carried > 0 && bookkeeping > 0, "{name}: {output}");
+        // This backup has a namespace with its own seal.
+        assert_eq!((code, reported > 10), if name == "bao-2.6.1" { (2, true) } else { (0, false) }, "{name}: {output}");
+    }
+}
+
+#[test]
+fn missing_keys_are_counted() {
+    let (folder, backup) = (tempfile::tempdir().unwrap(), sample("vault-2.0.1.snap"));
+    let input = folder.path().join("keys.txt");
+    fs::write(&input, &super::shares("vault-2.0.1")[0]).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_coffer"));
+    command.args(["operator", "migrate", "-dry-run", &backup]).env_clear().stdin(fs::File::open(input).unwrap());
+    let output = command.output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(1) && error.contains("1 of 2 keys"), "{error}");
+}
