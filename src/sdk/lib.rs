@@ -10,6 +10,7 @@
 mod backend;
 pub mod base64;
 pub mod certificate_path;
+pub mod certificate_summary;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod conformance;
@@ -143,7 +144,8 @@ pub trait Engine: Send + Sync + 'static {
     /// Returns the external system's data for a reply that waits for it ([`Reply::completed_by_task`]).
     ///
     /// # Errors
-    /// [`EngineError::Invalid`] if the task can never succeed; the core retries after other errors.
+    /// [`EngineError::Invalid`] if the task can never succeed. The core retries after other errors, except
+    /// [`EngineError::RolledBack`].
     async fn run_external_task(
         &self,
         task: &ExternalTask,

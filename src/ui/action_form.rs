@@ -21,6 +21,8 @@ pub struct ActionForm {
     pub title: String,
     /// Description or warning above the fields.
     pub about: String,
+    /// Sentence about the result. `{name}` is the value of a field. Empty: a sentence about the API path.
+    pub done: String,
     /// Next step, shown with the response.
     pub next: String,
     /// Navigation section of the form.
@@ -47,6 +49,13 @@ pub struct ActionForm {
     pub then: &'static str,
     /// Breadcrumbs. The last one is also the destination after the request.
     pub way: Vec<(String, String)>,
+}
+
+/// Returns the warnings of a response that apply to Coffer. Clients of the API expect Vault's text about an outage in some responses.
+fn warnings(response: &Value) -> Vec<String> {
+    let mut warnings = texts(&response["warnings"]);
+    warnings.retain(|text| !text.contains("Vault will be unavailable") && !text.starts_with("Nothing was changed"));
+    warnings
 }
 
 /// Converts an endpoint's help text to the imperative: `Makes a key.` becomes `Make a key`.
@@ -142,18 +151,23 @@ impl ActionForm {
             .filter_map(|(name, value)| Some((input::label(name.strip_prefix("check_")?), value.as_str()?.to_owned())))
             .collect();
         let is_ready = data.get("ready").and_then(Value::as_bool).unwrap_or(true);
+        let warnings = warnings(response);
         let body = html! {
             section.card.form {
                 @if !self.about.is_empty() { p.lead { (self.about) } }
                 (parts::notice(if self.is_danger { StatusStyle::Bad } else { StatusStyle::Busy }, html! {
                     strong { "Preview of the changes" }
-                    ul { @for text in texts(&response["warnings"]).iter().filter(|text| !text.starts_with("Nothing was changed")) { li { (text) } } }
+                    @if warnings.is_empty() { p { "There are no warnings." } }
+                    @else { ul { @for text in &warnings { li { (text) } } } }
                 }))
                 @if !checks.is_empty() {
-                    h2 { "Checked before" }
+                    h2 { "Checks" }
                     ul.checks { @for (name, message) in &checks {
                         @let (tone, text) = match message.split_once(": ") { Some(("ok", text)) => (StatusStyle::Good, text), Some(("failed", text)) => (StatusStyle::Bad, text), Some((_, text)) => (StatusStyle::Busy, text), None => (StatusStyle::Plain, message.as_str()) };
-                        li { (parts::badge(tone, name)) " " (text) }
+                        li { (parts::badge(tone, name)) " " @match text.strip_prefix("both are ").filter(|_| name == "Version") {
+                            Some(api) => { "both clusters serve API version " (api) "; this node runs Coffer " (env!("CARGO_PKG_VERSION")) },
+                            None => (text),
+                        } }
                     } }
                 }
                 form method="post" {
@@ -161,7 +175,7 @@ impl ActionForm {
                     @if !ctx.is_sent() { (input::show_all(&self.inputs, None)) }
                     input type="hidden" name="~sure" value="yes";
                     div.actions {
-                        button.button.(if self.is_danger { "danger" } else { "main" }) type="submit" { (self.button) @if !is_ready { " all the same" } }
+                        button.button.(if self.is_danger { "danger" } else { "main" }) type="submit" { (self.button) @if !is_ready { " despite failed checks" } }
                         a.button href=(self.back()) { "Cancel" }
                     }
                 }
@@ -192,23 +206,37 @@ impl ActionForm {
             call.data.insert("dry_run".to_owned(), true.into());
             return match ctx.call_api(&call).await {
                 Ok(response) => Ok(self.preview(ctx, &response).into()),
-                Err(api_error) => Ok(self.screen(ctx, &[api_error.text()]).into()),
+                Err(api_error) => Ok(self.screen(ctx, &[api_error.text_with_path()]).into()),
             };
         }
         let next = fill(self.then, &values).filter(|next| !next.is_empty()).map(|next| in_path(&format!("{next}/")));
         match ctx.call_api(&call).await {
-            Ok(response) => Ok(self.done(call, response, next)),
-            Err(api_error) => Ok(self.screen(ctx, &[api_error.text()]).into()),
+            Ok(response) => Ok(self.result(ctx, call, response, next)),
+            Err(api_error) => Ok(self.screen(ctx, &[api_error.text_with_path()]).into()),
         }
     }
 
-    fn done(&self, call: ApiCall, response: Value, next: Option<String>) -> ScreenOutcome {
-        let warnings = texts(&response["warnings"]);
+    /// Returns the sentence about the result of `call`.
+    fn sentence(&self, ctx: &PageContext<'_>, call: &ApiCall) -> String {
+        match (self.done.as_str(), self.method) {
+            ("", "DELETE") => format!("{} is deleted.", call.path),
+            ("", _) => format!("The request to {} succeeded.", call.path),
+            (done, _) => {
+                let fill = |text: String, input: &Input| {
+                    text.replace(&format!("{{{}}}", input.name), ctx.form.text(&input.name).trim_matches('/'))
+                };
+                self.inputs.iter().filter(|input| input.kind != input::InputKind::Secret).fold(done.to_owned(), fill)
+            }
+        }
+    }
+
+    fn result(&self, ctx: &PageContext<'_>, call: ApiCall, response: Value, next: Option<String>) -> ScreenOutcome {
+        let warnings = warnings(&response);
         let data = data_of(response.clone());
         let parts_of_answer = ["auth", "wrap_info"].map(|name| (name, response[name].as_object().cloned().unwrap_or_default()));
         let has_more = parts_of_answer.iter().any(|(_, members)| !members.is_empty());
         if (data.is_empty() || self.is_quiet) && !has_more && !matches!(self.method, "GET" | "LIST") {
-            let message = if warnings.is_empty() { format!("Done: {}", self.title) } else { warnings.join(" ") };
+            let message = [self.sentence(ctx, &call)].into_iter().chain(warnings).collect::<Vec<_>>().join(" ");
             return ScreenOutcome::Redirect { to: next.unwrap_or_else(|| self.back().to_owned()), message, cookies: Vec::new() };
         }
         let is_once = has_more || parts::has_secret(&Value::Object(data.clone()));

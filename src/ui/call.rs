@@ -44,12 +44,27 @@ impl ApiError {
     }
     /// Returns all error texts as one.
     pub fn text(&self) -> String {
-        let texts: Vec<&str> = self.errors.iter().map(|error| error.trim()).filter(|error| !error.is_empty()).collect();
+        let texts: Vec<&str> = self.errors.iter().flat_map(|error| causes(error)).filter(|error| !error.is_empty()).collect();
         match (texts.is_empty(), self.status) {
             (false, _) => texts.join("; "),
             (true, 404) => format!("nothing found at {}", self.path),
             (true, status) => format!("the server returned status {status}"),
         }
+    }
+    /// Returns the text for a form, which names the path that the user's policies lack.
+    pub fn text_with_path(&self) -> String {
+        match self.text() {
+            text if text == "permission denied" => format!("You don't have permission for this request to {}.", self.path),
+            text => text,
+        }
+    }
+}
+
+/// Splits an error text of the API that begins like `2 errors occurred:` into its causes.
+fn causes(error: &str) -> Vec<&str> {
+    match error.split_once(" occurred:\n\t* ") {
+        Some((count, list)) if count.starts_with(|c: char| c.is_ascii_digit()) => list.split("\n\t* ").map(str::trim).collect(),
+        _ => vec![error.trim()],
     }
 }
 
@@ -165,6 +180,17 @@ mod tests {
     fn check(call: &ApiCall, cli: &str, curl: &str) {
         assert_eq!(call.as_cli(), cli);
         assert_eq!(call.as_curl(), format!("curl -H \"X-Vault-Token: $VAULT_TOKEN\"{curl}"));
+    }
+
+    #[test]
+    fn error_texts_have_only_their_causes() {
+        for (error, expected) in [
+            ("1 error occurred:\n\t* permission denied\n\n", "permission denied"),
+            ("2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n", "permission denied; invalid token"),
+            ("an error occurred: a", "an error occurred: a"),
+        ] {
+            assert_eq!(ApiError::because(error).text(), expected);
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `browser`, `session` | HTTP requests and responses; the session cookie |
 //! | `call`, `page_context` | API calls; the context of one page request |
+//! | `policy_paths` | the objects that the user's policies name |
 //! | `namespace` | the namespace that a page shows |
 //! | `input`, `action_form` | form fields from field schemas; forms that send one API request |
 //! | `screen`, `parts`, `record_table`, `frame` | type of a screen; its components; the page layout |
@@ -23,6 +24,7 @@ mod input;
 mod namespace;
 mod page_context;
 mod parts;
+mod policy_paths;
 mod record_table;
 mod screen;
 mod screens;

@@ -108,10 +108,10 @@ fn the_replication_guide_works_in_a_browser() {
 
     browser.press("Status");
     browser.press("Performance");
-    browser.press("Make this cluster a primary");
+    browser.press("Make this cluster a performance primary");
     browser.press("Enable");
     browser.sees("Performance Primary");
-    browser.press("Add secondary");
+    browser.press("Add a performance secondary");
     browser.fill("Secondary ID", "eu-west");
     browser.press("Create the activation token");
     browser.sees("This is shown once");
@@ -122,7 +122,7 @@ fn the_replication_guide_works_in_a_browser() {
     secondary.put_ok("sys/mounts/old", &own, &json!({ "type": "kv" }));
     browser.press("Status");
     browser.press("Performance");
-    browser.press("Become a secondary");
+    browser.press("Become a performance secondary");
     browser.fill("Activation token", &token);
     browser.press("Preview changes");
     browser.sees("The call itself wipes all that this cluster holds: 1 secrets engines");
@@ -186,6 +186,8 @@ fn a_certificate_from_nothing_takes_six_clicks() {
     browser.press("Issue");
     browser.sees("This is shown once");
     assert!(browser.hidden("private_key").contains("PRIVATE KEY"));
+    browser.sees("CN=Example Root CA");
+    picture(&browser, "issued");
     assert!(browser.asks_before_leaving(), "the private key is shown only once");
     browser.is_accessible();
     browser.press("Done");
@@ -305,7 +307,7 @@ fn entities_second_factors_and_deleted_secrets_are_managed_in_a_browser() {
     // A second factor, and enforcement at login.
     browser.press("Access");
     browser.press("Second factors");
-    browser.press("Add a second factor");
+    browser.press("Add TOTP");
     browser.fill("Method name", "phone");
     browser.fill("Issuer", "Coffer");
     browser.press("Create");
@@ -313,12 +315,12 @@ fn entities_second_factors_and_deleted_secrets_are_managed_in_a_browser() {
     sign_in(&browser, &node, "ann");
     browser.press("Access");
     browser.press("Second factors");
-    browser.press("Set up my phone");
-    browser.press("Make my key");
+    browser.press("Set up an authenticator app");
+    browser.press("Generate my key");
     browser.sees("Show as QR code");
     node.put_ok("totp/keys/ann", &root, &json!({ "url": browser.hidden("url") }));
     browser.press("Done");
-    browser.press("Ask for one");
+    browser.press("Create a login enforcement");
     browser.fill("Name", "people");
     browser.fill("Auth method types", "userpass");
     browser.press("Create");
@@ -350,7 +352,7 @@ fn entities_second_factors_and_deleted_secrets_are_managed_in_a_browser() {
     browser.press("Status");
     browser.press("Unsealed");
     browser.press("New root token");
-    browser.press("Begin");
+    browser.press("Start");
     browser.sees("This is shown once.");
     let password = browser.hidden("One-time password");
     browser.tick("I have stored them");
@@ -361,10 +363,10 @@ fn entities_second_factors_and_deleted_secrets_are_managed_in_a_browser() {
         if provided + 1 == shares.len() {
             browser.delay_form_response_until_a_poll_is_redirected();
         }
-        browser.press("Give this share");
+        browser.press("Submit key share");
     }
     browser.fill("One-time password", &password);
-    browser.press("Open it");
+    browser.press("Decode the token");
     browser.sees("It allows everything");
     let new_root = browser.hidden("Root token");
     assert!(new_root != root && node.get("auth/token/lookup-self", &new_root).unwrap().1["data"]["policies"] == json!(["root"]));

@@ -24,6 +24,8 @@ pub struct FrameData {
     pub rights: PathCapabilities,
     /// Replication status for the `Status` menu.
     pub replication: ReplicationStatus,
+    /// Status of DR replication for the `Status` menu.
+    pub dr: ReplicationStatus,
     /// Names of the namespaces below the one of the page that the user may use.
     pub namespaces: Vec<String>,
 }
@@ -35,8 +37,9 @@ pub async fn load_frame_data(ctx: &PageContext<'_>, outcome: &ScreenOutcome) -> 
         return FrameData::default();
     }
     let paths = [POLICIES, AUTH, AUDIT, NODES, ENABLE];
-    let (rights, replication, namespaces) = futures::join!(ctx.rights(&paths), ReplicationStatus::read(ctx), namespaces(ctx));
-    FrameData { rights, replication, namespaces }
+    let (rights, replication, dr, namespaces) =
+        futures::join!(ctx.rights(&paths), ReplicationStatus::read(ctx), ReplicationStatus::of_type(ctx, true), namespaces(ctx));
+    FrameData { rights, replication, dr, namespaces }
 }
 
 async fn namespaces(ctx: &PageContext<'_>) -> Vec<String> {
@@ -135,13 +138,17 @@ fn bar(ctx: &PageContext<'_>, screen: &Screen, around: &FrameData) -> Markup {
 /// Renders the `Status` menu, whose items the guide refers to.
 fn status_menu(ctx: &PageContext<'_>, around: &FrameData) -> Markup {
     let (replication, rights) = (&around.replication, &around.rights);
+    // The light shows DR replication if it is the only kind in use, or if it needs attention.
+    let has_dr = around.dr.is_primary() || around.dr.is_secondary();
+    let light = if has_dr && (replication.is_alone() || around.dr.tone() == StatusStyle::Bad) { &around.dr } else { replication };
     html! {
         details.menu.status {
-            summary { span.light.(replication.tone().class()) {} "Status" span.unseen { " (" (replication.word()) ")" } }
+            summary { span.light.(light.tone().class()) {} "Status" span.unseen { " (" (light.word()) ")" } }
             div.panel {
                 h2 { "Replication" }
                 a href="/ui/replication" { strong { (replication.name()) } span { (replication.summary()) } }
-                @if replication.is_alone() && rights.may_write(ENABLE) { a href="/ui/do/enable-primary" { strong { "Enable" } span { "Make this cluster a primary" } } }
+                @if replication.is_alone() && rights.may_write(ENABLE) { a href="/ui/do/enable-primary" { strong { "Enable" } span { "Make this cluster a performance primary" } } }
+                a href="/ui/replication" { strong { (around.dr.dr_name()) } span { (around.dr.summary()) } }
                 h2 { "Server" }
                 a href="/ui/cluster" { strong { "Unsealed" } span { "Seal and key shares of " (ctx.cluster()) } }
                 @if rights.may("read", NODES) { a href="/ui/cluster#nodes" { strong { "Raft storage" } span { "Nodes and snapshots" } } }

@@ -175,7 +175,7 @@ async fn stopped(ctx: &PageContext<'_>, stop: ScreenError) -> ScreenOutcome {
         section.card data-retry[is_passing && !ctx.is_sent()] {
             p.lead { (text) }
             (parts::notice(if is_passing { StatusStyle::Busy } else { StatusStyle::Bad }, html! { (error.text()) @if !error.path.is_empty() { " " code { (error.path) } } }))
-            div.actions { (parts::button(&url("/ui/", &[(namespace::PARAMETER, home)]), "To the start")) }
+            div.actions { (parts::button(&url("/ui/", &[(namespace::PARAMETER, home)]), "Go to the start page")) }
         }
     };
     let mut screen = Screen::new(NavSection::External, title, body);

@@ -168,13 +168,19 @@ fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
+/// Words of field names that are written in capitals.
+const ACRONYMS: &[&str] = &[
+    "acl", "acme", "aia", "ami", "api", "arn", "aws", "ca", "cas", "cidr", "cn", "crl", "csr", "dn", "dns", "dr", "eab", "ec2", "gce",
+    "gcp", "hmac", "http", "iam", "id", "ip", "json", "jwks", "jwt", "kdf", "ldap", "ldif", "mfa", "ocsp", "oid", "oidc", "otp", "ou",
+    "pem", "pgp", "qr", "rsa", "sql", "ssh", "sts", "tls", "totp", "ttl", "uri", "url", "uuid", "vpc", "wal",
+];
+
 /// Converts `token_max_ttl` to `Token max TTL`.
 pub fn label(name: &str) -> String {
     let words = name.split(['_', '-', ' ']).filter(|word| !word.is_empty()).enumerate().map(|(at, word)| match word {
-        "ttl" | "api" | "tls" | "id" | "ca" | "url" | "cidr" | "csr" | "hmac" | "ip" | "dn" | "ou" | "crl" | "ocsp" | "sans" | "acme"
-        | "ssh" | "otp" | "mfa" | "qr" => word.to_uppercase(),
-        "cidrs" => "CIDRs".to_owned(),
-        "ids" => "IDs".to_owned(),
+        "sans" => "SANs".to_owned(),
+        _ if ACRONYMS.contains(&word) => word.to_uppercase(),
+        _ if word.strip_suffix('s').is_some_and(|one| ACRONYMS.contains(&one)) => format!("{}s", word[..word.len() - 1].to_uppercase()),
         _ if at == 0 => word.chars().take(1).flat_map(char::to_uppercase).chain(word.chars().skip(1)).collect(),
         _ => word.to_owned(),
     });
@@ -286,7 +292,13 @@ mod tests {
 
     #[test]
     fn labels_are_derived_from_field_names() {
-        for (name, expected) in [("token_max_ttl", "Token max TTL"), ("id", "ID"), ("bound_cidrs", "Bound CIDRs")] {
+        for (name, expected) in [
+            ("token_max_ttl", "Token max TTL"),
+            ("id", "ID"),
+            ("bound_cidrs", "Bound CIDRs"),
+            ("allowed_uri_sans", "Allowed URI SANs"),
+            ("dns_names", "DNS names"),
+        ] {
             assert_eq!(label(name), expected);
         }
     }

@@ -3,11 +3,13 @@
 //! The templates escape all text. Not here: forms (`input`), page layout (`frame`).
 
 mod icon;
+mod pem;
 mod value;
 
 use maud::{Markup, html};
 
 pub use icon::{Icon, icon};
+pub use pem::download;
 pub use value::{copyable, has_secret, masked, value};
 
 use super::call::ApiCall;
@@ -45,6 +47,11 @@ pub fn badge(tone: StatusStyle, text: &str) -> Markup {
 /// Renders a highlighted message.
 pub fn notice(tone: StatusStyle, content: Markup) -> Markup {
     html! { div.notice.(tone.class()) role=(if tone == StatusStyle::Bad { "alert" } else { "status" }) { (content) } }
+}
+
+/// Renders a note that the user's policies don't allow `action`, such as `list namespaces`.
+pub fn denied(action: &str) -> Markup {
+    notice(StatusStyle::Plain, html! { "You don't have permission to " (action) "." })
 }
 
 /// Renders names with their values.

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use qrcode::{Color, QrCode};
 use serde_json::Value;
 
-use super::{copy_button, duration, moment};
+use super::{copy_button, duration, moment, pem};
 use coffer_types::Timestamp;
 
 /// Response fields that contain credentials.
@@ -24,6 +24,8 @@ const SECRET: &[&str] = &[
     "otp",
     "barcode",
     "secret_key",
+    "client_secret",
+    "private_key_data",
     "security_token",
     "unlock_key",
 ];
@@ -90,7 +92,7 @@ fn inside(above: &str, name: &str, content: &Value) -> Markup {
         Value::Null => html! { span.faint { "–" } },
         Value::Bool(flag) => html! { (if *flag { "yes" } else { "no" }) },
         Value::Number(number) => {
-            match number.as_u64().filter(|seconds| *seconds > 0 && (name.ends_with("ttl") || name.ends_with("duration"))) {
+            match number.as_u64().filter(|seconds| *seconds > 0 && ["ttl", "duration", "period"].iter().any(|end| name.ends_with(end))) {
                 Some(seconds) => html! { (duration(seconds)) },
                 None => html! { (number) },
             }
@@ -100,12 +102,15 @@ fn inside(above: &str, name: &str, content: &Value) -> Markup {
             (masked(name, text))
             @if let Some(code) = qr(text) { details.more { summary { "Show as QR code" } (code) } }
         },
-        Value::String(text) if is_secret(above, name, content) => masked(name, text),
+        Value::String(text) if is_secret(above, name, content) => html! {
+            (masked(name, text))
+            @if name == "private_key" && text.starts_with("-----BEGIN") { div.actions { (pem::download_button("Download private key", "private-key", text)) } }
+        },
         Value::String(text) if text.is_empty() => html! { span.faint { "–" } },
         Value::String(text) if Timestamp::parse_rfc3339(text).is_some() => moment(text),
-        Value::String(text) if text.contains('\n') => html! {
-            div.copied data-value { pre.text data-text tabindex="0" { "\n" (text) } (copy_button(&format!("Copy {name}"))) }
-        },
+        Value::String(text) if text.contains('\n') => pem::certificates(name, text).unwrap_or_else(|| {
+            html! { div.copied data-value { pre.text data-text tabindex="0" { "\n" (text) } (copy_button(&format!("Copy {name}"))) } }
+        }),
         Value::String(text) => html! { span.text { (text) } },
         Value::Array(items) if items.is_empty() => html! { span.faint { "none" } },
         Value::Array(items) => html! { ul.values { @for item in items { li { (inside(above, name, item)) } } } },

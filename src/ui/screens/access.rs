@@ -14,6 +14,7 @@ pub fn tabs(current: &str) -> Markup {
         ("Entities", "/ui/entities/"),
         ("Groups", "/ui/groups/"),
         ("Second factors", "/ui/factors/"),
+        ("OIDC provider", "/ui/secrets/identity/"),
         ("Tokens", "/ui/tokens/"),
         ("Leases", "/ui/leases/"),
         ("Namespaces", "/ui/namespaces/"),
@@ -32,7 +33,7 @@ pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, Sc
         return if mount.kind == "token" { Ok(super::go("/ui/tokens/")) } else { engine::show(ctx, mount, &below).await };
     }
     let rights = ctx.rights(&["sys/auth/new"]).await;
-    let body = html! { (tabs("Auth methods")) (secrets::rows(ctx, &mounts, "Auth methods").await) };
+    let body = html! { (tabs("Auth methods")) @if mounts.is_empty() { (parts::denied("use any auth method")) } @else { (secrets::rows(ctx, &mounts, "Auth methods").await) } };
     let actions = html! { @if rights.may_write("sys/auth/new") { (parts::main_button("/ui/do/enable-auth", "Enable an auth method")) } };
     Ok(Screen::new(NavSection::Access, "Access", body).actions(actions).call(ApiCall::read("sys/auth")).into())
 }

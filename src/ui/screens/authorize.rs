@@ -83,8 +83,8 @@ pub async fn show(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, Sc
         section.card {
             p.lead { "An application sent you here to sign in, but its request is invalid. Report this error to its operator:" }
             (parts::notice(StatusStyle::Bad, html! { @if why.is_empty() { "redirect_uri is not a valid URL" } @else { (why) } }))
-            (parts::facts(&[("Provider", html! { (name) }), ("Program", html! { (ctx.query.text("client_id")) }), ("Its address", html! { (address) })]))
-            div.actions { (parts::button("/ui/", "To the start")) }
+            (parts::facts(&[("Provider", html! { (name) }), ("Client ID", html! { (ctx.query.text("client_id")) }), ("Redirect URI", html! { (address) })]))
+            div.actions { (parts::button("/ui/", "Go to the start page")) }
         }
     };
     let mut screen = Screen::new(NavSection::External, "You are not signed in to the application", body);

@@ -124,9 +124,39 @@ async fn numbers(ctx: &PageContext<'_>) -> Markup {
         ("Running for", gauge(&metrics, "process_start_time_seconds").map(|start| parts::span(now.saturating_sub(start as u64)))),
         ("Memory", gauge(&metrics, "process_resident_memory_bytes").map(gigabytes)),
         ("Free on disk", gauge(&metrics, "coffer_disk_free_bytes").map(gigabytes)),
-        ("Certificate ends in", gauge(&metrics, "coffer_certificate_seconds_left").map(|left| parts::span(left.max(0.0) as u64))),
     ];
     html! {
         dl.numbers aria-label="This node" { @for (name, value) in shown { @if let Some(value) = value { div { dt { (name) } dd { (value) } } } } }
+        @for text in certificates(&metrics) { p.help { (text) } }
+    }
+}
+
+/// Describes the certificates of this node: when each expires, and who renews it.
+fn certificates(metrics: &Value) -> Vec<String> {
+    let gauges = metrics["Gauges"].as_array().into_iter().flatten().filter(|gauge| gauge["Name"] == "coffer_certificate_seconds_left");
+    let describe = |gauge: &Value| {
+        let expiry = gauge["Value"].as_u64().map_or_else(|| "has expired".to_owned(), |left| format!("expires in {}", parts::span(left)));
+        match gauge["Labels"]["address"].as_str() {
+            Some(address) => format!(
+                "The TLS certificate of the listener {address} {expiry}. Coffer doesn't renew it: replace its files, then send SIGHUP."
+            ),
+            None => format!("The certificate for connections between nodes {expiry}. Coffer renews it automatically."),
+        }
+    };
+    gauges.map(describe).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn each_certificate_is_named_with_its_renewal() {
+        let gauge = |left: i64, labels| json!({ "Name": "coffer_certificate_seconds_left", "Value": left, "Labels": labels });
+        let gauges =
+            [gauge(29 * 86_400, json!({ "certificate": "cluster" })), gauge(-5, json!({ "certificate": "listener", "address": "a:1" }))];
+        let texts = super::certificates(&json!({ "Gauges": gauges }));
+        assert_eq!(texts[0], "The certificate for connections between nodes expires in 29 days. Coffer renews it automatically.");
+        assert!(texts[1].starts_with("The TLS certificate of the listener a:1 has expired. Coffer doesn't renew it"), "{texts:?}");
     }
 }

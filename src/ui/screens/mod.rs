@@ -26,7 +26,7 @@ mod tools;
 
 use super::browser::FormData;
 use super::page_context::{PageContext, ScreenError, ScreenOutcome};
-use super::{frame, namespace};
+use super::{frame, namespace, parts};
 
 /// Reports whether other sites may submit a form to `path`: identity providers return the result of a login this way. Such a form cannot
 /// change anything for the signed-in user.
@@ -80,6 +80,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     match first {
         "" | "init" | "join" => Ok(go("/ui/secrets/")),
         "sign-out" if ctx.is_sent() => sign_in::end(ctx).await,
+        "download" if ctx.is_sent() => Ok(ScreenOutcome::Raw(parts::download(&ctx.form))),
         "you" => tokens::own(ctx).await,
         "search" => kv::search(ctx).await,
         "secrets" => secrets::show(ctx, rest).await,

@@ -20,9 +20,14 @@ const UNLOCK: &str = "sys/namespaces/api-lock/unlock/";
 /// If the API returns an error.
 pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let call = ApiCall::list("sys/namespaces");
+    let mut may_list = true;
     let namespaces = match ctx.call_api(&call).await {
         Ok(response) => data_of(response).remove("key_info"),
         Err(error) if error.status == 404 && error.errors.is_empty() => None,
+        Err(error) if error.status == 403 => {
+            may_list = false;
+            None
+        }
         Err(error) => return Err(error.into()),
     };
     let rights = ctx.rights(&[&format!("{API}new"), UNLOCK]).await;
@@ -32,11 +37,12 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let create = || parts::main_button("/ui/do/create-namespace", "Create a namespace");
     let body = html! {
         (access::tabs("Namespaces"))
-        @if records.is_empty() {
+        @if !may_list { (parts::denied("list namespaces")) }
+        @else if records.is_empty() {
             (parts::empty("No namespaces yet", "A namespace has its own secrets engines, auth methods, policies and users, for example those of a team.", may_create.then(create)))
         } @else { (record_table::show("/ui/namespaces/", &ctx.query, "Namespaces", &["Name", "Metadata"], records)) }
     };
-    let actions = html! { @if may_create && namespaces.is_some() { (create()) } };
+    let actions = html! { @if may_create && (namespaces.is_some() || !may_list) { (create()) } };
     Ok(Screen::new(NavSection::Access, "Access", body).actions(actions).call(call).into())
 }
 

@@ -27,7 +27,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         section.card.form {
             p.lead { "The snapshot replaces all data of the cluster: secrets, users, tokens, policies. Changes since the snapshot are lost." }
             @if leader["is_self"] != true {
-                (parts::notice(StatusStyle::Busy, html! { "Only the active node can restore a snapshot. " a href=(format!("{active}/ui/cluster/restore")) { "Go on there" } "." }))
+                (parts::notice(StatusStyle::Busy, html! { "Only the active node can restore a snapshot. " a href=(format!("{active}/ui/cluster/restore")) { "Open the active node" } "." }))
             } @else {
                 form method="post" data-upload {
                     div.field {

@@ -90,6 +90,7 @@ pub async fn show(ctx: &PageContext<'_>, accessor: &str) -> Result<ScreenOutcome
                 button.button type="submit" { "Look up" }
             }
         }
+        @if !rights.may("list", "auth/token/accessors/") { (parts::denied("list tokens")) }
         @if is_empty { p.faint { "An accessor identifies a token but does not authenticate. It is in the response that created the token, and in the audit log." } }
         @if !is_empty && rights.may_write("auth/token/lookup-accessor") { (window.show("/ui/tokens/", &ctx.query, "Tokens", &["Name", "Policies", "Created", "Expires", "Accessor"], records)) }
     };

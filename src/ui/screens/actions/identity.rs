@@ -28,14 +28,14 @@ const OBJECTS: [IdentityObject; 8] = [
     IdentityObject { name: "alias", with_article: "an alias", create_path: "entity-alias", path: "entity-alias/id/:id", page: "entities" },
     IdentityObject {
         name: "groupalias",
-        with_article: "a group's alias",
+        with_article: "a group alias",
         create_path: "group-alias",
         path: "group-alias/id/:id",
         page: "groups",
     },
     IdentityObject {
         name: "factor",
-        with_article: "a second factor",
+        with_article: "a TOTP method",
         create_path: "mfa/method/totp",
         path: "mfa/method/totp/:method_id",
         page: "factors",
@@ -56,7 +56,7 @@ const OBJECTS: [IdentityObject; 8] = [
     },
     IdentityObject {
         name: "rule",
-        with_article: "which logins need a second factor",
+        with_article: "a login enforcement",
         create_path: "mfa/login-enforcement/:name",
         path: "mfa/login-enforcement/:name",
         page: "factors",
@@ -144,15 +144,24 @@ pub async fn find(id: &str, ctx: &PageContext<'_>) -> Option<ActionForm> {
     match id {
         "own-factor" => {
             let back = ("Second factors", "/ui/factors/");
-            let act = of_factors("Set up my phone", "identity/mfa/method/totp/generate", "Make my key", back, vec![factor(ctx).await]);
+            let act = of_factors(
+                "Set up an authenticator app",
+                "identity/mfa/method/totp/generate",
+                "Generate my key",
+                back,
+                vec![factor(ctx).await],
+            );
             return Some(act.about("Add the key to an authenticator app. Logins then require its codes. The key is shown only once."));
         }
         "reset-factor" => {
             let back = at(&format!("entities/{}", ctx.query.text("entity_id")));
             let inputs = vec![factor(ctx).await, Input::new("entity_id", "Entity", InputKind::Hidden).required()];
-            let act =
-                of_factors("Remove a second factor", "identity/mfa/method/totp/admin-destroy", "Take it away", ("Entity", &back), inputs);
-            return Some(act.about("For users who have lost their phone. They can then set up a new key.").danger());
+            let act = of_factors("Remove a second factor", "identity/mfa/method/totp/admin-destroy", "Remove", ("Entity", &back), inputs);
+            return Some(
+                act.about("For users who have lost their phone. They can then set up a new key.")
+                    .done("The entity's key for the second factor is removed.")
+                    .danger(),
+            );
         }
         _ => {}
     }
@@ -169,8 +178,7 @@ pub async fn find(id: &str, ctx: &PageContext<'_>) -> Option<ActionForm> {
         "create" => {
             let new = object.create_path.contains(':').then(|| Input::new("name", "Name", InputKind::Line).in_path());
             let inputs = new.into_iter().chain(declared(ctx, object.create_path, &Map::new()).await).collect();
-            let verb = if object.name == "rule" { "Say" } else { "Create" };
-            form(&format!("{verb} {}", object.with_article), "Create", inputs).at(object.create_path)
+            form(&format!("Create {}", object.with_article), "Create", inputs).at(object.create_path)
         }
         "change" => {
             let stored = ctx.data(&format!("identity/{}", fill(object.path, &known)?)).await.unwrap_or_default();
@@ -183,5 +191,6 @@ pub async fn find(id: &str, ctx: &PageContext<'_>) -> Option<ActionForm> {
         }
         _ => return None,
     };
-    Some(ActionForm { is_quiet: true, ..act })
+    let noun = object.with_article.split_once(' ').map_or("", |(_, noun)| noun);
+    Some(act.quiet().done(&format!("The {noun} is {what}d.")))
 }

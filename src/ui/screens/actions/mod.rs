@@ -15,6 +15,7 @@ pub fn post(area: NavSection, title: &str, base: &str, button: &str, back: (&str
     ActionForm {
         title: title.to_owned(),
         about: String::new(),
+        done: String::new(),
         next: String::new(),
         area,
         method: "POST",
@@ -34,6 +35,10 @@ pub fn post(area: NavSection, title: &str, base: &str, button: &str, back: (&str
 impl ActionForm {
     pub fn about(mut self, text: &str) -> Self {
         text.clone_into(&mut self.about);
+        self
+    }
+    pub fn done(mut self, text: &str) -> Self {
+        text.clone_into(&mut self.done);
         self
     }
     pub fn next(mut self, text: &str) -> Self {

@@ -101,7 +101,9 @@ pub async fn find(what: &str, is_auth: bool, ctx: &PageContext<'_>) -> Option<Ac
                 Input::new("config.default_lease_ttl", "Default lease TTL", Duration).rare(),
                 Input::new("config.max_lease_ttl", "Maximum lease TTL", Duration).rare(),
             ];
-            let form = post(area, &format!("Enable {} {one}", if is_auth { "an" } else { "a" }), base, "Enable", back, inputs).at(":path");
+            let form = post(area, &format!("Enable {} {one}", if is_auth { "an" } else { "a" }), base, "Enable", back, inputs)
+                .at(":path")
+                .done(&format!("The {one} {{path}}/ is enabled."));
             ActionForm { then: if is_auth { "/ui/access/:path" } else { "/ui/secrets/:path" }, ..form }
         }
         "tune" => {
@@ -118,7 +120,9 @@ pub async fn find(what: &str, is_auth: bool, ctx: &PageContext<'_>) -> Option<Ac
                 input("max_lease_ttl", "Maximum lease TTL", Duration),
                 input("listing_visibility", "Listed on the sign-in page", visibility).rare(),
             ];
-            post(area, &format!("Configure {name}/"), base, "Save", back, inputs).at(":path/tune")
+            post(area, &format!("Configure {name}/"), base, "Save", back, inputs)
+                .at(":path/tune")
+                .done("The settings of {path}/ are saved.")
         }
         "disable" => post(area, &format!("Disable {name}/"), base, "Disable", back, vec![path])
             .at(":path")
@@ -127,6 +131,7 @@ pub async fn find(what: &str, is_auth: bool, ctx: &PageContext<'_>) -> Option<Ac
             } else {
                 "Deletes all of its data and revokes all of its leases. This cannot be undone."
             })
+            .done(&format!("The {one} {{path}}/ is disabled."))
             .deletes(&name),
         _ => return None,
     })

@@ -25,11 +25,13 @@ pub fn find(id: &str, query: &FormData) -> Option<ActionForm> {
                 Input::new("custom_metadata", "Metadata", Map).rare().help("For people, such as owner=ann."),
             ],
         )
+        .done("The namespace {path} is created.")
         .quiet(),
         "delete-namespace" => {
             let recursive = Input::new("recursive", "Delete the namespaces below too", Flag).rare();
             form("Delete a namespace", "sys/namespaces/", "Delete", vec![path(), recursive])
                 .about("Deletes its secrets, auth methods, policies and users, and revokes its tokens and leases. This cannot be undone.")
+                .done("The namespace {path} is being deleted.")
                 .deletes(name)
                 .quiet()
         }
@@ -41,6 +43,7 @@ pub fn find(id: &str, query: &FormData) -> Option<ActionForm> {
             let key =
                 Input::new("unlock_key", "Unlock key", Secret).help("From the response that locked the namespace. Not needed with sudo.");
             form("Unlock a namespace", "sys/namespaces/api-lock/unlock/", "Unlock", vec![path(), key])
+                .done("The namespace {path} is unlocked.")
         }
         _ => return None,
     })

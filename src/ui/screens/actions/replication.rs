@@ -6,7 +6,7 @@ use crate::browser::url;
 use crate::input::Input;
 use crate::input::InputKind::{Duration, Flag, Line, Secret};
 use crate::page_context::{NavSection, PageContext};
-use crate::screens::replication::{DR, ReplicationStatus, SWITCH, takes_dr_token};
+use crate::screens::replication::{DR, ReplicationStatus, SWITCH, kind_name, takes_dr_token};
 
 /// Field of the token that authorizes calls on a DR secondary.
 const DR_TOKEN: &str = "dr_operation_token";
@@ -15,13 +15,14 @@ const DR_TOKEN: &str = "dr_operation_token";
 pub fn find(id: &str) -> Option<ActionForm> {
     let (id, is_dr) = id.strip_prefix(DR).map_or((id, false), |id| (id, true));
     let kind = if is_dr { "dr" } else { "performance" };
-    let form = |title: [&str; 2], path: &str, button, mut inputs: Vec<Input>| {
+    let named = |text: &str| text.replace("{kind}", kind_name(is_dr));
+    let form = |[title, done]: [&str; 2], path: &str, button, mut inputs: Vec<Input>| {
         if is_dr && takes_dr_token(id) {
             let help = "From generate-root -dr-token, or a batch or root token of the primary.";
             inputs.insert(0, Input::new(DR_TOKEN, "DR operation token", Secret).required().help(help));
         }
         let base = format!("sys/replication/{kind}/{path}");
-        post(NavSection::Status, title[usize::from(is_dr)], &base, button, ("Replication", "/ui/replication"), inputs)
+        post(NavSection::Status, &named(title), &base, button, ("Replication", "/ui/replication"), inputs).done(&named(done))
     };
     let about = |performance: &'static str, dr: &'static str| if is_dr { dr } else { performance };
     let address = || {
@@ -33,7 +34,7 @@ pub fn find(id: &str) -> Option<ActionForm> {
         vec![
             Input::new("token", "Activation token", Secret)
                 .required()
-                .help("Created on the primary: Status, Performance Primary, Add secondary."),
+                .help(named("Created on the primary: Status, Replication, Add a {kind} secondary.")),
             Input::new("primary_api_addr", "Primary API address", Line)
                 .rare()
                 .help("Required if this cluster cannot use the address in the token."),
@@ -43,16 +44,19 @@ pub fn find(id: &str) -> Option<ActionForm> {
         ]
     };
     Some(match id {
-        "enable-primary" => {
-            form(["Make this cluster a primary", "Make this cluster a DR primary"], "primary/enable", "Enable", vec![address()])
-                .about(about(
-                    "Secondaries can then replicate its shared data. Its clients are not affected.",
-                    "DR secondaries can then copy all its data. Its clients are not affected.",
-                ))
-                .with_dry_run()
-        }
+        "enable-primary" => form(
+            ["Make this cluster a {kind} primary", "This cluster is a {kind} primary now."],
+            "primary/enable",
+            "Enable",
+            vec![address()],
+        )
+        .about(about(
+            "Secondaries can then replicate its shared data. Its clients are not affected.",
+            "DR secondaries can then copy all its data. Its clients are not affected.",
+        ))
+        .with_dry_run(),
         "add-secondary" => form(
-            ["Add a secondary", "Add a DR secondary"],
+            ["Add a {kind} secondary", ""],
             "primary/secondary-token",
             "Create the activation token",
             vec![
@@ -62,11 +66,11 @@ pub fn find(id: &str) -> Option<ActionForm> {
         )
         .about("Creates a one-time token that activates the other cluster.")
         .next(about(
-            "Enter the token in the other cluster's web interface: Status, Performance, Become a secondary.",
-            "Enter the token in the other cluster's web interface: Status, Performance, Become a DR secondary.",
+            "Enter the token in the other cluster's web interface: Status, Performance, Become a performance secondary.",
+            "Enter the token in the other cluster's web interface: Status, Disaster recovery, Become a DR secondary.",
         )),
         "revoke-secondary" => form(
-            ["Revoke a secondary", "Revoke a DR secondary"],
+            ["Revoke a {kind} secondary", "The {kind} secondary {id} is revoked."],
             "primary/revoke-secondary",
             "Revoke",
             vec![Input::new("id", "Secondary ID", Line).required()],
@@ -76,34 +80,53 @@ pub fn find(id: &str) -> Option<ActionForm> {
         "activate-secondary" => {
             let mut inputs = to_primary();
             inputs.push(Input::new("skip_snapshot", "Don't save a snapshot of the current data", Flag).rare());
-            form(["Become a secondary", "Become a DR secondary"], "secondary/enable", "Wipe this cluster and follow the primary", inputs)
+            form(["Become a {kind} secondary", "This cluster is a {kind} secondary now."], "secondary/enable", "Wipe this cluster and follow the primary", inputs)
                 .about("Replaces all data of this cluster with the primary's: secrets, users, tokens, policies. The next page lists what is deleted, and checks the connection to the primary. Nothing is changed before you confirm.")
                 .danger()
                 .with_dry_run()
         }
-        "update-primary" => {
-            form(["Follow another primary", "Follow another DR primary"], "secondary/update-primary", "Follow it", to_primary())
+        "update-primary" => form(
+            ["Follow another {kind} primary", "This cluster has a new {kind} primary."],
+            "secondary/update-primary",
+            "Follow this primary",
+            to_primary(),
+        )
+        .danger()
+        .with_dry_run(),
+        "demote" => {
+            form(["Demote this {kind} primary", "This cluster is demoted to a {kind} secondary."], "primary/demote", "Demote", Vec::new())
+                .about(&named("This cluster becomes a {kind} secondary without a primary. It keeps its data."))
                 .danger()
                 .with_dry_run()
         }
-        "demote" => form(["Demote this primary", "Demote this DR primary"], "primary/demote", "Demote", Vec::new()).danger().with_dry_run(),
-        "promote" => form(["Promote this secondary", "Promote this DR secondary"], "secondary/promote", "Promote", vec![address()])
-            .danger()
-            .with_dry_run(),
+        "promote" => form(
+            ["Promote this {kind} secondary", "This cluster is the {kind} primary now."],
+            "secondary/promote",
+            "Promote",
+            vec![address()],
+        )
+        .danger()
+        .with_dry_run(),
         "disable-primary" => {
-            form(["Disable replication", "Disable DR replication"], "primary/disable", "Disable", Vec::new()).danger().with_dry_run()
+            form(["Disable {kind} replication", "This cluster has left {kind} replication."], "primary/disable", "Disable", Vec::new())
+                .about(&named("This cluster stops sending data to {kind} secondaries. It keeps its data."))
+                .danger()
+                .with_dry_run()
         }
         "disable-secondary" => {
-            form(["Disable replication", "Disable DR replication"], "secondary/disable", "Disable", Vec::new()).danger().with_dry_run()
+            form(["Disable {kind} replication", "This cluster has left {kind} replication."], "secondary/disable", "Disable", Vec::new())
+                .danger()
+                .with_dry_run()
         }
         "recover" if !is_dr => post(
             NavSection::Status,
             "Reconnect the links",
             "sys/replication/recover",
-            "Open",
+            "Reconnect",
             ("Replication", "/ui/replication"),
             Vec::new(),
-        ),
+        )
+        .done("The links are reconnecting."),
         "check" if !is_dr => post(
             NavSection::Status,
             "Check the copy",

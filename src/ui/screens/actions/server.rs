@@ -17,7 +17,7 @@ pub fn tool(id: &str) -> Option<ActionForm> {
             "Wrap",
             vec![
                 Input::new(ANY, "Data", Json).required().value("{\n  \"name\": \"value\"\n}").help("A JSON object."),
-                Input::new(WRAP, "For how long", Duration).required().value("30m"),
+                Input::new(WRAP, "Lifetime of the wrapping token", Duration).required().value("30m"),
             ],
         ),
         "unwrap" => form("Unwrap", "sys/wrapping/unwrap", "Unwrap", vec![token()])
@@ -27,7 +27,7 @@ pub fn tool(id: &str) -> Option<ActionForm> {
         "random" => form(
             "Random bytes",
             "sys/tools/random",
-            "Make",
+            "Generate",
             vec![
                 Input::new("bytes", "Number of bytes", Number).value("32"),
                 Input::new("format", "Format", choices(&[("base64", "base64"), ("hex", "hex")])).value("base64"),
@@ -51,7 +51,7 @@ pub fn tool(id: &str) -> Option<ActionForm> {
         "capabilities" => form(
             "Capabilities of a token",
             "sys/capabilities-self",
-            "Ask",
+            "Show capabilities",
             vec![Input::new("paths", "Paths", List).required().help("API paths, such as secret/data/NAME for a secret of KV version 2.")],
         ),
         _ => return None,
@@ -69,7 +69,7 @@ pub fn access(id: &str) -> Option<ActionForm> {
             ("Tokens", "/ui/tokens/"),
             vec![
                 Input::new("policies", "Policies", List).help("Defaults to the policies of your own token."),
-                Input::new("ttl", "Lives for", Duration),
+                Input::new("ttl", "Lifetime", Duration),
                 Input::new("display_name", "Name", Line).help("Shown in the audit log."),
                 Input::new("num_uses", "Uses", Number).rare().help("0: without limit."),
                 Input::new("period", "Period", Duration).rare().help("The token can be renewed indefinitely, each time for this duration."),
@@ -79,10 +79,11 @@ pub fn access(id: &str) -> Option<ActionForm> {
             ],
         ),
         "revoke-prefix" => {
-            let prefix = Input::new("prefix", "Below", Line).in_path();
+            let prefix = Input::new("prefix", "Path prefix", Line).in_path();
             post(NavSection::Access, "Revoke leases", "sys/leases/revoke-prefix/", "Revoke", ("Leases", "/ui/leases/"), vec![prefix])
                 .at("*prefix")
                 .about("Revokes all leases below this path immediately.")
+                .done("The leases below {prefix}/ are revoked.")
                 .danger()
         }
         _ => return None,
@@ -94,13 +95,17 @@ pub fn nodes(id: &str) -> Option<ActionForm> {
     let cluster = ("Server", "/ui/cluster");
     let form = |title, path: &str, button, inputs| post(NavSection::Status, title, path, button, cluster, inputs);
     Some(match id {
-        "rotate" => form("Rotate the encryption key", "sys/rotate/keyring", "Rotate", Vec::new()).about("Encrypts new data with a new key. Existing data stays readable."),
-        "step-down" => form("Step down", "sys/step-down", "Step down", Vec::new()).about("The active node steps down and another node takes over. Requests are delayed briefly, and no data is lost."),
+        "rotate" => form("Rotate the encryption key", "sys/rotate/keyring", "Rotate", Vec::new()).about("Encrypts new data with a new key. Existing data stays readable.")
+            .done("The encryption key is rotated."),
+        "step-down" => form("Step down", "sys/step-down", "Step down", Vec::new()).about("The active node steps down and another node takes over. Requests are delayed briefly, and no data is lost.")
+            .done("The active node is stepping down."),
         "seal" => form("Seal the active node", "sys/seal", "Seal", Vec::new())
             .about("Clears the node's keys. Another unsealed node takes over. Without one, the cluster is unavailable until it is unsealed with key shares.")
+            .done("The node is sealed.")
             .danger(),
         "remove-peer" => form("Remove a node", "sys/storage/raft/remove-peer", "Remove", vec![Input::new("server_id", "Node", Line).required()])
             .about("Removes the node from the cluster. To join again, it needs an empty data folder.")
+            .done("The node {server_id} is removed.")
             .danger(),
         "enable-audit" => post(NavSection::Status, "Enable an audit device", "sys/audit/", "Enable", ("Audit devices", "/ui/audit"), vec![
             Input::new("path", "Path", Line).in_path().value("file"),
@@ -112,10 +117,12 @@ pub fn nodes(id: &str) -> Option<ActionForm> {
             Input::new("local", "Local to this cluster", Flag).rare().help("The audit device is not replicated to secondaries."),
         ])
         .at(":path")
-        .about("Records each request and response, with secrets hashed. Requests are refused if no device accepts the record."),
+        .about("Records each request and response, with secrets hashed. Requests are refused if no device accepts the record.")
+            .done("The audit device {path}/ is enabled."),
         "disable-audit" => post(NavSection::Status, "Disable an audit device", "sys/audit/", "Disable", ("Audit devices", "/ui/audit"), vec![Input::new("path", "Path", Line).in_path()])
             .at(":path")
             .about("Stops writing to the device. Existing records are kept, but their hashes can no longer be compared with values.")
+            .done("The audit device {path}/ is disabled.")
             .deletes("disable"),
         _ => return None,
     })

@@ -15,6 +15,7 @@ use crate::call::{ApiCall, ApiError};
 use crate::input::{self, Input, InputKind};
 use crate::page_context::{NavSection, PageContext, PathCapabilities, Screen, ScreenError, ScreenOutcome};
 use crate::parts::{self, Icon, StatusStyle, icon};
+use crate::policy_paths::PolicyPaths;
 use coffer_sdk::Operation;
 
 /// Maximum number of names shown in one folder.
@@ -97,8 +98,13 @@ impl EnginePath<'_> {
                 folders.push(self.folder(pattern, &at, &names, &makes));
             }
         }
+        let named = if self.path.is_empty() { self.named_in_policies(ctx).await } else { Vec::new() };
         let body = html! {
             (stored)
+            @if stored.0.is_empty() && folders.is_empty() && actions.is_empty() && named.is_empty() { (parts::denied("list or change anything here")) }
+            @if !named.is_empty() {
+                (parts::card("Paths in your policies", html! { ul.names { @for path in &named { li { a href=(self.mount.at(path)) { (icon(Icon::Key)) (path) } } } } }))
+            }
             @for folder in &folders { (folder) }
             (self.list_of(&actions))
         };
@@ -107,6 +113,15 @@ impl EnginePath<'_> {
         let table = if self.mount.is_auth { "auth" } else { "mounts" };
         let call = if reads { self.api(self.path) } else { format!("sys/{table}/{}", self.mount.name()) };
         Ok(Screen { way: self.way(self.path), ..Screen::new(self.area(), title, body) }.call(ApiCall::read(call)))
+    }
+
+    /// Returns the paths below the mount that the user's policies name and allow to read or write.
+    async fn named_in_policies(&self, ctx: &PageContext<'_>) -> Vec<String> {
+        let exact = PolicyPaths::read(ctx).await.unwrap_or_default().exact;
+        let below = |path: &str| path.strip_prefix(&self.mount.path).filter(|below| self.table.has(below)).map(str::to_owned);
+        let paths: Vec<&str> = exact.iter().map(String::as_str).filter(|path| below(path).is_some()).take(NAMES_MAX).collect();
+        let rights = ctx.rights(&paths).await;
+        paths.into_iter().filter(|path| rights.may("read", path) || rights.may_write(path)).filter_map(below).collect()
     }
 
     fn area(&self) -> NavSection {
@@ -131,7 +146,7 @@ impl EnginePath<'_> {
         html! {
             section.card {
                 div.heading {
-                    h2 { (input::label(at.rsplit('/').next().unwrap_or(at))) }
+                    h2 { (input::label(&at.replace('/', " "))) }
                     @if let Some(new) = new { div.actions { (parts::main_button(&self.link(new, &Vec::new(), at), "New")) } }
                 }
                 @if names.is_empty() { p.faint { "No entries yet." } }
@@ -219,6 +234,7 @@ impl EnginePath<'_> {
         let act = ActionForm {
             title: title.clone(),
             about: String::new(),
+            done: String::new(),
             next: String::new(),
             area: self.area(),
             method: match operation {

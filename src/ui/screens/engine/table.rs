@@ -131,6 +131,7 @@ impl EndpointIndex {
         let belongs = |route: &&Route| match captures.is_empty() {
             true if path.is_empty() => is_ambiguous(route.pattern) || !names(route.pattern).any(|name| opened.contains(&name)),
             true => route.pattern == path,
+            false if matched(route.pattern, path).is_some() => true,
             false => {
                 captures.iter().all(|(name, _)| names(route.pattern).any(|other| other == name))
                     && !is_of_other_object(route.pattern)
@@ -217,6 +218,7 @@ mod tests {
             |path: &str, captures: &Captures| table.actions(path, captures).iter().map(|action| action.pattern).collect::<Vec<_>>();
         assert_eq!(patterns("roles/a", &captures), ["roles/:name"]);
         assert_eq!(patterns("policies/a", &captures), ["policies/*name"]);
+        assert_eq!(patterns("creds/a", &captures), ["creds/:name"], "a path offers its own endpoint");
         assert_eq!(patterns("key/a", &captures), ["key/:name"]);
         assert_eq!(patterns("", &Captures::new()), ["creds/:name"], "the form of the engine has a field for the name");
     }

@@ -9,7 +9,7 @@ use crate::parts;
 
 const METHODS: &str = "identity/mfa/method";
 /// Types of methods: name in the API, end of the form ids, and label of the button that adds one.
-const TYPES: [(&str, &str, &str); 3] = [("totp", "factor", "Add a second factor"), ("duo", "duo", "Add Duo"), ("okta", "okta", "Add Okta")];
+const TYPES: [(&str, &str, &str); 3] = [("totp", "factor", "Add TOTP"), ("duo", "duo", "Add Duo"), ("okta", "okta", "Add Okta")];
 const RULES: &str = "identity/mfa/login-enforcement";
 const GENERATE: &str = "identity/mfa/method/totp/generate";
 
@@ -63,18 +63,20 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     }
     let body = html! {
         (access::tabs("Second factors"))
-        (parts::card("What gives codes", html! {
-            @if rows.is_empty() { p.faint { "No second factor is configured, so logins cannot require codes." } } @else { (parts::table("Second factors", &["Name", "Type", "ID", "Actions"], &rows)) }
+        (parts::card("MFA methods", html! {
+            @if rows.is_empty() && !rights.may("list", &of_type("totp", "/")) { (parts::denied("list MFA methods")) }
+            @else if rows.is_empty() { p.faint { "No second factor is configured, so logins cannot require codes." } } @else { (parts::table("Second factors", &["Name", "Type", "ID", "Actions"], &rows)) }
             div.actions {
                 @for (kind, form_id, label) in TYPES {
                     @if rights.may_write(&of_type(kind, "")) { (parts::button(&form(&format!("create-{form_id}"), &[]), label)) }
                 }
-                @if rights.may_write(GENERATE) { (parts::button(&form("own-factor", &[]), "Set up my phone")) }
+                @if rights.may_write(GENERATE) { (parts::button(&form("own-factor", &[]), "Set up an authenticator app")) }
             }
         }))
         (parts::card("Logins that require a second factor", html! {
-            @if wants.is_empty() { p.faint { "None." } } @else { (parts::table("Logins that require a second factor", &["Name", "For whom", "Actions"], &wants)) }
-            @if rights.may_write(&one_rule) { div.actions { (parts::button(&form("create-rule", &[]), "Ask for one")) } }
+            @if !rights.may("list", &rules) { (parts::denied("list login enforcements")) }
+            @else if wants.is_empty() { p.faint { "No login requires a second factor." } } @else { (parts::table("Logins that require a second factor", &["Name", "Applies to", "Actions"], &wants)) }
+            @if rights.may_write(&one_rule) { div.actions { (parts::button(&form("create-rule", &[]), "Create a login enforcement")) } }
         }))
     };
     Ok(Screen::new(NavSection::Access, "Access", body).call(ApiCall::list(METHODS)).call(ApiCall::list(RULES)).into())

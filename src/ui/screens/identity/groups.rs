@@ -61,24 +61,24 @@ pub async fn show(ctx: &PageContext<'_>, id: &str) -> Result<ScreenOutcome, Scre
         @if let Some(error_text) = error_text { (parts::notice(StatusStyle::Bad, html! { (error_text) })) }
         (facts(&data, &["id", "type", "policies", "metadata", "creation_time", "last_update_time"]))
         (parts::card("Members", html! {
-            @if members.is_empty() { p.faint { "The group has no members." } } @else { (parts::table("Members", &["Name", "What", "Actions"], &members)) }
+            @if members.is_empty() { p.faint { "The group has no members." } } @else { (parts::table("Members", &["Name", "Type", "Actions"], &members)) }
             @if may_change {
                 form.find method="post" {
                     label.unseen for="name" { "Name of the new member" }
                     input type="text" id="name" name="name" placeholder="Name" required autocomplete="off" spellcheck="false";
-                    label.unseen for="what" { "What it is" }
+                    label.unseen for="what" { "Type of the member" }
                     select id="what" name="what" { @for (field, kind_info) in MEMBERS { option value=(field) { (kind_info.kind) } } }
                     button.button type="submit" { "Add" }
                 }
             }
         }))
         @if is_external {
-            (parts::card("Filled by", html! {
+            (parts::card("Group alias", html! {
                 (aliases(&alias, "groupalias", id, may_alias))
                 @if alias.is_empty() && may_alias { div.actions { (parts::button(&form("create-groupalias", &[("canonical_id", id)]), "Map an external group")) } }
             }))
         }
-        @if !parents.is_empty() { (parts::card("Is in", html! { ul.links { @for (_, group) in &parents { li { (group) } } } })) }
+        @if !parents.is_empty() { (parts::card("Parent groups", html! { ul.links { @for (_, group) in &parents { li { (group) } } } })) }
         @if rights.may("delete", &path) { div.actions { (parts::danger_button(&form("delete-group", &[("id", id), ("called", name)]), "Delete")) } }
     };
     let actions = html! { @if rights.may_write(&path) { (parts::main_button(&form("change-group", &[("id", id)]), "Change")) } };

@@ -4,6 +4,7 @@
 mod entities;
 mod factors;
 mod groups;
+pub mod oidc;
 
 use futures::future::join_all;
 use maud::{Markup, html};
@@ -169,7 +170,7 @@ fn aliases(aliases: &[Value], kind: &str, of: &str, may_change: bool) -> Markup 
             ]
         })
         .collect();
-    html! { @if !rows.is_empty() { (parts::table("Aliases", &["Name there", "Auth method", "Actions"], &rows)) } @else { p.faint { "None: no login maps to this object." } } }
+    html! { @if !rows.is_empty() { (parts::table("Aliases", &["Login name", "Auth method", "Actions"], &rows)) } @else { p.faint { "None: no login maps to this object." } } }
 }
 
 /// Renders the response fields that the screen does not show elsewhere.

@@ -9,6 +9,7 @@ use crate::browser::in_query;
 use crate::call::{ApiCall, ApiError};
 use crate::page_context::{PageContext, ScreenError, ScreenOutcome};
 use crate::parts::{self, Icon, icon};
+use crate::policy_paths::PolicyPaths;
 
 /// Number of names in one page.
 const NAMES: usize = 200;
@@ -91,10 +92,9 @@ fn rows(kv: &Kv, folder: &str, names: &[&String], next: Option<&str>) -> Markup 
 /// Returns the names in the folder `path` that appear in the user's policies: a policy can allow reading a secret but not listing its
 /// parent folders.
 async fn reachable(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<Vec<String>, ApiError> {
-    let acl = ctx.data("sys/internal/ui/resultant-acl").await?;
-    let paths = ["exact_paths", "glob_paths"].into_iter().filter_map(|kind| acl.get(kind)?.as_object()).flat_map(|paths| paths.keys());
+    let paths = PolicyPaths::read(ctx).await?;
     let sections = if kv.is_versioned { &["data/", "metadata/"][..] } else { &[""] };
-    Ok(steps(paths.map(String::as_str), sections.iter().map(|section| format!("{}{section}{path}", kv.mount.path)).collect()))
+    Ok(steps(paths.all(), sections.iter().map(|section| format!("{}{section}{path}", kv.mount.path)).collect()))
 }
 
 /// Returns the next path segment of each path that begins with one of `folders`.

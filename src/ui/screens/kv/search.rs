@@ -10,6 +10,7 @@ use super::Kv;
 use crate::call::ApiCall;
 use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome};
 use crate::parts::{self, Icon, StatusStyle, icon};
+use crate::policy_paths::PolicyPaths;
 use crate::screens::mounts;
 
 /// Maximum number of results from one folder.
@@ -40,7 +41,7 @@ fn named<'p>(paths: impl Iterator<Item = &'p str>, roots: &[String]) -> NamedPat
 }
 
 /// Searches one engine. Returns the paths of secrets.
-async fn search(ctx: &PageContext<'_>, kv: &Kv, acl: &[String], text: &str) -> Vec<String> {
+async fn search(ctx: &PageContext<'_>, kv: &Kv, acl: &PolicyPaths, text: &str) -> Vec<String> {
     let list = |folder: &str| {
         let path = kv.api("metadata", folder);
         let call = ApiCall::list(path.trim_end_matches('/')).with("recursive", "true").with("search", text).with("limit", RESULTS_MAX);
@@ -55,7 +56,7 @@ async fn search(ctx: &PageContext<'_>, kv: &Kv, acl: &[String], text: &str) -> V
             } else {
                 vec![kv.mount.path.clone()]
             };
-            let NamedPaths { folders, secrets } = named(acl.iter().map(String::as_str), &roots);
+            let NamedPaths { folders, secrets } = named(acl.all(), &roots);
             let needle = text.to_lowercase();
             let mut results: BTreeSet<String> = secrets.into_iter().filter(|path| path.to_lowercase().contains(&needle)).collect();
             let found = join_all(folders.iter().take(FOLDERS_MAX).map(|folder| async move { (folder, list(folder).await) })).await;
@@ -76,9 +77,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let text = ctx.query.text("q").trim();
     let mut engines = mounts::all(ctx, false).await?;
     engines.retain(|mount| mount.kind == "kv" || mount.kind == "generic");
-    let acl = ctx.data("sys/internal/ui/resultant-acl").await.unwrap_or_default();
-    let acl = ["exact_paths", "glob_paths"].into_iter().filter_map(|kind| acl.get(kind)?.as_object());
-    let acl: Vec<String> = acl.flat_map(|paths| paths.keys().cloned()).collect();
+    let acl = PolicyPaths::read(ctx).await.unwrap_or_default();
     let engines: Vec<Kv> =
         engines.into_iter().map(|mount| Kv { is_versioned: mount.kind == "kv" && mount.version == "2", mount }).collect();
     let found = if text.is_empty() { Vec::new() } else { join_all(engines.iter().map(|kv| search(ctx, kv, &acl, text))).await };

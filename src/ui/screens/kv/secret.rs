@@ -71,7 +71,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
             let body = parts::empty(
                 "You have permission to write this secret, but not to read it",
                 "Saving replaces all of its data.",
-                Some(parts::main_button(&kv.at(path, "edit"), "Write it")),
+                Some(parts::main_button(&kv.at(path, "edit"), "Write the secret")),
             );
             return Ok(kv.screen(path, body).into());
         }
@@ -97,7 +97,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
                     div.actions.below {
                         @if data.len() > 1 { button.button type="button" data-show-all aria-pressed="false" hidden { "Show all" } }
                         span.copy-all data-value { span data-text hidden { (serde_json::to_string_pretty(data).unwrap_or_default()) } button.button type="button" data-copy hidden { "Copy all as JSON" } }
-                        form method="post" { button.button type="submit" { "Wrap for somebody" } }
+                        form method="post" { button.button type="submit" { "Share with a wrapping token" } }
                     }
                 }
             }

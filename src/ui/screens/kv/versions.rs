@@ -139,7 +139,7 @@ pub async fn compare(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<Scree
         (kv.tabs(path, "Versions", true))
         (chooser(&numbers, older.number(), newer.number()))
         @if before == after { (parts::notice(StatusStyle::Good, html! { "The versions are identical." })) }
-        (parts::table("What differs", &["Name", "Change", &headings[0], &headings[1]], &rows))
+        (parts::table("Differences", &["Name", "Change", &headings[0], &headings[1]], &rows))
     };
     Ok(kv
         .screen(path, body)
@@ -165,6 +165,7 @@ pub async fn metadata(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<Scre
         Input::new(name, label, kind).stored(text).help(help)
     };
     let act = ActionForm {
+        done: "The metadata is saved.".to_owned(),
         title: "Metadata".to_owned(),
         about: String::new(),
         next: String::new(),
@@ -173,7 +174,7 @@ pub async fn metadata(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<Scre
         base: call,
         pattern: "".into(),
         inputs: vec![
-            input("custom_metadata", "Your own texts", InputKind::Map, "Custom metadata. Visible to everyone who may list the secret."),
+            input("custom_metadata", "Custom metadata", InputKind::Map, "Visible to everyone who may list the secret."),
             input("max_versions", "Versions kept", InputKind::Number, "0 for the engine's default."),
             input("cas_required", "Writes must specify the current version", InputKind::Flag, ""),
             input("delete_version_after", "Versions are deleted after", InputKind::Duration, "0s: never."),

@@ -31,7 +31,7 @@ fn site(site: &MapCluster<'_>) -> Markup {
                 ul.nodes aria-label="Nodes" { @for node in &site.nodes { li.active[node.is_active] { (node.name) @if node.is_active { " " span.faint { "active" } } } } }
             }
             @if let Some(at) = site.at { p.help { "At record " (at) } }
-            @if let Some(page) = site.page.filter(|page| page.starts_with("http")) { p { a href=(format!("{}/ui/", page.trim_end_matches('/'))) { "Open its page" } } }
+            @if let Some(page) = site.page.filter(|page| page.starts_with("http")) { p { a href=(format!("{}/ui/", page.trim_end_matches('/'))) { "Open this cluster" } } }
         }
     }
 }

@@ -35,16 +35,21 @@ pub fn takes_dr_token(id: &str) -> bool {
     ["promote", "update-primary", "disable-secondary"].contains(&id)
 }
 
-/// Actions that change the role, with the API path of each.
+/// Returns the name of a kind of replication in labels.
+pub fn kind_name(is_dr: bool) -> &'static str {
+    if is_dr { "DR" } else { "performance" }
+}
+
+/// Actions that change the role, with the API path and the label of each.
 const ACTIONS: &[(&str, &str, &str, StatusStyle)] = &[
-    ("enable-primary", "sys/replication/performance/primary/enable", "Make this cluster a primary", StatusStyle::Good),
-    ("activate-secondary", "sys/replication/performance/secondary/enable", "Become a secondary", StatusStyle::Plain),
-    ("add-secondary", "sys/replication/performance/primary/secondary-token", "Add secondary", StatusStyle::Good),
-    ("demote", "sys/replication/performance/primary/demote", "Demote", StatusStyle::Bad),
-    ("disable-primary", "sys/replication/performance/primary/disable", "Disable", StatusStyle::Bad),
-    ("promote", "sys/replication/performance/secondary/promote", "Promote", StatusStyle::Bad),
-    ("update-primary", "sys/replication/performance/secondary/update-primary", "Follow another primary", StatusStyle::Plain),
-    ("disable-secondary", "sys/replication/performance/secondary/disable", "Disable", StatusStyle::Bad),
+    ("enable-primary", "sys/replication/performance/primary/enable", "Make this cluster a {kind} primary", StatusStyle::Good),
+    ("activate-secondary", "sys/replication/performance/secondary/enable", "Become a {kind} secondary", StatusStyle::Plain),
+    ("add-secondary", "sys/replication/performance/primary/secondary-token", "Add a {kind} secondary", StatusStyle::Good),
+    ("demote", "sys/replication/performance/primary/demote", "Demote this {kind} primary", StatusStyle::Bad),
+    ("disable-primary", "sys/replication/performance/primary/disable", "Disable {kind} replication", StatusStyle::Bad),
+    ("promote", "sys/replication/performance/secondary/promote", "Promote this {kind} secondary", StatusStyle::Bad),
+    ("update-primary", "sys/replication/performance/secondary/update-primary", "Follow another {kind} primary", StatusStyle::Plain),
+    ("disable-secondary", "sys/replication/performance/secondary/disable", "Disable {kind} replication", StatusStyle::Bad),
     ("recover", "sys/replication/recover", "Reconnect the links", StatusStyle::Plain),
     ("paths-filter", "sys/replication/performance/primary/paths-filter/id", "Paths filter", StatusStyle::Plain),
     ("revoke-secondary", "sys/replication/performance/primary/revoke-secondary", "Revoke", StatusStyle::Bad),
@@ -77,7 +82,10 @@ fn buttons(rights: &PathCapabilities, ids: &[&str]) -> Markup {
     html! {
         @for (id, (_, _, text, tone)) in ids.iter().filter(|id| may(rights, id)).filter_map(|id| Some((id, action(id.strip_prefix(DR).unwrap_or(id))?))) {
             @let to = format!("/ui/do/{id}");
-            @match tone { StatusStyle::Good => (parts::main_button(&to, text)), StatusStyle::Bad => (parts::danger_button(&to, text)), _ => (parts::button(&to, text)) }
+            @let is_dr = id.starts_with(DR);
+            @let text = text.replace("{kind}", kind_name(is_dr));
+            // Main buttons are those of performance replication, which the top of the screen shows.
+            @match tone { StatusStyle::Good if !is_dr => (parts::main_button(&to, &text)), StatusStyle::Bad => (parts::danger_button(&to, &text)), _ => (parts::button(&to, &text)) }
         }
     }
 }
@@ -117,7 +125,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         @if replication.is_alone() && !dr.is_secondary() { (invitation(&rights)) }
         @if !replication.is_alone() || dr.is_primary() || dr.is_secondary() { div data-live="/ui/replication?part=live" data-every="2" { (live) } }
         @if can_change {
-            (parts::card("Change its role", html! {
+            (parts::card("Performance replication role", html! {
                 p { "Each action shows a preview first. " a href=(switch::ADDRESS) { "Planned switchover" } " guides you through all steps in order." }
                 div.actions { (buttons(&rights, rest)) }
             }))
@@ -125,7 +133,13 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         (disaster::actions(&dr, |ids| buttons(&rights, ids)))
     };
     let actions = html! { @if !replication.is_alone() { (buttons(&rights, first)) } };
-    Ok(Screen::new(NavSection::Status, replication.name(), body).actions(actions).call(ApiCall::read(STATUS)).into())
+    let title = match (replication.is_primary() || replication.is_secondary(), dr.is_primary()) {
+        _ if dr.is_secondary() => dr.dr_name(),
+        (true, _) => replication.name(),
+        (false, true) => dr.dr_name(),
+        (false, false) => "Replication",
+    };
+    Ok(Screen::new(NavSection::Status, title, body).actions(actions).call(ApiCall::read(STATUS)).into())
 }
 
 /// Shows the other screens of this section.
@@ -157,18 +171,19 @@ pub async fn below(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, S
         ApiCall::write(format!("sys/replication/{kind}/primary/secondary-token"), serde_json::json!({ "id": "old" })),
         ApiCall::write(format!("sys/replication/{kind}/secondary/update-primary"), serde_json::json!({ "token": "…" })),
     ];
-    let screen = Screen::new(NavSection::Status, "Switch sites", body).breadcrumb(replication.name(), "/ui/replication");
+    let screen = Screen::new(NavSection::Status, "Switch sites", body)
+        .breadcrumb(if is_dr { replication.dr_name() } else { replication.name() }, "/ui/replication");
     Ok(calls.into_iter().fold(screen, Screen::call).into())
 }
 
 fn invitation(rights: &PathCapabilities) -> Markup {
     html! {
         div.columns {
-            (parts::card("Primary", html! {
+            (parts::card("Performance primary", html! {
                 p { "Replicate secrets, users and policies to other clusters. They serve requests themselves, also while this cluster is unreachable." }
                 div.actions { (buttons(rights, &["enable-primary"])) }
             }))
-            (parts::card("Secondary", html! {
+            (parts::card("Performance secondary", html! {
                 p { "Replicate a primary. The primary's data replaces all data of this cluster." }
                 div.actions { (buttons(rights, &["activate-secondary"])) }
             }))
@@ -241,7 +256,7 @@ fn secondaries(replication: &ReplicationStatus, rights: &PathCapabilities) -> Ma
         })
         .collect();
     html! {
-        @if rows.is_empty() { (parts::empty("No secondaries yet", "A secondary is another cluster that replicates this cluster's shared data.", may(rights, "add-secondary").then(|| parts::main_button("/ui/do/add-secondary", "Add secondary")))) }
+        @if rows.is_empty() { (parts::empty("No secondaries yet", "A secondary is another cluster that replicates this cluster's shared data.", may(rights, "add-secondary").then(|| parts::main_button("/ui/do/add-secondary", "Add a performance secondary")))) }
         @else { (parts::table("Known secondaries", &["Secondary", "State", "Lag", "Last heartbeat", "Clocks apart", "Data", "Actions"], &rows)) }
     }
 }

@@ -163,6 +163,15 @@ impl ReplicationStatus {
         }
     }
 
+    /// Returns the label of the mode, for the status of DR replication.
+    pub fn dr_name(&self) -> &'static str {
+        match self.mode() {
+            "primary" => "DR Primary",
+            "secondary" | "bootstrapping" => "DR Secondary",
+            _ => "Disaster recovery",
+        }
+    }
+
     /// Returns the status style: that of the worst link.
     pub fn tone(&self) -> StatusStyle {
         let own = match self.mode() {
@@ -200,7 +209,7 @@ impl ReplicationStatus {
         }
         let (secondary_count, links) = (self.known_secondaries().len(), self.secondaries());
         match (self.is_primary(), secondary_count) {
-            (false, _) => "this cluster doesn't replicate".to_owned(),
+            (false, _) => "not enabled".to_owned(),
             (_, 0) => "no secondaries yet".to_owned(),
             _ => {
                 let last = links.iter().max_by(|a, b| a.lag.unwrap_or(f64::MAX).total_cmp(&b.lag.unwrap_or(f64::MAX)));
@@ -228,7 +237,7 @@ mod tests {
 
     #[test]
     fn the_menu_uses_the_labels_of_the_documentation() {
-        check(json!({ "mode": "disabled" }), "Performance", StatusStyle::Plain, "this cluster doesn't replicate");
+        check(json!({ "mode": "disabled" }), "Performance", StatusStyle::Plain, "not enabled");
         check(json!({ "mode": "primary", "state": "running" }), "Performance Primary", StatusStyle::Good, "no secondaries yet");
         let link = |status: &str| json!([{ "node_id": "eu", "connection_status": status, "state": "stream-wals", "lag_seconds": 0.0, "lag_records": 0 }]);
         let primary =

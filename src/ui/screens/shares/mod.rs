@@ -20,7 +20,7 @@ const SERVER: (&str, &str) = ("Server", "/ui/cluster");
 
 /// Renders the number of submitted and required shares.
 pub fn progress(provided: u64, needed: u64) -> Markup {
-    html! { p.progress { progress max=(needed) value=(provided) aria-label="Key shares given" {} " " (provided) "/" (needed) " keys provided" } }
+    html! { p.progress { progress max=(needed) value=(provided) aria-label="Key shares submitted" {} " " (provided) "/" (needed) " keys provided" } }
 }
 
 /// Operation in progress that requires key shares.
@@ -51,9 +51,9 @@ impl ShareProgress<'_> {
                 form method="post" {
                     input type="hidden" name="nonce" value=(self.nonce);
                     (input::show(&Input::new("key", "Key share", InputKind::Secret).required(), None))
-                    div.actions { button.button.main type="submit" { "Give this share" } }
+                    div.actions { button.button.main type="submit" { "Submit key share" } }
                 }
-                form method="post" { input type="hidden" name="nonce" value=(self.nonce); button.quiet type="submit" name="cancel" value="yes" { "Give it up" } }
+                form method="post" { input type="hidden" name="nonce" value=(self.nonce); button.quiet type="submit" name="cancel" value="yes" { "Cancel for all key holders" } }
             }
         };
         Screen::new(NavSection::Status, self.title, body).breadcrumb(SERVER.0, SERVER.1).call(call).into()
@@ -71,7 +71,7 @@ fn begin(ctx: &PageContext<'_>, title: &str, about: &str, inputs: &[Input], (err
             @if let Some(error) = error { (parts::notice(StatusStyle::Bad, html! { (error.text()) })) }
             form method="post" {
                 (input::show_all(inputs, ctx.is_sent().then_some(&ctx.form)))
-                div.actions { button.button.main type="submit" name="begin" value="yes" { "Begin" } a.button href=(SERVER.1) { "Cancel" } }
+                div.actions { button.button.main type="submit" name="begin" value="yes" { "Start" } a.button href=(SERVER.1) { "Cancel" } }
             }
         }
     };

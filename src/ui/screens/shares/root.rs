@@ -27,7 +27,7 @@ fn encoded(token: &str, error: Option<&ApiError>) -> ScreenOutcome {
             form method="post" action=(PAGE) {
                 input type="hidden" name="encoded" value=(token);
                 (input::show(&Input::new("otp", "One-time password", InputKind::Secret).required(), None))
-                div.actions { button.button.main type="submit" { "Open it" } (parts::button(SERVER.1, "Done")) }
+                div.actions { button.button.main type="submit" { "Decode the token" } (parts::button(SERVER.1, "Done")) }
             }
         }
     })

@@ -88,7 +88,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
             @if !errors.is_empty() { (parts::notice(StatusStyle::Bad, html! { ul { @for error in &errors { li { (error) } } } })) }
             form method="post" action="/ui/unseal" {
                 (input::show(&Input::new("key", "Unseal key portion", InputKind::Secret).required(), None))
-                div.actions { button.button.main type="submit" { "Unseal" } @if !is_sealed(&seal) { (parts::button("/ui/", "To the start")) } }
+                div.actions { button.button.main type="submit" { "Unseal" } @if !is_sealed(&seal) { (parts::button("/ui/", "Go to the start page")) } }
             }
             @if provided > 0 && is_sealed(&seal) { form method="post" action="/ui/unseal" { button.quiet type="submit" name="reset" value="yes" { "Start over" } } }
         }

@@ -3,15 +3,18 @@
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::{TaskScreen, Values, facts, template};
+use super::list::label_of;
+use super::offers::lists_of;
+use super::{TaskScreen, Values, facts, outcome, template};
 use crate::browser::url;
 use crate::call::ApiCall;
 use crate::input::{self, Input, InputKind};
 use crate::page_context::{Screen, ScreenOutcome, data_of, texts};
 use crate::parts::{self, StatusStyle};
+use crate::policy_paths::PolicyNames;
 use crate::screens::{mounts, sign_in};
 use coffer_sdk::Operation;
-use coffer_sdk::task_page::{Task, TaskCall, TaskInput, TaskInputKind};
+use coffer_sdk::task_page::{List, Task, TaskCall, TaskInput, TaskInputKind};
 
 /// Outcome of a task's API calls.
 struct TaskResult {
@@ -36,7 +39,22 @@ impl TaskScreen<'_> {
         self.ctx.data(&path).await.ok()
     }
 
-    async fn kind(&self, declared: &TaskInput) -> InputKind {
+    /// Returns the names in the user's policies for which the task is allowed; none if a wildcard allows others too.
+    async fn allowed_names(&self, task: &Task) -> Vec<String> {
+        let (PolicyNames { complete, examples }, rights) = (self.policy_names(&[task.id]), self.rights(&[task.id], &[""]).await);
+        let is_allowed = |name: &String| self.is_allowed(task, name, &rights);
+        if examples.iter().any(is_allowed) { Vec::new() } else { complete.into_iter().filter(is_allowed).collect() }
+    }
+
+    /// Returns the list and the label of the object that a task is about.
+    async fn subject(&self, task: &Task) -> Option<(&'static List, String)> {
+        let name = self.ctx.form.get("name").or_else(|| self.ctx.query.get("name"))?;
+        let is_about = |list: &&List| list.tasks.contains(&task.id) || task.calls.iter().any(|call| call.path == list.item);
+        let list = self.page.tabs.iter().flat_map(lists_of).find(is_about)?;
+        Some((list, if list.name.is_empty() { name.to_owned() } else { label_of(list, name, &self.object(list, name, None).await) }))
+    }
+
+    async fn kind(&self, task: &Task, declared: &TaskInput) -> InputKind {
         match declared.kind {
             TaskInputKind::Line => InputKind::Line,
             TaskInputKind::Secret => InputKind::Secret,
@@ -47,6 +65,10 @@ impl TaskScreen<'_> {
             TaskInputKind::List => InputKind::List,
             TaskInputKind::Map => InputKind::Map,
             TaskInputKind::NameIn(path) => {
+                let allowed = if declared.name == "name" { self.allowed_names(task).await } else { Vec::new() };
+                if !allowed.is_empty() {
+                    return selection(allowed);
+                }
                 selection(self.ctx.names(&ApiCall::list(format!("{}{path}", self.mount.path))).await.unwrap_or_default())
             }
             TaskInputKind::OtherMount => {
@@ -70,7 +92,7 @@ impl TaskScreen<'_> {
             if stored.is_some() && given.is_some() {
                 continue;
             }
-            let mut input = Input::new(declared.name, declared.label, self.kind(declared).await).help(declared.help);
+            let mut input = Input::new(declared.name, declared.label, self.kind(task, declared).await).help(declared.help);
             input.value = given.unwrap_or(declared.value).to_owned();
             input.is_encoded = matches!(declared.kind, TaskInputKind::Encoded);
             (input.is_required, input.is_rare) = (declared.is_required, declared.is_rare);
@@ -124,7 +146,7 @@ impl TaskScreen<'_> {
             let call =
                 self.call(task_call, data, &result.values).ok_or("a value is missing, or not valid in a path")?.hiding(secret.clone());
             let response = self.ctx.call_api(&call).await.map_err(|error| match at {
-                0 => error.text(),
+                0 => error.text_with_path(),
                 _ => format!("{} (at step {} of {}: {})", error.text(), at + 1, task.calls.len(), call.path),
             })?;
             result.warnings.extend(texts(&response["warnings"]));
@@ -151,6 +173,9 @@ impl TaskScreen<'_> {
     /// Shows a task, or runs it.
     pub(super) async fn form(&self, task: &'static Task) -> ScreenOutcome {
         let inputs = self.inputs(task, false).await;
+        // The task may delete the object that has the label.
+        let subject = self.subject(task).await;
+        let title = self.title(task, subject.as_ref().map(|(_, label)| label.as_str()));
         let mut errors = Vec::new();
         if self.ctx.is_sent() && task.choices.is_empty() {
             match input::read(&inputs, &self.ctx.form) {
@@ -165,21 +190,20 @@ impl TaskScreen<'_> {
                         return sign_in::test(self.ctx, self.mount.name(), data, &self.home_of(task)).await;
                     }
                     match self.run(task, &data).await {
-                        Ok(result) => return self.done(task, result),
+                        Ok(result) => return self.done(task, title, subject, result),
                         Err(error) => errors.push(error),
                     }
                 }
             }
         }
         let body = self.body(task, &inputs, &errors, false);
-        let mut screen =
-            self.breadcrumbs(Screen::new(self.area(), self.title(task), body)).breadcrumb(self.mount.name(), self.home_of(task));
+        let mut screen = self.breadcrumbs(Screen::new(self.area(), title, body)).breadcrumb(self.mount.name(), self.home_of(task));
         screen.status = if errors.is_empty() { 200 } else { 422 };
         screen.into()
     }
 
-    fn title(&self, task: &Task) -> String {
-        match self.ctx.query.get("name") {
+    fn title(&self, task: &Task, label: Option<&str>) -> String {
+        match self.ctx.query.get("name").map(|name| label.unwrap_or(name)) {
             Some(name) if task.inputs.iter().all(|input| input.name != "name") || !task.stored.is_empty() => {
                 format!("{}: {name}", task.title)
             }
@@ -216,22 +240,25 @@ impl TaskScreen<'_> {
         }
     }
 
-    fn done(&self, task: &Task, result: TaskResult) -> ScreenOutcome {
+    fn done(&self, task: &Task, title: String, subject: Option<(&List, String)>, result: TaskResult) -> ScreenOutcome {
         let home = self.home_of(task);
         if task.results.is_empty() {
-            let message = [format!("Done: {}", self.title(task))].into_iter().chain(result.warnings).collect::<Vec<_>>().join(". ");
+            let object = subject.as_ref().map(|(list, label)| (*list, label.as_str()));
+            let sentence = outcome::sentence(&self.mount.kind, self.mount.name(), task, object);
+            let message = [sentence].into_iter().chain(result.warnings).collect::<Vec<_>>().join(" ");
             return ScreenOutcome::Redirect { to: home, message, cookies: Vec::new() };
         }
         let fields = task.results.iter().map(|(field, _)| field.strip_prefix("base64:").unwrap_or(field));
         let shown: Values = fields.filter_map(|field| Some((field.to_owned(), result.values.get(field)?.clone()))).collect();
-        let is_once = parts::has_secret(&Value::Object(shown));
+        // Tasks that show a stored secret can be repeated.
+        let is_once = parts::has_secret(&Value::Object(shown)) && !task.button.starts_with("Show ");
         let body = html! {
             @if !result.warnings.is_empty() { (parts::notice(StatusStyle::Busy, html! { @for text in &result.warnings { p { (text) } } })) }
             @if is_once { (parts::notice(StatusStyle::Plain, html! { "This is shown once. Copy what you need before you leave." })) }
             section.card data-once[is_once] { (facts(task.results, &result.values, parts::copyable)) }
             div.actions { (parts::done(&home)) }
         };
-        let screen = self.breadcrumbs(Screen::new(self.area(), self.title(task), body)).breadcrumb(self.mount.name(), home);
+        let screen = self.breadcrumbs(Screen::new(self.area(), title, body)).breadcrumb(self.mount.name(), home);
         screen.call(result.call).into()
     }
 }

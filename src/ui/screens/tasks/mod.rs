@@ -2,6 +2,8 @@
 
 mod form;
 mod list;
+mod offers;
+mod outcome;
 mod template;
 
 use base64::Engine as _;
@@ -9,14 +11,14 @@ use base64::engine::general_purpose::STANDARD;
 use maud::{Markup, html};
 use serde_json::{Map, Value};
 
-use super::engine::may;
+use super::identity::oidc;
 use super::mounts::Mount;
 use crate::browser::url;
 use crate::call::ApiCall;
 use crate::namespace;
 use crate::page_context::{NavSection, PageContext, PathCapabilities, Screen, ScreenError, ScreenOutcome};
 use crate::parts::{self, StatusStyle};
-use coffer_sdk::Operation;
+use crate::policy_paths::PolicyPaths;
 use coffer_sdk::task_page::{Block, Column, Tab, Task, TaskPage};
 
 /// Query parameter of the generic list of API calls.
@@ -30,10 +32,14 @@ struct TaskScreen<'s> {
     ctx: &'s PageContext<'s>,
     mount: &'s Mount,
     page: &'static TaskPage,
+    policy_paths: PolicyPaths,
 }
 
 /// Returns the task page of a mount's kind.
 pub fn page_of(ctx: &PageContext<'_>, mount: &Mount) -> Option<&'static TaskPage> {
+    if mount.kind == "identity" {
+        return Some(&oidc::PAGE);
+    }
     ctx.node.kinds().into_iter().find(|kind| kind.name == mount.kind && kind.is_auth == mount.is_auth)?.page
 }
 
@@ -43,7 +49,7 @@ pub fn page_of(ctx: &PageContext<'_>, mount: &Mount) -> Option<&'static TaskPage
 /// If the object does not exist, or the API returns an error.
 pub async fn show(ctx: &PageContext<'_>, mount: &Mount, path: &str) -> Result<Option<ScreenOutcome>, ScreenError> {
     let Some(page) = page_of(ctx, mount).filter(|_| !ctx.query.has("do") && !ctx.query.has(ALL_CALLS)) else { return Ok(None) };
-    let screen = TaskScreen { ctx, mount, page };
+    let screen = TaskScreen { ctx, mount, page, policy_paths: PolicyPaths::read(ctx).await.unwrap_or_default() };
     if let Some(id) = ctx.query.get("task") {
         let task = screen.task(id).ok_or(ScreenError::NotFound)?;
         return Ok(Some(screen.form(task).await));
@@ -51,7 +57,14 @@ pub async fn show(ctx: &PageContext<'_>, mount: &Mount, path: &str) -> Result<Op
     if path.is_empty() {
         return Ok(Some(screen.tab().await?.into()));
     }
-    screen.item(path).await
+    let path = path.trim_end_matches('/');
+    Ok(screen.item(path).await?.or_else(|| screen.task_at(path)))
+}
+
+/// Returns the value of `{name}` if `path` matches `template`.
+fn name_in<'p>(template: &str, path: &'p str) -> Option<&'p str> {
+    let (before, after) = template.split_once("{name}")?;
+    path.strip_prefix(before)?.strip_suffix(after).filter(|name| !name.is_empty() && !name.contains('/'))
 }
 
 /// Returns the address of a tab: its title in lower case.
@@ -111,31 +124,16 @@ impl TaskScreen<'_> {
         tab.map_or_else(|| self.mount.at(""), |tab| self.tab_address(tab))
     }
 
-    /// Returns the operation and the API path whose capability a task needs.
-    fn needs(&self, task: &Task, name: &str) -> Option<(Operation, String)> {
-        let call = task.calls.last()?;
-        let mut values: Values = template::placeholders(call.path).into_iter().map(|name| (name.to_owned(), "x".into())).collect();
-        if !name.is_empty() {
-            values.insert("name".to_owned(), name.into());
-        }
-        Some((call.operation, template::path(call.path, &self.mount.path, &values)?))
-    }
-
-    /// Reads the capabilities for `tasks` with each of `names`.
-    async fn rights(&self, tasks: &[&str], names: &[&str]) -> PathCapabilities {
-        let tasks: Vec<&Task> = tasks.iter().filter_map(|id| self.task(id)).collect();
-        let paths = names.iter().flat_map(|name| tasks.iter().filter_map(|task| self.needs(task, name)));
-        let paths: Vec<String> = paths.map(|(_, path)| path).collect();
-        self.ctx.rights(&paths.iter().map(String::as_str).collect::<Vec<_>>()).await
-    }
-
-    fn is_allowed(&self, task: &Task, name: &str, rights: &PathCapabilities) -> bool {
-        self.needs(task, name).is_none_or(|(operation, path)| may(rights, operation, &path))
+    /// Redirects from an API path, such as `creds/ro`, to the task that calls it.
+    fn task_at(&self, path: &str) -> Option<ScreenOutcome> {
+        let mut tasks = self.page.tasks.iter().filter(|task| !task.results.is_empty());
+        let (task, name) = tasks.find_map(|task| Some((task, name_in(task.calls.last()?.path, path)?)))?;
+        Some(super::go(&url(&self.base(), &[("task", task.id), ("name", name)])))
     }
 
     /// Renders buttons for the tasks that the user may run. Tasks without input run at once.
     fn buttons(&self, ids: &[&str], name: &str, rights: &PathCapabilities, is_in_row: bool) -> Markup {
-        let tasks = ids.iter().filter_map(|id| self.task(id)).filter(|task| self.is_allowed(task, name, rights));
+        let tasks = self.allowed(ids, name, rights).into_iter();
         html! {
             @for (at, task) in tasks.enumerate() {
                 @let to = url(&self.base(), &[("task", task.id), ("name", name)]);
@@ -150,8 +148,8 @@ impl TaskScreen<'_> {
     }
 
     /// Renders the links to the tabs and to the generic list of API calls.
-    fn tabs(&self, current: &str) -> Markup {
-        let tabs = self.page.tabs.iter().map(|tab| (tab.title, self.tab_address(tab), tab.title == current));
+    fn tabs(&self, usable: &[&Tab], current: &str) -> Markup {
+        let tabs = usable.iter().map(|tab| (tab.title, self.tab_address(tab), tab.title == current));
         let all = ("All API calls", format!("{}?{ALL_CALLS}", self.mount.at("")), false);
         parts::tabs(self.page.title, &tabs.chain([all]).collect::<Vec<_>>())
     }
@@ -176,24 +174,28 @@ impl TaskScreen<'_> {
     }
 
     async fn tab(&self) -> Result<Screen, ScreenError> {
-        let title = format!("{}/", self.mount.name());
+        let title = if self.mount.is_built_in() { self.page.title.to_owned() } else { format!("{}/", self.mount.name()) };
         let slug_given = self.ctx.query.text("tab");
         if slug_given.is_empty() && self.is_new().await {
             let body = self.start().await;
             return Ok(self.breadcrumbs(Screen::new(self.area(), title, body)));
         }
-        let tab = match slug_given {
-            "" => self.page.tabs.first(),
-            given => self.page.tabs.iter().find(|tab| slug(tab.title) == given),
+        let rights = self.page_rights().await;
+        let usable = self.usable_tabs(&rights);
+        let tab = match (slug_given, usable.first()) {
+            ("", Some(first)) => first,
+            ("", None) => {
+                let body = html! { (self.tabs(&usable, "")) (parts::denied("see or change anything on this page")) };
+                return Ok(self.breadcrumbs(Screen::new(self.area(), title, body)));
+            }
+            (given, _) => self.page.tabs.iter().find(|tab| slug(tab.title) == given).ok_or(ScreenError::NotFound)?,
         };
-        let tab = tab.ok_or(ScreenError::NotFound)?;
-        let rights = self.rights(&tasks_of(tab).collect::<Vec<_>>(), &[""]).await;
         let mut blocks = Vec::new();
         for block in tab.blocks {
             blocks.push(self.block(block, &rights).await?);
         }
         let body = html! {
-            (self.tabs(tab.title))
+            (self.tabs(&usable, tab.title))
             @if !tab.about.is_empty() { p.lead.faint { (tab.about) } }
             @for block in &blocks { (block) }
         };
@@ -205,18 +207,19 @@ impl TaskScreen<'_> {
         match block {
             Block::List(list) => self.list(list).await,
             Block::Settings { title, path, fields, task } => {
-                let data = self.ctx.data(&format!("{}{path}", self.mount.path)).await.unwrap_or_default();
+                let data = self.ctx.data(&format!("{}{path}", self.mount.path)).await;
                 Ok(html! {
                     section.card {
                         div.heading { h2 { (title) } div.actions { (self.buttons(&[task], "", rights, false)) } }
-                        (facts(fields, &data, parts::value))
+                        @if data.as_ref().is_err_and(|error| error.status == 403) { (parts::denied("read these settings")) }
+                        (facts(fields, &data.unwrap_or_default(), parts::value))
                     }
                 })
             }
             Block::Address { title, about, url } => {
                 let mut values = self.known();
                 values.insert("address".to_owned(), "".into());
-                let below = template::value(url, &values).unwrap_or_default();
+                let below = template::value(&url.replace("/v1/{mount}", "/v1/{namespace}{mount}"), &values).unwrap_or_default();
                 let host = self.ctx.request.header("host").unwrap_or_default();
                 let scheme = if self.ctx.request.is_encrypted() { "https" } else { "http" };
                 Ok(html! {
