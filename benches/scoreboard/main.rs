@@ -13,7 +13,7 @@
 //! both |
 //! | [`probe`], [`counters`], [`machine`] | performance of the machine, resource usage of processes, description of the machine |
 //!
-//! `docs/performance.md` describes the method. Not here: limits that CI checks (`tests/`).
+//! `benches/README.md` describes the method. Not here: limits that CI checks (`tests/`).
 #![allow(missing_docs, reason = "a program, not a library")]
 
 mod args;

@@ -258,7 +258,7 @@ fn anchors(page: &Path) -> Vec<String> {
 #[test]
 fn documentation_links_are_valid() {
     let is_page = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "md");
-    let folders = ["docs", "src", "tests", "jepsen"].into_iter().flat_map(walk_files).filter(is_page);
+    let folders = ["benches", "docs", "src", "tests", "jepsen"].into_iter().flat_map(walk_files).filter(is_page);
     let pages = ["README.md", "CHANGELOG.md"].map(PathBuf::from).into_iter().chain(folders);
     let mut violations = Vec::new();
     for page in pages {

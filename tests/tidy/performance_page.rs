@@ -1,4 +1,5 @@
-//! The results in `docs/performance.md` are those of the newest run of each metric in `benches/results`. `make docs` writes them.
+//! The results in `docs/performance.md` and `benches/README.md` are those of the newest run of each metric in `benches/results`.
+//! `make docs` writes them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,13 +7,30 @@ use std::fs;
 use serde::Deserialize;
 use serde_json::Value;
 
-const PAGE: &str = "docs/performance.md";
 const RESULTS: &str = "benches/results";
 const BEGIN: &str = "<!-- Written by `make docs`, from benches/results. -->\n";
 const END: &str = "<!-- End of the part that `make docs` writes. -->";
 
+/// Rows of `docs/performance.md`: metric, beginning of the case, unit, and label.
+const LAG: &[[&str; 4]] = &[
+    ["lag", "0 ms one way, 50 % of maximum: p50", "ms", "same machine, median"],
+    ["lag", "0 ms one way, 50 % of maximum: p99", "ms", "same machine, p99"],
+    ["lag", "20 ms one way, 50 % of maximum: p99", "ms", "20 ms one way, p99"],
+    ["lag", "80 ms one way, 50 % of maximum: p99", "ms", "80 ms one way, p99"],
+    ["lag", "20 ms one way, 0.1 % lost, 50 % of maximum: p99", "ms", "20 ms one way, 0.1 % of packets lost, p99"],
+];
+const CLUSTER: &[[&str; 4]] = &[
+    ["kv-write", "64 clients", "writes/s", "KV v2 writes, 64 clients"],
+    ["kv-latency", "1 client", "p50 µs", "latency of a write, one client"],
+    ["kv-read", "64 clients", "reads/s", "KV v2 reads, 64 clients"],
+    ["approle", "64 clients", "logins/s", "AppRole logins, 64 clients"],
+    ["failover", "kill -9 of the active node, p50", "ms", "failover: `kill -9` of the active node to the next write, median"],
+];
+
 #[derive(Deserialize)]
 struct Run {
+    #[serde(skip)]
+    file: String,
     commit: String,
     machine: Machine,
     settings: Settings,
@@ -81,43 +99,90 @@ fn titles() -> BTreeMap<String, String> {
     super::sources("benches/scoreboard/metrics").into_iter().filter_map(title_of).collect()
 }
 
-fn section(file: &str, run: &Run, metric: &Metric, title: &str) -> String {
-    let Run { commit, machine: Machine { cpu, cores }, settings: Settings { quick, rounds, seconds }, .. } = run;
+/// Returns the values of Coffer, OpenBao and etcd as cells of a table.
+fn values(row: &Row) -> String {
+    let is_noise = |value: Option<&Value>| row.unit.ends_with("added") && value.and_then(Value::as_f64).is_some_and(|cost| cost < 0.0);
+    let cell = |value| if is_noise(value) { "noise".to_owned() } else { number(value) };
+    [Some(&row.coffer), row.peers.get("openbao"), row.peers.get("etcd")].map(cell).join(" | ")
+}
+
+/// Returns the command, machine and commit of a run, for a page in a top-level folder.
+fn origin(run: &Run, metrics: &str) -> String {
+    let Run { file, commit, machine: Machine { cpu, cores }, settings: Settings { quick, rounds, seconds }, .. } = run;
     let length = if *quick { "--quick".to_owned() } else { format!("--rounds {rounds}") };
+    let commit = commit.get(..7).unwrap_or(commit);
+    format!(
+        "`make bench ARGS=\"--only {metrics} {length} --seconds {seconds}\"`, {cores} cores of {cpu}, commit [{commit}](../{RESULTS}/{file})"
+    )
+}
+
+fn section(run: &Run, metric: &Metric, title: &str) -> String {
     let (initial, rest) = title.split_at(1);
     let mut text = format!(
-        "\n### {}{}\n\n`make bench ARGS=\"--only {} {length} --seconds {seconds}\"`, {cores} cores of {cpu}, \
-         commit [{}](../{RESULTS}/{file})\n\n| Case | Unit | Coffer | OpenBao | etcd | Gate |\n| --- | --- | --: | --: | --: | --- |\n",
-        initial.to_uppercase(),
-        rest,
+        "\n### {}\n\n**{}{rest}**\n\n{}\n\n| Case | Unit | Coffer | OpenBao | etcd | Gate |\n| --- | --- | --: | --: | --: | --- |\n",
         metric.name,
-        commit.get(..7).unwrap_or(commit),
+        initial.to_uppercase(),
+        origin(run, &metric.name),
     );
-    for row in metric.lines.iter().filter(|row| !row.bars.is_empty() && row.coffer.is_number()) {
-        let values = [Some(&row.coffer), row.peers.get("openbao"), row.peers.get("etcd")].map(number).join(" | ");
-        text += &format!("| {} | {} | {values} | {} |\n", row.case, row.unit, gates(row));
+    let is_listed = |row: &&Row| (!row.bars.is_empty() || row.unit == "GiB on disk") && row.coffer.is_number();
+    for row in metric.lines.iter().filter(is_listed) {
+        text += &format!("| {} | {} | {} | {} |\n", row.case, row.unit, values(row), gates(row));
     }
     text
 }
 
+/// The newest run of each metric, by its name.
+type Newest<'a> = BTreeMap<&'a str, (&'a Run, &'a Metric)>;
+
+/// Returns a table of selected rows, followed by their runs.
+fn summary(newest: &Newest<'_>, header: &str, rows: &[[&str; 4]], cells: fn(&Row) -> String) -> String {
+    let (mut text, mut runs) = (header.to_owned(), BTreeMap::<&str, (&Run, Vec<&str>)>::new());
+    for [name, case, unit, label] in rows {
+        let (run, metric) = newest[name];
+        let row = metric.lines.iter().find(|row| row.case.starts_with(case) && row.unit == *unit).expect(label);
+        text += &format!("| {label} | {unit} | {} |\n", cells(row));
+        let (_, names) = runs.entry(&run.file).or_insert((run, Vec::new()));
+        if !names.contains(name) {
+            names.push(name);
+        }
+    }
+    runs.values().fold(text, |text, (run, names)| format!("{text}\n{}\n", origin(run, &names.join(","))))
+}
+
+/// Checks the generated part of a page, or writes it.
+fn check(path: &str, results: &str) {
+    let page = fs::read_to_string(path).expect("the page can be read");
+    let (before, rest) = page.split_once(BEGIN).expect("the page marks where its results begin");
+    let (_, after) = rest.split_once(END).expect("the page marks where its results end");
+    let generated = format!("{before}{BEGIN}{results}\n{END}{after}");
+    if std::env::var_os("DOCS_WRITE").is_some() {
+        return fs::write(path, generated).expect("the page can be written");
+    }
+    assert!(page == generated, "{path} lacks the newest results: run `make docs`");
+}
+
 #[test]
-fn the_performance_page_has_the_newest_results() {
+fn the_pages_have_the_newest_results() {
     let names = fs::read_dir(RESULTS).expect("the results can be listed").map(|entry| entry.expect("a result can be listed").file_name());
     let mut files: Vec<String> = names.filter_map(|name| name.into_string().ok()).filter(|name| name.ends_with(".json")).collect();
     // Names begin with the time of the run.
     files.sort();
-    let (mut sections, titles) = (BTreeMap::new(), titles());
-    for file in &files {
-        let run: Run = serde_json::from_slice(&fs::read(format!("{RESULTS}/{file}")).expect("a result can be read")).expect(file);
-        let measured = run.metrics.iter().filter(|metric| !metric.lines.is_empty());
-        sections.extend(measured.map(|metric| ((metric.number, metric.name.clone()), section(file, &run, metric, &titles[&metric.name]))));
-    }
-    let page = fs::read_to_string(PAGE).expect("the page can be read");
-    let (before, rest) = page.split_once(BEGIN).expect("the page marks where its results begin");
-    let (_, after) = rest.split_once(END).expect("the page marks where its results end");
-    let generated = format!("{before}{BEGIN}{}\n{END}{after}", sections.into_values().collect::<String>());
-    if std::env::var_os("DOCS_WRITE").is_some() {
-        return fs::write(PAGE, generated).expect("the page can be written");
-    }
-    assert!(page == generated, "{PAGE} lacks the newest results: run `make docs`");
+    let read = |file: String| {
+        let run: Run = serde_json::from_slice(&fs::read(format!("{RESULTS}/{file}")).expect("a result can be read")).expect(&file);
+        Run { file, ..run }
+    };
+    let runs: Vec<Run> = files.into_iter().map(read).collect();
+    let metrics = runs.iter().flat_map(|run| run.metrics.iter().map(move |metric| (run, metric)));
+    let mut newest = Newest::new();
+    newest.extend(metrics.filter(|(_, metric)| !metric.lines.is_empty()).map(|(run, metric)| (metric.name.as_str(), (run, metric))));
+
+    let (mut all, titles) = (newest.values().collect::<Vec<_>>(), titles());
+    all.sort_by_key(|(_, metric)| metric.number);
+    check("benches/README.md", &all.iter().map(|(run, metric)| section(run, metric, &titles[&metric.name])).collect::<String>());
+
+    let lag = "\n## Replication lag\n\nFrom the primary's response to a write until a client of the secondary reads the value, at half of \
+               the maximum write rate:\n\n| Network | Unit | Lag |\n| --- | --- | --: |\n";
+    let cluster = "\n## One cluster\n\n| Case | Unit | Coffer | OpenBao | etcd |\n| --- | --- | --: | --: | --: |\n";
+    let tables = [summary(&newest, lag, LAG, |row| number(Some(&row.coffer))), summary(&newest, cluster, CLUSTER, values)];
+    check("docs/performance.md", &tables.concat());
 }

@@ -1,7 +1,7 @@
 //! Limits for the cost of a request in log entries, fsyncs and bytes. No limit depends on time, so results are the same on a busy machine.
 //! Limits that depend on load, such as writes per fsync, are loose.
 //!
-//! `docs/performance.md` lists measured values next to these limits.
+//! `benches/README.md` lists measured values next to these limits.
 
 mod entries;
 mod link;
