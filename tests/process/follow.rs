@@ -52,13 +52,13 @@ pub fn commands(heading: &str) -> Vec<(String, String)> {
 }
 
 /// Output of `operator init`.
-struct InitOutput {
-    keys: Vec<String>,
-    root: String,
+pub struct InitOutput {
+    pub keys: Vec<String>,
+    pub root: String,
 }
 
 impl InitOutput {
-    fn of(output: &str) -> Self {
+    pub fn of(output: &str) -> Self {
         let values_after =
             |words: &'static str| output.lines().filter(move |line| line.starts_with(words)).filter_map(|line| line.split(": ").nth(1));
         Self { keys: values_after("Unseal Key ").map(str::to_owned).collect(), root: values_after("Initial Root Token").collect() }

@@ -78,6 +78,12 @@ impl Node {
 
     /// Starts the process and waits until it responds.
     pub fn start(&mut self) {
+        self.spawn();
+        wait_until("the node responds", Duration::from_secs(30), || self.get("sys/seal-status", "").is_some());
+    }
+
+    /// Starts the process.
+    pub fn spawn(&mut self) {
         assert!(self.child.is_none(), "{} is running", self.name);
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log_path()).unwrap();
         // The disk may be new.
@@ -94,7 +100,6 @@ impl Node {
             .spawn()
             .unwrap();
         self.child = Some(child);
-        wait_until("the node responds", Duration::from_secs(30), || self.get("sys/seal-status", "").is_some());
     }
 
     /// Returns the data folder, which is also the working folder: relative paths differ between nodes.

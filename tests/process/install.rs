@@ -1,0 +1,112 @@
+//! Follows "A cluster" of `docs/install.md`: three nodes with TLS from a private certificate authority.
+//!
+//! A machine is a folder and a pair of ports on loopback. `systemctl`, `sudo`, copying files and typing keys are simulated.
+
+use std::fs;
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use super::follow::{InitOutput, blocks, commands};
+use super::manual::bash;
+use super::node::{Node, free_ports, wait_until};
+
+const HEADING: &str = "A cluster";
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+struct Machine {
+    node: Node,
+    /// Stands for `/etc/coffer` and the operator's home folder.
+    home: PathBuf,
+    /// The `export` commands that the operator has typed.
+    exports: String,
+}
+
+impl Machine {
+    fn new(folder: &Path, number: usize, port: u16) -> Self {
+        let home = folder.join(format!("home-{number}"));
+        fs::create_dir(&home).unwrap();
+        Self { node: Node::new(folder, "primary", &format!("node-{number}"), port, &[]), home, exports: String::new() }
+    }
+
+    /// Translates the name, paths and addresses of the page into those of this machine and its peers at `ports`.
+    fn localize(&self, text: &str, ports: &[u16]) -> String {
+        let own = self.node.port;
+        let mut text = text
+            .replace("node-1", &self.node.name)
+            .replace("/etc/coffer", &self.home.display().to_string())
+            .replace("/var/lib/coffer", &self.node.folder().display().to_string())
+            .replace("\napi_addr     = \"https://10.0.0.1:8200", &format!("\napi_addr = \"https://127.0.0.1:{own}"))
+            .replace("10.0.0.1:8201", &format!("127.0.0.1:{}", own + 1))
+            .replace("0.0.0.0:8200", &format!("127.0.0.1:{own}"));
+        for (number, port) in (1..).zip(ports) {
+            text = text.replace(&format!("10.0.0.{number}:8200"), &format!("127.0.0.1:{port}"));
+        }
+        assert!(!text.contains("10.0.0."), "only loopback addresses may remain: {text}");
+        text
+    }
+
+    /// Runs a command with a line of input. Returns its output, or its errors if it fails.
+    fn run(&self, command: &str, input: &str) -> Result<String, String> {
+        let output = bash(&self.home, &format!("{}echo '{input}' | {command}", self.exports));
+        let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(format!("{command}: {}", text(&output.stderr))) }
+    }
+
+    /// Runs one command of the page.
+    fn follow(&mut self, command: &str, init: &mut Option<InitOutput>) {
+        if command.starts_with("export") {
+            self.exports += &format!("{command}\n");
+        } else if command.starts_with("systemctl restart") {
+            self.node.spawn();
+            wait_until("the node listens", TIMEOUT, || TcpStream::connect(("127.0.0.1", self.node.port)).is_ok());
+        } else if command.starts_with("coffer operator init") {
+            *init = Some(InitOutput::of(&self.run(command, "").unwrap()));
+        } else if command.starts_with("coffer operator unseal") {
+            let mut keys = init.as_ref().unwrap().keys[..2].iter().cycle();
+            wait_until("the node is unsealed", TIMEOUT, || {
+                self.run(command, keys.next().unwrap()).is_ok() && self.run("coffer status", "").is_ok()
+            });
+        } else if command.starts_with("coffer login") {
+            wait_until("the operator is logged in", TIMEOUT, || self.run(command, &init.as_ref().unwrap().root).is_ok());
+        } else if command.contains("# until it shows three voters") {
+            let voters = |peers: String| peers.lines().filter(|line| line.trim_end().ends_with("true")).count();
+            wait_until("all nodes are voters", TIMEOUT, || self.run(command, "").map(voters) == Ok(3));
+        } else if !command.starts_with("systemctl enable") {
+            self.run(command, "").unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_cluster_forms_with_certificates_of_a_private_authority() {
+    let Some(_) = coffer_testkit::require_programs("openssl", "install OpenSSL 3", ["openssl"]) else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let ports = [free_ports(), free_ports(), free_ports()];
+    let mut machines: Vec<_> = (1..).zip(ports).map(|(number, port)| Machine::new(folder.path(), number, port)).collect();
+    let config = blocks(HEADING, "hcl").concat();
+    for machine in &machines {
+        fs::write(machine.node.config(), machine.localize(&config, &ports)).unwrap();
+    }
+
+    let mut init = None;
+    for (target, command) in commands(HEADING) {
+        if target == "admin" {
+            let output = bash(folder.path(), &format!("set -e; {}", command.replace("10.0.0.$n", "127.0.0.1")));
+            assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
+            continue;
+        }
+        // `install` reads the files where the administrator has created them.
+        let command = command.trim_start_matches("sudo ").replace(" -g coffer", "");
+        let command = if command.starts_with("install ") { format!("(cd .. && {command})") } else { command };
+        for machine in machines.iter_mut().filter(|machine| target == "each" || target == machine.node.name) {
+            machine.follow(&machine.localize(&command, &ports), &mut init);
+        }
+    }
+
+    let root = init.unwrap().root;
+    machines[1].run(&format!("VAULT_TOKEN={root} coffer write cubbyhole/app password=s3cr3t"), "").unwrap();
+    assert_eq!(machines[2].run(&format!("VAULT_TOKEN={root} coffer read -field=password cubbyhole/app"), "").unwrap().trim(), "s3cr3t");
+    let untrusted = machines[0].run("env -u VAULT_CACERT coffer status", "").unwrap_err();
+    assert!(untrusted.contains("UnknownIssuer"), "{untrusted}");
+}
