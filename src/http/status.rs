@@ -51,7 +51,7 @@ fn engine(error: &EngineError) -> (u16, Vec<String>) {
         EngineError::NotFound(text) if text.is_empty() => (404, Vec::new()),
         EngineError::NotFound(text) if text == "unsupported path" => (404, vec![listed(text)]),
         EngineError::NotFound(_) => one(404, error),
-        EngineError::Unavailable(_) => one(503, error),
+        EngineError::Unavailable(_) | EngineError::RolledBack(_) => one(503, error),
         EngineError::TooMany(text) => (429, vec![listed(text)]),
         EngineError::AsFailure(text) => (500, vec![listed(text)]),
         EngineError::Barrier(_) | EngineError::Internal(_) => (500, vec![listed("internal error")]),

@@ -5,7 +5,7 @@ use coffer_barrier::BarrierError;
 
 /// Error of a request to an engine. `http` maps the variants to HTTP statuses.
 ///
-/// The texts of the first nine are sent to the client: they name the cause and contain no storage key.
+/// The texts of the first ten are sent to the client: they name the cause and contain no storage key.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
     /// The request is invalid.
@@ -34,6 +34,9 @@ pub enum EngineError {
     /// The cluster cannot handle the request in its current state. The client may retry.
     #[error("{0}")]
     Unavailable(String),
+    /// An external task has failed in an outage and has undone its changes. The client may retry; the core does not.
+    #[error("{0}")]
+    RolledBack(String),
     /// The request would exceed a limit on the number of objects.
     #[error("{0}")]
     TooMany(String),

@@ -46,10 +46,11 @@ fn change_access(access: &mut Vec<Value>, change: Change, email: &str, role: &st
     }
 }
 
-/// Reads the policy in version 3: with a lower one, a write would remove its conditions.
+/// Reads the policy in the highest version of its resource: with a lower one, a write would remove its conditions.
 async fn read(client: &Client<'_>, Resource { service, path, api }: &Resource) -> Result<Value, RestError> {
     let (method, suffix, body) = match api {
         PolicyApi::Post => (Method::POST, ":getIamPolicy", json!({ "options": { "requestedPolicyVersion": 3 } })),
+        PolicyApi::Table => (Method::POST, ":getIamPolicy", json!({ "options": { "requestedPolicyVersion": 1 } })),
         PolicyApi::Get => (Method::GET, ":getIamPolicy?options.requestedPolicyVersion=3", Value::Null),
         PolicyApi::ServiceAccount => (Method::POST, ":getIamPolicy?options.requestedPolicyVersion=3", json!({})),
         PolicyApi::Compute => (Method::GET, "/getIamPolicy?optionsRequestedPolicyVersion=3", Value::Null),
@@ -63,7 +64,9 @@ async fn read(client: &Client<'_>, Resource { service, path, api }: &Resource) -
 async fn write(client: &Client<'_>, Resource { service, path, api }: &Resource, policy: Value) -> Result<(), RestError> {
     let etag = policy["etag"].as_str().and_then(|etag| HeaderValue::from_str(etag).ok()).filter(|_| *api == PolicyApi::Dataset);
     let (method, suffix, body) = match api {
-        PolicyApi::Post | PolicyApi::Get | PolicyApi::ServiceAccount => (Method::POST, ":setIamPolicy", json!({ "policy": policy })),
+        PolicyApi::Post | PolicyApi::Table | PolicyApi::Get | PolicyApi::ServiceAccount => {
+            (Method::POST, ":setIamPolicy", json!({ "policy": policy }))
+        }
         PolicyApi::Compute => (Method::POST, "/setIamPolicy", json!({ "policy": policy })),
         PolicyApi::Bucket => (Method::PUT, "/iam", policy),
         PolicyApi::Dataset => (Method::PATCH, "?accessPolicyVersion=3", json!({ "access": policy["access"] })),

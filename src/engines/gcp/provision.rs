@@ -100,7 +100,11 @@ pub(super) async fn provision(
         Err(error) => {
             // The task is retried only while something may be left.
             let is_left = additions.remove(client).await.iter().any(|error| !error.is_refusal());
-            return Err(if is_left { error.into_retryable() } else { EngineError::Invalid(error.to_string()) });
+            return Err(match error {
+                error if is_left => error.into_retryable(),
+                EngineError::Unavailable(text) => EngineError::RolledBack(text),
+                error => error,
+            });
         }
     };
     if let Some(previous) = stored {

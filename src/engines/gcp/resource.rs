@@ -1,7 +1,7 @@
 //! Resources of Google Cloud that have an IAM policy: their names in bindings, and their APIs.
 
 use super::client::path_of;
-use PolicyApi::{Bucket, Compute, Dataset, Get, Post, ServiceAccount};
+use PolicyApi::{Bucket, Compute, Dataset, Get, Post, ServiceAccount, Table};
 
 /// Methods of an API that read and write policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,13 +18,15 @@ pub(super) enum PolicyApi {
     Bucket,
     /// BigQuery has an access list in the dataset instead of a policy.
     Dataset,
+    /// As `Post`, with version 1: policies of BigQuery tables have no conditions.
+    Table,
 }
 
 /// Service, prefix of its paths, API, and the collections in the names of its resources.
 const SERVICES: &[(&str, &str, PolicyApi, &[&str])] = &[
     ("artifactregistry", "v1", Get, &["projects/locations/repositories"]),
     ("bigquery", "bigquery/v2", Dataset, &["projects/datasets"]),
-    ("bigquery", "bigquery/v2", Post, &["projects/datasets/tables"]),
+    ("bigquery", "bigquery/v2", Table, &["projects/datasets/tables"]),
     ("bigtableadmin", "v2", Post, &["projects/instances", "projects/instances/tables"]),
     ("cloudbilling", "v1", Get, &["billingAccounts"]),
     ("cloudfunctions", "v2", Get, &["projects/locations/functions"]),

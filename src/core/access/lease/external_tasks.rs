@@ -151,7 +151,7 @@ impl LeaseManager {
             Self::end_intent(txn, id, &stored);
             if stored.is_leased {
                 Self::expire_now(txn, id, now)?;
-            } else if !matches!(error, EngineError::Invalid(_)) {
+            } else if !matches!(error, EngineError::Invalid(_) | EngineError::RolledBack(_)) {
                 stored.failures += 1;
                 stored.due_ms = now.0 + self.retry_delay_ms(stored.failures);
                 Self::write_intent(txn, id, &stored);

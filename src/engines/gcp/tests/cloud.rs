@@ -62,6 +62,8 @@ pub struct Cloud {
     pub lag: u32,
     /// Number of writes of policies that fail with the status 500.
     pub failures: u32,
+    /// Whether all writes of policies fail with a server error that is not retried, so that a test need not wait.
+    pub is_broken: bool,
     /// Number of requests for a token so far.
     pub token_requests: u32,
     etag: u32,
@@ -118,10 +120,19 @@ impl Cloud {
         if request.authorization != format!("Bearer {ROOT} for {GOOGLE_SCOPE}") {
             return error(401, "UNAUTHENTICATED");
         }
-        let (line, body) = (format!("{} {}", request.method, request.path), serde_json::from_str(&request.body).unwrap_or_default());
+        let (line, body) = (format!("{} {}", request.method, request.path), serde_json::from_str(&request.body).unwrap_or(Value::Null));
+        match line.strip_prefix("POST /bigquery/v2/projects/shop/datasets/d/tables/t:") {
+            Some("getIamPolicy") if body == json!({ "options": { "requestedPolicyVersion": 1 } }) => {
+                return (200, json!({ "etag": self.etag.to_string() }));
+            }
+            Some("setIamPolicy") => return self.write_policy("table", "bindings", request, &body),
+            Some(_) => return error(400, "INVALID_ARGUMENT"),
+            None => {}
+        }
         let field = if service == "bigquery" { "access" } else { "bindings" };
         match POLICIES.iter().find(|(other, _, _)| *other == service) {
             Some((_, read, _)) if line == *read => (200, json!({ "etag": self.etag.to_string(), (field): self.policies.get(service) })),
+            Some((_, _, write)) if line == *write && self.is_broken => error(501, "UNIMPLEMENTED"),
             Some((_, _, write)) if line == *write && self.failures > 0 => {
                 self.failures -= 1;
                 error(500, "INTERNAL")
