@@ -67,12 +67,24 @@ fn named(mount: &Mount, user: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use coffer_sdk::conformance::conforms;
+    use std::path::Path;
+
+    use coffer_sdk::conformance::{UpdateReport, check_updates, conforms};
 
     #[tokio::test]
     async fn all_auth_methods_conform() {
         for kind in super::ALL {
             conforms(kind, &[]).await;
         }
+    }
+
+    #[tokio::test]
+    async fn all_auth_methods_update_in_one_way() {
+        let (mut report, root) = (UpdateReport::default(), Path::new(env!("CARGO_MANIFEST_DIR")));
+        for kind in super::ALL {
+            let folder = if kind.name == super::jwt::OIDC.name { "jwt" } else { kind.name };
+            check_updates(kind, &[], None, &root.join(folder).join("updates.txt"), &mut report).await;
+        }
+        report.finish();
     }
 }

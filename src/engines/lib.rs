@@ -48,7 +48,20 @@ pub static ALL: &[&EngineKind] = &[
 
 #[cfg(test)]
 mod tests {
-    use coffer_sdk::conformance::conforms;
+    use std::path::Path;
+
+    use coffer_sdk::conformance::{Servers, UpdateReport, check_updates, conforms};
+
+    fn servers(kind: &str) -> Servers {
+        match kind {
+            "aws" => Some(super::aws::tests::servers),
+            "azure" => Some(super::azure::tests::servers),
+            "database" => Some(super::database::tests::servers),
+            "gcp" => Some(super::gcp::tests::servers),
+            "ldap" => Some(super::ldap::tests::servers),
+            _ => None,
+        }
+    }
 
     #[tokio::test]
     async fn all_secrets_engines_conform() {
@@ -57,5 +70,15 @@ mod tests {
         }
         conforms(&super::kv::KIND, &[("version", "2")]).await;
         conforms(&super::example::KIND, &[]).await;
+    }
+
+    #[tokio::test]
+    async fn all_secrets_engines_update_in_one_way() {
+        let (mut report, root) = (UpdateReport::default(), Path::new(env!("CARGO_MANIFEST_DIR")));
+        for kind in super::ALL.iter().chain([&&super::example::KIND]) {
+            check_updates(kind, &[], servers(kind.name), &root.join(kind.name).join("updates.txt"), &mut report).await;
+        }
+        check_updates(&super::kv::KIND, &[("version", "2")], None, &root.join("kv/v2/updates.txt"), &mut report).await;
+        report.finish();
     }
 }

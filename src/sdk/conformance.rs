@@ -1,7 +1,11 @@
 //! Conformance suite for engines: endpoint declarations, and the behaviour of handlers with example requests.
 //!
 //! [`conforms`] checks an engine kind, [`check_endpoint`] an endpoint of the core. The [`Harness`] runs each request as the contract allows it:
-//! twice, and on a secondary.
+//! twice, and on a secondary. [`check_updates`] checks how updates change stored fields.
+
+mod samples;
+mod update_notes;
+mod updates;
 
 use std::fmt::Display;
 
@@ -13,6 +17,7 @@ use super::{
     Access, Body, Captures, EngineError, EngineKind, Field, FieldData, FieldType, Fields, MountClass, Operation, Route, RouteError,
     WriteScope,
 };
+pub use updates::{Servers, UpdateReport, check_updates};
 
 /// Order of the example requests: objects must exist before other requests use them.
 const ORDER: [Operation; 5] = [Operation::Update, Operation::Patch, Operation::Read, Operation::List, Operation::Delete];

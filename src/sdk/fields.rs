@@ -40,12 +40,14 @@ pub struct Field {
     pub default: &'static str,
     /// Whether only the neutral value is accepted.
     pub is_refused: bool,
+    /// Type whose zero value `null` stands for.
+    pub null_type: FieldType,
 }
 
 impl Field {
     /// Declares a field without a default.
     pub const fn new(name: &'static str, field_type: FieldType, help: &'static str) -> Self {
-        Self { name, field_type, help, default: "", is_refused: false }
+        Self { name, field_type, help, default: "", is_refused: false, null_type: field_type }
     }
     /// Declares a field of Vault that Coffer doesn't implement. Clients send its neutral value anyway, which is accepted: the zero value, or
     /// the default. Other values are rejected with `help`, which begins with "Not supported".
@@ -56,6 +58,12 @@ impl Field {
     #[must_use]
     pub const fn with_default(mut self, default: &'static str) -> Self {
         self.default = default;
+        self
+    }
+    /// Sets what `null` means in a JSON field: the zero value of `null_type`. Otherwise the handler receives the `null`.
+    #[must_use]
+    pub const fn cleared_as(mut self, null_type: FieldType) -> Self {
+        self.null_type = null_type;
         self
     }
 

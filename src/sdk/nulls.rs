@@ -6,7 +6,7 @@ use crate::{Field, FieldData, FieldType, Operation, Route};
 
 /// Returns the value that `null` stands for; `None` if it counts as absent.
 fn cleared(field: &Field, operation: Operation, is_stored: bool) -> Option<Value> {
-    match field.field_type {
+    match field.null_type {
         FieldType::List => Some(Value::Array(Vec::new())),
         // In a merge patch, an empty map changes nothing: the handler reads the `null`.
         FieldType::Map => (operation != Operation::Patch).then(|| Map::new().into()),

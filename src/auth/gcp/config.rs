@@ -87,7 +87,11 @@ impl Config {
         }
         self.iam_metadata.update(data, "iam_metadata", &OF_ACCOUNTS)?;
         self.gce_metadata.update(data, "gce_metadata", &OF_INSTANCES)?;
-        for (name, url) in data.text_map("custom_endpoint")?.into_iter().flatten() {
+        let endpoints = data.text_map("custom_endpoint")?;
+        if endpoints.as_ref().is_some_and(std::collections::BTreeMap::is_empty) {
+            self.endpoints.clear();
+        }
+        for (name, url) in endpoints.into_iter().flatten() {
             if !SERVICES.iter().any(|(known, _)| *known == name) {
                 let text = format!("invalid custom endpoint type {name:?}. Available types are: 'api', 'iam', 'crm', 'compute'");
                 return Err(EngineError::Invalid(text));

@@ -25,9 +25,9 @@ pub(super) const FIELDS: &[Field] = &[
         "bound_claims",
         FieldType::Json,
         "Claims that tokens must have: an object of names with a value, or with a list of accepted values.",
-    ),
+    ).cleared_as(FieldType::Map),
     Field::new("bound_claims_type", FieldType::Text, "How values of bound_claims are compared: string, or glob, where * matches any text.").with_default("string"),
-    Field::new("claim_mappings", FieldType::Json, "Claims to copy to the token's metadata: an object of claims with names of metadata."),
+    Field::new("claim_mappings", FieldType::Json, "Claims to copy to the token's metadata: an object of claims with names of metadata.").cleared_as(FieldType::Map),
     Field::new(
         "callback_mode",
         FieldType::Text,

@@ -24,7 +24,7 @@ mod session_policy;
 mod static_keys;
 mod static_role;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod users;
 
 use std::sync::Arc;

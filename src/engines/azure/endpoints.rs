@@ -19,8 +19,10 @@ pub(super) const CONFIG: &[Field] = &[
     Field::new("root_password_ttl", Duration, "Lifetime of the passwords that rotate-root creates.").with_default("4380h"),
 ];
 const RIGHTS: &[Field] = &[
-    Field::new("azure_roles", Json, "Roles of new service principals: a list in JSON, each with scope, and role_name or role_id."),
-    Field::new("azure_groups", Json, "Groups of new service principals: a list in JSON, each with group_name or object_id."),
+    Field::new("azure_roles", Json, "Roles of new service principals: a list in JSON, each with scope, and role_name or role_id.")
+        .cleared_as(Texts),
+    Field::new("azure_groups", Json, "Groups of new service principals: a list in JSON, each with group_name or object_id.")
+        .cleared_as(Texts),
 ];
 pub(super) const ROLE: &[Field] = &[
     Field::new("application_object_id", Text, "Object id of an existing application, which gets a password for each lease."),

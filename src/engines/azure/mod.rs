@@ -17,7 +17,7 @@ mod rights;
 mod role;
 mod rotation;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;

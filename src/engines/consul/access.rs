@@ -30,11 +30,16 @@ pub(super) fn read(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
 
 /// `POST config/access`.
 pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let (mut address, scheme) = (call.data().required_text("address")?, call.data().text("scheme")?);
-    if !address.contains("://") {
-        address = format!("{}://{address}", scheme.as_deref().filter(|scheme| !scheme.is_empty()).unwrap_or("http"));
-    }
     let stored = ApiAccess::load(storage)?;
+    let (stored_scheme, stored_address) = stored.as_ref().and_then(|access| access.address.split_once("://")).unzip();
+    let mut address = match stored_address {
+        Some(address) if call.data().get("address").is_none() => address.to_owned(),
+        _ => call.data().required_text("address")?,
+    };
+    if !address.contains("://") {
+        let scheme = call.data().text("scheme")?;
+        address = format!("{}://{address}", scheme.as_deref().or(stored_scheme).filter(|scheme| !scheme.is_empty()).unwrap_or("http"));
+    }
     if call.data().text("token")?.map_or(stored.is_some(), |token| !token.is_empty()) {
         stored.unwrap_or_default().updated(&address, call.data())?.store(storage);
         return Ok(Reply::empty());

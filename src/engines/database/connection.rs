@@ -164,6 +164,9 @@ pub(super) async fn write(engine: &Database, call: &Call<'_>, storage: &mut Stor
         return Err(EngineError::invalid("empty plugin name"));
     }
     if let Some(version) = data.text("plugin_version")? {
+        if !version.is_empty() && !version.contains("+builtin") {
+            return Err(EngineError::invalid("plugin_version is not supported: Coffer has only built-in plugins"));
+        }
         connection.plugin_version = version;
     }
     if let Some(roles) = data.texts("allowed_roles")? {

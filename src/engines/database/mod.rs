@@ -31,7 +31,7 @@ mod schedule;
 mod statement;
 mod static_role;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::time::Duration;
 

@@ -24,7 +24,7 @@ mod policy;
 mod provision;
 mod resource;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;

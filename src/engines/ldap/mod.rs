@@ -28,7 +28,7 @@ mod rotation;
 mod static_role;
 mod template;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -102,7 +102,7 @@ pub(super) const OF_ROLE: &[Field] = &[
     Field::new("not_after_bound", Text, "Limits not_after in requests: permit, forbid, ttl-limited (to max_ttl), or the latest time.")
         .with_default("permit"),
     NOT_BEFORE_DURATION,
-    Field::new("policy_identifiers", Json, "OIDs of certificate policies, or objects with oid, cps and notice."),
+    Field::new("policy_identifiers", Json, "OIDs of certificate policies, or objects with oid, cps and notice.").cleared_as(List),
     Field::new("require_cn", Flag, "Requires a common name.").with_default("true"),
     Field::new(
         "serial_number_source",

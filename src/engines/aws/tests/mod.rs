@@ -296,3 +296,12 @@ async fn invalid_input_is_rejected_with_the_reason() {
     let Body::Data(listed) = harness.call(List, "roles", json!({})).await.unwrap().body else { panic!("there is one") };
     assert_eq!(listed["keys"], json!(["a"]));
 }
+
+/// Starts the servers for the check of updates.
+pub(crate) fn servers(harness: &mut Harness) {
+    let cloud = Arc::new(Mutex::new(Cloud { users: [("app".to_owned(), BTreeSet::new())].into(), ..Cloud::default() }));
+    web::serve(&harness.connector, "iam.example", 80, move |request| match request.body.contains("Action=GetUser") {
+        true => (200, json!("<r><UserId>AIDA1</UserId></r>")),
+        false => cloud.lock().unwrap().answer(&request.body),
+    });
+}

@@ -231,3 +231,8 @@ async fn a_moved_mount_issues_and_revokes_credentials() {
     harness.call(Delete, "roles/persisted", Value::Null).await.unwrap();
     assert_eq!(counts(&tenant), (1, 0, 0));
 }
+
+/// Starts the servers for the check of updates.
+pub(crate) fn servers(harness: &mut Harness) {
+    Tenant::serve(&harness.connector);
+}

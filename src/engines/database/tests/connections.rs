@@ -52,7 +52,14 @@ async fn details_are_returned_as_sent_without_secrets() {
     harness.call(Update, "config/c", json!({ "pem_bundle": "", "port": "9042" })).await.unwrap();
     details["port"] = json!("9042");
     assert_eq!(harness.data(Read, "config/c", Value::Null).await["connection_details"], details);
-    for (field, value) in [("auth_type", "gcp_iam"), ("ca_path", "/etc"), ("local_datacenter", "st"), ("connect_timeout", "soon")] {
+    for (field, value) in [
+        ("socket_keep_alive", "30s"),
+        ("plugin_version", "v1.2.3"),
+        ("auth_type", "gcp_iam"),
+        ("ca_path", "/etc"),
+        ("local_datacenter", "st"),
+        ("connect_timeout", "soon"),
+    ] {
         let error = refused(&mut harness, "config/c", json!({ field: value })).await;
         assert!(error.contains(field), "{error}");
     }

@@ -391,3 +391,8 @@ async fn new_passwords_follow_the_password_policy() {
     let Body::Leased(data, _) = reply.body else { panic!("credentials have a lease") };
     assert!(data["password"].as_str().unwrap().starts_with("by-policy-"), "{data:?}");
 }
+
+/// Starts the servers for the check of updates.
+pub(crate) fn servers(harness: &mut Harness) {
+    cassandra::cassandra(harness);
+}

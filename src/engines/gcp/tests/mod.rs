@@ -5,6 +5,7 @@ mod migrate;
 
 use std::sync::{Arc, Mutex};
 
+use futures::FutureExt;
 use serde_json::{Value, json};
 
 use super::KIND;
@@ -125,6 +126,25 @@ async fn a_failed_or_late_write_changes_nothing() {
     let member = format!("serviceAccount:{}", email(&mut harness, "roleset/app").await);
     assert_eq!(policies(&cloud), json!({ "cloudresourcemanager": [{ "role": "roles/b", "members": [member] }] }));
     assert_eq!(cloud.lock().unwrap().accounts.len(), 3);
+}
+
+#[tokio::test]
+async fn an_outage_is_not_reported_as_an_invalid_request() {
+    let (mut harness, cloud) = mounted().await;
+    cloud.lock().unwrap().is_broken = true;
+    let roleset = json!({ "project": "shop", "bindings": bindings(&[(PROJECT, "roles/a")]), "secret_type": "service_account_key" });
+    let error = harness.call(Update, "roleset/app", roleset).await.unwrap_err();
+    assert!(matches!(&error, EngineError::RolledBack(text) if text.contains("returned 501")), "{error:?}");
+    assert_eq!((harness.rows(), cloud.lock().unwrap().accounts.len()), (1, 2));
+}
+
+#[tokio::test]
+async fn the_policy_of_a_table_is_read_in_version_1() {
+    let (mut harness, cloud) = mounted().await;
+    let table = bindings(&[("projects/shop/datasets/d/tables/t", "roles/a")]);
+    let account = json!({ "service_account_email": EXISTING, "bindings": table, "secret_type": "service_account_key" });
+    harness.call(Update, "static-account/app", account).await.unwrap();
+    assert_eq!(policies(&cloud), json!({ "table": [{ "role": "roles/a", "members": [format!("serviceAccount:{EXISTING}")] }] }));
 }
 
 #[tokio::test]
@@ -251,4 +271,10 @@ async fn invalid_settings_are_rejected() {
         assert!(error.contains(part), "{error}");
     }
     assert_eq!(harness.rows(), 2);
+}
+
+/// Starts the servers for the check of updates, and configures their credentials.
+pub(crate) fn servers(harness: &mut Harness) {
+    let (_, file) = Cloud::serve(&harness.connector).lock().unwrap().create_key(ROOT);
+    harness.call(Update, "config", json!({ "credentials": file })).now_or_never().unwrap().unwrap();
 }

@@ -246,3 +246,9 @@ async fn invalid_input_is_rejected_with_a_solution_and_changes_nothing() {
     assert!(refused(&mut harness, "rotate-root", json!({})).await.contains("missing LDAP configuration"));
     assert!(matches!(harness.call(Read, "config", Value::Null).await.unwrap().body, Body::Missing(None)));
 }
+
+/// Starts the servers for the check of updates.
+pub(crate) fn servers(harness: &mut Harness) {
+    let directory = Directory::with(&[(ROOT, "first"), (ALICE, "known"), ("cn=bob,ou=people,dc=x", "known")]);
+    harness.connector.listen("ldap.example", 389, move |stream| directory.clone().serve(stream));
+}
