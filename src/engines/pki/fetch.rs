@@ -1,9 +1,10 @@
 //! Unauthenticated reads of certificates and revocation lists, as bytes or in JSON.
 
 use bytes::Bytes;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::crl::{self, CrlSelector};
+use super::x509::certificate::ParsedCertificate;
 use super::x509::{pem, serial};
 use super::{Pki, certs, issuers, revoke};
 use coffer_sdk::{Body, Call, EngineError, RawBody, Reply, Storage};
@@ -88,23 +89,32 @@ pub(super) fn revocation_list(engine: &Pki, call: &Call<'_>, storage: &mut Stora
     Ok(if is_there { reply.modified(call, created) } else { reply })
 }
 
+/// Returns the fields of `cert/:serial` for a text in PEM. `subject`: its first certificate, if it has one.
+fn envelope(text: &str, subject: Option<&ParsedCertificate>) -> Value {
+    let mut fields = json!({ "certificate": text, "revocation_time": 0, "revocation_time_rfc3339": "" });
+    if let Some(key_id) = subject.and_then(ParsedCertificate::authority_key_id) {
+        fields["authority_key_id"] = key_id.into();
+    }
+    fields
+}
+
 /// `GET cert/:serial`, with names such as `ca` and `crl` instead of a serial number.
 pub(super) fn certificate(engine: &Pki, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let envelope = |certificate: String| json!({ "certificate": certificate, "revocation_time": 0, "revocation_time_rfc3339": "" });
     match call.captures.get("serial") {
         "ca" => {
             let signer = engine.signers.open(storage, "")?;
-            Ok(Reply::json(envelope(pem::encode(pem::CERTIFICATE, &signer.certificate.der))))
+            Ok(Reply::json(envelope(&pem::encode(pem::CERTIFICATE, &signer.certificate.der), Some(&signer.certificate))))
         }
         "ca_chain" => {
-            let chain = pem_chain(&engine.signers.open(storage, "")?.chain);
-            let mut fields = envelope(chain.clone());
+            let signer = engine.signers.open(storage, "")?;
+            let chain = pem_chain(&signer.chain);
+            let mut fields = envelope(&chain, Some(&signer.certificate));
             fields["ca_chain"] = chain.into();
             Ok(Reply::json(fields))
         }
         name @ ("crl" | "delta-crl" | "unified-crl" | "unified-delta-crl") => {
             let which = CrlSelector { is_delta: name.contains("delta"), is_unified: name.contains("unified") };
-            Ok(Reply::json(envelope(in_pem(&crl::get(engine, storage, "", which, call.now)?.unwrap_or_default().0))))
+            Ok(Reply::json(envelope(&in_pem(&crl::get(engine, storage, "", which, call.now)?.unwrap_or_default().0), None)))
         }
         written => issued(written, storage),
     }
@@ -117,7 +127,7 @@ fn unknown_path() -> EngineError {
 fn issued(written: &str, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let serial = serial::parse(written).ok_or_else(unknown_path)?;
     let Some(der) = certs::load(storage, &serial)? else { return Ok(Reply::not_found()) };
-    let mut fields = json!({ "certificate": pem::encode(pem::CERTIFICATE, &der), "revocation_time": 0, "revocation_time_rfc3339": "" });
+    let mut fields = envelope(&pem::encode(pem::CERTIFICATE, &der), ParsedCertificate::new(der.clone()).ok().as_ref());
     if let Some(revoked) = revoke::find(storage, &serial)? {
         let at = Timestamp(revoked.at_ms);
         fields["revocation_time"] = at.secs().into();

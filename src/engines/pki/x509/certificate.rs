@@ -6,7 +6,7 @@ use x509_cert::certificate::{Certificate, TbsCertificate, Version};
 use x509_cert::der::asn1::{AnyRef, BitString, GeneralizedTime, UtcTime};
 use x509_cert::der::{self, Decode, Encode, Reader, SliceReader};
 use x509_cert::ext::Extension;
-use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, SubjectKeyIdentifier};
+use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints, KeyUsage, SubjectKeyIdentifier};
 use x509_cert::name::Name;
 use x509_cert::serial_number::SerialNumber;
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
@@ -118,6 +118,12 @@ impl ParsedCertificate {
     pub fn key_identifier(&self) -> Vec<u8> {
         let message = extensions::find::<SubjectKeyIdentifier>(self.extensions());
         message.map_or_else(|| extensions::key_identifier(self.key()), |message| message.0.as_bytes().to_vec())
+    }
+    /// Returns the key identifier of the issuer in the format of the API. Without the extension: the own one if self-issued.
+    pub fn authority_key_id(&self) -> Option<String> {
+        let named = extensions::find::<AuthorityKeyIdentifier>(self.extensions()).and_then(|extension| extension.key_identifier);
+        let bytes = named.map(|id| id.as_bytes().to_vec()).or_else(|| self.is_self_issued().then(|| self.key_identifier()))?;
+        Some(bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":"))
     }
     /// Reports whether subject and issuer are the same.
     pub fn is_self_issued(&self) -> bool {
