@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::packet::{AccessRequest, Forged, NAS_IDENTIFIER, NAS_PORT, PACKET_BYTES_MAX, USER_NAME, VALUE_BYTES_MAX, Verdict};
 use crate::token_fields::{self, TokenFields};
@@ -25,7 +25,7 @@ pub(super) const FIELDS: &[Field] = &[
     Field::new("secret", FieldType::Text, "Secret that Coffer shares with the server. Never returned. Required."),
     Field::new("unregistered_user_policies", FieldType::List, "Policies of users that are not in users/."),
     Field::new("read_timeout", FieldType::Duration, "Longest wait for a response, up to a minute.").with_default("10"),
-    Field::new("dial_timeout", FieldType::Duration, "Stored, without effect: UDP has no connections.").with_default("10"),
+    Field::new("dial_timeout", FieldType::Duration, "Time limit for resolving the host; 0 for none.").with_default("10"),
     Field::new("nas_port", FieldType::Integer, "Value of the attribute NAS-Port.").with_default("10"),
     Field::new("nas_identifier", FieldType::Text, "Value of the attribute NAS-Identifier. Default: none."),
     Field::new(
@@ -100,7 +100,9 @@ impl Config {
         }
         let request = AccessRequest::new(&self.secret, password, &attributes, entropy);
         let failed = |why: &dyn std::fmt::Display| ExternalError(format!("{}:{}: {why}", self.host, self.port));
-        let socket = connector.connect_udp(&self.host, self.port).await?;
+        let dial_timeout = if self.dial_timeout == 0 { Duration::MAX } else { Duration::from_secs(self.dial_timeout) };
+        let socket = timeout(dial_timeout, connector.connect_udp(&self.host, self.port)).await;
+        let socket = socket.map_err(|_| failed(&"not resolved within dial_timeout"))??;
         let deadline = Instant::now() + Duration::from_secs(self.read_timeout);
         let (mut response, mut ignored) = (vec![0; PACKET_BYTES_MAX], None);
         while Instant::now() < deadline {
