@@ -155,15 +155,12 @@ fn method(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Logi
             removes: removes(config.flag("remove_secret_id_file_after_reading")?),
             wrapped_at: config.text("secret_id_response_wrapping_path")?,
         },
-        "jwt" => {
-            config.accept(&["jwt_read_period"]);
-            Method::Jwt {
-                role: needs("role", config.text("role")?)?,
-                path: needs("path", config.text("path")?)?.into(),
-                removes: removes(config.flag("remove_jwt_after_reading")?),
-                follows_link: config.flag("remove_jwt_follows_symlinks")?.unwrap_or(false),
-            }
-        }
+        "jwt" => Method::Jwt {
+            role: needs("role", config.text("role")?)?,
+            path: needs("path", config.text("path")?)?.into(),
+            removes: removes(config.flag("remove_jwt_after_reading")?),
+            follows_link: config.flag("remove_jwt_follows_symlinks")?.unwrap_or(false),
+        },
         "kubernetes" => Method::Jwt {
             role: needs("role", config.text("role")?)?,
             path: config.text("token_path")?.map_or_else(|| SERVICE_ACCOUNT.into(), PathBuf::from),

@@ -122,7 +122,7 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Li
             }
             Some(Tls { cert_file, key_file, client_ca_file: client_ca_file.filter(|_| demands_cert), versions })
         }
-        _ if matches!(listen_address, ListenAddress::Unix { .. }) => None,
+        (None, None) if matches!(listen_address, ListenAddress::Unix { .. }) => None,
         _ => return invalid("listener needs tls_cert_file and tls_key_file, or tls_disable = true".to_owned()),
     };
     if demands_cert && tls.is_none() {

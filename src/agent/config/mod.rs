@@ -174,7 +174,10 @@ impl Config {
         self.exit_after_auth |= fields.flag("exit_after_auth")?.unwrap_or(false);
         self.log.merge(&mut fields)?;
         self.closes_idle.merge(&mut fields)?;
-        fields.accept(&["disable_mlock"]);
+        if fields.flag("disable_mlock")? == Some(false) {
+            self.warnings.push("disable_mlock = false has no effect: the agent does not lock its memory".to_owned());
+        }
+        refuse(&mut fields, file, &["default_max_request_duration"], "set max_request_duration in each listener")?;
         fields.finish(&mut self.warnings);
         let mut seen: Vec<&str> = Vec::new();
         for block in &root.blocks {

@@ -238,7 +238,7 @@ listener "tcp" { tls_disable = true
 listener "unix" { address = "s" }
 "#;
     let rejected = ["dh_type", "dh_path", "aad", "aad_env_var", "function_denylist", "function_blacklist", "env", "tls_cipher_suites"];
-    let rejected = [&rejected, super::listener::SERVER_ONLY].concat();
+    let rejected = [&rejected, super::listener::SERVER_ONLY, &["default_max_request_duration", "disable_mlock"]].concat();
     coffer_config_file::reference::check(STANZAS, &rejected, || {
         for (kind, config) in methods {
             let method = format!(

@@ -117,7 +117,11 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Te
     if let Some(field) = fields.any("function_denylist").or_else(|| fields.any("function_blacklist")) {
         return Err(ConfigError::at(file, field.line, format!("{} is not supported", field.name)));
     }
-    fields.accept(&["error_fatal"]);
+    if let Some(field) = block.fields.iter().find(|field| field.name == "error_fatal")
+        && fields.flag("error_fatal")? == Some(false)
+    {
+        warnings.push(unknown(file, &field.name, field.line));
+    }
     let output = if block.name == "env_template" {
         if block.label.is_empty() {
             return invalid("env_template needs the name of its variable: env_template \"NAME\" { }".to_owned());
@@ -138,10 +142,8 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Te
             command: command(warnings, file, block, &mut fields)?,
         }
     };
-    // `wait` has no effect: files are written once all secrets are available.
-    fields.accept(&["wait"]);
     fields.finish(warnings);
-    for inner in block.blocks.iter().filter(|inner| !matches!(inner.name.as_str(), "exec" | "wait")) {
+    for inner in block.blocks.iter().filter(|inner| inner.name != "exec") {
         warnings.push(unknown(file, &inner.name, inner.line));
     }
     Ok(TemplateConfig { source, delimiters, fails_on_missing_key, output })
@@ -207,7 +209,7 @@ pub fn rendering(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Resu
             .map_or(standard.static_interval, |ttl| ttl.duration()),
         threshold: threshold.ok_or_else(|| ConfigError::at(file, block.line, "lease_renewal_threshold must be between 0 and 1"))?,
     };
-    // No effect: secrets are read one after the other.
+    // Every limit holds: secrets are read one after the other.
     fields.accept(&["max_connections_per_host"]);
     fields.finish(warnings);
     Ok(rendering)

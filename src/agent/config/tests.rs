@@ -58,7 +58,7 @@ template {
   contents = "{{ with secret \"a\" }}{{ .Data.b }}{{ end }}"
   destination = "/x"
   command = "touch y"
-  wait { min = "2s" max = "10s" }
+  error_fatal = true
 }
 "#;
 
@@ -130,6 +130,17 @@ fn restrictions_with_neutral_values_are_accepted() {
 }
 
 #[test]
+fn settings_of_vault_that_tune_the_agent_are_not_dropped_silently() {
+    let text = r#"disable_mlock = false
+        auto_auth { method "jwt" { config = { role = "r", path = "p", jwt_read_period = "1s" } } }
+        template { contents = "a" destination = "a" error_fatal = false }
+        template { contents = "b" destination = "b" wait { min = "2s" } }"#;
+    let warnings = read(Role::Agent, text).unwrap().warnings;
+    let names = ["disable_mlock", "jwt_read_period", "error_fatal", "wait"];
+    assert!(warnings.len() == names.len() && warnings.iter().zip(names).all(|(warning, name)| warning.contains(name)), "{warnings:?}");
+}
+
+#[test]
 fn logins_prefer_the_namespace_of_the_method_and_templates_that_of_vault() {
     for (method, vault, expected) in [("org", "org/app", ["org", "org/app"]), ("org", "", ["org", "org"]), ("", "app", ["app", "app"])] {
         let text = COMPLETE.replace("vault {", &format!("vault {{ namespace = {vault:?}"));
@@ -175,6 +186,8 @@ fn errors_contain_the_line() {
         ("exec { command = \"a\"\n env { pristine = true } }", "a.hcl:2: env is not supported"),
         ("template { contents = \"x\" destination = \"y\"\n exec { env = { denylist = [\"A\"] } } }", "a.hcl:2: env is not supported"),
         ("cache { persist \"disk\" { path = \"p\" } }", "a.hcl:1: persist \"disk\" is not supported"),
+        ("default_max_request_duration = \"5s\"", "a.hcl:1: default_max_request_duration is not supported"),
+        ("listener \"unix\" { address = \"s\" tls_cert_file = \"c\" }", "a.hcl:1: listener needs tls_cert_file and tls_key_file"),
         ("disable_keep_alives = [\"all\"]", "disable_keep_alives accepts auto-auth"),
         ("cache { }\ncache { }", "a.hcl:2: only one cache stanza"),
         ("vault { retry { num_retries = -2 } }", "a.hcl:1: num_retries must be"),
