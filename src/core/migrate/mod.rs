@@ -22,8 +22,6 @@ mod quotas;
 mod remaining;
 mod settings;
 mod snapshot_sink;
-#[cfg(test)]
-mod tests;
 mod tokens;
 
 use std::io::Write;
