@@ -42,6 +42,7 @@ mod long_list;
 mod manual;
 mod members;
 mod migrate;
+mod move_out;
 mod moving;
 mod namespaces;
 mod node;

@@ -1,0 +1,77 @@
+//! A copy back into the Vault that the data were moved in from, after both have changed.
+
+use std::fs;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::{Api, Vault, copy, subjects};
+use crate::node::{Node, free_ports, wait_until};
+
+#[test]
+fn only_the_changes_since_the_move_are_written_back() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(vault) = Vault::start(folder.path()) else { return };
+    let (old, root) = (vault.api(), vault.root.as_str());
+    old.fill("sys/mounts/secret {\"type\":\"kv-v2\"}");
+    old.fill(include_str!("objects.txt"));
+    wait_until("Vault has prepared the mount", Duration::from_secs(30), || old.status("secret/config") == 200);
+    for name in ["same", "newer", "diverged", "removed", "restored"] {
+        old.put(&format!("secret/data/{name}"), json!({ "data": { "version": 1 } }));
+    }
+    old.fill("secret/delete/restored {\"versions\":[1]}\n kv/exact {\"number\":123456789012345678901234567890.10}");
+    let login = old.put("auth/userpass/login/ann", json!({ "password": "s3cr3t" }))["auth"].take();
+
+    let mut node = Node::new(folder.path(), "new", "new-0", free_ports(), &[]);
+    node.start();
+    let keys = folder.path().join("keys.txt");
+    fs::write(&keys, &vault.key).unwrap();
+    let flags = ["operator", "migrate", "-accept=all", &format!("-keys-file={}", keys.display()), vault.storage.to_str().unwrap()];
+    let (code, output) = node.coffer(&flags, &[]);
+    assert_eq!(code, 0, "{output}");
+    node.unseal(std::slice::from_ref(&vault.key));
+    let new = Api { port: node.port, token: root };
+    copy(&node, root, old, &["-verify"], 0);
+
+    new.fill(
+        r#"secret/data/newer {"data":{"version":2}}
+        secret/destroy/newer {"versions":[1]}
+        secret/data/diverged {"data":{"from":"new"}}
+        secret/undelete/restored {"versions":[1]}
+        kv/app {"password":"changed"}
+        transit/keys/open/rotate
+        transit/keys/closed/config {"deletion_allowed":true}
+        auth/userpass/users/ann {"token_policies":"b"}
+        auth/approle/role/r {"token_policies":[],"secret_id_ttl":60}
+        pki/issuer/default {"issuer_name":"renamed"}
+        sys/auth/userpass/tune {"listing_visibility":"hidden","default_lease_ttl":"system"}"#,
+    );
+    new.call("DELETE", "secret/metadata/removed", "");
+    new.put(&format!("identity/entity/id/{}", login["entity_id"].as_str().unwrap()), json!({ "name": "ann", "policies": ["of-entity"] }));
+    let serial = new.put("pki/issue/r", json!({ "common_name": "a.example.com" }))["data"]["serial_number"].take();
+    new.put("pki/revoke", json!({ "serial_number": serial }));
+    let ciphertext = new.put("transit/encrypt/open", json!({ "plaintext": "YQ==" }))["data"]["ciphertext"].take();
+    old.put("secret/data/diverged", json!({ "data": { "from": "old" } }));
+    old.call("DELETE", "kv/exact", "");
+
+    let report = copy(&node, root, old, &[], 2);
+    assert_eq!(subjects(&report, "losses"), ["kv/app", "secret/diverged"], "{report:#}");
+    assert_eq!(subjects(&report, "only_in_target"), ["secret/removed"]);
+    assert_eq!(old.get("secret/data/newer")["data"]["version"], 1);
+    let report = copy(&node, root, old, &["-accept=all", "-skip=secret/diverged"], 0);
+    assert_eq!((subjects(&report, "created"), subjects(&report, "updated").len()), (vec!["kv/exact"], 11), "{report:#}");
+    assert_eq!(old.get("secret/data/diverged")["data"]["from"], "old");
+    copy(&node, root, old, &["-accept=all"], 0);
+    copy(&node, root, old, &["-verify"], 2);
+    copy(&node, root, old, &["-verify", "-accept=secret/removed"], 0);
+
+    for path in ["secret/data/same", "secret/data/newer?version=2", "secret/data/diverged?version=2", "secret/data/restored"] {
+        assert_eq!(old.get(path)["data"], new.get(path)["data"], "{path}");
+    }
+    assert_eq!((old.status("secret/data/newer?version=1"), old.status("secret/data/removed")), (404, 200));
+    assert!(old.text("GET", "kv/exact", "").unwrap().1.contains("123456789012345678901234567890.10"));
+    assert_eq!(old.put("transit/decrypt/open", json!({ "ciphertext": ciphertext }))["data"]["plaintext"], "YQ==");
+    assert_ne!(old.get(&format!("pki/cert/{}", serial.as_str().unwrap()))["revocation_time"], 0);
+    let again = old.put("auth/userpass/login/ann", json!({ "password": "s3cr3t" }))["auth"].take();
+    assert_eq!((&again["entity_id"], &again["policies"]), (&login["entity_id"], &json!(["b", "default", "of-entity"])));
+}

@@ -1,0 +1,52 @@
+//! A real Vault with file storage, stopped on drop.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::Api;
+use crate::node::{free_ports, wait_until};
+use crate::without_cloud::WithoutCloud;
+
+pub struct Vault {
+    child: Child,
+    port: u16,
+    pub storage: PathBuf,
+    pub root: String,
+    pub key: String,
+}
+
+impl Vault {
+    /// Starts, initializes and unseals a server. Returns `None` if the test is skipped.
+    pub fn start(folder: &Path) -> Option<Self> {
+        let [program] = coffer_testkit::require_programs("vault", "deploy/servers.sh", ["vault"])?;
+        let (port, storage, config) = (free_ports(), folder.join("vault"), folder.join("vault.json"));
+        let listener = json!({ "tcp": { "address": format!("127.0.0.1:{port}"), "tls_disable": true } });
+        fs::write(&config, json!({ "storage": { "file": { "path": storage } }, "listener": listener, "disable_mlock": true }).to_string())
+            .unwrap();
+        let mut command = Command::new(program);
+        command.arg("server").arg("-config").arg(config).env_clear().without_cloud().env("HOME", folder).env("CHECKPOINT_DISABLE", "1");
+        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let mut vault = Self { child, port, storage, root: String::new(), key: String::new() };
+        wait_until("Vault responds", Duration::from_secs(90), || vault.api().text("GET", "sys/seal-status", "").is_some());
+        let init = vault.api().put("sys/init", json!({ "secret_shares": 1, "secret_threshold": 1 }));
+        (vault.root, vault.key) = (init["root_token"].as_str().unwrap().to_owned(), init["keys"][0].as_str().unwrap().to_owned());
+        vault.api().put("sys/unseal", json!({ "key": vault.key }));
+        wait_until("Vault serves", Duration::from_secs(60), || vault.api().status("sys/mounts") == 200);
+        Some(vault)
+    }
+
+    pub(super) fn api(&self) -> Api<'_> {
+        Api { port: self.port, token: &self.root }
+    }
+}
+
+impl Drop for Vault {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
