@@ -621,6 +621,47 @@ fn entities_can_be_disabled_and_added_to_groups() {
 }
 
 #[test]
+fn replication_has_the_words_of_the_page_and_names_its_kind() {
+    let mut node = FakeNode::new();
+    let cookie = node.signed_in();
+    let headers = [SAME_ORIGIN[0], SAME_ORIGIN[1], ("cookie", cookie.as_str())];
+    let warnings = ["This cluster is being enabled. Vault will be unavailable for a brief period.", "Another warning."];
+    let response = json!({ "warnings": warnings, "data": { "check_version": "ok: both are 2.0.1" } });
+    node.answers.insert("sys/replication/dr/primary/enable".to_owned(), response);
+    let preview = text(&node.ask("GET", "/ui/do/dr-enable-primary", &headers, ""));
+    assert!(preview.contains("Another warning.") && !preview.contains("unavailable"), "{preview}");
+    assert!(preview.contains(concat!("API version 2.0.1; this node runs Coffer ", env!("CARGO_PKG_VERSION"))), "{preview}");
+    node.answers.insert("sys/replication/dr/primary/enable".to_owned(), json!({ "warnings": warnings }));
+    let done = node.ask("POST", "/ui/do/dr-enable-primary", &headers, "~sure=yes");
+    let message = super::browser::in_query("This cluster is a DR primary now. Another warning.");
+    assert!(
+        header(&done, "set-cookie").is_some_and(|cookie| cookie.contains(&format!("={message};"))),
+        "{:?}",
+        header(&done, "set-cookie")
+    );
+
+    for (performance, dr, expected) in [
+        (
+            "secondary",
+            "disabled",
+            [
+                "<h1>Performance Secondary",
+                "<strong>Disaster recovery",
+                "\"button\" href=\"/ui/do/dr-enable-primary\">Make this cluster a DR primary",
+            ],
+        ),
+        ("disabled", "secondary", ["<h1>DR Secondary", "<strong>DR Secondary", "Promote this DR secondary"]),
+        ("disabled", "disabled", ["<h1>Replication", "Become a performance secondary", "Become a DR secondary"]),
+    ] {
+        for (kind, mode) in [("performance", performance), ("dr", dr)] {
+            node.answers.insert(format!("sys/replication/{kind}/status"), json!({ "data": { "mode": mode } }));
+        }
+        let page = text(&node.ask("GET", "/ui/replication", &headers, ""));
+        assert!(expected.iter().all(|text| page.contains(text)), "{performance} {dr}: {page}");
+    }
+}
+
+#[test]
 fn a_key_share_is_sent_to_all_nodes() {
     let mut node = FakeNode::new();
     let sealed = json!({ "initialized": true, "sealed": true, "t": 3, "n": 5, "progress": 1 });
