@@ -130,6 +130,13 @@ impl Core {
     pub fn needs_no_token(&self, request: &Request) -> bool {
         self.pipeline.needs_no_token(request)
     }
+    /// Reports whether the mount of `request` accepts writes to paths that end in a slash.
+    ///
+    /// # Errors
+    /// If the request can't be routed.
+    pub fn trims_final_slash(&self, request: &Request) -> Result<bool, RequestError> {
+        self.pipeline.trims_final_slash(request)
+    }
     /// Counts a request from `remote` to `path` for its rate limit. `request` is the parsed request; `None` if it is malformed.
     pub fn admit<'a>(
         &'a self,

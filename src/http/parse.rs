@@ -27,6 +27,8 @@ pub struct RequestHead {
     pub operation: Operation,
     /// The decoded query, in order.
     pub query: Vec<(String, String)>,
+    /// Whether a final slash was removed from the path of a write. The request is valid only if its mount allows that.
+    pub is_trimmed: bool,
 }
 
 impl RequestHead {
@@ -67,15 +69,22 @@ pub fn head(raw: &RawRequest) -> Result<RequestHead, HttpResponse> {
         _ => return Err(HttpResponse::errors(405, Vec::new())),
     };
     let ends_in_slash = path.as_str().ends_with('/');
-    if ends_in_slash && matches!(operation, Operation::Update | Operation::Patch) {
-        return Err(HttpResponse::error(400, "cannot write to a path ending in '/'"));
-    }
-    let path = if operation == Operation::List && !ends_in_slash {
+    let is_trimmed = ends_in_slash && matches!(operation, Operation::Update | Operation::Patch);
+    let path = if is_trimmed {
+        // `sys/` can't be tuned, and some of its endpoints are served without routing.
+        let trimmed = ApiPath::parse(path.as_str().trim_end_matches('/')).ok().filter(|_| !path.as_str().starts_with("sys/"));
+        trimmed.ok_or_else(final_slash_refusal)?
+    } else if operation == Operation::List && !ends_in_slash {
         ApiPath::parse(&format!("{path}/")).map_err(|error| HttpResponse::error(400, error.to_string()))?
     } else {
         path
     };
-    Ok(RequestHead { path, operation, query })
+    Ok(RequestHead { path, operation, query, is_trimmed })
+}
+
+/// Returns the response to a write whose path ends in a slash.
+pub fn final_slash_refusal() -> HttpResponse {
+    HttpResponse::error(400, "cannot write to a path ending in '/'")
 }
 
 /// Parses headers and data.
@@ -91,7 +100,7 @@ pub fn request(id: RequestId, head: &RequestHead, raw: &RawRequest) -> Result<Re
         }
     };
     let is_snapshot = head.operation == Operation::Update && takes_snapshot(head.path.as_str());
-    let data = match head.operation {
+    let mut data = match head.operation {
         Operation::Read | Operation::List | Operation::Help => query_fields(&head.query),
         Operation::Delete => {
             let mut fields = query_fields(&head.query);
@@ -113,14 +122,15 @@ pub fn request(id: RequestId, head: &RequestHead, raw: &RawRequest) -> Result<Re
         Operation::Create | Operation::Update if is_snapshot => query_fields(&head.query),
         Operation::Create | Operation::Update if ocsp::is_ocsp_request(header(raw, "content-type")) => ocsp::parse(&raw.body),
         Operation::Create | Operation::Update if form::is_form(header(raw, "content-type"), &raw.body) => {
-            let mut fields = form::parse(&raw.body).map_err(|error| HttpResponse::error(400, error.to_string()))?;
-            add_client(&mut fields, raw);
-            fields
+            form::parse(&raw.body).map_err(|error| HttpResponse::error(400, error.to_string()))?
         }
         Operation::Create | Operation::Update => {
             json_object::parse(&raw.body).map_err(|error| HttpResponse::error(400, error.to_string()))?
         }
     };
+    if head.operation == Operation::Update && is_token_endpoint(head.path.as_str()) {
+        add_client(&mut data, raw);
+    }
     Ok(Request {
         id,
         operation: head.operation,
@@ -254,7 +264,14 @@ fn wrap_ttl(raw: &RawRequest) -> Result<Option<Ttl>, HttpResponse> {
     }
 }
 
-/// Clients of the OpenID provider authenticate with a header or with form fields (RFC 6749, 2.3.1).
+/// Reports whether `path` is the token endpoint of an OpenID provider, in any namespace. Elsewhere, Basic authentication is for a proxy.
+fn is_token_endpoint(path: &str) -> bool {
+    let provider = path.strip_suffix("/token").and_then(|provider| provider.rsplit_once('/'));
+    let namespace = provider.and_then(|(providers, _)| providers.strip_suffix("identity/oidc/provider"));
+    namespace.is_some_and(|namespace| namespace.is_empty() || namespace.ends_with('/'))
+}
+
+/// Clients of the OpenID provider authenticate with a header or with fields (RFC 6749, 2.3.1).
 fn add_client(fields: &mut Map<String, Value>, raw: &RawRequest) {
     let basic = header(raw, "authorization").and_then(|text| text.strip_prefix("Basic "));
     let decoded = basic.and_then(|text| STANDARD.decode(text.trim()).ok()).and_then(|bytes| String::from_utf8(bytes).ok());
@@ -306,7 +323,8 @@ mod tests {
         check("LIST", "/v1/secret/metadata", Ok((Operation::List, "secret/metadata/")));
         check("PUT", "/v1/a", Ok((Operation::Update, "a")));
         check("POST", "/v1/a", Ok((Operation::Update, "a")));
-        check("POST", "/v1/a/", Err(400));
+        check("POST", "/v1/a/", Ok((Operation::Update, "a")));
+        check("POST", "/v1/sys/init/", Err(400));
         check("PATCH", "/v1/a", Ok((Operation::Patch, "a")));
         check("DELETE", "/v1/a/", Ok((Operation::Delete, "a/")));
         check("GET", "/v1/a?help=1", Ok((Operation::Help, "a")));

@@ -238,8 +238,13 @@ impl Api {
             return ForwardOutcome::Answered(finish(anonymous_too_large()));
         }
         let has_token = request.token.is_some();
-        // Boxed: several futures contain this one, and each would copy it.
-        match Box::pin(self.core.serve(request)).await {
+        let served = match head.is_trimmed.then(|| self.core.trims_final_slash(&request)) {
+            Some(Ok(false)) => return ForwardOutcome::Answered(finish(parse::final_slash_refusal())),
+            Some(Err(error)) => Err(error),
+            // Boxed: several futures contain this one, and each would copy it.
+            Some(Ok(true)) | None => Box::pin(self.core.serve(request)).await,
+        };
+        match served {
             Ok(response) => ForwardOutcome::Answered(finish(render::render_response(head.operation, head.path.as_str(), response))),
             Err(error) => {
                 let response = finish(status::error_response(&error, has_token));
@@ -250,7 +255,8 @@ impl Api {
 
     /// Serves a read on this standby. Returns `None` if the active node must serve the request.
     async fn read_here(&self, head: &RequestHead, raw: &RawRequest) -> Option<RawResponse> {
-        if !self.core.has_standby_reads() || raw.body.len() > BODY_BYTES_FREE || raw.upload.is_some() || forward::wants_active(raw) {
+        let needs_active = head.is_trimmed || raw.body.len() > BODY_BYTES_FREE || raw.upload.is_some() || forward::wants_active(raw);
+        if needs_active || !self.core.has_standby_reads() {
             return None;
         }
         let request = parse::request(RequestId::new(uuid::Uuid::new_v4().to_string()), head, raw).ok()?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -21,7 +21,9 @@ use super::network::receiver::GatedReceiver;
 use super::network::transport::Receiver;
 use super::proposals::{Proposals, RaftStopped};
 use super::types::{MemberInfo, Payload, Types};
-use super::{CommitError, Consensus, Member, MembershipError, PeerContacts, RaftStatus, StaleReadError, membership, metrics};
+use super::{
+    CommitError, Consensus, Member, MembershipError, PeerContacts, RaftStatus, StabilizationTime, StaleReadError, membership, metrics,
+};
 use coffer_pool::run_blocking;
 use coffer_state_machine::{ApplyOutcome, Command, encode_command};
 use coffer_storage::StateStore;
@@ -46,6 +48,7 @@ pub struct Raft {
     follower_reads: Arc<FollowerReads>,
     status: watch::Receiver<RaftStatus>,
     unrecovered_writes: watch::Receiver<Option<u64>>,
+    stabilization_time: Arc<OnceLock<StabilizationTime>>,
     closing: Arc<AtomicBool>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
@@ -60,6 +63,7 @@ impl Raft {
         follower_reads: Arc<FollowerReads>,
         status: watch::Receiver<RaftStatus>,
         unrecovered_writes: watch::Receiver<Option<u64>>,
+        stabilization_time: Arc<OnceLock<StabilizationTime>>,
         closing: Arc<AtomicBool>,
         tasks: Vec<JoinHandle<()>>,
     ) -> Self {
@@ -75,6 +79,7 @@ impl Raft {
             follower_reads,
             status,
             unrecovered_writes,
+            stabilization_time,
             closing,
             tasks: Mutex::new(tasks),
         }
@@ -212,6 +217,10 @@ impl Consensus for Raft {
 
     fn unrecovered_writes(&self) -> Option<u64> {
         *self.unrecovered_writes.borrow()
+    }
+
+    fn set_stabilization_time(&self, source: StabilizationTime) {
+        self.stabilization_time.get_or_init(|| source);
     }
 
     fn set_sealed(&self, is_sealed: bool) {

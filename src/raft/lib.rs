@@ -39,6 +39,7 @@ pub use fatal::simulated;
 pub use handle::Raft;
 pub use log::disk;
 pub use log::writer::LogCounts;
+pub use membership::promotion::StabilizationTime;
 pub use network::contact::{PeerContact, PeerContacts};
 pub use network::transport;
 pub use recovery::{StoppedNodeState, inspect, recover_as_only_member};
@@ -221,6 +222,11 @@ pub trait Consensus: Send + Sync + 'static {
     fn set_sealed(&self, is_sealed: bool) {
         let _ = is_sealed;
     }
+    /// Sets the source of the time for which a learner must respond before it becomes a voter. Only the first call has an effect.
+    fn set_stabilization_time(&self, source: StabilizationTime) {
+        drop(source);
+    }
+
     /// Starts a new group with this node as its only member. Does nothing if the group exists.
     ///
     /// # Errors

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use openraft::ServerState;
@@ -53,6 +53,8 @@ pub struct RaftConfig {
     pub node_id: NodeId,
     /// Addresses of this node, announced if the membership has others. `None` where they never change.
     pub member: Option<Member>,
+    /// Hosts and API ports of `retry_join`, where a node that has moved searches for members that have moved too.
+    pub api_hosts: Vec<(String, u16)>,
     /// Folder of the log, the vote and snapshots; created if missing. The state is stored elsewhere (`storage`).
     pub folder: PathBuf,
     /// File system of the log.
@@ -80,6 +82,7 @@ impl RaftConfig {
         Self {
             node_id,
             member: None,
+            api_hosts: Vec::new(),
             folder: folder.into(),
             disk: Arc::new(SystemDisk),
             heartbeat_interval: Duration::from_millis(100),
@@ -233,6 +236,7 @@ pub async fn start(
     let receiver = GatedReceiver {
         raft: raft.clone(),
         log: log_control.clone(),
+        addresses: addresses.clone(),
         fence: Arc::new(Fence { raft: raft.clone(), log: log_control.clone(), said: LogRateLimit::default() }),
         catch_up: catch_up.clone(),
         snapshot_store,
@@ -276,6 +280,7 @@ pub async fn start(
         lease: options.election_timeout.1,
         step: options.heartbeat_interval / 2,
     };
+    let stabilization_time = Arc::new(OnceLock::new());
     let (status, watching) = watcher::spawn(
         raft.clone(),
         options.node_id,
@@ -287,9 +292,10 @@ pub async fn start(
         options.election_timeout.1,
         round_trips.clone(),
         leader_last_seen,
-        addresses,
+        addresses.clone(),
+        stabilization_time.clone(),
     );
-    let (member, folder) = (options.member.clone(), options.folder.clone());
+    let (member, api_hosts, folder) = (options.member.clone(), options.api_hosts.clone(), options.folder.clone());
     let compaction = Compaction { raft: raft.clone(), store: store.clone(), log: log_control.clone(), options };
     let beats = tokio::spawn(beat(raft.clone(), status.clone(), compaction.options.heartbeat_interval));
     let latency_task = tokio::spawn(latency_monitor.watch(round_trips.clone(), transfer_target));
@@ -301,10 +307,23 @@ pub async fn start(
     tasks.push(tokio::spawn(counter.run()));
     let follower_reads = FollowerReads::new(raft.clone(), transport.clone(), last_applied);
     if let Some(me) = member {
-        let announcer = Announcer { raft: raft.clone(), log: log_control.clone(), transport, status: status.clone(), me };
+        let announcer =
+            Announcer { raft: raft.clone(), log: log_control.clone(), transport, status: status.clone(), me, addresses, api_hosts };
         tasks.push(tokio::spawn(announcer.run()));
     }
-    Ok(Raft::new(raft, log_control, store, Arc::new(receiver), round_trips, follower_reads, status, unrecovered_writes, closing, tasks))
+    Ok(Raft::new(
+        raft,
+        log_control,
+        store,
+        Arc::new(receiver),
+        round_trips,
+        follower_reads,
+        status,
+        unrecovered_writes,
+        stabilization_time,
+        closing,
+        tasks,
+    ))
 }
 
 /// Sends a leader's heartbeats. openraft alone would send one only when the one before has timed out.

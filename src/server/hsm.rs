@@ -1,5 +1,6 @@
 //! `seal "pkcs11"`: an AES key of a hardware security module encrypts the auto-unseal key. `cryptoki` calls the vendor's library.
 
+mod cbc_hmac;
 mod library;
 
 use std::sync::Arc;
@@ -28,7 +29,10 @@ const CONTEXT: &[u8] = b"coffer pkcs11 seal v1";
 /// Length of the nonce that precedes the ciphertext, in bytes.
 const NONCE_BYTES: usize = 12;
 const TAG_BITS: u64 = 128;
-const AES_KEY_BYTES: u64 = 32;
+const KEY_BYTES: u64 = 32;
+/// Precedes a ciphertext of `cbc_hmac`, whose key id is the JSON list of both labels.
+const CBC_PREFIX: &str = "cbc:";
+const DAMAGED: &str = "the stored auto-unseal key is damaged";
 /// Timeout of a call. The module may be reached through a network.
 const CALL_MAX: Duration = Duration::from_secs(30);
 
@@ -52,7 +56,9 @@ pub struct HsmKey {
     pub pin: Secret<String>,
     /// Label of the key.
     pub label: String,
-    /// Whether to generate the key if it is missing.
+    /// Label of the HMAC key, with AES-CBC. `None` selects AES-GCM.
+    pub hmac_label: Option<String>,
+    /// Whether to generate missing keys.
     pub is_generated: bool,
     /// Whether the module generates the nonce, and requires a zeroed buffer for it.
     pub module_generates_iv: bool,
@@ -129,18 +135,38 @@ fn find(session: &Session, label: &str) -> Result<Option<ObjectHandle>, String> 
     }
 }
 
-fn generate(session: &Session, label: &str) -> Result<ObjectHandle, String> {
+/// Finds a key that the cluster is sealed with.
+fn find_used(session: &Session, label: &str) -> Result<ObjectHandle, String> {
+    find(session, label)?.ok_or_else(|| format!("the token has no key {label:?}, which the cluster is sealed with"))
+}
+
+/// Purpose of a key.
+#[derive(Clone, Copy)]
+enum KeyPurpose {
+    Aes,
+    Hmac,
+}
+
+fn find_or_generate(session: &Session, key: &HsmKey, label: &str, purpose: KeyPurpose) -> Result<ObjectHandle, String> {
+    if let Some(handle) = find(session, label)? {
+        return Ok(handle);
+    }
+    let (name, mechanism, usage) = match purpose {
+        KeyPurpose::Aes => ("AES", Mechanism::AesKeyGen, [Attribute::Encrypt(true), Attribute::Decrypt(true)]),
+        KeyPurpose::Hmac => ("HMAC", Mechanism::GenericSecretKeyGen, [Attribute::Sign(true), Attribute::Verify(true)]),
+    };
+    if !key.is_generated {
+        return Err(format!("the token has no key {label:?}: create an {name} key, or set generate_key = \"true\""));
+    }
     let template = [
         Attribute::Token(true),
         Attribute::Private(true),
         Attribute::Sensitive(true),
         Attribute::Extractable(false),
-        Attribute::Encrypt(true),
-        Attribute::Decrypt(true),
-        Attribute::ValueLen(AES_KEY_BYTES.into()),
+        Attribute::ValueLen(KEY_BYTES.into()),
         Attribute::Label(label.as_bytes().to_vec()),
     ];
-    session.generate_key(&Mechanism::AesKeyGen, &template).map_err(failed("failed to generate the key"))
+    session.generate_key(&mechanism, &[&template[..], &usage].concat()).map_err(failed("failed to generate the key"))
 }
 
 #[async_trait]
@@ -156,11 +182,10 @@ impl Unsealer for Hsm {
     async fn encrypt(&self, key: &Secret<Vec<u8>>) -> Result<Option<WrappedKey>, String> {
         let plain = key.clone();
         let encrypted = self.call(move |key, session| {
-            let handle = match find(session, &key.label)? {
-                Some(handle) => handle,
-                None if key.is_generated => generate(session, &key.label)?,
-                None => return Err(format!("the token has no key {:?}: create an AES key, or set generate_key = \"true\"", key.label)),
-            };
+            let handle = find_or_generate(session, key, &key.label, KeyPurpose::Aes)?;
+            if let Some(label) = &key.hmac_label {
+                return cbc_hmac::encrypt(session, handle, find_or_generate(session, key, label, KeyPurpose::Hmac)?, plain.expose());
+            }
             let mut nonce: [u8; NONCE_BYTES] = if key.module_generates_iv { [0; NONCE_BYTES] } else { entropy::random(&OsEntropy) };
             let error = failed("failed to encrypt");
             let parameters = GcmParams::new(&mut nonce, CONTEXT, TAG_BITS.into()).map_err(&error)?;
@@ -171,17 +196,28 @@ impl Unsealer for Hsm {
             }
             Ok([&nonce[..], &ciphertext].concat())
         });
-        Ok(Some(WrappedKey { key_id: self.key.label.clone(), ciphertext: STANDARD.encode(encrypted.await?) }))
+        let (label, ciphertext) = (&self.key.label, STANDARD.encode(encrypted.await?));
+        Ok(Some(match &self.key.hmac_label {
+            Some(hmac) => {
+                WrappedKey { key_id: serde_json::json!([label, hmac]).to_string(), ciphertext: format!("{CBC_PREFIX}{ciphertext}") }
+            }
+            None => WrappedKey { key_id: label.clone(), ciphertext },
+        }))
     }
 
     async fn decrypt(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
-        let damaged = "the stored auto-unseal key is damaged";
-        let bytes = STANDARD.decode(&wrapped.ciphertext).map_err(|_| damaged)?;
+        if let Some(ciphertext) = wrapped.ciphertext.strip_prefix(CBC_PREFIX) {
+            let bytes = STANDARD.decode(ciphertext).map_err(|_| DAMAGED)?;
+            let [aes, hmac]: [String; 2] = serde_json::from_str(&wrapped.key_id).map_err(|_| DAMAGED)?;
+            let plain =
+                self.call(move |_, session| cbc_hmac::decrypt(session, find_used(session, &aes)?, find_used(session, &hmac)?, &bytes));
+            return plain.await.map(Some);
+        }
+        let bytes = STANDARD.decode(&wrapped.ciphertext).map_err(|_| DAMAGED)?;
         let label = wrapped.key_id.clone();
         let plain = self.call(move |_, session| {
-            let (nonce, ciphertext) = bytes.split_at_checked(NONCE_BYTES).ok_or(damaged)?;
-            let handle =
-                find(session, &label)?.ok_or_else(|| format!("the token has no key {label:?}, which the cluster is sealed with"))?;
+            let (nonce, ciphertext) = bytes.split_at_checked(NONCE_BYTES).ok_or(DAMAGED)?;
+            let handle = find_used(session, &label)?;
             let mut nonce = nonce.to_vec();
             let error = failed("failed to decrypt");
             let parameters = GcmParams::new(&mut nonce, CONTEXT, TAG_BITS.into()).map_err(&error)?;

@@ -135,6 +135,13 @@ fn call(
     Err(format!("{base} returned status {status}: {}", errors.unwrap_or_default()))
 }
 
+/// Returns host and port of a target that is a single node.
+pub(super) fn api_host(target: &JoinTarget) -> Option<(String, u16)> {
+    let address: Uri = without_credentials(&target.leader_api_addr).parse().ok()?;
+    let default_port = if address.scheme_str()? == "https" { 443 } else { 80 };
+    Some((address.host()?.to_owned(), address.port_u16().unwrap_or(default_port)))
+}
+
 /// Describes an error, and the fix of common mistakes.
 fn describe(error: &ureq::Error, words: &SettingNames) -> String {
     let tls = match error {

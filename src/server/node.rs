@@ -14,7 +14,7 @@ use super::assembly::{Assembly, NodeDeps};
 use super::config::{Config, Listener, Registration, StorageConfig};
 use super::data_folder::DataFolder;
 use super::gauges::Gauges;
-use super::join_client::HttpJoinClient;
+use super::join_client::{HttpJoinClient, api_host};
 use super::registration::consul::ConsulRegistry;
 use super::registration::{self, Registry};
 use super::replication::ToPrimary;
@@ -280,6 +280,7 @@ fn tune(options: &mut raft::RaftConfig, storage: &StorageConfig) {
     }
     let multiplier = u32::try_from(storage.performance_multiplier.clamp(1, 10)).unwrap_or(1);
     options.lease_reads = storage.lease_reads;
+    options.api_hosts = storage.retry_join.iter().filter_map(api_host).collect();
     options.heartbeat_interval *= multiplier;
     options.election_timeout.0 *= multiplier;
     options.election_timeout.1 *= multiplier;

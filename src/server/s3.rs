@@ -20,7 +20,7 @@ use ureq::unversioned::resolver::DefaultResolver;
 use super::join_client::trusted_by_system;
 use coffer_core::snapshots::auto::{Bucket, Encryption, ObjectStorage, SnapshotFile};
 use coffer_tls as tls;
-use coffer_types::{Clock, SystemClock};
+use coffer_types::{Clock, SystemClock, parse_lenient_bool};
 
 /// Size of a part of a large object, in bytes. A part is held in memory. With at most 10,000 parts, objects have up to 156 GiB.
 const PART_BYTES: u64 = 16 * 1024 * 1024;
@@ -35,6 +35,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 const RESPONSE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// Maximum length of an error text, in characters.
 const TEXT_MAX: usize = 300;
+/// Environment variable that selects the endpoints of AWS with FIPS 140 validation.
+pub(super) const USE_FIPS: &str = "AWS_USE_FIPS_ENDPOINT";
 const NO_ACCESS_KEY: &str = "missing access key: set aws_access_key_id and aws_secret_access_key, or AWS_ACCESS_KEY_ID and \
                              AWS_SECRET_ACCESS_KEY in the server's environment";
 
@@ -73,7 +75,10 @@ struct S3Response {
 
 impl Remote {
     fn of(bucket: &Bucket) -> Result<Self, String> {
-        let endpoint = bucket.endpoint.clone().unwrap_or_else(|| aws_endpoint(&bucket.region));
+        let endpoint = match &bucket.endpoint {
+            Some(endpoint) => endpoint.clone(),
+            None => aws_endpoint(&bucket.region, &std::env::var(USE_FIPS).unwrap_or_default())?,
+        };
         let url = endpoint.parse().map_err(|_| format!("{endpoint:?} is not a valid URL"))?;
         let style = url_style(bucket, &endpoint);
         let signer = Signer::new(url, style, bucket.name.clone(), bucket.region.clone())
@@ -204,8 +209,11 @@ impl Remote {
     }
 }
 
-fn aws_endpoint(region: &str) -> String {
-    format!("https://s3.{region}.{}", aws_domain(region))
+/// Returns the endpoint of a region. `use_fips` is the value of [`USE_FIPS`], which is empty if the variable is not set.
+fn aws_endpoint(region: &str, use_fips: &str) -> Result<String, String> {
+    let is_fips = !use_fips.is_empty() && parse_lenient_bool(use_fips).ok_or_else(|| format!("{USE_FIPS} must be true or false"))?;
+    let service = if is_fips { "s3-fips" } else { "s3" };
+    Ok(format!("https://{service}.{region}.{}", aws_domain(region)))
 }
 
 /// Returns the domain of a region. Each partition of AWS has its own.
@@ -302,7 +310,7 @@ mod tests {
         });
         let config = AutoConfig::of(&FieldData(fields.as_object().unwrap().clone())).unwrap();
         let StorageTarget::S3(bucket) = config.storage else { panic!("the target is S3") };
-        let endpoint = aws_endpoint(&bucket.region);
+        let endpoint = aws_endpoint(&bucket.region, "").unwrap();
         let style = url_style(&bucket, &endpoint);
         let signer = Signer::new(endpoint.parse().unwrap(), style, bucket.name, bucket.region).unwrap();
         assert_eq!(signer.base_url().as_str(), expected);

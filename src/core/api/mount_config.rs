@@ -13,7 +13,7 @@ const OPTIONS: Field = Field::new("options", FieldType::Map, "Options of the eng
 const REFUSED: &[Field] = &[
     Field::refused("plugin_version", FieldType::Text, "Not supported: engines are built in and have one version."),
     Field::refused("identity_token_key", FieldType::Text, "Not supported: Coffer has no workload identity federation for mounts."),
-    Field::refused("trim_request_trailing_slashes", FieldType::Flag, "Not supported: send paths without a final slash."),
+    Field::refused("override_pinned_version", FieldType::Flag, "Not supported: engines are built in and have one version."),
 ];
 
 const CREATION: &[Field] = &[
@@ -63,6 +63,7 @@ pub const TUNE: Fields = Fields::Open(&[
         Field::new("audit_non_hmac_response_keys", FieldType::List, "Response fields whose values audit records contain in plain text."),
         Field::new("passthrough_request_headers", FieldType::List, "Request headers that are passed to the engine."),
         Field::new("allowed_response_headers", FieldType::List, "Response headers that the engine may set."),
+        Field::new(MountConfig::TRIM_SLASHES, FieldType::Flag, "Whether the path of a write may end in a slash, which is then removed."),
         Field::new("allowed_managed_keys", FieldType::List, "Stored without effect."),
         Field::new("delegated_auth_accessors", FieldType::List, "Stored without effect."),
     ],
@@ -102,6 +103,9 @@ pub fn change(row: &mut MountEntry, class: MountClass, is_lockable: bool, sent: 
     }
     if let Some(flag) = sent.flag("force_no_cache")? {
         config.force_no_cache = flag;
+    }
+    if let Some(flag) = sent.flag(MountConfig::TRIM_SLASHES)? {
+        config.set_flag(MountConfig::TRIM_SLASHES, flag);
     }
     if let Some(visibility) = sent.text("listing_visibility")? {
         if !["", "unauth", "hidden"].contains(&visibility.as_str()) {

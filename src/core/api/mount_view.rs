@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use crate::mounts::{MountEntry, MountedEngine};
+use crate::mounts::{MountConfig, MountEntry, MountedEngine};
 use coffer_sdk::MountClass;
 
 /// Returns the version of all engines, which are built in.
@@ -48,9 +48,7 @@ fn config(class: MountClass, row: &MountEntry) -> Map<String, Value> {
     if !config.listing_visibility.is_empty() {
         data.insert("listing_visibility".to_owned(), json!(config.listing_visibility));
     }
-    for (name, list) in &config.lists {
-        data.insert(name.clone(), json!(list));
-    }
+    add_lists(&mut data, config);
     if !config.user_lockout.is_empty() {
         data.insert("user_lockout_config".to_owned(), Value::Object(lockout(row)));
     }
@@ -76,11 +74,19 @@ pub fn tuning(mounted: &MountedEngine) -> Map<String, Value> {
     if !config.listing_visibility.is_empty() {
         data.insert("listing_visibility".to_owned(), json!(config.listing_visibility));
     }
-    for (name, list) in &config.lists {
-        data.insert(name.clone(), json!(list));
-    }
+    add_lists(&mut data, config);
     data.extend(lockout(row));
     data
+}
+
+/// Adds the lists of names, and the flags that are set.
+fn add_lists(data: &mut Map<String, Value>, config: &MountConfig) {
+    for (name, list) in &config.lists {
+        match name.as_str() {
+            MountConfig::FLAGS => data.extend(list.iter().map(|flag| (flag.clone(), json!(true)))),
+            _ => data.extend([(name.clone(), json!(list))]),
+        }
+    }
 }
 
 /// Returns the type of tokens that an auth method issues.

@@ -62,7 +62,7 @@ const AUTOPILOT: Fields = Fields::Open(&[&[
     Field::new(
         "server_stabilization_time",
         FieldType::Duration,
-        "Only stored: a new node becomes a voter once it has caught up. Default: unchanged, initially 10s.",
+        "Time for which a new node must respond without interruption before it becomes a voter. Default: unchanged, initially 0s.",
     ),
     Field::new(
         "max_trailing_logs",

@@ -8,6 +8,7 @@ use super::token_roles;
 use crate::access::MountDirectory;
 use crate::access::identity::login::regroup;
 use crate::access::identity::{IdentityStore, Login, ResolvedEntity};
+use crate::access::lease::LeaseManager;
 use crate::access::policy::PolicyStore;
 use crate::access::token::TokenRole;
 use crate::access::token::ValidToken;
@@ -230,7 +231,7 @@ impl TokenApi {
         // A token of another namespace has no policies here that it could pass on.
         let own = if is_foreign { &[][..] } else { &call.caller.policies };
         let creator = TokenCreator { entry: &parent, policies: own, is_sudo };
-        let request = if is_foreign { request.without_inheritance() } else { request };
+        let request = if is_foreign { request.without_inheritance(role) } else { request };
         let orphan_path = call.path == "create-orphan";
         for (wants, what) in [
             (request.id.is_some(), "specify token id"),
@@ -344,6 +345,9 @@ impl TokenApi {
             ..TokenSpec::default()
         };
         let entity = chosen.as_deref().or(call.caller.entity.as_deref()).filter(|entity| entity.id == spec.entity_id);
+        if let Some(id) = &spec.id {
+            LeaseManager::release_token_id(&self.tokens, txn, id, call.now)?;
+        }
         let made = self.tokens.create(txn, spec, call.now)?;
         token_expiry::note_token(txn, &self.policies, &made.entry)?;
         Ok(Reply { body: Body::Auth(Box::new(made.auth(entity, call.now))), warnings, ..Reply::default() })

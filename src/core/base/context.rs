@@ -3,9 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::namespaces::NamespaceTable;
 use super::row_cache::CacheRegistry;
@@ -21,6 +23,9 @@ use coffer_state_machine::{ApplyOutcome, Command, RejectReason, ReplicationRole,
 use coffer_storage::StateStore;
 use coffer_types::limits::{CONFLICT_RETRIES_MAX, FAILOVER_WAIT_MAX};
 use coffer_types::{Clock, Scope, Secret, Term, Timestamp};
+
+/// Longest rest of a pause that a write waits for. Clients time out after a minute.
+const PAUSE_WAIT_MAX: Duration = Duration::from_secs(30);
 
 const NOT_YET: &str = "this primary has returned from an outage and is checking whether another cluster was promoted. Try again in a \
                        moment. sys/replication/status names the clusters that have not responded";
@@ -123,6 +128,8 @@ pub struct NodeContext {
 struct PausedWrites {
     performance: bool,
     dr: bool,
+    /// When the pause is expected to end at the latest.
+    ends: Option<Instant>,
 }
 
 impl PausedWrites {
@@ -216,16 +223,25 @@ impl NodeContext {
         });
     }
 
+    /// Pauses the writes of `log`, as [`Self::pause_writes`], for a check that takes at most `limit`. Writes wait for its result.
+    pub fn pause_writes_for(&self, log: WalLog, limit: Duration) {
+        self.paused.send_modify(|paused| paused.ends = Instant::now().checked_add(limit));
+        self.pause_writes(log, true);
+    }
+
     /// Reports whether writes of `scope` are paused, so that optional ones can be postponed.
     pub fn are_writes_paused(&self, scope: Scope) -> bool {
         self.paused.borrow().has(scope)
     }
 
-    /// Waits until the writes that `must_wait` resume, at most for the duration of a failover.
+    /// Waits until the writes that `must_wait` resume: until the expected end of the pause if that is near, and for the duration of
+    /// a failover.
     async fn until_resumed(&self, must_wait: impl Fn(PausedWrites) -> bool + Send + Sync) -> Result<(), EngineError> {
         let mut paused = self.paused.subscribe();
+        let rest = paused.borrow().ends.map(|ends| ends.saturating_duration_since(Instant::now()));
+        let limit = rest.filter(|rest| *rest <= PAUSE_WAIT_MAX).unwrap_or_default() + FAILOVER_WAIT_MAX;
         let go_on = paused.wait_for(|paused| !must_wait(*paused));
-        match tokio::time::timeout(FAILOVER_WAIT_MAX, go_on).await {
+        match tokio::time::timeout(limit, go_on).await {
             Ok(_) => Ok(()),
             Err(_) => Err(EngineError::Unavailable(NOT_YET.to_owned())),
         }

@@ -52,13 +52,33 @@ pub struct MountConfig {
     pub listing_visibility: String,
     /// `default-service`, `default-batch`, `service` or `batch`; empty for secrets engines.
     pub token_type: String,
-    /// Lists of names, such as `audit_non_hmac_request_keys` and `passthrough_request_headers`.
+    /// Lists of names, such as `audit_non_hmac_request_keys` and `passthrough_request_headers`, and [`Self::FLAGS`].
     pub lists: BTreeMap<String, Vec<String>>,
     /// Lockout settings as configured, such as `lockout_threshold`, in Vault's units.
     pub user_lockout: BTreeMap<String, String>,
 }
 
 impl MountConfig {
+    /// The list with the names of settings that are true.
+    pub const FLAGS: &str = "flags";
+    /// Flag: a write to a path that ends in a slash is one to the path without it.
+    pub const TRIM_SLASHES: &str = "trim_request_trailing_slashes";
+
+    /// Reports whether a flag is set.
+    pub fn has_flag(&self, name: &str) -> bool {
+        self.list(Self::FLAGS).iter().any(|flag| flag == name)
+    }
+
+    /// Sets or clears a flag.
+    pub fn set_flag(&mut self, name: &str, is_set: bool) {
+        let mut flags = self.lists.remove(Self::FLAGS).unwrap_or_default();
+        flags.retain(|flag| flag != name);
+        flags.extend(is_set.then(|| name.to_owned()));
+        if !flags.is_empty() {
+            self.lists.insert(Self::FLAGS.to_owned(), flags);
+        }
+    }
+
     /// Returns a list of names; empty if it was never set.
     pub fn list(&self, name: &str) -> &[String] {
         self.lists.get(name).map_or(&[], Vec::as_slice)

@@ -67,7 +67,7 @@ use super::access::wrapping::ResponseWrapper;
 use super::api::{CoreEndpoints, EventsApi, InFlightApi, StandbyReads};
 use super::audit::AuditTable;
 use super::base::{NodeContext, RequestError, Response, RowValue};
-use super::mounts::{MountTable, RuntimeSettings};
+use super::mounts::{MountConfig, MountTable, RuntimeSettings};
 use super::node::lifecycle::Lifecycle;
 use super::replication::dr::operation_token::OperationTokens;
 use super::snapshots::LoadedSnapshots;
@@ -178,6 +178,14 @@ impl Pipeline {
         }
         self.durations.record(coffer_telemetry::millis(began.elapsed()));
         served
+    }
+
+    /// Reports whether the mount of `request` accepts writes to paths that end in a slash.
+    ///
+    /// # Errors
+    /// If the request can't be routed.
+    pub fn trims_final_slash(&self, request: &Request) -> Result<bool, RequestError> {
+        Ok(self.route(request)?.mounted.is_some_and(|mounted| mounted.row.config.has_flag(MountConfig::TRIM_SLASHES)))
     }
 
     /// Reports whether the endpoint of `request` needs no token.

@@ -22,6 +22,7 @@ pub use safety_snapshot::SafetySnapshotConfig;
 pub use save::REACHED_HEADER;
 
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError};
+use crate::node::seal::UnsealerSet;
 
 /// Most snapshots that a node sends at one time: each prevents old rows from being removed.
 const SNAPSHOTS_MAX: usize = 2;
@@ -32,6 +33,7 @@ pub(crate) const SEALED_CONTEXT: &[u8] = b"coffer snapshot v1";
 pub struct Snapshots {
     ctx: Arc<NodeContext>,
     keep: Option<SafetySnapshotConfig>,
+    seals: UnsealerSet,
     room: Arc<Semaphore>,
     /// Held while a snapshot is received, or the rest of one is removed.
     restoring: tokio::sync::Mutex<()>,
@@ -46,9 +48,9 @@ impl fmt::Debug for Snapshots {
 
 impl Snapshots {
     /// Creates the service. `keep` configures the safety snapshots.
-    pub fn new(ctx: Arc<NodeContext>, keep: Option<SafetySnapshotConfig>) -> Arc<Self> {
+    pub fn new(ctx: Arc<NodeContext>, keep: Option<SafetySnapshotConfig>, seals: UnsealerSet) -> Arc<Self> {
         let room = Arc::new(Semaphore::new(SNAPSHOTS_MAX));
-        Arc::new(Self { ctx, keep, room, restoring: tokio::sync::Mutex::default(), clearing: BackgroundTask::default() })
+        Arc::new(Self { ctx, keep, seals, room, restoring: tokio::sync::Mutex::default(), clearing: BackgroundTask::default() })
     }
 }
 

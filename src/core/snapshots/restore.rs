@@ -3,6 +3,7 @@
 //! Nothing changes before that entry, so the operator can retry if this node fails earlier. Every node applies the entry, including nodes
 //! that were unreachable.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -11,8 +12,8 @@ use futures::StreamExt;
 use super::upload::drain;
 use super::{SEALED_CONTEXT, Snapshots};
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::base::{CommitError, UnsealedKeys, keys};
-use coffer_barrier::{BarrierError, Keyring};
+use crate::base::{CommitError, RootKey, UnsealedKeys, keys};
+use coffer_barrier::{BarrierError, Keyring, Txn};
 use coffer_crypto::entropy::random_uuid;
 use coffer_pool::run_blocking;
 use coffer_sdk::{ByteStream, ChunkStream, EngineError, Reply};
@@ -36,12 +37,25 @@ const OTHER_SHARES: &str = "The unseal keys have changed since this snapshot was
 const SEALED: &str = "The snapshot comes from a cluster with other keys. All nodes are sealed now: unseal them with the unseal keys of that \
                       cluster. The tokens of the snapshot are valid now, and the previous ones are deleted.";
 
+const AUTO_UNSEALED: &str = "The snapshot comes from a cluster with other keys, which this cluster's seal has decrypted. All nodes unseal \
+                             themselves again. The tokens and recovery keys of the snapshot are valid now, and the previous ones are deleted.";
+
 /// Contents of a verified snapshot.
 struct SnapshotContents {
     summary: Summary,
     keyring: Bytes,
     root_key: Bytes,
     former_keys: Option<Bytes>,
+    auto_seal: Option<Bytes>,
+}
+
+impl SnapshotContents {
+    /// Checks that the holder of `root` has created the snapshot as it is.
+    fn check_unchanged(&self, root: &RootKey) -> Result<(), EngineError> {
+        let digest = root.cipher.decrypt(SEALED_CONTEXT, &self.summary.sealed);
+        let is_unchanged = digest.is_ok_and(|digest| digest.expose()[..] == self.summary.digest);
+        if is_unchanged { Ok(()) } else { Err(EngineError::invalid(CHANGED)) }
+    }
 }
 
 /// Rows to write with it, and warnings.
@@ -57,7 +71,7 @@ fn unavailable(error: &dyn std::fmt::Display) -> EngineError {
 
 impl Snapshots {
     /// Receives `upload` and replaces everything shared and local with it. Unless `is_forced`, the current root key must decrypt the
-    /// snapshot's keyring.
+    /// snapshot's keyring, or the configured unsealer its auto-unseal key.
     ///
     /// # Errors
     /// With a text for the operator. Nothing was changed, unless the text says that the outcome is unknown.
@@ -159,11 +173,35 @@ impl Snapshots {
         let uploaded = ChunkReader::new(self.ctx.store.reader(), id);
         let found = run_blocking(move || look_through(uploaded)).await.map_err(|error| EngineError::Internal(error.to_string()))??;
         let held = self.ctx.keys().map_err(|sealed| unavailable(&sealed))?;
-        match Keyring::decrypt(&held.root.cipher, &found.keyring) {
-            Ok(keyring) => self.plan_for_same_keys(&held, keyring, &found, is_forced),
-            Err(_) if !is_forced => Err(EngineError::invalid(WRONG_KEYS)),
-            Err(_) => self.plan_for_other_keys(&found),
+        if let Ok(keyring) = Keyring::decrypt(&held.root.cipher, &found.keyring) {
+            return self.plan_for_same_keys(&held, keyring, &found, is_forced);
         }
+        match self.root_key_by_unsealer(&found).await {
+            Some(root) => self.plan_for_same_unsealer(&root, &found, is_forced).await,
+            None if is_forced => self.plan_for_other_keys(&found),
+            None => Err(EngineError::invalid(WRONG_KEYS)),
+        }
+    }
+
+    /// Returns the root key of the snapshot, if the configured unsealer decrypts it.
+    async fn root_key_by_unsealer(&self, found: &SnapshotContents) -> Option<RootKey> {
+        let row = found.auto_seal.as_ref().filter(|_| self.seals.current.is_auto())?;
+        let opened = self.seals.open_snapshot(row).await;
+        opened.inspect_err(|reason| tracing::warn!(reason, "the seal of this cluster does not open the snapshot")).ok()
+    }
+
+    /// Like [`Self::plan_for_other_keys`], and adds the rows with which the nodes unseal themselves.
+    async fn plan_for_same_unsealer(&self, root: &RootKey, found: &SnapshotContents, is_forced: bool) -> Result<Plan, EngineError> {
+        if !is_forced {
+            found.check_unchanged(root)?;
+        }
+        let keyring = Keyring::decrypt(&root.cipher, &found.keyring);
+        let keyring = keyring.map_err(|error| EngineError::Invalid(format!("the snapshot's keyring cannot be read: {error}")))?;
+        let mut plan = self.plan_for_other_keys(found)?;
+        let mut txn = Txn::new(self.ctx.store.reader(), Arc::new(keyring), self.ctx.entropy.clone());
+        self.seals.write_auto_seal(&self.ctx, &mut txn, root).await.map_err(EngineError::Unavailable)?;
+        plan.ops.extend(txn.into_batch(self.ctx.now()).ops);
+        Ok(Plan { remark: Some(AUTO_UNSEALED), ..plan })
     }
 
     /// Keeps the cluster's own rows, and the keys that encrypt them.
@@ -175,10 +213,8 @@ impl Snapshots {
         is_forced: bool,
     ) -> Result<Plan, EngineError> {
         let root = &held.root.cipher;
-        let is_unchanged =
-            root.decrypt(SEALED_CONTEXT, &found.summary.sealed).is_ok_and(|digest| digest.expose()[..] == found.summary.digest);
-        if !is_unchanged && !is_forced {
-            return Err(EngineError::invalid(CHANGED));
+        if !is_forced {
+            found.check_unchanged(&held.root)?;
         }
         let damaged =
             |error: coffer_barrier::KeyringError| EngineError::Invalid(format!("the snapshot's former keys cannot be read: {error}"));
@@ -278,13 +314,14 @@ fn refuse_foreign(beginning: &[u8]) -> Result<(), EngineError> {
 }
 
 fn look_through(uploaded: ChunkReader) -> Result<SnapshotContents, EngineError> {
-    let (mut keyring, mut root_key, mut seal_config, mut former_keys) = (None, None, None, None);
+    let (mut keyring, mut root_key, mut seal_config, mut former_keys, mut auto_seal) = (None, None, None, None, None);
     let summary = snapshot::read(uploaded, |row| {
         for (key, found) in [
             (keys::keyring(), &mut keyring),
             (keys::root_key(), &mut root_key),
             (keys::seal_config(), &mut seal_config),
             (keys::former_keys(), &mut former_keys),
+            (keys::auto_seal(), &mut auto_seal),
         ] {
             if row.key == key {
                 *found = Some(row.value.clone());
@@ -294,7 +331,7 @@ fn look_through(uploaded: ChunkReader) -> Result<SnapshotContents, EngineError> 
     });
     let summary = summary.map_err(|error| EngineError::Invalid(error.to_string()))?;
     match (keyring, root_key, seal_config) {
-        (Some(keyring), Some(root_key), Some(_)) => Ok(SnapshotContents { summary, keyring, root_key, former_keys }),
+        (Some(keyring), Some(root_key), Some(_)) => Ok(SnapshotContents { summary, keyring, root_key, former_keys, auto_seal }),
         _ => Err(EngineError::invalid("the snapshot has no keyring, so its data could never be decrypted")),
     }
 }

@@ -122,8 +122,10 @@ impl Snapshots {
 /// Position of the next part.
 enum SavePosition {
     Rows(Scope, Option<Arc<str>>),
-    /// The only rows of the cluster itself that other clusters need: keys that may still encrypt local rows.
+    /// A row of the cluster itself that other clusters need: keys that may still encrypt local rows.
     FormerKeys,
+    /// Another such row: with it, the key of the unsealer opens the snapshot.
+    AutoSeal,
     End,
 }
 
@@ -173,11 +175,18 @@ impl Source {
                     return Ok((self.writer.rows(&rows).into(), Some(self)));
                 }
                 SavePosition::FormerKeys => {
-                    self.at = SavePosition::End;
+                    self.at = SavePosition::AutoSeal;
                     let key = keys::former_keys();
                     // The rows of a DR secondary are encrypted with the keys of its primary.
                     let source = copied_key(&key).filter(|_| self.reader.dr_role().is_secondary()).unwrap_or_else(|| key.clone());
                     if let Some(stored) = self.reader.get(&source)? {
+                        return Ok((self.writer.rows(&[SnapshotRow { key, value: stored.value }]).into(), Some(self)));
+                    }
+                }
+                SavePosition::AutoSeal => {
+                    self.at = SavePosition::End;
+                    let key = keys::auto_seal();
+                    if let Some(stored) = self.reader.get(&key)? {
                         return Ok((self.writer.rows(&[SnapshotRow { key, value: stored.value }]).into(), Some(self)));
                     }
                 }

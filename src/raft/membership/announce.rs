@@ -1,7 +1,7 @@
 //! Announces a changed address: a node that restarts under another address reports it, the leader changes the membership, and the other
 //! members find the node again.
 //!
-//! The node still knows the addresses of the others, unless they have moved too: then an operator has to write `peers.json` (`peers_file`).
+//! The node still knows the addresses of the others, unless they have moved too: then it searches for them (`locate`).
 //! Not here: how the change reaches connections (`addresses`).
 
 use std::sync::Arc;
@@ -13,8 +13,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::locate::locate_peers;
 use crate::apply::adapter::StateMachine;
 use crate::log::LogControl;
+use crate::network::addresses::Addresses;
 use crate::network::transport::{RaftRpc, Transport};
 use crate::network::wire::{decode, encode};
 use crate::types::{Types, Vote};
@@ -51,8 +53,12 @@ enum AnnounceResponse {
 ///
 /// # Errors
 /// If the membership can't be changed like that, or not now.
-pub async fn handle_address_change(raft: &openraft::Raft<Types, StateMachine>, announced: Announcement) -> Result<Bytes, String> {
-    match membership::relocate(raft, NodeId(announced.vote.leader_id.voted_for), announced.member).await {
+pub async fn handle_address_change(
+    raft: &openraft::Raft<Types, StateMachine>,
+    addresses: &Addresses,
+    announced: Announcement,
+) -> Result<Bytes, String> {
+    match membership::relocate(raft, addresses, NodeId(announced.vote.leader_id.voted_for), announced.member).await {
         Ok(()) => Ok(encode(&AnnounceResponse::Changed)),
         Err(MembershipError::NotLeader) => {
             let metrics = raft.metrics();
@@ -72,6 +78,9 @@ pub struct Announcer {
     pub status: watch::Receiver<RaftStatus>,
     /// This node, as it is configured now.
     pub me: Member,
+    pub addresses: Addresses,
+    /// See [`crate::RaftConfig::api_hosts`].
+    pub api_hosts: Vec<(String, u16)>,
 }
 
 impl Announcer {
@@ -80,7 +89,11 @@ impl Announcer {
         let (mut since, log_limit) = (None, LogRateLimit::default());
         loop {
             let Ok(now) = status.wait_for(|now| self.has_moved(now)).await.map(|now| now.clone()) else { return };
-            match self.announce(&now).await {
+            let announced = self.announce(&now).await;
+            if announced.is_err() {
+                locate_peers(&*self.transport, &self.addresses, &now, &self.api_hosts).await;
+            }
+            match announced {
                 Ok(()) => {
                     since = None;
                     tracing::info!(
@@ -97,8 +110,8 @@ impl Announcer {
                         tracing::warn!(
                             why,
                             address = self.me.cluster_addr,
-                            "cannot announce this node's new address to its cluster. If a majority of the nodes moved at once, stop all of \
-                             them and put raft/peers.json with the new addresses into each data folder"
+                            "cannot announce this node's new address to its cluster. If a majority of the nodes moved at once, name them in \
+                             retry_join, or stop all of them and put raft/peers.json with the new addresses into each data folder"
                         );
                     }
                 }
@@ -114,7 +127,7 @@ impl Announcer {
     /// Calls one member after the other, the leader first, then the leaders that they name.
     async fn announce(&self, now: &RaftStatus) -> Result<(), String> {
         if now.is_leader {
-            return membership::relocate(&self.raft, now.id, self.me.clone()).await.map_err(|error| error.to_string());
+            return membership::relocate(&self.raft, &self.addresses, now.id, self.me.clone()).await.map_err(|error| error.to_string());
         }
         let term = self.log.vote().map_or(0, |vote| vote.leader_id.term);
         let announcement = encode(&Announcement { vote: Vote::new(term, now.id.0), member: self.me.clone() });
@@ -123,7 +136,9 @@ impl Announcer {
         let (mut next, mut refusals) = (0, Vec::new());
         while let Some(member) = candidates.get(next).cloned() {
             next += 1;
-            let call = self.transport.call(NodeId::of_name(&member.name), &member, RaftRpc::Announce, announcement.clone());
+            let id = NodeId::of_name(&member.name);
+            let member = self.addresses.with_hint(id.0, member);
+            let call = self.transport.call(id, &member, RaftRpc::Announce, announcement.clone());
             let response = match timeout(RESPONSE_TIMEOUT, call).await {
                 Ok(Ok(response)) => decode(&response),
                 Ok(Err(error)) => Err(error.to_string()),

@@ -1,11 +1,13 @@
 //! Membership changes, as calls to openraft: join, change of address, removal, leadership transfer.
 //!
-//! A new peer is a learner first. The leader makes it a voter when it has caught up (`watcher`), so a peer that never starts is part of no
+//! A new peer is a learner first. The leader makes it a voter when it has caught up (`promotion`), so a peer that never starts is part of no
 //! quorum.
 
 pub(crate) mod announce;
 pub(crate) mod catch_up;
 pub(crate) mod joint_consensus;
+pub(crate) mod locate;
+pub(crate) mod promotion;
 pub(crate) mod removal;
 pub(crate) mod watcher;
 
@@ -19,6 +21,7 @@ use openraft::{ChangeMembers, Instant as _, RaftMetrics};
 
 use super::apply::adapter::StateMachine;
 use super::leader::lease::LeaderLease;
+use super::network::addresses::Addresses;
 use super::network::contact::RoundTrips;
 use super::types::{LogId, MemberInfo, Membership, Types};
 use super::{Member, MembershipError};
@@ -68,8 +71,8 @@ pub async fn add(raft: &Core, id: NodeId, seat: MemberInfo) -> Result<(), Member
 }
 
 /// Changes the address of a member. The member keeps its vote and its data, so it must be the same node: if a node responds at the old
-/// address, another one uses its name.
-pub async fn relocate(raft: &Core, id: NodeId, member: Member) -> Result<(), MembershipError> {
+/// address, another one uses its name. Responses from an address that was found by a search don't count.
+pub async fn relocate(raft: &Core, addresses: &Addresses, id: NodeId, member: Member) -> Result<(), MembershipError> {
     must_lead(raft)?;
     not_halfway(raft).await?;
     let now = raft.metrics().borrow_watched().clone();
@@ -78,7 +81,7 @@ pub async fn relocate(raft: &Core, id: NodeId, member: Member) -> Result<(), Mem
     if seat.member == member {
         return Ok(());
     }
-    if id.0 != now.id && has_answered(id.0, patience(raft), &now) {
+    if id.0 != now.id && has_answered(id.0, patience(raft), &now) && addresses.hint(id.0, &seat.member).is_none() {
         let text = format!("the node at {1} is already called {0:?}: node names must be unique", member.name, seat.member.cluster_addr);
         return Err(MembershipError::Busy(text));
     }

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft::Instant;
@@ -16,6 +16,7 @@ use tokio::task::JoinHandle;
 
 use super::catch_up::CatchUp;
 use super::joint_consensus::StalledChangeDetector;
+use super::promotion::{Promotions, StabilizationTime};
 use super::removal::RemovalNotice;
 use super::{is_committed, is_joint, unchanged_since};
 use crate::apply::adapter::StateMachine;
@@ -26,9 +27,6 @@ use crate::network::contact::{LeaderLastSeen, RoundTrips, contacts};
 use crate::types::{LogId, Types, index_of};
 use crate::{Peer, RaftStatus, metrics};
 use coffer_types::{Index, NodeId, Term};
-
-/// A learner that lacks at most this number of entries has caught up.
-const CAUGHT_UP_ENTRIES: u64 = 500;
 
 /// Delay after a failed promotion of a learner.
 const PROMOTE_PAUSE: Duration = Duration::from_millis(200);
@@ -59,6 +57,7 @@ pub fn spawn(
     round_trips: RoundTrips,
     leader_last_seen: Arc<LeaderLastSeen>,
     addresses: Addresses,
+    stabilization_time: Arc<OnceLock<StabilizationTime>>,
 ) -> (watch::Receiver<RaftStatus>, JoinHandle<()>) {
     // A node that was a member and is missing in the membership was removed. Before it was a member, it is joining.
     let was_member = folder.join(MEMBER).exists();
@@ -85,6 +84,7 @@ pub fn spawn(
         round_trips,
         leader_last_seen,
         addresses,
+        stabilization_time,
     );
     let task = tokio::spawn(watching);
     (status, task)
@@ -107,9 +107,11 @@ async fn watch_metrics(
     round_trips: RoundTrips,
     leader_last_seen: Arc<LeaderLastSeen>,
     addresses: Addresses,
+    stabilization_time: Arc<OnceLock<StabilizationTime>>,
 ) {
     let (mut changes, mut role_changes) = (raft.metrics(), raft.server_metrics());
     let mut promoting: Option<JoinHandle<()>> = None;
+    let mut promotions = Promotions::new(stabilization_time, lease * LEASES_WITHOUT_QUORUM);
     let mut left_over = StalledChangeDetector::default();
     let mut part = ServerState::Learner;
     let mut is_told = false;
@@ -160,8 +162,9 @@ async fn watch_metrics(
             metrics::state_changed(name);
         }
         let is_left_over = left_over.is_stalled(&now, tokio::time::Instant::now());
+        let ripe_learner = promotions.observe(&now);
         if promoting.as_ref().is_none_or(JoinHandle::is_finished) {
-            let next = if is_left_over { Some(VoterChange::Finish) } else { ripe_learner(&now).map(VoterChange::Promote) };
+            let next = if is_left_over { Some(VoterChange::Finish) } else { ripe_learner.map(VoterChange::Promote) };
             promoting = next.map(|next| tokio::spawn(change_voters(raft.clone(), next, *now.membership_config.log_id())));
         }
         let is_under_load = status.applied.0 >= publish.borrow().applied.0.saturating_add(LOAD_ENTRIES as u64);
@@ -238,22 +241,6 @@ fn has_quorum(metrics: &RaftMetrics<Types>, lease: Duration) -> bool {
     voters <= 1 || metrics.last_quorum_acked.is_none_or(|acked| acked.elapsed() < lease * LEASES_WITHOUT_QUORUM)
 }
 
-/// Returns a learner that should vote and has caught up, if this node leads and can change the membership.
-fn ripe_learner(metrics: &RaftMetrics<Types>) -> Option<u64> {
-    let replication = metrics.replication.as_ref()?;
-    let membership = metrics.membership_config.membership();
-    if metrics.state != ServerState::Leader || !is_committed(metrics) || is_joint(metrics) {
-        return None;
-    }
-    let last = metrics.last_log_index.unwrap_or(0);
-    let voters: std::collections::BTreeSet<u64> = membership.voter_ids().collect();
-    membership.nodes().find_map(|(id, seat)| {
-        let matched = replication.get(id).copied().flatten().map(|id| id.index)?;
-        let is_ripe = seat.wants_vote && !voters.contains(id) && matched + CAUGHT_UP_ENTRIES >= last;
-        is_ripe.then_some(*id)
-    })
-}
-
 /// A change of voters that the leader makes by itself.
 #[derive(Clone, Copy)]
 enum VoterChange {
@@ -288,8 +275,6 @@ async fn change_voters(raft: openraft::Raft<Types, StateMachine>, next: VoterCha
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use openraft::{Membership, StoredMembership};
 
     use super::*;

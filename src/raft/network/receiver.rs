@@ -18,6 +18,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotRespon
 use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedRwLockReadGuard, RwLock};
 use tokio::time::Instant;
 
+use super::addresses::Addresses;
 use super::contact::LeaderLastSeen;
 use super::transport::{RaftRpc, Receiver};
 use super::wire::{
@@ -40,6 +41,7 @@ use crate::types::{Snapshot, Types};
 pub struct GatedReceiver {
     pub raft: openraft::Raft<Types, StateMachine>,
     pub log: LogControl,
+    pub addresses: Addresses,
     pub fence: Arc<Fence>,
     pub catch_up: Arc<CatchUp>,
     pub snapshot_store: Arc<SnapshotStore>,
@@ -151,7 +153,7 @@ impl GatedReceiver {
                 if let Some(refusal) = self.fence.refusal(&announced.vote) {
                     return refusal;
                 }
-                announce::handle_address_change(&self.raft, announced).await
+                announce::handle_address_change(&self.raft, &self.addresses, announced).await
             }
             RaftRpc::ReadIndex => Ok(encode(&self.reads.index_for(decode(&message)?).await?)),
             RaftRpc::ConfirmLeader => {

@@ -224,7 +224,13 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("key_label", "", "Label of the key. Required. `VAULT_HSM_KEY_LABEL`"),
             key("generate_key", "false", "Generates the key if it is missing. `VAULT_HSM_GENERATE_KEY`"),
             key("module_generates_iv", "false", "Passes a zeroed IV that the module fills, as AWS CloudHSM requires"),
-            key("mechanism", "CKM_AES_GCM", "Only `CKM_AES_GCM` (`0x1087`) is supported. `VAULT_HSM_MECHANISM`"),
+            key(
+                "mechanism",
+                "CKM_AES_GCM",
+                "`CKM_AES_GCM` (`0x1087`), or `CKM_AES_CBC_PAD` (`0x1085`) with an HMAC. `VAULT_HSM_MECHANISM`",
+            ),
+            key("hmac_key_label", "", "Label of the HMAC key. Required with `CKM_AES_CBC_PAD`. `VAULT_HSM_HMAC_KEY_LABEL`"),
+            key("hmac_mechanism", "CKM_SHA256_HMAC", "Only `CKM_SHA256_HMAC` (`0x0251`) is supported. `VAULT_HSM_HMAC_MECHANISM`"),
         ],
     },
     StanzaKeys {

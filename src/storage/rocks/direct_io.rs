@@ -9,7 +9,11 @@ use std::path::Path;
 #[cfg(target_os = "linux")]
 const TRIAL: &str = "direct.trial";
 
-/// Tests direct I/O by opening a file with it. tmpfs supports it since Linux 6.6, some network file systems never.
+/// Size and alignment of the written block.
+#[cfg(target_os = "linux")]
+const BLOCK: usize = 4096;
+
+/// Tests direct I/O by writing a block. tmpfs supports it since Linux 6.6. Some network file systems open the file and reject the write.
 #[cfg(target_os = "linux")]
 pub(super) fn is_direct_io_supported(folder: &Path) -> bool {
     use std::os::unix::fs::OpenOptionsExt as _;
@@ -17,9 +21,18 @@ pub(super) fn is_direct_io_supported(folder: &Path) -> bool {
     let path = folder.join(TRIAL);
     let direct = nix::fcntl::OFlag::O_DIRECT.bits();
     let opened = std::fs::OpenOptions::new().write(true).create(true).truncate(true).custom_flags(direct).open(&path);
+    let written = opened.and_then(|mut file| write_block(&mut file));
     // The kernel creates the file even if direct I/O is not supported.
     let _ = std::fs::remove_file(&path);
-    opened.is_ok()
+    written.is_ok()
+}
+
+/// Writes one block from aligned memory, as direct I/O requires.
+#[cfg(target_os = "linux")]
+fn write_block(file: &mut impl std::io::Write) -> std::io::Result<()> {
+    let memory = vec![0; 2 * BLOCK];
+    let padding = memory.as_ptr().addr().wrapping_neg() % BLOCK;
+    file.write_all(&memory[padding..][..BLOCK])
 }
 
 /// Not measured on other systems.

@@ -267,3 +267,8 @@ pub fn all_below(txn: &Txn, index: &KeyPrefix) -> Result<Vec<String>, BarrierErr
 pub fn or_null(metadata: &BTreeMap<String, String>) -> serde_json::Value {
     if metadata.is_empty() { serde_json::Value::Null } else { serde_json::json!(metadata) }
 }
+
+/// Logs an alias of a case-insensitive auth method that gets a name with capitals: paths of templated policies contain them too.
+pub fn log_alias_case(entity: &str, mount_accessor: &str) {
+    tracing::info!(entity, mount_accessor, "an entity alias has capitals in its name, which templated policies keep");
+}

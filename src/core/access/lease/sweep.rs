@@ -6,11 +6,12 @@ use super::lookup::{LeaseRecord, find};
 use super::{LeaseManager, metrics};
 use crate::access::token::entry::read_entry;
 use crate::access::token::revoke::{children, orphan};
+use crate::access::token::{TokenEntry, TokenStore};
 use crate::access::{Lease, StoredLease};
 use crate::base::{WriteError, keys};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
-use coffer_types::{RowKey, Scope, Timestamp};
+use coffer_types::{RowKey, Scope, Secret, Timestamp};
 
 /// Number of rows of one kind that a step deletes.
 const STEP_ROWS: usize = 50;
@@ -80,6 +81,24 @@ impl LeaseManager {
             }
             // A concurrent use of the token has written its row and conflicts with the mark, so the sweep can continue at once.
         }
+        if Self::sweep_revoked(&self.tokens, txn, key, &entry, now)? {
+            txn.delete(due.row.clone());
+        }
+        Ok(())
+    }
+
+    /// Sweeps the revoked token `id` at once, if there is one, so that a new token can have its id. One step suffices unless the token has
+    /// very many children, leases or cubbyhole entries.
+    pub(crate) fn release_token_id(tokens: &TokenStore, txn: &mut Txn, id: &Secret<String>, now: Timestamp) -> Result<(), EngineError> {
+        let key = tokens.hash_token(txn, id)?;
+        if let Some(entry) = read_entry(txn, &key)?.filter(|entry| entry.is_revoked) {
+            Self::sweep_revoked(tokens, txn, &key, &entry, now)?;
+        }
+        Ok(())
+    }
+
+    /// Deletes a bounded part of the leases, children and rows of a revoked token. Reports whether nothing is left.
+    fn sweep_revoked(tokens: &TokenStore, txn: &mut Txn, key: &str, entry: &TokenEntry, now: Timestamp) -> Result<bool, BarrierError> {
         let began = Instant::now();
         let mut is_done = true;
         let below = children(txn, &keys::token_children(key), STEP_ROWS)?;
@@ -92,7 +111,7 @@ impl LeaseManager {
             if entry.spares_children {
                 orphan(txn, key, &child)?;
             } else {
-                self.tokens.revoke_tree(txn, &child, now, 2)?;
+                tokens.revoke_tree(txn, &child, now, 2)?;
                 txn.delete(keys::token_child(key, &child));
             }
         }
@@ -114,10 +133,9 @@ impl LeaseManager {
                 txn.delete(keys::token_child(&entry.parent, key));
             }
             txn.delete(keys::expiration(now.0, &format!("token/{key}")));
-            txn.delete(due.row.clone());
             metrics::swept(began);
         }
-        Ok(())
+        Ok(is_done)
     }
 
     /// Makes a lease due now, because its token was revoked.

@@ -230,6 +230,12 @@ impl PolicyStore {
                 for condition in policy.rules.iter().flat_map(|rule| &rule.unenforceable) {
                     tracing::warn!(policy = name, %namespace, condition, "a policy rule with an unsupported condition denies its path");
                 }
+                if policy.has_text_parameters() {
+                    tracing::info!(policy = name, %namespace, "a policy limits parameters, whose texts are split at commas");
+                }
+                if policy.has_alias_name() {
+                    tracing::info!(policy = name, %namespace, "a policy has a path with the name of an entity alias, which keeps its case");
+                }
                 Ok(Some(Arc::new(policy)))
             },
             |cache, policy| {

@@ -84,6 +84,19 @@ impl Policy {
         self.rules.iter().flat_map(move |rule| rule.unenforceable.iter().map(move |key| warning(rule, key)))
     }
 
+    /// Reports whether a rule lists texts as allowed or denied values: requests are split at commas before they are compared with these.
+    pub(super) fn has_text_parameters(&self) -> bool {
+        let mut lists = self.rules.iter().flat_map(|rule| rule.constraints.allowed.values().chain(rule.constraints.denied.values()));
+        lists.any(|values| values.iter().any(Value::is_string))
+    }
+
+    /// Reports whether a path contains the name of an entity alias, which keeps its case.
+    pub(super) fn has_alias_name(&self) -> bool {
+        let placeholders = self.rules.iter().flat_map(|rule| rule.pattern.split("{{").skip(1));
+        let mut names = placeholders.filter_map(|text| text.split_once("}}")?.0.trim().strip_prefix("identity.entity.aliases."));
+        names.any(|name| name.split_once('.').is_some_and(|(_, field)| field == "name"))
+    }
+
     /// Parses a policy's text.
     ///
     /// # Errors

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::{ALIAS, IdentityApi, listing, metadata_in, name_in};
 use crate::access::identity::login::alias_at;
-use crate::access::identity::rows::{AliasPlace, AliasRow, all_below, delete_alias, put_alias};
+use crate::access::identity::rows::{AliasPlace, AliasRow, all_below, delete_alias, log_alias_case, put_alias};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::{BarrierError, Txn};
@@ -174,6 +174,9 @@ impl EntityAliasApi {
         }
         if is_by_id && existing.as_ref() == Some(&row) {
             return Ok(Reply::empty());
+        }
+        if row.spelling.is_some() && existing.as_ref().is_none_or(|existing| existing.spelling != row.spelling) {
+            log_alias_case(&row.canonical_id, &row.mount_accessor);
         }
         put_alias(txn, scope, &mut row, existing.as_ref(), call.now);
         Ok(Reply::json(json!({ "id": row.id, "canonical_id": row.canonical_id })))

@@ -40,9 +40,19 @@ pub fn settings(txn: &mut Txn) -> Result<Map<String, Value>, BarrierError> {
             "last_contact_threshold": "10s",
             "max_trailing_logs": 1000,
             "min_quorum": 0,
-            "server_stabilization_time": "10s",
+            "server_stabilization_time": "0s",
         }))
     }))
+}
+
+/// Returns `server_stabilization_time`; `None` if this node can't read the stored settings, because it is sealed.
+fn stabilization_time(ctx: &NodeContext) -> Option<Duration> {
+    if ctx.store.get(&keys::autopilot()).ok()?.is_none() {
+        return Some(Duration::ZERO);
+    }
+    let settings = settings(&mut ctx.begin().ok()?).ok()?;
+    let time = settings.get("server_stabilization_time").and_then(Value::as_str).and_then(|text| Ttl::parse(text).ok());
+    Some(time.unwrap_or(Ttl::ZERO).duration())
 }
 
 /// Limits beyond which a node is unhealthy.
@@ -114,6 +124,9 @@ impl fmt::Debug for Autopilot {
 impl Autopilot {
     /// Creates the autopilot. It serves requests at once, and sets metrics once it is started.
     pub fn new(ctx: Arc<NodeContext>) -> Arc<Self> {
+        // The context owns the log, so a strong reference would be a cycle.
+        let weak = Arc::downgrade(&ctx);
+        ctx.raft.set_stabilization_time(Box::new(move || stabilization_time(&*weak.upgrade()?)));
         Arc::new(Self { ctx, seen: Mutex::default(), task: BackgroundTask::default() })
     }
 

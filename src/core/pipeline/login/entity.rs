@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 
 use crate::access::identity::login::MatchedEntity;
+use crate::access::identity::rows::log_alias_case;
 use crate::access::identity::{Login, ResolvedEntity, resolve};
 use crate::base::RequestError;
 use crate::pipeline::permit::AuthorizedRequest;
@@ -73,6 +74,9 @@ impl Pipeline {
         } else {
             self.identities.admit(txn, &login, ctx.now).map_err(EngineError::from)?.into()
         };
+        if let Some(created) = entity.resolved.as_ref().filter(|_| entity.is_new && login.spelling.is_some()) {
+            log_alias_case(&created.entity.id, &login.accessor);
+        }
         let is_disabled = entity.resolved.as_ref().is_some_and(|entity| entity.is_disabled);
         if is_disabled { Err(RequestError::Denied) } else { Ok(entity) }
     }

@@ -102,7 +102,7 @@ impl Replication {
             return None;
         }
         tracing::warn!(?names, "returned from an outage, shared writes wait until these clusters report whether one was promoted");
-        self.ctx.pause_writes(self.log, true);
+        self.ctx.pause_writes_for(self.log, options.wait);
         *self.returning() = Some(PendingClusters { names, is_waiting: true });
         Some(tokio::spawn(self.clone().ask(options)))
     }

@@ -2,14 +2,13 @@
 
 use super::ConfigError;
 use super::settings::Settings;
-use crate::server::s3::aws_domain;
+use crate::server::s3::{USE_FIPS, aws_domain};
 use coffer_sdk::external::aws::AwsService;
 use coffer_sdk::external::credentials::{AwsCredentials, AwsRole, AwsSource, ContainerToken};
 use coffer_types::Secret;
 
 const ROLE_ARN: &str = "AWS_ROLE_ARN";
 const STS_ENDPOINT: &str = "AWS_ENDPOINT_URL_STS";
-const USE_FIPS: &str = "AWS_USE_FIPS_ENDPOINT";
 const RELATIVE_URI: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
 const FULL_URI: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
 const METADATA_DISABLED: &str = "AWS_EC2_METADATA_DISABLED";

@@ -7,10 +7,23 @@ use super::{Config, ConfigError};
 use crate::server::hsm::{Hsm, HsmKey, Token};
 use coffer_core::node::seal::Unsealer;
 
-pub(super) const KEYS: &[&str] = &["lib", "slot", "token_label", "pin", "key_label", "mechanism", "generate_key", "module_generates_iv"];
+pub(super) const KEYS: &[&str] = &[
+    "lib",
+    "slot",
+    "token_label",
+    "pin",
+    "key_label",
+    "mechanism",
+    "hmac_key_label",
+    "hmac_mechanism",
+    "generate_key",
+    "module_generates_iv",
+];
 
-/// Names and number of AES-GCM in PKCS #11.
-const MECHANISMS: [&str; 3] = ["0x1087", "4231", "CKM_AES_GCM"];
+/// Numbers and names of mechanisms in PKCS #11.
+const AES_GCM: [&str; 3] = ["0x1087", "4231", "CKM_AES_GCM"];
+const AES_CBC_PAD: [&str; 3] = ["0x1085", "4229", "CKM_AES_CBC_PAD"];
+const SHA256_HMAC: [&str; 4] = ["0x0251", "0x251", "593", "CKM_SHA256_HMAC"];
 
 pub(super) fn unsealer(settings: &Settings<'_>, _: &Config) -> Result<Arc<dyn Unsealer>, ConfigError> {
     Ok(Arc::new(Hsm::new(key(settings)?)))
@@ -19,9 +32,24 @@ pub(super) fn unsealer(settings: &Settings<'_>, _: &Config) -> Result<Arc<dyn Un
 fn key(settings: &Settings<'_>) -> Result<HsmKey, ConfigError> {
     let value = |name: &str, variable: &str| settings.env_first(name, &[variable]);
     let needed = |name: &str, variable: &str| settings.needed(value(name, variable), name, variable);
-    if let Some(mechanism) = value("mechanism", "VAULT_HSM_MECHANISM").filter(|mechanism| !MECHANISMS.contains(&mechanism.as_str())) {
-        return Err(settings.wrong(format!("mechanism {mechanism:?} is not supported, only CKM_AES_GCM (0x1087)")));
-    }
+    let module_generates_iv = settings.flag(settings.own("module_generates_iv"), "module_generates_iv")?;
+    let hmac_label = match value("mechanism", "VAULT_HSM_MECHANISM").filter(|mechanism| !AES_GCM.contains(&mechanism.as_str())) {
+        // AES-GCM authenticates the ciphertext itself.
+        None => None,
+        Some(mechanism) if AES_CBC_PAD.contains(&mechanism.as_str()) => {
+            if let Some(hmac) = value("hmac_mechanism", "VAULT_HSM_HMAC_MECHANISM").filter(|hmac| !SHA256_HMAC.contains(&hmac.as_str())) {
+                return Err(settings.wrong(format!("hmac_mechanism {hmac:?} is not supported, only CKM_SHA256_HMAC (0x0251)")));
+            }
+            if module_generates_iv {
+                return Err(settings.wrong("module_generates_iv needs the mechanism CKM_AES_GCM"));
+            }
+            Some(needed("hmac_key_label", "VAULT_HSM_HMAC_KEY_LABEL")?)
+        }
+        Some(mechanism) => {
+            let supported = "CKM_AES_GCM (0x1087) and CKM_AES_CBC_PAD (0x1085)";
+            return Err(settings.wrong(format!("mechanism {mechanism:?} is not supported, only {supported}")));
+        }
+    };
     let token = match (value("token_label", "VAULT_HSM_TOKEN_LABEL"), value("slot", "VAULT_HSM_SLOT")) {
         (Some(label), _) => Token::Label(label),
         (None, Some(slot)) => {
@@ -36,7 +64,8 @@ fn key(settings: &Settings<'_>) -> Result<HsmKey, ConfigError> {
         pin: settings.text_of("pin", &needed("pin", "VAULT_HSM_PIN")?)?,
         label: needed("key_label", "VAULT_HSM_KEY_LABEL")?,
         is_generated: settings.flag(value("generate_key", "VAULT_HSM_GENERATE_KEY"), "generate_key")?,
-        module_generates_iv: settings.flag(settings.own("module_generates_iv"), "module_generates_iv")?,
+        hmac_label,
+        module_generates_iv,
     })
 }
 

@@ -4,6 +4,7 @@
 //! set), and by this cluster's auto-unseal key (`keys::auto_seal`). So shares and unsealer can be replaced independently, no data is lost
 //! with the unsealer, and a cluster that becomes a secondary keeps its own unsealer.
 
+mod snapshot;
 mod stored;
 #[cfg(test)]
 mod tests;

@@ -89,6 +89,10 @@ impl Unsealer for AwsKms {
         Ok(Some(WrappedKey { key_id, ciphertext }))
     }
 
+    async fn decrypt_upload(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
+        self.decrypt(&WrappedKey { key_id: self.key_id.clone(), ..wrapped.clone() }).await
+    }
+
     async fn decrypt(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
         let request = json!({ "CiphertextBlob": wrapped.ciphertext, "KeyId": replica_arn(&wrapped.key_id, &self.region) });
         let (plain, _) = self.call("Decrypt", &request, "Plaintext").await.map_err(|error| error.to_string())?;

@@ -69,6 +69,12 @@ impl Unsealer for AzureKeyVault {
         Ok(Some(WrappedKey { key_id, ciphertext: ciphertext.to_owned() }))
     }
 
+    async fn decrypt_upload(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
+        let version = wrapped.key_id.rsplit('/').next().filter(|version| version.bytes().all(|byte| byte.is_ascii_alphanumeric()));
+        let key_id = format!("{}/{}", self.key_name, version.ok_or("the version of the key is invalid")?);
+        self.decrypt(&WrappedKey { key_id, ..wrapped.clone() }).await
+    }
+
     async fn decrypt(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
         let response = self.call(&wrapped.key_id, "unwrapkey", &wrapped.ciphertext).await?;
         let key = response["value"].as_str().and_then(|value| URL_SAFE_NO_PAD.decode(value.trim_end_matches('=')).ok());

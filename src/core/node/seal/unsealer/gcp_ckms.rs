@@ -62,6 +62,10 @@ impl Unsealer for GcpCkms {
         Ok(Some(WrappedKey { key_id: version.to_owned(), ciphertext: ciphertext.to_owned() }))
     }
 
+    async fn decrypt_upload(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
+        self.decrypt(&WrappedKey { key_id: String::new(), ..wrapped.clone() }).await
+    }
+
     async fn decrypt(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
         // The key of the row, in case the configuration has another one since.
         let (key, _) = wrapped.key_id.split_once("/cryptoKeyVersions/").unwrap_or((&self.key, ""));

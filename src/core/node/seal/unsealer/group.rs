@@ -103,6 +103,17 @@ impl Unsealer for SealGroup {
         Ok(Some(WrappedKey { key_id, ciphertext }))
     }
 
+    async fn decrypt_upload(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
+        let mut errors = Vec::new();
+        for (member, wrapped) in self.entries(wrapped) {
+            match member.unsealer.decrypt_upload(&wrapped).await {
+                Ok(key) => return Ok(key),
+                Err(error) => errors.push(format!("{}: {error}", member.name)),
+            }
+        }
+        Err(self.failure(&errors))
+    }
+
     async fn decrypt(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
         if self.single().is_some_and(|_| !wrapped.ciphertext.starts_with('[')) {
             return self.0[0].unsealer.decrypt(wrapped).await;

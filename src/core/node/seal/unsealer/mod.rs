@@ -67,6 +67,15 @@ pub trait Unsealer: Send + Sync + 'static {
     /// With a text for the operator.
     async fn decrypt(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String>;
 
+    /// Decrypts with the configured key only, while [`Self::decrypt`] uses the key that `wrapped` names. For uploaded files: their author
+    /// must not choose a key of another account.
+    ///
+    /// # Errors
+    /// As [`Self::decrypt`].
+    async fn decrypt_upload(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
+        self.decrypt(wrapped).await
+    }
+
     /// Decrypts with all seals of a group, while [`Self::decrypt`] stops after the first success.
     ///
     /// # Errors

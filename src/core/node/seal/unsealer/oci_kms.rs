@@ -66,6 +66,10 @@ impl Unsealer for OciKms {
         Ok(Some(WrappedKey { key_id: format!("{}/{version}", self.key_id), ciphertext: ciphertext.to_owned() }))
     }
 
+    async fn decrypt_upload(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
+        self.decrypt(&WrappedKey { key_id: String::new(), ..wrapped.clone() }).await
+    }
+
     async fn decrypt(&self, wrapped: &WrappedKey) -> Result<Option<Secret<Vec<u8>>>, String> {
         // The key of the row, in case the configuration has another one since.
         let (key_id, _) = wrapped.key_id.split_once('/').unwrap_or((&self.key_id, ""));
