@@ -100,3 +100,18 @@ fn a_key_is_never_stored_with_a_zeroed_iv() {
     assert!(status >= 400 && response.to_string().contains("the module has not generated an IV"), "{status} {response}");
     assert_eq!(node.get("sys/init", "").unwrap().1["initialized"], false);
 }
+
+#[test]
+fn a_module_without_gcm_uses_cbc_with_an_hmac() {
+    let Some(hsm) = SoftHsm::new() else { return };
+    let cbc = "mechanism = \"CKM_AES_CBC_PAD\"\nhmac_key_label = \"mac\"";
+    let mut cluster = Cluster::start_with(hsm.folder.path(), "hsm", 1, |node| hsm.configure(node, cbc));
+    let node = &mut cluster.nodes[0];
+    // The stored ciphertext names its mechanism, so the configuration may have another one.
+    hsm.kill(node);
+    node.configure(cbc, "");
+    node.start();
+    wait_until("the node unseals itself", TIMEOUT, || node.health() == 200);
+    let is_changed = || fs::read_to_string(node.log_path()).unwrap().contains("the seal of the cluster has changed");
+    wait_until("the node encrypts its key with AES-GCM", TIMEOUT, is_changed);
+}

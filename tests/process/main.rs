@@ -68,6 +68,7 @@ mod safety_snapshot;
 mod seal;
 mod secrecy;
 mod self_signed;
+mod settings;
 mod site_switch;
 mod sites;
 mod slow_connections;

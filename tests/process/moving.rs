@@ -1,4 +1,4 @@
-//! Nodes restart with other addresses, one after the other, until the complete cluster has moved.
+//! Nodes restart with other addresses: one after the other, or all at once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -49,4 +49,25 @@ fn nodes_change_their_addresses_one_by_one() {
         });
         cluster.restart(n, &keys);
     }
+}
+
+#[test]
+fn nodes_that_move_at_once_find_each_other_through_retry_join() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(folder.path(), "moving", 3);
+    let (root, keys) = (cluster.root.clone(), cluster.keys.clone());
+    let ports = [free_ports(), free_ports(), free_ports()];
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    for (n, port) in ports.into_iter().enumerate() {
+        let others: Vec<u16> = ports.into_iter().filter(|other| *other != port).collect();
+        cluster.nodes[n] = Node::new(folder.path(), "moving", &format!("moving-{n}"), port, &others);
+        cluster.nodes[n].start();
+    }
+    std::thread::scope(|scope| {
+        for node in &cluster.nodes {
+            scope.spawn(|| node.unseal(&keys));
+        }
+    });
+    let expected: BTreeSet<String> = ports.iter().map(|port| format!("127.0.0.1:{}", port + 1)).collect();
+    wait_until("every node is reached at its new address", TIMEOUT, || cluster.nodes.iter().all(|node| addresses(node, &root) == expected));
 }

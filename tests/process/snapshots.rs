@@ -134,3 +134,20 @@ fn restore_earlier_state(cluster: &Cluster, file: &str, expected: &[u64]) {
         wait_until("the node has the restored data", TIMEOUT, || numbers(node, &cluster.root) == expected);
     }
 }
+
+#[test]
+fn a_new_cluster_with_the_same_seal_key_restores_without_force_and_unseals_itself() {
+    let folder = tempfile::tempdir().unwrap();
+    let (key, file) = (folder.path().join("unseal.key"), folder.path().join("backup.snap").display().to_string());
+    std::fs::write(&key, [7; 32]).unwrap();
+    let seal = format!("seal \"static\" {{\ncurrent_key_id = \"one\"\ncurrent_key = \"file://{}\"\n}}\nstorage \"raft\" {{", key.display());
+    let start = |name, size| Cluster::start_with(folder.path(), name, size, |node| node.configure("storage \"raft\" {", &seal));
+    let old = start("old", 1);
+    old.active().put_ok("sys/policies/acl/saved", &old.root, &json!({"policy": "# Saved."}));
+    snapshot(old.active(), &old.root, &["save", &file], 0);
+    let new = start("new", 3);
+    snapshot(new.active(), &new.root, &["restore", &file], 0);
+    wait_until("all nodes serve the restored data", TIMEOUT, || {
+        new.nodes.iter().all(|node| node.get("sys/policies/acl/saved", &old.root).is_some_and(|(status, _)| status == 200))
+    });
+}
