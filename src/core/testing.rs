@@ -14,7 +14,7 @@ use crate::api::{CoreOptions, StandbyReads};
 use crate::base::{NodeContext, NodeState, RequestError, Response, RootKey, UnsealedKeys, keys};
 use crate::node::identity::NodeIdentity;
 use crate::node::seal::join::{JoinClient, JoinTarget};
-use crate::node::seal::{InitRequest, UnsealRequest};
+use crate::node::seal::{InitRequest, UnsealRequest, UnsealerSet};
 use crate::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use crate::replication::failover::history::HistoryResponse;
 use crate::replication::membership::discovery::SiteState;
@@ -323,6 +323,20 @@ impl TestCore {
 
     /// Like [`Self::linked`], on an existing node.
     pub async fn on(node: TestNode, kinds: &'static [&'static EngineKind], primary_client: Arc<dyn PrimaryClient>) -> Self {
+        Self::sealed_with(UnsealerSet::default(), node, kinds, primary_client).await
+    }
+
+    /// Like [`Self::on`], with other unsealers.
+    pub async fn sealed_with(
+        seals: UnsealerSet,
+        node: TestNode,
+        kinds: &'static [&'static EngineKind],
+        primary_client: Arc<dyn PrimaryClient>,
+    ) -> Self {
+        let init = match seals.current.is_auto() {
+            true => InitRequest { recovery_shares: Some(1), recovery_threshold: Some(1), ..InitRequest::default() },
+            false => InitRequest { secret_shares: 1, secret_threshold: 1, ..InitRequest::default() },
+        };
         node.context.drop_keys();
         let upstream = Arc::new(FakeUpstream::default());
         let core = Core::new(CoreDeps {
@@ -340,18 +354,19 @@ impl TestCore {
             primary_contact: watch::Sender::new(None),
             error_status,
             node_routes: node.node_routes.clone(),
-            options: CoreOptions { standby_reads: StandbyReads::Linearizable, ..CoreOptions::default() },
+            options: CoreOptions { standby_reads: StandbyReads::Linearizable, seals, ..CoreOptions::default() },
         });
         let observer: Arc<dyn ApplyObserver> = core.clone();
         node.raft.watch(Arc::downgrade(&observer));
         let shutdown = CancellationToken::new();
         tokio::spawn(core.clone().run(shutdown.clone()));
-        let init = core.seal().init(InitRequest { secret_shares: 1, secret_threshold: 1, ..InitRequest::default() }).await.unwrap();
-        core.seal().unseal(UnsealRequest { key: Some(init.keys[0].clone()), ..UnsealRequest::default() }).await.unwrap();
+        let init = core.seal().init(init).await.unwrap();
+        let unseal_key = [init.keys, init.recovery_keys].concat().remove(0);
+        core.seal().unseal(UnsealRequest { key: Some(unseal_key.clone()), ..UnsealRequest::default() }).await.unwrap();
         let mut node_state = core.lifecycle().follow_node_state();
         let active = node_state.wait_for(|node_state| *node_state == NodeState::Active);
         tokio::time::timeout(std::time::Duration::from_secs(20), active).await.unwrap().unwrap();
-        Self { core, node, upstream, root: Secret::new(init.root_token), unseal_key: init.keys[0].clone(), shutdown }
+        Self { core, node, upstream, root: Secret::new(init.root_token), unseal_key, shutdown }
     }
 
     /// Creates a request with the root token.

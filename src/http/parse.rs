@@ -370,6 +370,18 @@ mod tests {
     }
 
     #[test]
+    fn basic_authentication_names_the_client_of_a_token_endpoint_only() {
+        let headers = [("content-type", "application/x-www-form-urlencoded"), ("authorization", "Basic aWQ6c2VjcmV0")];
+        let data = |uri, body| Value::Object(parsed("POST", uri, &headers, body).unwrap().data.0).to_string();
+        for body in ["code=c", r#"{"code":"c"}"#] {
+            for uri in ["/v1/identity/oidc/provider/p/token", "/v1/team/identity/oidc/provider/p/token"] {
+                assert_eq!(data(uri, body), r#"{"code":"c","client_id":"id","client_secret":"secret"}"#);
+            }
+            assert_eq!(data("/v1/secret/token", body), r#"{"code":"c"}"#);
+        }
+    }
+
+    #[test]
     fn a_write_may_come_as_a_form() {
         let form = [("content-type", "application/x-www-form-urlencoded")];
         let data = |method, body| parsed(method, "/v1/a", &form, body).map(|request| Value::Object(request.data.0).to_string());

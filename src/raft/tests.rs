@@ -569,6 +569,26 @@ async fn members_are_removed_and_updated() {
     assert!(matches!(refused, Err(MembershipError::Busy(_))), "{refused:?}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_learner_votes_after_the_stabilization_time() {
+    let mut group = Group::of_three(StateLocation::Memory, |_| {}).await;
+    let time = Arc::new(Mutex::new(Duration::from_secs(3600)));
+    for node in &group.nodes {
+        let time = time.clone();
+        node.raft().set_stabilization_time(Box::new(move || Some(*time.lock().unwrap())));
+    }
+    let leader = group.leader(None).await;
+    group.add_node(NodeId(4), StateLocation::Memory).await;
+    let leader = &group.nodes[leader];
+    leader.raft().add_peer(NodeId(4), member(NodeId(4)), true).await.unwrap();
+    wait_until(&group.nodes[3], |status| status.peers.len() == 4 && !status.is_joining).await;
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    let voters = |status: &super::RaftStatus| status.peers.iter().filter(|peer| peer.is_voter).count();
+    assert_eq!(voters(&leader.raft().status().borrow()), 3);
+    *time.lock().unwrap() = Duration::from_millis(500);
+    wait_until(leader, |status| voters(status) == 4).await;
+}
+
 /// The new node catches up between the two entries of the removal, because the second one is proposed after the first was applied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn a_voter_is_removed_while_another_joins() {

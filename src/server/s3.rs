@@ -338,4 +338,11 @@ mod tests {
         assert_eq!(listing("<EncodingType>url</EncodingType>", "my+backups/a%2Bb"), ("my backups/a+b".to_owned(), token.clone()));
         assert_eq!(listing("", "a+b"), ("a+b".to_owned(), token));
     }
+
+    #[test]
+    fn the_environment_selects_the_fips_endpoint() {
+        assert_eq!(aws_endpoint("us-east-1", "true").unwrap(), "https://s3-fips.us-east-1.amazonaws.com");
+        assert_eq!(aws_endpoint("us-east-1", "false").unwrap(), "https://s3.us-east-1.amazonaws.com");
+        assert_eq!(aws_endpoint("us-east-1", "maybe").unwrap_err(), "AWS_USE_FIPS_ENDPOINT must be true or false");
+    }
 }

@@ -1,5 +1,6 @@
 //! Saving and restoring on cores in memory: restored data, rejected files, and the keys afterwards.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,19 +9,25 @@ use serde_json::{Value, json};
 
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{NodeState, RequestError, Response, keys};
-use crate::node::seal::UnsealRequest;
-use crate::testing::{NoPrimary, TestCore};
+use crate::node::seal::{NamedKey, StaticKey, UnsealRequest, UnsealerSet};
+use crate::testing::{NoPrimary, TestCore, TestNode};
 use coffer_sdk::{ByteStream, Operation, Request, SnapshotSource};
 use coffer_snapshot::{SnapshotError, SnapshotRow, read};
 use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState};
-use coffer_types::{Generation, RowKey, Scope, SetId};
+use coffer_types::{Generation, RowKey, Scope, Secret, SetId};
 
 const SAVE: &str = "sys/storage/raft/snapshot";
 const FORCE: &str = "sys/storage/raft/snapshot-force";
 const LOAD: &str = "sys/storage/raft/snapshot-load";
 
 async fn cluster(seed: u64) -> TestCore {
-    TestCore::linked(coffer_auth::ALL, seed, std::sync::Arc::new(NoPrimary)).await
+    TestCore::linked(coffer_auth::ALL, seed, Arc::new(NoPrimary)).await
+}
+
+async fn cluster_with_seal_key(seed: u64, byte: u8) -> TestCore {
+    let current = NamedKey::new("key".to_owned(), &Secret::new(vec![byte; 32])).unwrap();
+    let seals = UnsealerSet { current: Arc::new(StaticKey { current, previous: None }), former: None };
+    TestCore::sealed_with(seals, TestNode::seeded(seed), coffer_auth::ALL, Arc::new(NoPrimary)).await
 }
 
 async fn save(test: &TestCore) -> Vec<u8> {
@@ -176,6 +183,39 @@ async fn another_clusters_snapshot_brings_its_keys_and_tokens() {
     let mut txn = new.core.context().begin().unwrap();
     assert!(txn.get(&keys::cluster_ca()).unwrap().is_some());
     assert!(!txn.exists(&keys::cluster_identity_plaintext()).unwrap());
+}
+
+#[tokio::test]
+async fn a_cluster_with_the_same_seal_key_restores_without_force_and_unseals_itself() {
+    let (old, new) = (cluster_with_seal_key(7, 1).await, cluster_with_seal_key(8, 1).await);
+    write_policy(&old, "one", "a").await;
+    let saved = save(&old).await;
+    refused(&cluster_with_seal_key(9, 2).await, SAVE, &saved, "different set of unseal keys").await;
+    refused(&cluster(9).await, SAVE, &saved, "different set of unseal keys").await;
+
+    let mut rows = Vec::new();
+    let summary = read(&*saved, |row| {
+        rows.push(row);
+        Ok::<(), SnapshotError>(())
+    });
+    let summary = summary.unwrap();
+    rows.retain(|row| row.key != keys::policy(&coffer_types::NamespaceId::ROOT, "one"));
+    let (mut writer, head) = coffer_snapshot::Writer::begin(summary.meta);
+    let changed = [head, writer.rows(&rows), writer.end(&summary.sealed)].concat();
+    refused(&new, SAVE, &changed, "was changed after it was made").await;
+
+    let response = restore(&new, SAVE, &saved).await;
+    assert!(response.warnings[0].contains("unseal themselves"), "{:?}", response.warnings);
+    let has_policy = async {
+        while !new.call_as(&old.root, Operation::Read, "sys/policies/acl/one", Value::Null).await.is_ok_and(|read| read.data.is_some()) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(20), has_policy).await.unwrap();
+    let status = new.core.seal().status().unwrap();
+    assert_eq!((status.kind.as_str(), status.migration), ("static", false));
+    // Joining nodes need this key.
+    assert!(new.core.context().begin().unwrap().get(&keys::auto_unseal_key()).unwrap().is_some());
 }
 
 #[tokio::test]

@@ -54,3 +54,15 @@ fn candidates(former: &str, api_hosts: &[(String, u16)]) -> BTreeSet<String> {
     });
     addresses.filter(|address| address != former).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn candidates_have_the_former_port_or_the_default_one() {
+        let hosts = [("a".to_owned(), 8200), ("[::1]".to_owned(), 65535)];
+        assert_eq!(Vec::from_iter(candidates("old:9000", &hosts)), ["[::1]:9000", "a:8201", "a:9000"]);
+        assert_eq!(Vec::from_iter(candidates("a:8201", &hosts)), ["[::1]:8201"]);
+    }
+}

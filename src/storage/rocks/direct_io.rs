@@ -74,4 +74,13 @@ mod tests {
         is_direct_io_supported(folder.path());
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
     }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn the_trial_writes_a_block_and_reports_a_rejected_write() {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        write_block(&mut file).unwrap();
+        assert_eq!(file.as_file().metadata().unwrap().len(), BLOCK as u64);
+        assert!(write_block(&mut std::fs::File::open(file.path()).unwrap()).is_err());
+    }
 }

@@ -290,6 +290,16 @@ async fn a_primary_that_hears_nobody_does_as_it_was_told() {
 }
 
 #[tokio::test]
+async fn a_write_waits_until_the_check_after_an_outage_has_ended() {
+    let primary = primary().await;
+    let (_next, _) = secondary(&primary, "eu", 32).await;
+    let (wait, began) = (coffer_types::limits::FAILOVER_WAIT_MAX + Duration::from_millis(500), tokio::time::Instant::now());
+    primary.core.replication().check_for_promotions(OutageReturnConfig { wait, writes_unheard: true }).unwrap();
+    write(&primary, "first").await.unwrap();
+    assert!(began.elapsed() >= wait);
+}
+
+#[tokio::test]
 async fn a_primary_without_secondaries_asks_nobody() {
     let primary = primary().await;
     token_for(&primary, "never used").await;
