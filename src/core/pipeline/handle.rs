@@ -20,8 +20,10 @@ impl Pipeline {
         if let Some(from) = &ctx.request.snapshot {
             return Box::pin(self.read_snapshot(from, target, call)).await;
         }
-        if matches!(target.mounted.opened, MountBackend::Identity) {
-            check_ids(&call)?;
+        if matches!(target.mounted.opened, MountBackend::Identity)
+            && let Some(reply) = check_ids(&call)?
+        {
+            return Ok(reply);
         }
         let (mount, began) = (&target.mounted.mount, Instant::now());
         let reply = match &target.handler {

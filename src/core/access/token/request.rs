@@ -27,9 +27,12 @@ pub(crate) struct CreateRequest {
 }
 
 impl CreateRequest {
-    /// Prevents the token from inheriting the policies of its creator, because they belong to another namespace.
-    pub(crate) fn without_inheritance(mut self) -> Self {
-        self.policies.get_or_insert_default();
+    /// Prevents the token from inheriting the policies of its creator, because they belong to another namespace. The allowed
+    /// policies of a role remain its default.
+    pub(crate) fn without_inheritance(mut self, role: Option<&TokenRole>) -> Self {
+        if !role.is_some_and(TokenRole::allows_some) {
+            self.policies.get_or_insert_default();
+        }
         self
     }
 

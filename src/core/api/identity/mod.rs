@@ -30,7 +30,7 @@ use crate::access::policy::sanitize;
 use crate::base::SystemBackend;
 use crate::mounts::MountTable;
 use coffer_sdk::entity::{Metadata, check_metadata};
-use coffer_sdk::{Call, EngineError, Field, FieldType};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Operation, Reply};
 use coffer_types::{NamespaceId, Timestamp, object};
 
 /// Maximum length of a name.
@@ -119,16 +119,17 @@ impl IdentityApi {
     }
 }
 
-/// Rejects ids of other namespaces, which have another suffix: every endpoint serves the objects of its own namespace only.
+/// Intercepts requests with ids of other namespaces, which have another suffix: every endpoint serves the objects of its own namespace
+/// only. Lookups and deletions get the reply for an object that doesn't exist.
 ///
 /// # Errors
-/// For the first such id in the path or the fields of the request.
-pub fn check_ids(call: &Call<'_>) -> Result<(), EngineError> {
+/// For the first such id in the path or the fields of any other request.
+pub fn check_ids(call: &Call<'_>) -> Result<Option<Reply>, EngineError> {
     const FIELDS: [&str; 8] =
         ["id", "alias_id", "canonical_id", "entity_id", "to_entity_id", "from_entity_ids", "entity_ids", "conflicting_alias_ids_to_keep"];
     // Assignments may name entities of other namespaces, and never read them.
     if call.path.starts_with("oidc/") {
-        return Ok(());
+        return Ok(None);
     }
     let mut ids = vec![call.captures.get("id").to_owned()];
     for field in FIELDS {
@@ -136,9 +137,10 @@ pub fn check_ids(call: &Call<'_>) -> Result<(), EngineError> {
     }
     let namespace = &call.mount.namespace.id;
     match ids.iter().find(|id| !id.is_empty() && NamespaceId::in_suffix(id) != *namespace) {
+        Some(_) if call.operation == Operation::Delete || call.path.starts_with("lookup/") => Ok(Some(Reply::empty())),
         Some(id) if call.operation.is_write() => Err(EngineError::Invalid(format!("{id:?} is no id of this namespace"))),
         Some(_) => Err(EngineError::NotFound(String::new())),
-        None => Ok(()),
+        None => Ok(None),
     }
 }
 

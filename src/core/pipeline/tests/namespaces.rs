@@ -157,7 +157,11 @@ async fn users_and_groups_belong_to_their_namespace() {
         let path = format!("{namespace}identity/entity/id/{foreign}");
         assert!(test.call(Read, &path, Value::Null).await.is_err(), "{path}");
         assert!(test.call(Update, &path, json!({ "disabled": true })).await.is_err(), "{path}");
+        test.call(Delete, &path, Value::Null).await.unwrap();
+        let lookup = test.call(Update, &format!("{namespace}identity/lookup/entity"), json!({ "id": foreign })).await.unwrap();
+        assert!(lookup.data.is_none(), "{path}");
     }
+    assert_eq!(test.data(Read, &format!("team/identity/entity/id/{of_team}"), Value::Null).await["id"], of_team, "not deleted");
     test.call(Update, "team/sys/mounts/kv", json!({ "type": "kv" })).await.unwrap();
     test.call(Update, "team/kv/x", json!({ "v": 1 })).await.unwrap();
     test.call(Update, "team/sys/policies/acl/kvr", json!({ "policy": "path \"kv/*\" { capabilities = [\"read\"] }" })).await.unwrap();
@@ -258,4 +262,15 @@ async fn a_missing_namespace_in_the_header_is_no_path() {
     let request = |operation: Operation| Request { namespace: "nope/".to_owned(), ..test.request(operation, "nope/a", Value::Null) };
     let found = test.core.serve(request(Read)).await;
     assert!(matches!(&found, Err(RequestError::NoRoute(text)) if text.contains("\"nope/a\"")), "{found:?}");
+}
+
+#[tokio::test]
+async fn a_token_role_supplies_its_policies_to_a_creator_from_another_namespace() {
+    let test = core().await;
+    create(&test, "team").await;
+    test.call(Update, "team/auth/token/roles/app", json!({ "allowed_policies": "app" })).await.unwrap();
+    for (path, policies) in [("create/app", json!(["app", "default"])), ("create", json!(["default"]))] {
+        let auth = test.call(Update, &format!("team/auth/token/{path}"), Value::Null).await.unwrap().auth.unwrap();
+        assert_eq!(auth.fields["policies"], policies, "{path}");
+    }
 }
