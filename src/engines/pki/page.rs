@@ -26,9 +26,9 @@ const RAISE_LIMIT: TaskCall = TaskCall { body: &[("max_lease_ttl", ROOT_TTL)], .
 const ADDRESS: TaskCall = TaskCall::new(Read, "/sys/leader");
 const URLS: TaskCall = TaskCall {
     body: &[
-        ("issuing_certificates", "{leader_address}/v1/{mount}/ca"),
-        ("crl_distribution_points", "{leader_address}/v1/{mount}/crl"),
-        ("ocsp_servers", "{leader_address}/v1/{mount}/ocsp"),
+        ("issuing_certificates", "{leader_address}/v1/{namespace}{mount}/ca"),
+        ("crl_distribution_points", "{leader_address}/v1/{namespace}{mount}/crl"),
+        ("ocsp_servers", "{leader_address}/v1/{namespace}{mount}/ocsp"),
     ],
     ..TaskCall::new(Update, "config/urls")
 };
@@ -94,12 +94,12 @@ pub(super) static PAGE: TaskPage = TaskPage {
                 Block::Address {
                     title: "CA certificate",
                     about: "Clients that trust this certificate trust all certificates of this engine.",
-                    url: "{address}/v1/{mount}/ca/pem",
+                    url: "{address}/v1/{namespace}{mount}/ca/pem",
                 },
                 Block::Address {
                     title: "ACME directory",
                     about: "For certbot, cert-manager, Caddy and other ACME clients. Enable ACME under Settings first.",
-                    url: "{address}/v1/{mount}/acme/directory",
+                    url: "{address}/v1/{namespace}{mount}/acme/directory",
                 },
             ],
         },
@@ -277,7 +277,7 @@ pub(super) static PAGE: TaskPage = TaskPage {
                 "Save",
                 &[
                     ADDRESS,
-                    TaskCall { body: &[("path", "{leader_address}/v1/{mount}")], ..TaskCall::new(Update, "config/cluster") },
+                    TaskCall { body: &[("path", "{leader_address}/v1/{namespace}{mount}")], ..TaskCall::new(Update, "config/cluster") },
                     TaskCall {
                         body: &[("enabled", "{enabled}"), ("allowed_roles", "{allowed_roles}"), ("eab_policy", "{eab_policy}")],
                         ..TaskCall::new(Update, "config/acme")

@@ -35,7 +35,7 @@ pub(super) static PAGE: TaskPage = TaskPage {
             Block::Address {
                 title: "Public key for servers",
                 about: "Save it on each server, and name the file in TrustedUserCAKeys of sshd_config.",
-                url: "{address}/v1/{mount}/public_key",
+                url: "{address}/v1/{namespace}{mount}/public_key",
             },
         ],
     }],

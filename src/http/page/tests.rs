@@ -1,5 +1,7 @@
 //! Sessions of the web page, and its test of permissions, with the real core.
 
+mod tasks;
+
 use serde_json::{Value, json};
 
 use super::*;

@@ -219,7 +219,7 @@ impl TaskScreen<'_> {
             Block::Address { title, about, url } => {
                 let mut values = self.known();
                 values.insert("address".to_owned(), "".into());
-                let below = template::value(&url.replace("/v1/{mount}", "/v1/{namespace}{mount}"), &values).unwrap_or_default();
+                let below = template::value(url, &values).unwrap_or_default();
                 let host = self.ctx.request.header("host").unwrap_or_default();
                 let scheme = if self.ctx.request.is_encrypted() { "https" } else { "http" };
                 Ok(html! {
