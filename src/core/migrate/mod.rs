@@ -22,6 +22,8 @@ mod quotas;
 mod remaining;
 mod settings;
 mod snapshot_sink;
+#[cfg(test)]
+mod tests;
 mod tokens;
 
 use std::io::Write;

@@ -151,7 +151,9 @@ pub(super) fn mount_paths(backup: &UnsealedBackup, namespaces: &[Namespace]) -> 
 /// Returns the names of tuned settings that Coffer doesn't have.
 fn unsupported_settings(entry: &SourceMount) -> impl Iterator<Item = &String> {
     // Early releases repeat the type of the mount as `plugin_name`.
-    let is_set = |name: &str, value: &Value| name != "plugin_name" && !value.is_null() && *value != false && *value != "";
+    let is_set = |name: &str, value: &Value| {
+        !["plugin_name", MountConfig::TRIM_SLASHES].contains(&name) && !value.is_null() && *value != false && *value != ""
+    };
     entry.config.other.iter().filter(move |(name, value)| is_set(name, value)).map(|(name, _)| name)
 }
 
@@ -176,7 +178,7 @@ fn row_of(entry: &SourceMount, class: MountClass) -> MountEntry {
     });
     let default_type = if class == MountClass::Auth { "default-service" } else { "" };
     let token_type = token_type(config.token_type.into()).filter(|name| *name != "default").unwrap_or(default_type);
-    MountEntry {
+    let mut row = MountEntry {
         uuid: entry.uuid.clone(),
         accessor: entry.accessor.clone(),
         kind: entry.kind.clone(),
@@ -193,5 +195,7 @@ fn row_of(entry: &SourceMount, class: MountClass) -> MountEntry {
             lists: lists.into_iter().filter_map(|(name, list)| Some((name.to_owned(), list.clone()?))).collect(),
             user_lockout: lockout.collect::<BTreeMap<_, _>>(),
         },
-    }
+    };
+    row.config.set_flag(MountConfig::TRIM_SLASHES, config.other.get(MountConfig::TRIM_SLASHES).is_some_and(|flag| *flag == true));
+    row
 }

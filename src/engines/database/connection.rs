@@ -29,7 +29,7 @@ pub(super) struct ConnectionConfig {
     details: Map<String, Value>,
     /// Next password while a rotation is running. Until it ends, either password may be valid.
     pub(super) next_password: Option<String>,
-    skips_verification: bool,
+    pub(super) skips_verification: bool,
 }
 
 impl ConnectionConfig {

@@ -3,14 +3,15 @@
 use std::collections::HashMap;
 
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
+use super::connection::ConnectionConfig;
 use super::schedule::Schedule;
 use super::static_role::StaticRole;
 use coffer_migrate::{BackupError, seconds, timestamp};
 use coffer_sdk::migrate::{MountImport, rename};
 use coffer_sdk::toolkit::PasswordRotation;
-use coffer_sdk::{EngineError, FieldData};
+use coffer_sdk::{EngineError, FieldData, Storage};
 
 /// Names of a role's statements in rows, and in the API.
 const STATEMENTS: [(&str, &str); 4] = [
@@ -65,19 +66,7 @@ struct SourceTask {
 }
 
 pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
-    import.create_all("config/", "config/", "database connections", |stored| {
-        let details = stored.remove("connection_details");
-        if let Some(Value::Object(details)) = details {
-            stored.extend(details);
-        }
-        if stored.get("plugin_name").is_some_and(|name| name == "elasticsearch-database-plugin") {
-            rename(stored, &FILES);
-        }
-        rename(stored, &[("root_credentials_rotate_statements", "root_rotation_statements")]);
-        // The connection uses Coffer's plugin of that name.
-        stored.retain(|name, value| name != "plugin_version" || value == "");
-        stored.insert("verify_connection".to_owned(), false.into());
-    })?;
+    take_connections(import)?;
     import.create_all("role/", "roles/", "database roles", |stored| {
         stored.remove("name");
         if let Some(Value::Object(mut statements)) = stored.remove("statements") {
@@ -90,6 +79,36 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
         }
     })?;
     take_static_roles(import)
+}
+
+fn take_connections(import: &mut MountImport<'_>) -> Result<(), BackupError> {
+    let (backup, rows) = (import.backup, import.entry.rows.clone());
+    for row in backup.scan(&format!("{rows}config/")) {
+        let row = row?;
+        let path = &row.key[rows.len()..].to_owned();
+        let mut stored: Map<String, Value> = row.json()?;
+        if let Some(Value::Object(details)) = stored.remove("connection_details") {
+            stored.extend(details);
+        }
+        if stored.get("plugin_name").is_some_and(|name| name == "elasticsearch-database-plugin") {
+            rename(&mut stored, &FILES);
+        }
+        rename(&mut stored, &[("root_credentials_rotate_statements", "root_rotation_statements")]);
+        // The connection uses Coffer's plugin of that name.
+        stored.retain(|name, value| name != "plugin_version" || value == "");
+        // A move contacts no database, but later writes of the connection do.
+        let skips_verification = stored.insert("verify_connection".to_owned(), false.into()).is_some_and(|verifies| verifies == false);
+        let restore_setting = |storage: &mut Storage<'_>| {
+            if let Ok(Some(mut connection)) = storage.get_json::<ConnectionConfig>(path) {
+                connection.skips_verification = skips_verification;
+                storage.put_json(path, &connection);
+            }
+        };
+        if import.create_then(path, stored, restore_setting)? {
+            import.report.carry("database connections");
+        }
+    }
+    Ok(())
 }
 
 fn take_static_roles(import: &mut MountImport<'_>) -> Result<(), BackupError> {

@@ -132,7 +132,7 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
         }
     })?;
     acme::migrate::migrate(import)?;
-    if backup.count(&format!("{rows}{UPGRADE_LOG}"))? > 0 {
+    if backup.get(&format!("{rows}{UPGRADE_LOG}"))?.is_some() {
         import.skip(&UPGRADED);
     }
     import.skip(&WITHOUT_EQUIVALENT);

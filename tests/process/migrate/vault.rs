@@ -6,8 +6,8 @@ use super::{check_equal, data, json_of, moved, root_token};
 use crate::node::Node;
 
 const BACKUP: &str = "vault-2.0.1";
-/// Fields that a move changes: connections are stored without verification, and the time has whole seconds.
-const CHANGED: [&str; 2] = ["verify_connection", "last_vault_rotation"];
+/// A moved time has whole seconds.
+const ROUNDED: &str = "last_vault_rotation";
 const TEXT: &str = "Y2FycmllZCBvdmVy";
 
 #[test]
@@ -17,7 +17,7 @@ fn everything_is_carried_from_vault() {
     for (path, expected) in seen["objects"].as_object().unwrap() {
         let (actual, mut expected) = (data(&node, path, &root), expected.clone());
         // Vault also returns settings that Coffer doesn't have, with their defaults.
-        expected.as_object_mut().unwrap().retain(|name, _| actual.get(name).is_some() && !CHANGED.contains(&name.as_str()));
+        expected.as_object_mut().unwrap().retain(|name, _| actual.get(name).is_some() && name != ROUNDED);
         assert_ne!(expected, json!({}), "{path}");
         check_equal(&expected, &actual, path);
     }
