@@ -93,7 +93,7 @@ clients: setup ## Run the test suites of third-party client libraries, and Terra
 cold-build: setup ## Measure a build from scratch, and list its slowest steps
 	@deploy/build.sh --cold
 
-docs: setup ## Write docs/reference, the list of engines in README.md, and the results in docs/performance.md
+docs: setup ## Write docs/reference, the list of engines in README.md, and the results in docs/performance.md and benches/README.md
 	DOCS_WRITE=1 cargo test --quiet --lib reference_pages
 	DOCS_WRITE=1 cargo test --quiet --test tidy performance_page
 

@@ -25,6 +25,7 @@ mod namespaces;
 mod secondary;
 mod standby;
 mod tenants;
+mod token_ids;
 
 /// Test engine that stores numbers.
 struct Numbers;

@@ -94,6 +94,9 @@ mod tests {
         for (stanza, part) in [
             ("", "needs token_label or slot"),
             ("slot = \"x\"", "slot \"x\" is not a number"),
+            ("mechanism = \"0x1085\"", "needs hmac_key_label"),
+            ("mechanism = \"0x1085\" hmac_mechanism = \"0x0221\"", "hmac_mechanism \"0x0221\" is not supported"),
+            ("mechanism = \"0x1085\" module_generates_iv = \"true\"", "needs the mechanism CKM_AES_GCM"),
             ("slot = 0", "needs lib, there or in VAULT_HSM_LIB"),
             ("mechanism = \"0x1082\"", "mechanism \"0x1082\" is not supported, only CKM_AES_GCM"),
         ] {

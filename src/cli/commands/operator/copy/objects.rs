@@ -45,7 +45,7 @@ fn list_nested(scope: &Scope<'_>, list: &str) -> Step<(Vec<String>, Vec<String>)
     while let Some(folder) = folders.pop() {
         let (source, mut target) = scope.list_both(format!("{list}/{folder}").trim_end_matches('/'))?;
         // Settings are named after headers, which are case-insensitive.
-        target.retain(|name| !source.contains(name) && !(list.starts_with("sys/config/") && source.contains(&name.to_lowercase())));
+        target.retain(|name| !(source.contains(name) || list.starts_with("sys/config/") && source.contains(&name.to_lowercase())));
         others.extend(target.iter().map(|name| [folder.as_str(), name].concat()));
         for name in source {
             if name.ends_with('/') { &mut folders } else { &mut names }.push([folder.as_str(), &name].concat());
