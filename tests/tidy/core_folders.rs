@@ -11,7 +11,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("access", &["base"]),
     ("mounts", &["base", "access"]),
     ("node", &["base"]),
-    ("snapshots", &["base"]),
+    ("snapshots", &["base", "node"]),
     ("migrate", &["base", "access", "audit", "mounts", "node", "snapshots"]),
     ("replication", &["base", "access", "mounts", "node", "snapshots"]),
     ("audit", &["base", "mounts", "replication"]),
