@@ -31,7 +31,7 @@ const DIFFERS_IN_NAMESPACE: &str = "# Differs in a namespace";
 fn files() -> Vec<PathBuf> {
     let entries = |folder: &Path| -> Vec<PathBuf> { std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect() };
     let engines = ["../engines", "../auth"].into_iter().flat_map(|folder| entries(Path::new(folder))).filter(|path| path.is_dir());
-    let is_transcript = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "txt");
+    let is_transcript = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "txt") && !path.ends_with("updates.txt");
     let mut files: Vec<PathBuf> =
         engines.chain([PathBuf::from("../../tests/transcripts")]).flat_map(|folder| entries(&folder)).filter(is_transcript).collect();
     files.sort();

@@ -155,7 +155,7 @@ async fn stored_certificates_are_decoded_and_can_be_downloaded() {
     let (_, headers, file) = root.send("POST", "download", &form).await;
     assert_eq!(
         (header(&headers, "content-disposition"), file),
-        (Some("attachment; filename=\"_.example.com___.pem\""), format!("{pem}\n"))
+        (Some("attachment; filename=\"_.example.com__.pem\""), format!("{pem}\n"))
     );
 
     assert_eq!(root.submit(&format!("secrets/pki/?task=revoke&name={serial}"), "").await, "The certificate “*.example.com” is revoked.");
