@@ -153,10 +153,7 @@ async fn stored_certificates_are_decoded_and_can_be_downloaded() {
     let text = between(&html, "name=\"pem\" value=\"", "\"").replace('+', "%2B").replace('\n', "%0D%0A");
     let form = format!("file={}%22%0D%0A&pem={text}", between(&html, "name=\"file\" value=\"", "\""));
     let (_, headers, file) = root.send("POST", "download", &form).await;
-    assert_eq!(
-        (header(&headers, "content-disposition"), file),
-        (Some("attachment; filename=\"_.example.com__.pem\""), format!("{pem}\n"))
-    );
+    assert_eq!((header(&headers, "content-disposition"), file), (Some("attachment; filename=\"_.example.com__.pem\""), format!("{pem}\n")));
 
     assert_eq!(root.submit(&format!("secrets/pki/?task=revoke&name={serial}"), "").await, "The certificate “*.example.com” is revoked.");
     root.sees(&path, &[], &["task=revoke"]).await;
