@@ -1,4 +1,4 @@
-//! What a server has issued: tokens, leases, secret IDs and certificates. They are counted; only revocations of certificates are carried.
+//! Counts tokens, leases, secret IDs and certificates. Of these, only revocations of certificates are carried.
 
 use std::collections::BTreeSet;
 

@@ -38,7 +38,7 @@ pub(super) struct Kind {
     pub(super) is_dependent: bool,
     /// Whether the object is only created, because a later entry writes its references.
     pub(super) is_preliminary: bool,
-    /// Gives the response of either server the form of a request.
+    /// Converts a response of either server to a request body.
     pub(super) shape: fn(&mut Fields),
 }
 

@@ -35,7 +35,7 @@ fn copy_unversioned(scope: &Scope<'_>, path: &str) -> Step {
     if target.as_ref() == Some(&source) {
         return Ok(());
     }
-    // Without versions, an older value can't be told from a diverged one.
+    // Without versions, an older value is indistinguishable from a diverged one.
     if target.is_some() && !scope.decide(path, "the target has another value, which is overwritten") {
         return Ok(());
     }

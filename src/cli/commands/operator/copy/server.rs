@@ -25,7 +25,7 @@ const MISSING: [&str; 2] = ["haven't been configured", "unable to find PKI"];
 pub(super) type Fields = Map<String, Value>;
 pub(super) type Step<T = ()> = Result<T, Stop>;
 
-/// Why an object was not copied.
+/// Reason for not copying an object.
 #[derive(Debug)]
 pub(super) enum Stop {
     /// The server rejects the request. Other objects can still be copied.
