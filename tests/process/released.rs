@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::dr;
 use super::node::{Node, free_ports, wait_until};
+use super::switchover::wait_until_healthy;
+use super::sync_replication::put_eventually;
 
 /// Unpacks the data of the release `commit`. Returns its keys and tokens.
 fn unpack(commit: &str, into: &Path) -> Value {
@@ -110,6 +113,34 @@ fn two_clusters_of_a_release_continue_replicating() {
             .get("secret/data/after", &operator)
             .is_some_and(|(status, response)| status == 200 && response["data"]["data"]["is"] == "there")
     });
+}
+
+#[test]
+fn a_released_set_streams_and_keeps_its_filter() {
+    let folder = tempfile::tempdir().unwrap();
+    let facts = unpack("3a83311", folder.path());
+    let (shares, root) = (keys(&facts["sites"]), facts["sites"]["root"].as_str().unwrap());
+    let start = |site| start_node(folder.path(), &format!("{site}0"), &folder.path().join(format!("{site}/{site}0/data")));
+    let [main, copy, edge] = ["main", "copy", "edge"].map(start);
+    for node in [&main, &copy, &edge] {
+        node.unseal(&shares);
+    }
+    let (addrs, at_edge) = (json!([format!("127.0.0.1:{}", main.port + 1)]), generate_root_token(&edge, &shares));
+    put_eventually(&edge, &at_edge, "sys/replication/performance/secondary/update-primary", &json!({ "update_primary_addrs": addrs }));
+    put_eventually(
+        &copy,
+        "",
+        "sys/replication/dr/secondary/update-primary",
+        &json!({ "update_primary_addrs": addrs, "dr_operation_token": root }),
+    );
+    wait_until_healthy(&main, root, "performance", 2);
+    wait_until_healthy(&main, root, "dr", 2);
+
+    put_eventually(&main, root, "sys/replication/dr/switchover", &json!({ "to": dr::status(&copy)["secondary_id"] }));
+    put_eventually(&edge, &at_edge, "team/kv/after", &json!({ "is": "there" }));
+    assert_eq!(data(&edge, "team/kv/while-away", &at_edge), data(&copy, "team/kv/while-away", root));
+    assert!(data(&copy, "payroll/kv/x", root).is_object());
+    assert_eq!(edge.get("payroll/kv/x", &at_edge).unwrap().0, 404);
 }
 
 /// Generates a root token with unseal keys.
