@@ -19,6 +19,7 @@ use ureq::unversioned::resolver::DefaultResolver;
 
 use super::join_client::trusted_by_system;
 use coffer_core::snapshots::auto::{Bucket, Encryption, ObjectStorage, SnapshotFile};
+use coffer_sdk::external::{Backoff, RetryAfter};
 use coffer_tls as tls;
 use coffer_types::{Clock, SystemClock, parse_lenient_bool};
 
@@ -28,9 +29,7 @@ const PART_BYTES: u64 = 16 * 1024 * 1024;
 const CALL_MAX: Duration = Duration::from_secs(300);
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(600);
-/// Number of attempts if the storage is overloaded, and the delay before the second one, which doubles after each attempt.
-const ATTEMPTS_MAX: u32 = 4;
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRIES: u32 = 4;
 /// Maximum size of a response, in bytes: a list of a thousand objects.
 const RESPONSE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// Maximum length of an error text, in characters.
@@ -182,7 +181,7 @@ impl Remote {
 
     /// Sends a request, and retries it if the storage is overloaded.
     fn call(&self, method: &str, url: &str, headers: &[(&'static str, String)], body: &[u8]) -> Result<S3Response, String> {
-        let mut tries = 1;
+        let mut next_delay = Backoff::new(RETRIES).delays(2 * CALL_MAX);
         loop {
             let mut request = ureq::http::Request::builder().method(method).uri(url);
             for (name, value) in headers {
@@ -196,15 +195,14 @@ impl Remote {
                 "GET" | "DELETE" => request.body(()).map(|request| self.agent.run(request)),
                 _ => request.body(body).map(|request| self.agent.run(request)),
             };
-            let response_result = match sent.map_err(|_| "invalid storage settings")? {
-                Ok(response) => read(response),
-                Err(error) => Err((true, fault(&error))),
+            let (retry_after, result) = match sent.map_err(|_| "invalid storage settings")? {
+                Ok(response) => (response.headers().retry_after(), read(response)),
+                Err(error) => (None, Err((true, fault(&error)))),
             };
-            match response_result {
-                Err((true, _)) if tries < ATTEMPTS_MAX => sleep(PAUSE * 2_u32.pow(tries - 1)),
-                response_result => return response_result.map_err(|(_, text)| text),
+            match result {
+                Err((true, text)) => sleep(next_delay(retry_after).ok_or(text)?),
+                result => return result.map_err(|(_, text)| text),
             }
-            tries += 1;
         }
     }
 }

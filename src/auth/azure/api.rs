@@ -103,7 +103,7 @@ impl Api<'_> {
         let url = format!("{}{path}?api-version={version}", self.opened.config.management_url());
         let call = ExternalRequest { url: url.clone(), headers: vec![bearer(&token)?], ..ExternalRequest::default() };
         let attempt = || async {
-            let response = external::call(self.connector, call.clone(), &TlsTrust::default()).await?;
+            let response = external::call_once(self.connector, call.clone(), &TlsTrust::default()).await?;
             if response.status == 429 || response.status >= 500 { Err(RestError::of(&url, &response)) } else { Ok(response) }
         };
         let response = self.opened.config.backoff().retry(RestError::is_busy, attempt).await;

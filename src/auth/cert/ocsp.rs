@@ -25,7 +25,7 @@ use super::role::{Role, certificates};
 use coffer_crypto::hash::Hash;
 use coffer_sdk::certificate_path::is_valid_at;
 use coffer_sdk::external::rest::RestError;
-use coffer_sdk::external::{Backoff, ExternalRequest, TlsTrust, call as send};
+use coffer_sdk::external::{Backoff, ExternalRequest, TlsTrust, call_once as send};
 use coffer_sdk::{EngineError, Storage};
 use coffer_types::Timestamp;
 

@@ -25,7 +25,7 @@ impl Client<'_> {
     pub(super) async fn sts(&self, request: impl Fn() -> Result<AwsRequest, EngineError>) -> Result<AwsResponse, EngineError> {
         let mut result = self.signing().send(&self.root.sts(), request()?).await;
         for fallback in self.root.sts_fallbacks() {
-            if matches!(result, Err(AwsError::Away(_))) {
+            if result.as_ref().is_err_and(AwsError::is_transient) {
                 result = self.signing().send(&fallback, request()?).await;
             }
         }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use ::http::HeaderMap;
+use ::http::header::RETRY_AFTER;
 use tokio::time::{Instant, sleep};
 
 use coffer_crypto::entropy::{OsEntropy, random};
@@ -56,20 +58,31 @@ impl Backoff {
         is_transient: impl Fn(&E) -> bool,
         attempt: impl Fn() -> F,
     ) -> Result<T, E> {
-        let (began, mut delay) = (Instant::now(), self.first_delay.min(self.max_delay));
-        for _ in 0..self.retries {
+        let mut next_delay = self.delays(deadline);
+        loop {
             let error = match attempt().await {
                 Err(error) if is_transient(&error) => error,
                 result => return result,
             };
-            let wait = error.retry_after().unwrap_or_default().max(with_jitter(delay));
-            if wait > deadline.saturating_sub(began.elapsed()) {
-                return Err(error);
-            }
-            sleep(wait).await;
-            delay = delay.saturating_mul(2).min(self.max_delay);
+            sleep(next_delay(error.retry_after()).ok_or(error)?).await;
         }
-        attempt().await
+    }
+
+    /// Returns a function from the delay that the service has requested to the delay before the next attempt; `None` after the last one.
+    pub fn delays(mut self, deadline: Duration) -> impl FnMut(Option<Duration>) -> Option<Duration> {
+        let (began, mut delay) = (Instant::now(), self.first_delay.min(self.max_delay));
+        move |requested| {
+            self.retries = self.retries.checked_sub(1)?;
+            let wait = requested.unwrap_or_default().max(with_jitter(delay));
+            delay = delay.saturating_mul(2).min(self.max_delay);
+            (wait <= deadline.saturating_sub(began.elapsed())).then_some(wait)
+        }
+    }
+}
+
+impl RetryAfter for HeaderMap {
+    fn retry_after(&self) -> Option<Duration> {
+        self.get(RETRY_AFTER)?.to_str().ok()?.trim().parse().ok().map(Duration::from_secs)
     }
 }
 

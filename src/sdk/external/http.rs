@@ -1,4 +1,4 @@
-//! HTTP client for external servers: one request with a time and size limit. Does not follow redirects.
+//! HTTP client for external servers: requests with a time limit, a size limit and retries. Does not follow redirects.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -8,12 +8,13 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::{ConnectionStream, Connector, ExternalError, TlsTrust};
+use super::{Backoff, ConnectionStream, Connector, ExternalError, RetryAfter, TlsTrust};
 
 /// Default timeout of a request.
 const CALL_MAX: Duration = Duration::from_secs(10);
+const RETRIES: u32 = 2;
 /// Default maximum size of a response, in bytes.
 const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -73,11 +74,30 @@ pub struct ExternalResponse {
     pub body: Bytes,
 }
 
-/// Sends one request and returns the response.
+/// Sends a request, and repeats it within its timeout while the service is overloaded. Returns the last response.
+///
+/// # Errors
+/// As [`call_once`].
+pub async fn call(connector: &dyn Connector, request: ExternalRequest, trust: &TlsTrust) -> Result<ExternalResponse, ExternalError> {
+    let (began, mut next_delay) = (Instant::now(), Backoff::new(RETRIES).delays(request.patience));
+    loop {
+        let patience = request.patience.saturating_sub(began.elapsed());
+        let response = call_once(connector, ExternalRequest { patience, ..request.clone() }, trust).await?;
+        // Only 429 proves that the request has not run. Consul creates a token with each `PUT`.
+        let is_idempotent = request.method.is_safe() || request.method == Method::DELETE;
+        let is_transient = response.status == 429 || is_idempotent && matches!(response.status, 500 | 502..=504);
+        match is_transient.then(|| next_delay(response.headers.retry_after())).flatten() {
+            Some(delay) => sleep(delay).await,
+            None => return Ok(response),
+        }
+    }
+}
+
+/// Sends one request, for callers that classify the errors for [`Backoff`] themselves.
 ///
 /// # Errors
 /// If the URL is invalid, or no complete response arrives in time.
-pub async fn call(connector: &dyn Connector, call: ExternalRequest, trust: &TlsTrust) -> Result<ExternalResponse, ExternalError> {
+pub async fn call_once(connector: &dyn Connector, call: ExternalRequest, trust: &TlsTrust) -> Result<ExternalResponse, ExternalError> {
     let uri: Uri = call.url.parse().map_err(|_| ExternalError::new(format!("{:?} is no URL", call.url)))?;
     let host = uri.host().ok_or_else(|| ExternalError::new(format!("{:?} names no host", call.url)))?;
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
@@ -137,6 +157,25 @@ mod tests {
         let mut bytes = vec![0; 4096];
         let len = stream.read(&mut bytes).await.unwrap();
         String::from_utf8_lossy(&bytes[..len]).into_owned()
+    }
+
+    #[tokio::test]
+    async fn a_request_is_repeated_only_if_that_is_safe_and_within_its_timeout() {
+        for (method, status, retry_after, attempts) in [
+            (Method::GET, 503, 0, 3),
+            (Method::POST, 429, 0, 3),
+            (Method::PUT, 503, 0, 1),
+            (Method::GET, 429, 60, 1),
+            (Method::GET, 403, 0, 1),
+        ] {
+            let (connector, headers) = (TestConnector::default(), HeaderMap::from_iter([(header::RETRY_AFTER, retry_after.into())]));
+            super::super::web::serve_with_headers(&connector, "busy.example", 80, move |_| {
+                ((status, serde_json::Value::Null), headers.clone())
+            });
+            let request = ExternalRequest { method, url: "http://busy.example/".to_owned(), ..ExternalRequest::default() };
+            assert_eq!(call(&connector, request, &TlsTrust::default()).await.unwrap().status, status);
+            assert_eq!(connector.called().len(), attempts, "{status}");
+        }
     }
 
     #[tokio::test]

@@ -30,7 +30,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UdpSocket;
 
 pub use self::backoff::{Backoff, RetryAfter};
-pub use self::http::{ExternalRequest, ExternalResponse, HttpConnection, HttpRoute, call};
+pub use self::http::{ExternalRequest, ExternalResponse, HttpConnection, HttpRoute, call, call_once};
 #[cfg(any(test, feature = "sim", feature = "testing"))]
 pub use testing::TestConnector;
 pub use token_cache::TokenCache;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use ::http::header::{CONTENT_TYPE, RETRY_AFTER};
+use ::http::header::CONTENT_TYPE;
 use ::http::{HeaderName, HeaderValue, Method};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::json_api::error_text;
-use super::{Backoff, Connector, ExternalError, ExternalRequest, ExternalResponse, RetryAfter, TlsTrust, call};
+use super::{Backoff, Connector, ExternalError, ExternalRequest, ExternalResponse, RetryAfter, TlsTrust, call_once};
 use crate::EngineError;
 
 /// Retries of [`retry`], which take 20 to 25 seconds.
@@ -37,9 +37,8 @@ impl RetryAfter for RestError {
 impl RestError {
     /// Returns the error of a response to `request`, which is the URL or a description of the call.
     pub fn of(request: &str, response: &ExternalResponse) -> Self {
-        let seconds = response.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
         let text = format!("{request} returned {}: {}", response.status, error_text(&response.body));
-        Self { status: Some(response.status), text, retry_after: seconds.map(Duration::from_secs) }
+        Self { status: Some(response.status), text, retry_after: response.headers.retry_after() }
     }
 
     /// Reports whether the service has responded with this status.
@@ -101,7 +100,7 @@ pub async fn send(
         headers.push((CONTENT_TYPE, HeaderValue::from_static("application/json")));
     }
     let request = ExternalRequest { method: method.clone(), url: url.to_owned(), headers, body: body.into(), ..ExternalRequest::default() };
-    let response = call(connector, request, trust).await?;
+    let response = call_once(connector, request, trust).await?;
     match response.status {
         200..300 if response.body.is_empty() => Ok(Value::Null),
         200..300 => serde_json::from_slice(&response.body).map_err(|_| ExternalError(format!("the response of {url} is not JSON")).into()),

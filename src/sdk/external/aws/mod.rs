@@ -2,6 +2,8 @@
 
 mod service;
 
+use std::time::Duration;
+
 use http::{HeaderName, HeaderValue, Method, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use url::Url;
@@ -117,14 +119,26 @@ pub enum AwsError {
         /// Explanation of AWS.
         message: String,
     },
-    /// AWS cannot be reached, or is busy.
+    /// AWS is busy, and may have requested a delay.
+    #[error("{0}")]
+    Busy(String, Option<Duration>),
+    /// AWS cannot be reached.
     #[error("{0}")]
     Away(String),
 }
 
-impl RetryAfter for AwsError {}
+impl RetryAfter for AwsError {
+    fn retry_after(&self) -> Option<Duration> {
+        if let Self::Busy(_, delay) = self { *delay } else { None }
+    }
+}
 
 impl AwsError {
+    /// Reports whether another attempt may succeed.
+    pub fn is_transient(&self) -> bool {
+        !matches!(self, Self::Refused { .. })
+    }
+
     /// Returns whether the named entity is missing.
     pub fn is_missing(&self) -> bool {
         matches!(self, Self::Refused { code, .. } if code == "NoSuchEntity")
@@ -140,7 +154,7 @@ impl From<AwsError> for EngineError {
     fn from(error: AwsError) -> Self {
         match error {
             AwsError::Refused { .. } => Self::Invalid(error.to_string()),
-            AwsError::Away(text) => Self::Unavailable(text),
+            AwsError::Away(text) | AwsError::Busy(text, _) => Self::Unavailable(text),
         }
     }
 }
@@ -174,7 +188,7 @@ async fn exchange(
     action: &'static str,
     request: ExternalRequest,
 ) -> Result<AwsResponse, AwsError> {
-    let response = super::call(connector, request, &TlsTrust::default()).await;
+    let response = super::call_once(connector, request, &TlsTrust::default()).await;
     let response = response.map_err(|error| AwsError::Away(error.to_string()))?;
     let text = String::from_utf8_lossy(&response.body).into_owned();
     if response.status == 200 {
@@ -183,7 +197,8 @@ async fn exchange(
     let reply_text = |name| xml::texts(&text, name).into_iter().next().unwrap_or_default();
     let (code, message) = (reply_text("Code"), reply_text("Message"));
     if response.status >= 500 || code.is_empty() || TOO_OFTEN.contains(&code.as_str()) {
-        return Err(AwsError::Away(format!("{} answered {action} with status {} {code}", service.url, response.status)));
+        let text = format!("{} answered {action} with status {} {code}", service.url, response.status);
+        return Err(AwsError::Busy(text, response.headers.retry_after()));
     }
     Err(AwsError::Refused { action, code, message })
 }
@@ -195,7 +210,7 @@ impl AwsClient<'_> {
     /// If AWS refuses the request, or the last retry fails.
     pub async fn send(&self, service: &AwsService, request: AwsRequest) -> Result<AwsResponse, AwsError> {
         let (body, backoff) = (request.form(service.version), Backoff::new(retries(self.max_retries)));
-        backoff.retry(|error| matches!(error, AwsError::Away(_)), || self.try_once(service, request.action, &body)).await
+        backoff.retry(AwsError::is_transient, || self.try_once(service, request.action, &body)).await
     }
 
     async fn try_once(&self, service: &AwsService, action: &'static str, body: &str) -> Result<AwsResponse, AwsError> {

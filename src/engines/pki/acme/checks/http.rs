@@ -9,7 +9,7 @@ use url::{Host, Url};
 use super::Check;
 use crate::pki::acme::identifier::Identifier;
 use crate::pki::acme::problem::{CONNECTION, INCORRECT_RESPONSE, Problem};
-use coffer_sdk::external::{ExternalRequest, ExternalResponse, TlsTrust, call};
+use coffer_sdk::external::{ExternalRequest, ExternalResponse, TlsTrust, call_once};
 
 const REDIRECTS_MAX: usize = 5;
 /// Maximum length of a response. A key authorization has about a hundred characters.
@@ -76,7 +76,7 @@ impl Check<'_> {
                 patience: PATIENCE,
                 ..ExternalRequest::default()
             };
-            match call(self.connector, requested, &trust).await {
+            match call_once(self.connector, requested, &trust).await {
                 Ok(response) => return Ok(response),
                 Err(error) => last = Problem::new(CONNECTION, error.0),
             }
