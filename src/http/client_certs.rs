@@ -184,7 +184,7 @@ mod tests {
             (ClientCerts::Required(authorities.clone()), by(&issued), None),
             (ClientCerts::Required(authorities), None, None),
         ] {
-            let files = TlsFiles { cert_file: cert_file.clone(), key_file: key_file.clone(), client_certs, only_tls13: false };
+            let files = TlsFiles { cert_file: cert_file.clone(), key_file: key_file.clone(), client_certs, suites: Default::default() };
             let acceptor = TlsIdentity::load(files.clone()).unwrap().acceptor();
             for version in [&rustls::version::TLS13, &rustls::version::TLS12] {
                 let said = format!("{:?} {:?} {version:?}", files.client_certs, shows.as_ref().map(|(der, _)| der.len()));

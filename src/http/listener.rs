@@ -26,9 +26,11 @@ use super::connection_limit::{ConnectionLimit, Slot};
 use super::forward;
 use super::forwarded_for::ForwardedFor;
 use super::namespace_header::{self, NAMESPACE_HEADER};
+use super::proxy_protocol::ProxyProtocol;
 use super::redaction::Redaction;
 use super::response::HttpResponse;
 use super::serve::{Api, RequestSource};
+use super::shape_limits::ShapeLimits;
 use super::timeout_stream::{ConnectionTimeouts, TimeoutStream};
 use super::tls::TlsIdentity;
 use super::websocket::WebSocketUpgrade;
@@ -58,6 +60,8 @@ const STREAMS_MAX: u32 = 128;
 pub struct Limits {
     /// Largest body, in bytes.
     pub body_bytes: usize,
+    /// Limits for tokens and JSON.
+    pub shape: ShapeLimits,
     /// Time limit for receiving the headers.
     pub header_timeout: Duration,
     /// Time limit for receiving the body.
@@ -74,6 +78,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             body_bytes: BODY_BYTES_MAX,
+            shape: ShapeLimits::default(),
             header_timeout: Duration::from_secs(10),
             body_timeout: Duration::from_secs(30),
             idle_timeout: Duration::from_secs(300),
@@ -101,6 +106,7 @@ pub struct BoundListener {
     forwarded_for: Arc<ForwardedFor>,
     chroot_namespace: Arc<str>,
     redactions: Vec<Redaction>,
+    proxy_protocol: Arc<ProxyProtocol>,
 }
 
 /// Binds one address of `host:port`, without falling back to others, which clients would not use.
@@ -121,13 +127,28 @@ impl BoundListener {
         let wrong = |source| ListenError { address: address.to_owned(), source };
         let socket = bind(address).await.map_err(wrong)?;
         let address = socket.local_addr().map_err(wrong)?;
-        Ok(Self { socket, address, tls, limits, forwarded_for: Arc::default(), chroot_namespace: Arc::default(), redactions: Vec::new() })
+        Ok(Self {
+            socket,
+            address,
+            tls,
+            limits,
+            forwarded_for: Arc::default(),
+            chroot_namespace: Arc::default(),
+            redactions: Vec::new(),
+            proxy_protocol: Arc::default(),
+        })
     }
 
     /// Uses the client addresses that load balancers report.
     #[must_use]
     pub fn with_forwarded_for(self, balancers: ForwardedFor) -> Self {
         Self { forwarded_for: Arc::new(balancers), ..self }
+    }
+
+    /// Uses the client addresses that TCP load balancers report.
+    #[must_use]
+    pub fn with_proxy_protocol(self, behavior: ProxyProtocol) -> Self {
+        Self { proxy_protocol: Arc::new(behavior), ..self }
     }
 
     /// Serves only the namespace at this path and those below it. An empty path serves all.
@@ -154,7 +175,7 @@ impl BoundListener {
         let not_accepted = LogRateLimit::default();
         let graceful = GracefulShutdown::new();
         loop {
-            let (stream, remote) = tokio::select! {
+            let (mut stream, remote) = tokio::select! {
                 () = stop.cancelled() => break,
                 accepted = self.socket.accept() => match accepted {
                     Ok(accepted) => accepted,
@@ -185,11 +206,14 @@ impl BoundListener {
                 chroot_namespace: self.chroot_namespace.clone(),
                 slot: slot.clone(),
             };
-            let tls = self.tls.clone();
+            let (tls, proxy_protocol) = (self.tls.clone(), self.proxy_protocol.clone());
             let watcher = graceful.watcher();
             tokio::spawn(async move {
                 let _ = stream.set_nodelay(true);
                 let served = async {
+                    let client = tokio::time::timeout(HANDSHAKE_TIMEOUT, proxy_protocol.client(&mut stream, remote)).await;
+                    let Ok(Some(remote)) = client else { return tracing::debug!(%remote, "the PROXY protocol has rejected a connection") };
+                    let context = ConnectionContext { remote, ..context };
                     match tls {
                         None => serve(stream, context, watcher).await,
                         Some(tls) => {
@@ -341,6 +365,7 @@ async fn receive(context: &ConnectionContext, request: Request) -> Result<(RawRe
     namespace_header::enter(&chroot, &mut headers);
     let raw =
         RawRequest { method: head.method.as_str().to_owned(), uri, headers, body: bytes, remote: remote.to_string(), certificates, upload };
+    context.limits.shape.check(&raw)?;
     Ok((raw, room))
 }
 

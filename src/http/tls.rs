@@ -22,8 +22,8 @@ pub struct TlsFiles {
     pub key_file: PathBuf,
     /// Which client certificates are accepted.
     pub client_certs: ClientCerts,
-    /// Reject TLS 1.2.
-    pub only_tls13: bool,
+    /// Cipher suites and versions.
+    pub suites: tls::CipherSuites,
 }
 
 /// Error of a listener's files. The text names the file and contains none of its data.
@@ -91,8 +91,6 @@ fn end_of(chain: &[CertificateDer<'_>]) -> Option<Timestamp> {
 }
 
 fn read(files: &TlsFiles) -> Result<Loaded, TlsError> {
-    let versions: &[&rustls::SupportedProtocolVersion] =
-        if files.only_tls13 { &[&rustls::version::TLS13] } else { rustls::DEFAULT_VERSIONS };
     let clients = match &files.client_certs {
         ClientCerts::Unasked => None,
         ClientCerts::Asked => Some(Arc::new(ClientVerifier::optional(tls::PROVIDER.clone())) as _),
@@ -102,7 +100,7 @@ fn read(files: &TlsFiles) -> Result<Loaded, TlsError> {
             Some(Arc::new(verifier.map_err(|error| TlsError(format!("{} is invalid: {error}", path.display())))?) as _)
         }
     };
-    let (mut config, chain) = tls::server_config(&files.cert_file, &files.key_file, clients, versions).map_err(TlsError)?;
+    let (mut config, chain) = tls::server_config(&files.cert_file, &files.key_file, clients, &files.suites).map_err(TlsError)?;
     // Stateless tickets: a session table would hold only the last few hundred sessions.
     config.ticketer = rustls::crypto::aws_lc_rs::Ticketer::new().map_err(|error| TlsError(error.to_string()))?;
     Ok(Loaded { config: Arc::new(config), good_until: end_of(&chain) })
@@ -148,7 +146,7 @@ mod tests {
         let (cert_file, key_file) = (folder.path().join("cert"), folder.path().join("key"));
         std::fs::write(&cert_file, made.cert.pem()).unwrap();
         std::fs::write(&key_file, made.signing_key.serialize_pem()).unwrap();
-        let files = TlsFiles { cert_file, key_file, client_certs: ClientCerts::Unasked, only_tls13: false };
+        let files = TlsFiles { cert_file, key_file, client_certs: ClientCerts::Unasked, suites: Default::default() };
         let server = read(&files).unwrap().config;
         let client = || {
             let mut roots = RootCertStore::empty();

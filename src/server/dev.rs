@@ -51,7 +51,7 @@ impl DevMode {
         let tls = self.tls.as_ref().map(|tls| Tls {
             cert_file: tls.cert_file.clone(),
             key_file: tls.key_file.clone(),
-            only_tls13: false,
+            suites: Default::default(),
             client_certs: ClientCerts::Asked,
         });
         config.listeners.insert(0, Listener { address: self.address.clone(), tls, ..Listener::default() });

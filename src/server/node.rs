@@ -76,7 +76,7 @@ impl Node {
         for (listener, tls) in config.listeners.iter().zip(&tls) {
             let bound = BoundListener::bind(&listener.address, tls.clone(), limits(listener)).await?;
             let bound = bound.with_forwarded_for(listener.forwarded_for.clone()).with_redactions(listener.redactions.clone());
-            listeners.push(bound.with_chroot_namespace(&listener.chroot_namespace));
+            listeners.push(bound.with_proxy_protocol(listener.proxy_protocol.clone()).with_chroot_namespace(&listener.chroot_namespace));
         }
         let first = listeners.first().context("at least one listener is required")?;
         let cluster_bind = addresses::cluster_bind(config)?;
@@ -290,6 +290,7 @@ fn tune(options: &mut raft::RaftConfig, storage: &StorageConfig) {
 fn limits(listener: &Listener) -> Limits {
     Limits {
         body_bytes: usize::try_from(listener.max_request_bytes).unwrap_or(usize::MAX),
+        shape: listener.shape,
         header_timeout: listener.read_header_timeout,
         body_timeout: listener.read_timeout,
         idle_timeout: listener.idle_timeout,
@@ -304,7 +305,7 @@ pub(super) fn load_tls(listener: &Listener) -> anyhow::Result<Option<Arc<TlsIden
         cert_file: tls.cert_file.clone(),
         key_file: tls.key_file.clone(),
         client_certs: tls.client_certs.clone(),
-        only_tls13: tls.only_tls13,
+        suites: tls.suites.clone(),
     };
     let identity = TlsIdentity::load(files)?;
     warn_if_over(&identity);

@@ -12,7 +12,7 @@ mod trusted;
 pub use client::{ClientIdentity, TrustedServers, client_config};
 pub use files::{FileError, certificates, private_key, system_authorities};
 pub use https::agent;
-pub use server::{server_config, trusted_clients};
+pub use server::{CipherSuites, server_config, trusted_clients};
 
 use std::sync::{Arc, LazyLock};
 

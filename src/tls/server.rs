@@ -3,12 +3,41 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use rustls::crypto::CryptoProvider;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::{ServerConfig, SupportedProtocolVersion};
+use rustls::{CipherSuite, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use rustls_pki_types::CertificateDer;
 
 use super::trusted::TrustedClient;
 use super::{PROVIDER, files};
+
+/// The cipher suites of a listener. They also determine its versions of TLS.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CipherSuites(Vec<CipherSuite>);
+
+impl CipherSuites {
+    /// Selects the suites of `versions`. Unless `names` is empty, it restricts those of TLS 1.2, as in Go.
+    pub fn select(versions: &[&SupportedProtocolVersion], names: &[String]) -> Self {
+        // Go also accepts the names of ChaCha20 without the hash function.
+        let is_named =
+            |own: &str| names.iter().any(|name| own == name || own.contains("CHACHA") && own.strip_suffix("_SHA256") == Some(name));
+        let is_allowed =
+            |suite: &&SupportedCipherSuite| names.is_empty() || suite.tls13().is_some() || suite.suite().as_str().is_some_and(is_named);
+        let suites = PROVIDER.cipher_suites.iter().filter(|suite| versions.contains(&suite.version())).filter(is_allowed);
+        Self(suites.map(SupportedCipherSuite::suite).collect())
+    }
+
+    /// Reports whether no client could connect.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl Default for CipherSuites {
+    fn default() -> Self {
+        Self::select(rustls::DEFAULT_VERSIONS, &[])
+    }
+}
 
 /// A verifier that requires a client certificate: one of those in the PEM file `path`, or one that such an authority has issued.
 ///
@@ -27,11 +56,13 @@ pub fn server_config(
     cert_file: &Path,
     key_file: &Path,
     clients: Option<Arc<dyn ClientCertVerifier>>,
-    versions: &[&'static SupportedProtocolVersion],
+    suites: &CipherSuites,
 ) -> Result<(ServerConfig, Vec<CertificateDer<'static>>), String> {
     let chain = files::certificates(cert_file).map_err(|error| error.to_string())?;
     let key = files::private_key(key_file).map_err(|error| error.to_string())?;
-    let builder = ServerConfig::builder_with_provider(PROVIDER.clone()).with_protocol_versions(versions);
+    let mut provider = CryptoProvider::clone(&PROVIDER);
+    provider.cipher_suites.retain(|suite| suites.0.contains(&suite.suite()));
+    let builder = ServerConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| error.to_string())?;
     let builder = match clients {
         None => builder.with_no_client_auth(),

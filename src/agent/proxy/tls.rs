@@ -38,7 +38,7 @@ fn read(files: &Tls) -> Result<Arc<ServerConfig>, String> {
     let clients = files.client_ca_file.as_deref().map(tls::trusted_clients).transpose()?;
     let supported = [(TlsVersion::Tls13, &TLS13), (TlsVersion::Tls12, &TLS12)].into_iter();
     let versions: Vec<_> = supported.filter(|(version, _)| files.versions.contains(version)).map(|(_, protocol)| protocol).collect();
-    let (config, _) = tls::server_config(&files.cert_file, &files.key_file, clients, &versions)?;
+    let (config, _) = tls::server_config(&files.cert_file, &files.key_file, clients, &tls::CipherSuites::select(&versions, &[]))?;
     Ok(Arc::new(config))
 }
 

@@ -6,14 +6,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::read::{put, set};
-use super::{Config, ConfigError};
+use super::{Config, ConfigError, restrictions};
 use coffer_config_file::{Stanza, StanzaReader, unknown};
-use coffer_http::{ClientCerts, Decoder, ForwardedCert, ForwardedFor, Redaction};
+use coffer_http::{ClientCerts, Decoder, ForwardedCert, ForwardedFor, ProxyProtocol, Redaction, ShapeLimits};
+use coffer_tls::CipherSuites;
 use coffer_types::limits::TTL_SECS_MAX;
 use coffer_types::{ApiPath, Cidr, Ttl};
-
-/// Vault's keys that exclude clients.
-pub(super) const REFUSED: &[&str] = &["proxy_protocol_authorized_addrs"];
 
 const REDACTIONS: [(&str, Redaction); 4] = [
     ("redact_addresses", Redaction::Addresses),
@@ -51,6 +49,10 @@ pub struct Listener {
     pub chroot_namespace: String,
     /// Redactions for clients without a valid token.
     pub redactions: Vec<Redaction>,
+    /// Load balancers that may send the client's address before its data.
+    pub proxy_protocol: ProxyProtocol,
+    /// Limits for tokens and JSON.
+    pub shape: ShapeLimits,
 }
 
 impl Default for Listener {
@@ -69,6 +71,8 @@ impl Default for Listener {
             forwarded_for: ForwardedFor::default(),
             chroot_namespace: String::new(),
             redactions: Vec::new(),
+            proxy_protocol: ProxyProtocol::Off,
+            shape: ShapeLimits::default(),
         }
     }
 }
@@ -80,8 +84,8 @@ pub struct Tls {
     pub cert_file: PathBuf,
     /// PEM: private key.
     pub key_file: PathBuf,
-    /// Whether to reject TLS 1.2.
-    pub only_tls13: bool,
+    /// Cipher suites and versions.
+    pub suites: CipherSuites,
     /// Whether clients must present a certificate.
     pub client_certs: ClientCerts,
 }
@@ -136,11 +140,7 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<Listener,
     let is_plain = fields.flag("tls_disable")?.unwrap_or(false);
     let cert_file = fields.text("tls_cert_file")?;
     let key_file = fields.text("tls_key_file")?;
-    let only_tls13 = match fields.text("tls_min_version")?.as_deref() {
-        None | Some("tls10" | "tls11" | "tls12") => false,
-        Some("tls13") => true,
-        Some(other) => return Err(ConfigError::at(file, block.line, format!("invalid tls_min_version {other:?}: use tls12 or tls13"))),
-    };
+    let suites = restrictions::cipher_suites(&mut fields)?;
     let asks_clients = !fields.flag("tls_disable_client_certs")?.unwrap_or(false);
     let client_ca_file = fields.text("tls_client_ca_file")?.map(PathBuf::from);
     let requires_cert = fields.flag("tls_require_and_verify_client_cert")?.unwrap_or(false);
@@ -149,6 +149,9 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<Listener,
             return Err(ConfigError::at(file, block.line, "listener needs tls_cert_file and tls_key_file, or tls_disable = true"));
         };
         let invalid = |text: &str| Err(ConfigError::at(file, block.line, text));
+        if suites.is_empty() {
+            return invalid("tls_min_version, tls_max_version and tls_cipher_suites must permit tls13, or tls12 with ECDHE and an AEAD");
+        }
         let client_certs = match (asks_clients, requires_cert, client_ca_file) {
             (true, false, _) => ClientCerts::Asked,
             (false, false, _) => ClientCerts::Unasked,
@@ -156,12 +159,13 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<Listener,
             (true, true, None) => return invalid("tls_require_and_verify_client_cert needs tls_client_ca_file"),
             (false, true, _) => return invalid("tls_require_and_verify_client_cert contradicts tls_disable_client_certs"),
         };
-        listener.tls = Some(Tls { cert_file: cert_file.into(), key_file: key_file.into(), only_tls13, client_certs });
+        listener.tls = Some(Tls { cert_file: cert_file.into(), key_file: key_file.into(), suites, client_certs });
     }
     for (name, redaction) in REDACTIONS {
         listener.redactions.extend((fields.flag(name)? == Some(true)).then_some(redaction));
     }
-    fields.refuse(REFUSED, "remove it, and let a firewall or a load balancer enforce it")?;
+    listener.proxy_protocol = restrictions::proxy_protocol(&mut fields, file, block.line, &mut config.warnings)?;
+    listener.shape = restrictions::shape_limits(&mut fields, &mut config.warnings)?;
     fields.finish(&mut config.warnings);
     for inner in &block.blocks {
         if inner.name == "telemetry" {
@@ -304,14 +308,6 @@ mod tests {
         let expected = ForwardedCert { header: "x-client-cert".parse().unwrap(), decoders: vec![Decoder::Url, Decoder::Pem] };
         assert_eq!((forwarded, warnings), (Some(expected), 1), "nobody is named who may send it");
         assert!(read(&header.replace("DER", "PEM")).unwrap_err().to_string().contains("URL, BASE64 or DER"));
-    }
-
-    #[test]
-    fn restrictions_that_are_not_enforced_are_refused() {
-        let read =
-            |text| merge(&mut Config::default(), "c", &parse("c", &format!("listener \"tcp\" {{ tls_disable = 1\n{text} }}"), &SHAPE)?);
-        assert!(read("proxy_protocol_authorized_addrs = \"127.0.0.9\"").unwrap_err().to_string().contains("is not supported: remove it"));
-        assert!(read("proxy_protocol_authorized_addrs = []").is_ok());
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod read;
 #[cfg(test)]
 pub mod reference;
 mod registration;
+mod restrictions;
 mod sanitized;
 mod seal;
 mod storage;

@@ -244,14 +244,14 @@ enable_response_header_hostname = true
 disable_mlock = true
 listener "tcp" {
   tls_disable = true
-  tls_max_version = "tls12"
+  max_json_depth = 500
   max_request_size = -1
 }
 "#,
         );
         let warnings = config.unwrap().warnings;
         let expected =
-            ["field log_rotate_bytes", "field enable_response_header_hostname", "the limit is 33554432 bytes", "field tls_max_version"];
+            ["field log_rotate_bytes", "field enable_response_header_hostname", "the limit is 33554432 bytes", "can only be lowered"];
         assert_eq!(warnings.len(), expected.len(), "{warnings:?}");
         assert!(warnings.iter().zip(expected).all(|(warning, part)| warning.contains(part)), "{warnings:?}");
     }

@@ -50,6 +50,20 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("tls_key_file", "", "PEM key of the certificate. Required with it. Reloaded on SIGHUP"),
             key("tls_disable", "false", "Serves plain HTTP"),
             key("tls_min_version", "tls12", "`tls12` or `tls13`"),
+            key("tls_max_version", "tls13", "`tls12` or `tls13`"),
+            key("tls_cipher_suites", "", "Restricts the suites of TLS 1.2, by Go's names. Only those with ECDHE and an AEAD exist"),
+            key(
+                "proxy_protocol_behavior",
+                "",
+                "Reads the client's address from a PROXY header: `use_always`, `allow_authorized` or `deny_unauthorized`",
+            ),
+            key("proxy_protocol_authorized_addrs", "", "CIDR blocks of the load balancers, for the last two behaviors"),
+            key("max_json_depth", "100", "Lowers the limit for the nesting of a body"),
+            key("max_json_string_value_length", "1048576", "Lowers the limit for a string, in bytes"),
+            key("max_json_object_entry_count", "10000", "Lowers the limit for the entries of an object"),
+            key("max_json_array_element_count", "10000", "Lowers the limit for the elements of an array"),
+            key("max_json_token", "", "Limit for the values, keys and punctuation marks of a body"),
+            key("max_token_header_size", "8192", "Lowers the limit for a token, in bytes"),
             key("tls_disable_client_certs", "false", "Does not request client certificates, which logins with `cert` need"),
             key("tls_require_and_verify_client_cert", "false", "Requires a client certificate from `tls_client_ca_file`"),
             key("tls_client_ca_file", "", "PEM certificates of the authorities of required client certificates"),
@@ -339,7 +353,7 @@ service_registration "consul" { }
 service_registration "kubernetes" { }
 telemetry { }
 "#;
-    coffer_config_file::reference::check(STANZAS, super::listener::REFUSED, || {
+    coffer_config_file::reference::check(STANZAS, &[], || {
         let root = coffer_config_file::parse("c.hcl", text, &super::SHAPE).unwrap();
         super::read::merge(&mut super::Config::default(), "c.hcl", &root).unwrap();
     });

@@ -1,0 +1,82 @@
+//! Keys of a listener that exclude clients or requests: versions and suites of TLS, the PROXY protocol, limits for JSON.
+
+use rustls::version::{TLS12, TLS13};
+
+use super::ConfigError;
+use coffer_config_file::StanzaReader;
+use coffer_http::{ProxyProtocol, ShapeLimits};
+use coffer_tls::CipherSuites;
+use coffer_types::Cidr;
+
+pub fn cipher_suites(fields: &mut StanzaReader<'_>) -> Result<CipherSuites, ConfigError> {
+    let minor = |text: &str| ["tls10", "tls11", "tls12", "tls13"].iter().position(|name| *name == text);
+    let min = fields.known_text("tls_min_version", minor, "tls12 or tls13")?.unwrap_or(2);
+    let max = fields.known_text("tls_max_version", minor, "tls12 or tls13")?.unwrap_or(3);
+    let versions = [(2, &TLS12), (3, &TLS13)].into_iter().filter_map(|(minor, version)| (min..=max).contains(&minor).then_some(version));
+    Ok(CipherSuites::select(&Vec::from_iter(versions), &fields.texts("tls_cipher_suites")?))
+}
+
+pub fn proxy_protocol(
+    fields: &mut StanzaReader<'_>,
+    file: &str,
+    line: usize,
+    warnings: &mut Vec<String>,
+) -> Result<ProxyProtocol, ConfigError> {
+    const ADDRS: &str = "proxy_protocol_authorized_addrs";
+    let invalid = |text: String| ConfigError::at(file, line, text);
+    let networks: Result<Vec<Cidr>, _> = fields.texts(ADDRS)?.iter().map(|text| text.parse()).collect();
+    let networks = networks.map_err(|error| invalid(format!("{ADDRS}: {error}")))?;
+    let behavior = fields.text("proxy_protocol_behavior")?.unwrap_or_default();
+    if matches!(&*behavior, "" | "use_always") && !networks.is_empty() {
+        warnings.push(format!(
+            "{ADDRS} applies only to the behaviors allow_authorized and deny_unauthorized, in the listener at {file}:{line}"
+        ));
+    }
+    match &*behavior {
+        "" => Ok(ProxyProtocol::Off),
+        "use_always" => Ok(ProxyProtocol::UseAlways),
+        "allow_authorized" | "deny_unauthorized" if networks.is_empty() => Err(invalid(format!("{behavior} needs {ADDRS}"))),
+        "allow_authorized" => Ok(ProxyProtocol::AllowAuthorized(networks)),
+        "deny_unauthorized" => Ok(ProxyProtocol::DenyUnauthorized(networks)),
+        _ => Err(invalid("proxy_protocol_behavior must be use_always, allow_authorized or deny_unauthorized".to_owned())),
+    }
+}
+
+pub fn shape_limits(fields: &mut StanzaReader<'_>, warnings: &mut Vec<String>) -> Result<ShapeLimits, ConfigError> {
+    let mut limits = ShapeLimits::default();
+    for (name, limit) in [
+        ("max_json_depth", &mut limits.depth),
+        ("max_json_string_value_length", &mut limits.string_bytes),
+        ("max_json_object_entry_count", &mut limits.entries),
+        ("max_json_array_element_count", &mut limits.elements),
+        ("max_json_token", &mut limits.json_tokens),
+        ("max_token_header_size", &mut limits.token_bytes),
+    ] {
+        match fields.bound(name)?.map(|value| usize::try_from(value).ok().filter(|value| *value > 0).unwrap_or(usize::MAX)) {
+            Some(value) if value > *limit => warnings.push(format!("{name} can only be lowered: the limit is {limit}")),
+            Some(value) => *limit = value,
+            None => {}
+        }
+    }
+    Ok(limits)
+}
+
+#[cfg(test)]
+mod tests {
+    use coffer_config_file::{Shape, parse};
+
+    use super::*;
+
+    #[test]
+    fn versions_and_names_select_the_suites() {
+        let select = |text: &str| {
+            let stanza = parse("c", text, &Shape { labeled: &[], unlabeled: &[] }).unwrap();
+            format!("{:?}", cipher_suites(&mut StanzaReader::of("c", &stanza)).unwrap())
+        };
+        let names = "tls_cipher_suites = \"TLS_RSA_WITH_AES_128_CBC_SHA,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305\"";
+        assert_eq!(select(&format!("{names}\ntls_max_version = \"tls12\"")), "CipherSuites([TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256])");
+        assert!(select(names).contains("TLS13_"));
+        assert!(!select("tls_min_version = \"tls13\"").contains("ECDHE"));
+        assert_eq!(select("tls_max_version = \"tls11\""), "CipherSuites([])");
+    }
+}
