@@ -19,11 +19,15 @@ pub(super) fn compare_mount(servers: &Servers, mount: &str) -> Result<(), Failur
         let is = |field: &str| key.get(field) == Some(&Value::Bool(true));
         let context = if is("derived") { json!(CONTEXT) } else { Value::Null };
         if is("supports_encryption") {
-            let encrypted = call(servers, true, &format!("{mount}encrypt/{name}"), json!({ "plaintext": INPUT, "context": context }))?;
+            let encrypt =
+                |is_old| call(servers, is_old, &format!("{mount}encrypt/{name}"), json!({ "plaintext": INPUT, "context": context }));
+            let encrypted = encrypt(true)?;
             let ciphertext = json!({ "ciphertext": encrypted.get("ciphertext"), "context": context });
             let decrypted = call(servers, false, &format!("{mount}decrypt/{name}"), ciphertext)?;
             if !encrypted.is_null() && decrypted.get("plaintext").and_then(Value::as_str) != Some(INPUT) {
                 servers.differ(&path, "the new server doesn't decrypt ciphertexts of the old one");
+            } else if !encrypted.is_null() && is("convergent_encryption") && encrypt(false)?["ciphertext"] != encrypted["ciphertext"] {
+                servers.differ(&path, "the new server returns other convergent ciphertexts than the old one");
             }
         }
         if is("supports_signing") {

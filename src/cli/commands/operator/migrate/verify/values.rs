@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 /// Fields that change without a request, or whose defaults are written in different ways.
-const IGNORED: [&str; 3] = ["modify_index", "ocsp_cache_size", "revocation_signature_algorithm"];
+const IGNORED: [&str; 4] = ["convergent_encryption_version", "modify_index", "ocsp_cache_size", "revocation_signature_algorithm"];
 const POLICY_LISTS: [&str; 4] = ["policies", "token_policies", "identity_policies", "unregistered_user_policies"];
 /// Begins the path in URLs of a server's own API.
 const API: &str = "/v1/";
