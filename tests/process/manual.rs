@@ -3,10 +3,12 @@
 //! A command must succeed. One that ends in `# → TEXT` must print the text instead, ignoring the width of blanks.
 
 use std::fs;
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use super::cluster::Cluster;
+use super::switchover::wait_until_healthy;
 use super::without_cloud::WithoutCloud;
 
 const PRELUDE: &str = r#"set -eu
@@ -23,21 +25,32 @@ pub fn bash(home: &Path, script: &str) -> Output {
     shell.args(["-c", script]).stdin(Stdio::null()).output().unwrap()
 }
 
+/// Returns the `sh` blocks of a page, with each example value replaced.
+pub fn page_blocks(name: &str, replacements: &[(&str, &str)]) -> Vec<String> {
+    let page = fs::read_to_string(format!("docs/{name}.md")).unwrap();
+    let page = replacements.iter().fold(page, |page, (example, value)| page.replace(example, value));
+    let blocks = Vec::from_iter(page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()).map(str::to_owned));
+    assert!(!blocks.is_empty(), "{name} has no commands");
+    blocks
+}
+
 /// Runs `setup` and the page's commands on a new cluster.
 fn run_page(name: &str, setup: &str) {
-    let page = fs::read_to_string(format!("docs/{name}.md")).unwrap();
-    let blocks: String = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-    assert!(!blocks.is_empty(), "{name} has no commands");
+    let blocks = page_blocks(name, &[]).concat();
+    let folder = tempfile::tempdir().unwrap();
+    run_commands(folder.path(), &Cluster::start(folder.path(), "first", 1), &format!("{setup}\n{blocks}"));
+}
+
+/// Runs commands of a page in `folder`, with the root token of `cluster`.
+pub fn run_commands(folder: &Path, cluster: &Cluster, blocks: &str) {
     let translate = |line: &str| match line.split_once("# → ") {
         Some((command, text)) => format!("output=$({command} 2>&1 || true); prints '{text}'\n"),
         None => format!("{line}\n"),
     };
     let commands: String = blocks.lines().map(translate).collect();
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(folder.path(), "first", 1);
     let login = format!("export VAULT_ADDR=http://127.0.0.1:{} VAULT_TOKEN={}", cluster.active().port, cluster.root);
-    let output = bash(folder.path(), &format!("{PRELUDE}{login}\n{setup}\n{commands}"));
-    assert!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
+    let output = bash(folder, &format!("{PRELUDE}{login}\n{commands}"));
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
@@ -71,4 +84,33 @@ fn production_checklist() {
         coffer write sys/quotas/rate-limit/all rate=500
         coffer write sys/storage/raft/snapshot-auto/config/daily interval=24h storage_type=local path_prefix=$PWD local_max_space=100000000";
     run_page("production", setup);
+}
+
+#[test]
+fn monitoring() {
+    run_page("monitoring", "");
+}
+
+#[test]
+fn audit_devices() {
+    let (folder, collector) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let address = collector.local_addr().unwrap().to_string();
+    // The machine's own syslog is not the test's.
+    let values = [("/var/log/coffer", "$HOME"), ("logs.example.com:9090", &address), ("coffer audit enable syslog", "#")];
+    run_commands(folder.path(), &Cluster::start(folder.path(), "first", 1), &page_blocks("audit", &values).concat());
+}
+
+#[test]
+fn replication_and_durability() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, second] = ["first", "second"].map(|name| Cluster::start(folder.path(), name, 1));
+    let values = [("\nprimary$ ", "\n"), ("id=eu-west\n", "id=eu-west >token\n"), ("token=TOKEN", "token=@token"), ("coffer login", "#")];
+    let blocks = page_blocks("replication", &values);
+    let with = |text: &str| String::from_iter(blocks.iter().filter(|block| block.contains(text)).cloned());
+    run_commands(folder.path(), &first, &[with("primary/enable"), with("paths-filter")].concat());
+    run_commands(folder.path(), &second, &with("secondary/enable"));
+    wait_until_healthy(first.active(), &first.root, "performance", 2);
+    let setup =
+        "coffer namespace create team\ncoffer secrets enable -namespace=team kv\ncoffer secrets enable kv\ncoffer secrets enable pki";
+    run_commands(folder.path(), &first, &format!("{setup}\n{}", page_blocks("durability", &[("curl ", "curl --fail ")]).concat()));
 }

@@ -2,6 +2,7 @@
 
 mod empty_target;
 mod old_server;
+mod pages;
 mod round_trip;
 mod undelete;
 mod vault;
