@@ -246,6 +246,10 @@ impl Resync {
         self.part_bytes += bytes;
         self.part.push(op);
         self.progress.rows += 1;
+        // An open part is not proposed, so one large row in it could stop the stream indefinitely.
+        if self.part_bytes > FRAME_BYTES_MAX {
+            self.close_part();
+        }
     }
 
     fn close_part(&mut self) {
