@@ -26,10 +26,15 @@ work=$(mktemp -d); trap 'rm -rf "$work"' EXIT
 install_files() { # configuration folder, prefix, zsh's folder
   local etc=$1 usr=$2 doc=$2/share/doc/coffer
   install -D -m 640 deploy/package/coffer.hcl "$etc/coffer/coffer.hcl"
+  install -m 644 deploy/package/witness.hcl "$etc/coffer/witness.hcl"
   install -D "$built" "$usr/bin/coffer"
   # Keeps function names for backtraces in the log.
   strip --strip-debug "$usr/bin/coffer"
   install -D -m 644 deploy/package/coffer.service "$usr/lib/systemd/system/coffer.service"
+  # The witness has the server's sandbox.
+  sed -e 's/^Description=.*/Description=Coffer witness, a voter in automatic failovers/; s/coffer server/coffer witness/; s/coffer\.hcl/witness.hcl/' \
+    -e 's/^StateDirectory=coffer/&-witness/; /^#/d; /^ExecReload/d; /^EnvironmentFile/d' \
+    deploy/package/coffer.service >"$usr/lib/systemd/system/coffer-witness.service"
   install -d "$usr/share/man/man1" "$usr/share/bash-completion/completions" "$usr/share/$3" "$usr/share/fish/vendor_completions.d"
   "$built" man | gzip -9n >"$usr/share/man/man1/coffer.1.gz"
   "$built" completion bash >"$usr/share/bash-completion/completions/coffer"
@@ -58,7 +63,7 @@ else
   libraries=$(cd "$work" && dpkg-shlibdeps -O -edebian/coffer/usr/bin/coffer | sed 's/^shlibs:Depends=//')
   install deploy/package/debian/{postinst,prerm,postrm} "$tree/DEBIAN"
   sed "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@LIBRARIES@/$libraries/" deploy/package/debian/control >"$tree/DEBIAN/control"
-  echo /etc/coffer/coffer.hcl >"$tree/DEBIAN/conffiles"
+  printf '/etc/coffer/%s.hcl\n' coffer witness >"$tree/DEBIAN/conffiles"
   dpkg-deb "${compression[@]}" --root-owner-group --build "$tree" "$out/coffer_${version}_$architecture.deb" >/dev/null
   install -m 644 deploy/package/Containerfile "$out"
   install deploy/package/docker-entrypoint.sh "$out"

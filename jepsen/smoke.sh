@@ -48,6 +48,7 @@ step "two seeds run twice give equal traces" simulate SEEDS=1..2 ARGS=--twice
 step "seeds ${SMOKE_SEEDS:=3..4}" simulate SEEDS="$SMOKE_SEEDS"
 step "random operators" simulate SEEDS=2..7 ARGS=--operators
 step "random operators at sync-strict" simulate SEEDS=100000..100003 ARGS=--operators
+step "automatic failover" simulate SEEDS=200000..200003 ARGS=--operators
 
 echo "smoke: real clusters"
 if [ "$SMOKE_REAL" = 0 ]; then
@@ -74,7 +75,7 @@ turns_red() { # NUMBER SEED
   green=$(seq 1 2; seq "${SMOKE_SEEDS%..*}" "${SMOKE_SEEDS#*..}")
   ARGS=$(sed -n 's/^Found-by: .* ARGS=//p' "jepsen/bugs/$(printf %03d "$1")"-*.patch)
   export ARGS
-  [ -z "$ARGS" ] || green=$(seq 100000 100003)
+  [ -z "$ARGS" ] || green=$(seq "${2:0:1}00000" "${2:0:1}00003")
   # Any change of timing in the product can move a bug to another seed.
   for seed in "$2" $(grep -vx "$2" <<<"$green"); do
     COFFER_BUG=$1 simulate SEEDS="$seed..$seed" | tee "$runs/bug-$1"

@@ -10,7 +10,7 @@
 //! | [`snapshot`], [`migrate`], [`config_file`] | snapshot files; backups of Vault and OpenBao; configuration files |
 //! | [`storage`] | rows: scopes, read views, atomic commit |
 //! | [`barrier`] | encryption of all stored values |
-//! | [`sdk`], [`raft`] | the interface of engines; consensus |
+//! | [`sdk`], [`raft`], [`failover`] | the interface of engines; consensus among nodes; consensus among sites |
 //! | [`engines`], [`auth`], [`audit`], [`replication`] | secrets engines, auth methods, audit devices, replication between clusters |
 //! | [`core`] | the request pipeline: authorization, mounts, tokens, leases |
 //! | [`ui`] | the web page |
@@ -29,6 +29,7 @@ pub use coffer_config_file as config_file;
 pub use coffer_core as core;
 pub use coffer_crypto as crypto;
 pub use coffer_engines as engines;
+pub use coffer_failover as failover;
 pub use coffer_http as http;
 pub use coffer_migrate as migrate;
 pub use coffer_pool as pool;

@@ -1,4 +1,4 @@
-//! Entry point: dispatches `server` to `server`, `agent` and `proxy` to `agent`, all other commands to `cli`.
+//! Entry point: dispatches `server` and `witness` to `server`, `agent` and `proxy` to `agent`, all other commands to `cli`.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -45,6 +45,7 @@ fn main() -> ExitCode {
             use_small_pages();
             coffer::server::main(args.into_iter().skip(2))
         }
+        Some("witness") => coffer::server::witness::main(&args[2..]),
         Some(role @ ("agent" | "proxy")) if args.get(2).is_none_or(|word| word != "generate-config") => {
             coffer::agent::main(role, &args[2..])
         }

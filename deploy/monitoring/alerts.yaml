@@ -67,6 +67,11 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations: { summary: "No {{ $labels.type }} secondary of {{ $labels.job }} confirms writes: they are refused, or unprotected" }
+      - alert: CofferAutoFailoverNotReady
+        expr: coffer_replication_auto_failover_ready == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "As seen from {{ $labels.job }}, no site could replace the primary: see coffer replication topology" }
       - alert: CofferSecondaryStale
         expr: coffer_replication_stale == 1
         for: 1m

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Runs the arguments of `podman run IMAGE …`: a command of Coffer, with or without the program's name, or another program.
-# `server` reads /vault/config, including the content of VAULT_LOCAL_CONFIG. In dev mode, it listens on all addresses.
+# `server` and `witness` read /vault/config, including the content of VAULT_LOCAL_CONFIG. In dev mode, a server listens on all addresses.
 set -e
 
 config=${VAULT_CONFIG_DIR:-/vault/config}
@@ -11,6 +11,10 @@ case $1 in
     shift
     export VAULT_DEV_LISTEN_ADDRESS="${VAULT_DEV_LISTEN_ADDRESS:-0.0.0.0:8200}"
     set -- coffer server "-config=$config" "$@"
+    ;;
+  witness)
+    shift
+    set -- coffer witness "-config=$config" "$@"
     ;;
   -*) set -- coffer "$@" ;;
   *) if coffer -help "$1" | grep -q "^Usage: coffer $1 "; then set -- coffer "$@"; fi ;;

@@ -8,7 +8,8 @@
 //! | class | services |
 //! | --- | --- |
 //! | node | `Raft`, `Forward`, `Renewal` |
-//! | performance or DR secondary | `Replication`, for its type |
+//! | performance or DR secondary | `Replication`, for its type, and `Failover` |
+//! | witness | `Failover` |
 //! | others | none: the connection is closed |
 //!
 //! For outgoing calls, this folder implements the interfaces of lower layers: [`RaftTransport`] for `raft::transport::Transport`,
@@ -44,6 +45,7 @@ mod raft_transport;
 mod renew;
 mod replication_link;
 mod snapshot;
+mod voter;
 mod wire;
 
 #[cfg(test)]
@@ -59,6 +61,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tonic::service::Routes;
 
 pub use dialer::Dialer;
 pub use forward::Forwarder;
@@ -66,9 +69,11 @@ pub use primary::call_primary;
 pub use probe::probe;
 pub use raft_transport::RaftTransport;
 pub use replication_link::{ReplicationLink, announce_generation, bootstrap, discover, request_history, send_promotion_notice};
+pub use voter::{VoterTransport, start_witness};
 
 use coffer_core::{NodeState, PeerNodeService, RequestServer, SecondaryService};
 use coffer_crypto::cert::PeerCredentials;
+use coffer_failover::VoterService;
 use coffer_raft::RaftStatus;
 use coffer_replication::link::StreamAcceptor;
 use coffer_types::{Clock, Ttl};
@@ -106,6 +111,8 @@ pub struct Services {
     pub performance: ReplicationServices,
     /// Serves DR secondaries on a DR primary.
     pub dr: ReplicationServices,
+    /// Serves the other voters of the failover group.
+    pub voter: Arc<dyn VoterService>,
 }
 
 /// The services of a primary for its secondaries of one type.
@@ -145,9 +152,13 @@ pub fn start(options: Options, services: Services) -> std::io::Result<Handle> {
     let port = listener::ClusterListener {
         listener: options.listener,
         identity: options.identity,
-        status: options.status,
         clock: options.clock,
-        services,
+        node_routes: Routes::new(raft_service::raft_service(&services))
+            .add_service(forward_service::forward_service(&services))
+            .add_service(forward_service::renewal_service(&services, options.status.clone())),
+        secondary_routes: Routes::new(link_service::replication_service(&services, options.status, stop.clone(), tasks.clone()))
+            .add_service(voter::voter_service(services.voter.clone())),
+        pins: services.pins(),
         stop: stop.clone(),
         tasks: tasks.clone(),
     };

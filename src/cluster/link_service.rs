@@ -115,7 +115,7 @@ impl LinkService {
         let (id, services, described) = match caller.map(|described| (&described.peer, described)) {
             Some((PeerId::Secondary(id), described)) => (id, &self.performance, described),
             Some((PeerId::DrSecondary(id), described)) => (id, &self.dr, described),
-            Some((PeerId::Node(_), _)) | None => return Err(Status::permission_denied("not a secondary")),
+            Some((PeerId::Node(_) | PeerId::Witness(_), _)) | None => return Err(Status::permission_denied("not a secondary")),
         };
         Ok(Secondary { id: id.clone(), certificate: described.fingerprint.clone(), node: self.node.clone(), services: services.clone() })
     }

@@ -26,14 +26,11 @@ use tonic::service::Routes;
 use tower::ServiceExt;
 
 use super::connection::{CONNECTION_WINDOW_BYTES, FRAME_BYTES, PATIENT, STREAM_WINDOW_BYTES};
-use super::forward_service::{forward_service, renewal_service};
 use super::handshake_limit::{HandshakeGuard, HandshakeLimiter};
-use super::link_service::replication_service;
+use super::member_verifier::Pins;
 use super::metered::Metered;
-use super::raft_service::raft_service;
-use super::{Services, metrics, tls};
+use super::{metrics, tls};
 use coffer_crypto::cert::{PeerCertificate, PeerCredentials, PeerId};
-use coffer_raft::RaftStatus;
 use coffer_telemetry::LogRateLimit;
 use coffer_types::Clock;
 
@@ -50,9 +47,10 @@ pub(super) const GRACE: Duration = Duration::from_secs(2);
 pub(super) struct ClusterListener {
     pub listener: TcpListener,
     pub identity: watch::Receiver<Option<Arc<PeerCredentials>>>,
-    pub status: watch::Receiver<RaftStatus>,
     pub clock: Arc<dyn Clock>,
-    pub services: Services,
+    pub node_routes: Routes,
+    pub secondary_routes: Routes,
+    pub pins: Pins,
     pub stop: CancellationToken,
     pub tasks: TaskTracker,
 }
@@ -74,10 +72,8 @@ struct Shared {
 impl ClusterListener {
     pub async fn run(self) {
         let shared = Arc::new(Shared {
-            node_routes: Routes::new(raft_service(&self.services))
-                .add_service(forward_service(&self.services))
-                .add_service(renewal_service(&self.services, self.status.clone())),
-            secondary_routes: Routes::new(replication_service(&self.services, self.status.clone(), self.stop.clone(), self.tasks.clone())),
+            node_routes: self.node_routes,
+            secondary_routes: self.secondary_routes,
             clock: self.clock,
             stop: self.stop.clone(),
             open: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
@@ -102,7 +98,7 @@ impl ClusterListener {
                     continue;
                 }
             };
-            let Some(config) = current_config(&self.identity, &self.services, &mut configured) else {
+            let Some(config) = current_config(&self.identity, &self.pins, &mut configured) else {
                 // Expected until the node is initialized or has joined. Other nodes may already call it.
                 tracing::debug!(%remote, "this node has no identity yet");
                 continue;
@@ -119,7 +115,7 @@ impl ClusterListener {
 /// The TLS configuration for the current identity. It is rebuilt when the identity changes.
 fn current_config(
     identity: &watch::Receiver<Option<Arc<PeerCredentials>>>,
-    services: &Services,
+    pins: &Pins,
     configured: &mut Option<(Arc<PeerCredentials>, Arc<ServerConfig>)>,
 ) -> Option<Arc<ServerConfig>> {
     let now = identity.borrow();
@@ -129,7 +125,7 @@ fn current_config(
     {
         return Some(config.clone());
     }
-    match tls::server_config(now, services) {
+    match tls::server_config(now, pins.clone()) {
         Ok(config) => {
             *configured = Some((now.clone(), config.clone()));
             Some(config)
@@ -158,7 +154,7 @@ async fn serve(shared: Arc<Shared>, tcp: TcpStream, remote: SocketAddr, config: 
     };
     let (class, routes) = match &described.peer {
         PeerId::Node(_) => ("node", shared.node_routes.clone()),
-        PeerId::Secondary(_) | PeerId::DrSecondary(_) => ("secondary", shared.secondary_routes.clone()),
+        PeerId::Secondary(_) | PeerId::DrSecondary(_) | PeerId::Witness(_) => ("secondary", shared.secondary_routes.clone()),
     };
     tracing::debug!(%remote, peer = ?described.peer, "cluster connection opened");
     ::metrics::gauge!(metrics::OPEN, "class" => class).increment(1);

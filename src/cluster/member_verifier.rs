@@ -1,7 +1,7 @@
 //! Verifies client certificates: those of this cluster's authority, and those of the other members of its replication set.
 //!
 //! The authority of another cluster is never trusted, because it also issues certificates of nodes. A member's certificate is pinned by its
-//! fingerprint, and is accepted only as that of a secondary.
+//! fingerprint, and is never accepted as that of a node.
 
 use std::sync::Arc;
 
@@ -10,23 +10,32 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, UnixTime};
 
-use coffer_core::SecondaryService;
+use super::Services;
 use coffer_crypto::cert::{PeerCertificate, PeerId, describe};
+
+/// Reports whether a certificate of another authority is pinned.
+pub(super) type Pins = Arc<dyn Fn(&PeerCertificate) -> bool + Send + Sync>;
 
 pub(super) struct MemberVerifier {
     /// Verifies against this cluster's authority.
     pub own: Arc<dyn ClientCertVerifier>,
-    pub performance: Arc<dyn SecondaryService>,
-    pub dr: Arc<dyn SecondaryService>,
+    pub pins: Pins,
 }
 
 impl MemberVerifier {
     fn is_member(&self, certificate: &PeerCertificate) -> bool {
-        match &certificate.peer {
-            PeerId::Secondary(id) => self.performance.knows_certificate(id, &certificate.fingerprint),
-            PeerId::DrSecondary(id) => self.dr.knows_certificate(id, &certificate.fingerprint),
-            PeerId::Node(_) => false,
-        }
+        !matches!(certificate.peer, PeerId::Node(_)) && (self.pins)(certificate)
+    }
+}
+
+impl Services {
+    pub(super) fn pins(&self) -> Pins {
+        let services = self.clone();
+        Arc::new(move |PeerCertificate { peer, fingerprint, .. }| match peer {
+            PeerId::Secondary(id) if services.performance.secondaries.knows_certificate(id, fingerprint) => true,
+            PeerId::DrSecondary(id) if services.dr.secondaries.knows_certificate(id, fingerprint) => true,
+            _ => services.voter.knows_certificate(fingerprint),
+        })
     }
 }
 

@@ -109,6 +109,7 @@ impl ListenerFixture {
             raft: fakes.clone(),
             requests: fakes.clone(),
             node: fakes.clone(),
+            voter: fakes.clone(),
             performance: ReplicationServices { secondaries: fakes.clone(), links: fakes.clone() },
             dr: ReplicationServices { secondaries: fakes.clone(), links: fakes.clone() },
         };
@@ -180,6 +181,17 @@ impl RequestServer for Fakes {
             std::future::pending::<()>().await;
         }
         Some(RawResponse { status: 207, headers: request.headers, body: request.body, streamed: None })
+    }
+}
+
+#[async_trait]
+impl coffer_failover::VoterService for Fakes {
+    fn knows_certificate(&self, _: &str) -> bool {
+        false
+    }
+
+    async fn handle(&self, _: &str, _: coffer_failover::Envelope) -> Result<coffer_failover::Response, String> {
+        Err("automatic failover is off".to_owned())
     }
 }
 

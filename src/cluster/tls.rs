@@ -12,8 +12,7 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::{PrivateKeyDer, ServerName};
 
-use super::Services;
-use super::member_verifier::MemberVerifier;
+use super::member_verifier::{MemberVerifier, Pins};
 use coffer_crypto::cert::{CLUSTER_DNS, CertError, PeerCertificate, PeerCredentials, describe};
 use coffer_types::pem::{self, PemError};
 
@@ -39,19 +38,15 @@ pub enum TlsError {
     Verifier(#[from] rustls::server::VerifierBuilderError),
 }
 
-/// The configuration of the listener. `services` know the certificates of the other clusters in the replication sets.
+/// The configuration of the listener.
 ///
 /// # Errors
 /// If the identity is invalid.
-pub fn server_config(identity: &PeerCredentials, services: &Services) -> Result<Arc<ServerConfig>, TlsError> {
+pub(super) fn server_config(identity: &PeerCredentials, pins: Pins) -> Result<Arc<ServerConfig>, TlsError> {
     let own = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(identity)?), PROVIDER.clone()).build()?;
     let mut config = ServerConfig::builder_with_provider(PROVIDER.clone())
         .with_protocol_versions(&[&rustls::version::TLS13])?
-        .with_client_cert_verifier(Arc::new(MemberVerifier {
-            own,
-            performance: services.performance.secondaries.clone(),
-            dr: services.dr.secondaries.clone(),
-        }))
+        .with_client_cert_verifier(Arc::new(MemberVerifier { own, pins }))
         .with_single_cert(vec![identity.certificate()?], key(identity)?)?;
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.session_storage = Arc::new(NoServerSessionStorage {});

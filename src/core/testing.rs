@@ -242,6 +242,18 @@ impl ObjectStorage for NoObjects {
 pub struct NoPrimary;
 
 #[async_trait]
+impl coffer_failover::VoterClient for NoPrimary {
+    async fn send(
+        &self,
+        _: &str,
+        _: &coffer_crypto::cert::PeerCredentials,
+        _: &coffer_failover::Envelope,
+    ) -> Result<coffer_failover::Response, String> {
+        Err("this node has no network".to_owned())
+    }
+}
+
+#[async_trait]
 impl PrimaryClient for NoPrimary {
     async fn unwrap(&self, _: &JoinTarget, _: &Secret<String>, _: &Secret<String>) -> Result<Value, String> {
         Err("there is no primary".to_owned())
@@ -350,6 +362,7 @@ impl TestCore {
             streams: unconnected_streams(&node, WalLog::Performance),
             dr: (unconnected_streams(&node, WalLog::Dr), watch::Sender::new(None)),
             primary_client,
+            voter_client: Arc::new(NoPrimary),
             objects: Arc::new(NoObjects),
             primary_contact: watch::Sender::new(None),
             error_status,

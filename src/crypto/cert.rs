@@ -47,6 +47,8 @@ pub enum PeerId {
     Secondary(String),
     /// The DR secondary with this id.
     DrSecondary(String),
+    /// The witness with this id. It reaches only the failover group.
+    Witness(String),
 }
 
 /// A certificate could not be created or parsed.
@@ -72,6 +74,7 @@ impl PeerId {
             Self::Node(name) => ("node", name),
             Self::Secondary(id) => ("secondary", id),
             Self::DrSecondary(id) => ("dr-secondary", id),
+            Self::Witness(id) => ("witness", id),
         };
         if name.is_empty() || name.len() > NAME_BYTES_MAX {
             return Err(CertError::Name(name.chars().take(64).collect()));
@@ -90,6 +93,7 @@ impl PeerId {
             "node" => Some(Self::Node(name)),
             "secondary" => Some(Self::Secondary(name)),
             "dr-secondary" => Some(Self::DrSecondary(name)),
+            "witness" => Some(Self::Witness(name)),
             _ => None,
         }
     }

@@ -17,6 +17,7 @@ use coffer_core::replication::PrimaryClient;
 use coffer_core::snapshots::auto::ObjectStorage;
 use coffer_core::{Core, CoreObserver, NodeContext, NodeService, PrimaryContact, Upstream};
 use coffer_crypto::Entropy;
+use coffer_failover::VoterClient;
 use coffer_http::{self as http, Api};
 use coffer_raft::transport::Transport;
 use coffer_raft::{Consensus, RaftStatus, StartError};
@@ -58,6 +59,8 @@ pub struct NodeDeps {
     pub join_client: Arc<dyn JoinClient>,
     /// Client for a primary that this cluster follows.
     pub primary_client: Arc<dyn PrimaryClient>,
+    /// Calls the voters of the failover group.
+    pub voter_client: Arc<dyn VoterClient>,
     /// Storages for automated snapshots.
     pub objects: Arc<dyn ObjectStorage>,
     /// Limits for retained WAL records.
@@ -105,6 +108,7 @@ impl Assembly {
             identity,
             join_client,
             primary_client,
+            voter_client,
             objects,
             keep,
             options,
@@ -145,6 +149,7 @@ impl Assembly {
             streams: streams.clone(),
             dr: (dr_streams.clone(), dr_contact),
             primary_client,
+            voter_client,
             objects,
             primary_contact: contact,
         });

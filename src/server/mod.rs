@@ -33,6 +33,7 @@ mod signals;
 mod systemd;
 mod tasks;
 mod temp_folder;
+pub mod witness;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;

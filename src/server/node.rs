@@ -120,6 +120,7 @@ impl Node {
             identity: identity.clone(),
             join_client: Arc::new(HttpJoinClient { kubernetes: config.kubernetes.clone() }),
             primary_client: Arc::new(ToPrimary),
+            voter_client: Arc::new(cluster::VoterTransport::default()),
             objects: Arc::new(S3),
             keep: RetentionPolicy { bytes: config.replication.keep_bytes, age: config.replication.keep },
             options: core::CoreOptions {
@@ -153,6 +154,7 @@ impl Node {
                 node,
                 performance: cluster::ReplicationServices { secondaries: core.clone(), links: Arc::new(streams) },
                 dr: cluster::ReplicationServices { secondaries: core.dr_replication().clone(), links: Arc::new(dr_streams) },
+                voter: core.replication().clone(),
             },
         )?;
 

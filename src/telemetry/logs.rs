@@ -117,7 +117,7 @@ fn folder_of(logger: &str) -> &str {
 }
 
 /// Names of loggers: the folders of `src` that log.
-const LOGGERS: [&str; 17] = [
+const LOGGERS: [&str; 18] = [
     "agent",
     "audit",
     "auth",
@@ -128,6 +128,7 @@ const LOGGERS: [&str; 17] = [
     "core",
     "engine",
     "engines",
+    "failover",
     "http",
     "pool",
     "raft",

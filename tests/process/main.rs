@@ -6,6 +6,7 @@ mod acme;
 mod agent;
 mod approle;
 mod audited;
+mod auto_failover;
 mod auto_snapshots;
 mod auto_unseal;
 mod aws_identity;

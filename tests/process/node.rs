@@ -84,6 +84,11 @@ impl Node {
 
     /// Starts the process.
     pub fn spawn(&mut self) {
+        self.spawn_as("server");
+    }
+
+    /// Starts `command` with the node's configuration file.
+    pub fn spawn_as(&mut self, command: &str) {
         assert!(self.child.is_none(), "{} is running", self.name);
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log_path()).unwrap();
         // The disk may be new.
@@ -91,7 +96,7 @@ impl Node {
         let child = Command::new(&self.program)
             .without_cloud()
             .envs(self.env.iter().cloned())
-            .arg("server")
+            .arg(command)
             .arg(format!("-config={}", self.config.display()))
             .current_dir(self.folder())
             .stdin(Stdio::null())

@@ -12,6 +12,7 @@ use coffer::core::snapshots::SafetySnapshotConfig;
 use coffer::core::snapshots::auto::{Bucket, ObjectStorage, SnapshotFile};
 use coffer::core::{NodeState, PeerNodeService, RawRequest, RequestServer, SecondaryService, Upstream};
 use coffer::crypto::entropy::SeededEntropy;
+use coffer::failover::VoterService;
 use coffer::raft::transport::{IncomingAppends, Receiver};
 use coffer::raft::{Consensus, Member};
 use coffer::replication::RetentionPolicy;
@@ -135,6 +136,7 @@ fn node_deps(world: &Arc<Simulation>, id: HostId) -> Result<NodeDeps, String> {
         connector: world.connector.clone(),
         identity: Arc::new(NodeIdentity::open(&slot.folder).map_err(|error| error.to_string())?),
         join_client: Arc::new(wire),
+        voter_client: Arc::new(to_primary.wire.clone()),
         primary_client: Arc::new(to_primary),
         objects: Arc::new(NoObjects),
         keep: RetentionPolicy { bytes: plan.keep_bytes, ..RetentionPolicy::default() },
@@ -232,6 +234,7 @@ impl Services {
             Request::Fence(proof, incoming) => {
                 Reply::Heard(self.secondaries(proof.log()).fence(&proof.id, &proof.certificate, incoming).await)
             }
+            Request::Voter(proof, envelope) => Reply::Voter(self.core.replication().handle(&proof.certificate, envelope).await),
             Request::Discover(proof, state) => {
                 Reply::Discovered(self.secondaries(proof.log()).discover(&proof.id, &proof.certificate, state).await)
             }

@@ -5,6 +5,7 @@ use coffer::core::replication::failover::fence::{FenceError, PromotionAck, Promo
 use coffer::core::replication::failover::history::HistoryResponse;
 use coffer::core::replication::membership::discovery::SiteState;
 use coffer::core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse};
+use coffer::failover::{Envelope, Response};
 use coffer::raft::transport::RaftRpc;
 use coffer::replication::link::{FromPrimary, FromSecondary};
 use coffer::state_machine::WalLog;
@@ -50,8 +51,9 @@ pub enum Request {
     Bootstrap(SecondaryIdentity),
     /// Notifies the old primary of a promotion.
     Fence(SecondaryIdentity, PromotionNotice),
-    /// Positions of the shared history, at these records.
     Discover(SecondaryIdentity, SiteState),
+    Voter(SecondaryIdentity, Envelope),
+    /// Positions of the shared history, at these records.
     History(SecondaryIdentity, Vec<WalIndex>),
     /// Opens a replication stream: the messages of the secondary, and the sender for those of the primary.
     Link(SecondaryIdentity, PipeReceiver<FromSecondary>, PipeSender<FromPrimary>),
@@ -78,6 +80,7 @@ impl Request {
             Self::Bootstrap(_) => "bootstrap",
             Self::Fence(..) => "fence",
             Self::Discover(..) => "discover",
+            Self::Voter(..) => "voter",
             Self::History(..) => "history",
             Self::Link(..) => "link",
         }
@@ -102,8 +105,9 @@ pub enum Reply {
     Package(Box<Result<BootstrapPackage, String>>),
     /// Response to a promotion notice.
     Heard(Result<PromotionAck, FenceError>),
-    /// Positions of a primary's shared history.
     Discovered(Result<SiteState, FenceError>),
+    Voter(Result<Response, String>),
+    /// Positions of a primary's shared history.
     History(Result<HistoryResponse, String>),
     /// A connection is accepted.
     Accepted,

@@ -89,7 +89,7 @@ impl SimulatedSites {
 
     async fn send_to(&self, host: HostId, request: Request) -> Option<Response> {
         let mut sent = raw(&request.method, &request.path, Some(&request.token), &request.body);
-        sent.headers.extend(request.index.map(|index| ("x-vault-index".to_owned(), index.into_bytes())));
+        sent.headers.extend(request.headers.into_iter().map(|(name, value)| (name, value.into_bytes())));
         sent.upload = request.upload.map(|bytes| ByteStream::of(bytes.into()));
         let reply = self.0.net.call(self.0.plan.clients_host(), host, talk::Request::Client(sent), REQUEST_TIMEOUT).await;
         let talk::Reply::Response(response) = reply.ok()? else { return None };
@@ -198,13 +198,16 @@ impl Testbed for SimulatedSites {
         }
     }
 
-    fn set_link(&self, one: usize, other: usize, is_cut: bool) {
-        for host in self.0.plan.all_of(one) {
-            for peer in self.0.plan.all_of(other) {
+    fn set_link(&self, from: usize, to: usize, is_cut: bool) {
+        for host in self.0.plan.all_of(from) {
+            for peer in self.0.plan.all_of(to) {
                 self.0.net.cut(host, peer, is_cut);
-                self.0.net.cut(peer, host, is_cut);
             }
         }
+    }
+
+    fn set_paused(&self, site: usize, is_paused: bool) {
+        self.0.plan.all_of(site).into_iter().for_each(|host| self.0.send_command(HostCommand::Hold(host, is_paused)));
     }
 
     async fn node_fault(&self, site: usize, seed: u64) {

@@ -19,6 +19,7 @@ use coffer::core::{
     Upstream,
 };
 use coffer::crypto::cert::{PeerCredentials, PeerId};
+use coffer::failover::{Envelope, Response, VoterClient};
 use coffer::raft::transport::{RaftRpc, Transport, TransportError};
 use coffer::raft::{Member, RaftStatus};
 use coffer::replication::link::{Duplex, FromPrimary, FromSecondary, Link, LinkError};
@@ -154,7 +155,7 @@ fn proof(identity: &PeerCredentials) -> SecondaryIdentity {
     let described = identity.describe().expect("a generated certificate can be parsed");
     let (id, is_dr) = match described.peer {
         PeerId::DrSecondary(id) => (id, true),
-        PeerId::Secondary(id) | PeerId::Node(id) => (id, false),
+        PeerId::Secondary(id) | PeerId::Node(id) | PeerId::Witness(id) => (id, false),
     };
     SecondaryIdentity { id, certificate: described.fingerprint, is_dr }
 }
@@ -321,6 +322,17 @@ impl Wire {
             }
             Ok(_) => Err("unexpected reply".to_owned()),
             Err(error) => Err(format!("{addr}: {error:?}")),
+        }
+    }
+}
+
+#[async_trait]
+impl VoterClient for Wire {
+    async fn send(&self, addr: &str, identity: &PeerCredentials, envelope: &Envelope) -> Result<Response, String> {
+        match self.call(self.host_of(addr).ok_or("no such host")?, Request::Voter(proof(identity), envelope.clone()), API_TIMEOUT).await {
+            Ok(Reply::Voter(response)) => response,
+            Ok(_) => Err("unexpected reply".to_owned()),
+            Err(error) => Err(format!("{error:?}")),
         }
     }
 }

@@ -20,7 +20,7 @@ const JEPSEN_LAYERS: &[(&str, &[&str])] = &[
     ("nemesis", &["core", "check", "client", "world"]),
     ("work", &["core", "check", "client", "world", "nemesis"]),
     ("report", &["core", "check"]),
-    ("operators", &["core"]),
+    ("operators", &["core", "check"]),
     ("sites", &["core", "client", "world", "nemesis", "operators"]),
 ];
 

@@ -105,7 +105,7 @@ impl Sites {
                 match (listed.get(&at), mount.local_to) {
                     (Some(_), _) if may_be_listed || reports.has_expired => {}
                     (Some(path), _) => self.violate("1: a listed write can be handed over", format!("{example}, listed as {path}")),
-                    _ if self.script.is_strict => self.violate("1: sync-strict loses nothing that was acknowledged or read", example),
+                    _ if self.script.is_strict => self.violate("1: a strict set loses nothing that was acknowledged or read", example),
                     (None, _) if is_stored == Some(true) => self.violate("7: a local mount is served or reported", example),
                     (None, Some(_)) => self.violate("1: no local secret is destroyed by another site", example),
                     (None, None) => self.violate("1: an acknowledged write is on the primary, or listed", example),

@@ -73,7 +73,7 @@ impl Sites {
         let (number, secret) = self.pick_secret(rng, 20, |secret| secret.mount == 0)?;
         let site = self.pick_for_client(rng)?;
         let mut request = Request::new("GET", &format!("kv/{}", secret_name(number)), &self.token(site).await, Value::Null);
-        request.index = Some(secret.index?);
+        request.headers.push(("x-vault-index".to_owned(), secret.index?));
         let response = self.testbed.send(site, request).await;
         self.check_own_write(site, number, &response);
         Some(())

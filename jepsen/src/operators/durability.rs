@@ -26,7 +26,7 @@ impl Sites {
     /// The runbook for a set whose secondaries may be lost for good.
     pub async fn reset_settings(&self, primary: usize) {
         if self.ledger().has_settings {
-            self.post(primary, CONFIG, json!({ "durability": "async", "max_staleness": 0 })).await;
+            self.post(primary, CONFIG, json!({ "durability": "async", "max_staleness": 0, "auto_failover": false })).await;
         }
     }
 

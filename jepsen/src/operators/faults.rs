@@ -57,9 +57,9 @@ impl Sites {
     }
 
     fn set_link(&self, one: usize, other: usize, is_cut: bool) {
-        self.testbed.set_link(one, other, is_cut);
         let mut ledger = self.ledger();
         for (from, to) in [(one, other), (other, one)] {
+            self.testbed.set_link(from, to, is_cut);
             if is_cut {
                 ledger.cut_links.insert((from, to));
             } else if ledger.cut_links.remove(&(from, to)) {
@@ -80,6 +80,39 @@ impl Sites {
         let site = self.pick_victim(rng)?;
         self.set_link(site, self.pick(rng, |other| other != site)?, true);
         Some(())
+    }
+
+    pub fn cut_one_way(&self, rng: &mut Rng) -> Option<()> {
+        let site = self.pick_victim(rng)?;
+        let other = self.pick(rng, |other| other != site)?;
+        let (from, to) = *rng.choose(&[(site, other), (other, site)]);
+        self.set_link(from, to, true);
+        self.testbed.set_link(to, from, false);
+        Some(())
+    }
+
+    pub async fn flap_links(&self, rng: &mut Rng) -> Option<()> {
+        let site = self.pick_victim(rng)?;
+        for is_isolated in [true, false].repeat(3) {
+            self.set_isolated(site, is_isolated);
+            sleep(Duration::from_millis(rng.between(100, if is_isolated { 3500 } else { 1200 }))).await;
+        }
+        Some(())
+    }
+
+    pub fn pause_site(self: &Arc<Self>, rng: &mut Rng) -> Option<()> {
+        self.pick_victim(rng).map(|site| self.pause(site, Duration::from_millis(rng.between(500, 10_000))))
+    }
+
+    pub fn pause(self: &Arc<Self>, site: usize, duration: Duration) {
+        let sites = self.clone();
+        self.set_intact(site, false);
+        self.testbed.set_paused(site, true);
+        tokio::spawn(async move {
+            sleep(duration).await;
+            sites.testbed.set_paused(site, false);
+            sites.set_intact(site, true);
+        });
     }
 
     pub fn reconnect(&self) -> Option<()> {

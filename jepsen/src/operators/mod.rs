@@ -7,6 +7,7 @@
 
 mod api;
 mod audit;
+mod auto_failover;
 mod broker;
 mod clients;
 mod durability;
@@ -16,6 +17,7 @@ mod keys;
 mod ledger;
 mod mounts;
 mod oracle;
+mod register;
 mod roles;
 mod runbook;
 pub mod script;
@@ -28,7 +30,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::core::Rng;
+use crate::core::{History, Rng};
 use ledger::Ledger;
 use script::{Action, Script};
 use testbed::{Scope, Testbed};
@@ -53,6 +55,8 @@ struct Sites {
     /// By site: whether an operator has given it up.
     is_erased: Vec<AtomicBool>,
     ledger: Mutex<Ledger>,
+    /// The calls of `register`.
+    history: Mutex<History>,
     /// By site: held while a token is generated, because a cluster runs one attempt at a time.
     generating: Vec<tokio::sync::Mutex<()>>,
 }
@@ -67,12 +71,21 @@ pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, S
     let generating = (0..count).map(|_| tokio::sync::Mutex::default()).collect();
     let is_erased = (0..count).map(|_| AtomicBool::new(false)).collect();
     let can_inspect_rows = testbed.rows(0, Scope::Node).is_some();
-    let sites = Arc::new(Sites { testbed: testbed.clone(), can_inspect_rows, script, is_erased, ledger: Mutex::new(ledger), generating });
+    let sites = Arc::new(Sites {
+        testbed: testbed.clone(),
+        can_inspect_rows,
+        script,
+        is_erased,
+        ledger: Mutex::new(ledger),
+        history: Mutex::default(),
+        generating,
+    });
     let observer = sites.clone();
     testbed.observe_rows(Arc::new(move |site, is_secondary, scope, path| observer.check_row(site, is_secondary, scope, path)));
     sites.set_up().await?;
     let writer = tokio::spawn(sites.clone().write_continuously());
     let reader = sites.script.is_strict.then(|| tokio::spawn(sites.clone().read_continuously()));
+    let register = sites.script.is_unattended().then(|| tokio::spawn(sites.clone().use_register_continuously()));
     let (watcher, mut actions) = (tokio::spawn(sites.clone().watch_primaries()), Vec::new());
     for step in &sites.script.steps {
         tokio::time::sleep(step.delay).await;
@@ -85,12 +98,16 @@ pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, S
         }
     }
     writer.abort();
+    register.inspect(|register| register.abort());
     testbed.trace(format_args!("repairing all faults"));
     let recovered = sites.recover().await;
     reader.inspect(|reader| reader.abort());
     match recovered {
         Ok(primary) => sites.audit(primary).await,
         Err(statuses) => sites.violate("9: the runbooks lead to a healthy set", statuses),
+    }
+    if sites.script.is_unattended() {
+        sites.check_register();
     }
     watcher.abort();
     let violations = sites.ledger().violations.iter().map(|(promise, example)| format!("promise {promise}: {example}")).collect();
@@ -153,6 +170,10 @@ impl Sites {
             Action::CutLink => self.cut_link(rng),
             Action::Reconnect => self.reconnect(),
             Action::NodeFault => self.node_fault(rng),
+            Action::PauseSite => self.pause_site(rng),
+            Action::CutOneWay => self.cut_one_way(rng),
+            Action::FlapLinks => self.flap_links(rng).await,
+            Action::LosePrimary => self.lose_primary(rng).await,
             Action::Wait => {
                 tokio::time::sleep(Duration::from_secs(rng.between(5, 25))).await;
                 Some(())

@@ -175,7 +175,9 @@ impl Sites {
         dry_body["dry_run"] = json!(true);
         let dry_run = self.post(site, path, dry_body).await;
         let after = state().await;
-        let is_comparable = before.0 != Mode::Bootstrapping
+        // Automatic failover changes roles at any time.
+        let is_comparable = !self.script.has_auto_failover
+            && before.0 != Mode::Bootstrapping
             && before.1 != Mode::Bootstrapping
             && [before.2, after.2].iter().all(|status| [0, 200, 404].contains(status));
         if dry_run.is_ok() && is_comparable && after != before {

@@ -23,13 +23,13 @@ impl Sites {
     /// # Errors
     /// If the set is not healthy in the end.
     pub async fn recover(&self) -> Result<usize, String> {
-        self.reconnect();
-        let lost = self.ledger().lost.clone();
-        for site in lost {
-            self.restart(site).await;
+        self.end_faults().await?;
+        if self.script.is_unattended() {
+            // An election may be under way since before the faults ended.
+            self.wait_until_healed().await?;
+            sleep(Duration::from_secs(3)).await;
+            return self.wait_until_healed().await;
         }
-        let is_intact = |site: usize| self.is_up(site) && self.is_intact(site);
-        self.wait("all sites are up", STEP_TIMEOUT, || self.all().all(is_intact)).await?;
         let is_replaced = |site: usize| self.is_in_service(site) && self.dr_primary_of(site).is_some();
         let has_one_primary = || self.all().filter(|site| self.accepts_shared_writes(*site)).count() <= 1 && !self.all().any(is_replaced);
         // Promise 6 reports primaries that should have found each other.
@@ -46,11 +46,26 @@ impl Sites {
                 return Ok(primary);
             }
         }
+        Err(self.statuses().await)
+    }
+
+    /// # Errors
+    /// If a site doesn't return.
+    pub async fn end_faults(&self) -> Result<(), String> {
+        self.reconnect();
+        let lost = self.ledger().lost.clone();
+        for site in lost {
+            self.restart(site).await;
+        }
+        self.wait("all sites are up", STEP_TIMEOUT, || self.all().all(|site| self.is_up(site) && self.is_intact(site))).await
+    }
+
+    pub async fn statuses(&self) -> String {
         let mut statuses = Vec::new();
         for site in self.all() {
             statuses.push(format!("site {site}: {} {}", self.status(site, PERFORMANCE).await, self.status(site, DR).await));
         }
-        Err(statuses.join("\n    "))
+        statuses.join("\n    ")
     }
 
     /// Reports whether a site is at the position of its primary.

@@ -7,17 +7,20 @@ use std::time::Duration;
 use crate::core::Rng;
 
 macro_rules! actions {
-    ($($(#[$doc:meta])* $action:ident: $weight:literal,)*) => {
+    ($($(#[$doc:meta])* $action:ident: $weight:literal,)* ; $($(#[$fault_doc:meta])* $fault:ident,)*) => {
         /// An action of an operator or a client, or a fault.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[allow(missing_docs, reason = "most names say everything")]
         pub enum Action {
             $($(#[$doc])* $action,)*
+            $($(#[$fault_doc])* $fault,)*
         }
 
         impl Action {
-            /// All actions, with their relative frequencies.
+            /// The actions of all scripts, with their relative frequencies.
             pub const ALL: &[(Self, usize)] = &[$((Self::$action, $weight),)*];
+            /// The faults that unattended scripts add.
+            const UNATTENDED: &[Self] = &[$(Self::$fault,)*];
         }
     };
 }
@@ -85,6 +88,13 @@ actions! {
     /// Nodes crash or pause, or their disks or connections are impaired.
     NodeFault: 2,
     Wait: 1,
+    ;
+    /// All nodes of a site pause, with their clocks.
+    PauseSite,
+    CutOneWay,
+    FlapLinks,
+    /// The primary of a healthy set fails, and another site must take over in time.
+    LosePrimary,
 }
 
 /// Actions that most seeds enable: few promises are at risk without an outage and a promotion.
@@ -93,6 +103,22 @@ const COMMON: [Action; 7] =
 
 /// Seeds from this one on draw strict scripts.
 const FIRST_STRICT_SEED: u64 = 100_000;
+/// Seeds from this one on draw unattended scripts.
+const FIRST_UNATTENDED_SEED: u64 = 200_000;
+/// From this seed on, operators take all actions while automatic failover is on.
+const FIRST_CONTESTED_SEED: u64 = 300_000;
+
+/// Actions that automatic failover makes unnecessary.
+const MANUAL_FAILOVERS: [Action; 8] = [
+    Action::Demote,
+    Action::Promote,
+    Action::UpdatePrimary,
+    Action::SwitchSites,
+    Action::FailOver,
+    Action::PromoteDr,
+    Action::SwitchToDr,
+    Action::RejoinDr,
+];
 
 /// Actions with which an operator waives the promises of `sync-strict`.
 const WAIVERS: [Action; 8] = [
@@ -159,8 +185,10 @@ pub struct Script {
     pub seed: u64,
     /// The initial roles.
     pub sites: Vec<SiteKind>,
-    /// Whether the set runs at `sync-strict`, and operators force nothing. Then no write may be lost that was acknowledged or read.
+    /// Whether the set runs at `sync-strict` or is unattended, and operators force nothing. Then no write may be lost that was acknowledged or read.
     pub is_strict: bool,
+    /// Whether automatic failover is on.
+    pub has_auto_failover: bool,
     /// The site with three nodes. The others have one, because most faults are between sites.
     with_standbys: Option<usize>,
     /// The steps, in order.
@@ -180,18 +208,33 @@ impl Script {
         actions.extend(focus.repeat(actions.len() / 8 + 1));
         actions.extend(actions.clone().into_iter().flat_map(Action::prerequisites));
         actions.push(Action::WriteSecret);
-        let (mut sites, is_strict) = (draw_sites(&mut rng, focus), seed >= FIRST_STRICT_SEED);
+        let (mut sites, is_strict) = (draw_sites(&mut rng, focus), (FIRST_STRICT_SEED..FIRST_CONTESTED_SEED).contains(&seed));
         if is_strict {
             actions.retain(|action| !WAIVERS.contains(action));
             actions.extend([Action::FailOver; 3]);
             sites[1] = SiteKind::Secondary;
+        }
+        let has_auto_failover = seed >= FIRST_UNATTENDED_SEED;
+        if has_auto_failover {
+            sites = draw_voting_sites(&mut rng);
+        }
+        if has_auto_failover && is_strict {
+            actions.retain(|action| !MANUAL_FAILOVERS.contains(action));
+            actions.extend(
+                [Action::UNATTENDED, &[Action::LosePrimary, Action::Reconnect, Action::ReturnSite]].concat().repeat(actions.len() / 20 + 1),
+            );
         }
         let with_standbys = (rng.chance(0.2) || focus.contains(&Action::RecoverQuorum)).then(|| rng.index(2));
         let mut draw = |number| {
             let delay = Duration::from_millis(*rng.choose(&[0, 50, 300, 300, 1000, 3000]));
             Step { number, action: *rng.choose(&actions), seed: rng.next_u64(), delay }
         };
-        Self { seed, sites, is_strict, with_standbys, steps: (0..STEPS).map(&mut draw).collect() }
+        Self { seed, sites, is_strict, has_auto_failover, with_standbys, steps: (0..STEPS).map(&mut draw).collect() }
+    }
+
+    /// Reports whether the set must lose no write and heal, although no operator promotes a site.
+    pub fn is_unattended(&self) -> bool {
+        self.has_auto_failover && self.is_strict
     }
 
     /// Returns the number of nodes of a site.
@@ -222,6 +265,20 @@ fn draw_sites(rng: &mut Rng, focus: [Action; 2]) -> Vec<SiteKind> {
         });
     }
     sites
+}
+
+/// Draws sites that have a candidate and three voters. A filtered third site votes as a witness does.
+fn draw_voting_sites(rng: &mut Rng) -> Vec<SiteKind> {
+    use SiteKind::{DrSecondaryOf, FilteredSecondary, Primary, Secondary};
+    let others: [&[SiteKind]; 6] = [
+        &[Secondary, Secondary],
+        &[Secondary, FilteredSecondary],
+        &[Secondary, DrSecondaryOf(0)],
+        &[DrSecondaryOf(0), DrSecondaryOf(0)],
+        &[Secondary, Secondary, FilteredSecondary],
+        &[Secondary, DrSecondaryOf(0), DrSecondaryOf(1)],
+    ];
+    [&[Primary], *rng.choose(&others)].concat()
 }
 
 /// Number of steps of a complete script.

@@ -38,7 +38,9 @@ impl Sites {
         }
         self.wait("the set is healthy", STEP_TIMEOUT, || members.iter().all(|site| self.is_up(*site) && self.has_caught_up(*site, 0)))
             .await?;
-        if self.script.is_strict {
+        if self.script.has_auto_failover {
+            self.enable_auto_failover().await?;
+        } else if self.script.is_strict {
             self.require(0, CONFIG, json!({ "durability": "sync-strict" })).await?;
         }
         self.save_snapshot(&mut Rng::new(0).fork("snapshot")).await.ok_or("the first snapshot was not saved")?;

@@ -64,7 +64,8 @@ impl Sites {
         };
         let (old_role, new_role) = (self.role_in(switch, old), self.role_in(switch, new));
         let example = || format!("{switch:?} with {fault:?}: {old_role:?}, {new_role:?}, {response:?}");
-        if self.is_up(old) && self.is_up(new) {
+        // An election may have promoted the target instead.
+        if self.is_up(old) && self.is_up(new) && (response.is_ok() || !self.script.has_auto_failover) {
             let has_moved = response.is_ok() && response.body["data"]["from"] != to;
             if old_role.is_active_primary() && new_role.is_active_primary() {
                 self.violate("6: a switchover never leaves two primaries", example());

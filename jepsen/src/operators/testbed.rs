@@ -111,8 +111,8 @@ pub struct Request {
     pub path: String,
     /// Client token; empty for none.
     pub token: String,
-    /// `X-Vault-Index`.
-    pub index: Option<String>,
+    /// Further headers, with names in lower case.
+    pub headers: Vec<(String, String)>,
     /// JSON body, or null.
     pub body: Value,
     /// A snapshot, in place of the body.
@@ -189,8 +189,10 @@ pub trait Testbed: Send + Sync + 'static {
     async fn stop(&self, site: usize);
     /// Starts them again, with these seals.
     async fn start(&self, site: usize, seals: SealConfig);
-    /// Cuts or restores the connections between two sites.
-    fn set_link(&self, one: usize, other: usize, is_cut: bool);
+    /// Cuts or restores one direction of the connections between two sites.
+    fn set_link(&self, from: usize, to: usize, is_cut: bool);
+    /// Pauses or resumes all nodes of a site, with their clocks.
+    fn set_paused(&self, site: usize, is_paused: bool);
     /// Injects a fault into nodes of a site that loses no acknowledged write. Returns when it has ended.
     async fn node_fault(&self, site: usize, seed: u64);
     /// Stops a standby, and after `lag` destroys the other nodes. Returns the standby; `None` if the site lacks a node or has only one.

@@ -52,7 +52,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 fn send_to(node: &Node, request: Request) -> Response {
     let mut sent = http::Request::new(&request.method, request.path).with_token(&request.token);
-    sent.headers.extend(request.index.map(|index| ("X-Vault-Index".to_owned(), index)));
+    sent.headers.extend(request.headers);
     (sent.body, sent.upload) = (Some(request.body).filter(|body| !body.is_null()), request.upload);
     match block_in_place(|| node.namespace.run(|| Connection::new(node.address).call(&sent, REQUEST_TIMEOUT))) {
         Ok(mut reply) => {
@@ -194,15 +194,19 @@ impl Testbed for RealSites {
         }
     }
 
-    fn set_link(&self, one: usize, other: usize, is_cut: bool) {
-        let (mut cuts, sites) = (lock(&self.cuts), (one.min(other), one.max(other)));
+    fn set_link(&self, from: usize, to: usize, is_cut: bool) {
+        let (mut cuts, sites) = (lock(&self.cuts), (from, to));
         let links = |site: usize| self.cluster(site).nodes.iter().map(|node| node.link);
-        let pairs = links(one).flat_map(|from| links(other).flat_map(move |to| [(from, to), (to, from)]));
+        let pairs = links(from).flat_map(|from| links(to).map(move |to| (from, to)));
         if is_cut {
             cuts.entry(sites).or_insert_with(|| self.network.install(pairs.map(|pair| (pair, Rule::cut())).collect()));
         } else if let Some(rules) = cuts.remove(&sites) {
             self.network.remove(rules);
         }
+    }
+
+    fn set_paused(&self, site: usize, is_paused: bool) {
+        self.change(|| self.cluster(site).nodes.iter().for_each(if is_paused { Node::freeze } else { Node::resume }));
     }
 
     async fn node_fault(&self, site: usize, seed: u64) {

@@ -1,4 +1,4 @@
-//! Flags and help of `agent` and `proxy`. The commands run in `coffer_agent`.
+//! Flags and help of `agent`, `proxy` and `witness`, which run in other crates.
 
 use crate::args::Flag;
 use crate::command::{Command, OutputKind};
@@ -33,9 +33,18 @@ pub const COMMANDS: &[Command] = &[
         prints: OutputKind::Calls,
         run: misplaced,
     },
+    Command {
+        name: "witness",
+        summary: "Vote in the automatic failovers of two sites, without holding any of their data",
+        arguments: "",
+        examples: &["witness -config=/etc/coffer/witness.hcl"],
+        flags: &[Flag::list("config", "File (.hcl, .json) with path, address and cluster_addr: see docs/failover.md.")],
+        prints: OutputKind::Log,
+        run: misplaced,
+    },
 ];
 
-/// The program starts both before it reads this table, unless a flag precedes the command.
+/// The program starts these before it reads this table, unless a flag precedes the command.
 fn misplaced(run: &mut Invocation) -> Outcome {
     Err(Failure::local(format!("{name} comes first: {} {name} [options]", run.program, name = run.command.name)))
 }

@@ -55,6 +55,7 @@ impl Node {
             raft: raft.receiver(),
             requests: fakes.clone(),
             node: fakes.clone(),
+            voter: fakes.clone(),
             performance: ReplicationServices { secondaries: fakes.clone(), links: fakes.clone() },
             dr: ReplicationServices { secondaries: fakes.clone(), links: fakes.clone() },
         };

@@ -109,6 +109,15 @@ const CONFIG: Fields = Fields::Typed(&[&[
     Field::new("mount_durability", FieldType::Map, "Stronger levels for shared mounts, such as team/pki/=sync-strict. Replaces all of them."),
     Field::new("max_staleness", FieldType::Duration, "Age of its shared data at which a secondary refuses requests; 0 for no limit.")
         .with_default("0"),
+    Field::new("auto_failover", FieldType::Flag, "Whether the sites replace a lost primary by themselves. Needs three sites, or two and a witness.")
+        .with_default("false"),
+    Field::new("witness", FieldType::Text, "Join token of a witness, which votes in automatic failovers; empty to remove it."),
+    Field::new("failover_timeout", FieldType::Duration, "Time without a working primary before an automatic failover, from 1s to 10m.")
+        .with_default("5s"),
+    Field::new("failover_cooldown", FieldType::Duration, "Minimum time between two automatic failovers.").with_default("10s"),
+    Field::new("failover_priority", FieldType::List, "Ids of the preferred successors, the best one first. DR secondaries precede the others."),
+    Field::new("max_lag", FieldType::Duration, "At async, the replication lag beyond which a secondary is not promoted automatically.")
+        .with_default("10s"),
 ]]);
 const LAG: Fields = Fields::Typed(&[&[Field::new("rate", FieldType::Integer, "Number of markers, at most 1000.").with_default("10")]]);
 const PATHS_FILTER: &str = "replication/performance/primary/paths-filter/:id";

@@ -13,7 +13,7 @@ use crate::node::authority::ClusterCaService;
 use crate::node::seal::{AutoRotate, ShareOperationsReset};
 use crate::node::usage::UsageMetrics;
 use crate::pipeline::{ClusterReportService, FreshnessService, Pipeline};
-use crate::replication::{OutageReturnService, ReplicationService};
+use crate::replication::{AutoFailoverService, OutageReturnService, ReplicationService};
 use crate::snapshots::auto::AutoSnapshotsPart;
 use crate::snapshots::{LoadedSnapshotsPart, SnapshotsPart};
 
@@ -47,6 +47,7 @@ impl Services {
             Arc::new(AutoSnapshotsPart(self.auto_snapshots.clone())),
             Arc::new(ReplicationService::new(self.replication.clone(), Arc::new(self.audit_trials.clone()))),
             Arc::new(ReplicationService::new(self.dr_replication.clone(), Arc::new(self.audit_trials.clone()))),
+            Arc::new(AutoFailoverService::new(self.replication.clone())),
             Arc::new(ClusterReportService::new(pipeline.clone())),
             Arc::new(FreshnessService::new(pipeline.clone())),
         ]

@@ -35,6 +35,7 @@ use super::snapshots::auto::{AutoSnapshots, ObjectStorage};
 use super::snapshots::{LoadedSnapshots, Snapshots};
 use super::{Core, FirstRowsOfCore};
 use coffer_audit::{AuditDeviceKind, LastResort};
+use coffer_failover::VoterClient;
 use coffer_raft::Member;
 use coffer_replication::ReplicationHandle;
 use coffer_sdk::{EngineKind, Route};
@@ -63,6 +64,8 @@ pub struct CoreDeps {
     pub dr: (ReplicationHandle, watch::Sender<Option<PrimaryContact>>),
     /// Calls the primary that this cluster follows.
     pub primary_client: Arc<dyn PrimaryClient>,
+    /// Calls the voters of the failover group.
+    pub voter_client: Arc<dyn VoterClient>,
     /// Storage for automated snapshots.
     pub objects: Arc<dyn ObjectStorage>,
     /// Addresses of the primary, for the connections to it.
@@ -170,6 +173,7 @@ impl Services {
                 dr_streams: dr_streams.clone(),
                 performance,
                 primary_client: primary_client.clone(),
+                voter_client: deps.voter_client.clone(),
                 contact,
                 first_rows: first_rows.clone(),
                 divergence: divergence.clone(),

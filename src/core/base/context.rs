@@ -356,10 +356,10 @@ impl NodeContext {
             return Ok(Some(self.store.positions()));
         }
         let tracked = TrackedWrite::of(&txn);
-        if let Some(write) = tracked.as_ref().filter(|write| write.is_strict())
-            && let Some(gate) = self.gate()
+        if let Some(write) = &tracked
+            && let Some(gate) = self.gate().filter(|gate| write.is_strict() || gate.is_refusing(write.scope))
         {
-            gate.admit(write.scope).await?;
+            gate.admit(write.scope, write.is_strict()).await?;
         }
         let rows = self.row_locks.rows_to_lock(txn.written_rows());
         if !self.row_locks.acquire(rows, row_lock).await {

@@ -39,11 +39,11 @@ impl FromStr for Durability {
 /// Decides whether writes and external tasks may proceed, from the acknowledgements of secondaries.
 #[async_trait]
 pub trait DurabilityGate: Send + Sync + 'static {
-    /// Admits a write of `scope` at [`Durability::SyncStrict`]. Waits briefly for a secondary that reconnects.
+    /// Admits a write of `scope`. Waits briefly for the lease of automatic failover, and if the write `is_strict`, for a secondary.
     ///
     /// # Errors
-    /// If no secondary could confirm the write.
-    async fn admit(&self, scope: Scope) -> Result<(), EngineError>;
+    /// If this primary may have been replaced, or no secondary could confirm a strict write.
+    async fn admit(&self, scope: Scope, is_strict: bool) -> Result<(), EngineError>;
 
     /// Waits until secondaries have the committed rows of `scope`, before an external system is changed for them.
     ///

@@ -190,6 +190,14 @@ pub const REPLICATION: &str = "sys/replication/";
 pub fn replication_config(scope: Scope) -> RowKey {
     RowKey::new(scope, "sys/replication/config")
 }
+/// This cluster's vote, log and state in the failover group.
+pub fn failover_voter() -> RowKey {
+    RowKey::node("sys/replication/failover/voter")
+}
+/// Exists from a manual promotion until the failover group has recorded it.
+pub fn manual_promotion() -> RowKey {
+    RowKey::node("sys/replication/failover/manual-promotion")
+}
 /// The members of a replication set whose acknowledgements confirm a write.
 pub fn in_sync_list(log: WalLog, set: &SetId) -> RowKey {
     let directories = set_directories(log);

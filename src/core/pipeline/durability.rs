@@ -34,7 +34,12 @@ impl Pipeline {
     /// Returns the footprint of `request`; `None` if its response waits for nothing.
     pub(super) fn footprint(&self, request: &Request) -> Result<Option<Footprint>, EngineError> {
         let requested = requested_durability(request)?;
-        if is_operational(request.path.as_str()) { Ok(None) } else { self.gate.footprint(requested) }
+        match request.operation {
+            _ if !is_operational(request.path.as_str()) => self.gate.footprint(requested),
+            Operation::Read | Operation::List => Ok(None),
+            _ if requested == Durability::Async => Ok(None),
+            _ => Err(EngineError::invalid("X-Coffer-Durability is not supported at this path, which never waits for another site")),
+        }
     }
 
     /// Adds to the current footprint what follows from the route.

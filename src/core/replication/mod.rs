@@ -13,6 +13,7 @@ pub mod activation;
 mod addresses;
 mod admission;
 mod audit;
+mod auto_failover;
 mod check;
 mod circuit_breaker;
 mod client;
@@ -48,6 +49,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use serde_json::{Map, Value};
 use tokio::sync::{Notify, watch};
 
+pub use auto_failover::{AutoFailoverService, FailoverSettings};
 pub use circuit_breaker::PrimaryCircuitBreaker;
 pub use client::{PortCheckError, PrimaryClient};
 pub use coffer_replication::AuditTrialResult;
@@ -65,6 +67,7 @@ use crate::mounts::MountTable;
 use crate::node::seal::InitRows;
 use crate::snapshots::Snapshots;
 use coffer_barrier::Txn;
+use coffer_failover::VoterClient;
 use coffer_pool::run_blocking;
 use coffer_replication::ReplicationHandle;
 use coffer_sdk::{EngineError, Reply};
@@ -88,6 +91,8 @@ pub struct ReplicationDeps {
     pub performance: Option<Arc<Replication>>,
     /// Calls to a primary.
     pub primary_client: Arc<dyn PrimaryClient>,
+    /// Calls to the voters of the failover group.
+    pub voter_client: Arc<dyn VoterClient>,
     /// Publishes the primary's addresses and the credentials for it.
     pub contact: watch::Sender<Option<PrimaryContact>>,
     /// The local rows of a new cluster.
@@ -114,6 +119,7 @@ pub struct Replication {
     dr_streams: ReplicationHandle,
     performance: Option<Arc<Self>>,
     primary_client: Arc<dyn PrimaryClient>,
+    voter_client: Arc<dyn VoterClient>,
     contact: watch::Sender<Option<PrimaryContact>>,
     first_rows: Arc<dyn InitRows>,
     divergence: Arc<Divergence>,
@@ -155,6 +161,7 @@ impl Replication {
             dr_streams,
             performance,
             primary_client,
+            voter_client,
             contact,
             first_rows,
             divergence,
@@ -171,6 +178,7 @@ impl Replication {
             dr_streams,
             performance,
             primary_client,
+            voter_client,
             contact,
             first_rows,
             divergence,
@@ -204,6 +212,7 @@ impl Replication {
     pub fn on_applied(&self, applied: &AppliedEntry) {
         if applied.role.is_some() || applied.dr_role.is_some() {
             self.role_changed.notify_one();
+            self.gate.supervision.wake.notify_one();
         }
         let (secondaries, filters) = (keys::secondaries(self.log), keys::paths_filters());
         for row in &applied.rows {

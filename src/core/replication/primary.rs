@@ -5,7 +5,9 @@ use std::time::Duration;
 use super::addresses::configured_addrs;
 use super::admission::forget_secondaries;
 use super::divergence::OwnWrites;
-use super::record::RoleRecord;
+use super::membership::Site;
+use super::record::{LatestPrimary, RoleRecord};
+use super::role_change::RoleChange;
 use super::{Replication, dry_run};
 use crate::base::Durability;
 use coffer_crypto::entropy::random_uuid;
@@ -75,6 +77,19 @@ impl Replication {
         Ok(reply)
     }
 
+    /// Completes the entry that makes this primary a secondary of the member at `site`.
+    pub(super) fn follow_successor(&self, change: &mut RoleChange<'_>, site: &Site) -> Result<(), EngineError> {
+        let primary = self.successor_as_primary(change.txn, site)?;
+        let RoleRecord { replaced, last_common, promotions, .. } = std::mem::take(&mut change.record);
+        let latest_primary = Some(LatestPrimary { generation: change.role.generation().0, cluster_id: site.cluster_id.clone() });
+        change.record = RoleRecord { replaced, last_common, latest_primary, promotions, ..RoleRecord::default() };
+        self.set_primary(change.txn, &mut change.record, &primary)?;
+        if self.is_dr() {
+            Self::suspend_performance_role(change);
+        }
+        Ok(())
+    }
+
     fn demotion_reply(&self, own_writes: OwnWrites) -> Reply {
         let effect = match self.role().fenced_by() {
             _ if self.is_dr() => SERVES_NO_CLIENTS,
@@ -95,6 +110,7 @@ impl Replication {
 
     pub(crate) async fn disable_primary(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         self.plan(&RoleEvent::DisablePrimary, &SyncStatus::default())?;
+        self.check_auto_failover_is_off()?;
         let mut reply = Reply::empty().warn(DISABLED);
         if self.gate.policy().config.durability > Durability::Async {
             reply = reply.warn(format!("Writes no longer wait for {} secondaries.", self.name()));

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use serde_json::{Map, Value, json};
 
+use super::auto_failover::NO_LEASE;
 use super::filter::FilterMode;
 use super::membership::{Member, members};
 use super::record::{Promotion, RoleRecord};
@@ -71,6 +72,9 @@ impl Replication {
                 status.insert("known_secondaries".to_owned(), json!(self.known_secondaries()));
                 status.extend(streams);
                 status.extend(self.durability_status());
+                if self.gate.is_active_without_lease() {
+                    status.insert("state_reason".to_owned(), json!(NO_LEASE));
+                }
                 let filters = self.filters().unwrap_or_default();
                 if !filters.is_empty() {
                     let modes: BTreeMap<&String, FilterMode> = filters.iter().map(|(id, filter)| (id, filter.mode)).collect();
@@ -135,6 +139,7 @@ impl Replication {
         if let Some(reason) = self.gate.staleness().filter(|_| !self.is_dr()) {
             status.extend([("stale".to_owned(), json!(true)), ("stale_reason".to_owned(), json!(reason))]);
         }
+        status.extend(Some(("auto_failover".to_owned(), self.failover_status())).filter(|(_, group)| !group.is_null()));
         let clashes = if self.is_dr() { Vec::new() } else { self.clashes().unwrap_or_default() };
         if !clashes.is_empty() {
             let reason = format!(

@@ -72,6 +72,12 @@ pub const REPLICATION: &[Metric] = &[
         "requests",
         "Requests for which no secondary was in sync, by `outcome`: `warned`, `refused` or `unknown`.",
     ),
+    gauge(
+        "coffer_replication_auto_failover_ready",
+        "0 or 1",
+        "1 if the loss of the primary's site would be repaired now. On the active node of a voter.",
+    ),
+    counter("coffer_replication_auto_failovers_total", "promotions", "Automatic promotions of this cluster."),
     gauge("coffer_replication_stale", "0 or 1", "1 if the cluster refuses requests because of `max_staleness`. On its active node."),
     summary("vault.replication.rpc.server.echo", "ms", "Round-trip time of a heartbeat to a secondary. On a primary."),
     summary("vault.replication.rpc.client.forward", "ms", "Duration of a shared write that this secondary forwarded."),

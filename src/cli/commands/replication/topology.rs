@@ -49,9 +49,25 @@ fn block(title: &str, set: &Map<String, Value>) -> String {
         format!("Durability: {}", text(set, "durability")),
         format!("Best candidate for a promotion: {}", or("best_candidate", "none")),
     ];
+    lines.extend(set.get("auto_failover").map_or_else(Vec::new, failover_lines));
     let failed = members.iter().filter(|member| member.contains_key("error"));
     lines.extend(failed.map(|member| format!("No status of {}: {}", text(member, "id"), text(member, "error"))));
     lines.join("\n")
+}
+
+fn failover_lines(group: &Value) -> Vec<String> {
+    let Some(voters) = group["voters"].as_array() else { return vec!["Automatic failover: off, or this site doesn't vote".to_owned()] };
+    let state = match (group["reason"].as_str(), group["max_loss_seconds"].as_u64().unwrap_or_default()) {
+        (Some(reason), _) => format!("not ready, {reason}"),
+        (None, 0) => "ready, loses no acknowledged write".to_owned(),
+        (None, seconds) => format!("ready, may lose the writes of the last {seconds}s"),
+    };
+    let describe = |voter: &Value| match (voter["reachable"] == true, voter["candidate"] == true) {
+        (false, _) => format!("{} (unreachable)", go_text(&voter["id"])),
+        (true, true) => format!("{} (candidate)", go_text(&voter["id"])),
+        (true, false) => go_text(&voter["id"]),
+    };
+    vec![format!("Automatic failover: {state}"), format!("Voters: {}", Vec::from_iter(voters.iter().map(describe)).join(", "))]
 }
 
 fn row(member: &Map<String, Value>) -> Vec<String> {

@@ -72,7 +72,11 @@ impl Pipeline {
     async fn catch_up_with_primary(&self) -> Result<(), String> {
         let role = self.context.store.role();
         if !role.is_secondary() {
-            return if role.may_write(Scope::Shared) { Ok(()) } else { Err("this primary is demoted or replaced".to_owned()) };
+            return if role.may_write(Scope::Shared) {
+                self.gate.confirm_primacy().await
+            } else {
+                Err("this primary is demoted or replaced".to_owned())
+            };
         }
         let round = timeout(FAILOVER_WAIT_MAX, self.read_index_rounds.next(self.request_read_index()));
         let (generation, position) = round.await.map_err(|_| "it does not respond")??;
@@ -90,6 +94,7 @@ impl Pipeline {
 
     /// Responds to a secondary. `None` if another node or cluster must respond.
     pub(super) async fn read_index_for_secondary(&self) -> Option<PrimaryWriteResponse> {
+        self.gate.confirm_primacy().await.ok()?;
         self.context.raft.read_barrier().await.ok()?;
         let view = self.context.store.reader();
         let is_current = view.role().is_primary() && view.capabilities().shared_writes && !self.context.are_writes_paused(Scope::Shared);

@@ -1,5 +1,6 @@
 //! Promotion of a secondary: check, survey the members, fetch their records, notify the old primary, wait for its last records, store the role.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::replication::addresses::configured_addrs;
@@ -49,7 +50,10 @@ impl Replication {
         warnings.retain(|warning| *warning != RoleWarning::MayLoseWrites || !announcement.has_all_records);
         let reply = self.promotion_reply(&warnings, &status, &survey, &own_addrs);
 
-        self.become_primary(&RoleEvent::BeginGeneration(announcement.generation), &status, &own_addrs, |_| Ok(())).await?;
+        self.become_primary(&RoleEvent::BeginGeneration(announcement.generation), &status, &own_addrs, |txn| {
+            self.record_manual_promotion(txn, true)
+        })
+        .await?;
         Ok(if announcement.may_be_running { reply.warn(NOT_NOTIFIED) } else { reply })
     }
 
@@ -57,13 +61,13 @@ impl Replication {
     async fn promote_without_loss(&self, own_addrs: &str, is_dry_run: bool) -> Result<Reply, EngineError> {
         let status = SyncStatus { is_lossless: true, ..self.streams.sync_status() };
         self.plan(&RoleEvent::RequestPromotion { force: false }, &status)?;
-        let quorum = self.survey_quorum(is_dry_run).await?;
+        let quorum = self.survey_quorum(is_dry_run, &BTreeSet::new()).await?;
         let reply = self.promotion_reply(&[], &status, &Survey::default(), own_addrs).warn(LOSSLESS);
         if is_dry_run {
             return Ok(dry_run::instead_of(reply));
         }
         let quorum = self.fence_quorum(quorum).await?;
-        let check = |txn: &mut Txn| self.check_fenced_quorum(txn, &quorum);
+        let check = |txn: &mut Txn| self.check_fenced_quorum(txn, &quorum).and_then(|()| self.record_manual_promotion(txn, true));
         self.become_primary(&RoleEvent::AcceptHandoff(quorum.generation), &status, own_addrs, check).await?;
         Ok(reply)
     }
@@ -76,7 +80,11 @@ impl Replication {
         own_addrs: &str,
         check: impl Fn(&mut Txn) -> Result<(), EngineError> + Sync,
     ) -> Result<(), EngineError> {
-        let promoted = self.change_role(event, |change| check(change.txn).and_then(|()| self.begin_generation(change, status, own_addrs)));
+        let promoted = self.change_role(event, |change| {
+            self.record_manual_promotion(change.txn, false)?;
+            check(change.txn)?;
+            self.begin_generation(change, status, own_addrs)
+        });
         let promoted = promoted.await?;
         if self.is_dr() {
             self.publish_dr_promotion(&promoted).await;

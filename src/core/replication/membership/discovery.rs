@@ -5,6 +5,7 @@
 //! | primary | a later generation | is fenced |
 //! | primary | another primary of its generation | the one that was promoted last begins the next generation |
 //! | fenced or demoted | the current primary | stores its address; if demoted and without writes of its own, follows it |
+//! | fenced, with automatic failover | the current primary | follows it |
 //! | secondary | a later primary | follows it, unless that one lacks data because of a filter |
 //!
 //! Not here: when a member is called (`watch`, `survey`).
@@ -157,14 +158,19 @@ impl Replication {
             self.note_successor(generation, claim.map(|claim| &claim.site)).await?;
         }
         match (claim, self.site_state()?.claim) {
-            (Some(theirs), Some(ours)) if ours.rank() > theirs.rank() => self.win_tie(generation).await,
+            (Some(theirs), Some(ours)) if ours.rank() > theirs.rank() => self.raise_generation(generation).await,
             (Some(claim), None) if role.is_secondary() && !claim.is_filtered => {
                 // Within one generation, only a secondary without a primary changes to addresses that it has just reached.
                 // A promotion at `sync-strict` has announced its generation before, so the stream's one decides.
                 let is_announced = (Generation(1)..generation).contains(&self.streams.sync_status().generation);
-                let is_better =
-                    generation > role.generation() || is_announced || direction == Direction::Response && !self.has_active_primary();
+                let is_better = generation > role.generation()
+                    || is_announced
+                    || self.is_elected(&claim.site)
+                    || direction == Direction::Response && !self.has_active_primary();
                 if is_better { self.follow_claim(generation, &claim.site).await } else { Ok(()) }
+            }
+            (Some(claim), None) if self.role().fenced_by().is_some() && !claim.is_filtered && self.has_auto_failover() => {
+                self.rejoin(generation, &claim.site).await
             }
             _ => Ok(()),
         }
@@ -194,8 +200,8 @@ impl Replication {
         .await
     }
 
-    /// Begins the next generation, which fences the other primary of the generation `tied` and its secondaries.
-    async fn win_tie(&self, tied: Generation) -> Result<(), EngineError> {
+    /// Begins the next generation, which fences any other primary of the generation `tied` and its secondaries.
+    pub(in crate::replication) async fn raise_generation(&self, tied: Generation) -> Result<(), EngineError> {
         let raised = self.try_change_role(&RoleEvent::RaiseGeneration, |change| {
             let generation = change.role.generation().0;
             if generation != tied.0 + 1 {
@@ -212,7 +218,7 @@ impl Replication {
             Ok(())
         });
         if raised.await?.is_ok() {
-            tracing::warn!(%tied, "another cluster was promoted in the same generation, this one begins the next generation");
+            tracing::warn!(%tied, "two promotions overlapped, this cluster begins the next generation");
             // A stream keeps the generation with which it was opened.
             self.streams.secondaries().iter().for_each(|secondary| self.streams.cut(&secondary.id));
         }

@@ -61,9 +61,9 @@ pub struct Member {
 
 /// The id and certificate of this cluster as a member.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct MemberCredentials {
-    id: String,
-    identity: PeerCredentials,
+pub(super) struct MemberCredentials {
+    pub id: String,
+    pub identity: PeerCredentials,
 }
 
 /// Reports whether two lists of certificate authorities belong to the same member. A promoted DR secondary takes over the authority of the
@@ -100,6 +100,10 @@ impl Site {
 }
 
 impl Member {
+    pub(super) fn is_within_limits(&self, id: &str) -> bool {
+        self.site.is_within_limits() && id.len().max(self.fingerprint.len()) <= TEXT_BYTES_MAX
+    }
+
     /// Reports whether this entry leads to the same nodes as `newer`. Another active node is no reason to write the directory again.
     fn covers(&self, newer: &Self) -> bool {
         let (ours, theirs) = (&self.site, &newer.site);
@@ -110,7 +114,7 @@ impl Member {
 
 impl MemberCredentials {
     /// Reads the credentials of the last activation. A cluster that was never a secondary has self-issued credentials.
-    fn read(txn: &mut Txn, log: WalLog) -> Result<Option<Self>, BarrierError> {
+    pub fn read(txn: &mut Txn, log: WalLog) -> Result<Option<Self>, BarrierError> {
         match RoleRecord::read(txn, log)?.primary {
             Some(primary) => Ok(Some(Self { id: primary.secondary_id, identity: primary.identity })),
             None => txn.get_json(&keys::member_credentials(log)),
@@ -128,7 +132,7 @@ fn own_authority(txn: &mut Txn) -> Result<ClusterCa, EngineError> {
 }
 
 /// This cluster, without its addresses.
-fn own_identity(txn: &mut Txn) -> Result<Site, EngineError> {
+pub(super) fn own_identity(txn: &mut Txn) -> Result<Site, EngineError> {
     let cluster_id = ClusterIdentity::read(txn)?.map(|identity| identity.id).unwrap_or_default();
     Ok(Site { cluster_id, ca_pem: own_authority(txn)?.trusted(), ..Site::default() })
 }
@@ -161,7 +165,7 @@ impl Replication {
         Ok(Site { cluster_addrs, api_addr: self.api_addr.clone(), ..own_identity(txn)? })
     }
 
-    fn own_member(&self, txn: &mut Txn, credentials: &MemberCredentials) -> Result<Member, EngineError> {
+    pub(super) fn own_member(&self, txn: &mut Txn, credentials: &MemberCredentials) -> Result<Member, EngineError> {
         let certificate = credentials.identity.describe().map_err(|error| EngineError::Internal(error.to_string()))?;
         Ok(Member { fingerprint: certificate.fingerprint, site: self.own_site(txn)? })
     }

@@ -1,16 +1,21 @@
 //! Requests between members. They travel with the exchange of states (`discovery`); an earlier version ignores them, and sends no response.
 
-use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
-use super::Site;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
 use super::discovery::{Direction, SiteState};
 use super::topology::MemberStatus;
+use super::{Member, Site};
 use crate::replication::Replication;
 use crate::replication::failover::fence::FenceError;
 use crate::replication::record::KnownPrimary;
 use crate::replication::switchover::{Handoff, SwitchoverReport, SwitchoverRequest};
 use crate::replication::sync::LogTip;
 use coffer_sdk::EngineError;
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A request of another member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +34,8 @@ pub enum MemberRequest {
     },
     /// Checks that the member would enforce `sys/replication/config`.
     CheckSupport,
+    /// Requests the member and its DR secondaries, as voters of the failover group.
+    Clusters,
 }
 
 /// The response to a [`MemberRequest`].
@@ -41,6 +48,8 @@ pub enum MemberResponse {
     Switchover(SwitchoverReport),
     /// The end of the member's log.
     Tip(LogTip),
+    /// The member and its DR secondaries, with their ids.
+    Clusters(Vec<(String, Member)>),
     /// The request has succeeded.
     Accepted,
     /// The request is invalid, with the reason.
@@ -64,6 +73,16 @@ impl Replication {
     /// Sends `request` to the member at `site`. Returns its state, with the response.
     pub(in crate::replication) async fn request_member(&self, site: &Site, request: MemberRequest) -> Result<SiteState, FenceError> {
         self.exchange(site, self.state_with(request)?).await
+    }
+
+    /// Returns the response of `member` within a time limit, or the reason for the operator why it has not run `request`.
+    pub(in crate::replication) async fn call_member(&self, member: &Member, request: MemberRequest) -> Result<MemberResponse, String> {
+        let response = timeout(RESPONSE_TIMEOUT, self.request_member(&member.site, request)).await;
+        let theirs = response.ok().and_then(Result::ok).ok_or("it does not respond")?;
+        match theirs.response.as_deref() {
+            None | Some(MemberResponse::Invalid(_) | MemberResponse::Unavailable(_)) => Err(theirs.rejection()),
+            Some(response) => Ok(response.clone()),
+        }
     }
 
     /// Sends `request` to this secondary's primary. Returns `None` if that runs an earlier version.
@@ -96,6 +115,7 @@ impl Replication {
                 self.switch_to(request).await.map(MemberResponse::Switchover)
             }
             MemberRequest::Tip { fence } => self.handle_tip_request(fence).await.map(MemberResponse::Tip),
+            MemberRequest::Clusters => self.own_clusters().map(MemberResponse::Clusters),
             MemberRequest::CheckSupport => self.check_support().await.map(|()| MemberResponse::Accepted),
             MemberRequest::Handoff(handoff) => self.accept_handoff(sender, &handoff).await.map(|()| MemberResponse::Accepted),
         };

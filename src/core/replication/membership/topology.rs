@@ -132,6 +132,7 @@ impl Replication {
             "self": own_id,
             "primary": primary.map(|(id, _)| id),
             "durability": self.gate.policy().config.durability,
+            "auto_failover": self.failover_status(),
             "best_candidate": best_candidate(reached()),
             "members": statuses.iter().map(describe).collect::<Value>(),
         }))

@@ -67,7 +67,7 @@ impl Replication {
         Ok(members)
     }
 
-    async fn exchange_states(&self, id: String, member: Member) -> String {
+    pub(in crate::replication) async fn exchange_states(&self, id: String, member: Member) -> String {
         if let Some(theirs) = self.query(&member, None).await {
             match self.learn(&theirs, Direction::Response).await {
                 Ok(()) => self.responded_members().extend([id.clone()]),

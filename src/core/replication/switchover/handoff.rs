@@ -11,7 +11,7 @@ use crate::replication::addresses::merge_addrs;
 use crate::replication::failover::fence::SuccessorCluster;
 use crate::replication::membership::requests::MemberRequest;
 use crate::replication::membership::{Site, members};
-use crate::replication::record::{LatestPrimary, RoleRecord};
+use crate::replication::record::RoleRecord;
 use coffer_barrier::Txn;
 use coffer_replication::RoleEvent;
 use coffer_sdk::EngineError;
@@ -122,17 +122,7 @@ impl Replication {
         }
         let site = Site { cluster_addrs: merge_addrs(&successor.cluster_addrs, &pending.site.cluster_addrs), ..pending.site };
         let event = RoleEvent::FollowSuccessor(generation);
-        let followed = self.try_change_role(&event, |change| {
-            let primary = self.successor_as_primary(change.txn, &site)?;
-            let RoleRecord { replaced, promotions, .. } = std::mem::take(&mut change.record);
-            let latest_primary = Some(LatestPrimary { generation: generation.0, cluster_id: site.cluster_id.clone() });
-            change.record = RoleRecord { replaced, latest_primary, promotions, ..RoleRecord::default() };
-            self.set_primary(change.txn, &mut change.record, &primary)?;
-            if self.is_dr() {
-                Self::suspend_performance_role(change);
-            }
-            Ok(())
-        });
+        let followed = self.try_change_role(&event, |change| self.follow_successor(change, &site));
         if followed.await?.is_ok() {
             tracing::warn!(%generation, primary = pending.to, "completed the switchover, this cluster follows the new primary");
         }

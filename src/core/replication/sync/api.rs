@@ -1,17 +1,15 @@
 //! Handlers of `sys/replication/config`. A stronger promise is refused unless the set can keep it. A weaker one needs only the primary.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use futures::future::try_join_all;
 use serde_json::json;
-use tokio::time::timeout;
 
 use super::config::ReplicationConfig;
 use super::policy::is_replicated;
 use crate::base::Durability;
 use crate::mounts::Router;
-use crate::replication::membership::requests::{MemberRequest, MemberResponse};
+use crate::replication::membership::requests::MemberRequest;
 use crate::replication::membership::{Member, members};
 use crate::replication::record::SecondaryRecord;
 use crate::replication::{Replication, cannot, dry_run};
@@ -19,17 +17,17 @@ use coffer_barrier::Txn;
 use coffer_raft::REPLICATION_CONFIG;
 use coffer_sdk::{Call, EngineError, Reply, reject_unknown_fields};
 use coffer_state_machine::WalLog;
-use coffer_types::Scope;
+use coffer_types::{Scope, object};
 
 const MOUNTS_MAX: usize = 256;
 /// A secondary could not keep a shorter limit through the failover of a node.
 const STALENESS_SECS_MIN: u64 = 3;
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 const DISABLED: &str = "replication is disabled: enable it, and activate a secondary first";
-const NO_SECONDARY: &str = "synchronous replication needs a DR secondary, or a performance secondary without a paths filter: a filtered site \
+const NO_SECONDARY: &str = "these settings need a DR secondary, or a performance secondary without a paths filter: a filtered site \
                             lacks data. Activate one first";
 const SINGLE_SECONDARY: &str = "secondary can confirm writes. While it is away, or after it has replaced this cluster, they are refused.";
+const PREFER_SYNC: &str = "With durability=sync, writes continue then, and an automatic failover still loses none.";
 const NO_DR: &str = "Tokens, leases and local mounts are lost with their site, unless it has a DR secondary.";
 
 impl Replication {
@@ -44,15 +42,18 @@ impl Replication {
             return Err(cannot(DISABLED));
         }
         let before = ReplicationConfig::read(&mut txn)?.unwrap_or_default();
-        let config = self.updated_config(call, before.clone())?;
+        let mut config = self.updated_config(call, before.clone())?;
+        let join_secret = self.update_failover(call, &mut config.failover).await?;
+        let is_new_group = config.failover.group.is_some() && before.failover.group.is_none();
         let mut reply = self.describe_config(&config)?;
-        if config.is_more_durable_than(&before) {
+        if config.is_more_durable_than(&before) || is_new_group {
             reply.warnings = self.check_secondaries(&config)?;
         }
         if config.is_more_durable_than(&before) || config.max_staleness().is_some() && before.max_staleness().is_none() {
             self.check_support().await?;
             self.check_support_of_members().await?;
         }
+        reply.warnings.extend(self.prepare_group(call, &before, &config, &join_secret).await?);
         if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(reply));
         }
@@ -60,7 +61,8 @@ impl Replication {
         if self.ctx.commit(txn, call.now).await?.is_none() {
             return Err(EngineError::Unavailable("the settings changed concurrently, try again".to_owned()));
         }
-        tracing::info!(?config, "replication settings changed");
+        tracing::info!(durability = %config.durability, auto_failover = config.failover.group.is_some(), "replication settings changed");
+        reply.warnings.extend(self.await_group(is_new_group).await);
         let (performance, dr) = tokio::join!(self.secondaries_behind(), dr.secondaries_behind());
         let warning =
             |id| format!("The secondary {id:?} has not received these settings yet. If it is promoted now, it assumes the former ones.");
@@ -106,7 +108,10 @@ impl Replication {
         let mounts: BTreeMap<String, Durability> = self.with_router(|router| {
             config.mount_durability.iter().filter_map(|(id, level)| Some((router.by_id(id)?.mount.path.clone(), *level))).collect()
         })?;
-        Ok(Reply::json(json!({ "durability": config.durability, "mount_durability": mounts, "max_staleness": config.max_staleness_secs })))
+        let mut data =
+            object(json!({ "durability": config.durability, "mount_durability": mounts, "max_staleness": config.max_staleness_secs }));
+        data.extend(config.failover.describe());
+        Ok(Reply::data(data))
     }
 
     /// Checks that secondaries confirm writes now. Returns warnings.
@@ -122,6 +127,7 @@ impl Replication {
             }
             if config.is_strict() && policy.log(log).voters.len() == 1 {
                 warnings.push(format!("Only one {} {SINGLE_SECONDARY}", log.name()));
+                warnings.extend(config.failover.group.as_ref().map(|_| PREFER_SYNC.to_owned()));
             }
         }
         Ok(warnings)
@@ -136,7 +142,7 @@ impl Replication {
         }
     }
 
-    async fn check_support_of_members(&self) -> Result<(), EngineError> {
+    pub(in crate::replication) async fn check_support_of_members(&self) -> Result<(), EngineError> {
         if !self.role().is_primary() {
             return Ok(());
         }
@@ -152,9 +158,7 @@ impl Replication {
             }
         }
         let check = async |(id, member): (String, Member)| {
-            let response = timeout(RESPONSE_TIMEOUT, self.request_member(&member.site, MemberRequest::CheckSupport)).await;
-            let theirs = response.ok().and_then(Result::ok).ok_or_else(|| unsupported(&id, "it does not respond"))?;
-            if theirs.response.as_deref() == Some(&MemberResponse::Accepted) { Ok(()) } else { Err(unsupported(&id, &theirs.rejection())) }
+            self.call_member(&member, MemberRequest::CheckSupport).await.map_err(|reason| unsupported(&id, &reason))
         };
         try_join_all(members(&mut txn, self.log)?.into_iter().map(check)).await.map(drop)
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::base::{Durability, keys};
+use crate::replication::FailoverSettings;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_types::Scope;
 
@@ -19,18 +20,22 @@ pub struct ReplicationConfig {
     pub mount_durability: BTreeMap<String, Durability>,
     /// Age of its shared data at which a secondary refuses requests; zero for no limit.
     pub max_staleness_secs: u64,
+    /// Automatic failover.
+    pub failover: FailoverSettings,
 }
 
 impl ReplicationConfig {
     /// Reads the settings. On a primary, its own row prevails: restoring a backup must not weaken a guarantee.
-    pub(super) fn read(txn: &mut Txn) -> Result<Option<Self>, BarrierError> {
+    pub(in crate::replication) fn read(txn: &mut Txn) -> Result<Option<Self>, BarrierError> {
         let is_copy = txn.reader().role().is_secondary() || txn.reader().dr_role().is_secondary();
         let own = if is_copy { None } else { txn.get_json(&keys::replication_config(Scope::Node))? };
-        if own.is_some() { Ok(own) } else { txn.get_json(&keys::replication_config(Scope::Shared)) }
+        let mut config: Option<Self> = if own.is_some() { own } else { txn.get_json(&keys::replication_config(Scope::Shared))? };
+        config.iter_mut().for_each(|config| config.failover.drop_foreign_group(&**txn.reader()));
+        Ok(config)
     }
 
     /// Makes both rows equal to `config`.
-    pub(super) fn store(txn: &mut Txn, config: Option<&Self>) -> Result<(), BarrierError> {
+    pub(in crate::replication) fn store(txn: &mut Txn, config: Option<&Self>) -> Result<(), BarrierError> {
         for key in [Scope::Node, Scope::Shared].map(keys::replication_config) {
             match config {
                 _ if txn.get_json::<Self>(&key)?.as_ref() == config => {}
@@ -44,6 +49,11 @@ impl ReplicationConfig {
     /// Reports whether the set's level is `sync-strict`.
     pub fn is_strict(&self) -> bool {
         self.durability == Durability::SyncStrict
+    }
+
+    /// Reports whether promotions rely on an in-sync list.
+    pub(super) fn has_in_sync_list(&self) -> bool {
+        self.is_strict() || self.durability == Durability::Sync && self.failover.group.is_some()
     }
 
     /// The limit for the age of a secondary's shared data.

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use super::policy::SyncPolicy;
 use super::unconfirmed::UnconfirmedRows;
 use crate::base::{Durability, DurabilityGate, Footprint, LogMark, NodeContext, RowValue, VersionedValue};
+use crate::replication::auto_failover::{NO_LEASE, Supervision};
 use coffer_replication::{ReplicationHandle, Shipment};
 use coffer_sdk::EngineError;
 use coffer_state_machine::WalLog;
@@ -24,20 +25,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The gate of one node.
 pub struct SyncGate {
-    pub(super) ctx: Arc<NodeContext>,
+    pub(in crate::replication) ctx: Arc<NodeContext>,
+    pub(in crate::replication) supervision: Supervision,
     policy: RowValue<SyncPolicy>,
     logs: [(ReplicationHandle, Mutex<LogProgress>); 2],
 }
 
 /// Progress of one log in one generation.
 #[derive(Debug, Default)]
-pub(super) struct LogProgress {
+pub(in crate::replication) struct LogProgress {
     set: String,
     pub confirmed: LogMark,
     /// Circuit breaker: after a timeout, nothing waits until a secondary that streams has this record.
     stalled_at: Option<WalIndex>,
     is_streaming: bool,
-    pub unconfirmed: UnconfirmedRows,
+    pub(super) unconfirmed: UnconfirmedRows,
 }
 
 impl LogProgress {
@@ -58,7 +60,8 @@ impl SyncGate {
     /// Creates the gate for the streams of performance and DR replication, and connects it to `ctx`.
     pub fn new(ctx: Arc<NodeContext>, streams: [ReplicationHandle; 2]) -> Arc<Self> {
         let policy = RowValue::new(&ctx.caches, "replication settings", SyncPolicy::rows());
-        let gate = Arc::new(Self { ctx, policy, logs: streams.map(|streams| (streams, Mutex::default())) });
+        let gate =
+            Arc::new(Self { ctx, supervision: Supervision::default(), policy, logs: streams.map(|streams| (streams, Mutex::default())) });
         gate.ctx.set_gate(&(gate.clone() as Arc<dyn DurabilityGate>));
         gate
     }
@@ -69,7 +72,7 @@ impl SyncGate {
     }
 
     /// Returns the progress of `log`, with all acknowledgements so far.
-    pub(super) fn progress(&self, log: WalLog) -> MutexGuard<'_, LogProgress> {
+    pub(in crate::replication) fn progress(&self, log: WalLog) -> MutexGuard<'_, LogProgress> {
         let (streams, progress) = &self.logs[log as usize];
         let (mut progress, policy) = (progress.lock().unwrap_or_else(PoisonError::into_inner), self.policy());
         let (policy, stored) = (policy.log(log), policy.log(log).watermark.mark());
@@ -104,16 +107,41 @@ impl SyncGate {
         if is_done() {
             return true;
         }
+        let is_released = || level == Durability::Sync && self.is_released_from(log);
+        let is_settled = || (is_done() || is_released()).then_some(());
         let is_hopeless = if level == Durability::Async { !self.progress(log).is_in_sync() } else { self.progress(log).is_stalled() };
-        if is_hopeless {
-            return false;
-        }
         let limit = if level == Durability::SyncStrict { STRICT_TIMEOUT } else { LENIENT_TIMEOUT };
-        let is_done = timeout(limit, self.until(log, || is_done().then_some(()))).await.is_ok();
-        if !is_done {
+        if !is_hopeless && timeout(limit, self.until(log, is_settled)).await.is_err() {
             self.progress(log).stalled_at.get_or_insert(self.ctx.store.positions().of(log).wal);
         }
-        is_done
+        if level == Durability::Sync && self.is_relied_on(log) {
+            // The failover group must remove the candidates first.
+            let _ = timeout(STRICT_TIMEOUT, self.until(log, is_settled)).await;
+        }
+        is_done()
+    }
+
+    /// Reports whether a request at `level` fails without a confirmation in `log`.
+    pub(super) fn needs_confirmation(&self, log: WalLog, level: Durability) -> bool {
+        level == Durability::SyncStrict || self.is_relied_on(log)
+    }
+
+    /// Reports whether this cluster has become the primary again since `mark`, which a failover may have lost. A permission to continue
+    /// alone covers only the present generation.
+    pub(super) fn is_superseded(&self, log: WalLog, mark: Option<LogMark>) -> bool {
+        let policy = self.policy();
+        policy.config.has_in_sync_list() && mark.is_some_and(|mark| mark.generation.0 != policy.log(log).watermark.generation)
+    }
+
+    /// Reports whether the set's level lets unconfirmed rows of `log` leave the cluster now.
+    pub(super) fn continues_alone(&self, log: WalLog, progress: &LogProgress) -> bool {
+        (progress.is_stalled() || self.is_released_from(log)) && !self.needs_confirmation(log, self.policy().config.durability)
+    }
+
+    /// Waits briefly for the lease, which a new primary or active node gets within a few round trips.
+    async fn check_lease(&self, scope: Scope) -> Result<(), EngineError> {
+        let leased = timeout(LENIENT_TIMEOUT, self.until(WalLog::Performance, || (!self.lacks_lease(scope)).then_some(())));
+        leased.await.map_err(|_| EngineError::Unavailable(format!("the write was refused: {NO_LEASE}")))
     }
 
     /// Waits until `mark` is confirmed. Returns false if no secondary is in sync.
@@ -130,7 +158,10 @@ impl SyncGate {
                 return policy.is_loaded;
             }
             let (is_own, progress) = (of_log.own_end(&*self.ctx.store.reader(), log).is_some(), self.progress(log));
-            !is_own || progress.confirmed.wal >= wal || level == Durability::Sync && (progress.is_stalled() || !of_log.is_primary)
+            !is_own
+                || progress.confirmed.wal >= wal
+                || self.continues_alone(log, &progress)
+                || !of_log.is_primary && !self.needs_confirmation(log, level)
         };
         // A promoted DR secondary must have everything that clients of performance secondaries have read.
         if log == WalLog::Performance {
@@ -142,7 +173,11 @@ impl SyncGate {
 
 #[async_trait]
 impl DurabilityGate for SyncGate {
-    async fn admit(&self, scope: Scope) -> Result<(), EngineError> {
+    async fn admit(&self, scope: Scope, is_strict: bool) -> Result<(), EngineError> {
+        self.check_lease(scope).await?;
+        if !is_strict {
+            return Ok(());
+        }
         // The state machine rejects such a write with the better reason, or holds it during a switchover.
         let is_rejected = || !self.ctx.store.capabilities().may_write(scope);
         if scope == Scope::Shared && !self.policy().has_voters(scope) && !is_rejected() {
@@ -158,11 +193,12 @@ impl DurabilityGate for SyncGate {
     }
 
     async fn confirm_task(&self, scope: Scope, is_critical: bool) -> Result<(), EngineError> {
+        self.check_lease(scope).await?;
         let requested = Footprint::current().map(|footprint| footprint.state().level);
         let level = self.policy().config.durability.max(requested.unwrap_or_default());
         for &log in WalLog::of_scope(scope).iter().filter(|_| is_critical || level > Durability::Async) {
             let Some(end) = LogMark::end_of(&*self.ctx.store.reader(), log) else { continue };
-            if !self.wait_for(log, level, end).await && level == Durability::SyncStrict {
+            if !self.wait_for(log, level, end).await && (self.needs_confirmation(log, level) || self.is_superseded(log, Some(end))) {
                 return Err(refusal(log.name()));
             }
         }
@@ -172,7 +208,7 @@ impl DurabilityGate for SyncGate {
     fn is_refusing(&self, scope: Scope) -> bool {
         let policy = self.policy();
         let is_behind = |log: &WalLog| !policy.log(*log).voters.is_empty() && !self.progress(*log).is_in_sync();
-        policy.config.is_strict() && WalLog::of_scope(scope).iter().any(is_behind)
+        policy.config.is_strict() && WalLog::of_scope(scope).iter().any(is_behind) || self.lacks_lease(scope)
     }
 }
 

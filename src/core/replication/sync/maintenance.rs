@@ -64,7 +64,8 @@ impl Replication {
 
         let key = keys::in_sync_list(self.log, set);
         let stored: Option<InSyncList> = txn.get_json(&key)?;
-        let next = (level == Durability::SyncStrict).then(|| self.next_list(&mut txn, stored.as_ref(), is_confirmed)).transpose()?;
+        let next =
+            self.gate.policy().config.has_in_sync_list().then(|| self.next_list(&mut txn, stored.as_ref(), is_confirmed)).transpose()?;
         match next {
             _ if next == stored || self.ctx.are_writes_paused(key.scope) => {}
             Some(next) => txn.put_json(key, &next),

@@ -13,6 +13,8 @@
 
 mod api;
 mod config;
+#[cfg(test)]
+mod election_model;
 mod gate;
 mod maintenance;
 #[cfg(test)]
@@ -27,4 +29,5 @@ mod watermark;
 
 pub use config::ReplicationConfig;
 pub use gate::SyncGate;
+pub(super) use policy::{SyncPolicy, complete_members};
 pub use quorum::LogTip;

@@ -23,6 +23,8 @@ pub struct SyncPolicy {
     pub config: ReplicationConfig,
     /// See [`keys::fresh_at`].
     pub fresh_at: Timestamp,
+    /// See [`keys::manual_promotion`].
+    pub is_promoted_manually: bool,
     /// Whether the cluster has a role in any type of replication.
     pub(super) is_replicated: bool,
     /// False until the rows could be read.
@@ -31,14 +33,14 @@ pub struct SyncPolicy {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct LogPolicy {
+pub(in crate::replication) struct LogPolicy {
     pub is_primary: bool,
     /// Of a primary: the secondaries whose acknowledgements confirm a write.
     pub voters: BTreeSet<String>,
     /// Whether the log names the primary's generation. Before that, a later promotion could not rank what is confirmed.
     pub has_begun: bool,
     /// Of a primary, the watermark of its generation; else that of its last time as one.
-    pub watermark: HighWatermark,
+    pub(super) watermark: HighWatermark,
 }
 
 impl SyncPolicy {
@@ -52,7 +54,7 @@ impl SyncPolicy {
             ]
         };
         let configs = [Scope::Shared, Scope::Node].map(|scope| keys::replication_config(scope).into());
-        let others = [keys::paths_filters().into(), keys::promotions().into(), keys::fresh_at().into()];
+        let others = [keys::paths_filters().into(), keys::promotions().into(), keys::fresh_at().into(), keys::manual_promotion().into()];
         WalLog::ALL.into_iter().flat_map(of_log).chain(configs).chain(others)
     }
 
@@ -61,15 +63,16 @@ impl SyncPolicy {
         let config = ReplicationConfig::read(txn)?.filter(|_| is_replicated).unwrap_or_default();
         let logs = [LogPolicy::read(txn, WalLog::Performance, &config)?, LogPolicy::read(txn, WalLog::Dr, &config)?];
         let fresh_at = Timestamp(txn.get_json(&keys::fresh_at())?.unwrap_or_default());
-        Ok(Self { config, fresh_at, is_replicated, is_loaded: true, logs })
+        let is_promoted_manually = txn.exists(&keys::manual_promotion())?;
+        Ok(Self { config, fresh_at, is_promoted_manually, is_replicated, is_loaded: true, logs })
     }
 
-    pub(super) fn log(&self, log: WalLog) -> &LogPolicy {
+    pub(in crate::replication) fn log(&self, log: WalLog) -> &LogPolicy {
         &self.logs[log as usize]
     }
 
     /// Reports whether any secondary could confirm a write of `scope`.
-    pub(super) fn has_voters(&self, scope: Scope) -> bool {
+    pub(in crate::replication) fn has_voters(&self, scope: Scope) -> bool {
         WalLog::of_scope(scope).iter().any(|log| !self.log(*log).voters.is_empty())
     }
 }
@@ -81,7 +84,7 @@ impl LogPolicy {
             return Ok(Self { watermark: stored.unwrap_or_default(), ..Self::default() });
         };
         let mut voters = complete_members(txn, log)?;
-        if let Some(list) = txn.get_json::<InSyncList>(&keys::in_sync_list(log, set))?.filter(|_| config.is_strict()) {
+        if let Some(list) = txn.get_json::<InSyncList>(&keys::in_sync_list(log, set))?.filter(|_| config.has_in_sync_list()) {
             voters.retain(|id| list.members.contains(id));
         }
         let generation = role.generation().0;
@@ -109,7 +112,7 @@ pub(super) fn is_replicated(view: &dyn ReadView) -> bool {
 }
 
 /// The ids of the other members that have no paths filter.
-pub(super) fn complete_members(txn: &mut Txn, log: WalLog) -> Result<BTreeSet<String>, EngineError> {
+pub(in crate::replication) fn complete_members(txn: &mut Txn, log: WalLog) -> Result<BTreeSet<String>, EngineError> {
     let (role, mut complete) = (txn.reader().role_in(log), BTreeSet::new());
     for id in members(txn, log)?.into_keys() {
         let key = role.set().filter(|_| role.is_secondary()).map_or_else(|| keys::paths_filter(&id), |set| keys::set_filter(set, &id));

@@ -3,11 +3,11 @@
 //! The members of the in-sync list are queried twice. The first round changes nothing there, so a refusal leaves the set as it was. In the
 //! second, each accepts the next generation, once, and from then on rejects the records of earlier ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::policy::complete_members;
 use super::quorum::{InSyncList, LogTip};
@@ -24,7 +24,6 @@ use coffer_sdk::EngineError;
 use coffer_state_machine::SyncState;
 use coffer_types::Generation;
 
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time limit for receiving the records of members that are ahead.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -41,14 +40,18 @@ pub(in crate::replication) struct Quorum {
 }
 
 impl Replication {
-    /// The first round.
+    /// The first round. Does not wait for the clusters with the ids `unreachable`.
     ///
     /// # Errors
     /// If a promotion could lose a confirmed write.
-    pub(in crate::replication) async fn survey_quorum(&self, is_dry_run: bool) -> Result<Quorum, EngineError> {
+    pub(in crate::replication) async fn survey_quorum(
+        &self,
+        is_dry_run: bool,
+        unreachable: &BTreeSet<String>,
+    ) -> Result<Quorum, EngineError> {
         let mut txn = self.begin()?;
         let (list, mut members) = (self.in_sync_list(&mut txn)?, members(&mut txn, self.log)?);
-        members.retain(|id, _| list.all().any(|listed| listed == id));
+        members.retain(|id, member| list.all().any(|listed| listed == id) && !unreachable.contains(&member.site.cluster_id));
         let tips = self.request_tips(&members, None).await;
         let latest = tips.values().flatten().map(|tip| tip.latest).fold(self.role().latest().0, u64::max);
         let mut quorum = Quorum { generation: Generation(latest.saturating_add(1)), tips };
@@ -75,10 +78,9 @@ impl Replication {
     }
 
     async fn request_tips(&self, members: &BTreeMap<String, Member>, fence: Option<u64>) -> BTreeMap<String, Result<LogTip, String>> {
-        let request = async |member: &Member| {
-            let response = timeout(RESPONSE_TIMEOUT, self.request_member(&member.site, MemberRequest::Tip { fence })).await;
-            let theirs = response.ok().and_then(Result::ok).ok_or("it does not respond")?;
-            if let Some(MemberResponse::Tip(tip)) = theirs.response.as_deref() { Ok(*tip) } else { Err(theirs.rejection()) }
+        let request = async |member: &Member| match self.call_member(member, MemberRequest::Tip { fence }).await? {
+            MemberResponse::Tip(tip) => Ok(tip),
+            _ => Err("its response is unexpected".to_owned()),
         };
         members.keys().cloned().zip(join_all(members.values().map(request)).await).collect()
     }
@@ -143,7 +145,7 @@ impl Replication {
         self.log_tip(&mut self.begin()?)
     }
 
-    fn log_tip(&self, txn: &mut Txn) -> Result<LogTip, EngineError> {
+    pub(in crate::replication) fn log_tip(&self, txn: &mut Txn) -> Result<LogTip, EngineError> {
         let (role, end) = (txn.reader().role_in(self.log), txn.reader().positions().of(self.log));
         if role.sync().is_some_and(|sync| sync != SyncState::Streaming || end.is_filtered()) {
             return Err(EngineError::Unavailable("its copy is filtered, or is being repaired".to_owned()));

@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 use super::gate::SyncGate;
-use crate::base::{Durability, Footprint, FootprintState, LogMark, RequestError};
+use crate::base::{Durability, Footprint, FootprintState, LogMark, ReadSet, RequestError};
 use coffer_sdk::EngineError;
 use coffer_state_machine::WalLog;
 use coffer_types::Scope;
@@ -26,7 +26,22 @@ impl SyncGate {
             return Err(EngineError::Unavailable(UNREADABLE.to_owned()));
         }
         let footprint = (policy.is_replicated || requested > Durability::Async).then(|| Footprint::new(policy.config.durability));
-        Ok(footprint.inspect(|footprint| footprint.raise(requested)))
+        Ok(footprint.inspect(|footprint| {
+            footprint.raise(requested);
+            footprint.state().views = WalLog::ALL.map(|log| self.unconfirmed_tail(log));
+        }))
+    }
+
+    /// Of a former primary: the end of its unconfirmed writes. Indexes them now, because its successor's rows may replace them while the
+    /// request runs.
+    fn unconfirmed_tail(&self, log: WalLog) -> Option<LogMark> {
+        let policy = self.policy();
+        let watermark = Some(&policy.log(log).watermark)
+            .filter(|watermark| watermark.tail.is_some() && policy.config.durability > Durability::Async)?;
+        let tail = watermark.tail_in(&*self.ctx.store.reader(), log)?;
+        let progress = &mut *self.progress(log);
+        progress.unconfirmed.dependency(&*self.ctx.store, log, progress.confirmed.wal, tail.wal, &ReadSet::default());
+        Some(tail)
     }
 
     /// Waits until the response may leave this cluster. Returns a warning if it leaves without a confirmation.
@@ -44,9 +59,10 @@ impl SyncGate {
             if self.wait(log, state.level, || self.is_confirmed(log, &state)).await {
                 continue;
             }
+            let is_needed = self.needs_confirmation(log, state.level) || self.is_superseded(log, written.or(state.views[log as usize]));
             let (outcome, error) = match state.scope {
-                _ if state.level < Durability::SyncStrict && written.is_none() => continue,
-                _ if state.level < Durability::SyncStrict => ("warned", None),
+                _ if !is_needed && written.is_none() => continue,
+                _ if !is_needed => ("warned", None),
                 Some(_) => ("unknown", Some(RequestError::Unconfirmed(log))),
                 None => ("refused", Some(unconfirmed_read(log).into())),
             };
@@ -76,12 +92,15 @@ impl SyncGate {
         let (reads, policy) = (state.reads.as_ref()?, self.policy());
         let own_end = policy.log(log).own_end(&*self.ctx.store.reader(), log);
         let view = state.views[log as usize].or(own_end).filter(|_| !policy.log(log).is_unprotected())?;
+        if self.is_superseded(log, Some(view)) {
+            return Some(view);
+        }
         let mut progress = self.progress(log);
-        let (confirmed, is_alone) = (progress.confirmed, progress.is_stalled() && !policy.config.is_strict());
+        let (confirmed, is_alone) = (progress.confirmed, self.continues_alone(log, &progress));
         if is_alone {
             return None;
         }
-        if own_end.is_none() || confirmed.generation != view.generation {
+        if own_end.is_none() && !progress.unconfirmed.covers(view.wal) || confirmed.generation != view.generation {
             // The records of that view may be gone.
             return Some(view);
         }
@@ -99,7 +118,7 @@ impl SyncGate {
 
 fn unconfirmed_read(log: WalLog) -> EngineError {
     EngineError::Unavailable(format!(
-        "the response depends on a write that no {} secondary has confirmed, and durability is sync-strict. Try again once one is in sync: \
+        "the response depends on a write that no {} secondary has confirmed, which a failover could lose. Try again once one is in sync: \
          see sys/replication/status",
         log.name()
     ))

@@ -31,6 +31,11 @@ impl UnconfirmedRows {
         rows.chain(reads.prefixes.iter().flat_map(|prefix| self.below(prefix))).max().map_or(confirmed, |wal| view.min(*wal))
     }
 
+    /// Reports whether the records up to `wal` are indexed.
+    pub fn covers(&self, wal: WalIndex) -> bool {
+        wal <= self.end
+    }
+
     fn below<'a>(&'a self, prefix: &'a KeyPrefix) -> impl Iterator<Item = &'a WalIndex> {
         let first = RowKey::new(prefix.scope, prefix.path.as_str());
         self.rows.range(first..).take_while(|(key, _)| prefix.contains(key)).map(|(_, wal)| wal)

@@ -34,6 +34,21 @@ fn draw(title: &str, set: &Value) -> Markup {
         @if set["primary"].is_null() { (parts::notice(StatusStyle::Bad, html! { "No site that responds accepts writes." })) }
         (parts::table(title, &HEADING, &rows))
         (parts::facts(&facts.map(|(label, name)| (label, cell(&set[name])))))
+        (failover(&set["auto_failover"]))
+    }
+}
+
+fn failover(group: &Value) -> Markup {
+    let Some(voters) = group["voters"].as_array() else {
+        return html! { p.faint { "Automatic failover is off, or this site doesn't vote." } };
+    };
+    let rows = Vec::from_iter(voters.iter().map(|voter| ["id", "reachable", "candidate"].map(|name| cell(&voter[name])).to_vec()));
+    let facts = [("Ready", "ready"), ("Seconds of writes that it may lose", "max_loss_seconds"), ("Failovers so far", "failovers")];
+    html! {
+        h3 { "Automatic failover" }
+        @if let Some(reason) = group["reason"].as_str() { (parts::notice(StatusStyle::Bad, html! { "Not ready: " (reason) "." })) }
+        (parts::table("Voters", &["Voter", "Reachable", "Candidate"], &rows))
+        (parts::facts(&facts.map(|(label, name)| (label, cell(&group[name])))))
     }
 }
 

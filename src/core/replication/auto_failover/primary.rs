@@ -1,0 +1,136 @@
+//! The primary's duties in the failover group: it registers, and lists the secondaries that may succeed it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::base::{Durability, LogMark, keys};
+use crate::replication::Replication;
+use crate::replication::membership::members;
+use crate::replication::sync::SyncPolicy;
+use coffer_barrier::Txn;
+use coffer_failover::{Candidates, Election, Group, GroupState, Rank, VoterId};
+use coffer_sdk::EngineError;
+use coffer_types::WalIndex;
+
+/// What secondaries must acknowledge to be candidates.
+#[derive(Default)]
+pub(super) struct CandidateTracker {
+    /// At `async`: the oldest sampled end of the log that each secondary lacks, with its time.
+    samples: BTreeMap<VoterId, (Instant, WalIndex)>,
+    /// At other levels, by log: its end when writes began to wait for its secondaries.
+    barriers: [Option<LogMark>; 2],
+}
+
+impl Replication {
+    pub(super) async fn lead(
+        self: &Arc<Self>,
+        group: &Group,
+        policy: &SyncPolicy,
+        tracker: &mut CandidateTracker,
+    ) -> Result<(), EngineError> {
+        let rank = self.gate.rank();
+        if !group.state().is_led_by(group.id(), rank) {
+            *tracker = CandidateTracker::default();
+            self.register_primary(group, policy, rank).await?;
+        }
+        let state = group.state();
+        if !state.is_led_by(group.id(), rank) {
+            return Ok(());
+        }
+        if policy.is_promoted_manually {
+            return Ok(self.ctx.write(|txn| self.record_manual_promotion(txn, false)).await?);
+        }
+        let (level, voters) = (policy.config.durability, group.voters());
+        let (mut candidates, mut released) = (Candidates::new(), Vec::new());
+        for of_type in self.types() {
+            let (log, mut secondaries) = (of_type.log, of_type.confirming_secondaries(policy)?);
+            let is_alone = level == Durability::Sync && {
+                let progress = self.gate.progress(log);
+                !progress.is_in_sync() && (progress.is_stalled() || group.has_quorum() && !secondaries.keys().any(|id| group.reaches(id)))
+            };
+            if !is_alone {
+                self.gate.supervision.set_alone(log, false);
+            } else if !secondaries.is_empty() && !self.gate.supervision.is_alone(log) {
+                released.push(log);
+            }
+            if level == Durability::Async || is_alone || secondaries.is_empty() {
+                tracker.barriers[log as usize] = None;
+                secondaries.retain(|id, name| !is_alone && of_type.keeps_up(tracker, &state, id, name, policy.config.failover.max_lag));
+            } else if !of_type.has_confirmed_all(tracker, &state) {
+                secondaries.clear();
+            }
+            candidates.extend(secondaries.into_keys().filter(|id| voters.contains_key(id)).map(|id| (id, of_type.kind())));
+        }
+        // A release needs a commit of its own: that also voids a listing which an earlier active node has in flight.
+        let is_synchronous = level > Durability::Async;
+        let is_current = (&candidates, is_synchronous) == (&state.candidates, state.is_synchronous) && released.is_empty();
+        let Some(next) = state.list(group.id(), rank, candidates, is_synchronous).filter(|_| !is_current && group.has_quorum()) else {
+            return Ok(());
+        };
+        let names = Vec::from_iter(next.candidates.keys().filter_map(|id| Some(&voters.get(id)?.name)));
+        group.propose(next).await.map_err(EngineError::Unavailable)?;
+        tracing::info!(candidates = ?names, "listed the candidates of automatic failover");
+        released.into_iter().for_each(|log| self.gate.supervision.set_alone(log, true));
+        Ok(())
+    }
+
+    async fn register_primary(self: &Arc<Self>, group: &Group, policy: &SyncPolicy, rank: Rank) -> Result<(), EngineError> {
+        self.gate.supervision.revoke_permissions();
+        let state = group.state();
+        for of_type in self.types() {
+            // A handoff has overtaken this cluster's own election.
+            let generation = of_type.role().generation();
+            let is_ahead = |election: &Election| election.kind == of_type.kind() && election.generation > generation.0;
+            if state.election.as_ref().is_some_and(|election| election.successor == *group.id() && is_ahead(election)) {
+                return of_type.raise_generation(generation).await;
+            }
+        }
+        // At `sync-strict`, the in-sync list keeps a successor that has vanished from losing a write.
+        let has_vanished = state.election.as_ref().is_some_and(|election| !group.reaches(&election.successor));
+        let overrides_election = policy.is_promoted_manually || policy.config.is_strict() && has_vanished;
+        let Some(next) = state.register(group.id(), rank, overrides_election).filter(|_| group.has_quorum()) else { return Ok(()) };
+        group.propose(next).await.map_err(EngineError::Unavailable)?;
+        tracing::info!(?rank, "registered as the primary in the failover group");
+        self.announce_to_members();
+        Ok(())
+    }
+
+    /// Stores whether an operator has promoted this cluster, and the failover group has not recorded it.
+    pub(in crate::replication) fn record_manual_promotion(&self, txn: &mut Txn, is_manual: bool) -> Result<(), EngineError> {
+        if is_manual && self.has_auto_failover() {
+            txn.put_json(keys::manual_promotion(), &true);
+        } else if txn.exists(&keys::manual_promotion())? {
+            txn.delete(keys::manual_promotion());
+        }
+        Ok(())
+    }
+
+    /// The member ids of this type's secondaries that confirm writes.
+    fn confirming_secondaries(&self, policy: &SyncPolicy) -> Result<BTreeMap<VoterId, String>, EngineError> {
+        let members = members(&mut self.begin()?, self.log)?.into_iter();
+        Ok(members.filter(|(id, _)| policy.log(self.log).voters.contains(id)).map(|(id, member)| (member.site.cluster_id, id)).collect())
+    }
+
+    /// Reports whether this type's secondaries have confirmed every acknowledged write.
+    fn has_confirmed_all(&self, tracker: &mut CandidateTracker, state: &GroupState) -> bool {
+        let barrier = &mut tracker.barriers[self.log as usize];
+        *barrier = barrier.or_else(|| LogMark::end_of(&*self.ctx.store.reader(), self.log));
+        let progress = self.gate.progress(self.log);
+        state.is_synchronous && state.lists(self.kind()) || progress.is_in_sync() && barrier.is_some_and(|end| progress.has(end))
+    }
+
+    /// Reports whether the secondary `name` of this type lags less than `max_lag`.
+    fn keeps_up(&self, tracker: &mut CandidateTracker, state: &GroupState, id: &VoterId, name: &str, max_lag: Duration) -> bool {
+        let now = (Instant::now(), self.ctx.store.positions().of(self.log).wal);
+        let sample = tracker.samples.entry(id.clone()).or_insert(now);
+        let is_recent = sample.0.elapsed() < max_lag;
+        let has_sample = self.streams.acknowledgement(name).is_some_and(|ack| ack.is_streaming && ack.wal >= sample.1);
+        if has_sample {
+            *sample = now;
+        }
+        is_recent && (has_sample || state.candidates.contains_key(id))
+    }
+}

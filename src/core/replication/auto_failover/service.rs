@@ -1,0 +1,144 @@
+//! Runs this cluster's voter on the active node. Its vote and log are a row of the cluster, so the next active node continues with them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use tokio::time::timeout;
+
+use super::primary::CandidateTracker;
+use crate::base::{ActiveNodeService, BackgroundTask, StartError, keys};
+use crate::replication::Replication;
+use crate::replication::membership::own_identity;
+use coffer_failover::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGroup, VoterService};
+use coffer_sdk::EngineError;
+
+const TICK: Duration = Duration::from_millis(100);
+const IDLE_TICK: Duration = Duration::from_millis(500);
+
+/// Automatic failover as a service of the active node.
+pub struct AutoFailoverService {
+    replication: Arc<Replication>,
+    task: BackgroundTask,
+}
+
+impl AutoFailoverService {
+    /// Creates the service. It does nothing until it is started.
+    pub fn new(replication: Arc<Replication>) -> Self {
+        Self { replication, task: BackgroundTask::default() }
+    }
+}
+
+#[async_trait]
+impl ActiveNodeService for AutoFailoverService {
+    fn name(&self) -> &'static str {
+        "automatic failover"
+    }
+
+    fn runs_on_dr_secondary(&self) -> bool {
+        true
+    }
+
+    async fn start(&self) -> Result<(), StartError> {
+        let replication = self.replication.clone();
+        self.task.start(async move {
+            tokio::join!(replication.supervise(), replication.maintain_voters());
+        });
+        Ok(())
+    }
+
+    async fn stop(&self) {
+        self.task.stop().await;
+        self.replication.gate.supervision.stop().await;
+        self.replication.measure_failover();
+    }
+}
+
+impl Replication {
+    /// Both types of replication.
+    pub(super) fn types(self: &Arc<Self>) -> Vec<Arc<Self>> {
+        [self.clone()].into_iter().chain(self.dr()).collect()
+    }
+
+    async fn supervise(self: &Arc<Self>) {
+        let (mut tracker, mut last_error) = (CandidateTracker::default(), None);
+        loop {
+            let error = self.supervise_once(&mut tracker).await.err().map(|error| error.to_string());
+            if error.is_some() && error != last_error {
+                tracing::warn!(error, "a step of automatic failover has failed, retrying");
+            }
+            last_error = error;
+            self.measure_failover();
+            let _ = timeout(if self.gate.group().is_some() { TICK } else { IDLE_TICK }, self.gate.supervision.wake.notified()).await;
+        }
+    }
+
+    async fn supervise_once(self: &Arc<Self>, tracker: &mut CandidateTracker) -> Result<(), EngineError> {
+        let policy = Arc::clone(&self.gate.policy());
+        let Some(config) = &policy.config.failover.group else {
+            self.gate.supervision.stop().await;
+            return Ok(());
+        };
+        let group = self.run_voter(config).await?;
+        if self.ctx.store.capabilities().shared_writes {
+            self.lead(&group, &policy, tracker).await
+        } else {
+            self.gate.supervision.revoke_permissions();
+            self.run_for_election(&group, policy.config.failover.cooldown).await
+        }
+    }
+
+    async fn run_voter(self: &Arc<Self>, config: &GroupConfig) -> Result<Arc<Group>, EngineError> {
+        let identity = self.voter_credentials(config)?;
+        if let Some(group) = self.gate.group().filter(|group| group.reconfigure(config, &identity)) {
+            return Ok(group);
+        }
+        self.gate.supervision.stop().await;
+        let mut txn = self.begin()?;
+        let (id, stored) = (own_identity(&mut txn)?.cluster_id, txn.get_json(&keys::failover_voter())?.unwrap_or_default());
+        let group = Group::start(id, config.clone(), identity, stored, Arc::new(SiteHost(self.clone())), self.voter_client.clone());
+        let group = group.await.map_err(EngineError::Unavailable)?;
+        self.gate.supervision.group.store(Some(group.clone()));
+        Ok(group)
+    }
+}
+
+struct SiteHost(Arc<Replication>);
+
+#[async_trait]
+impl Host for SiteHost {
+    async fn save(&self, stored: &StoredGroup) -> Result<(), String> {
+        let saved = self.0.ctx.write(|txn| {
+            let before: StoredGroup = txn.get_json(&keys::failover_voter())?.unwrap_or_default();
+            if before.revision + 1 != stored.revision {
+                return Err(EngineError::Unavailable("another node has voted for this cluster".to_owned()));
+            }
+            txn.put_json(keys::failover_voter(), stored);
+            Ok(())
+        });
+        saved.await.map_err(|error| error.to_string())
+    }
+
+    fn report(&self) -> SiteReport {
+        if self.0.ctx.store.capabilities().shared_writes {
+            return SiteReport::Primary;
+        }
+        self.0.types().iter().rev().find_map(|of_type| of_type.report_role().ok()?).unwrap_or(SiteReport::Ineligible)
+    }
+}
+
+#[async_trait]
+impl VoterService for Replication {
+    fn knows_certificate(&self, fingerprint: &str) -> bool {
+        self.gate.policy().config.failover.group.as_ref().is_some_and(|config| config.knows_certificate(fingerprint))
+            || self.gate.group().is_some_and(|group| group.knows_certificate(fingerprint))
+    }
+
+    async fn handle(&self, fingerprint: &str, envelope: Envelope) -> Result<Response, String> {
+        let group = self.gate.group().ok_or("this node is not active, or has not received the settings of automatic failover")?;
+        // A deposed active node would respond with an outdated vote.
+        self.ctx.raft.read_barrier().await.map_err(|error| error.to_string())?;
+        let is_leader = self.ctx.raft.status().borrow().is_leader;
+        if is_leader { group.handle(fingerprint, envelope).await } else { Err("this node is no longer active".to_owned()) }
+    }
+}

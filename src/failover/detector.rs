@@ -1,0 +1,139 @@
+//! Failure detector: each voter probes all voters. The primary has failed once a majority suspects it, so one broken link causes no
+//! failover. A wrong result costs availability, never a confirmed write.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::{GroupState, SecondaryKind, VoterId};
+
+/// After a pause of this process, the probe in flight fails although the primary may work.
+const MISSES_MIN: u32 = 2;
+/// Time that an elected site has for its promotion, before the next candidate is elected.
+const PROMOTION_TIME_MIN: Duration = Duration::from_secs(4);
+
+/// Of two candidates, the greater one runs first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Preference {
+    /// How the candidate follows the primary.
+    pub kind: SecondaryKind,
+    /// Records that another candidate could not fetch from this one.
+    pub dr_wal: u64,
+    /// The operator's priority.
+    pub priority: usize,
+    /// The end of its shared log.
+    pub wal: u64,
+}
+
+/// A voter's role in replication.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SiteReport {
+    /// A primary that accepts shared writes.
+    Primary,
+    /// A primary that an operator has demoted, and will replace by hand.
+    Demoted,
+    /// A secondary with a complete and consistent copy.
+    Secondary(Preference),
+    /// Any other cluster, or a witness.
+    Ineligible,
+}
+
+/// The response to a probe.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct VoterStatus {
+    /// The latest committed state that the voter has. It also reaches voters that are cut off from the leader.
+    pub state: GroupState,
+    pub report: SiteReport,
+    pub has_quorum: bool,
+    pub suspects_primary: bool,
+}
+
+pub(crate) struct Detector {
+    timeout: Duration,
+    pub state: GroupState,
+    /// The voters of Raft's membership.
+    pub voters: BTreeSet<VoterId>,
+    /// The last response of each voter, and when its probe was sent.
+    responses: BTreeMap<VoterId, (Instant, VoterStatus)>,
+    primary_seen_at: Instant,
+    misses: u32,
+    vacant_since: Option<Instant>,
+    failed_over_at: Option<Instant>,
+}
+
+impl Detector {
+    pub fn new(timeout: Duration, state: GroupState) -> Self {
+        let (voters, responses) = Default::default();
+        Self { timeout, state, voters, responses, primary_seen_at: Instant::now(), misses: 0, vacant_since: None, failed_over_at: None }
+    }
+
+    /// Adopts a committed `state`, unless it is outdated.
+    pub fn observe(&mut self, state: &GroupState) {
+        if state.version <= self.state.version {
+            return;
+        }
+        let successor = |state: &GroupState| state.election.clone().map(|election| election.successor);
+        if successor(state) != successor(&self.state) {
+            self.vacant_since = None;
+        }
+        if state.election.is_none() && !self.state.is_led_by(&state.primary, state.rank) {
+            (self.primary_seen_at, self.misses) = (Instant::now(), 0);
+        }
+        if state.failovers > self.state.failovers {
+            self.failed_over_at = Some(Instant::now());
+        }
+        self.state = state.clone();
+    }
+
+    /// Records the result of a probe that was sent to `id` at `sent`.
+    pub fn record(&mut self, id: &str, sent: Instant, status: Option<VoterStatus>) {
+        status.iter().for_each(|status| self.observe(&status.state));
+        if id == self.state.primary {
+            let works = |status: &VoterStatus| status.has_quorum && matches!(status.report, SiteReport::Primary | SiteReport::Demoted);
+            if status.as_ref().is_some_and(works) {
+                (self.primary_seen_at, self.misses) = (Instant::now(), 0);
+            } else {
+                self.misses = self.misses.saturating_add(1);
+            }
+        }
+        self.responses.extend(status.map(|status| (id.to_owned(), (sent, status))));
+    }
+
+    pub fn status(&self, report: SiteReport) -> VoterStatus {
+        let suspects_primary = self.misses >= MISSES_MIN && self.primary_seen_at.elapsed() >= self.timeout;
+        VoterStatus { state: self.state.clone(), report, has_quorum: self.has_quorum(), suspects_primary }
+    }
+
+    /// A response expires before the others suspect this voter, so a primary that is cut off stops before it is replaced.
+    pub fn response_of(&self, id: &str) -> Option<&VoterStatus> {
+        self.responses.get(id).filter(|(sent, _)| sent.elapsed() < self.timeout * 4 / 5).map(|(_, status)| status)
+    }
+
+    pub fn has_quorum(&self) -> bool {
+        self.is_majority(|_| true)
+    }
+
+    fn is_majority(&self, agrees: impl Fn(&VoterStatus) -> bool) -> bool {
+        self.voters.iter().filter(|id| self.response_of(id).is_some_and(&agrees)).count() * 2 > self.voters.len()
+    }
+
+    /// Reports whether the candidate `id` should run now. Each better candidate gets some time first.
+    pub fn should_run(&mut self, id: &str, cooldown: Duration) -> bool {
+        let has_failed = self.is_majority(|status| status.suspects_primary && status.state.version == self.state.version)
+            && self.failed_over_at.is_none_or(|at| at.elapsed() >= cooldown);
+        let successor = self.state.election.as_ref().map(|election| election.successor.as_str());
+        let is_vacant = has_failed || successor.is_some() && self.has_quorum();
+        self.vacant_since = is_vacant.then(|| self.vacant_since.unwrap_or_else(Instant::now));
+        let preference = |id: &str| match self.response_of(id)?.report {
+            SiteReport::Secondary(preference) if self.state.candidates.get(id) == Some(&preference.kind) => Some(preference),
+            _ => None,
+        };
+        let (Some(since), Some(own)) = (self.vacant_since, preference(id)) else { return false };
+        let is_better = |other: &&VoterId| successor == Some(other) || (preference(other), other.as_str()) > (Some(own), id);
+        let delay: Duration = self.state.candidates.keys().filter(is_better).map(|_| self.timeout.max(PROMOTION_TIME_MIN)).sum();
+        successor == Some(id) || since.elapsed() >= delay
+    }
+}

@@ -1,0 +1,186 @@
+//! One running voter: its Raft node and its probes. Not here: requests and their handlers (`requests`).
+
+mod requests;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::time::{Instant, MissedTickBehavior};
+
+use crate::detector::Detector;
+use crate::message::{Reply, Request};
+use crate::network::Network;
+use crate::store::Store;
+use crate::{GroupConfig, GroupState, Rank, SiteReport, StoredGroup, Types, VoterClient, VoterId, Voters, lock};
+use coffer_crypto::cert::PeerCredentials;
+
+/// Time for a save in flight at a shutdown. It would conflict with the first save of the next voter.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// The cluster or witness that runs a voter.
+#[async_trait]
+pub trait Host: Send + Sync + 'static {
+    /// Stores `stored` durably.
+    ///
+    /// # Errors
+    /// Any error stops the voter.
+    async fn save(&self, stored: &StoredGroup) -> Result<(), String>;
+
+    /// Returns the present role.
+    fn report(&self) -> SiteReport;
+}
+
+/// This process's voter in the failover group.
+pub struct Group {
+    id: VoterId,
+    timeout: Duration,
+    host: Arc<dyn Host>,
+    raft: openraft::Raft<Types, Store>,
+    store: Store,
+    network: Network,
+    detector: Mutex<Detector>,
+    /// openraft panics if entries arrive while it installs a snapshot.
+    install_gate: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Group {
+    /// Starts the voter `id`. It runs until [`Self::shutdown`], or until its host fails to save.
+    ///
+    /// # Errors
+    /// If `stored` is inconsistent.
+    pub async fn start(
+        id: VoterId,
+        config: GroupConfig,
+        identity: PeerCredentials,
+        stored: StoredGroup,
+        host: Arc<dyn Host>,
+        client: Arc<dyn VoterClient>,
+    ) -> Result<Arc<Self>, String> {
+        let (store, network) = (Store::new(host.clone(), &config.id, stored), Network::new(client, config.clone(), identity));
+        let raft = openraft::Raft::new(id.clone(), Arc::new(config.raft()), network.clone(), store.clone(), store.clone());
+        let raft = raft.await.map_err(|error| error.to_string())?;
+        let (detector, install_gate) = (Mutex::new(Detector::new(config.timeout, store.state())), Default::default());
+        let group = Arc::new(Self { id, timeout: config.timeout, host, raft, store, network, detector, install_gate });
+        tokio::spawn(group.store.stop.clone().run_until_cancelled_owned(group.clone().run(config)));
+        Ok(group)
+    }
+
+    /// Applies a later configuration. Returns false if the voter must be started again instead.
+    pub fn reconfigure(&self, config: &GroupConfig, identity: &PeerCredentials) -> bool {
+        let mut directory = lock(&self.network.directory);
+        let is_running = self.raft.metrics().borrow_watched().running_state.is_ok();
+        let can_apply = is_running && directory.config.id == config.id && self.timeout == config.timeout;
+        if can_apply {
+            (directory.config, directory.identity) = (config.clone(), identity.clone());
+        }
+        can_apply
+    }
+
+    /// Stops the voter.
+    pub async fn shutdown(&self) {
+        let _stop = self.store.stop.drop_guard_ref();
+        let drained = async { (self.raft.shutdown().await, self.store.drain().await).0 };
+        if !matches!(tokio::time::timeout(DRAIN_TIMEOUT, drained).await, Ok(Ok(()))) {
+            tracing::debug!("abandoned the last save of the failover group's voter");
+        }
+    }
+
+    /// The id of this voter.
+    pub fn id(&self) -> &VoterId {
+        &self.id
+    }
+
+    /// The latest committed state that this voter has. It may be outdated.
+    pub fn state(&self) -> GroupState {
+        self.detector().state.clone()
+    }
+
+    /// The voters of Raft's membership.
+    pub fn voters(&self) -> Voters {
+        lock(&self.network.directory).members.clone()
+    }
+
+    /// Reports whether the voter `id` has responded recently.
+    pub fn reaches(&self, id: &str) -> bool {
+        lock(&self.detector).response_of(id).is_some()
+    }
+
+    /// Reports whether a majority has responded recently.
+    pub fn has_quorum(&self) -> bool {
+        lock(&self.detector).has_quorum()
+    }
+
+    /// Reports whether this site may accept writes as the primary with `rank`. A group that is forming or closed elects no other.
+    pub fn has_lease(&self, rank: Rank) -> bool {
+        let detector = lock(&self.detector);
+        detector.state.version == 0 || detector.state.is_closed || detector.state.is_led_by(&self.id, rank) && detector.has_quorum()
+    }
+
+    /// Returns the state in which this site should run for election now, if the last failover was at least `cooldown` ago.
+    pub fn vacancy(&self, cooldown: Duration) -> Option<GroupState> {
+        let mut detector = self.detector();
+        detector.should_run(&self.id, cooldown).then(|| detector.state.clone())
+    }
+
+    /// Reports whether a voter has the certificate with this `fingerprint`.
+    pub fn knows_certificate(&self, fingerprint: &str) -> bool {
+        lock(&self.network.directory).all().values().any(|voter| voter.fingerprints.contains(fingerprint))
+    }
+
+    fn detector(&self) -> MutexGuard<'_, Detector> {
+        let mut detector = lock(&self.detector);
+        detector.observe(&self.store.state());
+        detector
+    }
+
+    async fn run(self: Arc<Self>, config: GroupConfig) {
+        if config.founder == self.id
+            && self.raft.is_initialized().await == Ok(false)
+            && let Err(error) = self.raft.initialize(config.voters.clone()).await
+        {
+            tracing::warn!(%error, "failed to initialize the failover group");
+        }
+        self.probe_voters(config.probe_interval()).await;
+    }
+
+    async fn probe_voters(&self, interval: Duration) {
+        let (mut probes, mut in_flight, mut tick) = (FuturesUnordered::new(), BTreeSet::new(), tokio::time::interval(interval));
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                biased;
+                Some(id) = probes.next() => drop(in_flight.take(&id)),
+                _ = tick.tick() => {
+                    probes.extend(self.follow_membership().into_iter().filter(|id| in_flight.insert(id.clone())).map(|id| self.probe(id)));
+                }
+            }
+        }
+    }
+
+    /// Returns the present and the intended voters.
+    fn follow_membership(&self) -> Vec<VoterId> {
+        let membership = self.raft.metrics().borrow_watched().membership_config.clone();
+        lock(&self.detector).voters = membership.voter_ids().collect();
+        let mut directory = lock(&self.network.directory);
+        directory.members = membership.nodes().map(|(id, voter)| (id.clone(), voter.clone())).collect();
+        directory.all().into_keys().cloned().collect()
+    }
+
+    async fn probe(&self, id: VoterId) -> VoterId {
+        let sent = Instant::now();
+        let reply = if id == self.id { Ok(self.status()) } else { self.network.send(&id, Request::Probe, self.timeout * 2 / 5).await };
+        let reply = reply.inspect_err(|error| tracing::debug!(error, voter = id, "failed to probe a voter"));
+        self.detector().record(&id, sent, if let Ok(Reply::Status(status)) = reply { Some(status) } else { None });
+        id
+    }
+
+    fn status(&self) -> Reply {
+        let report = self.host.report();
+        Reply::Status(self.detector().status(report))
+    }
+}

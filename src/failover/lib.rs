@@ -1,0 +1,40 @@
+//! The failover group: a second Raft group, whose voters are clusters and witnesses. It replicates one small value, [`GroupState`], which
+//! names the primary and the candidates that may succeed it.
+//!
+//! `state` has the rules, `detector` the timing, and `group` runs a voter. Safety depends on `state` alone. Not here: promotions
+//! (`core::replication::auto_failover`), gRPC (`cluster`).
+
+mod config;
+mod detector;
+mod group;
+mod message;
+mod network;
+mod state;
+mod store;
+#[cfg(test)]
+mod tests;
+mod witness;
+
+pub use config::{GroupConfig, Voter, VoterId, Voters};
+pub use detector::{Preference, SiteReport};
+pub use group::{Group, Host};
+pub use message::{Envelope, Response, VoterClient, VoterService};
+pub use state::{Candidates, Election, GroupState, Rank, SecondaryKind};
+pub use store::StoredGroup;
+pub use witness::{JoinToken, Witness, WitnessDisk, WitnessRecord, configure_witness};
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+openraft::declare_raft_types!(
+    /// An entry is a compare-and-swap of the state. The response reports whether it was applied.
+    pub(crate) Types:
+        D = GroupState,
+        R = bool,
+        NodeId = VoterId,
+        Node = Voter,
+        LeaderId = openraft::impls::leader_id_std::LeaderId<u64, VoterId>,
+);
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,85 @@
+//! Messages between voters, and the interfaces of their transport. All requests are idempotent.
+
+use async_trait::async_trait;
+use openraft::alias::VoteOf;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
+use serde::{Deserialize, Serialize};
+
+use crate::detector::VoterStatus;
+use crate::store::AppliedState;
+use crate::{GroupConfig, GroupState, Types, VoterId, Voters};
+use coffer_crypto::cert::PeerCredentials;
+
+/// A request with its recipient: an address may lead to another cluster by now.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Envelope {
+    pub(crate) group: String,
+    pub(crate) to: VoterId,
+    pub(crate) request: Box<Request>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Request {
+    Probe,
+    PreVote(VoteRequest<Types>),
+    Vote(VoteRequest<Types>),
+    Append(AppendEntriesRequest<Types>),
+    Snapshot(VoteOf<Types>, AppliedState),
+    /// For the leader.
+    Execute(Operation),
+    /// For any voter that reaches the leader.
+    Relay(Operation),
+    /// For a witness, which has no copy of the settings.
+    Configure {
+        config: GroupConfig,
+        join_secret: String,
+        is_dry_run: bool,
+    },
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Operation {
+    Read,
+    Propose(GroupState),
+    SetVoters(Voters),
+}
+
+/// The response to an [`Envelope`].
+#[derive(Serialize, Deserialize)]
+pub struct Response(pub(crate) Box<Reply>);
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Reply {
+    Status(VoterStatus),
+    Vote(VoteResponse<Types>),
+    Append(AppendEntriesResponse<Types>),
+    Snapshot(SnapshotResponse<Types>),
+    Executed { is_applied: bool, state: GroupState },
+    Configured,
+}
+
+/// Sends messages to voters.
+#[async_trait]
+pub trait VoterClient: Send + Sync + 'static {
+    /// Sends `envelope` to the node at `addr`. The caller sets the time limit.
+    ///
+    /// # Errors
+    /// With a text for the operator. The node may have handled the request.
+    async fn send(&self, addr: &str, identity: &PeerCredentials, envelope: &Envelope) -> Result<Response, String>;
+}
+
+/// Receives the messages of voters.
+#[async_trait]
+pub trait VoterService: Send + Sync + 'static {
+    /// Reports whether the cluster port accepts the certificate with this `fingerprint`.
+    fn knows_certificate(&self, fingerprint: &str) -> bool;
+
+    /// Handles a message from the holder of that certificate.
+    ///
+    /// # Errors
+    /// With a text for the sender's operator.
+    async fn handle(&self, fingerprint: &str, envelope: Envelope) -> Result<Response, String>;
+}

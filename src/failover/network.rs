@@ -1,0 +1,134 @@
+//! Delivers requests to the active node of a voter, for the group and for openraft.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::select_ok;
+use openraft::alias::{SnapshotOf, VoteOf};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
+use tokio::time::{sleep, timeout};
+
+use crate::message::{Reply, Request};
+use crate::store::AppliedState;
+use crate::{Envelope, GroupConfig, GroupState, Types, Voter, VoterClient, VoterId, Voters, lock};
+use coffer_crypto::cert::PeerCredentials;
+
+/// Hedged requests: the node that responded last gets this head start over the other nodes of its cluster.
+const HEDGE_DELAY: Duration = Duration::from_millis(100);
+
+pub(crate) struct Directory {
+    pub config: GroupConfig,
+    pub identity: PeerCredentials,
+    /// Raft's membership. It keeps a removed voter reachable until the removal is committed.
+    pub members: Voters,
+    active_addrs: BTreeMap<VoterId, String>,
+}
+
+impl Directory {
+    pub fn all(&self) -> BTreeMap<&VoterId, &Voter> {
+        self.members.iter().chain(&self.config.voters).collect()
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Network {
+    client: Arc<dyn VoterClient>,
+    pub directory: Arc<Mutex<Directory>>,
+}
+
+impl Network {
+    pub fn new(client: Arc<dyn VoterClient>, config: GroupConfig, identity: PeerCredentials) -> Self {
+        let directory = Directory { config, identity, members: Voters::new(), active_addrs: BTreeMap::new() };
+        Self { client, directory: Arc::new(Mutex::new(directory)) }
+    }
+
+    pub async fn send(&self, to: &VoterId, request: Request, limit: Duration) -> Result<Reply, String> {
+        let (addrs, active, identity, envelope) = {
+            let directory = lock(&self.directory);
+            let voters = directory.all();
+            let addrs =
+                voters.get(to).map(|voter| voter.addrs.clone()).filter(|addrs| !addrs.is_empty()).ok_or("its address is unknown")?;
+            // A promoted DR secondary takes over the authority of another voter.
+            let identity = PeerCredentials { ca_pem: voters.values().map(|voter| &*voter.ca_pem).collect(), ..directory.identity.clone() };
+            let envelope = Envelope { group: directory.config.id.clone(), to: to.clone(), request: Box::new(request) };
+            (addrs, directory.active_addrs.get(to).cloned(), identity, envelope)
+        };
+        let (mut attempts, identity, envelope) = (Vec::new(), &identity, &envelope);
+        for addr in addrs {
+            let is_hedge = active.as_ref().is_some_and(|active| *active != addr);
+            attempts.push(Box::pin(async move {
+                if is_hedge {
+                    sleep(HEDGE_DELAY).await;
+                }
+                self.client.send(&addr, identity, envelope).await.map(|response| (addr, response))
+            }));
+        }
+        let ((addr, response), _) = timeout(limit, select_ok(attempts)).await.map_err(|_| "no response in time")??;
+        lock(&self.directory).active_addrs.insert(to.clone(), addr);
+        Ok(*response.0)
+    }
+}
+
+pub(crate) struct Peer(Network, VoterId);
+
+impl RaftNetworkFactory<Types> for Network {
+    type Network = Peer;
+
+    async fn new_client(&mut self, target: VoterId, _: &Voter) -> Peer {
+        Peer(self.clone(), target)
+    }
+}
+
+fn unreachable(result: Result<Reply, String>) -> Unreachable<Types> {
+    Unreachable::from_string(result.err().unwrap_or_else(|| "unexpected response".to_owned()))
+}
+
+impl Peer {
+    async fn request_vote(&self, request: Request, option: &RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        match self.0.send(&self.1, request, option.hard_ttl()).await {
+            Ok(Reply::Vote(response)) => Ok(response),
+            other => Err(unreachable(other).into()),
+        }
+    }
+}
+
+impl RaftNetworkV2<Types> for Peer {
+    type SnapshotData = GroupState;
+
+    async fn append_entries(
+        &mut self,
+        rpc: AppendEntriesRequest<Types>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        // The limit is that of a heartbeat, but entries are also committed within the receiving cluster.
+        match self.0.send(&self.1, Request::Append(rpc), option.hard_ttl() * 4).await {
+            Ok(Reply::Append(response)) => Ok(response),
+            other => Err(unreachable(other).into()),
+        }
+    }
+
+    async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.request_vote(Request::Vote(rpc), &option).await
+    }
+
+    async fn pre_vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        self.request_vote(Request::PreVote(rpc), &option).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: VoteOf<Types>,
+        snapshot: SnapshotOf<Types, GroupState>,
+        _: impl Future<Output = ReplicationClosed> + Send + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let applied = AppliedState { meta: snapshot.meta, state: snapshot.snapshot };
+        match self.0.send(&self.1, Request::Snapshot(vote, applied), option.hard_ttl()).await {
+            Ok(Reply::Snapshot(response)) => Ok(response),
+            other => Err(unreachable(other).into()),
+        }
+    }
+}

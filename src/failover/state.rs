@@ -1,0 +1,168 @@
+//! The replicated value, and the rules that change it. Pure: the product and the model checker share them.
+//!
+//! Each rule returns the next version, which the group applies only on top of the version that it was derived from.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::VoterId;
+
+/// How a candidate follows the primary. A DR secondary is preferred, because it has the tokens and leases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SecondaryKind {
+    /// By performance replication.
+    Performance,
+    /// By DR replication.
+    Dr,
+}
+
+/// The secondaries that may be elected.
+pub type Candidates = BTreeMap<VoterId, SecondaryKind>;
+
+/// The generations of a primary. A promotion of either type raises the rank.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Rank {
+    /// In performance replication; zero without it.
+    pub performance: u64,
+    /// In DR replication; zero without it.
+    pub dr: u64,
+}
+
+/// Permission for one promotion.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Election {
+    /// The elected candidate.
+    pub successor: VoterId,
+    /// The type of its promotion.
+    pub kind: SecondaryKind,
+    /// The generation that it begins. Each election has a later one, so a promotion that was delayed can't displace a later successor.
+    pub generation: u64,
+}
+
+/// What the sites have agreed on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GroupState {
+    /// Number of changes.
+    pub version: u64,
+    /// The last primary that has registered. A primary acknowledges no write before that.
+    pub primary: VoterId,
+    /// The generations of `primary`.
+    pub rank: Rank,
+    /// The secondaries that may be elected.
+    pub candidates: Candidates,
+    /// Whether a secondary of each kind in `candidates` has confirmed every acknowledged write.
+    pub is_synchronous: bool,
+    /// The failover in progress. It has deposed `primary`.
+    pub election: Option<Election>,
+    /// Number of completed failovers.
+    pub failovers: u64,
+    /// Whether automatic failover was turned off. Final.
+    pub is_closed: bool,
+}
+
+impl GroupState {
+    /// Reports whether `id` has registered with `rank`, and was not deposed.
+    pub fn is_led_by(&self, id: &str, rank: Rank) -> bool {
+        self.primary == id && self.rank == rank && self.election.is_none()
+    }
+
+    /// Reports whether a secondary of `kind` may be elected.
+    pub fn lists(&self, kind: SecondaryKind) -> bool {
+        self.candidates.values().any(|listed| *listed == kind)
+    }
+
+    /// Registers the primary `id`. While another site is elected, that needs `overrides_election`: the other may be promoted already.
+    pub fn register(&self, id: &str, rank: Rank, overrides_election: bool) -> Option<Self> {
+        let has_begun = |election: &Election| election.successor == id && rank.of(election.kind) >= election.generation;
+        let is_elected = self.election.as_ref().is_some_and(has_begun);
+        // An elected DR secondary completes the switchover that its primary had committed.
+        let is_target = self.lists(SecondaryKind::Dr)
+            && self.candidates.get(id) != Some(&SecondaryKind::Dr)
+            && rank.performance > self.rank.performance;
+        let is_allowed =
+            (self.primary == id || rank > self.rank) && (self.election.is_none() || is_elected || is_target || overrides_election);
+        // A promotion without loss keeps the in-sync list of its type valid. All others must confirm the new primary's log first.
+        let mut candidates = Candidates::new();
+        if let Some(election) = self.election.as_ref().filter(|_| is_elected && self.is_synchronous) {
+            candidates.clone_from(&self.candidates);
+            candidates.retain(|other, kind| other != id && *kind == election.kind);
+        }
+        let failovers = self.failovers.saturating_add(is_elected.into());
+        is_allowed.then_some(Self { primary: id.to_owned(), rank, candidates, election: None, failovers, ..self.next()? })
+    }
+
+    /// Replaces the candidates of the primary `id`. It may acknowledge writes without a kind of secondary only after it has removed them.
+    pub fn list(&self, id: &str, rank: Rank, candidates: Candidates, is_synchronous: bool) -> Option<Self> {
+        self.is_led_by(id, rank).then_some(Self { candidates, is_synchronous, ..self.next()? })
+    }
+
+    /// Elects the candidate `id`, for `generation` or a later one.
+    pub fn elect(&self, id: &str, generation: u64) -> Option<Self> {
+        let (kind, mut next) = (*self.candidates.get(id)?, self.next()?);
+        let taken = match &self.election {
+            Some(earlier) if earlier.kind == kind => earlier.generation,
+            // The elected DR secondary may have begun the next performance generation.
+            Some(_) => self.rank.performance.saturating_add(1),
+            None => self.rank.of(kind),
+        };
+        // A DR promotion could not fence an elected performance secondary.
+        next.candidates.retain(|_, other| *other <= kind);
+        next.election = Some(Election { successor: id.to_owned(), kind, generation: generation.max(taken.saturating_add(1)) });
+        Some(next)
+    }
+
+    /// Ends automatic failover, also for voters that don't receive the settings of the primary `id`.
+    pub fn close(&self, id: &str, rank: Rank) -> Option<Self> {
+        Some(Self { is_closed: true, ..self.list(id, rank, Candidates::new(), false)? })
+    }
+
+    fn next(&self) -> Option<Self> {
+        (!self.is_closed).then_some(Self { version: self.version.checked_add(1)?, ..self.clone() })
+    }
+}
+
+impl Rank {
+    fn of(self, kind: SecondaryKind) -> u64 {
+        match kind {
+            SecondaryKind::Performance => self.performance,
+            SecondaryKind::Dr => self.dr,
+        }
+    }
+}
+
+impl fmt::Display for GroupState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "version {}", self.version)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIRST: Rank = Rank { performance: 1, dr: 1 };
+
+    fn mixed_set() -> GroupState {
+        let candidates = [("b".to_owned(), SecondaryKind::Performance), ("copy".to_owned(), SecondaryKind::Dr)];
+        GroupState::default().register("a", FIRST, false).unwrap().list("a", FIRST, candidates.into(), true).unwrap()
+    }
+
+    #[test]
+    fn a_performance_secondary_outranks_an_elected_dr_secondary_that_has_vanished() {
+        let state = mixed_set().elect("copy", 2).unwrap().elect("b", 2).unwrap();
+        assert_eq!(state.election.as_ref().unwrap().generation, 3);
+        assert_eq!(state.elect("copy", 3), None);
+        let state = state.register("b", Rank { performance: 3, dr: 0 }, false).unwrap();
+        assert_eq!(state.register("copy", Rank { performance: 2, dr: 2 }, true), None);
+    }
+
+    #[test]
+    fn a_closed_group_elects_no_site_and_a_deposed_primary_cannot_close_it() {
+        assert_eq!(mixed_set().close("a", FIRST).unwrap().elect("b", 2), None);
+        assert_eq!(mixed_set().elect("b", 2).unwrap().close("a", FIRST), None);
+    }
+}

@@ -1,0 +1,127 @@
+//! Groups of witnesses in one process. Messages pass through JSON, as on the cluster port.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+
+use crate::config::LOG_ENTRIES;
+use crate::*;
+use coffer_crypto::cert::PeerCredentials;
+use coffer_crypto::entropy::OsEntropy;
+use coffer_types::Timestamp;
+
+#[derive(Default)]
+struct Net {
+    witnesses: Mutex<BTreeMap<String, Arc<Witness>>>,
+    disks: Mutex<BTreeMap<String, String>>,
+    cut: Mutex<BTreeSet<[&'static str; 2]>>,
+}
+
+struct Port(Arc<Net>, &'static str);
+
+fn through_json<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T) -> T {
+    serde_json::from_str(&serde_json::to_string(value).unwrap()).unwrap()
+}
+
+#[async_trait]
+impl VoterClient for Port {
+    async fn send(&self, addr: &str, identity: &PeerCredentials, envelope: &Envelope) -> Result<Response, String> {
+        let is_cut = lock(&self.0.cut).iter().any(|link| link.contains(&self.1) && link.contains(&addr));
+        let witness = lock(&self.0.witnesses).get(addr).filter(|_| !is_cut).cloned().ok_or("unreachable")?;
+        Ok(through_json(&witness.handle(&identity.describe().unwrap().fingerprint, through_json(envelope)).await?))
+    }
+}
+
+fn new_record() -> WitnessRecord {
+    WitnessRecord::generate(&OsEntropy, Timestamp::from_secs(1_800_000_000)).unwrap()
+}
+
+impl Net {
+    fn add(self: &Arc<Self>, addr: &'static str, record: WitnessRecord) -> JoinToken {
+        let (net, token) = (self.clone(), JoinToken::parse(&record.join_token(addr).unwrap()).unwrap());
+        let disk = move |record: &WitnessRecord| {
+            lock(&net.disks).insert(addr.to_owned(), serde_json::to_string(record)?);
+            Ok(())
+        };
+        lock(&self.witnesses).insert(addr.to_owned(), Arc::new(Witness::new(record, Box::new(disk), Arc::new(Port(self.clone(), addr)))));
+        token
+    }
+
+    async fn pair(self: &Arc<Self>, tokens: &[JoinToken], at: usize, secret: &str, is_dry_run: bool) -> Result<(), String> {
+        let voters = tokens.iter().map(|token| (token.id.clone(), token.voter.clone())).collect();
+        let config = GroupConfig { id: "group".to_owned(), founder: tokens[0].id.clone(), timeout: Duration::from_secs(2), voters };
+        configure_witness(Arc::new(Port(self.clone(), "primary")), new_record().server, &config, &tokens[at].id, secret, is_dry_run).await
+    }
+
+    async fn group(&self, addr: &str) -> Arc<Group> {
+        let witness = lock(&self.witnesses)[addr].clone();
+        witness.maintain().await.unwrap();
+        witness.group().unwrap()
+    }
+
+    async fn of_three() -> (Arc<Self>, [Arc<Group>; 3]) {
+        let net = Arc::new(Self::default());
+        let tokens = ["a", "b", "c"].map(|addr| net.add(addr, new_record()));
+        for (at, token) in tokens.iter().enumerate() {
+            net.pair(&tokens, at, &token.secret, false).await.unwrap();
+        }
+        let groups = [net.group("a").await, net.group("b").await, net.group("c").await];
+        (net, groups)
+    }
+}
+
+async fn register(group: &Group, generation: u64) {
+    let rank = Rank { performance: generation, dr: 0 };
+    let registered = async {
+        while group.propose(group.state().register(group.id(), rank, false).unwrap()).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), registered).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_voter_that_is_cut_off_from_the_leader_commits_through_another_and_a_minority_cannot() {
+    let (net, [a, b, _]) = Net::of_three().await;
+    register(&a, 1).await;
+    register(&b, 2).await;
+    let outdated = b.state().register(a.id(), Rank { performance: 9, dr: 0 }, false).unwrap();
+    lock(&net.cut).insert(["a", "b"]);
+    register(&b, 3).await;
+    assert!(a.propose(outdated).await.is_err());
+    register(&a, 4).await;
+    lock(&net.cut).insert(["a", "c"]);
+    assert!(a.read().await.is_err());
+}
+
+#[tokio::test]
+async fn a_voter_returns_after_the_log_was_compacted_and_keeps_the_state_through_a_restart() {
+    let (net, [a, b, c]) = Net::of_three().await;
+    register(&c, 1).await;
+    lock(&net.cut).extend([["a", "c"], ["b", "c"]]);
+    for generation in 2..LOG_ENTRIES * 5 {
+        register(&a, generation).await;
+    }
+    assert!((lock(&net.disks)["a"].matches("payload").count() as u64) < LOG_ENTRIES * 4);
+    *lock(&net.cut) = [["a", "b"], ["a", "c"]].into();
+    register(&b, 100).await;
+    c.shutdown().await;
+    let record = serde_json::from_str(&lock(&net.disks)["c"]).unwrap();
+    net.add("c", record);
+    let c = net.group("c").await;
+    assert!(c.state().version >= LOG_ENTRIES * 3);
+    register(&c, 101).await;
+}
+
+#[tokio::test]
+async fn a_join_token_pairs_once() {
+    let net = Arc::new(Net::default());
+    let tokens = [net.add("a", new_record())];
+    for (secret, is_dry_run, is_accepted) in
+        [("", false, false), (&*tokens[0].secret, true, true), (&tokens[0].secret, false, true), (&tokens[0].secret, false, false)]
+    {
+        assert_eq!(net.pair(&tokens, 0, secret, is_dry_run).await.is_ok(), is_accepted);
+    }
+}

@@ -1,0 +1,131 @@
+//! Automatic failover between three sites, and between two with a witness. On a busy machine, a set may also fail over between the steps.
+
+use std::fs;
+use std::path::Path;
+
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+
+use super::cluster::Cluster;
+use super::dr::{self, DR};
+use super::follow::blocks;
+use super::load::{Load, check_all};
+use super::manual::run_commands;
+use super::node::{Node, free_ports, wait_until};
+use super::roles::{API, TIMEOUT, activate, start_primary, status, wait_for_streaming};
+use super::switchover::{replication, wait_until_healthy};
+use super::sync_replication::{CONFIG, check, put_eventually};
+
+/// Returns a witness and its join token.
+fn start_witness(folder: &Path) -> (Node, String) {
+    let mut witness = Node::new(folder, "witness", "witness", free_ports(), &[]);
+    fs::write(witness.config(), format!("path = {:?}\naddress = \"127.0.0.1:{}\"\n", witness.folder(), witness.port)).unwrap();
+    witness.spawn_as("witness");
+    let file = witness.folder().join("join-token");
+    wait_until("the witness has started", TIMEOUT, || file.exists());
+    (witness, fs::read_to_string(file).unwrap())
+}
+
+fn wait_until_ready(node: &Node, status: fn(&Node) -> Value) {
+    wait_until("the set could fail over", TIMEOUT, || status(node)["auto_failover"]["ready"] == true);
+}
+
+#[test]
+fn three_sites_survive_the_loss_of_each_primary_without_an_operator() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut sites = [start_primary(folder.path()), Cluster::start(folder.path(), "second", 1), Cluster::start(folder.path(), "third", 1)];
+    let (a, root, keys) = (&sites[0].nodes[0], sites[0].root.clone(), sites[0].keys.clone());
+    let tokens = [root.clone(), activate(a, &root, &sites[1], "second"), activate(a, &root, &sites[2], "third")];
+    wait_until_healthy(a, &root, "performance", 3);
+    check(a.put(CONFIG, &root, &json!({"failover_priority": "fourth"})), 400, "no member");
+    check(a.put(CONFIG, &root, &json!({"failover_timeout": 0})), 400, "must be between 1s and 10m");
+    put_eventually(a, &root, CONFIG, &json!({"auto_failover": true, "durability": "sync-strict", "failover_cooldown": 0}));
+    wait_until_ready(a, status);
+    run_commands(folder.path(), &sites[0], &blocks("Three sites", "sh").concat());
+    check(a.put(&format!("{API}/primary/disable"), &root, &json!({})), 400, "set auto_failover=false");
+
+    let loads = [0, 1, 2].map(|at| Load::start(&format!("site{at}"), &sites[at], &tokens[at]));
+    for signal in [Signal::SIGKILL, Signal::SIGSTOP] {
+        sites.iter().for_each(|site| wait_until_ready(&site.nodes[0], status));
+        let primary = sites.iter().position(|site| status(&site.nodes[0])["mode"] == "primary").unwrap();
+        sites[primary].nodes[0].signal(signal);
+        (0..3).filter(|at| *at != primary).for_each(|at| loads[at].wait_for_writes());
+        if signal == Signal::SIGKILL {
+            sites[primary].nodes[0].kill();
+            sites[primary].restart(0, &keys);
+        } else {
+            sites[primary].nodes[0].signal(Signal::SIGCONT);
+        }
+        wait_for_streaming(&sites[primary].nodes[0]);
+        loads[primary].wait_for_writes();
+    }
+    let written = loads.map(|load| load.stop().written).concat();
+    for (site, token) in sites.iter().zip(&tokens) {
+        put_eventually(&site.nodes[0], token, "shared/last", &json!({"v": "last"}));
+        check_all(&site.nodes[0], token, &written);
+    }
+    let shows_group = || replication(&sites[0].nodes[0], &root, &["topology"]).1.contains("Automatic failover: ready");
+    wait_until("the command shows the group", TIMEOUT, shows_group);
+}
+
+#[test]
+fn a_dr_secondary_takes_over_with_the_vote_of_a_witness() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut first, copy) = (Cluster::start(folder.path(), "first", 1), Cluster::start(folder.path(), "copy", 1));
+    let (a, b, root, keys) = (&first.nodes[0], &copy.nodes[0], first.root.clone(), first.keys.clone());
+    a.put_ok("sys/mounts/shared", &root, &json!({"type": "kv"}));
+    dr::add_dr_secondary(a, &root, &copy, "copy");
+    wait_until_healthy(a, &root, "dr", 2);
+    check(a.put(CONFIG, &root, &json!({"auto_failover": true})), 400, "needs 3 voters");
+    check(a.put(CONFIG, &root, &json!({"auto_failover": true, "witness": "127.0.0.1:1"})), 400, "join-token");
+    let (mut witness, join_token) = start_witness(folder.path());
+    put_eventually(a, &root, CONFIG, &json!({"auto_failover": true, "durability": "sync", "witness": join_token}));
+    run_commands(&witness.folder(), &first, &blocks("Two sites and a witness", "sh").concat());
+    witness.kill();
+    witness.spawn_as("witness");
+    wait_until_ready(b, dr::status);
+
+    let create = || put_eventually(a, &root, "auth/token/create", &json!({}))["auth"]["client_token"].as_str().unwrap().to_owned();
+    let (valid, revoked) = (create(), create());
+    put_eventually(a, &root, "auth/token/revoke", &json!({ "token": revoked }));
+    wait_until_ready(a, dr::status);
+    first.nodes[0].kill();
+    put_eventually(b, &valid, "shared/after", &json!({"v": "the failover"}));
+    check(b.get("shared/after", &revoked), 403, "permission denied");
+
+    first.nodes[0].start();
+    first.nodes[0].unseal(&keys);
+    wait_until_ready(b, dr::status);
+    assert_eq!(dr::status(&first.nodes[0])["mode"], "secondary");
+    check(b.put(&format!("{DR}/primary/disable"), &root, &json!({})), 400, "set auto_failover=false");
+    let mut record: Value = serde_json::from_slice(&fs::read(witness.folder().join("witness.json")).unwrap()).unwrap();
+    let received = json!([record["config"].take(), record["stored"].take()]).to_string();
+    assert!(received.contains("CERTIFICATE") && !received.contains("PRIVATE KEY"));
+}
+
+#[test]
+fn a_site_without_a_quorum_waits_for_its_operator() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut first, mut second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let (root, keys, secret) = (first.root.clone(), first.keys.clone(), json!({"v": "1"}));
+    let at_b = activate(&first.nodes[0], &root, &second, "second");
+    wait_until_healthy(&first.nodes[0], &root, "performance", 2);
+    let (mut witness, join_token) = start_witness(folder.path());
+    let response = put_eventually(&first.nodes[0], &root, CONFIG, &json!({"auto_failover": true, "witness": join_token}));
+    assert!(response["warnings"].to_string().contains("can lose the writes of the last 15s"), "{response}");
+    wait_until_ready(&second.nodes[0], status);
+
+    witness.kill();
+    second.nodes[0].kill();
+    let a = &first.nodes[0];
+    wait_until("the lease has expired", TIMEOUT, || status(a)["state_reason"].to_string().contains("no lease"));
+    check(a.put("shared/refused", &root, &secret), 503, "set auto_failover=false");
+    check(a.get("shared/old", &root), 200, "old");
+
+    first.nodes[0].kill();
+    second.restart(0, &keys);
+    let b = &second.nodes[0];
+    put_eventually(b, &at_b, &format!("{API}/secondary/promote"), &json!({}));
+    put_eventually(b, &at_b, "shared/accepted", &secret);
+    check(b.put(CONFIG, &at_b, &json!({"auto_failover": false})), 200, "has not confirmed this");
+}
