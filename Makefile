@@ -15,7 +15,7 @@ ARGS ?=
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 13
 
-demo: setup ## Start a primary and a secondary cluster of three nodes each, and run the guide's commands (ARGS=--once stops them afterwards)
+demo: setup ## Start three sites, run the guide's commands, and destroy the primary's site under writes (ARGS=--once stops them afterwards)
 	@deploy/demo.sh $(ARGS)
 
 dev: setup ## Start one development server that keeps its data in memory (ARGS="-dev-root-token-id=root")

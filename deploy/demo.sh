@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Starts a primary and a secondary cluster on loopback, three nodes each, and runs the guide's commands.
+# Starts three sites on loopback, runs the guide's commands, and destroys the primary's site under writes.
 #
 #   deploy/demo.sh          keep the clusters running
 #   deploy/demo.sh --once   stop the clusters afterwards
@@ -18,6 +18,7 @@ coffer=${COFFER:-$target/debug/coffer}
 home=${COFFER_DEMO_HOME:-${XDG_CACHE_HOME:-$HOME/.cache}/coffer/demo}
 primary_ports=(8200 8210 8220)
 secondary_ports=(8300 8310 8320)
+third_port=8400
 once=no
 
 bold=$(tput bold 2>/dev/null || true); plain=$(tput sgr0 2>/dev/null || true)
@@ -59,7 +60,7 @@ if [ -z "${COFFER:-}${COFFER_NO_BUILD:-}" ]; then title "Building"; deploy/build
 [ -x "$coffer" ] || die "no binary at $coffer"
 
 if [ -n "$(running_pids)" ]; then echo "demo: an earlier demo is still running; stopping it"; stop_all; fi
-for port in "${primary_ports[@]}" "${secondary_ports[@]}"; do
+for port in "${primary_ports[@]}" "${secondary_ports[@]}" "$third_port"; do
   for p in "$port" $((port + 1)); do
     if (exec 3<>"/dev/tcp/127.0.0.1/$p") 2>/dev/null; then die "port $p is in use by another program; stop it and run this again"; fi
   done
@@ -86,6 +87,7 @@ write_config() { # cluster, number, port, ports of its cluster
 start_node() { # cluster, number
   "$coffer" server -config="$home/$1/node$2.hcl" >>"$home/$1/node$2.log" 2>&1 &
   echo $! >"$home/$1/node$2.pid"
+  disown
 }
 wait_for() { # seconds, what, command...
   local seconds=$1 what=$2 n; shift 2
@@ -225,12 +227,59 @@ echo "restarting the killed node, and unsealing it with the primary's keys"
 start_node secondary "$n"; wait_for 20 "node $n to respond" responds "$active"; unseal_until_it_serves "$active" "$home/primary/keys"
 VAULT_TOKEN=$tester on "$S" secondary operator raft list-peers
 
+title "Add a third site, and let the sites fail over by themselves without losing a write"
+boot_cluster third "$third_port"
+token=$(VAULT_TOKEN=$root quiet "$P" write -field=wrapping_token sys/replication/performance/primary/secondary-token id=ap-south)
+VAULT_TOKEN=$(cat "$home/third/root") quiet "$third_port" write sys/replication/performance/secondary/enable token="$token" >/dev/null 2>&1
+all_stream() { [ "$(quiet "$S" replication topology | grep -c ' streaming ')" = 2 ]; }
+is_ready() { all_stream && [[ $(quiet "$S" replication topology) = *'Automatic failover: ready'* ]]; }
+wait_for 60 "the third site to stream" all_stream
+home_site=$(quiet "$S" replication topology | sed -n 's/^Primary: //p')
+on "$S" secondary write sys/replication/config durability=sync-strict auto_failover=true
+wait_for 30 "the sites to agree" is_ready
+on "$S" secondary replication topology
+
+title "Kill all nodes of the primary while a client writes"
+: >"$home/acknowledged"
+write_until_stopped() {
+  local n
+  for n in $(seq 2000); do
+    [ ! -e "$home/stop-writing" ] && kill -0 $$ || return 0
+    if quiet "$S" kv put "secret/orders/$n" n="$n" >/dev/null 2>&1; then echo "$n" >>"$home/acknowledged"; fi
+  done
+}
+has_written() { [ "$(wc -l <"$home/acknowledged")" -ge "$1" ]; }
+write_until_stopped &
+writer=$!
+wait_for 60 "the first writes" has_written 20
+say primary "kill -9 $(cat "$home"/primary/*.pid | xargs)"
+cat "$home"/primary/*.pid | xargs kill -9
+killed_at=$SECONDS before=$(wc -l <"$home/acknowledged")
+printf 'no operator steps in '; wait_for 60 "another site to take over" has_written $((before + 2))
+printf '\nwrites are acknowledged again after %s s\n' $((SECONDS - killed_at))
+wait_for 60 "more writes" has_written $((before + 20))
+touch "$home/stop-writing"; wait "$writer"
+found=0
+while read -r n; do
+  is_replicated "$S" "orders/$n" "$n" || die "the acknowledged write $n is lost"
+  found=$((found + 1))
+done <"$home/acknowledged"
+echo; echo "$bold$(wc -l <"$home/acknowledged") writes were acknowledged, $before of them before the loss. $found were found.$plain"
+
+title "Restart the lost site: it returns as a secondary. Then move the primary back"
+for n in 1 2 3; do start_node primary "$n"; done
+for port in "${primary_ports[@]}"; do wait_for 20 "node at port $port to respond" responds "$port"; unseal "$port" "$home/primary/keys"; done
+wait_for 60 "the former primary to follow its successor" is_ready
+on "$S" secondary replication topology
+# On a busy machine, the target may be too slow. Then nothing has changed.
+on "$S" secondary replication switchover -to="$home_site" || wait_for 3 "the switchover" quiet "$S" replication switchover -to="$home_site"
+
 title "Done"
 if [ "$once" = yes ]; then
-  echo "stopping both clusters"
+  echo "stopping all sites"
 else
   cat <<END
-Both clusters are running. To look around:
+All three sites are running. To look around:
 
   export PATH=$(cd "$(dirname "$coffer")" && pwd):\$PATH
   export VAULT_ADDR=http://127.0.0.1:$P VAULT_TOKEN=$root          # the primary
