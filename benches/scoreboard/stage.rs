@@ -10,6 +10,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::args::Args;
 use crate::cluster::{Cluster, ClusterConfig, System, coffer, etcd, openbao, server};
+use crate::load::plan::{LoadModel, Plan, Target, Work};
 use crate::machine::block_device;
 use crate::result::Settings;
 use crate::rounds::Rounds;
@@ -124,6 +125,23 @@ impl BenchContext {
             System::Etcd => Box::new(etcd::start(binary, &wanted)?),
             System::Vault => anyhow::bail!("Vault is only the source of a move"),
         })
+    }
+
+    /// Returns the plan of a write load with the settings of this run.
+    pub fn write_plan(&self, target: Target, pace: LoadModel, clients: u32) -> Plan {
+        let Settings { keys, value_bytes, warm_up_seconds, seconds, .. } = self.settings;
+        Plan {
+            targets: vec![target],
+            work: Work::Write,
+            pace,
+            clients,
+            keys,
+            value_bytes,
+            warm_up_seconds,
+            seconds,
+            until_killed: false,
+            ledger: None,
+        }
     }
 
     /// Displays the current step.

@@ -56,40 +56,13 @@ impl Pair {
             let folder = stage.folders.subfolder(name);
             coffer::start(&ClusterConfig { folder, name: name.into(), audit: false, lines: lines.into(), nodes })
         };
-        let (primary, secondary) = (cluster("primary", None)?, cluster("secondary", secondary_nodes)?);
+        let (primary, mut secondary) = (cluster("primary", None)?, cluster("secondary", secondary_nodes)?);
         let wan = Wan::start(&primary.cluster_addresses)?;
-        let mut pair = Self { primary, secondary, wan };
-        pair.link()?;
+        enable_primary(&primary, &wan.doors)?;
+        activate(&primary, &mut secondary, "bench")?;
+        let pair = Self { primary, secondary, wan };
+        pair.check_addresses()?;
         Ok(pair)
-    }
-
-    fn link(&mut self) -> anyhow::Result<()> {
-        let (root, primary, secondary) =
-            (self.primary.root_token.clone(), self.primary.active()?.clone(), self.secondary.active()?.clone());
-        primary.must("POST", "sys/auth/userpass", &root, &json!({"type": "userpass"}))?;
-        primary.must("POST", USER, &root, &json!({"password": "bench", "policies": "bench"}))?;
-        primary.must("POST", &format!("{PERFORMANCE}/primary/enable"), &root, &json!({"primary_cluster_addr": self.wan.doors}))?;
-        wait_for("a primary", LONG, || (status::of(&primary)["mode"] == "primary").then_some(()))?;
-        let response = wait_for("an activation token", LONG, || {
-            primary.must("POST", &format!("{PERFORMANCE}/primary/secondary-token"), &root, &json!({"id": "bench"})).ok()
-        })?;
-        let token = &response["wrap_info"]["token"];
-        secondary.must("POST", &format!("{PERFORMANCE}/secondary/enable"), &self.secondary.root_token, &json!({ "token": token }))?;
-        // The secondary has adopted the primary's seal.
-        self.secondary.unseal_key.clone_from(&self.primary.unseal_key);
-        self.secondary.unseal()?;
-        self.log_in()?;
-        self.check_addresses()
-    }
-
-    /// Logs in at the secondary, because tokens are local.
-    fn log_in(&mut self) -> anyhow::Result<()> {
-        let secondary = self.secondary.active()?.clone();
-        let response = wait_for("a login on the secondary", LONG, || {
-            secondary.must("POST", "auth/userpass/login/bench", "", &json!({"password": "bench"})).ok()
-        })?;
-        self.secondary.token = response["auth"]["client_token"].as_str().context("no token in the answer")?.into();
-        Ok(())
     }
 
     /// Checks that the secondary knows only the relay's addresses.
@@ -149,6 +122,36 @@ impl Pair {
     pub fn retained_bytes(&self) -> Option<f64> {
         self.primary.active().ok()?.metric("vault_logshipper_buffer_size", "")
     }
+}
+
+/// Creates a user, and enables replication. Secondaries connect to `addrs`, or else to the nodes.
+pub fn enable_primary(cluster: &VaultCluster, addrs: &[String]) -> anyhow::Result<()> {
+    let (root, primary) = (&cluster.root_token, cluster.active()?);
+    primary.must("POST", "sys/auth/userpass", root, &json!({"type": "userpass"}))?;
+    primary.must("POST", USER, root, &json!({"password": "bench", "policies": "bench"}))?;
+    primary.must("POST", &format!("{PERFORMANCE}/primary/enable"), root, &json!({ "primary_cluster_addr": addrs }))?;
+    wait_for("a primary", LONG, || (status::of(primary)["mode"] == "primary").then_some(()))
+}
+
+/// Activates `secondary`, and logs in there, because tokens are local.
+pub fn activate(primary: &VaultCluster, secondary: &mut VaultCluster, id: &str) -> anyhow::Result<()> {
+    let response = wait_for("an activation token", LONG, || {
+        primary
+            .active()
+            .ok()?
+            .must("POST", &format!("{PERFORMANCE}/primary/secondary-token"), &primary.root_token, &json!({ "id": id }))
+            .ok()
+    })?;
+    let token = &response["wrap_info"]["token"];
+    secondary.active()?.must("POST", &format!("{PERFORMANCE}/secondary/enable"), &secondary.root_token, &json!({ "token": token }))?;
+    // The secondary has adopted the primary's seal.
+    secondary.unseal_key.clone_from(&primary.unseal_key);
+    secondary.unseal()?;
+    let response = wait_for("a login on the secondary", LONG, || {
+        secondary.active().ok()?.must("POST", "auth/userpass/login/bench", "", &json!({"password": "bench"})).ok()
+    })?;
+    secondary.token = response["auth"]["client_token"].as_str().context("no token in the response")?.into();
+    Ok(())
 }
 
 /// Returns the streams of one node, as [`Pair::streams`]. Zero if the node does not run.

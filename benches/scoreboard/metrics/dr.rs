@@ -19,7 +19,7 @@ use crate::cluster::vault_api::VaultApi;
 use crate::cluster::{Cluster, ClusterConfig, LONG, System, coffer, wait_for};
 use crate::counters::Counters;
 use crate::load::generator::generate;
-use crate::load::plan::{Event, LoadModel, Outcome, Plan, Work};
+use crate::load::plan::{Event, LoadModel, Outcome};
 use crate::metric::Metric;
 use crate::probe::median;
 use crate::result::{CaseRun, Measurement, MetricResult, TableRow};
@@ -134,19 +134,7 @@ impl Bench<'_> {
 
     /// Writes, and measures the CPU time of the primary's nodes.
     fn load(&self, pace: LoadModel) -> anyhow::Result<(Outcome, Counters)> {
-        let settings = &self.stage.settings;
-        let plan = Plan {
-            targets: vec![self.primary.target()?],
-            work: Work::Write,
-            pace,
-            clients: CLIENTS,
-            keys: settings.keys,
-            value_bytes: settings.value_bytes,
-            warm_up_seconds: settings.warm_up_seconds,
-            seconds: settings.seconds,
-            until_killed: false,
-            ledger: None,
-        };
+        let plan = self.stage.write_plan(self.primary.target()?, pace, CLIENTS);
         let pids = self.primary.pids();
         let (mut before, mut used) = (Counters::default(), Counters::default());
         let outcome = generate(&plan, |event| {

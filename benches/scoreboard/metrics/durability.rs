@@ -8,7 +8,7 @@ use crate::cluster::pair::Pair;
 use crate::cluster::{Cluster, LONG, System, wait_for};
 use crate::load::generator::generate;
 use crate::load::latencies::quantile;
-use crate::load::plan::{LoadModel, Plan, Work};
+use crate::load::plan::LoadModel;
 use crate::metric::Metric;
 use crate::result::{CaseRun, Measurement, MetricResult, TableRow};
 use crate::rounds::{Rounds, interleaved};
@@ -51,25 +51,11 @@ fn measure(stage: &BenchContext, pair: &mut Pair, round_trip_ms: u64, level: &st
     stage.show_progress(&run.case);
     pair.wan.become_like(Duration::from_millis(round_trip_ms / 2), 0.0)?;
     pair.in_sync(LONG)?;
-    let (primary, settings) = (&pair.primary, &stage.settings);
+    let primary = &pair.primary;
     wait_for(level, LONG, || {
         primary.active().ok()?.must("POST", "sys/replication/config", &primary.root_token, &json!({ "durability": level })).ok()
     })?;
-    let write = |clients| {
-        let plan = Plan {
-            targets: vec![primary.target()?],
-            work: Work::Write,
-            pace: LoadModel::Closed,
-            clients,
-            keys: settings.keys,
-            value_bytes: settings.value_bytes,
-            warm_up_seconds: settings.warm_up_seconds,
-            seconds: settings.seconds,
-            until_killed: false,
-            ledger: None,
-        };
-        generate(&plan, |_| Ok(()))
-    };
+    let write = |clients| generate(&stage.write_plan(primary.target()?, LoadModel::Closed, clients), |_| Ok(()));
     let (one, many) = (write(1)?, write(CLIENTS)?);
     run.values.extend(quantile(&one.latencies_us, 0.5).map(|us| ("p50 ms".into(), us / 1000.0)));
     run.values.insert("per second".into(), many.completed as f64 / many.seconds);

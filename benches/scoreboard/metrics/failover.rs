@@ -118,7 +118,7 @@ pub(super) fn kill(cluster: &mut dyn Cluster) -> anyhow::Result<CaseRun> {
     Ok(turn)
 }
 
-fn write_until(target: &Target, taken: &Sender<Instant>, stop: &AtomicBool) {
+pub(super) fn write_until(target: &Target, taken: &Sender<Instant>, stop: &AtomicBool) {
     let agent: ureq::Agent = ureq::Agent::config_builder().timeout_global(Some(REQUEST_TIMEOUT)).max_redirects(0).build().into();
     while !stop.load(Ordering::Relaxed) {
         let response = match target {

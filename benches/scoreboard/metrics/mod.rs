@@ -23,6 +23,7 @@ mod namespaces;
 mod outage;
 mod restart;
 mod shipping;
+mod sites;
 mod standby_read;
 mod tls;
 mod tokens;
@@ -62,5 +63,6 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(growth::Growth),
         Box::new(move_in::MoveIn),
         Box::new(durability::Durability),
+        Box::new(sites::Sites),
     ]
 }

@@ -10,7 +10,7 @@ use crate::cluster::pair::Pair;
 use crate::cluster::{Cluster, System, wait_for};
 use crate::counters::Counters;
 use crate::load::generator::generate;
-use crate::load::plan::{Event, LoadModel, Outcome, Plan, Work};
+use crate::load::plan::{Event, LoadModel, Outcome};
 use crate::metric::Metric;
 use crate::result::{CaseRun, Measurement, MetricResult, TableRow};
 use crate::rounds::{Rounds, interleaved};
@@ -80,19 +80,7 @@ impl Bench<'_> {
     }
 
     fn load(&self, pace: LoadModel) -> anyhow::Result<(Outcome, Counters)> {
-        let settings = &self.stage.settings;
-        let plan = Plan {
-            targets: vec![self.pair.primary.target()?],
-            work: Work::Write,
-            pace,
-            clients: CLIENTS,
-            keys: settings.keys,
-            value_bytes: settings.value_bytes,
-            warm_up_seconds: settings.warm_up_seconds,
-            seconds: settings.seconds,
-            until_killed: false,
-            ledger: None,
-        };
+        let plan = self.stage.write_plan(self.pair.primary.target()?, pace, CLIENTS);
         let pids = self.pair.primary.pids();
         let (mut before, mut used) = (Counters::default(), Counters::default());
         let outcome = generate(&plan, |event| {
