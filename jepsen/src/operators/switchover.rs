@@ -64,8 +64,8 @@ impl Sites {
         };
         let (old_role, new_role) = (self.role_in(switch, old), self.role_in(switch, new));
         let example = || format!("{switch:?} with {fault:?}: {old_role:?}, {new_role:?}, {response:?}");
-        // An election may have promoted the target instead.
-        if self.is_up(old) && self.is_up(new) && (response.is_ok() || !self.script.has_auto_failover) {
+        // An election may have replaced `old` without its knowledge.
+        if self.is_up(old) && self.is_up(new) && !self.script.has_auto_failover {
             let has_moved = response.is_ok() && response.body["data"]["from"] != to;
             if old_role.is_active_primary() && new_role.is_active_primary() {
                 self.violate("6: a switchover never leaves two primaries", example());
@@ -78,7 +78,8 @@ impl Sites {
             self.check_outcome(switch).await;
         }
         let has_taken_over = self.role_in(switch, new).is_primary() && self.role_in(switch, new).generation == generation + 1;
-        let inherited = self.stored_secrets(new, &[Scope::Shared]).filter(|_| has_taken_over && self.is_up(new));
+        let inherited =
+            self.stored_secrets(new, &[Scope::Shared]).filter(|_| has_taken_over && self.is_up(new) && !self.script.has_auto_failover);
         if secrets.zip(inherited).is_some_and(|(secrets, inherited)| !secrets.is_subset(&inherited)) {
             self.violate("1: a switchover loses no write", example());
         }

@@ -18,9 +18,9 @@ use coffer_types::WalIndex;
 /// What secondaries must acknowledge to be candidates.
 #[derive(Default)]
 pub(super) struct CandidateTracker {
-    /// At `async`: the oldest sampled end of the log that each secondary lacks, with its time.
+    /// The oldest sampled end of the log that each secondary lacks, with its time.
     samples: BTreeMap<VoterId, (Instant, WalIndex)>,
-    /// At other levels, by log: its end when writes began to wait for its secondaries.
+    /// At `sync` and `sync-strict`, by log: its end when writes began to wait for its secondaries.
     barriers: [Option<LogMark>; 2],
 }
 
@@ -59,7 +59,12 @@ impl Replication {
             if level == Durability::Async || is_alone || secondaries.is_empty() {
                 tracker.barriers[log as usize] = None;
                 secondaries.retain(|id, name| !is_alone && of_type.keeps_up(tracker, &state, id, name, policy.config.failover.max_lag));
-            } else if !of_type.has_confirmed_all(tracker, &state) {
+            } else if of_type.has_confirmed_all(tracker, &state) {
+                // A promoted DR secondary of a member may lack what that member has confirmed.
+                secondaries.retain(|id, name| {
+                    state.candidates.contains_key(id) || of_type.keeps_up(tracker, &state, id, name, policy.config.failover.timeout)
+                });
+            } else {
                 secondaries.clear();
             }
             candidates.extend(secondaries.into_keys().filter(|id| voters.contains_key(id)).map(|id| (id, of_type.kind())));

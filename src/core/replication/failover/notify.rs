@@ -296,6 +296,12 @@ impl Replication {
     /// Fences this primary after the generation `by` has begun elsewhere. It may be the same generation, if the other cluster was the first
     /// to notify.
     async fn fence_self(&self, by: Generation) -> Result<(), EngineError> {
+        // A DR promotion without loss continues the generation under another cluster id, which looks like a tie. Discovery decides a real one.
+        let has_taken_over =
+            |dr: Arc<Self>| dr.role_record().is_ok_and(|record| record.promotion.is_some_and(|promotion| promotion.is_lossless));
+        if by == self.role().generation() && self.dr().is_some_and(has_taken_over) {
+            return Ok(());
+        }
         let event = if by == self.role().generation() { RoleEvent::LoseTie } else { RoleEvent::PromotedElsewhere(by) };
         if self.role().is_primary() && self.try_change_role(&event, |_| Ok(())).await?.is_ok() {
             tracing::error!(%by, "another cluster was promoted, this primary rejects shared writes");
