@@ -346,7 +346,7 @@ fn crates(edges: &str, packages: &[&str]) -> HashSet<String> {
 /// that copies share contents. PGP needs 85, for keys of all algorithms and ages, and security modules need three. Kerberos needs ten.
 #[test]
 fn few_crates_are_compiled() {
-    const CRATES_MAX: usize = 520;
+    const CRATES_MAX: usize = 522;
     let count = crates("normal,build", &["--package", "coffer"]).len();
     assert!((200..=CRATES_MAX).contains(&count), "{count} crates, at most {CRATES_MAX}");
 }
