@@ -57,7 +57,7 @@ mod tests {
         let acceptor = Identity::load(Tls { cert_file, key_file, client_ca_file: None, versions: vec![accepted] }).unwrap().acceptor();
         let mut roots = RootCertStore::empty();
         roots.add(generated.cert.der().clone()).unwrap();
-        let config = ClientConfig::builder_with_provider(acceptor.config().crypto_provider().clone()).with_protocol_versions(&[offered]);
+        let config = ClientConfig::builder_with_provider(tls::PROVIDER.clone()).with_protocol_versions(&[offered]);
         let connector = tokio_rustls::TlsConnector::from(Arc::new(config.unwrap().with_root_certificates(roots).with_no_client_auth()));
         let (client, server) = tokio::io::duplex(16 * 1024);
         let (_client, server) = tokio::join!(connector.connect("localhost".try_into().unwrap(), client), acceptor.accept(server));
