@@ -104,7 +104,13 @@ async fn a_voter_returns_after_the_log_was_compacted_and_keeps_the_state_through
     for generation in 2..LOG_ENTRIES * 5 {
         register(&a, generation).await;
     }
-    assert!((lock(&net.disks)["a"].matches("payload").count() as u64) < LOG_ENTRIES * 4);
+    // A leader purges only between two attempts to reach the voter.
+    let compacted = async {
+        while lock(&net.disks)["a"].matches("payload").count() as u64 >= LOG_ENTRIES * 4 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), compacted).await.unwrap();
     *lock(&net.cut) = [["a", "b"], ["a", "c"]].into();
     register(&b, 100).await;
     c.shutdown().await;
