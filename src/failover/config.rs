@@ -16,7 +16,7 @@ pub type VoterId = String;
 /// Voters by their ids.
 pub type Voters = BTreeMap<VoterId, Voter>;
 
-/// How to reach and authenticate a voter. Nothing here is secret.
+/// Addresses and certificates of a voter. Nothing here is secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Voter {

@@ -17,7 +17,7 @@ const PROMOTION_TIME_MIN: Duration = Duration::from_secs(4);
 /// Of two candidates, the greater one runs first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Preference {
-    /// How the candidate follows the primary.
+    /// Replication type of the candidate.
     pub kind: SecondaryKind,
     /// Records that another candidate could not fetch from this one.
     pub dr_wal: u64,

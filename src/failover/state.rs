@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::VoterId;
 
-/// How a candidate follows the primary. A DR secondary is preferred, because it has the tokens and leases.
+/// Replication type of a candidate. A DR secondary is preferred, because it has the tokens and leases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SecondaryKind {
@@ -42,7 +42,7 @@ pub struct Election {
     pub generation: u64,
 }
 
-/// What the sites have agreed on.
+/// The replicated state of the failover group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupState {

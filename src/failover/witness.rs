@@ -23,12 +23,12 @@ const NAME: &str = "witness";
 const TOKEN_BYTES_MAX: usize = 8 * 1024;
 const CONFIGURE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// What an operator passes from a witness to the primary.
+/// The token with which a primary pairs a witness.
 #[derive(Serialize, Deserialize)]
 pub struct JoinToken {
     /// The id of the witness.
     pub id: VoterId,
-    /// How to reach and authenticate it.
+    /// Address and certificates of the witness.
     pub voter: Voter,
     /// Valid until the witness is paired.
     pub secret: String,

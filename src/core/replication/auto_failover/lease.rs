@@ -1,4 +1,4 @@
-//! What the failover group allows a primary: to accept writes, and at `sync`, to acknowledge them without a type of secondary.
+//! A primary's permissions from the group: to accept writes, and at `sync`, to acknowledge them without a type of secondary.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -15,7 +15,7 @@ use coffer_failover::{Candidates, Election, Group, GroupState, Rank, VoterId};
 use coffer_sdk::EngineError;
 use coffer_types::WalIndex;
 
-/// What secondaries must acknowledge to be candidates.
+/// Log positions that secondaries must acknowledge to be candidates.
 #[derive(Default)]
 pub(super) struct CandidateTracker {
     /// The oldest sampled end of the log that each secondary lacks, with its time.
