@@ -1,5 +1,5 @@
-//! Real servers for tests: databases, Consul, Nomad, OpenLDAP, a Kerberos KDC and moto. Each has its own folder and port, and stops when it is
-//! dropped.
+//! Real servers for tests: databases, Consul, Nomad, OpenLDAP, a Kerberos KDC, moto and Vault. Each has its own folder and port, and stops
+//! when it is dropped.
 
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
@@ -12,10 +12,12 @@ pub mod mongodb;
 pub mod moto;
 pub mod nomad;
 mod postgres;
+pub mod proxy;
 pub mod rabbitmq;
 mod redis;
 mod requirement;
 pub mod slapd;
+pub mod vault;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

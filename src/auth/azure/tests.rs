@@ -1,11 +1,12 @@
 //! Logins of managed identities, with mocks of Microsoft Entra and Azure Resource Manager.
 
+mod stand_in;
+
 use serde_json::{Map, Value, json};
 
 use super::KIND;
 use crate::signer::Signer;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
-use coffer_sdk::external::web;
 use coffer_sdk::harness::Harness;
 use coffer_sdk::{Body, ClientConnection, Grant, RenewalRequest, Reply};
 use coffer_types::{Timestamp, Ttl};
@@ -20,47 +21,7 @@ fn id(rest: &str) -> String {
 /// Configures a mount whose tenant signs with `signer`, and whose application can read resources.
 async fn tenant(signer: &Signer) -> Harness {
     let mut harness = Harness::new(&KIND, &[]);
-    let jwk = signer.jwk();
-    web::serve(&harness.connector, "login.example", 443, move |requested| match (requested.method.as_str(), requested.path.as_str()) {
-        ("GET", "/tenant-1/.well-known/openid-configuration") => {
-            (200, json!({ "issuer": ISSUER, "jwks_uri": "https://login.example/keys" }))
-        }
-        ("GET", "/keys") => (200, json!({ "keys": [jwk] })),
-        ("POST", "/tenant-1/oauth2/v2.0/token") => {
-            let is_known =
-                requested.body.contains("client_id=app&client_secret=hunter2%26&scope=https%3A%2F%2Fmanagement.example%2F.default");
-            assert!(requested.body.starts_with("grant_type=client_credentials&"), "{}", requested.body);
-            if is_known { (200, json!({ "token_type": "Bearer", "access_token": "at", "expires_in": 3599 })) } else { (401, json!({})) }
-        }
-        _ => (404, Value::Null),
-    });
-    web::serve(&harness.connector, "management.example", 443, |requested| {
-        assert_eq!((requested.method.as_str(), requested.authorization.as_str()), ("GET", "Bearer at"));
-        let below = format!("/subscriptions/{SUBSCRIPTION}/");
-        let own = id("Microsoft.ManagedIdentity/userAssignedIdentities/Shared");
-        match requested.path.strip_prefix(&below).unwrap() {
-            "resourceGroups/shop/providers/microsoft.compute/virtualmachines/web?api-version=2023-03-01" => (
-                200,
-                json!({ "location": "westeurope", "identity": { "principalId": "o1", "tenantId": "tenant-1", "type": "SystemAssigned" } }),
-            ),
-            "resourceGroups/shop/providers/microsoft.compute/virtualmachinescalesets/pool?api-version=2023-03-01" => {
-                (200, json!({ "location": "northeurope", "identity": { "type": "UserAssigned", "userAssignedIdentities": { own: {} } } }))
-            }
-            "providers/microsoft.web?api-version=2021-04-01" => (
-                200,
-                json!({ "namespace": "Microsoft.Web", "resourceTypes": [
-                { "resourceType": "serverFarms", "apiVersions": ["2030-01-01"] },
-                { "resourceType": "sites", "apiVersions": ["2024-11-01-preview", "2024-04-01", "2020-01-01"] },
-            ] }),
-            ),
-            "resourceGroups/shop/providers/microsoft.web/sites/fun?api-version=2024-04-01" => (
-                200,
-                json!({ "location": "westeurope",
-                "identity": { "userAssignedIdentities": { own: { "principalId": "o1", "clientId": "c" } } } }),
-            ),
-            _ => (404, json!({ "error": { "code": "ResourceNotFound" } })),
-        }
-    });
+    stand_in::serve(&harness.connector, signer, ["login.example", "management.example"], "https://management.example/.default");
     let config = json!({ "tenant_id": "tenant-1", "resource": "https://coffer.example", "client_id": "app", "client_secret": "hunter2&\n",
         "login_url": "https://login.example/", "management_url": "https://management.example" });
     harness.call(Update, "config", config).await.unwrap();

@@ -105,7 +105,8 @@ impl Config {
     pub(super) fn endpoint(&self, service: &str) -> String {
         let own = self.endpoints.get(service).and_then(Value::as_str).filter(|url| !url.is_empty());
         let usual = SERVICES.iter().find(|(name, _)| *name == service).map_or("", |(_, url)| url);
-        let url = own.unwrap_or(usual).trim_end_matches('/');
+        // In Vault, the endpoint of `compute` includes the API's base path.
+        let url = own.unwrap_or(usual).trim_end_matches('/').trim_end_matches("/compute/v1");
         if url.contains("://") { url.to_owned() } else { format!("https://{url}") }
     }
 

@@ -1,5 +1,7 @@
 //! Logins of service accounts and instances, with mocks of Google's services.
 
+mod stand_in;
+
 use std::sync::OnceLock;
 
 use serde_json::{Value, json};
@@ -8,7 +10,6 @@ use super::KIND;
 use crate::signer::Signer;
 use coffer_crypto::jws::{Algorithm, SigningKey};
 use coffer_sdk::Operation::{List, Read, Update};
-use coffer_sdk::external::web;
 use coffer_sdk::harness::Harness;
 use coffer_sdk::{Body, ClientConnection, Grant, RenewalRequest, Reply};
 use coffer_types::{Timestamp, Ttl};
@@ -37,53 +38,7 @@ struct Signers {
 async fn cloud(config: Value) -> (Harness, Signers) {
     let mut harness = Harness::new(&KIND, &[]);
     let signers = Signers { google: Signer::new("RS256", "g"), account: Signer::new("RS256", "a") };
-    let (google, account) = (signers.google.jwk(), signers.account.jwk());
-    web::serve(&harness.connector, "api.example", 80, move |requested| match requested.path.as_str() {
-        "/oauth2/v3/certs" => (200, json!({ "keys": [google] })),
-        "/service_accounts/v1/jwk/web@shop-1.iam.gserviceaccount.com" | "/service_accounts/v1/jwk/111" => {
-            (200, json!({ "keys": [account] }))
-        }
-        other => panic!("nobody may be asked for {other}"),
-    });
-    web::serve(&harness.connector, "token.example", 80, |requested| {
-        assert!(
-            requested.body.starts_with("grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion=ey"),
-            "{}",
-            requested.body
-        );
-        (200, json!({ "access_token": "at", "expires_in": 3599, "token_type": "Bearer" }))
-    });
-    web::serve(&harness.connector, "iam.example", 80, |requested| {
-        assert_eq!(requested.authorization, "Bearer at");
-        match requested.path.as_str() {
-            "/v1/projects/-/serviceAccounts/web%40shop%2D1%2Eiam%2Egserviceaccount%2Ecom" | "/v1/projects/-/serviceAccounts/111" => {
-                (200, json!({ "email": EMAIL, "uniqueId": "111", "projectId": "shop-1", "oauth2ClientId": "111" }))
-            }
-            _ => (404, json!({ "error": { "code": 404 } })),
-        }
-    });
-    web::serve(&harness.connector, "compute.example", 80, |requested| {
-        assert_eq!(requested.authorization, "Bearer at");
-        let link = "https://www.googleapis.com/compute/v1/projects/shop-1/zones/europe-west1-b/instances/web";
-        let path = requested.path.strip_prefix("/compute/v1/projects/shop%2D1/").unwrap();
-        let (path, filter) = path.split_once("?filter=").unwrap_or((path, ""));
-        match (requested.method.as_str(), path) {
-            ("GET", "zones/europe%2Dwest1%2Db/instances/web") => {
-                (200, json!({ "id": "42", "name": "web", "selfLink": link, "labels": { "env": "prod" } }))
-            }
-            ("POST", "zones/europe%2Dwest1%2Db/instanceGroups/pool/listInstances") => {
-                assert!(filter.starts_with("instance%20eq%20https%3A%2F%2F"), "{filter}");
-                (200, json!({ "items": [{ "instance": link, "status": "RUNNING" }] }))
-            }
-            ("POST", "regions/europe%2Dwest1/instanceGroups/empty/listInstances") => (200, json!({ "kind": "none" })),
-            _ => (404, Value::Null),
-        }
-    });
-    web::serve(&harness.connector, "crm.example", 80, |requested| {
-        assert_eq!((requested.method.as_str(), requested.path.as_str()), ("POST", "/v1/projects/shop%2D1:getAncestry"));
-        let one = |kind: &str, id: &str| json!({ "resourceId": { "type": kind, "id": id } });
-        (200, json!({ "ancestor": [one("project", "shop-1"), one("organization", "9")] }))
-    });
+    stand_in::serve(&harness.connector, &signers);
     let mut all = json!({ "custom_endpoint": { "api": "http://api.example", "iam": "http://iam.example/", "crm": "http://crm.example",
         "compute": "http://compute.example" } });
     all.as_object_mut().unwrap().extend(config.as_object().unwrap().clone());

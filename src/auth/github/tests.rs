@@ -9,6 +9,7 @@ use super::KIND;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::harness::Harness;
 use coffer_sdk::{Body, Grant, RenewalRequest, Reply};
+use coffer_testkit::vault::Vault;
 
 /// Token, name and teams of each member.
 type Members = Arc<Mutex<Vec<(&'static str, &'static str, Vec<Value>)>>>;
@@ -146,4 +147,17 @@ async fn invalid_input_is_refused_with_the_reason() {
     // With an id, GitHub is not called.
     harness.call(Update, "config", json!({ "organization": "a", "organization_id": 1 })).await.unwrap();
     assert_eq!(harness.connector.called().len(), 1);
+}
+
+#[tokio::test]
+async fn vault_works_with_the_stand_in() {
+    let (harness, members) = configured().await;
+    let Some(vault) = Vault::start(harness.connector.clone(), "auth/github").await else { return };
+    *members.lock().unwrap() = vec![("b0b", "Bob", vec![team("Core Team", "core-team", 7)]), ("m", "Mallory", Vec::new())];
+    vault.write("auth/github/config", json!({ "organization": "acme", "base_url": "http://github.example/api/v3/" })).await;
+    vault.write("auth/github/map/teams/core-team", json!({ "value": "core" })).await;
+    let log_in = |token| vault.call("POST", "auth/github/login", json!({ "token": token }));
+    assert_eq!(log_in("b0b").await.unwrap()["auth"]["policies"], json!(["core", "default"]));
+    assert!(log_in("m").await.unwrap_err().contains("not part of required org"));
+    assert!(log_in("x").await.unwrap_err().contains("401"));
 }

@@ -5,6 +5,7 @@ mod principals;
 mod role_tags;
 mod rotation;
 mod stand_in;
+mod vault;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -23,7 +24,8 @@ const ACCOUNT: &str = "123456789012";
 async fn cloud() -> Harness {
     let mut harness = Harness::new(&KIND, &[]);
     web::serve(&harness.connector, "sts.example", 8443, |requested| {
-        assert_eq!((requested.method.as_str(), requested.path.as_str()), ("POST", "/"));
+        // Vault has its own endpoint, because it appends a second slash.
+        assert!(requested.method == "POST" && (requested.path == "/" || requested.path.starts_with("/vault/")), "{}", requested.path);
         assert_eq!(requested.body, "Action=GetCallerIdentity&Version=2011-06-15");
         let response = |arn: &str, id: &str| {
             let result = format!("<Arn>arn:aws:{arn}</Arn><UserId>{id}</UserId><Account>{ACCOUNT}</Account>");
@@ -41,6 +43,7 @@ async fn cloud() -> Harness {
             Some("ann") => response(&format!("iam::{ACCOUNT}:user/dev/ann"), "AIDA1"),
             Some("moved") => (302, String::new()),
             Some("down") => (503, String::new()),
+            _ if requested.authorization.contains("Credential=VAULT/") => response(&format!("iam::{ACCOUNT}:user/vault"), "AIDA2"),
             _ => (403, "<ErrorResponse><Error><Code>SignatureDoesNotMatch</Code></Error></ErrorResponse>".to_owned()),
         };
         (status, Value::String(xml))

@@ -87,7 +87,8 @@ fn respond(Account { owner, instance_state, role_id, tag }: &Account, form: &Has
     let (role_arn, profile_arn) =
         (format!("arn:aws:iam::{owner}:role/team/Web"), format!("arn:aws:iam::{owner}:instance-profile/team/web"));
     let error = |code: &str| (400, format!("<Response><Error><Code>{code}</Code></Error></Response>"));
-    let xml = match form["Action"].as_str() {
+    let action = form["Action"].as_str();
+    let xml = match action {
         "DescribeInstances" if form["InstanceId.1"] == INSTANCE => format!(
             "<reservationSet><item><ownerId>{owner}</ownerId><groupSet/><instancesSet><item>\
              <networkInterfaceSet><item><subnetId>subnet-other</subnetId><vpcId>vpc-other</vpcId>\
@@ -104,5 +105,7 @@ fn respond(Account { owner, instance_state, role_id, tag }: &Account, form: &Has
         "GetRole" if form["RoleName"] == "Web" => format!("<Role><Arn>{role_arn}</Arn><RoleId>{role_id}</RoleId></Role>"),
         _ => return error("NoSuchEntity"),
     };
-    (200, format!("<Response>{xml}</Response>"))
+    // IAM wraps its results, EC2 doesn't.
+    let xml = if action == "DescribeInstances" { xml } else { format!("<{action}Result>{xml}</{action}Result>") };
+    (200, format!("<{action}Response>{xml}</{action}Response>"))
 }

@@ -14,6 +14,7 @@ use crate::testing::{NoPrimary, TestCore, TestNode};
 use coffer_sdk::Operation::Update;
 use coffer_sdk::external::TestConnector;
 use coffer_sdk::{AuthInfo, Request};
+use coffer_testkit::vault::Vault;
 
 /// Creates a core that reaches only the servers of `connector`.
 async fn core(connector: &Arc<TestConnector>) -> TestCore {
@@ -66,13 +67,33 @@ async fn validate(test: &TestCore, namespace: &str, requirement: &Value, payload
     Ok(test.core.serve(request).await?.auth.unwrap())
 }
 
+/// Starts Vault with the user `ann`, whose logins require one MFA method.
+async fn start_vault(connector: Arc<TestConnector>, kind: &str, settings: Value) -> Option<Vault> {
+    let vault = Vault::start(connector, "auth/userpass").await?;
+    vault.write("auth/userpass/users/ann", json!({ "password": "right" })).await;
+    let login = vault.write("auth/userpass/login/ann", json!({ "password": "right" })).await;
+    vault.write("identity/entity", json!({ "id": login["auth"]["entity_id"], "name": "ann" })).await;
+    let method = vault.write(&format!("identity/mfa/method/{kind}"), settings).await;
+    let rule = json!({ "mfa_method_ids": [method["data"]["method_id"]], "auth_method_types": ["userpass"] });
+    vault.write("identity/mfa/login-enforcement/all", rule).await;
+    Some(vault)
+}
+
+/// Logs `ann` in to Vault with a push notification.
+async fn log_in_to_vault(vault: &Vault) -> Result<Value, String> {
+    let login = vault.write("auth/userpass/login/ann", json!({ "password": "right" })).await;
+    let requirement = &login["auth"]["mfa_requirement"];
+    let method = requirement["mfa_constraints"]["all"]["any"][0]["id"].as_str().unwrap();
+    vault.call("POST", "sys/mfa/validate", json!({ "mfa_request_id": requirement["mfa_request_id"], "mfa_payload": { method: [] } })).await
+}
+
 #[track_caller]
 fn has_token(login: Result<AuthInfo, RequestError>) {
     assert!(login.unwrap().client_token.expose().starts_with("hvs."));
 }
 
 #[track_caller]
-fn refused<T: std::fmt::Debug>(result: Result<T, RequestError>, part: &str) {
+fn refused<T: std::fmt::Debug>(result: Result<T, impl ToString>, part: &str) {
     let error = result.unwrap_err().to_string();
     assert!(error.contains(part), "{error}");
 }

@@ -2,6 +2,7 @@
 
 mod delays;
 mod tenant;
+mod vault;
 
 use std::sync::{Arc, Mutex};
 
@@ -13,7 +14,7 @@ use coffer_sdk::Operation::{Delete, Read, Update};
 use coffer_sdk::harness::Harness;
 use coffer_sdk::{Body, LeaseSpec};
 use coffer_types::Ttl;
-use tenant::{READER, Tenant};
+use tenant::{FIRST_KEY, READER, Tenant};
 
 async fn mounted() -> (Harness, Arc<Mutex<Tenant>>) {
     let mut harness = Harness::new(&KIND, &[]);
@@ -198,7 +199,7 @@ async fn a_moved_mount_issues_and_revokes_credentials() {
     let rows = json!({
         "config": {
             "subscription_id": "sub", "tenant_id": "tenant", "client_id": "coffer-client", "client_secret": "old", "environment": "",
-            "client_secret_key_id": "", "new_client_secret": "first", "new_client_secret_key_id": "key-0",
+            "client_secret_key_id": "", "new_client_secret": "first", "new_client_secret_key_id": FIRST_KEY,
             "new_client_secret_created": "2025-12-31T23:59:30Z", "new_client_secret_expiration_date": "2026-06-01T00:00:00Z",
             "root_password_ttl": 15_768_000_000_000_000_i64, "root_password_expiration_date": "0001-01-01T00:00:00Z",
             "identity_token_ttl": 0, "rotation_schedule": "0 3 * * *",
@@ -222,7 +223,7 @@ async fn a_moved_mount_issues_and_revokes_credentials() {
     let data = json!({ "app_object_id": id, "role_assignment_ids": assignments, "group_membership_ids": null, "role": "new" });
     harness.revoke(&moved_lease(&KIND, "service_principal", data).unwrap()).await.unwrap();
     assert_eq!(counts(&tenant), (2, 0, 0));
-    let data = json!({ "app_object_id": "existing", "key_id": "key-0", "role": "persisted" });
+    let data = json!({ "app_object_id": "existing", "key_id": FIRST_KEY, "role": "persisted" });
     harness.revoke(&moved_lease(&KIND, "static_service_principal", data).unwrap()).await.unwrap();
     assert_eq!(tenant.lock().unwrap().log_in("existing-client", "first"), None);
     assert!(moved_lease(&KIND, "service_principal", json!({})).is_none());

@@ -10,8 +10,10 @@ use serde_json::{Value, json};
 
 use coffer_sdk::external::TestConnector;
 use coffer_sdk::external::web::{RecordedRequest, serve_with_headers};
+use coffer_testkit::vault::entra_discovery;
 
 pub const READER: &str = "/subscriptions/sub/providers/Microsoft.Authorization/roleDefinitions/reader";
+pub const FIRST_KEY: &str = "00000000-0000-4000-8000-000000000000";
 const GRAPH: &str = "graph.microsoft.com";
 const MANAGEMENT: &str = "management.azure.com";
 /// Ids and names.
@@ -66,7 +68,8 @@ impl Tenant {
     pub fn serve(connector: &TestConnector) -> Arc<Mutex<Self>> {
         let mut tenant = Self::default();
         for name in ["coffer", "existing"] {
-            let passwords = [json!({ "keyId": "key-0", "displayName": null, "secretText": "first" })];
+            let passwords =
+                [json!({ "keyId": FIRST_KEY, "displayName": null, "endDateTime": "2099-01-01T00:00:00Z", "secretText": "first" })];
             let application = json!({ "id": name, "appId": format!("{name}-client"), "principal": "p", "passwordCredentials": passwords });
             tenant.applications.insert(name.to_owned(), application);
         }
@@ -100,15 +103,17 @@ impl Tenant {
     fn respond(&mut self, host: &str, request: &RecordedRequest) -> (u16, Value) {
         if request.path == "/tenant/oauth2/v2.0/token" {
             let form: BTreeMap<String, String> = url::form_urlencoded::parse(request.body.as_bytes()).into_owned().collect();
+            let scope = form["scope"].split(' ').next().unwrap().replace("management.core.windows.net/", MANAGEMENT);
             return match self.log_in(&form["client_id"], &form["client_secret"]) {
-                Some(_) => (200, json!({ "access_token": format!("for-{}", form["scope"]), "expires_in": 3599 })),
+                Some(_) => (200, json!({ "access_token": format!("for-{scope}"), "expires_in": 3599 })),
                 None => (401, json!({ "error": "invalid_client", "error_description": "AADSTS7000215: Invalid client secret provided." })),
             };
         }
         if request.authorization != format!("Bearer for-https://{host}/.default") {
-            return error(401, "InvalidAuthenticationToken", "Invalid audience.");
+            return entra_discovery(&request.path).unwrap_or_else(|| error(401, "InvalidAuthenticationToken", "Invalid audience."));
         }
-        let (path, body) = (percent_decode_str(&request.path).decode_utf8_lossy(), serde_json::from_str(&request.body).unwrap_or_default());
+        let path = request.path.replace('+', " ");
+        let (path, body) = (percent_decode_str(&path).decode_utf8_lossy(), serde_json::from_str(&request.body).unwrap_or_default());
         match host {
             GRAPH => self.graph(request, path.strip_prefix("/v1.0/").unwrap(), body),
             _ => self.management(&request.method, path.strip_suffix("api-version=2022-04-01").unwrap().trim_end_matches(['?', '&']), body),
@@ -157,15 +162,15 @@ impl Tenant {
             if method != "PATCH" || request.headers.get("prefer").is_none_or(|value| value != "create-if-missing") {
                 return missing();
             }
-            let id = self.id("object");
-            assert!(body["displayName"].is_string());
-            (body["id"], body["appId"], body["uniqueName"]) = (json!(id), json!(self.id("client")), json!(name));
-            body["passwordCredentials"] = json!([]);
-            self.applications.insert(id, body.clone());
-            return (201, body);
+            body["uniqueName"] = json!(name);
+            return self.create_application(body);
         }
         let removed = |was_there: bool| if was_there { (204, json!("")) } else { missing() };
         match (method, &path.split('/').collect::<Vec<_>>()[..]) {
+            ("POST", ["applications"]) => self.create_application(body),
+            ("POST", ["servicePrincipals", id, action]) => self.application(method, &self.find("principal", id).unwrap(), action, body),
+            // Takes effect with the deletion of the application.
+            ("DELETE", ["servicePrincipals", id]) => removed(self.find("principal", id).is_some()),
             (_, ["applications", id, action @ ..]) => self.application(method, id, &action.concat(), body),
             ("POST", ["servicePrincipals"]) if self.lag > 0 => {
                 self.lag -= 1;
@@ -194,8 +199,16 @@ impl Tenant {
         }
     }
 
+    fn create_application(&mut self, mut body: Value) -> (u16, Value) {
+        let id = self.id("object");
+        assert!(body["displayName"].is_string());
+        (body["id"], body["appId"], body["passwordCredentials"]) = (json!(id), json!(self.id("client")), json!([]));
+        self.applications.insert(id, body.clone());
+        (201, body)
+    }
+
     fn application(&mut self, method: &str, id: &str, action: &str, body: Value) -> (u16, Value) {
-        let (key_id, secret) = (self.id("key"), self.id("secret"));
+        let (key_id, secret) = (format!("00000000-0000-4000-8000-{:012}", self.serial + 1), self.id("secret"));
         let Some(application) = self.applications.get_mut(id) else { return missing() };
         let passwords = application["passwordCredentials"].as_array_mut().unwrap();
         match (method, action) {

@@ -4,17 +4,27 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{KIND, created, refused};
 use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::external::ConnectionStream;
 use coffer_sdk::harness::Harness;
+use coffer_testkit::proxy::listen;
+use coffer_testkit::vault::Vault;
 
 /// Password and granted statements by name.
 pub(super) type Users = Arc<Mutex<BTreeMap<String, (String, Vec<String>)>>>;
 
 fn string(text: &str) -> Vec<u8> {
     [&u16::try_from(text.len()).unwrap().to_be_bytes(), text.as_bytes()].concat()
+}
+
+/// Encodes a result with the text column `data_center` of a system table.
+fn datacenters(table: &str, rows: &[&str]) -> Vec<u8> {
+    let int = |number: usize| u32::try_from(number).unwrap().to_be_bytes().to_vec();
+    let head = [[2, 1, 1].map(int).concat(), ["system", table, "data_center"].map(string).concat(), vec![0, 0x0D], int(rows.len())];
+    head.into_iter().chain(rows.iter().flat_map(|row| [int(row.len()), row.as_bytes().to_vec()])).flatten().collect()
 }
 
 fn execute(users: &Users, statement: &str) -> Result<(), (u32, String)> {
@@ -28,7 +38,7 @@ fn execute(users: &Users, statement: &str) -> Result<(), (u32, String)> {
         ["LIST ROLES OF" | "DROP USER", name, ..] if !users.contains_key(name) => {
             return Err((0x2200, format!("<role {name}> doesn't exist")));
         }
-        ["LIST ROLES OF", _, "NORECURSIVE"] => {}
+        ["LIST ROLES OF", _, "NORECURSIVE"] | ["LIST ALL"] => {}
         ["DROP USER", name, ""] => drop(users.remove(name)),
         ["ALTER USER", name, "WITH PASSWORD", password, ""] => password.clone_into(&mut users.get_mut(name).unwrap().0),
         [grant, name, ""] if grant.starts_with("GRANT") => users.get_mut(name).unwrap().1.push(grant.to_owned()),
@@ -37,10 +47,10 @@ fn execute(users: &Users, statement: &str) -> Result<(), (u32, String)> {
     Ok(())
 }
 
-async fn session(mut stream: DuplexStream, users: Users) {
+async fn session(mut stream: impl ConnectionStream, users: Users) {
     let (mut header, mut is_logged_in) = ([0; 9], false);
     while stream.read_exact(&mut header).await.is_ok() {
-        let [4, 0, 0, 0, opcode, length @ ..] = header else { panic!("unexpected header {header:?}") };
+        let [4, 0, id_high, id_low, opcode, length @ ..] = header else { panic!("unexpected header {header:?}") };
         let mut body = vec![0; u32::from_be_bytes(length) as usize];
         stream.read_exact(&mut body).await.unwrap();
         let long = || {
@@ -61,16 +71,21 @@ async fn session(mut stream: DuplexStream, users: Users) {
                 }
             }
             0x05 => Ok((0x06, vec![0, 0])),
-            // Rows without metadata: one column, one row.
-            0x07 if is_logged_in && long().0 == "SELECT data_center FROM system.local" => {
-                Ok((0x08, [[2_u32, 4, 1, 1, 4].map(u32::to_be_bytes).concat(), b"east".to_vec()].concat()))
-            }
-            // Consistency `LOCAL_QUORUM`, and no flags.
-            0x07 if is_logged_in && long().1 == [0, 6, 0] => execute(&users, long().0).map(|()| (0x08, vec![0, 0, 0, 1])),
+            // A driver registers for events.
+            0x0B if is_logged_in => Ok((0x02, Vec::new())),
+            0x07 if is_logged_in => match long() {
+                ("SELECT data_center FROM system.local" | "SELECT * FROM system.local WHERE key='local'", _) => {
+                    Ok((0x08, datacenters("local", &["east"])))
+                }
+                ("SELECT * FROM system.peers", _) => Ok((0x08, datacenters("peers", &[]))),
+                // Consistency `LOCAL_QUORUM`: without flags, or with a page size and a timestamp.
+                (statement, [0, 6, 0] | [0, 6, 0x24, ..]) => execute(&users, statement).map(|()| (0x08, vec![0, 0, 0, 1])),
+                query => Err((0x000A, format!("Unexpected query {query:?}"))),
+            },
             _ => Err((0x000A, "Unexpected message".to_owned())),
         };
         let (opcode, body) = result.unwrap_or_else(|(code, text): (u32, _)| (0, [code.to_be_bytes().to_vec(), string(&text)].concat()));
-        let frame = [&[0x84, 0, 0, 0, opcode][..], &u32::try_from(body.len()).unwrap().to_be_bytes(), &body].concat();
+        let frame = [&[0x84, 0, id_high, id_low, opcode][..], &u32::try_from(body.len()).unwrap().to_be_bytes(), &body].concat();
         stream.write_all(&frame).await.unwrap();
     }
 }
@@ -118,4 +133,26 @@ async fn users_are_created_completely_or_not_at_all() {
     assert!(refused(&mut harness, "static-roles/old", role("other")).await.contains("has no user"));
     harness.call(Update, "static-roles/old", role("legacy")).await.unwrap();
     assert_eq!(harness.data(Read, "static-creds/old", Value::Null).await["password"], user("legacy").0);
+}
+
+#[tokio::test]
+async fn vault_works_with_the_stand_in() {
+    let harness = Harness::new(&KIND, &[]);
+    let users = cassandra(&harness);
+    let Some(vault) = Vault::start(harness.connector.clone(), "mounts/database").await else { return };
+    let served = users.clone();
+    let port = listen(move |stream| session(stream, served.clone())).await;
+    let connection = json!({
+        "plugin_name": "cassandra-database-plugin", "allowed_roles": "*", "hosts": "127.0.0.1", "port": port, "protocol_version": 4,
+        "consistency": "local_quorum", "local_datacenter": "east", "username": "manager", "password": "first", "connect_timeout": "30s",
+    });
+    vault.write("database/config/c", connection).await;
+    vault.write("database/rotate-root/c", json!({})).await;
+    assert_ne!(users.lock().unwrap()["manager"].0, "first");
+
+    vault.write("database/roles/app", json!({ "db_name": "c" })).await;
+    let user = vault.read("database/creds/app").await;
+    assert_eq!(users.lock().unwrap()[user["data"]["username"].as_str().unwrap()].0, user["data"]["password"]);
+    vault.revoke(&user).await.unwrap();
+    assert_eq!(users.lock().unwrap().len(), 2);
 }

@@ -10,6 +10,7 @@ use coffer_sdk::Operation::{Read, Update};
 use coffer_sdk::base64;
 use coffer_sdk::external::web::{RecordedRequest, serve};
 use coffer_sdk::harness::Harness;
+use coffer_testkit::vault::Vault;
 
 /// Users and roles by path, such as `user/manager`.
 pub(super) type Objects = Arc<Mutex<BTreeMap<String, Value>>>;
@@ -26,12 +27,12 @@ fn respond(objects: &mut BTreeMap<String, Value>, request: &RecordedRequest) -> 
     assert!(body.is_null() || request.headers["content-type"] == "application/json");
     match request.method.as_str() {
         "GET" if path == "_authenticate" || objects.contains_key(path) => (200, json!({})),
-        "PUT" if path.starts_with("role/") && body.get("indices").is_none() => error(400, "failed to parse role"),
-        "PUT" => (200, json!({ "created": objects.insert(path.to_owned(), body).is_none() })),
-        "POST" => {
+        "POST" if path.ends_with("/_password") => {
             objects.get_mut(path.strip_suffix("/_password").unwrap()).unwrap()["password"] = body["password"].clone();
             (200, json!({}))
         }
+        "PUT" | "POST" if path.starts_with("role/") && body.get("indices").is_none() => error(400, "failed to parse role"),
+        "PUT" | "POST" => (200, json!({ "created": objects.insert(path.to_owned(), body).is_none() })),
         "DELETE" if objects.remove(path).is_some() => (200, json!({ "found": true })),
         _ => (404, json!({ "found": false })),
     }
@@ -105,4 +106,25 @@ async fn invalid_connections_are_rejected() {
         let error = refused(&mut harness, "config/es", connection(field, value)).await;
         assert!(error.contains(part) && !error.contains("secret"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn vault_works_with_the_stand_in() {
+    let harness = Harness::new(&KIND, &[]);
+    let objects = elasticsearch(&harness);
+    let object = |path: &str| objects.lock().unwrap()[path].clone();
+    let Some(vault) = Vault::start(harness.connector.clone(), "mounts/database").await else { return };
+    vault.write("database/config/es", connection("url", "https://db.example:9200")).await;
+    vault.write("database/rotate-root/es", json!({})).await;
+    assert_ne!(object("user/manager")["password"], "first");
+
+    let definition = json!({ "indices": [{ "names": ["*"], "privileges": ["read"] }] });
+    let statement = json!({ "elasticsearch_role_definition": definition }).to_string();
+    vault.write("database/roles/app", json!({ "db_name": "es", "creation_statements": statement })).await;
+    let user = vault.read("database/creds/app").await;
+    let name = user["data"]["username"].as_str().unwrap();
+    assert_eq!(object(&format!("user/{name}")), json!({ "password": user["data"]["password"], "roles": [name] }));
+    assert_eq!(object(&format!("role/{name}")), definition);
+    vault.revoke(&user).await.unwrap();
+    assert_eq!(objects.lock().unwrap().len(), 2);
 }

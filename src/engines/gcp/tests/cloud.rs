@@ -66,12 +66,18 @@ pub struct Cloud {
     pub is_broken: bool,
     /// Number of requests for a token so far.
     pub token_requests: u32,
+    /// Number of requests for policies without the version that preserves conditions.
+    pub unversioned_requests: u32,
     etag: u32,
     serial: u32,
 }
 
 fn error(status: u16, code: &str) -> (u16, Value) {
     (status, json!({ "error": { "code": status, "status": code, "message": "Text of the service." } }))
+}
+
+fn account(email: &str) -> (u16, Value) {
+    (200, json!({ "name": format!("projects/shop/serviceAccounts/{email}"), "projectId": "shop", "email": email }))
 }
 
 impl Cloud {
@@ -89,8 +95,8 @@ impl Cloud {
         self.serial += 1;
         let id = format!("key{}", self.serial);
         self.keys.insert(id.clone(), email.to_owned());
-        let file =
-            json!({ "client_email": email, "project_id": "shop", "private_key_id": id, "private_key": KEY_PAIR.1, "token_uri": TOKEN_URL });
+        let file = json!({ "type": "service_account", "client_email": email, "project_id": "shop", "private_key_id": id,
+            "private_key": KEY_PAIR.1, "token_uri": TOKEN_URL });
         (format!("projects/shop/serviceAccounts/{email}/keys/{id}"), file.to_string())
     }
 
@@ -120,7 +126,8 @@ impl Cloud {
         if request.authorization != format!("Bearer {ROOT} for {GOOGLE_SCOPE}") {
             return error(401, "UNAUTHENTICATED");
         }
-        let (line, body) = (format!("{} {}", request.method, request.path), serde_json::from_str(&request.body).unwrap_or(Value::Null));
+        let path = request.path.trim_end_matches("?alt=json&prettyPrint=false");
+        let (mut line, body) = (format!("{} {path}", request.method), serde_json::from_str(&request.body).unwrap_or(Value::Null));
         match line.strip_prefix("POST /bigquery/v2/projects/shop/datasets/d/tables/t:") {
             Some("getIamPolicy") if body == json!({ "options": { "requestedPolicyVersion": 1 } }) => {
                 return (200, json!({ "etag": self.etag.to_string() }));
@@ -128,6 +135,11 @@ impl Cloud {
             Some("setIamPolicy") => return self.write_policy("table", "bindings", request, &body),
             Some(_) => return error(400, "INVALID_ARGUMENT"),
             None => {}
+        }
+        let mut urls = POLICIES.iter().flat_map(|(_, read, write)| [*read, *write]);
+        if let Some(url) = urls.find(|url| url.starts_with(&format!("{line}?"))) {
+            self.unversioned_requests += 1;
+            url.clone_into(&mut line);
         }
         let field = if service == "bigquery" { "access" } else { "bindings" };
         match POLICIES.iter().find(|(other, _, _)| *other == service) {
@@ -138,7 +150,7 @@ impl Cloud {
                 error(500, "INTERNAL")
             }
             Some((_, _, write)) if line == *write => self.write_policy(service, field, request, &body),
-            _ if service.starts_with("iam") => self.iam(&request.method, &request.path, &body),
+            _ if service.starts_with("iam") => self.iam(&request.method, path, &body),
             _ => error(403, "PERMISSION_DENIED"),
         }
     }
@@ -164,14 +176,12 @@ impl Cloud {
             ("POST", ["shop", "serviceAccounts"]) => {
                 let id = body["accountId"].as_str().unwrap();
                 assert!(id.len() <= 30 && id.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-'), "{id}");
-                let is_new = self.accounts.insert(format!("{id}@shop.iam.gserviceaccount.com"));
-                if is_new { (200, json!({})) } else { error(409, "ALREADY_EXISTS") }
+                let email = format!("{id}@shop.iam.gserviceaccount.com");
+                if self.accounts.insert(email.clone()) { account(&email) } else { error(409, "ALREADY_EXISTS") }
             }
             (_, [_, _, email, "keys", _]) if !self.accounts.contains(*email) => error(403, "PERMISSION_DENIED"),
             (_, ["shop", "serviceAccounts", email, ..]) if !self.accounts.contains(*email) => error(404, "NOT_FOUND"),
-            ("GET", ["-", "serviceAccounts", email]) if self.accounts.contains(*email) => {
-                (200, json!({ "projectId": "shop", "email": email }))
-            }
+            ("GET", ["-" | "shop", "serviceAccounts", email]) if self.accounts.contains(*email) => account(email),
             ("DELETE", ["shop", "serviceAccounts", email]) => {
                 self.accounts.remove(*email);
                 self.keys.retain(|_, owner| owner != email);

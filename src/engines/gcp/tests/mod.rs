@@ -2,6 +2,7 @@
 
 mod cloud;
 mod migrate;
+mod vault;
 
 use std::sync::{Arc, Mutex};
 
@@ -83,6 +84,7 @@ async fn a_roleset_has_a_service_account_with_its_bindings() {
         "compute": own, "iam": own, "pubsub": own, "storage": own,
     });
     assert_eq!(policies(&cloud), expected);
+    assert_eq!(cloud.lock().unwrap().unversioned_requests, 0);
     cloud.lock().unwrap().lag = 1;
     let token = json!({ "token": format!("{first} for one two"), "token_ttl": 3599, "expires_at_seconds": harness.now.secs() + 3599 });
     assert_eq!(harness.data(Read, &format!("{path}/token"), Value::Null).await, token);

@@ -57,12 +57,17 @@ impl Okta {
     }
 }
 
-#[tokio::test]
-async fn okta_verifies_push_notifications_and_passcodes() {
+fn serve() -> (Arc<TestConnector>, Arc<Mutex<Okta>>) {
     let connector = Arc::new(TestConnector::default());
     let okta = Arc::new(Mutex::new(Okta { result: "SUCCESS", status_host: HOST, pushes: 0, polls: 0 }));
     let server = okta.clone();
     web::serve(&connector, HOST, 443, move |request| server.lock().unwrap().respond(request));
+    (connector, okta)
+}
+
+#[tokio::test]
+async fn okta_verifies_push_notifications_and_passcodes() {
+    let (connector, okta) = serve();
     let test = core(&connector).await;
     test.data(Update, "sys/namespaces/a", json!({})).await;
     let mut settings = json!({ "method_name": "okta", "org_name": "acme", "base_url": "okta.example", "api_token": "t0ken" });
@@ -97,4 +102,15 @@ async fn okta_verifies_push_notifications_and_passcodes() {
     test.data(Update, &path, settings).await;
     refused(verify(&["123456"]).await, "Okta refused api_token");
     refused(test.call(Update, &path, json!({ "org_name": "other" })).await, "api_token must be set");
+}
+
+#[tokio::test]
+async fn vault_works_with_the_stand_in() {
+    let (connector, okta) = serve();
+    let settings = json!({ "org_name": "acme", "base_url": "okta.example", "api_token": "t0ken" });
+    let Some(vault) = start_vault(connector, "okta", settings).await else { return };
+    log_in_to_vault(&vault).await.unwrap();
+    okta.lock().unwrap().result = "REJECTED";
+    refused(log_in_to_vault(&vault).await, "explicitly rejected");
+    assert_eq!(okta.lock().unwrap().pushes, 2);
 }

@@ -38,8 +38,16 @@ fn respond(request: &RecordedRequest, pushes: &Mutex<Vec<String>>) -> (u16, Valu
     let client_data = if user == "replayed" { &json!("earlier") } else { &body["clientData"] };
     let payload = json!({ "responseBody": { "errorId": error, "errorMsg": user, "clientData": client_data } });
     let algorithm = if user == "unsigned" { "none" } else { "HS256" };
-    let input = [json!({ "alg": algorithm }), payload].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    let protected = json!({ "alg": algorithm, "orgAlias": "acme", "token": "t0ken" });
+    let input = [protected, payload].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
     (status, format!("{input}.{}", signature(if user == "forged" { b"other" } else { KEY }, &input)).into())
+}
+
+fn serve() -> (Arc<TestConnector>, Arc<Mutex<Vec<String>>>) {
+    let (connector, pushes) = (Arc::new(TestConnector::default()), Arc::new(Mutex::default()));
+    let recorded = pushes.clone();
+    web::serve(&connector, "ping.example", 443, move |request| respond(request, &recorded));
+    (connector, pushes)
 }
 
 fn settings(file: &str) -> Value {
@@ -48,9 +56,7 @@ fn settings(file: &str) -> Value {
 
 #[tokio::test]
 async fn only_a_signed_approval_of_the_request_completes_a_login() {
-    let (connector, pushes) = (Arc::new(TestConnector::default()), Arc::new(Mutex::default()));
-    let recorded = pushes.clone();
-    web::serve(&connector, "ping.example", 443, move |request| respond(request, &recorded));
+    let (connector, pushes) = serve();
     let test = core(&connector).await;
     let (entity, method) = (add_ann(&test, "").await, add_method(&test, "", "pingid", settings(FILE)).await);
     enforce(&test, "", "all", &[&method]).await.unwrap();
@@ -95,4 +101,12 @@ async fn the_settings_file_is_checked_and_its_secrets_are_not_returned() {
     ] {
         refused(test.call(Update, &path, settings(&file)).await, error);
     }
+}
+
+#[tokio::test]
+async fn vault_works_with_the_stand_in() {
+    let (connector, pushes) = serve();
+    let Some(vault) = start_vault(connector, "pingid", settings(&FILE.replace('\r', ""))).await else { return };
+    log_in_to_vault(&vault).await.unwrap();
+    assert_eq!(*pushes.lock().unwrap(), ["ann"]);
 }

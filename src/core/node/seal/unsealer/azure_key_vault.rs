@@ -87,32 +87,60 @@ mod tests {
     use super::*;
     use coffer_sdk::external::credentials::AzureSource;
     use coffer_sdk::external::{TestConnector, web};
+    use coffer_testkit::vault::{Vault, entra_discovery};
     use coffer_types::SystemClock;
+    use http::{HeaderMap, HeaderValue, header};
+
+    const LOGIN: &str = "login.microsoftonline.com";
+    const CHALLENGE: &str = r#"Bearer authorization="https://login.microsoftonline.com/tenant", resource="https://vault.example""#;
+
+    /// Serves a key vault, which wraps a key by prepending three bytes.
+    fn stand_in() -> Arc<TestConnector> {
+        let connector = TestConnector::default();
+        web::serve(&connector, LOGIN, 443, |request| {
+            entra_discovery(&request.path).unwrap_or_else(|| {
+                assert_eq!(request.path, "/tenant/oauth2/v2.0/token");
+                let scope = "scope=https%3A%2F%2Fvault.example%2F.default";
+                for field in ["grant_type=client_credentials", "client_id=app", "client_secret=s%26cret", scope] {
+                    assert!(request.body.split(['&', '+']).any(|other| other == field), "{}", request.body);
+                }
+                (200, json!({ "access_token": "t", "expires_in": 3599 }))
+            })
+        });
+        web::serve_with_headers(&connector, "v.vault.example", 443, |request| {
+            if request.authorization != "Bearer t" {
+                return ((401, json!({})), HeaderMap::from_iter([(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE))]));
+            }
+            let body: Value = serde_json::from_str(&request.body).unwrap_or_default();
+            assert!(body.is_null() || body["alg"] == "RSA-OAEP-256", "{body}");
+            let (kid, value) = ("https://v.vault.example/keys/unseal/v7", body["value"].as_str().unwrap_or_default());
+            let response = match (request.method.as_str(), request.path.replace("//", "/").strip_suffix("?api-version=7.4").unwrap()) {
+                ("GET", "/keys/unseal/") => (200, json!({ "key": { "kid": kid } })),
+                ("POST", "/keys/unseal/wrapkey") => (200, json!({ "kid": kid, "value": format!("AA-_{value}") })),
+                ("POST", "/keys/unseal/v7/unwrapkey") => (200, json!({ "kid": kid, "value": value.strip_prefix("AA-_") })),
+                _ => (403, json!({ "error": { "code": "Forbidden", "message": "no access" } })),
+            };
+            (response, HeaderMap::new())
+        });
+        Arc::new(connector)
+    }
+
+    #[tokio::test]
+    async fn vault_works_with_the_stand_in() {
+        let seal = json!({
+            "tenant_id": "tenant", "client_id": "app", "client_secret": "s&cret", "resource": "vault.example", "vault_name": "v",
+            "key_name": "unseal",
+        });
+        let Some(vault) = Vault::with_config(stand_in(), &json!({ "seal": { "azurekeyvault": seal } }).to_string()).await else { return };
+        let status = vault.read("sys/seal-status").await;
+        assert_eq!((&status["type"], &status["sealed"]), (&json!("azurekeyvault"), &json!(false)));
+    }
 
     #[tokio::test]
     async fn a_key_is_wrapped_by_the_newest_version_and_unwrapped_by_the_same() {
-        let connector = TestConnector::default();
-        web::serve(&connector, "login.example", 443, |request| {
-            assert_eq!(request.path, "/tenant/oauth2/v2.0/token");
-            assert_eq!(
-                request.body,
-                "grant_type=client_credentials&client_id=app&client_secret=s%26cret&scope=https%3A%2F%2Fvault.example%2F.default"
-            );
-            (200, json!({ "access_token": "t", "expires_in": 3599 }))
-        });
-        web::serve(&connector, "v.vault.example", 443, |request| {
-            assert_eq!((request.method.as_str(), request.authorization.as_str()), ("POST", "Bearer t"));
-            let body: Value = serde_json::from_str(&request.body).unwrap();
-            let (kid, response) = ("https://v.vault.example/keys/unseal/v7", |value| json!({ "kid": "https://x/v7", "value": value }));
-            match (request.path.as_str(), body["value"].as_str().unwrap()) {
-                ("/keys/unseal//wrapkey?api-version=7.4", "a2V5Pz8") => (200, json!({ "kid": kid, "value": "AA-_" })),
-                ("/keys/unseal/v7/unwrapkey?api-version=7.4", "AA-_") => (200, response("a2V5Pz8")),
-                _ => (403, json!({ "error": { "code": "Forbidden", "message": "no access" } })),
-            }
-        });
-        let connector = Arc::new(connector);
+        let connector = stand_in();
         let source = AzureSource::ClientSecret {
-            token_url: "https://login.example/tenant/oauth2/v2.0/token".into(),
+            token_url: format!("https://{LOGIN}/tenant/oauth2/v2.0/token"),
             client_id: "app".into(),
             client_secret: Secret::new("s&cret".to_owned()),
         };
@@ -124,13 +152,13 @@ mod tests {
             connector: connector.clone(),
         };
         let wrapped = seal.encrypt(&Secret::new(b"key??".to_vec())).await.unwrap().unwrap();
-        assert_eq!(wrapped, WrappedKey { key_id: "unseal/v7".into(), ciphertext: "AA-_".into() });
+        assert_eq!(wrapped, WrappedKey { key_id: "unseal/v7".into(), ciphertext: "AA-_a2V5Pz8".into() });
         assert!(seal.decrypt(&wrapped).await.unwrap().unwrap().ct_eq(b"key??"));
         let error = seal.decrypt(&WrappedKey { key_id: "unseal/v6".into(), ..wrapped }).await.unwrap_err();
         assert!(error.ends_with("returned 403: Forbidden no access"), "{error}");
 
         // The token is reused until a call fails.
-        let logins = || connector.called().iter().filter(|(host, _)| host == "login.example").count();
+        let logins = || connector.called().iter().filter(|(host, _)| host == LOGIN).count();
         assert_eq!(logins(), 1);
         seal.encrypt(&Secret::new(b"key??".to_vec())).await.unwrap();
         assert_eq!(logins(), 2);
