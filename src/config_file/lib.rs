@@ -8,6 +8,7 @@ mod log;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod reference;
+mod tls;
 mod tree;
 
 use std::fmt;
@@ -16,6 +17,7 @@ use std::path::{Path, PathBuf};
 pub use address::fill_address;
 pub use fields::{StanzaReader, unknown};
 pub use log::Log;
+pub use tls::NO_CIPHER_SUITE;
 pub use tree::{Field, Shape, Stanza, parse};
 
 use coffer_types::text;

@@ -18,19 +18,27 @@ pub struct CipherSuites(Vec<CipherSuite>);
 impl CipherSuites {
     /// Selects the suites of `versions`. Unless `names` is empty, it restricts those of TLS 1.2, as in Go.
     pub fn select(versions: &[&SupportedProtocolVersion], names: &[String]) -> Self {
-        // Go also accepts the names of ChaCha20 without the hash function.
-        let is_named =
-            |own: &str| names.iter().any(|name| own == name || own.contains("CHACHA") && own.strip_suffix("_SHA256") == Some(name));
         let is_allowed =
-            |suite: &&SupportedCipherSuite| names.is_empty() || suite.tls13().is_some() || suite.suite().as_str().is_some_and(is_named);
+            |suite: &&SupportedCipherSuite| names.is_empty() || suite.tls13().is_some() || names.iter().any(|name| is_named(**suite, name));
         let suites = PROVIDER.cipher_suites.iter().filter(|suite| versions.contains(&suite.version())).filter(is_allowed);
         Self(suites.map(SupportedCipherSuite::suite).collect())
+    }
+
+    /// Reports whether a suite has this name.
+    pub fn is_supported(name: &str) -> bool {
+        PROVIDER.cipher_suites.iter().any(|suite| is_named(*suite, name))
     }
 
     /// Reports whether no client could connect.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+}
+
+/// Go's names of TLS 1.3 lack the version, and those of ChaCha20 may lack the hash function.
+fn is_named(suite: SupportedCipherSuite, name: &str) -> bool {
+    let own = suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_");
+    own == name || own.contains("CHACHA") && own.strip_suffix("_SHA256") == Some(name)
 }
 
 impl Default for CipherSuites {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::{mode, owner};
 use crate::file::Owner;
-use coffer_config_file::{ConfigError, Stanza, StanzaReader, unknown};
+use coffer_config_file::{ConfigError, NO_CIPHER_SUITE, Stanza, StanzaReader, unknown};
+use coffer_tls::CipherSuites;
 use coffer_types::limits::BODY_BYTES_MAX;
 
 /// Restrictions of a server's listener that the agent doesn't enforce.
@@ -71,19 +72,8 @@ pub struct Tls {
     pub key_file: PathBuf,
     /// PEM: authorities of client certificates, which are then required.
     pub client_ca_file: Option<PathBuf>,
-    /// Accepted versions. Not empty.
-    pub versions: Vec<TlsVersion>,
-}
-
-/// Version of TLS.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TlsVersion {
-    /// 1.0 and 1.1, which are never accepted.
-    Obsolete,
-    /// 1.2.
-    Tls12,
-    /// 1.3.
-    Tls13,
+    /// Accepted suites. Not empty.
+    pub suites: CipherSuites,
 }
 
 /// Reads the stanza.
@@ -113,14 +103,17 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Li
     let mut path = |name: &str| Ok::<_, ConfigError>(fields.text(name)?.map(PathBuf::from));
     let (cert_file, key_file, client_ca_file) = (path("tls_cert_file")?, path("tls_key_file")?, path("tls_client_ca_file")?);
     let demands_cert = fields.flag("tls_require_and_verify_client_cert")?.unwrap_or(false);
-    let versions = tls_versions(&mut fields, file, block.line)?;
+    let suites = fields.cipher_suites(warnings)?;
+    if suites.is_empty() {
+        return Err(ConfigError::at(file, block.line, NO_CIPHER_SUITE));
+    }
     let tls = match (cert_file, key_file) {
         _ if is_plain => None,
         (Some(cert_file), Some(key_file)) => {
             if demands_cert && client_ca_file.is_none() {
                 return invalid("tls_require_and_verify_client_cert needs tls_client_ca_file".to_owned());
             }
-            Some(Tls { cert_file, key_file, client_ca_file: client_ca_file.filter(|_| demands_cert), versions })
+            Some(Tls { cert_file, key_file, client_ca_file: client_ca_file.filter(|_| demands_cert), suites })
         }
         (None, None) if matches!(listen_address, ListenAddress::Unix { .. }) => None,
         _ => return invalid("listener needs tls_cert_file and tls_key_file, or tls_disable = true".to_owned()),
@@ -151,26 +144,4 @@ pub fn read(warnings: &mut Vec<String>, file: &str, block: &Stanza) -> Result<Li
         }
     }
     Ok(Listener { listen_address, tls, requires_header, only_metrics, may_quit, request_bytes_max, request_duration_max })
-}
-
-/// Reads the range of versions.
-fn tls_versions(fields: &mut StanzaReader<'_>, file: &str, line: usize) -> Result<Vec<TlsVersion>, ConfigError> {
-    let parse = |text: &str| match text {
-        "tls10" | "tls11" => Some(TlsVersion::Obsolete),
-        "tls12" => Some(TlsVersion::Tls12),
-        "tls13" => Some(TlsVersion::Tls13),
-        _ => None,
-    };
-    let min = fields.known_text("tls_min_version", parse, "tls12 or tls13")?.unwrap_or(TlsVersion::Tls12);
-    let max = fields.known_text("tls_max_version", parse, "tls12 or tls13")?.unwrap_or(TlsVersion::Tls13);
-    let versions: Vec<_> = [TlsVersion::Tls13, TlsVersion::Tls12].into_iter().filter(|version| (min..=max).contains(version)).collect();
-    if versions.is_empty() {
-        return Err(ConfigError::at(file, line, "tls_min_version and tls_max_version must permit tls12 or tls13"));
-    }
-    // The list applies to TLS 1.2 only.
-    if versions.contains(&TlsVersion::Tls12) {
-        fields.refuse(&["tls_cipher_suites"], "all suites use ECDHE and an AEAD; remove it, or set tls_min_version to tls13")?;
-    }
-    fields.accept(&["tls_cipher_suites"]);
-    Ok(versions)
 }

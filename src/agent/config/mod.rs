@@ -19,7 +19,7 @@ use std::path::PathBuf;
 
 pub use auto_auth::{AutoAuth, Login, Method, Sink};
 pub use keep_alive::ClosesIdle;
-pub use listener::{ListenAddress, Listener, Tls, TlsVersion};
+pub use listener::{ListenAddress, Listener, Tls};
 pub use persist::Persist;
 pub use templates::{Command, Exec, Output, Rendering, Source, TemplateConfig};
 

@@ -203,6 +203,7 @@ pub const STANZAS: &[StanzaKeys] = &[
             ),
             key("tls_min_version", "tls12", "Oldest version of TLS: `tls12` or `tls13`"),
             key("tls_max_version", "tls13", "Newest version of TLS"),
+            key("tls_cipher_suites", "", "Restricts the suites of TLS 1.2, as for a server"),
             key("max_request_size", "33554432", "Largest body of a request, in bytes"),
             key("max_request_duration", "", "Time after which a request gets status 504"),
             key("role", "default", "`metrics_only`: serves only `/agent/v1/metrics`"),
@@ -237,7 +238,7 @@ listener "tcp" { tls_disable = true
   agent_api { } }
 listener "unix" { address = "s" }
 "#;
-    let rejected = ["dh_type", "dh_path", "aad", "aad_env_var", "function_denylist", "function_blacklist", "env", "tls_cipher_suites"];
+    let rejected = ["dh_type", "dh_path", "aad", "aad_env_var", "function_denylist", "function_blacklist", "env"];
     let rejected = [&rejected, super::listener::SERVER_ONLY, &["default_max_request_duration", "disable_mlock"]].concat();
     coffer_config_file::reference::check(STANZAS, &rejected, || {
         for (kind, config) in methods {

@@ -124,7 +124,7 @@ fn settings_without_effect_cause_a_warning() {
 #[test]
 fn restrictions_with_neutral_values_are_accepted() {
     let text = r#"cache { disable_caching_dynamic_secrets = true }
-        listener "tcp" { tls_disable = true chroot_namespace = "" redact_version = false tls_min_version = "tls13" tls_cipher_suites = "A" }"#;
+        listener "tcp" { tls_disable = true chroot_namespace = "" redact_version = false tls_min_version = "tls13" }"#;
     let config = read(Role::Proxy, text).unwrap();
     assert_eq!((config.warnings, config.has_cache), (Vec::new(), false));
 }
@@ -176,8 +176,8 @@ fn errors_contain_the_line() {
         ("listener \"tcp\" { address = \"8100\" tls_disable = true }", "a.hcl:1: address \"8100\" must be a host and a port"),
         ("listener \"tcp\" { tls_disable = true chroot_namespace = \"a\" }", "a.hcl:1: chroot_namespace is not supported"),
         ("listener \"tcp\" { tls_disable = true redact_version = \"true\" }", "a.hcl:1: redact_version is not supported"),
-        ("listener \"tcp\" { tls_cipher_suites = \"TLS_X\" }", "a.hcl:1: tls_cipher_suites is not supported"),
-        ("listener \"tcp\" { tls_max_version = \"tls11\" }", "a.hcl:1: tls_min_version and tls_max_version must permit"),
+        ("listener \"tcp\" { tls_cipher_suites = \"TLS_X\" tls_max_version = \"tls12\" }", "a.hcl:1: tls_min_version, tls_max_version and"),
+        ("listener \"tcp\" { tls_max_version = \"tls11\" }", "a.hcl:1: tls_min_version, tls_max_version and tls_cipher_suites must permit"),
         (
             "listener \"unix\" { address = \"s\" tls_require_and_verify_client_cert = true }",
             "a.hcl:1: tls_require_and_verify_client_cert needs TLS",

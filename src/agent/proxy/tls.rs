@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use rustls::ServerConfig;
-use rustls::version::{TLS12, TLS13};
 
-use crate::config::{Tls, TlsVersion};
+use crate::config::Tls;
 use coffer_tls as tls;
 
 /// The current certificate.
@@ -36,25 +35,25 @@ impl Identity {
 
 fn read(files: &Tls) -> Result<Arc<ServerConfig>, String> {
     let clients = files.client_ca_file.as_deref().map(tls::trusted_clients).transpose()?;
-    let supported = [(TlsVersion::Tls13, &TLS13), (TlsVersion::Tls12, &TLS12)].into_iter();
-    let versions: Vec<_> = supported.filter(|(version, _)| files.versions.contains(version)).map(|(_, protocol)| protocol).collect();
-    let (config, _) = tls::server_config(&files.cert_file, &files.key_file, clients, &tls::CipherSuites::select(&versions, &[]))?;
+    let (config, _) = tls::server_config(&files.cert_file, &files.key_file, clients, &files.suites)?;
     Ok(Arc::new(config))
 }
 
 #[cfg(test)]
 mod tests {
+    use rustls::version::{TLS12, TLS13};
     use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
 
     use super::*;
 
-    async fn connects(accepted: TlsVersion, offered: &'static SupportedProtocolVersion) -> bool {
+    async fn connects(accepted: &SupportedProtocolVersion, offered: &'static SupportedProtocolVersion) -> bool {
         let folder = tempfile::tempdir().unwrap();
         let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let (cert_file, key_file) = (folder.path().join("cert"), folder.path().join("key"));
         std::fs::write(&cert_file, generated.cert.pem()).unwrap();
         std::fs::write(&key_file, generated.signing_key.serialize_pem()).unwrap();
-        let acceptor = Identity::load(Tls { cert_file, key_file, client_ca_file: None, versions: vec![accepted] }).unwrap().acceptor();
+        let suites = tls::CipherSuites::select(&[accepted], &[]);
+        let acceptor = Identity::load(Tls { cert_file, key_file, client_ca_file: None, suites }).unwrap().acceptor();
         let mut roots = RootCertStore::empty();
         roots.add(generated.cert.der().clone()).unwrap();
         let config = ClientConfig::builder_with_provider(tls::PROVIDER.clone()).with_protocol_versions(&[offered]);
@@ -66,7 +65,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_configured_versions_are_accepted() {
-        assert!(connects(TlsVersion::Tls13, &TLS13).await && connects(TlsVersion::Tls12, &TLS12).await);
-        assert!(!connects(TlsVersion::Tls13, &TLS12).await && !connects(TlsVersion::Tls12, &TLS13).await);
+        assert!(connects(&TLS13, &TLS13).await && connects(&TLS12, &TLS12).await);
+        assert!(!connects(&TLS13, &TLS12).await && !connects(&TLS12, &TLS13).await);
     }
 }

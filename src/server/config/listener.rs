@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::read::{put, set};
 use super::{Config, ConfigError, restrictions};
-use coffer_config_file::{Stanza, StanzaReader, unknown};
+use coffer_config_file::{NO_CIPHER_SUITE, Stanza, StanzaReader, unknown};
 use coffer_http::{ClientCerts, Decoder, ForwardedCert, ForwardedFor, ProxyProtocol, Redaction, ShapeLimits};
 use coffer_tls::CipherSuites;
 use coffer_types::limits::TTL_SECS_MAX;
@@ -140,7 +140,7 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<Listener,
     let is_plain = fields.flag("tls_disable")?.unwrap_or(false);
     let cert_file = fields.text("tls_cert_file")?;
     let key_file = fields.text("tls_key_file")?;
-    let suites = restrictions::cipher_suites(&mut fields)?;
+    let suites = fields.cipher_suites(&mut config.warnings)?;
     let asks_clients = !fields.flag("tls_disable_client_certs")?.unwrap_or(false);
     let client_ca_file = fields.text("tls_client_ca_file")?.map(PathBuf::from);
     let requires_cert = fields.flag("tls_require_and_verify_client_cert")?.unwrap_or(false);
@@ -150,7 +150,7 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<Listener,
         };
         let invalid = |text: &str| Err(ConfigError::at(file, block.line, text));
         if suites.is_empty() {
-            return invalid("tls_min_version, tls_max_version and tls_cipher_suites must permit tls13, or tls12 with ECDHE and an AEAD");
+            return invalid(NO_CIPHER_SUITE);
         }
         let client_certs = match (asks_clients, requires_cert, client_ca_file) {
             (true, false, _) => ClientCerts::Asked,

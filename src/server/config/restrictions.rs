@@ -1,20 +1,9 @@
-//! Keys of a listener that exclude clients or requests: versions and suites of TLS, the PROXY protocol, limits for JSON.
-
-use rustls::version::{TLS12, TLS13};
+//! Keys of a listener that exclude clients or requests: the PROXY protocol, and limits for JSON.
 
 use super::ConfigError;
 use coffer_config_file::StanzaReader;
 use coffer_http::{ProxyProtocol, ShapeLimits};
-use coffer_tls::CipherSuites;
 use coffer_types::Cidr;
-
-pub fn cipher_suites(fields: &mut StanzaReader<'_>) -> Result<CipherSuites, ConfigError> {
-    let minor = |text: &str| ["tls10", "tls11", "tls12", "tls13"].iter().position(|name| *name == text);
-    let min = fields.known_text("tls_min_version", minor, "tls12 or tls13")?.unwrap_or(2);
-    let max = fields.known_text("tls_max_version", minor, "tls12 or tls13")?.unwrap_or(3);
-    let versions = [(2, &TLS12), (3, &TLS13)].into_iter().filter_map(|(minor, version)| (min..=max).contains(&minor).then_some(version));
-    Ok(CipherSuites::select(&Vec::from_iter(versions), &fields.texts("tls_cipher_suites")?))
-}
 
 pub fn proxy_protocol(
     fields: &mut StanzaReader<'_>,
@@ -59,24 +48,4 @@ pub fn shape_limits(fields: &mut StanzaReader<'_>, warnings: &mut Vec<String>) -
         }
     }
     Ok(limits)
-}
-
-#[cfg(test)]
-mod tests {
-    use coffer_config_file::{Shape, parse};
-
-    use super::*;
-
-    #[test]
-    fn versions_and_names_select_the_suites() {
-        let select = |text: &str| {
-            let stanza = parse("c", text, &Shape { labeled: &[], unlabeled: &[] }).unwrap();
-            format!("{:?}", cipher_suites(&mut StanzaReader::of("c", &stanza)).unwrap())
-        };
-        let names = "tls_cipher_suites = \"TLS_RSA_WITH_AES_128_CBC_SHA,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305\"";
-        assert_eq!(select(&format!("{names}\ntls_max_version = \"tls12\"")), "CipherSuites([TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256])");
-        assert!(select(names).contains("TLS13_"));
-        assert!(!select("tls_min_version = \"tls13\"").contains("ECDHE"));
-        assert_eq!(select("tls_max_version = \"tls11\""), "CipherSuites([])");
-    }
 }
