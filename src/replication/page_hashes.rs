@@ -79,7 +79,7 @@ fn part_hashes(sums: &[PageSum], first: PageId, part_pages: usize) -> [PartHash;
     let mut hashes = [PartHash::default(); FAN_OUT];
     let parts = sums.get(usize::from(first.0)..).unwrap_or_default().chunks(part_pages);
     for (hash, part) in hashes.iter_mut().zip(parts).filter(|(_, part)| part.iter().any(|sum| *sum != PageSum::default())) {
-        hash.copy_from_slice(&root_of(part.iter())[..size_of::<PartHash>()]);
+        hash.copy_from_slice(&root_of(part)[..size_of::<PartHash>()]);
     }
     hashes
 }

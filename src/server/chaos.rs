@@ -34,7 +34,7 @@ fn dump(store: &dyn StateStore, raft: &Raft) -> String {
     // Read from one read view, so that positions and roots are consistent.
     let reader = store.reader();
     let (positions, role) = (reader.positions(), reader.role());
-    let root = |scope| hex::encode(root_of(reader.pages(scope).iter()));
+    let root = |scope| hex::encode(root_of(&reader.pages(scope)));
     let status = raft.status().borrow().clone();
     let peers: Vec<_> = status.peers.iter().map(|peer| json!({ "name": peer.member.name, "votes": peer.is_voter })).collect();
     json!({

@@ -65,10 +65,11 @@ pub fn item_hash(path: &str, value: &[u8]) -> [u8; 32] {
 }
 
 /// Hashes all pages, in order, to the root. This hashes 2 MiB, so the root is computed on request and not with each write.
-pub fn root_of<'a>(pages: impl Iterator<Item = &'a PageSum>) -> [u8; 32] {
+pub fn root_of(pages: &[PageSum]) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new_derive_key("coffer merkle root v1");
-    for page in pages {
-        hasher.update(&page.0);
+    // BLAKE3 needs 16 KiB at once to use all SIMD lanes.
+    for batch in pages.chunks(512) {
+        hasher.update(Vec::from_iter(batch.iter().map(|page| page.0)).as_flattened());
     }
     *hasher.finalize().as_bytes()
 }

@@ -33,7 +33,7 @@ fn sums_of_rows(reader: &dyn ReadView, scope: Scope) -> Result<BTreeMap<PageId, 
 /// The root over `pages` as the status shows it: 20 bytes.
 pub(super) fn root(pages: &[PageSum]) -> [u8; 20] {
     let mut short = [0; 20];
-    short.copy_from_slice(&root_of(pages.iter())[..20]);
+    short.copy_from_slice(&root_of(pages)[..20]);
     short
 }
 
