@@ -113,6 +113,9 @@ fn a_site_without_a_quorum_waits_for_its_operator() {
     let (mut witness, join_token) = start_witness(folder.path());
     let response = put_eventually(&first.nodes[0], &root, CONFIG, &json!({"auto_failover": true, "witness": join_token}));
     assert!(response["warnings"].to_string().contains("can lose the writes of the last 15s"), "{response}");
+    check(first.nodes[0].put(CONFIG, &root, &json!({"mount_durability": "shared/=sync-strict"})), 400, "set durability=sync");
+    let strict = [("X-Vault-Token", root.as_str()), ("X-Coffer-Durability", "sync-strict")];
+    check(first.nodes[0].call_with("PUT", "shared/strict", &strict, Some(&secret)), 200, "can elect a site that lacks this write");
     wait_until_ready(&second.nodes[0], status);
 
     witness.kill();

@@ -76,6 +76,7 @@ fn an_unconfirmed_write_does_not_leave_the_primary() {
     a.put_ok(&format!("{API}/primary/paths-filter/edge"), &root, &json!({"mode": "allow", "paths": "shared/,auth/userpass/"}));
     let at_c = activate(a, &root, &edge, "edge");
     check(a.put(CONFIG, &root, &json!({"durability": "sync-strict"})), 400, "a filtered site lacks data");
+    check(a.put(CONFIG, &root, &json!({"failover_priority": "edge"})), 400, "has a paths filter");
     check(a.put(CONFIG, &root, &json!({"durability": "strict"})), 400, "must be async, sync or sync-strict");
     check(a.put(CONFIG, &root, &json!({"durabilty": "sync"})), 400, "durabilty");
     activate(a, &root, &second, "second");

@@ -10,7 +10,7 @@ use super::FailoverSettings;
 use super::voters::VOTERS_MIN;
 use crate::base::Durability;
 use crate::replication::membership::{members, own_identity};
-use crate::replication::sync::ReplicationConfig;
+use crate::replication::sync::{ReplicationConfig, complete_members};
 use crate::replication::{Replication, cannot, dry_run};
 use coffer_crypto::entropy::random_uuid;
 use coffer_failover::{Group, GroupConfig, JoinToken};
@@ -83,7 +83,11 @@ impl Replication {
     }
 
     fn check_priority(&self, ids: &[String]) -> Result<(), EngineError> {
-        let mut known = members(&mut self.begin()?, self.log)?;
+        let mut txn = self.begin()?;
+        let (mut known, complete) = (members(&mut txn, self.log)?, complete_members(&mut txn, self.log)?);
+        if let Some(id) = ids.iter().find(|id| known.contains_key(*id) && !complete.contains(*id)) {
+            return Err(cannot(&format!("failover_priority: {id:?} has a paths filter, so it can't replace the primary")));
+        }
         known.extend(self.own_clusters()?);
         let names = Vec::from_iter(known.keys().cloned()).join(", ");
         match ids.iter().find(|id| known.remove(*id).is_none()) {
@@ -94,8 +98,7 @@ impl Replication {
 
     async fn plan_group(&self, settings: &FailoverSettings) -> Result<GroupConfig, EngineError> {
         if settings.group.is_none() {
-            self.check_support().await?;
-            self.check_support_of_members().await?;
+            self.check_support_of_set().await?;
         }
         let voters = self.collect_voters(settings).await?;
         if voters.len() < VOTERS_MIN {
@@ -132,7 +135,7 @@ impl Replication {
                 ))
             })?;
         }
-        let loss = go_duration(settings.max_lag + settings.timeout);
+        let loss = go_duration(settings.max_async_loss());
         Ok((config.durability == Durability::Async).then(|| {
             format!("Durability is async: a failover can lose the writes of the last {loss}. With durability=sync, it loses none.")
         }))

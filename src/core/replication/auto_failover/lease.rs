@@ -26,7 +26,8 @@ pub(in crate::replication) struct Supervision {
 }
 
 impl Supervision {
-    pub(super) fn is_alone(&self, log: WalLog) -> bool {
+    /// Reports whether the group has allowed this primary to continue without the secondaries of `log`.
+    pub fn is_alone(&self, log: WalLog) -> bool {
         self.is_alone[log as usize].load(Ordering::SeqCst)
     }
 
@@ -81,11 +82,6 @@ impl SyncGate {
             && self.policy().config.durability > Durability::Async
             && !self.supervision.is_alone(log)
             && !is_copy_of_secondary()
-    }
-
-    /// Reports whether the group has allowed this primary to continue without the secondaries of `log`.
-    pub(in crate::replication) fn is_released_from(&self, log: WalLog) -> bool {
-        self.supervision.is_alone(log)
     }
 
     /// Establishes without a clock that no automatic failover has replaced this primary.

@@ -43,6 +43,17 @@ impl Replication {
         if policy.is_promoted_manually {
             return Ok(self.ctx.write(|txn| self.record_manual_promotion(txn, false)).await?);
         }
+        self.list_candidates(group, &state, rank, policy, tracker).await
+    }
+
+    async fn list_candidates(
+        self: &Arc<Self>,
+        group: &Group,
+        state: &GroupState,
+        rank: Rank,
+        policy: &SyncPolicy,
+        tracker: &mut CandidateTracker,
+    ) -> Result<(), EngineError> {
         let (level, voters) = (policy.config.durability, group.voters());
         let (mut candidates, mut released) = (Candidates::new(), Vec::new());
         for of_type in self.types() {
@@ -58,11 +69,11 @@ impl Replication {
             }
             if level == Durability::Async || is_alone || secondaries.is_empty() {
                 tracker.barriers[log as usize] = None;
-                secondaries.retain(|id, name| !is_alone && of_type.keeps_up(tracker, &state, id, name, policy.config.failover.max_lag));
-            } else if of_type.has_confirmed_all(tracker, &state) {
+                secondaries.retain(|id, name| !is_alone && of_type.keeps_up(tracker, state, id, name, policy.config.failover.max_lag));
+            } else if of_type.has_confirmed_all(tracker, state) {
                 // A promoted DR secondary of a member may lack what that member has confirmed.
                 secondaries.retain(|id, name| {
-                    state.candidates.contains_key(id) || of_type.keeps_up(tracker, &state, id, name, policy.config.failover.timeout)
+                    state.candidates.contains_key(id) || of_type.keeps_up(tracker, state, id, name, policy.config.failover.timeout)
                 });
             } else {
                 secondaries.clear();

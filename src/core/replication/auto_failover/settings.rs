@@ -36,6 +36,11 @@ impl Default for FailoverSettings {
 }
 
 impl FailoverSettings {
+    /// The age of the oldest write that a failover at `async` can lose.
+    pub(super) fn max_async_loss(&self) -> Duration {
+        self.max_lag + self.timeout
+    }
+
     /// Drops the group of another set. Its row stays in a secondary that has left, and arrives with a backup.
     pub(in crate::replication) fn drop_foreign_group(&mut self, view: &dyn ReadView) {
         let is_member = |log| view.role_in(log).set().is_some_and(|set| set.as_str() == self.set);

@@ -39,7 +39,7 @@ impl Replication {
             "primary": name(&state.primary),
             "elected": state.election.as_ref().map(|election| name(&election.successor)),
             "failovers": state.failovers,
-            "max_loss_seconds": if state.is_synchronous { 0 } else { (policy.config.failover.max_lag + policy.config.failover.timeout).as_secs() },
+            "max_loss_seconds": if state.is_synchronous { 0 } else { policy.config.failover.max_async_loss().as_secs() },
             "voters": ids.into_iter().map(describe).collect::<Value>(),
         })
     }

@@ -28,6 +28,8 @@ const NO_SECONDARY: &str = "these settings need a DR secondary, or a performance
                             lacks data. Activate one first";
 const SINGLE_SECONDARY: &str = "secondary can confirm writes. While it is away, or after it has replaced this cluster, they are refused.";
 const PREFER_SYNC: &str = "With durability=sync, writes continue then, and an automatic failover still loses none.";
+const STRICT_MOUNT: &str = "an automatic failover at durability=async could lose writes of a sync-strict mount: set durability=sync, \
+                            or lower mount_durability";
 const NO_DR: &str = "Tokens, leases and local mounts are lost with their site, unless it has a DR secondary.";
 
 impl Replication {
@@ -44,14 +46,16 @@ impl Replication {
         let before = ReplicationConfig::read(&mut txn)?.unwrap_or_default();
         let mut config = self.updated_config(call, before.clone())?;
         let join_secret = self.update_failover(call, &mut config.failover).await?;
+        if config.has_lossy_failover() && self.mount_levels(&config)?.values().any(|level| *level == Durability::SyncStrict) {
+            return Err(cannot(STRICT_MOUNT));
+        }
         let is_new_group = config.failover.group.is_some() && before.failover.group.is_none();
         let mut reply = self.describe_config(&config)?;
         if config.is_more_durable_than(&before) || is_new_group {
             reply.warnings = self.check_secondaries(&config)?;
         }
         if config.is_more_durable_than(&before) || config.max_staleness().is_some() && before.max_staleness().is_none() {
-            self.check_support().await?;
-            self.check_support_of_members().await?;
+            self.check_support_of_set().await?;
         }
         reply.warnings.extend(self.prepare_group(call, &before, &config, &join_secret).await?);
         if dry_run::is_requested(call)? {
@@ -104,10 +108,15 @@ impl Replication {
             .ok_or_else(|| cannot(&format!("mount_durability: no shared mount is at {path:?}")))
     }
 
-    fn describe_config(&self, config: &ReplicationConfig) -> Result<Reply, EngineError> {
-        let mounts: BTreeMap<String, Durability> = self.with_router(|router| {
+    /// The levels of the mounts that still exist, by path.
+    fn mount_levels(&self, config: &ReplicationConfig) -> Result<BTreeMap<String, Durability>, EngineError> {
+        self.with_router(|router| {
             config.mount_durability.iter().filter_map(|(id, level)| Some((router.by_id(id)?.mount.path.clone(), *level))).collect()
-        })?;
+        })
+    }
+
+    fn describe_config(&self, config: &ReplicationConfig) -> Result<Reply, EngineError> {
+        let mounts = self.mount_levels(config)?;
         let mut data =
             object(json!({ "durability": config.durability, "mount_durability": mounts, "max_staleness": config.max_staleness_secs }));
         data.extend(config.failover.describe());
@@ -133,6 +142,11 @@ impl Replication {
         Ok(warnings)
     }
 
+    pub(in crate::replication) async fn check_support_of_set(&self) -> Result<(), EngineError> {
+        self.check_support().await?;
+        self.check_support_of_members().await
+    }
+
     /// Checks that all nodes of this cluster, and of its DR secondaries, would enforce the settings.
     pub(in crate::replication) async fn check_support(&self) -> Result<(), EngineError> {
         self.ctx.raft.require_feature(REPLICATION_CONFIG).await.map_err(EngineError::Unavailable)?;
@@ -142,7 +156,7 @@ impl Replication {
         }
     }
 
-    pub(in crate::replication) async fn check_support_of_members(&self) -> Result<(), EngineError> {
+    async fn check_support_of_members(&self) -> Result<(), EngineError> {
         if !self.role().is_primary() {
             return Ok(());
         }

@@ -56,6 +56,11 @@ impl ReplicationConfig {
         self.is_strict() || self.durability == Durability::Sync && self.failover.group.is_some()
     }
 
+    /// Reports whether a site can be elected that lacks confirmed writes.
+    pub(super) fn has_lossy_failover(&self) -> bool {
+        self.durability == Durability::Async && self.failover.group.is_some()
+    }
+
     /// The limit for the age of a secondary's shared data.
     pub fn max_staleness(&self) -> Option<Duration> {
         (self.max_staleness_secs > 0).then(|| Duration::from_secs(self.max_staleness_secs))

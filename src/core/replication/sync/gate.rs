@@ -107,7 +107,7 @@ impl SyncGate {
         if is_done() {
             return true;
         }
-        let is_released = || level == Durability::Sync && self.is_released_from(log);
+        let is_released = || level == Durability::Sync && self.supervision.is_alone(log);
         let is_settled = || (is_done() || is_released()).then_some(());
         let is_hopeless = if level == Durability::Async { !self.progress(log).is_in_sync() } else { self.progress(log).is_stalled() };
         let limit = if level == Durability::SyncStrict { STRICT_TIMEOUT } else { LENIENT_TIMEOUT };
@@ -135,7 +135,7 @@ impl SyncGate {
 
     /// Reports whether the set's level lets unconfirmed rows of `log` leave the cluster now.
     pub(super) fn continues_alone(&self, log: WalLog, progress: &LogProgress) -> bool {
-        (progress.is_stalled() || self.is_released_from(log)) && !self.needs_confirmation(log, self.policy().config.durability)
+        (progress.is_stalled() || self.supervision.is_alone(log)) && !self.needs_confirmation(log, self.policy().config.durability)
     }
 
     /// Waits briefly for the lease, which a new primary or active node gets within a few round trips.
@@ -181,12 +181,12 @@ impl DurabilityGate for SyncGate {
         // The state machine rejects such a write with the better reason, or holds it during a switchover.
         let is_rejected = || !self.ctx.store.capabilities().may_write(scope);
         if scope == Scope::Shared && !self.policy().has_voters(scope) && !is_rejected() {
-            return Err(refusal("unfiltered"));
+            return Err(refusal(Durability::SyncStrict, "unfiltered"));
         }
         for &log in WalLog::of_scope(scope) {
             let is_primary = self.policy().log(log).is_primary;
             if is_primary && !self.wait(log, Durability::SyncStrict, || self.progress(log).is_in_sync() || is_rejected()).await {
-                return Err(refusal(log.name()));
+                return Err(refusal(Durability::SyncStrict, log.name()));
             }
         }
         Ok(())
@@ -199,7 +199,7 @@ impl DurabilityGate for SyncGate {
         for &log in WalLog::of_scope(scope).iter().filter(|_| is_critical || level > Durability::Async) {
             let Some(end) = LogMark::end_of(&*self.ctx.store.reader(), log) else { continue };
             if !self.wait_for(log, level, end).await && (self.needs_confirmation(log, level) || self.is_superseded(log, Some(end))) {
-                return Err(refusal(log.name()));
+                return Err(refusal(level, log.name()));
             }
         }
         Ok(())
@@ -212,10 +212,10 @@ impl DurabilityGate for SyncGate {
     }
 }
 
-fn refusal(kind: &str) -> EngineError {
+fn refusal(level: Durability, kind: &str) -> EngineError {
     metrics::counter!(super::responses::UNCONFIRMED, "outcome" => "refused").increment(1);
     EngineError::Unavailable(format!(
-        "the write was refused: durability is sync-strict, and no {kind} secondary is in sync. Bring one back, or lower the durability at \
+        "the write was refused: durability is {level}, and no {kind} secondary is in sync. Bring one back, or lower the durability at \
          sys/replication/config"
     ))
 }

@@ -119,8 +119,9 @@ impl Replication {
         } else {
             "this cluster has not joined the in-sync list".to_owned()
         };
+        let level = self.gate.policy().config.durability;
         Err(EngineError::Unavailable(format!(
-            "Durability is sync-strict, and this promotion could lose acknowledged writes: {reason}. {effect} Try again, or accept the loss \
+            "Durability is {level}, and this promotion could lose acknowledged writes: {reason}. {effect} Try again, or accept the loss \
              with the \"force\" argument."
         )))
     }

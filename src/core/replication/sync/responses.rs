@@ -13,6 +13,7 @@ const WAIT: &str = "coffer_replication_sync_wait";
 
 const UNREADABLE: &str = "failed to read the settings of replication, try again later";
 const NO_SECONDARY: &str = "This cluster has no unfiltered secondary. The loss of this site would lose the write.";
+const LOSSY_FAILOVER: &str = "The set's durability is async, so an automatic failover can elect a site that lacks this write.";
 const LOCAL_DATA: &str = "Only a DR secondary protects tokens, leases and local mounts, and this cluster has none.";
 
 impl SyncGate {
@@ -53,7 +54,7 @@ impl SyncGate {
         if state.is_exempt || state.level == Durability::Async && !state.is_critical {
             return Ok(None);
         }
-        let (began, mut warning) = (Instant::now(), self.warn_of_missing_secondaries(&state));
+        let (began, mut warning) = (Instant::now(), self.warn_of_unmet_level(&state));
         for log in [WalLog::Dr, WalLog::Performance] {
             let written = state.written[log as usize];
             if self.wait(log, state.level, || self.is_confirmed(log, &state)).await {
@@ -107,9 +108,12 @@ impl SyncGate {
         Some(LogMark { wal: progress.unconfirmed.dependency(&*self.ctx.store, log, confirmed.wal, view.wal, reads), ..view })
     }
 
-    fn warn_of_missing_secondaries(&self, state: &FootprintState) -> Option<String> {
+    fn warn_of_unmet_level(&self, state: &FootprintState) -> Option<String> {
         let policy = self.policy();
-        match state.scope.filter(|scope| !policy.has_voters(*scope) && self.ctx.store.capabilities().may_write(*scope))? {
+        match state.scope.filter(|scope| self.ctx.store.capabilities().may_write(*scope))? {
+            scope if policy.has_voters(scope) => {
+                (state.level == Durability::SyncStrict && policy.config.has_lossy_failover()).then(|| LOSSY_FAILOVER.to_owned())
+            }
             Scope::Shared => (state.level > Durability::Async).then(|| NO_SECONDARY.to_owned()),
             _ => (state.level > policy.config.durability).then(|| LOCAL_DATA.to_owned()),
         }
