@@ -23,8 +23,9 @@ const CREATION: &[Field] = &[
     Field::new("type", FieldType::Text, "Type of the engine, such as kv or userpass. Required when the mount is enabled."),
     Field::new("local", FieldType::Flag, "Whether the mount belongs to this cluster only. Other mounts are replicated to secondaries.")
         .with_default("false"),
-    Field::new("seal_wrap", FieldType::Flag, "Stored without effect: all values are encrypted in the same way.").with_default("false"),
-    Field::new("external_entropy_access", FieldType::Flag, "Stored without effect.").with_default("false"),
+    Field::new("seal_wrap", FieldType::Flag, "Stored without effect, as in community Vault: the barrier encrypts all values.")
+        .with_default("false"),
+    Field::new("external_entropy_access", FieldType::Flag, "Stored without effect, as in community Vault.").with_default("false"),
 ];
 
 /// Fields for enabling a mount.
@@ -44,7 +45,7 @@ pub const TUNE: Fields = Fields::Open(&[
     &[
         Field::new("default_lease_ttl", FieldType::Duration, "Default TTL of leases and tokens; 0 or system for the system's default."),
         Field::new("max_lease_ttl", FieldType::Duration, "Maximum TTL of leases and tokens; 0 or system for the system's maximum."),
-        Field::new("force_no_cache", FieldType::Flag, "Stored without effect."),
+        Field::new("force_no_cache", FieldType::Flag, "Stored without effect: caches never return outdated values."),
         Field::new(
             "listing_visibility",
             FieldType::Text,
@@ -65,8 +66,8 @@ pub const TUNE: Fields = Fields::Open(&[
         Field::new("passthrough_request_headers", FieldType::List, "Request headers that are passed to the engine."),
         Field::new("allowed_response_headers", FieldType::List, "Response headers that the engine may set."),
         Field::new(MountConfig::TRIM_SLASHES, FieldType::Flag, "Whether the path of a write may end in a slash, which is then removed."),
-        Field::new("allowed_managed_keys", FieldType::List, "Stored without effect."),
-        Field::new("delegated_auth_accessors", FieldType::List, "Stored without effect."),
+        Field::new("allowed_managed_keys", FieldType::List, "Managed keys that the engine may use. None uses any."),
+        Field::new("delegated_auth_accessors", FieldType::List, "Auth mounts that the engine may delegate logins to. None delegates."),
     ],
 ]);
 

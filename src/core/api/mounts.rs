@@ -175,6 +175,10 @@ impl MountsApi {
         while row.accessor.is_empty() || router.by_accessor(&row.accessor).is_some() {
             mounts::identify(&mut row, self.class, self.context.entropy.as_ref());
         }
+        if row.seal_wrap || row.external_entropy_access {
+            // Not in the response: a warning would change its status, which clients check.
+            tracing::warn!(namespace = %namespace.path, path = full, "seal_wrap and external_entropy_access have no effect on this mount");
+        }
         txn.put_json(keys::mount(scope, &namespace.id, self.class, path), &row);
         Ok(Reply::empty())
     }
