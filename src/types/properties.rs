@@ -43,7 +43,7 @@ pub mod inputs {
     //! Generators of inputs that are nearly valid, which reach more of a parser than random bytes.
 
     use std::fs;
-    use std::path::{Path, PathBuf};
+    use std::path::PathBuf;
 
     use proptest::collection::vec;
     use proptest::prelude::*;
@@ -53,7 +53,9 @@ pub mod inputs {
     /// Checks `property` with the files in `tests/fuzz/seeds/NAME` and with `count` variations of them, the same in each run.
     #[track_caller]
     pub fn check(property: fn(&[u8]), cases: u32, name: &str) {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fuzz/seeds").join(name);
+        // Not `CARGO_MANIFEST_DIR`: checkouts share their builds, so it may name another one.
+        let package = std::env::current_dir().unwrap();
+        let folder = package.ancestors().map(|root| root.join("tests/fuzz/seeds")).find(|seeds| seeds.is_dir()).unwrap().join(name);
         let mut files: Vec<PathBuf> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
         files.sort_unstable();
         let samples: Vec<Vec<u8>> = files.iter().map(|file| fs::read(file).unwrap()).collect();
