@@ -18,6 +18,8 @@ pub struct Scoreboard {
     pub commit: String,
     /// Build profile: `release`, or `debug` without meaningful numbers.
     pub profile: &'static str,
+    /// Variables that changed the profile, as `NAME=value`.
+    pub profile_overrides: Vec<String>,
     pub machine: Machine,
     pub settings: Settings,
     /// Version of each system, or the reason why it is missing.

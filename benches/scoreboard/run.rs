@@ -37,6 +37,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         began: began.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
         commit: machine::commit(),
         profile: PROFILE,
+        profile_overrides: profile_overrides(),
         machine: Machine::here(scratch.path()),
         settings: stage.settings.clone(),
         systems: stage.versions(),
@@ -61,6 +62,11 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     warn(&stage);
     println!("\nraw numbers: {0}.json\npage: {0}.html", args.out.join(name).display());
     Ok(())
+}
+
+fn profile_overrides() -> Vec<String> {
+    let variables = std::env::vars_os().map(|(name, value)| format!("{}={}", name.display(), value.display()));
+    variables.filter(|variable| variable.starts_with("CARGO_PROFILE_RELEASE_")).collect()
 }
 
 fn choose<'m>(all: &'m [Box<dyn Metric>], only: &[String]) -> anyhow::Result<Vec<&'m dyn Metric>> {

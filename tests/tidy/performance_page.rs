@@ -32,6 +32,8 @@ struct Run {
     #[serde(skip)]
     file: String,
     commit: String,
+    #[serde(default)]
+    profile_overrides: Vec<String>,
     machine: Machine,
     settings: Settings,
     metrics: Vec<Metric>,
@@ -111,9 +113,9 @@ fn origin(run: &Run, metrics: &str) -> String {
     let Run { file, commit, machine: Machine { cpu, cores }, settings: Settings { quick, rounds, seconds }, .. } = run;
     let length = if *quick { "--quick".to_owned() } else { format!("--rounds {rounds}") };
     let commit = commit.get(..7).unwrap_or(commit);
-    format!(
-        "`make bench ARGS=\"--only {metrics} {length} --seconds {seconds}\"`, {cores} cores of {cpu}, commit [{commit}](../{RESULTS}/{file})"
-    )
+    let make = format!("make bench ARGS=\"--only {metrics} {length} --seconds {seconds}\"");
+    let command = [&run.profile_overrides[..], &[make]].concat().join(" ");
+    format!("`{command}`, {cores} cores of {cpu}, commit [{commit}](../{RESULTS}/{file})")
 }
 
 fn section(run: &Run, metric: &Metric, title: &str) -> String {
@@ -124,7 +126,8 @@ fn section(run: &Run, metric: &Metric, title: &str) -> String {
         initial.to_uppercase(),
         origin(run, &metric.name),
     );
-    let is_listed = |row: &&Row| (!row.bars.is_empty() || row.unit == "GiB on disk") && row.coffer.is_number();
+    let is_listed =
+        |row: &&Row| (!row.bars.is_empty() || row.unit == "GiB on disk" || metric.name == "durability") && row.coffer.is_number();
     for row in metric.lines.iter().filter(is_listed) {
         text += &format!("| {} | {} | {} | {} |\n", row.case, row.unit, values(row), gates(row));
     }
