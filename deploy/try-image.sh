@@ -39,6 +39,16 @@ as_pod /bin/sh -c 'sleep 1 && kill -SIGTERM $(pidof vault)' || fail "the preStop
 wait "$server" || fail "the server did not stop cleanly after the preStop hook"
 echo "try-image: the server starts like in the Helm chart, and its preStop hook stops it"
 
+printf 'path = "/vault/data"\naddress = "%s"\n' "$address" >"$root/vault/config/witness.hcl"
+chroot "$root" docker-entrypoint.sh witness >"$log" 2>&1 &
+witness=$!
+for _ in $(seq 100); do sleep 0.2; [ ! -s "$root/vault/data/join-token" ] || break; done
+[ -s "$root/vault/data/join-token" ] || fail "the witness has written no join token"
+kill "$witness"
+wait "$witness" || fail "the witness did not stop cleanly"
+rm "$root/vault/config/witness.hcl" "$root"/vault/data/*
+echo "try-image: the witness starts and stops"
+
 if [ -n "$chart" ]; then
   unshare --net --mount-proc --pid --fork --kill-child python3 -B "$here/kubernetes/try_chart" "$root" "${@:2}"
 fi
