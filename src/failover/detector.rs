@@ -49,6 +49,8 @@ pub(crate) struct VoterStatus {
     pub report: SiteReport,
     pub has_quorum: bool,
     pub suspects_primary: bool,
+    /// Time since the last failover of `state`.
+    pub failover_age: Option<Duration>,
 }
 
 pub(crate) struct Detector {
@@ -90,7 +92,10 @@ impl Detector {
 
     /// Records the result of a probe that was sent to `id` at `sent`.
     pub fn record(&mut self, id: &str, sent: Instant, status: Option<VoterStatus>) {
-        status.iter().for_each(|status| self.observe(&status.state));
+        if let Some(status) = &status {
+            self.observe(&status.state);
+            self.align_cooldown(status);
+        }
         if id == self.state.primary {
             let works = |status: &VoterStatus| status.has_quorum && matches!(status.report, SiteReport::Primary | SiteReport::Demoted);
             if status.as_ref().is_some_and(works) {
@@ -102,9 +107,16 @@ impl Detector {
         self.responses.extend(status.map(|status| (id.to_owned(), (sent, status))));
     }
 
+    /// A voter that was away learns of a failover late. Other candidates would wait for it while its cooldown still runs.
+    fn align_cooldown(&mut self, status: &VoterStatus) {
+        let age = status.failover_age.filter(|_| status.state.failovers == self.state.failovers);
+        self.failed_over_at = self.failed_over_at.into_iter().chain(age.and_then(|age| Instant::now().checked_sub(age))).min();
+    }
+
     pub fn status(&self, report: SiteReport) -> VoterStatus {
         let suspects_primary = self.misses >= MISSES_MIN && self.primary_seen_at.elapsed() >= self.timeout;
-        VoterStatus { state: self.state.clone(), report, has_quorum: self.has_quorum(), suspects_primary }
+        let failover_age = self.failed_over_at.map(|at| at.elapsed());
+        VoterStatus { state: self.state.clone(), report, has_quorum: self.has_quorum(), suspects_primary, failover_age }
     }
 
     /// A response expires before the others suspect this voter, so a primary that is cut off stops before it is replaced.
@@ -135,5 +147,28 @@ impl Detector {
         let is_better = |other: &&VoterId| successor == Some(other) || (preference(other), other.as_str()) > (Some(own), id);
         let delay: Duration = self.state.candidates.keys().filter(is_better).map(|_| self.timeout.max(PROMOTION_TIME_MIN)).sum();
         successor == Some(id) || since.elapsed() >= delay
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    #[test]
+    fn a_voter_that_returns_counts_the_cooldown_from_the_failover() {
+        let kind = SecondaryKind::Performance;
+        let state =
+            GroupState { version: 1, primary: "a".into(), candidates: [("b".into(), kind)].into(), failovers: 1, ..Default::default() };
+        let report = SiteReport::Secondary(Preference { kind, dr_wal: 0, priority: 0, wal: 0 });
+        let mut detector = Detector::new(HOUR, GroupState::default());
+        detector.voters = ["a", "b", "c"].map(VoterId::from).into();
+        for (id, age) in [("c", HOUR), ("b", Duration::ZERO)] {
+            let status = VoterStatus { state: state.clone(), report, has_quorum: true, suspects_primary: true, failover_age: Some(age) };
+            detector.record(id, Instant::now(), Some(status));
+        }
+        assert!(!detector.should_run("b", HOUR * 2));
+        assert!(detector.should_run("b", HOUR));
     }
 }
