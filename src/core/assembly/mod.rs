@@ -276,6 +276,7 @@ impl Services {
                 upstream: self.upstream.clone(),
                 circuit_breaker: self.circuit_breaker.clone(),
                 applied,
+                gate: self.gate.clone(),
                 wal_wait: self.options.wal_wait,
             },
             read_index_rounds: ReadIndexRounds::default(),

@@ -81,6 +81,15 @@ impl PrimaryCircuitBreaker {
         self.state().lost
     }
 
+    /// Waits until this cluster follows another primary, or none.
+    pub async fn primary_changed(&self) {
+        let mut contact = self.state().contact.clone();
+        let before = contact.borrow().as_ref().map(|contact| contact.cluster_addrs.clone()).unwrap_or_default();
+        let is_another = |contact: &PrimaryContact| !contact.cluster_addrs.iter().any(|addr| before.contains(addr));
+        // An error means that the node is stopping.
+        let _ = contact.wait_for(|contact| contact.as_ref().is_none_or(is_another)).await;
+    }
+
     /// Closes the breaker after a successful request.
     pub fn record_success(&self) {
         self.state().forget();

@@ -4,11 +4,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{Either, select};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::base::{NodeContext, NodeState, RequestError};
 use crate::node::lifecycle::Lifecycle;
+use crate::replication::sync::SyncGate;
 use crate::replication::{ForwardError, PrimaryCircuitBreaker, PrimaryWriteRequest, PrimaryWriteResponse, Upstream};
 use coffer_state_machine::WalLog;
 use coffer_types::limits::{FAILOVER_POLL_INTERVAL, FAILOVER_WAIT_MAX};
@@ -26,6 +28,8 @@ pub struct PrimaryForwarder {
     pub circuit_breaker: Arc<PrimaryCircuitBreaker>,
     /// WAL index up to which shared writes are applied on this node.
     pub applied: watch::Receiver<WalIndex>,
+    /// Knows of automatic failovers.
+    pub gate: Arc<SyncGate>,
     /// Maximum time to wait until a write is replicated.
     pub wal_wait: Duration,
 }
@@ -52,7 +56,7 @@ impl PrimaryForwarder {
         }
         let deadline = Instant::now() + FAILOVER_WAIT_MAX;
         loop {
-            let reason = match self.upstream.to_primary(message.clone()).await {
+            let reason = match self.send_once(message.clone()).await {
                 Ok(response) => {
                     self.circuit_breaker.record_success();
                     return Ok(response);
@@ -75,6 +79,23 @@ impl PrimaryForwarder {
                 return failed(readonly(&reason), false);
             }
             tokio::time::sleep(FAILOVER_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Stops waiting for a primary that an automatic failover has replaced: its connection may take longer to time out. After a switchover,
+    /// the former primary still responds.
+    async fn send_once(&self, message: PrimaryWriteRequest) -> Result<PrimaryWriteResponse, ForwardError> {
+        let Some(failovers) = self.gate.failover_count() else { return self.upstream.to_primary(message).await };
+        // Boxed to keep the future of all other requests small.
+        let replaced = Box::pin(async {
+            self.circuit_breaker.primary_changed().await;
+            while self.gate.failover_count() <= Some(failovers) {
+                tokio::time::sleep(FAILOVER_POLL_INTERVAL).await;
+            }
+        });
+        match select(self.upstream.to_primary(message), replaced).await {
+            Either::Left((result, _)) => result,
+            Either::Right(_) => Err(ForwardError::Unknown("the primary has failed, and another site has replaced it".to_owned())),
         }
     }
 

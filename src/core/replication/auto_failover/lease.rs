@@ -52,6 +52,11 @@ impl SyncGate {
         self.supervision.group.load_full()
     }
 
+    /// The number of automatic failovers; `None` unless this node runs a voter.
+    pub fn failover_count(&self) -> Option<u64> {
+        self.group().map(|group| group.state().failovers)
+    }
+
     pub(super) fn rank(&self) -> Rank {
         Rank { performance: self.ctx.store.role().generation().0, dr: self.ctx.store.dr_role().generation().0 }
     }
