@@ -126,7 +126,7 @@ pub mod from_primary {
         /// Whether the primary compares ranges of pages. Older nodes send false.
         #[prost(bool, tag = "6")]
         pub compares_ranges: bool,
-        /// The oldest position of the shared log that `History` returns. Older nodes send 0.
+        /// The oldest position that `History` returns. Older nodes send 0.
         #[prost(uint64, tag = "7")]
         pub history_start: u64,
     }
@@ -457,6 +457,9 @@ pub struct HistoryReply {
     /// Positions of the requested records that are kept.
     #[prost(message, repeated, tag = "3")]
     pub positions: ::prost::alloc::vec::Vec<Position>,
+    /// Whether these are positions of the DR log. Older nodes return the shared log to DR secondaries too.
+    #[prost(bool, tag = "4")]
+    pub is_dr: bool,
 }
 /// Generated client implementations.
 pub mod replication_client {
@@ -670,7 +673,7 @@ pub mod replication_client {
                 .insert(GrpcMethod::new("coffer.replication.v1.Replication", "Fence"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns positions of the shared log, so that the caller finds where its own history diverged. Older nodes return UNIMPLEMENTED.
+        /// Returns positions of the log that the caller follows, to find where its own history diverged. Older nodes return UNIMPLEMENTED.
         pub async fn history(
             &mut self,
             request: impl tonic::IntoRequest<super::HistoryRequest>,
@@ -766,7 +769,7 @@ pub mod replication_server {
             &self,
             request: tonic::Request<super::FenceRequest>,
         ) -> std::result::Result<tonic::Response<super::FenceReply>, tonic::Status>;
-        /// Returns positions of the shared log, so that the caller finds where its own history diverged. Older nodes return UNIMPLEMENTED.
+        /// Returns positions of the log that the caller follows, to find where its own history diverged. Older nodes return UNIMPLEMENTED.
         async fn history(
             &self,
             request: tonic::Request<super::HistoryRequest>,

@@ -418,15 +418,15 @@ pub(super) fn read_heard(reply: wire::FenceReply) -> Result<PromotionAck, WireEr
 }
 
 pub(super) fn history_response(response: HistoryResponse) -> wire::HistoryReply {
-    let HistoryResponse { range, positions } = response;
+    let HistoryResponse { is_dr, range, positions } = response;
     let positions = positions.into_iter().filter_map(position).collect();
-    wire::HistoryReply { first: position(range.first), last: position(range.last), positions }
+    wire::HistoryReply { first: position(range.first), last: position(range.last), positions, is_dr }
 }
 
 pub(super) fn read_history_response(reply: wire::HistoryReply) -> Result<HistoryResponse, WireError> {
     let range = HistoryRange { first: read_position(reply.first)?, last: read_position(reply.last)? };
     let positions = reply.positions.into_iter().map(|position| read_position(Some(position))).collect::<Result<_, _>>()?;
-    Ok(HistoryResponse { range, positions })
+    Ok(HistoryResponse { is_dr: reply.is_dr, range, positions })
 }
 
 #[cfg(test)]

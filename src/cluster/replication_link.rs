@@ -95,7 +95,7 @@ pub async fn send_promotion_notice(
     link_wire::read_heard(response.into_inner()).map_err(|error| FenceError::Unreachable(error.to_string()))
 }
 
-/// Requests positions of the shared history of the cluster at `addrs`, whose secondary `identity` names.
+/// Requests positions of the history of the cluster at `addrs`, whose secondary `identity` names.
 ///
 /// # Errors
 /// See [`FenceError`].

@@ -270,7 +270,11 @@ impl SecondaryService for Fakes {
     }
     fn history(&self, wals: &[WalIndex]) -> Result<HistoryResponse, String> {
         let at = |wal: u64| Position { wal: WalIndex(wal), ..Position::default() };
-        Ok(HistoryResponse { range: HistoryRange { first: at(2), last: at(7) }, positions: wals.iter().map(|wal| at(wal.0)).collect() })
+        Ok(HistoryResponse {
+            is_dr: false,
+            range: HistoryRange { first: at(2), last: at(7) },
+            positions: wals.iter().map(|wal| at(wal.0)).collect(),
+        })
     }
 }
 

@@ -102,7 +102,7 @@ pub enum FromPrimary {
         state: Option<Box<DrState>>,
         /// Whether the primary's version compares [`PageHashes::Ranges`].
         compares_ranges: bool,
-        /// The oldest position of the shared log that the primary retains; zero if its version does not send it.
+        /// The oldest position of the stream's log that the primary retains; zero if its version does not send it.
         history_start: WalIndex,
     },
     /// Complete records, in order.

@@ -132,8 +132,8 @@ pub struct AppliedEntry {
     pub records: Vec<(WalIndex, bytes::Bytes)>,
     /// Delete the records that are kept for DR secondaries. Later ones continue from this position.
     pub forget_dr_records: Option<Position>,
-    /// Encoded record to keep for DR secondaries.
-    pub dr_record: Option<bytes::Bytes>,
+    /// Encoded records of the DR log, each with the position after it.
+    pub dr_records: Vec<(Position, bytes::Bytes)>,
     /// The new positions.
     pub positions: WalPositions,
     /// The new number of values that the keys have encrypted.
@@ -202,7 +202,7 @@ fn unchanged<V: StateReader>(view: &V, at: Index) -> AppliedEntry {
         forget_records: None,
         records: Vec::new(),
         forget_dr_records: None,
-        dr_record: None,
+        dr_records: Vec::new(),
         positions,
         key_uses: view.key_uses(),
         role: None,

@@ -59,12 +59,13 @@ impl Pair {
         let applied = self.primary.run(command);
         if applied.forget_dr_records.is_some() {
             self.compare();
-        } else if let Some(record) = applied.dr_record {
+        } else if let Some((_, record)) = applied.dr_records.first().cloned() {
             let performance = applied.records.into_iter().map(|(_, bytes)| bytes).collect();
             let records = vec![encode_shipped_dr_record(&ShippedDrRecord { record, performance })];
             assert_eq!(WalLog::Dr.position_after(after, &records), self.primary.positions.dr);
-            let outcome = self.secondary.run(&Command::Dr(DrCommand::Ship { generation: OURS, after, records })).outcome;
-            assert!(matches!(outcome, ApplyOutcome::Committed(_)), "{outcome:?} for {command:?}");
+            let shipped = self.secondary.run(&Command::Dr(DrCommand::Ship { generation: OURS, after, records }));
+            assert!(matches!(shipped.outcome, ApplyOutcome::Committed(_)), "{:?} for {command:?}", shipped.outcome);
+            assert_eq!(shipped.dr_records, applied.dr_records);
         } else {
             assert_eq!(self.primary.positions.dr, after);
         }
@@ -168,7 +169,7 @@ fn a_promoted_copy_takes_the_role_and_the_position_of_its_primary() {
     assert_ne!(pair.secondary.positions.dr, dr, "no other cluster has the rows that a promotion changes, so all compare");
     assert_eq!((pair.secondary.positions.performance, pair.secondary.role.generation()), (at, Generation(5)));
     let written = pair.secondary.run(&write(vec![put(Scope::Local, 1, 2)]));
-    assert!(written.dr_record.is_some(), "it is a DR primary itself");
+    assert!(!written.dr_records.is_empty(), "it is a DR primary itself");
 
     let fence = DrCommand::SetRole {
         role: ReplicationRole::Primary { set: set(), generation: OURS, state: PrimaryState::Fenced(Generation(2)) },
@@ -186,5 +187,5 @@ fn a_promoted_copy_takes_the_role_and_the_position_of_its_primary() {
 fn without_dr_replication_nothing_is_recorded() {
     let mut state = State::with(ReplicationRole::Alone);
     let applied = state.run(&write(vec![put(Scope::Shared, 1, 1), put(Scope::Local, 1, 1)]));
-    assert!(applied.dr_record.is_none() && applied.positions.dr == Position { wal: WalIndex(1), ..Position::default() });
+    assert!(applied.dr_records.is_empty() && applied.positions.dr == Position { wal: WalIndex(1), ..Position::default() });
 }

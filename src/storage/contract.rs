@@ -555,7 +555,7 @@ fn records_of_a_new_primary_continue_from_the_position_before_a_restart() {
     let store = open(folder.path());
     let start = store.positions().performance;
     LoggedStore::primary(&store).put(RowKey::shared("a"), "1");
-    assert_eq!(store.history_range().unwrap().first, start);
+    assert_eq!(store.history_range(WalLog::Performance).unwrap().first, start);
     assert_eq!(store.position_at(WalLog::Performance, start.wal.next()).unwrap(), Some(store.positions().performance));
 }
 
@@ -579,6 +579,24 @@ fn a_resynced_secondary_keeps_its_position_after_a_restart() {
     assert_eq!(store.position_at(WalLog::Performance, theirs.wal).unwrap(), Some(theirs));
     assert_eq!(store.records(WalLog::Performance, theirs.wal, 1000).unwrap(), Some(Vec::new()));
     assert_eq!(store.records(WalLog::Performance, WalIndex(39), 1000).unwrap(), None);
+}
+
+#[test]
+fn dr_records_restart_after_a_version_that_retained_none() {
+    let (store, _folder) = on_disk();
+    let mut driven = LoggedStore::new(&store);
+    driven.run(Command::Dr(DrCommand::SetRole { role: primary(), performance: None, batch: Batch::default() }));
+    driven.put(RowKey::local("a"), "1");
+    driven.at += 1;
+    let change = write(vec![put(RowKey::local("a"), "2")]);
+    let mut applied = coffer_state_machine::apply(&StoreStateReader(&store), Index(driven.at), &change).unwrap();
+    applied.dr_records.clear();
+    store.commit(&[applied], &Vec::new()).unwrap();
+    let gap = store.positions().dr;
+    driven.put(RowKey::local("a"), "3");
+    assert_eq!(store.history_range(WalLog::Dr).unwrap().first, gap);
+    let records = store.records(WalLog::Dr, gap.wal, usize::MAX).unwrap().unwrap();
+    assert_eq!(WalLog::Dr.position_after(gap, &records), store.positions().dr);
 }
 
 #[test]

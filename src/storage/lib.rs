@@ -151,18 +151,18 @@ pub trait StateStore: Send + Sync + 'static {
     fn position_at(&self, log: WalLog, wal: WalIndex) -> Result<Option<Position>, StorageError>;
     /// Returns the range of retained records of `log`.
     fn records_kept(&self, log: WalLog) -> WalRetention;
-    /// The positions that the kept records of the shared log reach.
+    /// The positions that the kept records of `log` reach.
     ///
     /// # Errors
     /// If the store cannot be read.
-    fn history_range(&self) -> Result<HistoryRange, StorageError> {
+    fn history_range(&self, log: WalLog) -> Result<HistoryRange, StorageError> {
         loop {
-            let (kept, last) = (self.records_kept(WalLog::Performance), self.positions().performance);
+            let (kept, last) = (self.records_kept(log), self.positions().of(log));
             if kept.last.0 == 0 {
                 return Ok(HistoryRange { first: last, last });
             }
             // `None`: trimmed since, so there is a later first record.
-            if let Some(first) = self.position_at(WalLog::Performance, WalIndex(kept.first.0.saturating_sub(1)))? {
+            if let Some(first) = self.position_at(log, WalIndex(kept.first.0.saturating_sub(1)))? {
                 return Ok(HistoryRange { first, last });
             }
         }

@@ -66,6 +66,7 @@ mod released;
 mod replication;
 mod replication_set;
 mod roles;
+mod rollback;
 mod runbooks;
 mod safety_snapshot;
 mod seal;

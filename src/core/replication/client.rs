@@ -48,7 +48,7 @@ pub trait PrimaryClient: Send + Sync + 'static {
     /// # Errors
     /// See [`FenceError`].
     async fn fence(&self, addrs: &[String], identity: &PeerCredentials, notice: &PromotionNotice) -> Result<PromotionAck, FenceError>;
-    /// Requests positions of the shared history of the cluster at `addrs`, whose secondary `identity` names: those of the records `wals`.
+    /// Requests positions of the history of the cluster at `addrs`, whose secondary `identity` names: those of the records `wals`.
     ///
     /// # Errors
     /// See [`FenceError`]; [`FenceError::Older`] if its version does not return them.

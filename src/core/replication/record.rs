@@ -11,7 +11,7 @@ use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_state_machine::WalLog;
-use coffer_types::{RowKey, Secret, Timestamp};
+use coffer_types::{Position, RowKey, Secret, Timestamp};
 
 /// Address of a secondary's primary, and credentials for it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -49,9 +49,20 @@ pub struct RoleRecord {
     pub saved_writes: Option<SavedWrites>,
     /// Of a performance secondary: its filter, as reported by the primary; `None` if it gets all shared rows.
     pub filter: Option<StoredFilter>,
+    /// Of a performance secondary: the filter that `filter` has replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_filter: Option<FormerFilter>,
     /// Of a primary: the switchover in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub switchover: Option<PendingSwitchover>,
+}
+
+/// A replaced paths filter. The copy's position depends on it until the next comparison.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct FormerFilter {
+    id: [u8; 32],
+    /// The copy's history hash when the filter was replaced.
+    history: [u8; 32],
 }
 
 /// Writes that a DR secondary had and its primary lacked.
@@ -134,6 +145,18 @@ pub struct SecondaryRecord {
 }
 
 impl RoleRecord {
+    /// Returns the id of the filter that has produced `position`, the current one of this copy.
+    pub(super) fn filter_at(&self, position: Position) -> Option<[u8; 32]> {
+        let former = self.former_filter.filter(|former| former.history == position.history.0);
+        former.map(|former| former.id).or_else(|| self.filter.as_ref().map(|filter| filter.rules.id()))
+    }
+
+    /// Replaces the filter of a copy that is at `position`.
+    pub(super) fn replace_filter(&mut self, filter: Option<StoredFilter>, position: Position) {
+        self.former_filter = self.filter_at(position).map(|id| FormerFilter { id, history: position.history.0 });
+        self.filter = filter;
+    }
+
     /// Reads the record. Returns an empty one if there is none.
     ///
     /// # Errors

@@ -137,7 +137,8 @@ impl Replication {
                 let promotions = bundle.promotions.clone();
                 let primary = known(bundle);
                 if self.is_dr() {
-                    let writes = self.own_writes(promotions.as_deref().unwrap_or_default())?;
+                    let abandoned = self.abandoned_for(None, promotions.as_deref().unwrap_or_default()).await?;
+                    let writes = abandoned.map(|history| history.writes).unwrap_or_default();
                     self.follow(&primary).await?;
                     self.reconnect();
                     return Ok(self.warn_of_own_writes(Reply::empty().warn(FOUND), writes));

@@ -277,7 +277,7 @@ pub trait SecondaryService: Send + Sync + 'static {
     /// # Errors
     /// See [`FenceError`].
     async fn discover(&self, id: &str, certificate: &str, state: SiteState) -> Result<SiteState, FenceError>;
-    /// Returns positions of this cluster's shared log: those of the records `wals`, as far as they are kept.
+    /// Returns positions of the log that secondaries follow: those of the records `wals`, as far as they are kept.
     ///
     /// # Errors
     /// With a text for the secondary's operator.

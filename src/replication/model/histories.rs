@@ -11,7 +11,8 @@ use coffer_types::WalIndex;
 
 /// Returns the position at which `ours` diverged from `theirs`.
 fn divergence_point(ours: &dyn StateStore, theirs: &dyn StateStore) -> DivergencePoint {
-    let mut search = DivergenceSearch::new(ours.history_range().unwrap(), theirs.history_range().unwrap());
+    let mut search =
+        DivergenceSearch::new(ours.history_range(WalLog::Performance).unwrap(), theirs.history_range(WalLog::Performance).unwrap());
     loop {
         let probes = search.probes();
         if probes.is_empty() {

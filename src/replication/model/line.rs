@@ -10,6 +10,7 @@ use super::{ModelCluster, World};
 use crate::RoleEvent;
 use crate::link::{FromPrimary, FromSecondary};
 use crate::primary::filter::{self, RowFilter};
+use crate::primary::records;
 use crate::primary::shipper::{ShipAction, ShipEvent, Shipper};
 use crate::rows::{copied_rows, rows_to_copy, state_of};
 use crate::secondary::applier::{Applier, ApplyAction, ApplyEvent};
@@ -53,7 +54,7 @@ impl World {
                     }
                     ShipAction::Beat { .. } => line.down.push_back(heartbeat(theirs, log)),
                     ShipAction::LookUp(wal) => {
-                        let found = theirs.position_at(log, wal).unwrap();
+                        let found = records::stream_start(theirs, log, wal).unwrap();
                         events.push_back(ShipEvent::Found(found.map(|position| filtered(line.filter.as_ref(), position))));
                     }
                     ShipAction::ReadRecords { after, bytes_max } if line.filter.is_some() => {
@@ -61,9 +62,7 @@ impl World {
                         events.push_back(ShipEvent::ReadFiltered(filter::read(theirs, filter, after, bytes_max).unwrap()));
                     }
                     ShipAction::ReadRecords { after, bytes_max } => {
-                        let is_ours = theirs.position_at(log, after.wal).unwrap() == Some(after);
-                        let records = if is_ours { theirs.records(log, after.wal, bytes_max).unwrap() } else { None };
-                        events.push_back(ShipEvent::Read(records));
+                        events.push_back(ShipEvent::Read(records::read(theirs, log, after, bytes_max).unwrap()));
                     }
                     ShipAction::TakeSnapshot => {
                         let reader = theirs.reader();

@@ -4,6 +4,7 @@ mod accept;
 pub(crate) mod feed;
 pub(crate) mod filter;
 pub(crate) mod hold;
+pub(crate) mod records;
 pub(crate) mod retention;
 pub(crate) mod session;
 pub(crate) mod shipper;

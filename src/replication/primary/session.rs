@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::OptionFuture;
 use futures::{FutureExt, StreamExt};
 use tokio::sync::mpsc::Sender;
@@ -15,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::filter::{self, RowFilter};
 use super::hold::HeldMessages;
+use super::records;
 use super::retention::Pin;
 use super::shipper::{ShipAction, ShipEvent, Shipper};
 use crate::audit::{AuditReport, AuditTrial, AuditTrialRequest, PendingAuditTrials};
@@ -194,7 +194,7 @@ impl<'s> Session<'s> {
                         failpoint!("shipper-send.before");
                         if let FromPrimary::Resync { promotions, state, compares_ranges, history_start, .. } = &mut message {
                             *compares_ranges = true;
-                            *history_start = self.parts().store.history_range()?.first.wal;
+                            *history_start = self.parts().store.history_range(self.parts().log)?.first.wal;
                             *promotions = self.services.control.encoded_promotions();
                             let reader = self.snapshot.as_ref().map(|(reader, _)| reader).filter(|_| self.parts().log == WalLog::Dr);
                             *state = reader.map(|reader| Box::new(rows::state_of(reader.as_ref())));
@@ -211,12 +211,12 @@ impl<'s> Session<'s> {
                         None
                     }
                     ShipAction::LookUp(wal) => {
-                        let found = self.parts().store.position_at(self.parts().log, wal)?;
+                        let found = records::stream_start(self.parts().store.as_ref(), self.parts().log, wal)?;
                         Some(ShipEvent::Found(found.map(|position| self.filtered(position))))
                     }
                     ShipAction::ReadRecords { after, bytes_max } => Some(match self.filter.clone() {
                         Some(filter) => ShipEvent::ReadFiltered(self.read_filtered(filter.as_ref(), after, bytes_max)?),
-                        None => ShipEvent::Read(self.read(after, bytes_max)?),
+                        None => ShipEvent::Read(records::read(self.parts().store.as_ref(), self.parts().log, after, bytes_max)?),
                     }),
                     ShipAction::TakeSnapshot => Some(ShipEvent::Snapshot(self.take_snapshot())),
                     ShipAction::DropSnapshot => {
@@ -282,15 +282,6 @@ impl<'s> Session<'s> {
         if let Some((pin, _)) = &self.surplus {
             pin.move_to(upto);
         }
-    }
-
-    /// Records after exactly this position; `None` if our log has another history there.
-    fn read(&self, after: Position, bytes_max: usize) -> Result<Option<Vec<Bytes>>, StorageError> {
-        let StreamDeps { store, log, .. } = self.parts();
-        if store.position_at(*log, after.wal)? != Some(after) {
-            return Ok(None);
-        }
-        store.records(*log, after.wal, bytes_max)
     }
 
     fn read_filtered(

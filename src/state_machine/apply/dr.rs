@@ -74,7 +74,7 @@ impl<V: StateReader> Change<'_, V> {
         });
         self.applied.positions.dr = before.dr.then(&record);
         self.applied.positions.dr_at = at;
-        self.applied.dr_record = Some(record);
+        self.applied.dr_records.push((self.applied.positions.dr, record));
     }
 
     fn ship_dr(&mut self, generation: Generation, after: Position, records: &[bytes::Bytes]) -> Result<Verdict, V::Error> {
@@ -117,6 +117,7 @@ impl<V: StateReader> Change<'_, V> {
             positions.performance_at = record.performance_at;
             dr = dr.then(&shipped.record);
             (positions.dr, positions.dr_at) = (dr, record.at);
+            self.applied.dr_records.push((dr, shipped.record));
             self.applied.key_uses = record.uses.iter().fold(self.applied.key_uses, |uses, used| uses.at_least(*used));
             if let Some(role) = &record.role {
                 self.put_copied_role(role)?;
@@ -134,7 +135,7 @@ impl<V: StateReader> Change<'_, V> {
         }
         let before = self.view.dr_role();
         // Other clusters lack the rows that a promotion changes, so they compare.
-        let restarts_log = role.is_primary() && (before.is_secondary() || before.set() != role.set());
+        let forks_history = role.is_primary() && (before.is_secondary() || before.set() != role.set());
         if let (ReplicationRole::Secondary { generation: ours, .. }, ReplicationRole::Primary { generation, .. }) = (&before, role)
             && generation <= ours
         {
@@ -144,12 +145,19 @@ impl<V: StateReader> Change<'_, V> {
         self.applied.key_uses = self.applied.key_uses.and(batch.encrypted);
         self.applied.role = performance.cloned();
         self.applied.dr_role = Some(before.keeping_fence(role.clone()));
-        if restarts_log {
+        if forks_history {
             // No cluster has been at this position.
             let unique = format!("{} {} {}", role.set().map(SetId::as_str).unwrap_or_default(), role.generation().0, self.applied.at.0);
             let start = self.applied.positions.dr.then(unique.as_bytes());
             self.applied.positions.dr = start;
-            self.applied.forget_dr_records = Some(start);
+            if before.set() == role.set() {
+                // Earlier records stay, to compare histories. This one doesn't hash to its position, so no stream crosses it.
+                let WalPositions { performance, performance_at, dr_at, .. } = self.applied.positions;
+                let fork = DrRecord { at: dr_at, performance, performance_at, ..DrRecord::default() };
+                self.applied.dr_records.push((start, codec::encode_dr_record(&fork)));
+            } else {
+                self.applied.forget_dr_records = Some(start);
+            }
         }
         Ok(Ok(()))
     }

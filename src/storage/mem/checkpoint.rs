@@ -26,8 +26,8 @@ pub(super) fn encode(moment: &StateVersion) -> Vec<u8> {
     for log in [&moment.shared_records, &moment.dr_records] {
         put_position(&mut out, log.after);
         put_len(&mut out, log.records.len());
-        for (wal, (record, _)) in &log.records {
-            out.put_u64(wal.0);
+        for (record, position) in log.records.values() {
+            put_position(&mut out, *position);
             put(&mut out, record);
         }
     }
@@ -84,8 +84,8 @@ fn read(mut from: Bytes) -> Result<Option<StateVersion>, TryGetError> {
     for log in [&mut moment.shared_records, &mut moment.dr_records] {
         log.after = take_position(from)?;
         for _ in 0..from.try_get_u64()? {
-            let wal = WalIndex(from.try_get_u64()?);
-            log.keep(wal, take(from)?);
+            let position = take_position(from)?;
+            log.records.insert(position.wal, (take(from)?, position));
         }
     }
     let (performance, performance_at) = (take_position(from)?, Timestamp(from.try_get_u64()?));

@@ -107,8 +107,8 @@ impl StateVersion {
         if let Some(after) = applied.forget_dr_records {
             self.dr_records = Records { after, ..Records::default() };
         }
-        if let Some(record) = &applied.dr_record {
-            self.dr_records.keep(applied.positions.dr.wal, record.clone());
+        for (position, record) in &applied.dr_records {
+            self.dr_records.records.insert(position.wal, (record.clone(), *position));
         }
         self.positions = applied.positions;
         self.key_uses = applied.key_uses;

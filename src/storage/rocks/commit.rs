@@ -22,7 +22,7 @@ const BATCH_OVERHEAD: usize = 512;
 fn estimate_batch_bytes(applied: &[AppliedEntry]) -> usize {
     let rows = applied.iter().flat_map(|applied| &applied.rows).map(|row| row.value.as_ref().map_or(0, Bytes::len) + ROW_OVERHEAD);
     let records = applied.iter().flat_map(|applied| &applied.records).map(|(_, record)| record.len() + ROW_OVERHEAD);
-    let dr_records = applied.iter().flat_map(|applied| &applied.dr_record).map(|record| record.len() + ROW_OVERHEAD);
+    let dr_records = applied.iter().flat_map(|applied| &applied.dr_records).map(|(_, record)| record.len() + ROW_OVERHEAD);
     rows.chain(records).chain(dr_records).sum::<usize>() + BATCH_OVERHEAD
 }
 
@@ -89,13 +89,16 @@ impl CommitBuilder {
             self.forget_records(WalLog::Performance, after);
         }
         for (wal, record) in records {
-            self.keep(WalLog::Performance, *wal, record, applied);
+            self.keep(WalLog::Performance, self.shared_position(*wal, record, applied), record);
         }
         if let Some(after) = applied.forget_dr_records {
             self.forget_records(WalLog::Dr, after);
+        } else if self.next.dr_records.upto != self.next.positions.dr {
+            // A DR secondary of an earlier version has advanced without retaining records.
+            self.forget_records(WalLog::Dr, self.next.positions.dr);
         }
-        if let Some(record) = &applied.dr_record {
-            self.keep(WalLog::Dr, applied.positions.dr.wal, record, applied);
+        for (position, record) in &applied.dr_records {
+            self.keep(WalLog::Dr, *position, record);
         }
         self.next.positions = applied.positions;
         self.next.key_uses = applied.key_uses;
@@ -129,15 +132,21 @@ impl CommitBuilder {
         self.next.records_mut(log).after = upto;
     }
 
-    fn keep(&mut self, log: WalLog, wal: WalIndex, record: &[u8], applied: &AppliedEntry) {
-        let (before, after) = (self.next.positions.of(log), applied.positions.of(log));
-        let retained = self.next.records_mut(log);
+    /// Returns the position after the next record of the shared log.
+    fn shared_position(&self, wal: WalIndex, record: &[u8], applied: &AppliedEntry) -> Position {
+        let (before, after) = (self.next.positions.performance, applied.positions.performance);
+        let retained = &self.next.shared_records;
         // The position after an entry with one record has that record's hash already.
         let is_hashed = retained.upto == before && before.wal.next() == wal && after.wal == wal && applied.forget_records.is_none();
         let hash = || Position { wal, history: retained.upto.history.then(record) };
         debug_assert!(!is_hashed || hash() == after);
-        retained.upto = if is_hashed { after } else { hash() };
-        let (kept, history) = (&mut retained.kept, retained.upto.history);
+        if is_hashed { after } else { hash() }
+    }
+
+    fn keep(&mut self, log: WalLog, position: Position, record: &[u8]) {
+        let RetainedRecords { kept, upto, .. } = self.next.records_mut(log);
+        let Position { wal, history } = position;
+        *upto = position;
         let first = if kept.last.0 == 0 { wal } else { kept.first };
         *kept = WalRetention { first, last: wal, bytes: kept.bytes + record.len() as u64 };
         match log {

@@ -31,17 +31,21 @@ impl ChangeTracker {
     pub fn new(txn: &mut Txn, store: &dyn StateStore, request: &HandOverRequest) -> Result<Self, BarrierError> {
         let mut points = Vec::new();
         if let Some(parted) = &request.parted {
-            let at = store.position_at(WalLog::Performance, WalIndex(parted.wal))?;
             let is_common =
-                at.is_some_and(|at| hex::encode(at.history.0) == request.parted_history) || promotions::all(txn)?.contains(parted);
+                has_position(store, WalLog::Performance, parted, &request.parted_history)? || promotions::all(txn)?.contains(parted);
             let rows = if is_common { written_since(store, WalLog::Performance, WalIndex(parted.wal))? } else { None };
             let revision = promoted_at(txn, parted)?;
             points.push(rows.map(ChangesSince::Rows).or(revision.map(ChangesSince::Revision)).unwrap_or(ChangesSince::Unknown));
         }
         if let Some(parted) = &request.dr_parted {
-            // The DR log restarts with the record of the promotion.
-            let is_common = RoleRecord::read(txn, WalLog::Dr)?.promotions.contains(parted);
-            let rows = if is_common { written_since(store, WalLog::Dr, WalIndex(parted.wal).next())? } else { None };
+            let rows = if RoleRecord::read(txn, WalLog::Dr)?.promotions.contains(parted) {
+                // The record of a promotion has no writes, and earlier versions don't retain it.
+                written_since(store, WalLog::Dr, WalIndex(parted.wal).next())?
+            } else if has_position(store, WalLog::Dr, parted, &request.dr_parted_history)? {
+                written_since(store, WalLog::Dr, WalIndex(parted.wal))?
+            } else {
+                None
+            };
             points.push(rows.map_or(ChangesSince::Unknown, ChangesSince::Rows));
         }
         Ok(Self(points))
@@ -56,6 +60,11 @@ impl ChangeTracker {
         });
         since.reduce(|one, other| if [one, other].contains(&Some(true)) { Some(true) } else { one.and(other) })?
     }
+}
+
+/// Reports whether `log` has the hexadecimal hash `history` at the record of `point`.
+fn has_position(store: &dyn StateStore, log: WalLog, point: &PromotionRecord, history: &str) -> Result<bool, StorageError> {
+    Ok(store.position_at(log, WalIndex(point.wal))?.is_some_and(|position| hex::encode(position.history.0) == history))
 }
 
 /// All rows in the records after `after`. `None` if these have expired, or are larger than [`RECORD_BYTES_MAX`].

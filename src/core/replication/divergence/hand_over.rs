@@ -170,6 +170,7 @@ impl Divergence {
             parted: earliest(false).map(|left| left.parted.clone()),
             parted_history: earliest(false).map(|left| left.parted_history.clone()).unwrap_or_default(),
             dr_parted: earliest(true).map(|left| left.parted.clone()),
+            dr_parted_history: earliest(true).map(|left| left.parted_history.clone()).unwrap_or_default(),
             force,
             trial_items: if is_dry_run { std::mem::take(&mut items) } else { Vec::new() },
             items,
@@ -221,7 +222,7 @@ impl Divergence {
         let dropped = self.ctx.write(|txn| {
             gone.iter().for_each(|key| txn.delete(key.clone()));
             // Writes that are only in a snapshot stay listed until an operator discards them.
-            if txn.children(&keys::diverged(), None, 1)?.is_empty() && left(txn)?.iter().all(|left| left.lost == 0) {
+            if txn.children(&keys::diverged(), None, 1)?.is_empty() && left(txn)?.iter().all(|left| !left.has_unlisted_writes()) {
                 forget_histories(txn)?;
             }
             Ok(())

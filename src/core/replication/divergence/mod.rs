@@ -5,7 +5,7 @@
 //! copy is made equal to the primary's, the writes after the last common record are set aside among the cluster's own rows, encrypted as they
 //! were, under their API paths: the last value of each row. Operators list, export, hand over or discard them.
 //!
-//! A filtered secondary finds these writes in its `journal`. A former DR primary also sets aside local writes: revocations of tokens, leases,
+//! A filtered secondary finds these writes in its `journal`. A DR secondary also sets aside local writes: revocations of tokens, leases,
 //! and the rows of local mounts.
 //!
 //! Records that have expired cannot be set aside one by one. Then the cluster saves a snapshot of itself first.
@@ -42,6 +42,7 @@ use crate::base::{NodeContext, keys};
 use crate::mounts::MountTable;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
+use coffer_state_machine::WalLog;
 use coffer_types::{Position, WalIndex};
 
 /// Sets aside diverged writes, and serves the endpoints that deal with them.
@@ -87,19 +88,23 @@ enum WriteSource {
     Records,
     /// On a filtered secondary: in the rows that these entries of its journal name, the newest first.
     Journal(Vec<journal::JournalEntry>),
-    /// On a former DR primary: in the records of the DR log. Those of a performance secondary have no shared writes of its own.
+    /// On a DR secondary: in the records of the DR log. Those of a performance secondary have no shared writes of its own.
     DrRecords { has_shared_writes: bool },
 }
 
 impl AbandonedHistory {
+    fn log(&self) -> WalLog {
+        if matches!(self.source, WriteSource::DrRecords { .. }) { WalLog::Dr } else { WalLog::Performance }
+    }
+
     /// The start of its last hash. That of a filtered copy begins with a constant.
     fn name(&self) -> String {
         hex::encode(&self.end.history.0[..if self.end.is_filtered() { 24 } else { 8 }])
     }
 
-    /// The history of a former DR primary after the promotion `parted`.
-    pub fn of_dr(parted: PromotionRecord, end: Position, writes: OwnWrites, has_shared_writes: bool) -> Self {
-        Self { common: LastCommonRecord { at: parted, is_exact: true }, end, writes, source: WriteSource::DrRecords { has_shared_writes } }
+    /// The history of a DR secondary after `common`.
+    pub fn of_dr(common: LastCommonRecord, end: Position, writes: OwnWrites, has_shared_writes: bool) -> Self {
+        Self { common, end, writes, source: WriteSource::DrRecords { has_shared_writes } }
     }
 }
 
@@ -121,6 +126,12 @@ struct LeftRow {
     is_minimum: bool,
     /// Whether `parted` is a position of the DR log.
     is_dr: bool,
+}
+
+impl LeftRow {
+    fn has_unlisted_writes(&self) -> bool {
+        self.lost > 0 || self.is_minimum
+    }
 }
 
 impl Divergence {
@@ -161,7 +172,7 @@ impl Divergence {
             let promoted = promotions.iter().filter(|promotion| promotion.wal >= after).count() as u64;
             end.saturating_sub(after).saturating_sub(promoted)
         };
-        let oldest = self.ctx.store.history_range()?.first.wal.0;
+        let oldest = self.ctx.store.history_range(WalLog::Performance)?.first.wal.0;
         let total = count(wal.0);
         Ok(OwnWrites { total, expired: total.saturating_sub(count(wal.0.max(oldest))) })
     }
@@ -172,7 +183,7 @@ impl Divergence {
     /// If the store cannot be read.
     pub(super) fn waiting_writes(&self, txn: &mut Txn) -> Result<u64, BarrierError> {
         let has_rows = !self.ctx.store.reader().list(&keys::diverged(), None, 1)?.is_empty();
-        Ok(left(txn)?.iter().filter(|left| has_rows || left.lost > 0).map(|left| left.writes).sum())
+        Ok(left(txn)?.iter().filter(|left| has_rows || left.has_unlisted_writes()).map(|left| left.writes).sum())
     }
 }
 

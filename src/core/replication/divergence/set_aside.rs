@@ -50,19 +50,16 @@ impl Divergence {
             return Ok(());
         }
         let snapshot = if has_expired { snapshot.await? } else { None };
-        let parted_at = self.ctx.store.position_at(WalLog::Performance, WalIndex(left.common.at.wal)).map_err(BarrierError::from)?;
+        let parted_at = self.ctx.store.position_at(left.log(), WalIndex(left.common.at.wal)).map_err(BarrierError::from)?;
         let row = LeftRow {
             parted: left.common.at.clone(),
-            parted_history: parted_at
-                .filter(|_| left.source == WriteSource::Records)
-                .map(|at| hex::encode(at.history.0))
-                .unwrap_or_default(),
+            parted_history: parted_at.filter(|at| !at.is_filtered()).map(|at| hex::encode(at.history.0)).unwrap_or_default(),
             writes: left.writes.total,
             lost: left.writes.expired,
             at_ms: self.ctx.now().0,
             snapshot,
             is_minimum,
-            is_dr: matches!(left.source, WriteSource::DrRecords { .. }),
+            is_dr: left.log() == WalLog::Dr,
         };
         let stored = self.ctx.write(|txn| {
             txn.put_json(keys::abandoned_history(&history), &row);
@@ -81,13 +78,8 @@ impl Divergence {
 
     /// Copies the writes in the kept records, in parts. Returns the number of rows.
     async fn copy_records(&self, left: &AbandonedHistory, history: &str, mounts: &Router) -> Result<usize, EngineError> {
-        let (log, oldest) = match left.source {
-            WriteSource::DrRecords { .. } => {
-                let kept = self.ctx.store.records_kept(WalLog::Dr);
-                (WalLog::Dr, if kept.last.0 == 0 { left.end.wal } else { WalIndex(kept.first.0.saturating_sub(1)) })
-            }
-            _ => (WalLog::Performance, self.ctx.store.history_range().map_err(BarrierError::from)?.first.wal),
-        };
+        let log = left.log();
+        let oldest = self.ctx.store.history_range(log).map_err(BarrierError::from)?.first.wal;
         let (mut after, mut rows) = (oldest.max(WalIndex(left.common.at.wal)), 0);
         while after < left.end.wal {
             let store = Arc::clone(&self.ctx.store);

@@ -32,6 +32,8 @@ pub(super) struct HandOverRequest {
     pub parted_history: String,
     /// The earliest point at which a history of the DR log diverged.
     pub dr_parted: Option<PromotionRecord>,
+    /// The history hash there, like `parted_history`.
+    pub dr_parted_history: String,
     /// Whether newer values are replaced.
     pub force: bool,
     pub items: Vec<HandedItem>,

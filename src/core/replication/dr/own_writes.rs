@@ -1,14 +1,15 @@
-//! Writes of a replaced cluster that its successor lacks. They are set aside, and the cluster saves a snapshot of itself before its rows are
-//! made equal to those of the successor.
+//! Writes of a DR secondary that its primary lacks. They are set aside, and the cluster saves a snapshot of itself before its rows are
+//! made equal to those of the primary.
 
 use crate::base::keys;
 use crate::replication::Replication;
 use crate::replication::divergence::AbandonedHistory;
 use crate::replication::divergence::OwnWrites;
-use crate::replication::failover::promotions::{PromotionRecord, divergence_point};
+use crate::replication::failover::history::LastCommonRecord;
+use crate::replication::failover::promotions::PromotionRecord;
 use crate::replication::record::SavedWrites;
 use coffer_sdk::EngineError;
-use coffer_state_machine::{ReplicationRole, SyncState, WalLog, decode_dr_record, decode_shipped_dr_record};
+use coffer_state_machine::{WalLog, decode_dr_record, decode_shipped_dr_record};
 use coffer_storage::{StateStore, StorageError};
 use coffer_types::limits::FRAME_BYTES_MAX;
 use coffer_types::{Scope, WalIndex};
@@ -51,22 +52,21 @@ pub fn text(writes: u64, saves: bool) -> String {
 }
 
 impl Replication {
-    /// Counts the writes of this DR secondary that a primary lacks, which knows the promotions `theirs`.
-    pub(in crate::replication) fn own_writes(&self, theirs: &[PromotionRecord]) -> Result<OwnWrites, EngineError> {
-        // A cluster that is being filled, or was interrupted during a comparison, has no history of its own.
-        let ReplicationRole::Secondary { sync: SyncState::Streaming, .. } = self.role() else { return Ok(OwnWrites::default()) };
-        let Some(parted) = divergence_point(&self.role_record()?.promotions, theirs) else { return Ok(OwnWrites::default()) };
-        Ok(writes_after(self.ctx.store.as_ref(), WalIndex(parted.wal)).map_err(coffer_barrier::BarrierError::from)?)
+    /// The history that this DR secondary abandons for a primary that has it up to `common`. `None` if it has no later writes.
+    pub(in crate::replication) fn abandoned_in_dr_log(&self, common: LastCommonRecord) -> Result<Option<AbandonedHistory>, EngineError> {
+        let writes = writes_after(self.ctx.store.as_ref(), WalIndex(common.at.wal)).map_err(coffer_barrier::BarrierError::from)?;
+        let has_shared_writes = !self.copied_performance_role()?.is_secondary();
+        Ok((writes.total > 0).then(|| AbandonedHistory::of_dr(common, self.ctx.store.positions().dr, writes, has_shared_writes)))
     }
 
-    /// Sets aside and saves the writes of this DR secondary that its primary lacks, and stores the promotions of the primary.
-    pub(in crate::replication) async fn save_own_writes(&self, theirs: Vec<PromotionRecord>) -> Result<(), EngineError> {
-        let own_writes = self.own_writes(&theirs)?;
-        let writes = own_writes.total;
-        let snapshot = if writes > 0 { self.save_snapshot_once(writes).await? } else { None };
-        if let Some(parted) = divergence_point(&self.role_record()?.promotions, &theirs).filter(|_| writes > 0) {
-            let history =
-                AbandonedHistory::of_dr(parted, self.ctx.store.positions().dr, own_writes, !self.copied_performance_role()?.is_secondary());
+    /// Sets aside and saves the writes of `abandoned`, and stores the promotions of the primary.
+    pub(in crate::replication) async fn save_own_writes(
+        &self,
+        abandoned: Option<AbandonedHistory>,
+        theirs: Vec<PromotionRecord>,
+    ) -> Result<(), EngineError> {
+        if let Some(history) = abandoned {
+            let snapshot = self.save_snapshot_once(history.writes.total).await?;
             self.divergence.preserve(&history, async { Ok(snapshot) }).await?;
         }
         self.change_record(|_, record| {

@@ -12,15 +12,17 @@ use crate::replication::divergence::AbandonedHistory;
 use crate::replication::record::KnownPrimary;
 use coffer_sdk::EngineError;
 use coffer_state_machine::{DivergencePoint, DivergenceSearch, HISTORY_PROBES_MAX, HistoryRange, ReplicationRole, SyncState, WalLog};
-use coffer_storage::{StateStore, StorageError};
+use coffer_storage::StorageError;
 use coffer_types::{Position, WalIndex};
 
 /// Most requests of one search. Each narrows the search down by [`HISTORY_PROBES_MAX`].
 const ROUNDS_MAX: usize = 16;
 
-/// Positions of a cluster's shared history.
+/// Positions of a cluster's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HistoryResponse {
+    /// Whether they belong to the DR log. Earlier versions return the shared log to DR secondaries too.
+    pub is_dr: bool,
     /// Which positions the kept records reach.
     pub range: HistoryRange,
     /// Positions of the requested records that are kept.
@@ -38,77 +40,104 @@ pub(in crate::replication) struct LastCommonRecord {
 
 impl LastCommonRecord {
     /// Combines the result of a search with the first promotion that only one of the clusters knows. `None` if nothing diverged.
-    fn new(point: Option<DivergencePoint>, promotion: Option<PromotionRecord>) -> Option<Self> {
+    fn new(point: DivergencePoint, promotion: Option<PromotionRecord>) -> Option<Self> {
         let at = |wal: u64| PromotionRecord { wal, ..PromotionRecord::default() };
         Some(match point {
-            Some(DivergencePoint::After(wal)) => {
+            DivergencePoint::After(wal) => {
                 Self { at: promotion.filter(|promotion| promotion.wal == wal.0).unwrap_or_else(|| at(wal.0)), is_exact: true }
             }
-            Some(DivergencePoint::Before(wal)) => match promotion.filter(|promotion| promotion.wal < wal.0) {
+            DivergencePoint::Before(wal) => match promotion.filter(|promotion| promotion.wal < wal.0) {
                 Some(at) => Self { at, is_exact: true },
                 None => Self { at: at(wal.0.saturating_sub(1)), is_exact: false },
             },
-            Some(DivergencePoint::Unknown) | None => Self { at: promotion?, is_exact: true },
+            DivergencePoint::Unknown => Self { at: promotion?, is_exact: true },
         })
     }
 }
 
-/// The positions of the records `wals` in `store`, as far as they are kept.
-fn positions(store: &dyn StateStore, wals: &[WalIndex]) -> Result<HistoryResponse, StorageError> {
-    let range = store.history_range()?;
-    let mut positions = Vec::with_capacity(wals.len().min(HISTORY_PROBES_MAX));
-    for wal in wals.iter().take(HISTORY_PROBES_MAX) {
-        positions.extend(store.position_at(WalLog::Performance, *wal)?);
-    }
-    Ok(HistoryResponse { range, positions })
+fn unreadable(error: StorageError) -> FenceError {
+    FenceError::Unreachable(error.to_string())
 }
 
 impl Replication {
-    /// Returns positions of this cluster's shared history to another cluster of the set.
+    /// Returns the positions of the records `wals`, as far as they are retained.
     ///
     /// # Errors
     /// If the store cannot be read.
     pub fn history(&self, wals: &[WalIndex]) -> Result<HistoryResponse, StorageError> {
-        positions(self.ctx.store.as_ref(), wals)
+        let range = self.ctx.store.history_range(self.log)?;
+        let mut positions = Vec::with_capacity(wals.len().min(HISTORY_PROBES_MAX));
+        for wal in wals.iter().take(HISTORY_PROBES_MAX) {
+            positions.extend(self.ctx.store.position_at(self.log, *wal)?);
+        }
+        Ok(HistoryResponse { is_dr: self.is_dr(), range, positions })
     }
 
-    /// Finds where this cluster's shared history diverged from the one at `primary`.
-    async fn find_divergence(&self, primary: &KnownPrimary) -> Result<DivergencePoint, FenceError> {
-        let unreadable = |error: StorageError| FenceError::Unreachable(error.to_string());
-        let theirs = self.primary_client.history(&primary.cluster_addrs, &primary.identity, &[]).await?;
-        let mut search = DivergenceSearch::new(self.ctx.store.history_range().map_err(unreadable)?, theirs.range);
+    async fn history_of(&self, primary: &KnownPrimary, wals: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
+        let response = self.primary_client.history(&primary.cluster_addrs, &primary.identity, wals).await?;
+        if response.is_dr == self.is_dr() { Ok(response) } else { Err(FenceError::Older) }
+    }
+
+    /// Finds where this cluster's records diverged from those of `primary`.
+    async fn search_records(&self, primary: &KnownPrimary) -> Result<DivergencePoint, FenceError> {
+        let ours = self.ctx.store.history_range(self.log).map_err(unreadable)?;
+        // Most histories differ in their last records, or in none: then one request is enough.
+        let newest: Vec<WalIndex> = (ours.first.wal.0..=ours.last.wal.0).rev().take(HISTORY_PROBES_MAX).map(WalIndex).collect();
+        let mut response = self.history_of(primary, &newest).await?;
+        let mut search = DivergenceSearch::new(ours, response.range);
         for _ in 0..ROUNDS_MAX {
+            for theirs in response.positions {
+                let retained = self.ctx.store.position_at(self.log, theirs.wal).map_err(unreadable)?;
+                if let Some(ours) = retained.or((ours.last.wal == theirs.wal).then_some(ours.last)) {
+                    search.compared(ours.wal, ours == theirs);
+                }
+            }
             let probes = search.probes();
             if probes.is_empty() {
                 return Ok(search.result());
             }
-            for theirs in self.primary_client.history(&primary.cluster_addrs, &primary.identity, &probes).await?.positions {
-                if let Some(ours) = self.ctx.store.position_at(WalLog::Performance, theirs.wal).map_err(unreadable)? {
-                    search.compared(ours.wal, ours == theirs);
-                }
-            }
+            response = self.history_of(primary, &probes).await?;
         }
         Err(FenceError::Unreachable("its records were removed during the comparison".to_owned()))
     }
 
-    /// Of a filtered secondary: its last position that `primary` has had too, if there is one.
-    async fn last_common_in_journal(&self, primary: &KnownPrimary) -> Result<Option<PromotionRecord>, EngineError> {
-        let Some(filter) = self.role_record()?.filter.map(|filter| filter.rules.id()) else { return Ok(None) };
-        for ours in self.divergence.journal_positions()?.chunks(HISTORY_PROBES_MAX) {
-            let wals: Vec<WalIndex> = ours.iter().map(|position| position.wal).collect();
-            let theirs = match self.primary_client.history(&primary.cluster_addrs, &primary.identity, &wals).await {
-                Ok(theirs) => theirs,
-                Err(FenceError::Older) => break,
-                Err(error) => return Err(EngineError::Unavailable(format!("the primary's history cannot be compared: {error}"))),
-            };
-            if let Some(common) = ours.iter().find(|ours| theirs.positions.iter().any(|theirs| theirs.filtered(&filter) == **ours)) {
-                return Ok(Some(PromotionRecord { wal: common.wal.0, ..PromotionRecord::default() }));
-            }
-            if wals.last().is_some_and(|oldest| *oldest <= theirs.range.first.wal) {
-                break;
+    /// As [`Self::search_records`], for a copy with the filter `filter` that has had the positions `journal`, the newest first.
+    async fn search_journal(&self, primary: &KnownPrimary, journal: &[Position], filter: &[u8; 32]) -> Result<DivergencePoint, FenceError> {
+        let mut point = DivergencePoint::Unknown;
+        for positions in journal.chunks(HISTORY_PROBES_MAX) {
+            let wals: Vec<WalIndex> = positions.iter().map(|position| position.wal).collect();
+            let response = self.history_of(primary, &wals).await?;
+            for ours in positions {
+                point = match response.positions.iter().find(|theirs| theirs.wal == ours.wal) {
+                    Some(theirs) if theirs.filtered(filter) == *ours => return Ok(DivergencePoint::After(ours.wal)),
+                    Some(_) => DivergencePoint::Before(ours.wal),
+                    None if ours.wal > response.range.last.wal => DivergencePoint::Before(response.range.last.wal.next()),
+                    None => return Ok(point),
+                };
             }
         }
-        Ok(None)
+        Ok(point)
+    }
+
+    /// Compares this cluster's history with that of `primary`. `promotion` is the first one that only one of them has.
+    async fn find_divergence(&self, primary: &KnownPrimary, promotion: Option<&PromotionRecord>) -> Result<DivergencePoint, EngineError> {
+        let end = self.ctx.store.positions().of(self.log);
+        let result = if end.is_filtered() {
+            let Some(filter) = self.role_record()?.filter_at(end) else { return Ok(DivergencePoint::Unknown) };
+            let journal = self.divergence.journal_positions()?;
+            // An entry of the journal covers several records. A promotion among them is the more exact point.
+            let is_in_entry = |start: WalIndex, wal: WalIndex| journal.iter().map(|at| at.wal).find(|at| *at <= wal) == Some(start);
+            self.search_journal(primary, &journal, &filter).await.map(|point| match (point, promotion.map(|at| WalIndex(at.wal))) {
+                (DivergencePoint::After(common), Some(promoted)) if is_in_entry(common, promoted) => DivergencePoint::After(promoted),
+                _ => point,
+            })
+        } else {
+            self.search_records(primary).await
+        };
+        match result {
+            Err(FenceError::Older) => Ok(DivergencePoint::Unknown),
+            result => result.map_err(|error| EngineError::Unavailable(format!("the primary's history cannot be compared: {error}"))),
+        }
     }
 
     /// The history that this secondary abandons when it follows `primary`, which knows the promotions `theirs`. `None` if that cluster has
@@ -123,24 +152,18 @@ impl Replication {
     ) -> Result<Option<AbandonedHistory>, EngineError> {
         // A secondary that is being filled, or was interrupted during a comparison, has no history of its own.
         let ReplicationRole::Secondary { sync: SyncState::Streaming, .. } = self.role() else { return Ok(None) };
-        if self.ctx.store.positions().performance.is_filtered() {
-            let at = match (divergence_point(&self.promotions()?, theirs), primary) {
-                (None, Some(primary)) => self.last_common_in_journal(primary).await?,
-                (promotion, _) => promotion,
-            };
-            return at.map_or(Ok(None), |at| self.divergence.abandoned_in_journal(LastCommonRecord { at, is_exact: true }));
-        }
+        let ours = if self.is_dr() { self.role_record()?.promotions } else { self.promotions()? };
+        let promotion = divergence_point(&ours, theirs);
         let point = match primary {
-            Some(primary) => match self.find_divergence(primary).await {
-                Ok(point) => Some(point),
-                Err(FenceError::Older) => None,
-                Err(error) => return Err(EngineError::Unavailable(format!("the primary's history cannot be compared: {error}"))),
-            },
-            None => None,
+            Some(primary) => self.find_divergence(primary, promotion.as_ref()).await?,
+            None => DivergencePoint::Unknown,
         };
-        let promotion = divergence_point(&self.promotions()?, theirs);
         let Some(common) = LastCommonRecord::new(point, promotion) else { return Ok(None) };
-        self.divergence.abandoned_after(common)
+        match self.log {
+            WalLog::Dr => self.abandoned_in_dr_log(common),
+            WalLog::Performance if self.ctx.store.positions().performance.is_filtered() => self.divergence.abandoned_in_journal(common),
+            WalLog::Performance => self.divergence.abandoned_after(common),
+        }
     }
 }
 
@@ -156,16 +179,14 @@ mod tests {
             let common = LastCommonRecord::new(point, promotion.map(promoted));
             assert_eq!(common.map(|common| (common.at, common.is_exact)), expected, "{point:?} {promotion:?}");
         };
-        let (after, before) = (Some(DivergencePoint::After(WalIndex(7))), Some(DivergencePoint::Before(WalIndex(7))));
+        let (after, before) = (DivergencePoint::After(WalIndex(7)), DivergencePoint::Before(WalIndex(7)));
         check(after, None, Some((plain(7), true)));
         check(after, Some(7), Some((promoted(7), true)));
         check(after, Some(5), Some((plain(7), true)));
         check(before, Some(5), Some((promoted(5), true)));
         check(before, None, Some((plain(6), false)));
         check(before, Some(9), Some((plain(6), false)));
-        for point in [Some(DivergencePoint::Unknown), None] {
-            check(point, Some(5), Some((promoted(5), true)));
-            check(point, None, None);
-        }
+        check(DivergencePoint::Unknown, Some(5), Some((promoted(5), true)));
+        check(DivergencePoint::Unknown, None, None);
     }
 }

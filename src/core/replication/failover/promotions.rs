@@ -132,14 +132,15 @@ impl Replication {
         let theirs: Option<Vec<PromotionRecord>> =
             serde_json::from_slice(encoded).map_err(|error| EngineError::Invalid(error.to_string()))?;
         let theirs = theirs.ok_or_else(|| EngineError::Unavailable("the primary cannot read its promotions".to_owned()))?;
+        // Without a record that both retain, a search finds nothing, and is not worth a connection.
+        let can_search = self.ctx.store.positions().of(self.log).wal >= history_start;
+        let primary = self.role_record()?.primary.filter(|_| can_search);
+        let abandoned = self.abandoned_for(primary.as_ref(), &theirs).await?;
         if self.is_dr() {
-            self.save_own_writes(theirs).await?;
+            self.save_own_writes(abandoned, theirs).await?;
             return self.follow_keys().await;
         }
-        // Without a record that both retain, a search finds nothing, and is not worth a connection.
-        let can_search = self.ctx.store.positions().performance.wal >= history_start;
-        let primary = self.role_record()?.primary.filter(|_| can_search);
-        match self.abandoned_for(primary.as_ref(), &theirs).await? {
+        match abandoned {
             Some(history) => self.divergence.preserve(&history, self.snapshots.save_safety_snapshot()).await,
             None => Ok(()),
         }

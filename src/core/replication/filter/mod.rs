@@ -193,7 +193,7 @@ impl Replication {
             return;
         }
         let changed = self.change_record(|_, record| {
-            record.filter.clone_from(&filter);
+            record.replace_filter(filter.clone(), self.ctx.store.positions().performance);
             Ok(())
         });
         if let Err(error) = changed.await {
