@@ -136,8 +136,15 @@ impl Sites {
     /// Loses all nodes of a site but one that has missed the last writes, and recovers the cluster from that one.
     pub async fn recover_quorum(&self, rng: &mut Rng) -> Option<()> {
         let site = self.pick(rng, |site| self.script.nodes(site) > 1 && self.is_intact(site))?;
+        let (path, lag) = (format!("{}/", self.ledger().new_name("m")), Duration::from_millis(rng.between(100, 2000)));
+        let mount = if self.is_in_service(site) && self.role(site).is_member() { self.enable_at(site, &path, true).await } else { None };
+        // Only a DR secondary can save a local secret, so no other site hides its failure.
+        let write_locally = async {
+            sleep(lag / 2).await;
+            self.write_to(site, mount?).await
+        };
         self.set_intact(site, false);
-        let survivor = self.testbed.lose_quorum(site, Duration::from_millis(rng.between(100, 2000))).await;
+        let (survivor, _) = tokio::join!(self.testbed.lose_quorum(site, lag), write_locally);
         if let Some(survivor) = survivor {
             self.release_secrets_of(site).await;
             self.testbed.recover_quorum(site, survivor).await.ok()?;

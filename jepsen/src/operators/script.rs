@@ -248,7 +248,9 @@ fn draw_sites(rng: &mut Rng, focus: [Action; 2]) -> Vec<SiteKind> {
     use SiteKind::{DrSecondaryOf, FilteredSecondary, Primary, Secondary, Unaffiliated};
     let needed = |action| match action {
         Action::Activate => Some(Unaffiliated),
-        Action::PromoteDr | Action::SwitchToDr | Action::RejoinDr | Action::DrSwitchover | Action::RevokeToken => Some(DrSecondaryOf(0)),
+        Action::PromoteDr | Action::SwitchToDr | Action::RejoinDr | Action::DrSwitchover | Action::RevokeToken | Action::RecoverQuorum => {
+            Some(DrSecondaryOf(0))
+        }
         Action::FailOver | Action::Switchover | Action::HandOver | Action::Discard => Some(Secondary),
         _ => None,
     };
