@@ -18,6 +18,8 @@ struct Reports {
     paths: BTreeSet<String>,
     /// Sites that have saved a snapshot of writes that they don't list.
     with_snapshot: BTreeSet<usize>,
+    /// DR secondaries that have saved a snapshot. That of a performance secondary has shared writes that it doesn't list.
+    with_dr_snapshot: BTreeSet<usize>,
     /// Whether the records of such writes had expired, so that no site can list them.
     has_expired: bool,
 }
@@ -62,8 +64,10 @@ impl Sites {
             let has_expired =
                 summary.body["data"]["histories"].as_array().into_iter().flatten().any(|history| history["snapshot"].is_string());
             reports.has_expired |= has_expired;
-            if has_expired || self.status(site, DR).await["diverged_writes_snapshot"].is_string() {
+            if has_expired {
                 reports.with_snapshot.insert(site);
+            } else if self.status(site, DR).await["diverged_writes_snapshot"].is_string() {
+                reports.with_dr_snapshot.insert(site);
             }
         }
         reports
@@ -98,7 +102,9 @@ impl Sites {
             for (at, secret) in secrets.iter().enumerate().filter(|(at, secret)| secret.mount == number && !served.contains(at)) {
                 let is_stored = stored.as_ref().map(|stored| stored.contains(&at));
                 let is_hidden = is_stored.unwrap_or(mount.local_to.is_some()) && (is_clash_reported || in_namespace);
-                if !self.ledger().is_promised(secret) || is_hidden || !secret.holders.is_disjoint(&reports.with_snapshot) {
+                let is_saved_by = |sites| !secret.holders.is_disjoint(sites);
+                let is_saved = is_saved_by(&reports.with_snapshot) || (mount.local_to.is_none() && is_saved_by(&reports.with_dr_snapshot));
+                if !self.ledger().is_promised(secret) || is_hidden || is_saved {
                     continue;
                 }
                 let example = format!("{} of {:?}, which the sites {:?} have stored", secret_name(at), mount.paths, secret.holders);

@@ -1,11 +1,13 @@
 //! Faults of whole sites, of the links between them, and of their nodes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::Sites;
+use super::testbed::Scope;
 use crate::core::Rng;
 
 impl Sites {
@@ -144,12 +146,24 @@ impl Sites {
             self.write_to(site, mount?).await
         };
         self.set_intact(site, false);
+        let lost_earlier = self.lost_local_secrets();
         let (survivor, _) = tokio::join!(self.testbed.lose_quorum(site, lag), write_locally);
         if let Some(survivor) = survivor {
             self.release_secrets_of(site).await;
+            // This loss excuses no earlier one.
+            lost_earlier.into_iter().for_each(|number| self.ledger().secrets[number].is_released = false);
             self.testbed.recover_quorum(site, survivor).await.ok()?;
         }
         self.set_intact(site, true);
         survivor.map(drop)
+    }
+
+    /// Returns the promised local secrets that no site stores or has set aside; none if rows can't be inspected.
+    fn lost_local_secrets(&self) -> Vec<usize> {
+        let by_site: Option<Vec<_>> = self.all().map(|site| self.stored_secrets(site, &[Scope::Local, Scope::Node])).collect();
+        let Some(by_site) = by_site else { return Vec::new() };
+        let (stored, ledger) = (BTreeSet::from_iter(by_site.into_iter().flatten()), self.ledger());
+        let local = ledger.secrets.iter().enumerate().filter(|(_, secret)| ledger.mounts[secret.mount].local_to.is_some());
+        local.filter(|(number, secret)| ledger.is_promised(secret) && !stored.contains(number)).map(|(number, _)| number).collect()
     }
 }
