@@ -1,12 +1,20 @@
-//! A hand-over after both clusters of a DR set have spent secret IDs and revoked certificates.
+//! A replaced DR primary hands over the writes that its successor lacks.
 
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use super::dr::{self, DR};
 use super::node::{Node, wait_until};
-use super::roles::TIMEOUT;
+use super::roles::{API, TIMEOUT, read, start_primary};
 use super::sync_replication::put_eventually;
+
+fn rejoin_and_hand_over(replaced: &Node, successor: &Node, root: &str) -> Value {
+    let put = |path: &str, body: Value| put_eventually(replaced, root, &format!("{DR}/{path}"), &body)["data"].clone();
+    put("primary/demote", json!({}));
+    put("secondary/update-primary", json!({"token": dr::activation_token(successor, root, "main"), "dr_operation_token": root}));
+    wait_until("the former primary streams", TIMEOUT, || dr::status(replaced)["state"] == "stream-wals");
+    put("secondary/divergence/hand-over", json!({"all": true, "dr_operation_token": root}))
+}
 
 #[test]
 fn revocations_of_both_sides_hold_after_the_hand_over() {
@@ -41,11 +49,27 @@ fn revocations_of_both_sides_hold_after_the_hand_over() {
     assert_eq!(([1, 2].map(|id| log_in(b, id)), listed(b)), ([200; 2], [false, true]));
 
     main.restart(0, &keys);
-    let a = &main.nodes[0];
-    put(a, &format!("{DR}/primary/demote"), json!({}));
-    put(a, &format!("{DR}/secondary/update-primary"), json!({"token": dr::activation_token(b, &root, "main"), "dr_operation_token": root}));
-    wait_until("the former primary streams", TIMEOUT, || dr::status(a)["state"] == "stream-wals");
-    let result = put(a, &format!("{DR}/secondary/divergence/hand-over"), json!({"all": true, "dr_operation_token": root}));
+    let result = rejoin_and_hand_over(&main.nodes[0], b, &root);
     assert_eq!(([0, 1, 2].map(|id| log_in(b, id)), listed(b)), ([400, 400, 200], [true; 2]), "{result}");
     assert!(!result.to_string().contains("changed on the primary"), "{result}");
+}
+
+#[test]
+fn shared_writes_of_a_demoted_performance_primary_are_handed_over() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut main, mut copy) = (start_primary(folder.path()), Cluster::start(folder.path(), "copy", 1));
+    let (root, keys) = (main.root.clone(), main.keys.clone());
+    let put = |node: &Node, path: &str, body: Value| put_eventually(node, &root, path, &body);
+    dr::add_dr_secondary(&main.nodes[0], &root, &copy, "copy");
+    dr::wait_until_equal(&main.nodes[0], &copy.nodes[0]);
+    copy.nodes[0].kill();
+    put(&main.nodes[0], "shared/lost", json!({"v": "lost"}));
+    put(&main.nodes[0], &format!("{API}/primary/demote"), json!({}));
+    main.nodes[0].kill();
+    copy.restart(0, &keys);
+    put(&copy.nodes[0], &format!("{DR}/secondary/promote"), json!({ "dr_operation_token": root }));
+
+    main.restart(0, &keys);
+    let result = rejoin_and_hand_over(&main.nodes[0], &copy.nodes[0], &root);
+    assert_eq!(read(&copy.nodes[0], &root, "lost").as_deref(), Some("lost"), "{result}");
 }

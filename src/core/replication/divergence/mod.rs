@@ -88,8 +88,8 @@ enum WriteSource {
     Records,
     /// On a filtered secondary: in the rows that these entries of its journal name, the newest first.
     Journal(Vec<journal::JournalEntry>),
-    /// On a DR secondary: in the records of the DR log. Those of a performance secondary have no shared writes of its own.
-    DrRecords { has_shared_writes: bool },
+    /// On a DR secondary: in the records of the DR log. Shared writes after the record `shared_upto` came from a performance primary.
+    DrRecords { shared_upto: WalIndex },
 }
 
 impl AbandonedHistory {
@@ -103,8 +103,8 @@ impl AbandonedHistory {
     }
 
     /// The history of a DR secondary after `common`.
-    pub fn of_dr(common: LastCommonRecord, end: Position, writes: OwnWrites, has_shared_writes: bool) -> Self {
-        Self { common, end, writes, source: WriteSource::DrRecords { has_shared_writes } }
+    pub fn of_dr(common: LastCommonRecord, end: Position, writes: OwnWrites, shared_upto: WalIndex) -> Self {
+        Self { common, end, writes, source: WriteSource::DrRecords { shared_upto } }
     }
 }
 

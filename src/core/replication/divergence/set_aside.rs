@@ -157,9 +157,9 @@ impl Divergence {
 
 /// Decodes the record `wal`. One of the DR log may contain several.
 fn decode(source: &WriteSource, bytes: &bytes::Bytes, wal: WalIndex) -> Result<Vec<WalRecord>, CodecError> {
-    let WriteSource::DrRecords { has_shared_writes } = source else { return Ok(vec![decode_record(bytes)?]) };
+    let WriteSource::DrRecords { shared_upto } = source else { return Ok(vec![decode_record(bytes)?]) };
     let shipped = decode_shipped_dr_record(bytes)?;
     let own = decode_dr_record(&shipped.record)?;
     let local = WalRecord { wal, at: own.at, ops: own.ops.into_iter().filter(|op| op.key().scope == Scope::Local).collect() };
-    shipped.performance.iter().filter(|_| *has_shared_writes).map(decode_record).chain([Ok(local)]).collect()
+    shipped.performance.iter().filter(|_| wal <= *shared_upto).map(decode_record).chain([Ok(local)]).collect()
 }

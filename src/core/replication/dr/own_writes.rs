@@ -8,6 +8,7 @@ use crate::replication::divergence::OwnWrites;
 use crate::replication::failover::history::LastCommonRecord;
 use crate::replication::failover::promotions::PromotionRecord;
 use crate::replication::record::SavedWrites;
+use coffer_barrier::BarrierError;
 use coffer_sdk::EngineError;
 use coffer_state_machine::{WalLog, decode_dr_record, decode_shipped_dr_record};
 use coffer_storage::{StateStore, StorageError};
@@ -38,6 +39,22 @@ pub fn writes_after(store: &dyn StateStore, wal: WalIndex) -> Result<OwnWrites, 
     Ok(OwnWrites { total, expired: 0 })
 }
 
+/// Returns the last DR record after `after` that gives the cluster a role as a performance primary, or else `after`. A demotion begins with
+/// such a record.
+fn last_as_primary(store: &dyn StateStore, mut after: WalIndex) -> Result<WalIndex, StorageError> {
+    let mut last = after;
+    while let Some(records) = store.records(WalLog::Dr, after, FRAME_BYTES_MAX)?.filter(|records| !records.is_empty()) {
+        for record in records {
+            after = after.next();
+            let record = decode_shipped_dr_record(&record).and_then(|shipped| decode_dr_record(&shipped.record));
+            if record.map_err(|_| StorageError::Corrupt("a kept DR record"))?.role.is_some_and(|role| role.is_primary()) {
+                last = after;
+            }
+        }
+    }
+    Ok(last)
+}
+
 /// Warning about `writes` that the successor lacks. `saves`: whether this node saves snapshots.
 pub fn text(writes: u64, saves: bool) -> String {
     let snapshot = if saves {
@@ -54,9 +71,11 @@ pub fn text(writes: u64, saves: bool) -> String {
 impl Replication {
     /// The history that this DR secondary abandons for a primary that has it up to `common`. `None` if it has no later writes.
     pub(in crate::replication) fn abandoned_in_dr_log(&self, common: LastCommonRecord) -> Result<Option<AbandonedHistory>, EngineError> {
-        let writes = writes_after(self.ctx.store.as_ref(), WalIndex(common.at.wal)).map_err(coffer_barrier::BarrierError::from)?;
-        let has_shared_writes = !self.copied_performance_role()?.is_secondary();
-        Ok((writes.total > 0).then(|| AbandonedHistory::of_dr(common, self.ctx.store.positions().dr, writes, has_shared_writes)))
+        let (store, after) = (self.ctx.store.as_ref(), WalIndex(common.at.wal));
+        let (end, writes) = (store.positions().dr, writes_after(store, after).map_err(BarrierError::from)?);
+        let is_secondary = self.copied_performance_role()?.is_secondary();
+        let shared_upto = if is_secondary { last_as_primary(store, after).map_err(BarrierError::from)? } else { end.wal };
+        Ok((writes.total > 0).then(|| AbandonedHistory::of_dr(common, end, writes, shared_upto)))
     }
 
     /// Sets aside and saves the writes of `abandoned`, and stores the promotions of the primary.
