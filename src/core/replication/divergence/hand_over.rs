@@ -171,6 +171,7 @@ impl Divergence {
             parted_history: earliest(false).map(|left| left.parted_history.clone()).unwrap_or_default(),
             dr_parted: earliest(true).map(|left| left.parted.clone()),
             dr_parted_history: earliest(true).map(|left| left.parted_history.clone()).unwrap_or_default(),
+            has_unlisted_writes: histories.iter().any(super::LeftRow::has_unlisted_writes),
             force,
             trial_items: if is_dry_run { std::mem::take(&mut items) } else { Vec::new() },
             items,

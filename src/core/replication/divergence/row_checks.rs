@@ -42,13 +42,13 @@ impl HandedRow<'_> {
         self.id_in(self.theirs).filter(|_| self.ours.is_none()).map(|id| txn.exists(&keys::deletion(&id))).transpose()
     }
 
-    /// Returns the reason why the row is rejected, if there is one. `has_changed`: whether this cluster may have written it since.
+    /// Returns the reason why the row is rejected, if there is one. `is_contested`: whether this cluster's value may still be in use.
     pub fn rejection(
         &self,
         txn: &mut Txn,
         mounts: &Router,
         namespaces: &Namespaces,
-        has_changed: bool,
+        is_contested: bool,
     ) -> Result<Option<&'static str>, BarrierError> {
         let (path, mount) = (&self.key.path, keys::split_mount(&self.key.path));
         let namespace = mount.clone().map(|(namespace, ..)| namespace).or(keys::split_namespace(path).map(|(namespace, _)| namespace));
@@ -59,7 +59,7 @@ impl HandedRow<'_> {
             return Ok(Some(NO_MOUNT));
         }
         if identity_index(path).is_some() {
-            return Ok((has_changed && self.ours.is_some() && self.ours != self.theirs).then_some(NAME_TAKEN));
+            return Ok((is_contested && self.ours.is_some() && self.ours != self.theirs).then_some(NAME_TAKEN));
         }
         let id = match (self.id_in(self.ours), self.id_in(self.theirs)) {
             (Some(_), None) => return Ok(Some(REMOVAL)),

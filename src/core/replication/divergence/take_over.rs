@@ -34,6 +34,8 @@ pub(super) struct HandOverRequest {
     pub dr_parted: Option<PromotionRecord>,
     /// The history hash there, like `parted_history`.
     pub dr_parted_history: String,
+    /// Whether some diverged writes are only in a snapshot.
+    pub has_unlisted_writes: bool,
     /// Whether newer values are replaced.
     pub force: bool,
     pub items: Vec<HandedItem>,
@@ -142,7 +144,7 @@ impl Divergence {
         let changes = ChangeTracker::new(txn, self.ctx.store.as_ref(), request)?;
         let (mut result, mut replaced) = (HandOverResult::default(), Writes::new());
         for item in &request.items {
-            match self.take_item(txn, &mounts, item, &changes, request.force)? {
+            match self.take_item(txn, &mounts, item, &changes, request)? {
                 Ok(values) => {
                     replaced.extend(values);
                     result.taken.push(item.path.clone());
@@ -185,7 +187,7 @@ impl Divergence {
         mounts: &Router,
         item: &HandedItem,
         changes: &ChangeTracker,
-        force: bool,
+        request: &HandOverRequest,
     ) -> Result<Result<Writes, &'static str>, EngineError> {
         let (namespaces, mut rows, mut has_changes) = (self.ctx.namespaces()?, item.decode()?, false);
         if let [(key, theirs)] = rows.as_slice()
@@ -199,7 +201,9 @@ impl Divergence {
             let row = HandedRow { key, ours: bytes_of(ours.as_ref()), theirs: bytes_of(theirs.as_ref()) };
             let revision = txn.revision(key)?.map(|revision| revision.0);
             let has_changed = row.was_deleted(txn)?.or(changes.has_changed(key, revision));
-            if let Some(why) = row.rejection(txn, mounts, &namespaces, has_changed != Some(false))? {
+            // The write that released a name or an alias may be missing.
+            let is_contested = has_changed != Some(false) || (request.has_unlisted_writes && theirs.is_some());
+            if let Some(why) = row.rejection(txn, mounts, &namespaces, is_contested)? {
                 return Ok(Err(why));
             }
             has_changes |= row.ours != row.theirs;
@@ -213,7 +217,7 @@ impl Divergence {
             conflicts.extend(ours.map(|ours| (item.path.clone(), key.clone(), Some(ours))));
         }
         match unmerged {
-            Some(why) if !force => return Ok(Err(why)),
+            Some(why) if !request.force => return Ok(Err(why)),
             Some(_) => {}
             None => {
                 conflicts.clear();

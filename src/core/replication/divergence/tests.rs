@@ -8,7 +8,7 @@ use crate::replication::failover::tests::{primary, promote, secondary, write};
 use crate::replication::tests::{active, post};
 use crate::testing::TestCore;
 use coffer_sdk::Operation;
-use coffer_types::WalIndex;
+use coffer_types::{KeyPrefix, Scope, WalIndex};
 
 const DIVERGENCE: &str = "sys/replication/performance/divergence";
 
@@ -74,4 +74,23 @@ async fn the_primary_is_asked_for_its_history_only_if_it_retains_a_position_of_t
     let (replication, last) = (secondary.core.replication(), secondary.core.context.store.positions().performance.wal);
     assert!(replication.preserve_diverged_writes(b"[]", last).await.is_err());
     replication.preserve_diverged_writes(b"[]", last.next()).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_incomplete_history_takes_no_name_from_an_entity() {
+    let primary = primary().await;
+    primary.call(Operation::Update, "identity/entity", json!({"name": "bob"})).await.unwrap();
+    let (store, divergence) = (&primary.core.context.store, &primary.core.replication().divergence);
+    let rows = store.reader().list(&KeyPrefix::new(Scope::Shared, ""), None, usize::MAX).unwrap();
+    let (index, position) = (rows.iter().find(|row| row.contains("entity-name")).unwrap(), store.positions().performance);
+    for has_unlisted_writes in [false, true] {
+        let request = json!({
+            "parted": {"wal": position.wal.0},
+            "parted_history": hex::encode(position.history.0),
+            "has_unlisted_writes": has_unlisted_writes,
+            "items": [{"path": "identity/entity/id/other", "rows": [[index, "b3RoZXI="]]}],
+        });
+        let result = divergence.take_over(&mut divergence.begin().unwrap(), &serde_json::from_value(request).unwrap()).unwrap();
+        assert_eq!(result.taken.is_empty(), has_unlisted_writes, "{:?}", result.refused);
+    }
 }
