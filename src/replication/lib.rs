@@ -326,6 +326,11 @@ impl ReplicationHandle {
         self.shared.status.has_feature(secondary_id, feature)
     }
 
+    /// Of a primary: reports whether a secondary has greeted with a version without paths filters.
+    pub fn lacks_filters(&self, secondary_id: &str) -> bool {
+        self.shared.status.lacks_filters(secondary_id)
+    }
+
     /// Of a primary: has its secondaries test an audit device. Returns the results of connected ones, by name.
     pub async fn try_audit(&self, kind: &str, options: &BTreeMap<String, String>) -> BTreeMap<String, AuditTrialResult> {
         self.shared.audit_trials.run(kind, options).await

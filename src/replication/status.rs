@@ -85,6 +85,8 @@ pub struct PeerStatus {
     pub diverged_writes: u64,
     /// Of a secondary: features that it supports.
     pub features: Vec<String>,
+    /// Of a secondary: whether it has greeted with a version without paths filters.
+    pub lacks_filters: bool,
     /// Of a secondary: its last acknowledgement while it streamed.
     pub acknowledgement: Option<Acknowledgement>,
 }
@@ -306,6 +308,10 @@ impl Status {
     /// Of a primary: whether a secondary has reported since this node became active that it supports `feature`.
     pub fn has_feature(&self, id: &str, feature: &str) -> bool {
         self.inner().secondaries.get(id).is_some_and(|peer| peer.features.iter().any(|known| known == feature))
+    }
+
+    pub(super) fn lacks_filters(&self, id: &str) -> bool {
+        self.inner().secondaries.get(id).is_some_and(|peer| peer.lacks_filters)
     }
 
     /// Of a primary: number of secondaries with a working link.

@@ -390,7 +390,8 @@ impl<'s> Session<'s> {
         self.shared.status.of_secondary(&self.id, |peer| {
             (peer.heard, peer.last_heartbeat) = (now, now);
             match message {
-                FromSecondary::Hello { have, api_addr, cluster_addr, .. } => {
+                FromSecondary::Hello { have, api_addr, cluster_addr, has_filters, .. } => {
+                    peer.lacks_filters = !has_filters;
                     peer.api_addr.clone_from(api_addr);
                     peer.cluster_addrs = cluster_addr.split(',').map(coffer_types::url_of).collect();
                     peer.cluster_addr = peer.cluster_addrs.first().cloned().unwrap_or_default();
@@ -413,10 +414,11 @@ impl<'s> Session<'s> {
         let mut before = 0;
         self.shared.status.of_secondary(&self.id, |peer| before = std::mem::replace(&mut peer.diverged_writes, writes));
         if writes > before {
+            let api = if self.parts().log == WalLog::Dr { "dr/secondary" } else { "performance" };
             tracing::warn!(
                 secondary = self.id,
                 writes,
-                "a secondary has set aside writes that this primary lacks, see sys/replication/performance/divergence there"
+                "a secondary has set aside writes that this primary lacks, see sys/replication/{api}/divergence there"
             );
         }
     }

@@ -9,11 +9,9 @@ use super::{FilterVersion, StoredFilter};
 use super::{Replication, SecondaryFilter};
 use crate::base::keys;
 use crate::replication::dry_run;
-use crate::replication::membership::members;
 use crate::replication::record::SecondaryRecord;
 use crate::replication::{PrimaryWriteRequest, cannot};
 use coffer_barrier::Txn;
-use coffer_raft::PATHS_FILTERS;
 use coffer_sdk::{Call, EngineError, Reply};
 use coffer_state_machine::WalLog;
 use coffer_types::Scope;
@@ -30,9 +28,7 @@ impl Replication {
         let before = stored.clone().and_then(StoredFilter::in_force).map(|stored| stored.rules);
         let rules = requested_rules(call, before.clone().unwrap_or_default())?;
         let is_known = SecondaryRecord::read(txn, self.log, id)?.is_some();
-        // Every member supports filters. Its features are unknown until its first heartbeat.
-        let lacks_feature = self.streams.acknowledged(id).is_some() && !self.streams.has_feature(id, PATHS_FILTERS);
-        if is_known && lacks_feature && !members(txn, self.log)?.contains_key(id) {
+        if is_known && self.streams.lacks_filters(id) {
             return Err(cannot(&format!(
                 "the secondary {id:?} runs an earlier version without support for paths filters: upgrade the secondary first"
             )));
