@@ -1,5 +1,6 @@
 //! Promises that are checked while the steps run. Their numbers are those of jepsen/README.md.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -180,7 +181,10 @@ impl Sites {
             && before.0 != Mode::Bootstrapping
             && before.1 != Mode::Bootstrapping
             && [before.2, after.2].iter().all(|status| [0, 200, 404].contains(status));
-        if dry_run.is_ok() && is_comparable && after != before {
+        // A secondary that connects may bring its former filter.
+        let paths = |filter: &Value| filter["paths"].as_array().map(|paths| BTreeSet::from_iter(paths.iter().map(Value::to_string)));
+        let is_adopted = after.2 == 200 && (before.0, before.1) == (after.0, after.1) && paths(&after.3) != paths(&body);
+        if dry_run.is_ok() && is_comparable && after != before && !is_adopted {
             self.violate("8: a dry run changes nothing", format!("{path} at site {site}: {before:?} became {after:?}"));
         }
         let roles = (self.role(site), self.dr_role(site), self.is_filtered(site));

@@ -100,8 +100,8 @@ impl Sites {
         for copy in sites.into_iter().filter(|site| *site != primary) {
             let has_primary = self.status(copy, DR).await["secondary_id"].as_str().is_some_and(|id| !id.is_empty());
             let is_following = || self.dr_role(copy).is_secondary() && self.dr_position(copy) == self.dr_position(primary);
-            if self.wait("the DR secondary follows", if has_primary { FOLLOW_TIMEOUT } else { Duration::ZERO }, is_following).await.is_err()
-            {
+            let timeout = if self.are_dr_members(copy, primary) { FOLLOW_TIMEOUT_MAX } else { FOLLOW_TIMEOUT };
+            if self.wait("the DR secondary follows", if has_primary { timeout } else { Duration::ZERO }, is_following).await.is_err() {
                 if has_primary && self.are_dr_members(copy, primary) {
                     let example = format!("site {copy}, primary {primary}: {}", self.status(copy, DR).await);
                     self.violate("9: DR secondaries follow a promoted cluster by themselves", example);

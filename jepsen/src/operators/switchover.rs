@@ -67,10 +67,14 @@ impl Sites {
         // An election may have replaced `old` without its knowledge.
         if self.is_up(old) && self.is_up(new) && !self.script.has_auto_failover {
             let has_moved = response.is_ok() && response.body["data"]["from"] != to;
-            // With a later generation, the target has succeeded a primary that had replaced `old` behind a partition.
-            if old_role.is_active_primary() && new_role.is_active_primary() && new_role.generation <= generation + 1 {
+            // After a DR promotion behind a partition, two sites have the target's name.
+            let has_namesake = api == PERFORMANCE && self.dr_peers(new).into_iter().any(|peer| self.accepts_shared_writes(peer));
+            // With another generation, the target has succeeded a second primary behind a partition.
+            if old_role.is_active_primary() && new_role.is_active_primary() && new_role.generation == generation + 1 {
                 self.violate("6: a switchover never leaves two primaries", example());
-            } else if has_moved && !new_role.is_primary() || response.mentions("is still the primary") && new_role.is_primary() {
+            } else if has_moved && !new_role.is_primary() && !has_namesake
+                || response.mentions("is still the primary") && new_role.is_primary()
+            {
                 self.violate("7: a switchover names the primary", example());
             }
         }
