@@ -25,7 +25,9 @@ impl Sites {
     pub async fn activation_token(&self, primary: usize, api: &str, id: &str) -> Option<Value> {
         let request = async || self.post(primary, &format!("{api}/primary/secondary-token"), json!({ "id": id })).await;
         let mut response = request().await;
-        if response.status == 400 {
+        // A site that is revoked while it is cut off may be promoted without the later writes: see docs/durability.md.
+        let may_revoke = !self.script.is_strict || !self.ledger().cut_links.iter().any(|(one, other)| [*one, *other].contains(&primary));
+        if response.status == 400 && may_revoke {
             self.post(primary, &format!("{api}/primary/revoke-secondary"), json!({ "id": id })).await;
             response = request().await;
         }
