@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join;
 use tokio::time::sleep;
 
 use super::Sites;
@@ -147,7 +148,7 @@ impl Sites {
         };
         self.set_intact(site, false);
         let lost_earlier = self.lost_local_secrets();
-        let (survivor, _) = tokio::join!(self.testbed.lose_quorum(site, lag), write_locally);
+        let (survivor, _) = join(self.testbed.lose_quorum(site, lag), write_locally).await;
         if let Some(survivor) = survivor {
             self.release_secrets_of(site).await;
             // This loss excuses no earlier one.
