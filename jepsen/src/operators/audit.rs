@@ -98,6 +98,8 @@ impl Sites {
                 (self.status(site, PERFORMANCE).await["mount_clashes"].to_string(), self.stored_secrets(site, &[Scope::Local]));
             let is_clash_reported = mount.paths.iter().any(|path| clashes.contains(path));
             let in_namespace = mount.paths.iter().any(|path| path.matches('/').count() > 1);
+            // Both sides of a DR split brain may enable a local mount at one path. The hand-over then waits for an operator.
+            let is_occupied = mounts.iter().filter(|other| other.path == mount.path && other.local_to == mount.local_to).count() > 1;
             let secrets = self.ledger().secrets.clone();
             for (at, secret) in secrets.iter().enumerate().filter(|(at, secret)| secret.mount == number && !served.contains(at)) {
                 let is_stored = stored.as_ref().map(|stored| stored.contains(&at));
@@ -109,7 +111,7 @@ impl Sites {
                 }
                 let example = format!("{} of {:?}, which the sites {:?} have stored", secret_name(at), mount.paths, secret.holders);
                 match (listed.get(&at), mount.local_to) {
-                    (Some(_), _) if may_be_listed || reports.has_expired => {}
+                    (Some(_), _) if may_be_listed || reports.has_expired || is_occupied => {}
                     (Some(path), _) => self.violate("1: a listed write can be handed over", format!("{example}, listed as {path}")),
                     _ if self.script.is_strict => self.violate("1: a strict set loses nothing that was acknowledged or read", example),
                     (None, _) if is_stored == Some(true) => self.violate("7: a local mount is served or reported", example),
