@@ -83,7 +83,7 @@ pub trait ReadView: Send + Sync {
             WalLog::Dr => self.dr_role(),
         }
     }
-    /// What both roles allow.
+    /// Returns the capabilities of the roles in performance and DR replication.
     fn capabilities(&self) -> Capabilities {
         Capabilities::of(&self.role(), &self.dr_role())
     }
@@ -112,7 +112,7 @@ pub trait StateStore: Send + Sync + 'static {
             WalLog::Dr => self.dr_role(),
         }
     }
-    /// What both roles allow.
+    /// Returns the capabilities of the roles in performance and DR replication.
     fn capabilities(&self) -> Capabilities {
         Capabilities::of(&self.role(), &self.dr_role())
     }

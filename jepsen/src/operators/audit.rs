@@ -11,14 +11,14 @@ use super::broker::CREDENTIALS;
 use super::ledger::{secret_in, secret_name};
 use super::testbed::Scope;
 
-/// What the sites report to their operators.
+/// Diverged writes and safety snapshots that the sites report.
 #[derive(Default)]
 struct Reports {
     /// Paths of diverged writes.
     paths: BTreeSet<String>,
     /// Sites that have saved a snapshot of writes that they don't list.
     with_snapshot: BTreeSet<usize>,
-    /// DR secondaries that have saved a snapshot. That of a performance secondary has shared writes that it doesn't list.
+    /// DR secondaries that have saved a snapshot. The copy of a performance secondary doesn't list its shared writes.
     with_dr_snapshot: BTreeSet<usize>,
     /// Whether the records of such writes had expired, so that no site can list them.
     has_expired: bool,

@@ -13,7 +13,7 @@ use super::{STEP_TIMEOUT, Sites};
 
 /// Time for a secondary to find its primary and catch up, before the operator steps in.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(12);
-/// The same for a secondary that must follow by itself. A call that was lost during a fault may have to time out first.
+/// Time for a secondary that must follow without an operator. A call that was lost during a fault may have to time out first.
 const FOLLOW_TIMEOUT_MAX: Duration = Duration::from_secs(25);
 const ROUNDS_MAX: usize = 6;
 

@@ -170,7 +170,7 @@ pub enum SiteKind {
 pub struct Step {
     /// Position in the complete script.
     pub number: usize,
-    /// What happens.
+    /// The operator call, client request or fault.
     pub action: Action,
     /// Seed of the step's choices.
     pub seed: u64,

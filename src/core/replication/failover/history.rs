@@ -88,6 +88,7 @@ impl Replication {
         for _ in 0..ROUNDS_MAX {
             for theirs in response.positions {
                 let retained = self.ctx.store.position_at(self.log, theirs.wal).map_err(unreadable)?;
+                // A DR secondary that was just upgraded has only its current position.
                 if let Some(ours) = retained.or((ours.last.wal == theirs.wal).then_some(ours.last)) {
                     search.compared(ours.wal, ours == theirs);
                 }
