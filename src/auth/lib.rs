@@ -80,7 +80,7 @@ mod tests {
 
     #[tokio::test]
     async fn all_auth_methods_update_in_one_way() {
-        let (mut report, root) = (UpdateReport::default(), Path::new(env!("CARGO_MANIFEST_DIR")));
+        let (mut report, root) = (UpdateReport::default(), Path::new("."));
         for kind in super::ALL {
             let folder = if kind.name == super::jwt::OIDC.name { "jwt" } else { kind.name };
             check_updates(kind, &[], None, &root.join(folder).join("updates.txt"), &mut report).await;

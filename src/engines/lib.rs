@@ -74,7 +74,7 @@ mod tests {
 
     #[tokio::test]
     async fn all_secrets_engines_update_in_one_way() {
-        let (mut report, root) = (UpdateReport::default(), Path::new(env!("CARGO_MANIFEST_DIR")));
+        let (mut report, root) = (UpdateReport::default(), Path::new("."));
         for kind in super::ALL.iter().chain([&&super::example::KIND]) {
             check_updates(kind, &[], servers(kind.name), &root.join(kind.name).join("updates.txt"), &mut report).await;
         }

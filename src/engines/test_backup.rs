@@ -117,7 +117,7 @@ pub struct MovedMount {
 }
 
 fn recorded_file(name: &str) -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vault_rows").join(name)).unwrap()
+    fs::read_to_string(Path::new("../../tests/vault_rows").join(name)).unwrap()
 }
 
 /// Returns the mounts of a class: `engines` or `auth`.

@@ -11,7 +11,7 @@ use coffer_snapshot::{Gunzip, TarReader};
 use coffer_types::Secret;
 
 fn sample(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/migrate").join(name)
+    Path::new("../../tests/migrate").join(name)
 }
 
 fn keys_of(name: &str) -> Value {

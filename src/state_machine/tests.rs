@@ -520,7 +520,7 @@ fn secondaries_and_replaced_primaries_reject_a_restore() {
 /// The stored bytes must not change: a difference is a change of the format.
 #[track_caller]
 fn check_golden(name: &str, bytes: &[u8]) {
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden").join(name);
+    let path = std::path::Path::new("../../tests/golden").join(name);
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, hex::encode(bytes) + "\n").unwrap();
     }

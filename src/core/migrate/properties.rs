@@ -16,7 +16,7 @@ use coffer_types::{Secret, Timestamp};
 const NOW: Timestamp = Timestamp(1_800_000_000_000);
 
 fn sample(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/migrate").join(name)
+    Path::new("../../tests/migrate").join(name)
 }
 
 fn open() -> UnsealedBackup {

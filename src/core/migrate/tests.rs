@@ -16,7 +16,7 @@ static KINDS: LazyLock<Vec<&'static EngineKind>> = LazyLock::new(|| [coffer_engi
 const NOW: Timestamp = Timestamp(1_800_000_000_000);
 
 fn vault() -> UnsealedBackup {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/migrate");
+    let folder = Path::new("../../tests/migrate");
     let keys: Value = serde_json::from_slice(&std::fs::read(folder.join("vault-2.0.1.keys.json")).unwrap()).unwrap();
     let keys: Vec<_> = keys["shares_hex"].as_array().unwrap().iter().map(|key| parse_key(key.as_str().unwrap()).unwrap()).collect();
     Backup::open(&folder.join("vault-2.0.1.snap"), &mut |_| {}).unwrap().unseal(SealKey::Keys(&keys)).unwrap()

@@ -138,7 +138,7 @@ mod tests {
 
     /// Returns the metrics in the queries of `file`.
     fn queried(file: &str) -> BTreeSet<String> {
-        let text = std::fs::read_to_string(format!("{}/../../deploy/monitoring/{file}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+        let text = std::fs::read_to_string(format!("../../deploy/monitoring/{file}")).unwrap();
         let queries = text.lines().filter(|line| line.contains("expr"));
         let words = queries.flat_map(|line| line.split(|c: char| !c.is_ascii_alphanumeric() && c != '_'));
         words.filter(|word| ["vault_", "coffer_", "process_"].iter().any(|start| word.starts_with(start))).map(str::to_owned).collect()
