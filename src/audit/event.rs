@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
+use super::RecordCache;
 use coffer_sdk::{Caller, Operation, Request};
 use coffer_types::{Namespace, Secret, Timestamp};
 
@@ -135,6 +136,8 @@ pub struct Event<'a> {
     pub answer: Option<ResponseInfo<'a>>,
     /// The secondary that forwarded the request.
     pub from_secondary: Option<&'a str>,
+    /// Passes rendered fields from the record of the request to that of the response.
+    pub cache: Option<&'a RecordCache>,
 }
 
 impl<'a> Event<'a> {
@@ -163,6 +166,7 @@ impl<'a> Event<'a> {
             error: None,
             answer: None,
             from_secondary: None,
+            cache: None,
         }
     }
 }

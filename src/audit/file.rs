@@ -85,7 +85,7 @@ impl FileTarget {
 impl Sink for FileSink {
     fn write(&mut self, lines: &[Bytes]) -> Result<(), AuditError> {
         let to_error = |error: io::Error| AuditError::Write(error.to_string());
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(1 + lines.iter().map(Bytes::len).sum::<usize>());
         if self.is_torn {
             bytes.push(b'\n');
         }

@@ -1,11 +1,15 @@
 //! Options of an audit device, and hashing of values with the device's key.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
 use super::AuditError;
+use super::json::JsonWriter;
 use coffer_crypto::mac::MacKey;
+
+const PREFIX: &str = "hmac-sha256:";
 
 /// Options that all types of devices share.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,17 +44,43 @@ impl Options {
     }
 }
 
+/// A string as a device records it.
+#[derive(Clone, Copy)]
+pub(super) enum Redacted<'t> {
+    Plain(&'t str),
+    /// Hexadecimal digits.
+    Hashed([u8; 64]),
+}
+
+impl Redacted<'_> {
+    pub fn write(&self, json: &mut JsonWriter) {
+        match self {
+            Self::Plain(text) => json.value(text),
+            Self::Hashed(digits) => json.ascii([PREFIX.as_bytes(), digits]),
+        }
+    }
+}
+
+/// Selects the values of a request or response that are hashed.
+#[derive(Clone, Copy)]
+pub(super) struct DataRules<'a> {
+    /// Fields that are never hashed.
+    pub plain: &'a [String],
+    /// Set for requests: a secret such as a PIN may be a number.
+    pub hashes_numbers: bool,
+}
+
 /// Hashes values with a device's own key.
 #[derive(Clone, Debug)]
 pub struct Hasher {
-    key: MacKey,
+    key: Arc<MacKey>,
     pub(super) options: Options,
 }
 
 impl Hasher {
     /// A hasher with the device's key.
     pub fn new(salt: &[u8], options: Options) -> Self {
-        Self { key: MacKey::new(salt), options }
+        Self { key: Arc::new(MacKey::new(salt)), options }
     }
 
     /// A hasher without `log_raw`: for values such as unseal shares.
@@ -58,46 +88,49 @@ impl Hasher {
         Self { key: self.key.clone(), options: Options { log_raw: false, ..self.options.clone() } }
     }
 
+    pub(super) fn is_clone_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.key, &other.key) && self.options == other.options
+    }
+
     /// The form `hmac-sha256:ab…`, also the response of `sys/audit-hash`.
     pub fn hash(&self, text: &str) -> String {
-        format!("hmac-sha256:{}", self.key.sign_hex(text.as_bytes()))
+        format!("{PREFIX}{}", self.key.sign_hex(text.as_bytes()))
     }
 
-    pub(super) fn text(&self, text: &str) -> Value {
-        if self.options.log_raw { text.into() } else { self.hash(text).into() }
+    pub(super) fn text<'t>(&self, text: &'t str) -> Redacted<'t> {
+        if self.options.log_raw { Redacted::Plain(text) } else { Redacted::Hashed(self.key.sign_hex_digits(text.as_bytes())) }
     }
 
-    pub(super) fn accessor(&self, accessor: &str) -> Value {
-        if self.options.hmac_accessor { self.text(accessor) } else { accessor.into() }
+    pub(super) fn accessor<'t>(&self, accessor: &'t str) -> Redacted<'t> {
+        if self.options.hmac_accessor { self.text(accessor) } else { Redacted::Plain(accessor) }
     }
 
-    /// Hashes all strings at any depth. Keys, numbers and booleans stay, and so do the strings of fields in `plain`.
-    pub(super) fn map(&self, map: &Map<String, Value>, plain: &[String]) -> Value {
-        Value::Object(map.iter().map(|(key, value)| (key.clone(), self.field(key, value, plain))).collect())
+    /// Hashes all strings at any depth. Keys and booleans stay.
+    pub(super) fn write_map(&self, json: &mut JsonWriter, map: &Map<String, Value>, rules: DataRules<'_>) {
+        json.object(|json| {
+            for (key, value) in map {
+                json.key(key);
+                self.write_value(json, key, value, rules);
+            }
+        });
     }
 
-    /// As [`Self::map`], and hashes numbers too: a secret such as a PIN may be one.
-    pub(super) fn request_data(&self, data: &Map<String, Value>, plain: &[String]) -> Value {
-        Value::Object(data.iter().map(|(key, value)| (key.clone(), self.request_field(key, value, plain))).collect())
-    }
-
-    fn request_field(&self, name: &str, value: &Value, plain: &[String]) -> Value {
+    /// As [`Self::write_map`], for the value of the field `name`.
+    pub(super) fn write_value(&self, json: &mut JsonWriter, name: &str, value: &Value, rules: DataRules<'_>) {
         match value {
-            Value::Number(number) if !self.options.log_raw && !plain.iter().any(|plain| plain == name) => self.text(&number.to_string()),
-            Value::Array(values) => values.iter().map(|value| self.request_field(name, value, plain)).collect(),
-            Value::Object(map) => self.request_data(map, plain),
-            other => self.field(name, other, plain),
+            Value::Array(values) => json.array(values, |json, value| self.write_value(json, name, value, rules)),
+            Value::Object(map) => self.write_map(json, map, rules),
+            _ if self.options.log_raw || rules.plain.iter().any(|plain| plain == name) => json.value(value),
+            Value::String(text) => self.text(text).write(json),
+            Value::Number(number) if rules.hashes_numbers => self.text(&number.to_string()).write(json),
+            _ => json.value(value),
         }
     }
 
-    pub(super) fn field(&self, name: &str, value: &Value, plain: &[String]) -> Value {
-        match value {
-            Value::String(text) if plain.iter().any(|plain| plain == name) => text.as_str().into(),
-            Value::String(text) => self.text(text),
-            Value::Array(values) => values.iter().map(|value| self.field(name, value, plain)).collect(),
-            Value::Object(map) => self.map(map, plain),
-            other => other.clone(),
-        }
+    /// Returns what [`Self::write_value`] writes.
+    pub(super) fn to_value(&self, name: &str, value: &Value, plain: &[String]) -> Value {
+        let line = JsonWriter::line(|json| self.write_value(json, name, value, DataRules { plain, hashes_numbers: false }));
+        serde_json::from_slice(&line).unwrap_or_default()
     }
 }
 

@@ -25,7 +25,13 @@ impl MacKey {
     }
     /// The code of `message` in lower-case hexadecimal.
     pub fn sign_hex(&self, message: &[u8]) -> String {
-        hex::encode(self.sign(message))
+        String::from_utf8_lossy(&self.sign_hex_digits(message)).into_owned()
+    }
+    /// As [`Self::sign_hex`], without an allocation.
+    pub fn sign_hex_digits(&self, message: &[u8]) -> [u8; 64] {
+        let mut digits = [0; 64];
+        hex::encode_to_slice(self.sign(message), &mut digits).expect("two digits for each byte");
+        digits
     }
     /// Verifies `code` in constant time.
     pub fn verify(&self, message: &[u8], code: &[u8]) -> bool {

@@ -15,7 +15,7 @@ use crate::audit::ActiveDevices;
 use crate::base::{RequestError, Response};
 use crate::mounts::{MountTableError, MountedEngine};
 use coffer_audit as audit;
-use coffer_audit::{AuditWrapInfo, Event, IssuedToken, Phase, PolicyDecision, RequestMount, ResponseInfo, TokenInfo};
+use coffer_audit::{AuditWrapInfo, Event, IssuedToken, Phase, PolicyDecision, RecordCache, RequestMount, ResponseInfo, TokenInfo};
 use coffer_sdk::{AuthInfo, Caller, EngineError, MountClass, Operation};
 use coffer_types::{Namespace, Secret, Timestamp};
 
@@ -43,6 +43,7 @@ pub(super) struct AuditTrail<'r> {
     is_about_wrapping: bool,
     /// Audit devices at the start of the request.
     initial_devices: audit::DeviceMap,
+    cache: RecordCache,
 }
 
 impl<'r> AuditTrail<'r> {
@@ -64,10 +65,13 @@ impl<'r> AuditTrail<'r> {
             has_last_resort: false,
             is_about_wrapping: false,
             initial_devices,
+            cache: RecordCache::default(),
         })
     }
 
+    /// Begins an attempt, whose details may differ from those of the previous one.
     pub(super) fn set_mount(&mut self, routed: &RoutedRequest<'_>) {
+        self.cache = RecordCache::default();
         self.namespace.clone_from(&routed.namespace);
         self.mounted.clone_from(&routed.mounted);
         self.has_last_resort = routed.route().is_some_and(|route| route.last_resort);
@@ -222,6 +226,7 @@ impl<'r> AuditTrail<'r> {
                 RequestOrigin::Client | RequestOrigin::ClientOfStandby => None,
                 RequestOrigin::Secondary { id, .. } => Some(id),
             },
+            cache: Some(&self.cache),
         };
         let mut logged = audit::log(devices, &event).await;
         if logged.is_err() && self.has_last_resort {
