@@ -34,7 +34,22 @@ enum Job {
     Reopen(WriteResultSender),
 }
 
-struct Queue(mpsc::Sender<Job>);
+struct Queue {
+    jobs: mpsc::Sender<Job>,
+    /// Has one slot. While it is taken, the thread will read all queued jobs.
+    wakeups: mpsc::Sender<()>,
+}
+
+/// Wakes the thread when dropped, so also if its request is cancelled.
+struct WakeGuard<'q>(Option<mpsc::Permit<'q, ()>>);
+
+impl Drop for WakeGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(permit) = self.0.take() {
+            permit.send(());
+        }
+    }
+}
 
 /// A device that writes to `sink` on a thread with this name.
 ///
@@ -42,16 +57,16 @@ struct Queue(mpsc::Sender<Job>);
 /// If the thread can't be started.
 pub(super) fn queued(thread: &str, sink: impl Sink) -> Result<Arc<dyn AuditDevice>, AuditError> {
     let (jobs, waiting) = mpsc::channel(QUEUE_LEN_MAX);
-    on_own_thread(thread, write_lines(sink, waiting)).map_err(|error| AuditError::Open(error.to_string()))?;
-    Ok(Arc::new(Queue(jobs)))
+    let (wakeups, woken) = mpsc::channel(1);
+    on_own_thread(thread, write_lines(sink, waiting, woken)).map_err(|error| AuditError::Open(error.to_string()))?;
+    Ok(Arc::new(Queue { jobs, wakeups }))
 }
 
 /// Runs until the device is dropped.
-async fn write_lines(mut sink: impl Sink, mut waiting: mpsc::Receiver<Job>) {
+async fn write_lines(mut sink: impl Sink, mut waiting: mpsc::Receiver<Job>, mut woken: mpsc::Receiver<()>) {
     let (mut lines, mut writers, mut reopens) = (Vec::new(), Vec::new(), Vec::new());
-    while let Some(first) = waiting.recv().await {
-        let mut next = Some(first);
-        while let Some(job) = next {
+    while woken.recv().await.is_some() {
+        while let Ok(job) = waiting.try_recv() {
             match job {
                 Job::Record(line, done) => {
                     lines.push(line);
@@ -59,7 +74,6 @@ async fn write_lines(mut sink: impl Sink, mut waiting: mpsc::Receiver<Job>) {
                 }
                 Job::Reopen(done) => reopens.push(done),
             }
-            next = waiting.try_recv().ok();
         }
         let written = if lines.is_empty() { Ok(()) } else { write(&mut sink, &lines) };
         lines.clear();
@@ -95,7 +109,12 @@ impl Queue {
     async fn ask(&self, job: impl FnOnce(WriteResultSender) -> Job) -> Result<(), AuditError> {
         let ended = || AuditError::Write("the audit thread has stopped".to_owned());
         let (done, result) = oneshot::channel();
-        self.0.send(job(done)).await.map_err(|_| ended())?;
+        self.jobs.send(job(done)).await.map_err(|_| ended())?;
+        if let Ok(permit) = self.wakeups.try_reserve() {
+            let _wake = WakeGuard(Some(permit));
+            // Requests that are ready add their records first: a context switch and a system call cost more than a record.
+            tokio::task::yield_now().await;
+        }
         result.await.map_err(|_| ended())?
     }
 }
@@ -123,16 +142,27 @@ mod tests {
     #[tokio::test]
     async fn queued_records_are_written_together_with_separate_results() {
         let (jobs, waiting) = mpsc::channel(QUEUE_LEN_MAX);
-        let device = Queue(jobs);
+        let (wakeups, woken) = mpsc::channel(1);
+        let device = Queue { jobs, wakeups };
         let together = join_all((0..100).map(|_| device.record(Bytes::from_static(b"line"))));
         // The writer starts once all requests wait.
         let begins = async {
-            tokio::spawn(write_lines(BatchSizeSink(Vec::new()), waiting));
+            tokio::spawn(write_lines(BatchSizeSink(Vec::new()), waiting, woken));
         };
         let (taken, ()) = tokio::join!(together, begins);
         assert!(taken.iter().all(Result::is_ok));
         assert_eq!(device.reopen().await, Err(AuditError::Open("1 100".to_owned())));
         assert_eq!(device.record(Bytes::from_static(b"full")).await, Err(AuditError::Write("full".to_owned())));
         assert_eq!(device.record(Bytes::from_static(b"line")).await, Ok(()), "the next one is asked anew");
+    }
+
+    #[tokio::test]
+    async fn a_cancelled_request_strands_no_record() {
+        let device = queued("test", BatchSizeSink(Vec::new())).unwrap();
+        let [mut first, mut second] = ["a", "b"].map(|line| device.record(line.into()));
+        assert!(futures::poll!(&mut first).is_pending() && futures::poll!(&mut second).is_pending());
+        drop(first);
+        assert_eq!(second.await, Ok(()));
+        assert_eq!(device.reopen().await, Err(AuditError::Open("1 2".to_owned())));
     }
 }

@@ -99,6 +99,10 @@ async fn allocations_of_frequent_requests_are_within_limits() {
     let bench = bench.for_member_of_groups().await;
     let of_member =
         bench.check("kv read, ten groups", Operation::Read, |n| format!("secret/data/app/read{n}"), Value::Null, limit(48, 4_800)).await;
-    let exceeded: Vec<String> = exceeded.into_iter().flatten().chain(of_member).collect();
+    let device = json!({"type": "file", "options": {"file_path": "discard"}});
+    bench.test.call(Operation::Update, "sys/audit/file", device).await.unwrap();
+    let audited =
+        bench.check("audited kv read", Operation::Read, |n| format!("secret/data/app/read{n}"), Value::Null, limit(85, 14_000)).await;
+    let exceeded: Vec<String> = exceeded.into_iter().flatten().chain(of_member).chain(audited).collect();
     assert!(exceeded.is_empty(), "\n{}", exceeded.join("\n"));
 }
