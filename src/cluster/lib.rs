@@ -30,6 +30,7 @@ mod dialer;
 mod forward;
 mod forward_service;
 mod handshake_limit;
+mod link_encoder;
 mod link_service;
 mod link_wire;
 mod listener;

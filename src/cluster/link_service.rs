@@ -7,9 +7,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
-use prost::Message;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -18,6 +16,7 @@ use tonic::codec::CompressionEncoding;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::forward_service::{FORWARD_MESSAGE_BYTES_MAX, not_active};
+use super::link_encoder::{LinkBody, LinkEncoder};
 use super::listener::PeerInfo;
 use super::replication_link::MESSAGES_AHEAD;
 use super::wire::replication::replication_server::{Replication, ReplicationServer};
@@ -48,6 +47,7 @@ pub(super) fn replication_service(
         node: services.node.clone(),
         performance: services.performance.clone(),
         dr: services.dr.clone(),
+        encoder: Arc::default(),
         status,
         stop,
         tasks,
@@ -63,6 +63,7 @@ pub(super) struct LinkService {
     node: Arc<dyn PeerNodeService>,
     performance: ReplicationServices,
     dr: ReplicationServices,
+    encoder: Arc<LinkEncoder>,
     status: watch::Receiver<RaftStatus>,
     stop: CancellationToken,
     tasks: TaskTracker,
@@ -129,7 +130,7 @@ impl LinkService {
 
 #[async_trait::async_trait]
 impl Replication for LinkService {
-    type LinkStream = BoxStream<'static, Result<FromPrimary, Status>>;
+    type LinkStream = stream::Empty<Result<FromPrimary, Status>>;
 
     async fn link(&self, request: Request<Streaming<FromSecondary>>) -> Result<Response<Self::LinkStream>, Status> {
         let secondary = self.secondary(&request)?;
@@ -157,12 +158,10 @@ impl Replication for LinkService {
             cutting.cancel();
         });
         let last = stream::once(async move { why_cut.get().cloned() }).filter_map(|why| async move { why.map(Err) });
-        let outgoing = ReceiverStream::new(rx).map(|message| {
-            let message = link_wire::from_primary(message);
-            ::metrics::counter!(metrics::LINK_MESSAGE_BYTES).increment(message.encoded_len() as u64);
-            Ok(message)
-        });
-        Ok(Response::new(outgoing.take_until(cut.cancelled_owned()).chain(last).boxed()))
+        let outgoing = ReceiverStream::new(rx).map(Ok).take_until(cut.cancelled_owned()).chain(last);
+        let mut response = Response::new(stream::empty());
+        response.extensions_mut().insert(LinkBody::new(self.encoder.clone(), outgoing.boxed()));
+        Ok(response)
     }
 
     async fn bootstrap(&self, request: Request<BootstrapRequest>) -> Result<Response<BootstrapReply>, Status> {

@@ -29,7 +29,7 @@ use super::connection::{CONNECTION_WINDOW_BYTES, FRAME_BYTES, PATIENT, STREAM_WI
 use super::handshake_limit::{HandshakeGuard, HandshakeLimiter};
 use super::member_verifier::Pins;
 use super::metered::Metered;
-use super::{metrics, tls};
+use super::{link_encoder, metrics, tls};
 use coffer_crypto::cert::{PeerCertificate, PeerCredentials, PeerId};
 use coffer_telemetry::LogRateLimit;
 use coffer_types::Clock;
@@ -190,7 +190,7 @@ async fn converse(
         request.extensions_mut().insert(caller.clone());
         request
     });
-    let service = service.map_err(|never: Infallible| match never {});
+    let service = service.map_response(link_encoder::attach_body).map_err(|never: Infallible| match never {});
     let connection = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .initial_stream_window_size(STREAM_WINDOW_BYTES)

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use futures::{StreamExt, stream};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::codec::CompressionEncoding;
 use tonic::{Code, Status};
 
 use super::connection::{Failure, PATIENT};
@@ -53,7 +54,7 @@ impl Link for ReplicationLink {
         let outgoing = ReceiverStream::new(rx).map(link_wire::from_secondary);
         let mut client = match self.log {
             // Only the paths of rows compress. Small sites on slow lines need those bytes; a DR primary needs the CPU time.
-            WalLog::Performance => primary::client(connection),
+            WalLog::Performance => primary::uncompressed_client(connection).accept_compressed(CompressionEncoding::Zstd),
             WalLog::Dr => primary::uncompressed_client(connection),
         };
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, client.link(outgoing)).await;

@@ -110,6 +110,7 @@ struct Shared {
     services: Mutex<Weak<ActiveServices>>,
     status: Status,
     pins: Pins,
+    fan_out: primary::fan_out::FanOut,
     /// Counter that increases when the link must be reopened.
     again: watch::Sender<u64>,
     /// Notifies of each new [`Acknowledgement`].
@@ -196,6 +197,7 @@ impl ReplicationHandle {
             status: Status::default(),
             pins: Pins::default(),
             again: watch::Sender::new(0),
+            fan_out: primary::fan_out::FanOut::default(),
             acknowledgements: watch::Sender::default(),
             audit_trials: AuditTrialBroadcast::default(),
             applying: tokio::sync::Mutex::default(),

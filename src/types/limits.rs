@@ -78,7 +78,7 @@ pub const TTL_SECS_MAX: u64 = 10 * 365 * 24 * 3600;
 pub const DEFAULT_LEASE_TTL_SECS: u64 = 768 * 3600;
 
 /// Most secondaries of one primary: bounds metrics' labels and the streams of an active node.
-pub const SECONDARIES_MAX: usize = 64;
+pub const SECONDARIES_MAX: usize = 128;
 
 /// Join challenges that are pending at one time: bounds the memory that unauthenticated clients can occupy (CVE-2024-8185).
 pub const JOIN_CHALLENGES_MAX: usize = 32;

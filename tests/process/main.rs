@@ -28,6 +28,7 @@ mod dr_leases;
 mod dr_runbooks;
 mod durability;
 mod events;
+mod fan_out;
 mod far_behind;
 mod folders;
 mod follow;

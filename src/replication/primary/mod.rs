@@ -1,6 +1,7 @@
 //! The primary's side of log shipping: accepts streams, ships records, and retains them for disconnected secondaries.
 
 mod accept;
+pub(crate) mod fan_out;
 pub(crate) mod feed;
 pub(crate) mod filter;
 pub(crate) mod hold;

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::OptionFuture;
 use futures::{FutureExt, StreamExt};
 use tokio::sync::mpsc::Sender;
@@ -46,6 +47,7 @@ pub(crate) struct Session<'s> {
     shipper: Shipper,
     /// Current position of the shared log.
     position: watch::Receiver<Position>,
+    next_round: Option<Instant>,
     outbox: VecDeque<FromPrimary>,
     held: HeldMessages,
     snapshot: Option<(Arc<dyn ReadView>, Pin)>,
@@ -84,6 +86,7 @@ impl<'s> Session<'s> {
             id,
             shipper: Shipper::new(shared.parts.log, generation, now),
             position,
+            next_round: None,
             outbox: VecDeque::new(),
             held: HeldMessages::default(),
             snapshot: None,
@@ -160,9 +163,9 @@ impl<'s> Session<'s> {
                     self.outbox.push_back(beat);
                     continue;
                 }
-                moved = self.position.changed() => match moved {
-                    Ok(()) => ShipEvent::LogAdvanced(*self.position.borrow_and_update()),
-                    Err(_) => return "this node stops".to_owned(),
+                position = next_position(&mut self.position, self.next_round) => match position {
+                    Some(position) => ShipEvent::LogAdvanced(self.join_round(position)),
+                    None => return "this node stops".to_owned(),
                 },
                 _ = tick.tick() => {
                     if last_message_at.elapsed() > SILENCE_MAX {
@@ -216,7 +219,7 @@ impl<'s> Session<'s> {
                     }
                     ShipAction::ReadRecords { after, bytes_max } => Some(match self.filter.clone() {
                         Some(filter) => ShipEvent::ReadFiltered(self.read_filtered(filter.as_ref(), after, bytes_max)?),
-                        None => ShipEvent::Read(records::read(self.parts().store.as_ref(), self.parts().log, after, bytes_max)?),
+                        None => ShipEvent::Read(self.read(after, bytes_max)?),
                     }),
                     ShipAction::TakeSnapshot => Some(ShipEvent::Snapshot(self.take_snapshot())),
                     ShipAction::DropSnapshot => {
@@ -282,6 +285,24 @@ impl<'s> Session<'s> {
         if let Some((pin, _)) = &self.surplus {
             pin.move_to(upto);
         }
+    }
+
+    /// Returns the position up to which records are shipped now, when the log has reached `latest`.
+    fn join_round(&mut self, latest: Position) -> Position {
+        let streams = self.shared.sessions().len();
+        let round = self.shipper.committed().and_then(|_| self.shared.fan_out.round(streams, latest, Instant::now()));
+        self.next_round = round.map(|round| round.ends);
+        let position = round.map_or(latest, |round| round.position);
+        if position != latest {
+            self.position.mark_changed();
+        }
+        position
+    }
+
+    fn read(&self, after: Position, bytes_max: usize) -> Result<Option<Vec<Bytes>>, StorageError> {
+        let (store, log) = (self.parts().store.as_ref(), self.parts().log);
+        let is_alone = self.shared.sessions().len() == 1;
+        if is_alone { records::read(store, log, after, bytes_max) } else { self.shared.fan_out.read(store, log, after, bytes_max) }
     }
 
     fn read_filtered(
@@ -490,6 +511,13 @@ fn differing(ours: &[PageSum], theirs: &PageHashes) -> Differences {
     let differences = theirs.compare(ours);
     ::metrics::histogram!(metrics::MERKLE_DIFF).record(begun.elapsed().as_secs_f64() * 1000.0);
     differences
+}
+
+/// Waits for `next_round`, and then until the log has advanced. Cancel-safe.
+async fn next_position(position: &mut watch::Receiver<Position>, next_round: Option<Instant>) -> Option<Position> {
+    OptionFuture::from(next_round.map(tokio::time::sleep_until)).await;
+    position.changed().await.ok()?;
+    Some(*position.borrow_and_update())
 }
 
 enum SendOutcome {
