@@ -53,11 +53,12 @@ impl Level {
             level => level,
         };
         // openraft logs every lost heartbeat as an error; `raft` logs the relevant events itself. tokio_postgres logs statements with
-        // passwords at `debug`.
+        // passwords at `debug`. rustls warns for each client that sends an IP address as the server name.
         filter::Targets::new()
             .with_default(libraries)
             .with_target("tokio_postgres", LevelFilter::WARN.min(libraries))
             .with_target("openraft", LevelFilter::ERROR.min(libraries))
+            .with_target("rustls::msgs::handshake", LevelFilter::ERROR.min(libraries))
             .with_target("coffer", self.0)
             .with_targets(overrides.iter().map(|(name, level)| (crate_of(name), level.0)))
     }
