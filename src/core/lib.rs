@@ -31,7 +31,7 @@ pub use coffer_replication::AuditTrialResult;
 pub use mounts::Cors;
 pub use node_service::NodeService;
 pub use observer::CoreObserver;
-pub use pipeline::{CHROOT_HEADER, RateLimitDecision};
+pub use pipeline::{Arrival, CHROOT_HEADER, OVERLOADED, RateLimitDecision};
 pub use replication::{
     BootstrapPackage, FORWARDED_HEADER, ForwardError, PeerNodeService, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,
     RawRequest, RawResponse, RequestServer, SecondaryService, Upstream,
@@ -53,6 +53,7 @@ use audit::{AuditTable, AuditTrials};
 use base::{ActiveNodeService, SealedError};
 use coffer_audit::AuditHealth;
 use coffer_barrier::Txn;
+use coffer_pool::Slot;
 use coffer_sdk::{EngineError, Request, Route};
 use coffer_types::{Secret, Timestamp, WalIndex};
 use mounts::{MountTable, RuntimeSettings};
@@ -111,6 +112,21 @@ impl Core {
         }
     }
 
+    /// Waits for the slot in which a request may run. `token` is called only if the request must queue.
+    ///
+    /// # Errors
+    /// If this node is overloaded.
+    pub async fn acquire_slot(
+        &self,
+        arrival: &Arrival<'_>,
+        token: impl FnOnce() -> Option<Secret<String>>,
+    ) -> Result<Slot<'_>, RequestError> {
+        self.pipeline.acquire_slot(arrival, || self.pipeline.caller_of_token(&token()?)).await
+    }
+    /// Records the size of a successful response, for the admission of equal requests.
+    pub fn record_response_size(&self, arrival: &Arrival<'_>, bytes: usize) {
+        self.pipeline.admission.record_response(arrival, bytes);
+    }
     /// Serves one request on the active node.
     ///
     /// # Errors

@@ -147,7 +147,7 @@ pub fn anonymous_too_large() -> HttpResponse {
 }
 
 fn too_many() -> HttpResponse {
-    HttpResponse::error(503, "too many large request bodies at one time, try again later")
+    HttpResponse::error(503, "too many large request bodies at one time, try again later").with_header("retry-after", "1".to_owned())
 }
 
 #[cfg(test)]

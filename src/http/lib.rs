@@ -5,6 +5,7 @@
 //!
 //! Not here: authorization (`core`), the cluster's port (`cluster`).
 
+mod admission;
 mod body_budget;
 mod client_certs;
 mod connection_limit;

@@ -216,7 +216,7 @@ const PATH_ESCAPES: &percent_encoding::AsciiSet =
     &percent_encoding::NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b':').remove(b'@');
 
 /// The path of the namespace in the header, with the final slash; empty for root.
-fn namespace(raw: &RawRequest) -> Result<String, HttpResponse> {
+pub(super) fn namespace(raw: &RawRequest) -> Result<String, HttpResponse> {
     let mut sent = raw.headers.iter().filter(|(name, _)| name == NAMESPACE_HEADER).map(|(_, value)| value);
     let Some(first) = sent.next() else { return Ok(String::new()) };
     let invalid = |reason: &str| HttpResponse::error(400, format!("invalid X-Vault-Namespace: {reason}"));

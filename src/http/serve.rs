@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use super::metrics::RequestMetrics;
 use super::parse::{self, RequestHead};
 use super::redaction::{self, Redaction};
 use super::response::HttpResponse;
-use super::{cors, forward, node_local, page, rate_limit, render, status};
+use super::{admission, cors, forward, node_local, page, rate_limit, render, status};
 use coffer_core::base::outage::{Outage, outlasts_failover};
 use coffer_core::{Core, NodeState, RateLimitDecision, RawRequest, RawResponse, RequestServer};
 use coffer_types::limits::{BODY_BYTES_FREE, FAILOVER_POLL_INTERVAL, FAILOVER_WAIT_MAX};
@@ -224,12 +225,21 @@ impl Api {
 
     /// `is_counted`: rate limits have counted this request in an earlier attempt.
     async fn serve_here(&self, head: &RequestHead, raw: &RawRequest, is_counted: &mut bool) -> ForwardOutcome {
+        let work = pin!(self.parse_and_serve(head, raw, is_counted));
+        let served =
+            admission::run(&self.core, head, raw, work, |(ForwardOutcome::Answered(response) | ForwardOutcome::NotYet(response))| {
+                Some(response)
+            });
+        served.await.unwrap_or_else(|overloaded| ForwardOutcome::Answered(*overloaded))
+    }
+
+    async fn parse_and_serve(&self, head: &RequestHead, raw: &RawRequest, is_counted: &mut bool) -> ForwardOutcome {
         let id = RequestId::new(uuid::Uuid::new_v4().to_string());
         // Large bodies are parsed for valid tokens only. Without one, the request is rejected like any other.
         let is_unauthenticated = raw.body.len() > BODY_BYTES_FREE && !self.is_known(raw);
         let unread = is_unauthenticated.then(|| RawRequest { body: Bytes::new(), ..raw.clone() });
         let request = parse::request(id, head, unread.as_ref().unwrap_or(raw));
-        let admission = if std::mem::replace(is_counted, true) {
+        let decision = if std::mem::replace(is_counted, true) {
             RateLimitDecision::default()
         } else {
             // Invalid requests count too, or they would not be limited.
@@ -237,8 +247,8 @@ impl Api {
             let path = request.as_ref().map_or(&head.path, |request| &request.path);
             self.core.admit(path.as_str(), remote, request.as_ref().ok()).await
         };
-        let finish = |response| rate_limit::add_headers(response, admission.state).into_raw();
-        if let Some(error) = &admission.rejection {
+        let finish = |response| rate_limit::add_headers(response, decision.state).into_raw();
+        if let Some(error) = &decision.rejection {
             return ForwardOutcome::Answered(finish(status::error_response(error, true)));
         }
         let request = match request {
@@ -270,6 +280,11 @@ impl Api {
         if needs_active || !self.core.has_standby_reads() {
             return None;
         }
+        let work = pin!(self.parse_and_read(head, raw));
+        admission::run(&self.core, head, raw, work, Option::as_ref).await.unwrap_or_else(|overloaded| Some(*overloaded))
+    }
+
+    async fn parse_and_read(&self, head: &RequestHead, raw: &RawRequest) -> Option<RawResponse> {
         let request = parse::request(RequestId::new(uuid::Uuid::new_v4().to_string()), head, raw).ok()?;
         // Boxed: the future would make every request larger.
         let response = match Box::pin(self.core.serve_on_standby(&request)).await? {

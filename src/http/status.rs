@@ -4,7 +4,7 @@
 //! the write may have happened). Internal details go to the log, not to the client.
 
 use super::response::HttpResponse;
-use coffer_core::{ForwardError, RequestError, WriteError};
+use coffer_core::{ForwardError, OVERLOADED, RequestError, WriteError};
 use coffer_sdk::EngineError;
 
 /// Status and texts of an error. `has_token`: whether the request had a token, which changes the text of a 403.
@@ -20,7 +20,10 @@ pub fn error_response(error: &RequestError, has_token: bool) -> HttpResponse {
     {
         tracing::error!(error = %chain(error), "request failed");
     }
-    HttpResponse::errors(status, errors)
+    // By its text, because the error may come from the primary.
+    let is_overloaded = errors == [OVERLOADED];
+    let response = HttpResponse::errors(status, errors);
+    if is_overloaded { response.with_header("retry-after", "1".to_owned()) } else { response }
 }
 
 /// Status and texts for a request with a token.

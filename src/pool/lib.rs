@@ -1,8 +1,11 @@
 //! Thread pools for blocking work, such as scans, fsyncs, checkpoints and password hashes, which must not run on the threads of the async
-//! runtime.
+//! runtime; and fair queuing of requests between tenants.
 //!
 //! The simulator has one thread and runs this work inline, so that the seed determines the order.
 
+mod fair_queue;
+mod fair_semaphore;
+mod slot;
 mod workers;
 
 use std::io;
@@ -11,7 +14,15 @@ use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{JoinError, block_in_place, spawn_blocking};
 
+pub use fair_queue::Tenant;
+pub use fair_semaphore::{FairSemaphore, Permit, SemaphoreLimits, Waiter};
+pub use slot::{Slot, holding_slot, holding_slot_for};
 pub use workers::{CpuPool, CpuPoolError};
+
+/// Returns the number of processors that this process may use. Constant in simulations, so that a seed runs alike on any machine.
+pub fn processors() -> usize {
+    if cfg!(feature = "sim") { 2 } else { std::thread::available_parallelism().map_or(1, usize::from) }
+}
 
 /// Runs `work` on the blocking pool. The work continues if the caller is canceled.
 ///

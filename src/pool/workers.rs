@@ -1,8 +1,7 @@
 //! Thread pool for CPU-bound work of requests: limits it, so that the rest of the node keeps its share of the processors.
 
-use tokio::sync::Semaphore;
-
-use super::run_blocking;
+use super::slot::current_tenant;
+use super::{FairSemaphore, SemaphoreLimits, processors, run_blocking};
 
 /// Error of CPU-bound work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -15,29 +14,27 @@ pub enum CpuPoolError {
     BrokenOff,
 }
 
-/// Runs as many tasks at the same time as there are processors, and queues a limited number.
+/// Runs as many tasks at the same time as there are processors, and queues a limited number, fairly between tenants.
 #[derive(Debug)]
 pub struct CpuPool {
-    /// Permits for queued and running tasks.
-    permits: Semaphore,
-    /// Permits for running tasks.
-    processors: Semaphore,
+    processors: FairSemaphore,
 }
 
 impl CpuPool {
     /// Creates a pool with a queue of `waiting_max` tasks.
     pub fn new(waiting_max: usize) -> Self {
-        Self::of(std::thread::available_parallelism().map_or(1, usize::from), waiting_max)
+        Self::of(processors(), waiting_max)
     }
 
     /// Creates a pool for a given number of processors.
     pub fn of(processors: usize, waiting_max: usize) -> Self {
-        Self { permits: Semaphore::new(processors + waiting_max), processors: Semaphore::new(processors) }
+        let limits = SemaphoreLimits { permits: processors, permits_per_namespace: processors.saturating_sub(1), waiters: waiting_max };
+        Self { processors: FairSemaphore::new(limits) }
     }
 
     /// Reports whether the queue is full.
     pub fn is_full(&self) -> bool {
-        self.permits.available_permits() == 0
+        self.processors.is_full()
     }
 
     /// Queues `work` and runs it on the blocking pool.
@@ -45,8 +42,7 @@ impl CpuPool {
     /// # Errors
     /// See [`CpuPoolError`].
     pub async fn run<T: Send + 'static>(&'static self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, CpuPoolError> {
-        let _permit = self.permits.try_acquire().map_err(|_| CpuPoolError::Busy)?;
-        let processor = self.processors.acquire().await.map_err(|_| CpuPoolError::BrokenOff)?;
+        let processor = self.processors.enqueue(current_tenant()).acquire().await.ok_or(CpuPoolError::Busy)?;
         // The thread owns the permit: the work continues if the client disconnects.
         let done = run_blocking(move || {
             let _processor = processor;
@@ -65,7 +61,7 @@ mod tests {
     #[tokio::test]
     async fn work_is_rejected_when_the_queue_is_full() {
         let workers: &'static CpuPool = Box::leak(Box::new(CpuPool::new(1)));
-        let running = workers.processors.available_permits();
+        let running = processors();
         let gate = Arc::new(Barrier::new(running + 1));
         let works: Vec<_> = (0..running)
             .map(|_| {

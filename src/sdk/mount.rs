@@ -43,7 +43,8 @@ pub struct EngineKind {
     pub local: &'static [&'static str],
     /// Whether users can mount the kind; `cubbyhole` cannot be mounted.
     pub mountable: bool,
-    /// Whether handlers have no effect but their writes to the storage. Then a write needs no quorum round besides its log entry.
+    /// Whether handlers have no effect but their writes to the storage. Then a write needs no quorum round besides its log entry,
+    /// and may run on uncommitted rows. So the engine may cache rows only by equal revisions, and must not store or order revisions.
     pub is_self_contained: bool,
     /// Returns the API path below the mount for a row of the engine's storage. A query names an object that has no path.
     pub api_path: fn(&Mount, &str) -> String,

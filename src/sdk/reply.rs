@@ -278,7 +278,7 @@ impl Reply {
     }
     /// Creates a listing; an empty one is a 404, as clients expect.
     pub fn keys(keys: Vec<String>) -> Self {
-        if keys.is_empty() { Self::not_found() } else { Self::json(serde_json::json!({ "keys": keys })) }
+        if keys.is_empty() { Self::not_found() } else { Self::data(Map::from_iter([("keys".to_owned(), keys.into())])) }
     }
     /// Adds an external task that runs before the response is sent. If the task fails, the response's lease is revoked.
     #[must_use]

@@ -262,6 +262,7 @@ fn core_options(config: &Config, addresses: &AdvertisedAddresses, dev_kv: Option
         dev_kv,
         seals: config.seals.clone(),
         unauthenticated_access: config.unauthenticated_access,
+        max_concurrent_requests: usize::try_from(config.max_concurrent_requests).ok().filter(|slots| *slots > 0),
         standby_reads: match config {
             Config { disable_performance_standby: true, .. } => core::StandbyReads::Disabled,
             Config { disable_linearizable_reads: true, .. } => core::StandbyReads::Stale,

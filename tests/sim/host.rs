@@ -146,6 +146,8 @@ fn node_deps(world: &Arc<Simulation>, id: HostId) -> Result<NodeDeps, String> {
             // After a bootstrap, the operator has no token for the cluster and generates one with the unseal keys.
             kept_snapshots: Some(SafetySnapshotConfig { folder: slot.folder.join("kept-snapshots"), age: Ttl(86_400), count: 3 }),
             seals: unsealers(*slot.seals.lock().expect("no holder of this lock panics")),
+            // Few slots, so that requests queue.
+            max_concurrent_requests: Some(12),
             standby_reads: core::StandbyReads::Linearizable,
             unauthenticated_access: core::UnauthenticatedAccess { generate_root: true, rekey: false },
             ..core::CoreOptions::default()

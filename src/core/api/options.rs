@@ -65,6 +65,8 @@ pub struct CoreOptions {
     pub seals: UnsealerSet,
     /// Whether this node serves reads while it is a standby.
     pub standby_reads: StandbyReads,
+    /// `max_concurrent_requests`: not zero. Default: depends on the number of processors.
+    pub max_concurrent_requests: Option<usize>,
     /// Operations that need no token.
     pub unauthenticated_access: UnauthenticatedAccess,
     /// File for audit records of operators while no audit device works; `None` rejects all requests then.
@@ -91,6 +93,7 @@ impl Default for CoreOptions {
             seals: UnsealerSet::default(),
             unauthenticated_access: UnauthenticatedAccess::default(),
             standby_reads: StandbyReads::default(),
+            max_concurrent_requests: None,
             last_resort: None,
             sanitized: Map::new(),
         }

@@ -1,5 +1,7 @@
 //! Node context, shared by all parts of the core: store, log, clock, entropy, row locks, and the keys while unsealed.
 
+mod commit;
+
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -9,22 +11,22 @@ use arc_swap::ArcSwapOption;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::combining::Combiner;
 use super::durability::DurabilityGate;
-use super::footprint::{Footprint, TrackedWrite};
 use super::namespaces::NamespaceTable;
 use super::row_cache::CacheRegistry;
-use super::row_locks::{RowLockGuard, RowLocks};
-use coffer_barrier::{BarrierError, Keyring, Txn};
+use super::row_locks::RowLocks;
+use coffer_barrier::{BarrierError, Keyring};
 use coffer_crypto::Entropy;
 use coffer_crypto::aead::{AeadKey, DecryptError};
 use coffer_raft as raft;
 use coffer_raft::CommitError;
 use coffer_sdk::EngineError;
 use coffer_sdk::external::Connector;
-use coffer_state_machine::{ApplyOutcome, Command, RejectReason, ReplicationRole, SyncState, WalLog, WalPositions};
+use coffer_state_machine::{RejectReason, WalLog};
 use coffer_storage::StateStore;
-use coffer_types::limits::{CONFLICT_RETRIES_MAX, FAILOVER_POLL_INTERVAL, FAILOVER_WAIT_MAX};
-use coffer_types::{Clock, Scope, Secret, Term, Timestamp};
+use coffer_types::limits::FAILOVER_WAIT_MAX;
+use coffer_types::{Clock, Scope, Secret, Timestamp};
 
 /// Longest rest of a pause that a write waits for. Clients time out after a minute.
 const PAUSE_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -33,7 +35,6 @@ const NOT_YET: &str = "this primary has returned from an outage and is checking 
                        moment. sys/replication/status names the clusters that have not responded";
 
 const REPLACED: &str = "this cluster was replaced or demoted, so it changes nothing in external systems";
-const CLOSED: &str = "this cluster is becoming a secondary and would lose new writes: try again later";
 
 /// This node is sealed: it has no keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -119,6 +120,7 @@ pub struct NodeContext {
     pub(super) namespaces: NamespaceTable,
     keys: ArcSwapOption<UnsealedKeys>,
     row_locks: RowLocks,
+    combiner: Combiner,
     /// Which writes wait, because this primary does not know yet whether it was replaced.
     paused: watch::Sender<PausedWrites>,
     /// Whether all writes are rejected: see [`WriteBlockGuard`].
@@ -180,6 +182,7 @@ impl NodeContext {
             caches,
             keys: ArcSwapOption::empty(),
             row_locks: RowLocks::default(),
+            combiner: Combiner::default(),
             paused: watch::Sender::default(),
             is_closed: Arc::default(),
             gate: OnceLock::new(),
@@ -303,122 +306,5 @@ impl NodeContext {
         let status = self.raft.status();
         let raft = status.borrow();
         raft.peers.iter().find(|peer| peer.id == raft.id).map(|peer| peer.member.api_addr.clone()).unwrap_or_default()
-    }
-
-    /// Starts a transaction on the current read view.
-    ///
-    /// # Errors
-    /// While sealed.
-    pub fn begin(&self) -> Result<Txn, SealedError> {
-        let view = match Footprint::current() {
-            Some(footprint) => footprint.observe(self.store.reader()),
-            None => self.store.reader(),
-        };
-        Ok(Txn::new(view, self.keys()?.keyring.clone(), self.entropy.clone()))
-    }
-
-    /// Commits what `txn` wrote as one entry; proposes nothing if it wrote nothing. For callers that don't retry at once.
-    ///
-    /// Returns `Ok(None)` on a conflict: data that the caller read has changed.
-    ///
-    /// # Errors
-    /// See [`WriteError`]; mind an unknown outcome.
-    pub async fn commit(&self, txn: Txn, now: Timestamp) -> Result<Option<WalPositions>, WriteError> {
-        self.commit_with_lock(txn, now, &mut RowLockGuard::default()).await
-    }
-
-    /// [`Self::commit`] for callers that retry: after a conflict, `row_lock` holds the contended rows, and the next run with a new
-    /// transaction and the same `row_lock` finds no other writer there.
-    ///
-    /// # Errors
-    /// As [`Self::commit`].
-    pub async fn commit_with_lock(
-        &self,
-        txn: Txn,
-        now: Timestamp,
-        row_lock: &mut RowLockGuard,
-    ) -> Result<Option<WalPositions>, WriteError> {
-        self.commit_in(None, txn, now, row_lock).await
-    }
-
-    /// As [`Self::commit_with_lock`]. With a `term`, commits only if this node leads in that term.
-    ///
-    /// # Errors
-    /// As [`Self::commit`].
-    pub async fn commit_in(
-        &self,
-        term: Option<Term>,
-        txn: Txn,
-        now: Timestamp,
-        row_lock: &mut RowLockGuard,
-    ) -> Result<Option<WalPositions>, WriteError> {
-        if txn.is_read_only() {
-            return Ok(Some(self.store.positions()));
-        }
-        let tracked = TrackedWrite::of(&txn);
-        if let Some(write) = &tracked
-            && let Some(gate) = self.gate().filter(|gate| write.is_strict() || gate.is_refusing(write.scope))
-        {
-            gate.admit(write.scope, write.is_strict()).await?;
-        }
-        let rows = self.row_locks.rows_to_lock(txn.written_rows());
-        if !self.row_locks.acquire(rows, row_lock).await {
-            return Ok(None);
-        }
-        let batch = txn.into_batch(now);
-        // A replaced state gets rows of its own, from the same process that blocks other writes.
-        let is_replaced = || matches!(self.store.role(), ReplicationRole::Secondary { sync: SyncState::Initial, .. });
-        if self.is_closed.load(Ordering::SeqCst) && !is_replaced() {
-            return Err(EngineError::Unavailable(CLOSED.to_owned()).into());
-        }
-        let paused = *self.paused.borrow();
-        if paused.performance || paused.dr {
-            self.until_resumed(|paused| batch.ops.iter().any(|op| paused.has(op.key().scope))).await?;
-        }
-        let command = Command::Write(batch);
-        match self.raft.propose_in(term, &command).await? {
-            ApplyOutcome::Committed(positions) => {
-                tracked.iter().for_each(|write| write.committed(&positions, &*self.store.reader()));
-                Ok(Some(positions))
-            }
-            ApplyOutcome::Conflict(key) => {
-                // Perhaps a row that is only read here: with its lock, the next run cannot lose to the same writers.
-                self.row_locks.acquire(vec![key], row_lock).await;
-                Ok(None)
-            }
-            ApplyOutcome::Refused(refusal @ RejectReason::Fenced(_)) => {
-                // The demotion writes rows too: release the locks first, to avoid a deadlock.
-                *row_lock = RowLockGuard::default();
-                // Boxed: the future would make every request larger.
-                if Box::pin(self.wait_for_demotion(&command)).await { Ok(None) } else { Err(WriteError::Refused(refusal)) }
-            }
-            ApplyOutcome::Refused(refusal) => Err(WriteError::Refused(refusal)),
-        }
-    }
-
-    /// Holds a rejected write while this cluster is being demoted. Returns true if the demotion was cancelled, so that it can run again.
-    async fn wait_for_demotion(&self, command: &Command) -> bool {
-        let deadline = Instant::now() + FAILOVER_WAIT_MAX;
-        while (self.store.role().is_demoting() || self.store.dr_role().is_demoting()) && Instant::now() < deadline {
-            tokio::time::sleep(FAILOVER_POLL_INTERVAL).await;
-        }
-        let may = self.store.capabilities();
-        matches!(command, Command::Write(batch) if batch.ops.iter().all(|op| may.may_write(op.key().scope)))
-    }
-
-    /// Runs `change` in a transaction and commits it. Retries on a conflict.
-    ///
-    /// # Errors
-    /// See [`WriteError`].
-    pub async fn write<T>(&self, mut change: impl FnMut(&mut Txn) -> Result<T, EngineError> + Send) -> Result<T, WriteError> {
-        let mut row_lock = RowLockGuard::default();
-        for _ in 0..CONFLICT_RETRIES_MAX {
-            let mut txn = self.begin()?;
-            let done = change(&mut txn)?;
-            if self.commit_with_lock(txn, self.now(), &mut row_lock).await?.is_some() {
-                return Ok(done);
-            }
-        }
-        Err(WriteError::Conflict)
     }
 }

@@ -4,6 +4,7 @@
 
 mod active_node_service;
 pub mod cluster_identity;
+mod combining;
 mod context;
 mod durability;
 mod envelope;
@@ -23,6 +24,7 @@ mod row_value;
 pub use active_node_service::{ActiveNodeService, BackgroundTask, StartError};
 pub use coffer_raft::CommitError;
 pub use coffer_sdk::system::{SystemApi, SystemBackend, SystemEndpoint, SystemHandler};
+pub use combining::{Combining, ProposedView};
 pub use context::{NodeContext, RootKey, SealedError, UnsealedKeys, WriteBlockGuard, WriteError};
 pub use durability::{Durability, DurabilityGate};
 pub use footprint::{Footprint, FootprintState, LogMark, ReadSet};

@@ -115,6 +115,12 @@ impl CacheRegistry {
         self.0.rcu(|registered| [&added].into_iter().chain(registered.iter()).cloned().collect::<Vec<_>>());
     }
 
+    /// Reports whether a cache is derived from `key`, which is a row of the core.
+    pub fn covers_core_row(&self, key: &RowKey) -> bool {
+        let in_namespace = path_in_namespace(key);
+        key.path.starts_with(keys::OWN) && self.0.load().iter().flat_map(|cache| &cache.rows).any(|rows| rows.contains(key, in_namespace))
+    }
+
     /// Drops all decrypted values, because this node was sealed.
     pub fn clear_secrets(&self) {
         self.each(|state| state.clear_secrets());

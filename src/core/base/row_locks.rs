@@ -14,11 +14,15 @@ use std::time::Duration;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::timeout;
 
+use coffer_pool::holding_slot_for;
 use coffer_types::RowKey;
 
 /// Longest time that a request keeps a row while another one waits for it. Ends a deadlock with a handler that writes a second transaction
 /// while its request holds locks, and the wait for a handler that calls a slow external system.
 const HOLD_MAX: Duration = Duration::from_secs(5);
+
+/// How long a waiting writer counts as running. Otherwise a flood of writes to one row would bypass admission control.
+const SLOT_HOLD_MAX: Duration = Duration::from_millis(50);
 
 const UNPOISONED: &str = "no holder of this lock panics";
 
@@ -67,6 +71,17 @@ impl RowLockGuard {
     /// Reports whether the request holds a lock.
     pub fn is_held(&self) -> bool {
         !self.rows.is_empty()
+    }
+
+    /// Returns the locked rows.
+    pub fn keys(&self) -> impl Iterator<Item = &RowKey> {
+        self.rows.iter().map(|row| &row.key)
+    }
+
+    /// Reports whether another request waits for one of the rows.
+    pub fn has_waiters(&self) -> bool {
+        // The queue and this guard have one reference each.
+        self.rows.iter().flat_map(|row| &row.held).any(|held| Arc::strong_count(OwnedMutexGuard::mutex(held)) > 2)
     }
 
     fn holds(&self, key: &RowKey) -> bool {
@@ -131,7 +146,7 @@ impl RowLocks {
         let keys: BTreeSet<RowKey> = later.iter().map(|row| row.key.clone()).chain(missing).collect();
         drop(later);
         for key in keys {
-            guard.rows.push(self.lock(key).await);
+            guard.rows.push(holding_slot_for(SLOT_HOLD_MAX, Box::pin(self.lock(key))).await);
         }
         false
     }

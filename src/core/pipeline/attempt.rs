@@ -13,6 +13,9 @@ use crate::replication::dr;
 use coffer_sdk::{EngineError, Operation};
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 
+/// Later attempts commit alone, so that other members of a group can't starve a request.
+const COMBINING_ATTEMPTS_MAX: u32 = 6;
+
 const INITIAL_SYNC: &str = "this cluster is becoming a secondary and is receiving its data, try again later";
 const REPLACED: &str = "Another cluster has replaced this primary. Secrets, users and policies here may be outdated.";
 
@@ -51,7 +54,7 @@ impl Pipeline {
             if !row_lock.is_held() {
                 self.pause(attempt).await;
             }
-            match self.try_once(ctx, trail, &mut row_lock).await {
+            match self.try_once(ctx, trail, &mut row_lock, attempt < COMBINING_ATTEMPTS_MAX).await {
                 Ok(None) => {}
                 Ok(Some(response)) => return Ok(response),
                 Err(error) => {
@@ -81,12 +84,18 @@ impl Pipeline {
         ctx: RequestContext<'_>,
         trail: &mut AuditTrail<'_>,
         row_lock: &mut RowLockGuard,
+        may_combine: bool,
     ) -> Result<Option<Response>, RequestError> {
-        let (routed, leadership) = self.route_as_leader(ctx).await?;
+        let (routed, leadership) = self.route_as_leader(ctx, may_combine.then_some(&*row_lock)).await?;
         let outcome = self.run_routed(ctx, routed, &leadership, trail, row_lock).await;
         match &outcome {
-            // These outcomes disclose nothing, and an unknown one must stay unknown.
-            Ok(None) | Err(RequestError::Write(WriteError::Commit(_))) => {}
+            // Discloses nothing, and an unknown outcome must stay unknown.
+            Err(RequestError::Write(WriteError::Commit(_))) => {}
+            _ if let Some(view) = leadership.uncommitted_view() => {
+                view.flush().await;
+                return Ok(None);
+            }
+            Ok(None) => {}
             _ => leadership.confirm(&*self.context.raft).await?,
         }
         outcome
@@ -102,7 +111,7 @@ impl Pipeline {
     ) -> Result<Option<Response>, RequestError> {
         trail.set_mount(&routed);
         self.record_route(ctx, &routed);
-        let mut txn = self.context.begin().map_err(|_| RequestError::Sealed)?;
+        let mut txn = self.context.begin_with(&leadership.combining).map_err(|_| RequestError::Sealed)?;
         if matches!(ctx.origin, RequestOrigin::Secondary { .. }) {
             txn.hide_local_rows();
         }

@@ -5,6 +5,7 @@
 //!
 //! The trail collects the details of a request on its way through the pipeline, so that the record of a rejection has all of them.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
@@ -16,6 +17,7 @@ use crate::base::{RequestError, Response};
 use crate::mounts::{MountTableError, MountedEngine};
 use coffer_audit as audit;
 use coffer_audit::{AuditWrapInfo, Event, IssuedToken, Phase, PolicyDecision, RecordCache, RequestMount, ResponseInfo, TokenInfo};
+use coffer_pool::holding_slot;
 use coffer_sdk::{AuthInfo, Caller, EngineError, MountClass, Operation};
 use coffer_types::{Namespace, Secret, Timestamp};
 
@@ -228,7 +230,7 @@ impl<'r> AuditTrail<'r> {
             },
             cache: Some(&self.cache),
         };
-        let mut logged = audit::log(devices, &event).await;
+        let mut logged = holding_slot(pin!(audit::log(devices, &event))).await;
         if logged.is_err() && self.has_last_resort {
             logged = self.pipeline.audit.last_resort.record(devices, &event).await;
         }

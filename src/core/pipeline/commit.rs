@@ -30,10 +30,11 @@ impl Pipeline {
         failpoint!("lease-persist.before", if response.auth.is_some() || !response.lease_id.is_empty());
         failpoint!("keyring-write.before", if request.target.route.failpoint == Some(CommitFailpoint::KeyringWrite));
         failpoint!("revoke-write.before", if request.target.route.failpoint == Some(CommitFailpoint::RevokeWrite));
-        let positions = match self.context.commit_in(request.leadership.term(), txn, request.ctx.now, row_lock).await {
-            Err(WriteError::Refused(reason)) => return self.retry_if_role_changed(reason).map(|()| false),
-            committed => committed?,
-        };
+        let positions =
+            match self.context.commit_in(request.leadership.term(), &request.leadership.combining, txn, request.ctx.now, row_lock).await {
+                Err(WriteError::Refused(reason)) => return self.retry_if_role_changed(reason).map(|()| false),
+                committed => committed?,
+            };
         let Some(positions) = positions else { return Ok(false) };
         if writes {
             request.leadership.committed();

@@ -19,6 +19,7 @@
 //!
 //! Not here: rules for tokens, policies, leases and wrapping (`access`), the router (`mounts`).
 
+mod admission;
 mod attempt;
 mod audit_trail;
 mod client_index;
@@ -52,6 +53,7 @@ use std::time::Instant;
 
 use metrics::Histogram;
 
+pub use admission::{Admission, Arrival, OVERLOADED};
 pub use namespace::CHROOT_HEADER;
 pub use primary::{FreshnessService, PrimaryForwarder, ReadIndexRounds};
 pub use quota::RateLimitDecision;
@@ -110,6 +112,8 @@ pub struct Pipeline {
     pub wrapping: Arc<ResponseWrapper>,
     /// Snapshots that are loaded for reading.
     pub loaded_snapshots: Arc<LoadedSnapshots>,
+    /// Slots and queues of requests.
+    pub admission: Admission,
     /// Requests in progress.
     pub in_flight: InFlightApi,
     /// Events for subscribed clients.

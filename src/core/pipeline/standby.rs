@@ -18,6 +18,7 @@ use crate::access::token::TokenEntry;
 use crate::api::StandbyReads;
 use crate::base::{Footprint, NodeState, RequestError, Response};
 use coffer_barrier::Txn;
+use coffer_pool::holding_slot;
 use coffer_sdk::{Body, MountClass, Operation, Reply, Request, WriteScope};
 use coffer_types::Timestamp;
 
@@ -64,7 +65,7 @@ impl Pipeline {
         }
         match self.standby_reads {
             StandbyReads::Disabled => return None,
-            StandbyReads::Linearizable => self.context.raft.read_index().await.ok()?,
+            StandbyReads::Linearizable => holding_slot(self.context.raft.read_index()).await.ok()?,
             StandbyReads::Stale => {}
         }
         if !self.has_client_writes(request) || !self.audit.open_on_standby().await {

@@ -20,6 +20,7 @@ use coffer_sdk::{
 use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState};
 use coffer_types::{Generation, KeyPrefix, Position, RowKey, Scope, SetId, Timestamp, Ttl, WalIndex};
 
+mod combining;
 mod leadership;
 mod namespaces;
 mod secondary;

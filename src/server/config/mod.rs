@@ -123,6 +123,8 @@ pub struct Config {
     pub disable_performance_standby: bool,
     /// Setting `disable_linearizable_reads`.
     pub disable_linearizable_reads: bool,
+    /// Setting `max_concurrent_requests`; zero for the default.
+    pub max_concurrent_requests: u64,
     /// Whether `sys/metrics` is enabled.
     pub has_metrics: bool,
     /// `usage_gauge_period` of `telemetry`.
@@ -158,6 +160,7 @@ impl Default for Config {
             unauthenticated_access: UnauthenticatedAccess::default(),
             disable_performance_standby: false,
             disable_linearizable_reads: false,
+            max_concurrent_requests: 0,
             has_metrics: true,
             usage_gauge_period: None,
             pid_file: None,

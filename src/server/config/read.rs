@@ -27,6 +27,7 @@ pub fn merge(config: &mut Config, file: &str, root: &Stanza) -> Result<(), Confi
     );
     put(&mut config.disable_performance_standby, fields.flag("disable_performance_standby")?);
     put(&mut config.disable_linearizable_reads, fields.flag("disable_linearizable_reads")?);
+    put(&mut config.max_concurrent_requests, fields.number("max_concurrent_requests")?);
     for name in fields.texts("enable_unauthenticated_access")? {
         match name.as_str() {
             "generate-root" => config.unauthenticated_access.generate_root = true,

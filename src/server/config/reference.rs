@@ -29,6 +29,11 @@ pub const STANZAS: &[StanzaKeys] = &[
                 "Forwards all requests to the active node while this node is a standby, reads included",
             ),
             key(
+                "max_concurrent_requests",
+                "0",
+                "Short requests that run at the same time, while others [queue](../overload.md). 0: 64 for each core",
+            ),
+            key(
                 "disable_linearizable_reads",
                 "false",
                 "A standby serves reads without a message to the active node. They may miss the last writes: a revoked token stays valid until this node has applied the revocation",

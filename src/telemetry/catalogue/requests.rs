@@ -5,6 +5,9 @@ use super::{Metric, counter, gauge, summary};
 pub const REQUESTS: &[Metric] = &[
     summary("coffer_http_request_seconds", "s", "Duration of a request until its response, by class of `status`."),
     counter("coffer_http_connections_gave_way_total", "connections", "Idle connections that a listener closed to accept new ones."),
+    summary("coffer_admission_wait_seconds", "s", "Time in the admission queue, by `class`, of requests that had to wait."),
+    counter("coffer_admission_rejected_total", "requests", "Requests that were rejected with 429 because of overload, by `class`."),
+    counter("coffer_combined_writes_total", "requests", "Writes that were added to the log entry of an earlier writer of the same row."),
     summary("vault.core.handle_request", "ms", "Duration of a request on the active node, with audit and log."),
     summary("vault.core.handle_login_request", "ms", "Duration of a login's handler, such as checking a password. Failed logins included.")
         .starting_at_zero(),

@@ -26,8 +26,8 @@ const CONCURRENT_DISK_BYTES_MAX: f64 = 5000.0;
 
 /// Writes of [`CLIENTS`] clients to one key.
 const CONTESTED: usize = 320;
-/// Log entries per successful write to one key: row locks avoid most conflicts. Measured: 1.00 to 1.05.
-const ENTRIES_CONTESTED_MAX: f64 = 1.5;
+/// Log entries per successful write to one key: its writers share entries. Measured: 0.13.
+const ENTRIES_CONTESTED_MAX: f64 = 0.8;
 
 /// Counters of a node since its start.
 #[derive(Clone, Copy)]

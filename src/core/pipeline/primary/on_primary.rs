@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 
 use super::freshness::READ_INDEX;
 use crate::base::{Durability, Footprint, NodeState, RequestError, Response, WriteError};
+use crate::pipeline::admission::{Arrival, caller_id};
 use crate::pipeline::durability::DURABILITY_HEADER;
 use crate::pipeline::login::{ADMIT, USE_PASSCODES};
 use crate::pipeline::reports::REPORT;
@@ -18,6 +19,15 @@ use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_sdk::{Caller, ClientConnection, EngineError, FieldData, Request, WriteScope};
 use coffer_types::limits::TOKEN_BYTES_MAX;
 use coffer_types::{Accessor, ApiPath, NamespaceId, RequestId, Scope};
+
+fn approximate_size(value: &Value) -> usize {
+    match value {
+        Value::String(text) => text.len() + 2,
+        Value::Array(values) => values.iter().map(approximate_size).sum(),
+        Value::Object(map) => map.iter().map(|(key, value)| key.len() + approximate_size(value)).sum(),
+        _ => 2,
+    }
+}
 
 impl Pipeline {
     /// Runs a shared write for a secondary. `None` if another node must run it.
@@ -58,7 +68,15 @@ impl Pipeline {
             snapshot: None,
         };
         let origin = RequestOrigin::Secondary { id: secondary_id, caller: &caller };
-        match self.serve_audited(RequestContext { request: &request, origin, now: self.context.now() }).await {
+        let body_bytes = request.data.0.values().map(approximate_size).sum();
+        let arrival = Arrival { operation: request.operation, path: &call.path, query: &[], body_bytes, remote: &call.remote };
+        let client = || caller.accessor.as_ref().map(|accessor| caller_id(&caller.entity_id, accessor.as_str()));
+        let slot = match self.acquire_slot(&arrival, client).await {
+            Ok(slot) => slot,
+            Err(error) => return Some(self.error_response(&error)),
+        };
+        let ctx = RequestContext { request: &request, origin, now: self.context.now() };
+        match slot.run(Box::pin(self.serve_audited(ctx))).await {
             Err(error) if self.must_run_elsewhere(&error) => None,
             Err(error) => Some(self.error_response(&error)),
             Ok(response) => Some(self.forwarded_response(response)),

@@ -1,0 +1,220 @@
+//! Begins and commits transactions.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use tokio::time::Instant;
+
+use super::{NodeContext, SealedError, WriteError};
+use crate::base::combining::{Combiner, Combining, GroupOutcome};
+use crate::base::footprint::{Footprint, TrackedWrite};
+use crate::base::keys;
+use crate::base::row_locks::RowLockGuard;
+use coffer_barrier::Txn;
+use coffer_pool::holding_slot;
+use coffer_raft::CommitError;
+use coffer_sdk::EngineError;
+use coffer_state_machine::{ApplyOutcome, Batch, Command, Op, RejectReason, ReplicationRole, SyncState, WalPositions};
+use coffer_storage::ReadView;
+use coffer_types::limits::{CONFLICT_RETRIES_MAX, FAILOVER_POLL_INTERVAL, FAILOVER_WAIT_MAX};
+use coffer_types::{RowKey, Scope, Term, Timestamp};
+
+const CLOSED: &str = "this cluster is becoming a secondary and would lose new writes: try again later";
+
+impl NodeContext {
+    /// Starts a transaction on the current read view.
+    ///
+    /// # Errors
+    /// While sealed.
+    pub fn begin(&self) -> Result<Txn, SealedError> {
+        self.begin_with(&Combining::Never)
+    }
+
+    /// Returns how the next transaction of the holder of `row_lock` can share a log entry.
+    pub async fn combining_for(&self, row_lock: &RowLockGuard) -> Combining {
+        self.combiner.proposed_view(&*self.store, row_lock).await.map_or(Combining::MayOpen, Combining::MustJoin)
+    }
+
+    /// Starts a transaction for [`Self::commit_in`] with the same `combining`.
+    ///
+    /// # Errors
+    /// While sealed.
+    pub fn begin_with(&self, combining: &Combining) -> Result<Txn, SealedError> {
+        let view: Arc<dyn ReadView> = match combining {
+            Combining::MustJoin(view) => view.clone(),
+            Combining::Never | Combining::MayOpen => self.store.reader(),
+        };
+        let view = match Footprint::current() {
+            Some(footprint) => footprint.observe(view),
+            None => view,
+        };
+        Ok(Txn::new(view, self.keys()?.keyring.clone(), self.entropy.clone()))
+    }
+
+    /// Commits what `txn` wrote as one entry; proposes nothing if it wrote nothing. For callers that don't retry at once.
+    ///
+    /// Returns `Ok(None)` on a conflict: data that the caller read has changed.
+    ///
+    /// # Errors
+    /// See [`WriteError`]; mind an unknown outcome.
+    pub async fn commit(&self, txn: Txn, now: Timestamp) -> Result<Option<WalPositions>, WriteError> {
+        self.commit_with_lock(txn, now, &mut RowLockGuard::default()).await
+    }
+
+    /// [`Self::commit`] for callers that retry: after a conflict, `row_lock` holds the contended rows, and the next run with a new
+    /// transaction and the same `row_lock` finds no other writer there.
+    ///
+    /// # Errors
+    /// As [`Self::commit`].
+    pub async fn commit_with_lock(
+        &self,
+        txn: Txn,
+        now: Timestamp,
+        row_lock: &mut RowLockGuard,
+    ) -> Result<Option<WalPositions>, WriteError> {
+        self.commit_in(None, &Combining::Never, txn, now, row_lock).await
+    }
+
+    /// As [`Self::commit_with_lock`]. With a `term`, commits only if this node leads in that term.
+    ///
+    /// # Errors
+    /// As [`Self::commit`].
+    pub async fn commit_in(
+        &self,
+        term: Option<Term>,
+        combining: &Combining,
+        txn: Txn,
+        now: Timestamp,
+        row_lock: &mut RowLockGuard,
+    ) -> Result<Option<WalPositions>, WriteError> {
+        let must_join = matches!(combining, Combining::MustJoin(_));
+        if txn.is_read_only() {
+            return Ok((!must_join).then(|| self.store.positions()));
+        }
+        let tracked = TrackedWrite::of(&txn);
+        if let Some(write) = &tracked
+            && let Some(gate) = self.gate().filter(|gate| write.is_strict() || gate.is_refusing(write.scope))
+        {
+            gate.admit(write.scope, write.is_strict()).await?;
+        }
+        let rows = self.row_locks.rows_to_lock(txn.written_rows());
+        if !self.row_locks.acquire(rows, row_lock).await {
+            return Ok(None);
+        }
+        let batch = txn.into_batch(now);
+        if let Some(group) = self.combiner.blocking_group(batch.ops.iter().map(Op::key).chain(row_lock.keys()), combining) {
+            group.flush().await;
+            return Ok(None);
+        }
+        let may_open = matches!(combining, Combining::MayOpen) && Combiner::is_worthwhile(&batch, row_lock);
+        if must_join || may_open && self.is_combinable(&batch) {
+            // Boxed: the future would make every request larger.
+            return holding_slot(Box::pin(self.commit_in_group(term, combining, batch, tracked, row_lock))).await;
+        }
+        // A replaced state gets rows of its own, from the same process that blocks other writes.
+        let is_replaced = || matches!(self.store.role(), ReplicationRole::Secondary { sync: SyncState::Initial, .. });
+        if self.is_closed.load(Ordering::SeqCst) && !is_replaced() {
+            return Err(EngineError::Unavailable(CLOSED.to_owned()).into());
+        }
+        let paused = *self.paused.borrow();
+        if paused.performance || paused.dr {
+            self.until_resumed(|paused| batch.ops.iter().any(|op| paused.has(op.key().scope))).await?;
+        }
+        let command = Command::Write(batch);
+        match holding_slot(self.raft.propose_in(term, &command)).await? {
+            ApplyOutcome::Committed(positions) => {
+                tracked.iter().for_each(|write| write.committed(&positions, &*self.store.reader()));
+                Ok(Some(positions))
+            }
+            ApplyOutcome::Conflict(key) => {
+                // Perhaps a row that is only read here: with its lock, the next run cannot lose to the same writers.
+                self.row_locks.acquire(vec![key], row_lock).await;
+                Ok(None)
+            }
+            ApplyOutcome::Refused(refusal @ RejectReason::Fenced(_)) => {
+                // The demotion writes rows too: release the locks first, to avoid a deadlock.
+                *row_lock = RowLockGuard::default();
+                // Boxed: the future would make every request larger.
+                if Box::pin(self.wait_for_demotion(&command)).await { Ok(None) } else { Err(WriteError::Refused(refusal)) }
+            }
+            ApplyOutcome::Refused(refusal) => Err(WriteError::Refused(refusal)),
+        }
+    }
+
+    fn are_writes_held(&self) -> bool {
+        self.is_closed.load(Ordering::SeqCst) || self.are_writes_paused(Scope::Shared)
+    }
+
+    /// Caches don't contain proposed rows, so a later member would miss such a write. No request reads the expiration queue.
+    fn is_combinable(&self, batch: &Batch) -> bool {
+        let is_cached = |key: &RowKey| self.caches.covers_core_row(key) && !keys::expirations().contains(key);
+        !self.are_writes_held() && !batch.ops.iter().map(Op::key).any(is_cached)
+    }
+
+    async fn commit_in_group(
+        &self,
+        term: Option<Term>,
+        combining: &Combining,
+        batch: Batch,
+        tracked: Option<TrackedWrite>,
+        row_lock: &mut RowLockGuard,
+    ) -> Result<Option<WalPositions>, WriteError> {
+        let outcome = match combining {
+            Combining::MustJoin(_) if !self.is_combinable(&batch) => GroupOutcome::Aborted,
+            Combining::MustJoin(view) => self.combiner.join(view, &*self.store, term, batch, row_lock).await,
+            _ => self.combiner.lead(&*self.store, term, batch, row_lock, |term, batch| self.propose_group(term, batch)).await,
+        };
+        match outcome {
+            GroupOutcome::Committed(positions) => {
+                let view = self.store.reader();
+                tracked.iter().for_each(|write| write.committed(&positions, &*view));
+                // The proposed rows that the request has read are in this view only.
+                if let Some(footprint) = Footprint::current() {
+                    footprint.observe(view);
+                }
+                Ok(Some(positions))
+            }
+            GroupOutcome::Aborted => Ok(None),
+            GroupOutcome::Unknown => Err(CommitError::Unknown.into()),
+        }
+    }
+
+    /// A rejection may concern one member only. Each gets its own error in a later attempt, which it runs alone.
+    async fn propose_group(&self, term: Option<Term>, batch: Batch) -> GroupOutcome {
+        if self.are_writes_held() {
+            return GroupOutcome::Aborted;
+        }
+        match self.raft.propose_in(term, &Command::Write(batch)).await {
+            Ok(ApplyOutcome::Committed(positions)) => GroupOutcome::Committed(positions),
+            Ok(ApplyOutcome::Conflict(_) | ApplyOutcome::Refused(_))
+            | Err(CommitError::NotLeader { .. } | CommitError::TooLarge { .. } | CommitError::DiskFull) => GroupOutcome::Aborted,
+            Err(CommitError::Unknown) => GroupOutcome::Unknown,
+        }
+    }
+
+    /// Holds a rejected write while this cluster is being demoted. Returns true if the demotion was cancelled, so that it can run again.
+    async fn wait_for_demotion(&self, command: &Command) -> bool {
+        let deadline = Instant::now() + FAILOVER_WAIT_MAX;
+        while (self.store.role().is_demoting() || self.store.dr_role().is_demoting()) && Instant::now() < deadline {
+            tokio::time::sleep(FAILOVER_POLL_INTERVAL).await;
+        }
+        let may = self.store.capabilities();
+        matches!(command, Command::Write(batch) if batch.ops.iter().all(|op| may.may_write(op.key().scope)))
+    }
+
+    /// Runs `change` in a transaction and commits it. Retries on a conflict.
+    ///
+    /// # Errors
+    /// See [`WriteError`].
+    pub async fn write<T>(&self, mut change: impl FnMut(&mut Txn) -> Result<T, EngineError> + Send) -> Result<T, WriteError> {
+        let mut row_lock = RowLockGuard::default();
+        for _ in 0..CONFLICT_RETRIES_MAX {
+            let mut txn = self.begin()?;
+            let done = change(&mut txn)?;
+            if self.commit_with_lock(txn, self.now(), &mut row_lock).await?.is_some() {
+                return Ok(done);
+            }
+        }
+        Err(WriteError::Conflict)
+    }
+}
