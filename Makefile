@@ -75,7 +75,7 @@ transcripts: setup ## Record responses of Vault, and Coffer's where they differ,
 	TRANSCRIPTS_WRITE=$(VAULT_HOME)/bin/vault unshare --net --map-root-user sh -c 'ip link set lo up && cargo test --offline --quiet --lib responses_are_those_of_another_server'
 	TRANSCRIPTS_WRITE=own cargo test --quiet --lib responses_are_those_of_another_server
 
-bench: setup ## Run the benchmarks against OpenBao and etcd (ARGS="--only kv-write --quick", --help)
+bench: setup ## Run the benchmarks against Vault, OpenBao and etcd (ARGS="--only kv-write --quick", --help)
 	@deploy/peers.sh
 	cargo bench --bench scoreboard -- $(ARGS)
 

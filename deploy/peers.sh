@@ -25,7 +25,7 @@ if ! command -v etcd >/dev/null; then
   command -v etcd >/dev/null || echo "peers: etcd is missing; on Debian: sudo apt-get install etcd-server" >&2
 fi
 
-# Vault, the source of `--only move-in`. `make test` installs the same version.
+# Vault: `make test` installs the same version.
 vault="${cache%/peers}/vault"
 if [ ! -x "$cache/bin/vault" ] && [ ! -x "$vault/bin/vault" ] && command -v micromamba >/dev/null; then
   echo "peers: installing Vault"

@@ -11,7 +11,7 @@ Examples:
   make bench ARGS=\"--only kv-read,tokens --rounds 7\"
   make bench ARGS=--list";
 
-/// Compares Coffer with OpenBao and etcd. Prints the scoreboard and saves it.
+/// Compares Coffer with Vault, OpenBao and etcd. Prints the scoreboard and saves it.
 #[derive(Parser, Debug)]
 #[command(name = "scoreboard", after_help = EXAMPLES)]
 pub struct Args {
@@ -31,7 +31,7 @@ pub struct Args {
     #[arg(long, value_name = "N", value_parser = seconds)]
     pub seconds: Option<f64>,
     /// Systems to leave out.
-    #[arg(long, value_name = "NAME,…", value_delimiter = ',', value_parser = ["openbao", "etcd"])]
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',', value_parser = ["vault", "openbao", "etcd"])]
     pub without: Vec<String>,
     /// Folder for results.
     #[arg(long, value_name = "DIR", default_value = "benches/results")]

@@ -205,3 +205,10 @@ pub struct CaseRun {
     pub latencies_us: Vec<(u64, u64)>,
     pub remarks: Vec<String>,
 }
+
+impl CaseRun {
+    pub fn of_coffer<'a>(case: &str, values: impl IntoIterator<Item = (&'a str, f64)>) -> Self {
+        let values = values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        Self { system: crate::cluster::System::Coffer.name().into(), case: case.into(), values, ..Self::default() }
+    }
+}

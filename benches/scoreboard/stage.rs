@@ -9,6 +9,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::args::Args;
+use crate::cluster::vault::{Program, VaultCluster};
 use crate::cluster::{Cluster, ClusterConfig, System, coffer, etcd, openbao, server};
 use crate::load::plan::{LoadModel, Plan, Target, Work};
 use crate::machine::block_device;
@@ -123,7 +124,7 @@ impl BenchContext {
             System::Coffer => Box::new(coffer::start(&wanted)?),
             System::OpenBao => Box::new(openbao::start(binary, &wanted)?),
             System::Etcd => Box::new(etcd::start(binary, &wanted)?),
-            System::Vault => anyhow::bail!("Vault is only the source of a move"),
+            System::Vault => Box::new(VaultCluster::start(&Program::vault(binary), &wanted)?),
         })
     }
 

@@ -33,7 +33,7 @@ pub fn heading(board: &Scoreboard) -> String {
 
 /// Returns the table of a metric.
 pub fn section(metric: &MetricResult) -> String {
-    let head = ["", "coffer", "openbao", "etcd", "limit", "x openbao", "x etcd", "gate", "moonshot"].map(String::from);
+    let head = ["", "coffer", "vault", "openbao", "etcd", "limit", "x vault", "x openbao", "x etcd", "gate", "moonshot"].map(String::from);
     let mut out = format!("\n{:>2}  {} ({})\n", metric.number, metric.title, metric.name);
     if let Some(why) = &metric.missing {
         out += &format!("    {why}\n");
@@ -65,7 +65,7 @@ pub fn notes(metric: &MetricResult) -> Vec<String> {
     notes
 }
 
-fn cells(line: &TableRow) -> [String; 9] {
+fn cells(line: &TableRow) -> [String; 11] {
     let show = |reading: Option<&Measurement>| match reading {
         Some(Measurement::Value(value)) => short(*value),
         Some(Measurement::Not(_)) => "–".into(),
@@ -90,9 +90,11 @@ fn cells(line: &TableRow) -> [String; 9] {
     [
         format!("{}, {}", line.case, line.unit),
         show(Some(&line.coffer)),
+        show(line.peers.get("vault")),
         show(line.peers.get("openbao")),
         show(line.peers.get("etcd")),
         line.limit.map_or_else(String::new, short),
+        ratio("vault"),
         ratio("openbao"),
         ratio("etcd"),
         bar("gate"),
@@ -100,7 +102,7 @@ fn cells(line: &TableRow) -> [String; 9] {
     ]
 }
 
-fn columns(head: &[String; 9], rows: &[[String; 9]]) -> String {
+fn columns(head: &[String; 11], rows: &[[String; 11]]) -> String {
     let width = |column: usize| rows.iter().chain([head]).map(|row| row[column].chars().count()).max().unwrap_or_default();
     let widths: Vec<usize> = (0..head.len()).map(width).collect();
     let mut out = String::new();
@@ -108,7 +110,7 @@ fn columns(head: &[String; 9], rows: &[[String; 9]]) -> String {
         let mut line = String::from("   ");
         for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
             let space = " ".repeat(width - cell.chars().count());
-            let is_text = column == 0 || column >= 7;
+            let is_text = column == 0 || column >= 9;
             line += &if is_text { format!(" {cell}{space} ") } else { format!(" {space}{cell} ") };
         }
         out += line.trim_end();

@@ -22,12 +22,7 @@ pub fn program() -> Program {
 /// # Errors
 /// If a node does not start or does not join.
 pub fn start(config: &ClusterConfig) -> anyhow::Result<VaultCluster> {
-    let cluster = VaultCluster::start(&program(), config)?;
-    if config.audit {
-        let options = serde_json::json!({"type": "file", "options": {"file_path": config.folder.join("audit.log")}});
-        cluster.active()?.must("PUT", "sys/audit/file", &cluster.root_token, &options)?;
-    }
-    Ok(cluster)
+    VaultCluster::start(&program(), config)
 }
 
 /// Returns the version of the binary.

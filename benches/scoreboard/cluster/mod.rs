@@ -33,7 +33,6 @@ pub enum System {
     Coffer,
     OpenBao,
     Etcd,
-    /// Only the source of a move: its performance is not compared.
     Vault,
 }
 

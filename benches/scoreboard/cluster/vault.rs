@@ -1,7 +1,7 @@
-//! A cluster of three nodes with the Vault API (Coffer or OpenBao): initialized, unsealed, with a KV store of version 2 and a token.
+//! A cluster of three nodes with the Vault API (Coffer, Vault or OpenBao): initialized, unsealed, with a KV store of version 2 and a token.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use serde_json::{Value, json};
@@ -21,6 +21,12 @@ pub struct Program {
     pub binary: PathBuf,
     /// Additional configuration. `{folder}` is replaced with the node's folder.
     pub lines: String,
+}
+
+impl Program {
+    pub fn vault(binary: &Path) -> Self {
+        Self { system: System::Vault, binary: binary.into(), lines: "disable_mlock = true\n".into() }
+    }
 }
 
 pub struct VaultCluster {
@@ -50,6 +56,11 @@ impl VaultCluster {
         cluster.initialise()?;
         cluster.unseal()?;
         cluster.prepare()?;
+        // OpenBao's device is in its configuration.
+        if config.audit && program.system != System::OpenBao {
+            let options = json!({"type": "file", "options": {"file_path": config.folder.join("audit.log")}});
+            cluster.active()?.must("PUT", "sys/audit/file", &cluster.root_token, &options)?;
+        }
         Ok(cluster)
     }
 

@@ -34,6 +34,17 @@ pub fn generate(plan: &Plan, mut on: impl FnMut(&Event) -> anyhow::Result<()>) -
     outcome.with_context(|| format!("the load generator ended ({status}) without an outcome"))
 }
 
+/// Runs `plans` at the same time, and returns their outcomes in order.
+///
+/// # Errors
+/// If a generator fails.
+pub fn generate_all(plans: &[Plan]) -> anyhow::Result<Vec<Outcome>> {
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = plans.iter().map(|plan| scope.spawn(|| generate(plan, |_| Ok(())))).collect();
+        threads.into_iter().map(|thread| thread.join().ok().context("a load generator's thread panicked")?).collect()
+    })
+}
+
 /// Writes `keys` secrets of `value_bytes` with `clients` concurrent clients.
 ///
 /// # Errors

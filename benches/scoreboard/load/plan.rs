@@ -54,6 +54,13 @@ pub enum Work {
     Call { method: String, path: String, body: String, keep: RecordedValue },
 }
 
+impl Work {
+    /// Returns a request whose response is not recorded.
+    pub fn call(method: &str, path: &str, body: impl ToString) -> Self {
+        Self::Call { method: method.into(), path: path.into(), body: body.to_string(), keep: RecordedValue::Nothing }
+    }
+}
+
 /// Part of a response that the ledger stores, to check it after a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecordedValue {

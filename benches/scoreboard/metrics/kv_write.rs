@@ -72,7 +72,7 @@ impl Metric for Throughput {
     fn run(&self, stage: &BenchContext) -> anyhow::Result<MetricResult> {
         let rounds = rounds(stage)?;
         let cases = CLIENTS.map(|count| (count, clients(count)));
-        let hot = rounds.line(ONE_KEY, "per second", "writes/s", true, &PEERS);
+        let hot = rounds.line(ONE_KEY, "per second", "writes/s", true, &PEERS).bar_times("gate", 1.0, "etcd");
         let title = "KV v2 writes a second by clients";
         Ok(MetricResult {
             lines: CLIENTS.into_iter().map(|count| line(&rounds, count)).chain([hot]).collect(),

@@ -224,7 +224,7 @@ fn lines(rounds: &Rounds, case: &Case) -> Vec<TableRow> {
     // Thresholds apply to half of the maximum rate without packet loss.
     if case.speed == Speed::Percent(50) && case.loss <= 0.0 {
         half = half.bar("moonshot", 1.3 * floor);
-        most = most.bar("gate", one_way + 50.0).bar("moonshot", one_way + 2.0 * sync_ms + 5.0);
+        most = most.bar("gate", one_way + 10.0).bar("moonshot", one_way + 2.0 * sync_ms + 5.0);
     }
     vec![half, most, line("max", "max ms")]
 }

@@ -8,7 +8,10 @@ mod dr;
 mod durability;
 mod edge;
 mod failover;
+mod fairness;
+mod fan_out;
 mod growth;
+mod headline;
 mod identity;
 mod kv_cpu;
 mod kv_disk;
@@ -25,6 +28,7 @@ mod restart;
 mod shipping;
 mod sites;
 mod standby_read;
+mod steady;
 mod tls;
 mod tokens;
 mod transit;
@@ -64,5 +68,9 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(move_in::MoveIn),
         Box::new(durability::Durability),
         Box::new(sites::Sites),
+        Box::new(headline::Headline),
+        Box::new(fairness::Fairness),
+        Box::new(fan_out::FanOut),
+        Box::new(steady::SteadyState),
     ]
 }

@@ -59,7 +59,7 @@ impl Metric for MoveIn {
 fn measure(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
     let config =
         |name: &str| ClusterConfig { folder: stage.folders.subfolder(name), name: name.into(), nodes: Some(1), ..Default::default() };
-    let vault = Program { system: System::Vault, binary: stage.binary(System::Vault)?.into(), lines: "disable_mlock = true\n".into() };
+    let vault = Program::vault(stage.binary(System::Vault)?);
     let old_config = config("vault");
     let old = VaultCluster::start(&vault, &old_config)?;
     let folders = if stage.settings.quick { FOLDERS_QUICK } else { FOLDERS };
@@ -92,7 +92,7 @@ fn case(name: &str, commands: &[&Usage]) -> CaseRun {
         (PEAK, commands.iter().map(|usage| usage.peak_mib).fold(0.0, f64::max)),
         (VAULT_CPU, commands.iter().map(|usage| usage.vault_cpu_s).sum()),
     ];
-    CaseRun { case: name.into(), values: values.map(|(name, value)| (name.to_owned(), value)).into(), ..CaseRun::default() }
+    CaseRun::of_coffer(name, values)
 }
 
 /// Runs `coffer operator` against `target`, with the root token of `vault`. Differences and undecided losses are errors.
