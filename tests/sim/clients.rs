@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use jepsen::core::Kind;
 
+use crate::bursts;
 use crate::history::Histories;
 use crate::net::{CallError, HostId, now};
 use crate::operator::send;
@@ -221,6 +222,7 @@ impl Clients {
                 0..30 if is_origin => self.read(cluster, host, &mut rng, &mut process, REGISTER).await,
                 // Reads from a secondary, or a cluster that may become one, can be stale.
                 0..30 => self.read(cluster, host, &mut rng, &mut process, SECONDARY_READS).await,
+                30..58 if bursts::SEEDS.contains(&self.world.plan.seed) => self.write_burst(cluster, host, &mut rng).await,
                 30..44 => self.write(cluster, host, &mut rng, &mut process).await,
                 44..58 => self.cas(cluster, host, &mut rng, &mut process).await,
                 58..69 => self.add(cluster, host, &mut process).await,

@@ -8,6 +8,7 @@
 mod after_heal;
 mod audits;
 mod basic_operations;
+mod bursts;
 mod check;
 mod clients;
 mod convergence;

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::bursts;
 use crate::net::HostId;
 use crate::rng::Rng;
 use jepsen::operators::script::Script;
@@ -288,7 +289,7 @@ impl Plan {
         if rng.permille(Fault::Pause.permille()) {
             plan.faults.insert(Fault::Pause);
         }
-        plan.has_row_locks = rng.permille(600);
+        plan.has_row_locks = rng.permille(600) || bursts::SEEDS.contains(&seed);
         plan
     }
 
