@@ -19,11 +19,17 @@ const LAG: &[[&str; 4]] = &[
     ["lag", "80 ms one way, 50 % of maximum: p99", "ms", "80 ms one way, p99"],
     ["lag", "20 ms one way, 0.1 % lost, 50 % of maximum: p99", "ms", "20 ms one way, 0.1 % of packets lost, p99"],
 ];
-const CLUSTER: &[[&str; 4]] = &[
-    ["kv-write", "64 clients", "writes/s", "KV v2 writes, 64 clients"],
+const HEADLINE: &[[&str; 4]] = &[
+    ["headline", "KV reads", "requests/s", "KV v2 reads"],
+    ["headline", "KV writes", "requests/s", "KV v2 writes"],
+    ["headline", "writes of one", "requests/s", "writes of one KV v2 secret"],
+    ["headline", "transit", "requests/s", "transit encryptions"],
+    ["headline", "AppRole", "requests/s", "AppRole logins"],
+    ["headline", "certificates", "requests/s", "P-256 certificates"],
+    ["headline", "lists", "requests/s", "lists of 2,000 names, 4 connections"],
+];
+const LATENCY: &[[&str; 4]] = &[
     ["kv-latency", "1 client", "p50 µs", "latency of a write, one client"],
-    ["kv-read", "64 clients", "reads/s", "KV v2 reads, 64 clients"],
-    ["approle", "64 clients", "logins/s", "AppRole logins, 64 clients"],
     ["failover", "kill -9 of the active node, p50", "ms", "failover: `kill -9` of the active node to the next write, median"],
 ];
 
@@ -101,11 +107,24 @@ fn titles() -> BTreeMap<String, String> {
     super::sources("benches/scoreboard/metrics").into_iter().filter_map(title_of).collect()
 }
 
-/// Returns the values of Coffer, OpenBao and etcd as cells of a table.
-fn values(row: &Row) -> String {
+/// Returns the names of the other systems that one of `rows` compares.
+fn peers(rows: &[&Row]) -> Vec<&'static str> {
+    ["Vault", "OpenBao", "etcd"].into_iter().filter(|peer| rows.iter().any(|row| row.peers.contains_key(&peer.to_lowercase()))).collect()
+}
+
+/// Returns the two lines of a table's header.
+fn header(peers: &[&str]) -> [String; 2] {
+    [
+        format!("| Case | Unit | {} |", [&["Coffer"], peers].concat().join(" | ")),
+        format!("| --- | --- |{}", " --: |".repeat(1 + peers.len())),
+    ]
+}
+
+/// Returns the values of Coffer and `peers` as cells of a table.
+fn values(row: &Row, peers: &[&str]) -> String {
     let is_noise = |value: Option<&Value>| row.unit.ends_with("added") && value.and_then(Value::as_f64).is_some_and(|cost| cost < 0.0);
     let cell = |value| if is_noise(value) { "noise".to_owned() } else { number(value) };
-    [Some(&row.coffer), row.peers.get("openbao"), row.peers.get("etcd")].map(cell).join(" | ")
+    peers.iter().fold(cell(Some(&row.coffer)), |cells, peer| format!("{cells} | {}", cell(row.peers.get(&peer.to_lowercase()))))
 }
 
 /// Returns the command, machine and commit of a run, for a page in a top-level folder.
@@ -119,31 +138,25 @@ fn origin(run: &Run, metrics: &str) -> String {
 }
 
 fn section(run: &Run, metric: &Metric, title: &str) -> String {
-    let (initial, rest) = title.split_at(1);
-    let mut text = format!(
-        "\n### {}\n\n**{}{rest}**\n\n{}\n\n| Case | Unit | Coffer | OpenBao | etcd | Gate |\n| --- | --- | --: | --: | --: | --- |\n",
-        metric.name,
-        initial.to_uppercase(),
-        origin(run, &metric.name),
-    );
-    let is_listed =
-        |row: &&Row| (!row.bars.is_empty() || row.unit == "GiB on disk" || metric.name == "durability") && row.coffer.is_number();
-    for row in metric.lines.iter().filter(is_listed) {
-        text += &format!("| {} | {} | {} | {} |\n", row.case, row.unit, values(row), gates(row));
-    }
-    text
+    let lists_all = ["durability", "headline", "fan-out"].contains(&metric.name.as_str());
+    let is_listed = |row: &&Row| (lists_all || !row.bars.is_empty() || row.unit == "GiB on disk") && row.coffer.is_number();
+    let rows: Vec<&Row> = metric.lines.iter().filter(is_listed).collect();
+    let peers = peers(&rows);
+    let ((initial, rest), [names, rule], origin) = (title.split_at(1), header(&peers), origin(run, &metric.name));
+    let head = format!("\n### {}\n\n**{}{rest}**\n\n{origin}\n\n{names} Gate |\n{rule} --- |\n", metric.name, initial.to_uppercase());
+    rows.iter().fold(head, |text, row| format!("{text}| {} | {} | {} | {} |\n", row.case, row.unit, values(row, &peers), gates(row)))
 }
 
 /// The newest run of each metric, by its name.
 type Newest<'a> = BTreeMap<&'a str, (&'a Run, &'a Metric)>;
 
 /// Returns a table of selected rows, followed by their runs.
-fn summary(newest: &Newest<'_>, header: &str, rows: &[[&str; 4]], cells: fn(&Row) -> String) -> String {
-    let (mut text, mut runs) = (header.to_owned(), BTreeMap::<&str, (&Run, Vec<&str>)>::new());
+fn summary(newest: &Newest<'_>, heading: &str, rows: &[[&str; 4]], peers: &[&str]) -> String {
+    let (mut text, mut runs) = (format!("\n{heading}\n\n{}\n", header(peers).join("\n")), BTreeMap::<&str, (&Run, Vec<&str>)>::new());
     for [name, case, unit, label] in rows {
         let (run, metric) = newest[name];
         let row = metric.lines.iter().find(|row| row.case.starts_with(case) && row.unit == *unit).expect(label);
-        text += &format!("| {label} | {unit} | {} |\n", cells(row));
+        text += &format!("| {label} | {unit} | {} |\n", values(row, peers));
         let (_, names) = runs.entry(&run.file).or_insert((run, Vec::new()));
         if !names.contains(name) {
             names.push(name);
@@ -183,9 +196,17 @@ fn the_pages_have_the_newest_results() {
     all.sort_by_key(|(_, metric)| metric.number);
     check("benches/README.md", &all.iter().map(|(run, metric)| section(run, metric, &titles[&metric.name])).collect::<String>());
 
-    let lag = "\n## Replication lag\n\nFrom the primary's response to a write until a client of the secondary reads the value, at half of \
-               the maximum write rate:\n\n| Network | Unit | Lag |\n| --- | --- | --: |\n";
-    let cluster = "\n## One cluster\n\n| Case | Unit | Coffer | OpenBao | etcd |\n| --- | --- | --: | --: | --: |\n";
-    let tables = [summary(&newest, lag, LAG, |row| number(Some(&row.coffer))), summary(&newest, cluster, CLUSTER, values)];
+    let lag = "## Replication lag\n\nFrom the primary's response to a write until a client of the secondary reads the value, at half of \
+               the maximum write rate:";
+    let tables = [
+        summary(&newest, lag, LAG, &[]),
+        summary(
+            &newest,
+            "## Throughput\n\nWith TLS, an audit file, a token with a policy, and 64 connections:",
+            HEADLINE,
+            &["Vault", "OpenBao"],
+        ),
+        summary(&newest, "## Latency and failover\n\nWithout TLS to clients and without audit:", LATENCY, &["OpenBao", "etcd"]),
+    ];
     check("docs/performance.md", &tables.concat());
 }
