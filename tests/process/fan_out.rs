@@ -1,4 +1,4 @@
-//! A primary with so many secondaries that it ships in rounds.
+//! Log shipping in rounds, to more than four secondaries.
 
 use std::collections::BTreeSet;
 
