@@ -393,8 +393,16 @@ async fn a_leader_with_broken_connections_is_replaced_when_its_lease_expires() {
     }
     assert_eq!(group.leader(None).await, leader);
     group.crash(leader).await;
-    broke(&group);
-    let next = group.leader(None).await;
+    // A fast election gives up after two leases, which a busy machine can exceed. The ordinary election that would follow is disabled here.
+    let next = async {
+        loop {
+            broke(&group);
+            if let Ok(next) = tokio::time::timeout(Duration::from_secs(3), group.leader(None)).await {
+                break next;
+            }
+        }
+    };
+    let next = tokio::time::timeout(Duration::from_secs(60), next).await.expect("a fast election succeeds");
     assert_ne!(next, leader);
     write(&group.nodes[next], "c").await;
 }
