@@ -89,6 +89,7 @@ check: setup ## Check the format, lints, docs, licences, advisories and project 
 
 clients: setup ## Run the test suites of third-party client libraries, and Terraform, against this build (ARGS="hvac -k transit")
 	@deploy/build.sh
+	@deploy/build.sh --examples
 	@deploy/clients.sh $(ARGS)
 
 cold-build: setup ## Measure a build from scratch, and list its slowest steps

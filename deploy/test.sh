@@ -9,7 +9,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 PATH=$PATH:$(deploy/servers.sh)
-deploy/build.sh --tests
+deploy/build.sh --tests --examples
 COFFER_TEST_SKIP_LOG=$(mktemp)
 trap 'rm -f "$COFFER_TEST_SKIP_LOG"' EXIT
 export COFFER_TEST_SKIP=${COFFER_TEST_SKIP-missing} COFFER_TEST_SKIP_LOG

@@ -45,6 +45,7 @@ fn main() -> ExitCode {
             use_small_pages();
             coffer::server::main(args.into_iter().skip(2))
         }
+        Some(coffer_plugin::launcher::COMMAND) => coffer_plugin::launcher::main(&args[2..]),
         Some("witness") => coffer::server::witness::main(&args[2..]),
         Some(role @ ("agent" | "proxy")) if args.get(2).is_none_or(|word| word != "generate-config") => {
             coffer::agent::main(role, &args[2..])

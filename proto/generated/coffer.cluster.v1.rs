@@ -59,6 +59,24 @@ pub struct TryAuditReply {
     #[prost(string, optional, tag = "1")]
     pub problem: ::core::option::Option<::prost::alloc::string::String>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PluginFile {
+    #[prost(string, tag = "1")]
+    pub command: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub sha256: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckPluginsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub files: ::prost::alloc::vec::Vec<PluginFile>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckPluginsReply {
+    /// For each file: why the node can't run it, or empty.
+    #[prost(string, repeated, tag = "1")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 /// Generated client implementations.
 pub mod forward_client {
     #![allow(
@@ -217,6 +235,31 @@ pub mod forward_client {
                 .insert(GrpcMethod::new("coffer.cluster.v1.Forward", "TryAudit"));
             self.inner.unary(req, path, codec).await
         }
+        /// Checks that the node has the binaries of plugins. Older nodes return UNIMPLEMENTED.
+        pub async fn check_plugins(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckPluginsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckPluginsReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/coffer.cluster.v1.Forward/CheckPlugins",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("coffer.cluster.v1.Forward", "CheckPlugins"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -248,6 +291,14 @@ pub mod forward_server {
             &self,
             request: tonic::Request<super::TryAuditRequest>,
         ) -> std::result::Result<tonic::Response<super::TryAuditReply>, tonic::Status>;
+        /// Checks that the node has the binaries of plugins. Older nodes return UNIMPLEMENTED.
+        async fn check_plugins(
+            &self,
+            request: tonic::Request<super::CheckPluginsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckPluginsReply>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct ForwardServer<T> {
@@ -439,6 +490,51 @@ pub mod forward_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TryAuditSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/coffer.cluster.v1.Forward/CheckPlugins" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckPluginsSvc<T: Forward>(pub Arc<T>);
+                    impl<
+                        T: Forward,
+                    > tonic::server::UnaryService<super::CheckPluginsRequest>
+                    for CheckPluginsSvc<T> {
+                        type Response = super::CheckPluginsReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckPluginsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Forward>::check_plugins(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckPluginsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -84,7 +84,7 @@ pub const GROUPS: &[Group] = &[
     Group { name: "operator raft autopilot", summary: "Interact with autopilot" },
     Group { name: "operator replication", summary: "Show replication between clusters, and switch the primary" },
     Group { name: "pki", summary: "Check PKI mounts" },
-    Group { name: "plugin", summary: "Show the built-in plugins" },
+    Group { name: "plugin", summary: "Register, list and reload plugins" },
     Group { name: "plugin runtime", summary: "Show the runtimes of external plugins" },
     Group { name: "policy", summary: "Interact with policies" },
     Group { name: "print", summary: "Print what this client uses" },

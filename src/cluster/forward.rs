@@ -19,8 +19,8 @@ use super::primary::{self, Primary};
 use super::wire::cluster as wire;
 use super::wire::cluster::forward_client::ForwardClient;
 use coffer_core::{
-    AuditTrialResult, FORWARDED_HEADER, ForwardError, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse,
-    Upstream,
+    AuditTrialResult, FORWARDED_HEADER, FileReport, ForwardError, PluginFile, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,
+    RawRequest, RawResponse, Upstream,
 };
 use coffer_raft::{Member, Peer, RaftStatus};
 
@@ -104,6 +104,19 @@ impl Upstream for Forwarder {
         let connection = connection.map_err(|error| ForwardError::Unreachable(error.to_string()))?;
         let response = ForwardClient::with_origin(connection, origin()).to_node(raw_request(request)).await;
         response.map(|response| raw_response(response.into_inner())).map_err(|status| outcome_of(&status))
+    }
+
+    async fn check_plugins(&self, node: &Member, files: &[PluginFile]) -> FileReport {
+        let files = files.iter().cloned().map(|PluginFile { command, sha256 }| wire::PluginFile { command, sha256 }).collect();
+        let connection = match self.dialer.connect(&node.cluster_addr, Some(&node.name), ConnectionLane::Forward).await {
+            Ok(connection) => connection,
+            Err(error) => return FileReport::Unknown(error.to_string()),
+        };
+        match ForwardClient::with_origin(connection, origin()).check_plugins(wire::CheckPluginsRequest { files }).await {
+            Ok(response) => FileReport::Problems(response.into_inner().problems),
+            Err(status) if status.code() == Code::Unimplemented => FileReport::Unknown("unsupported by its version".to_owned()),
+            Err(status) => FileReport::Unknown(Failure::of(&status).to_string()),
+        }
     }
 
     async fn try_audit(&self, node: &Member, kind: &str, options: &BTreeMap<String, String>) -> AuditTrialResult {

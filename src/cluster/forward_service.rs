@@ -12,7 +12,9 @@ use super::Services;
 use super::listener::PeerInfo;
 use super::wire::cluster::forward_server::{Forward, ForwardServer};
 use super::wire::cluster::renewal_server::{Renewal, RenewalServer};
-use super::wire::cluster::{Header, RawRequest, RawResponse, RenewReply, RenewRequest, TryAuditReply, TryAuditRequest};
+use super::wire::cluster::{
+    CheckPluginsReply, CheckPluginsRequest, Header, RawRequest, RawResponse, RenewReply, RenewRequest, TryAuditReply, TryAuditRequest,
+};
 use coffer_core::{self as core, AuditTrialResult, FORWARDED_HEADER, PeerNodeService, RequestServer};
 use coffer_crypto::cert::PeerId;
 use coffer_raft::RaftStatus;
@@ -87,6 +89,11 @@ impl Forward for ForwardService {
             return Err(Status::permission_denied("only the active node accepts this request"));
         }
         self.serve(request).await
+    }
+
+    async fn check_plugins(&self, request: Request<CheckPluginsRequest>) -> Result<Response<CheckPluginsReply>, Status> {
+        let files = request.into_inner().files.into_iter().map(|file| core::PluginFile { command: file.command, sha256: file.sha256 });
+        Ok(Response::new(CheckPluginsReply { problems: self.node.check_plugins(files.collect()).await }))
     }
 
     async fn try_audit(&self, request: Request<TryAuditRequest>) -> Result<Response<TryAuditReply>, Status> {

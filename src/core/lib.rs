@@ -26,12 +26,14 @@ pub use access::quota::clients::RateLimitResult;
 pub use api::{CoreOptions, StandbyReads, UnauthenticatedAccess, log_stream, takes_snapshot};
 pub use assembly::CoreDeps;
 pub use base::{AuthInfo, CommitError, NodeContext, NodeState, RequestError, Response, WrapInfo, WriteError};
+pub use coffer_plugin::PluginFile;
 pub use coffer_raft::Peer as ActiveNode;
 pub use coffer_replication::AuditTrialResult;
 pub use mounts::Cors;
 pub use node_service::NodeService;
 pub use observer::CoreObserver;
 pub use pipeline::{Arrival, CHROOT_HEADER, OVERLOADED, RateLimitDecision};
+pub use replication::plugin_files::FileReport;
 pub use replication::{
     BootstrapPackage, FORWARDED_HEADER, ForwardError, PeerNodeService, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,
     RawRequest, RawResponse, RequestServer, SecondaryService, Upstream,

@@ -15,6 +15,7 @@ use crate::node::authority::follow_authority;
 use crate::node::identity::NodeIdentity;
 use crate::replication::{AuditTrialResult, PeerNodeService};
 use coffer_crypto::cert::{ClusterCa, PeerCredentials, PeerId};
+use coffer_plugin::{PluginFile, PluginHost};
 use coffer_pool::run_blocking;
 use coffer_types::explain_json_error;
 
@@ -24,6 +25,7 @@ pub struct NodeService {
     identity: Arc<NodeIdentity>,
     node_state: watch::Receiver<NodeState>,
     trials: AuditTrials,
+    plugins: Arc<PluginHost>,
 }
 
 impl fmt::Debug for NodeService {
@@ -34,8 +36,14 @@ impl fmt::Debug for NodeService {
 
 impl NodeService {
     /// Creates the service. `node_state` comes from the lifecycle.
-    pub fn new(ctx: Arc<NodeContext>, identity: Arc<NodeIdentity>, node_state: watch::Receiver<NodeState>, trials: AuditTrials) -> Self {
-        Self { ctx, identity, node_state, trials }
+    pub fn new(
+        ctx: Arc<NodeContext>,
+        identity: Arc<NodeIdentity>,
+        node_state: watch::Receiver<NodeState>,
+        trials: AuditTrials,
+        plugins: Arc<PluginHost>,
+    ) -> Self {
+        Self { ctx, identity, node_state, trials, plugins }
     }
 }
 
@@ -74,6 +82,10 @@ impl PeerNodeService for NodeService {
         self.trials.here(kind, options).await
     }
 
+    async fn check_plugins(&self, files: Vec<PluginFile>) -> Vec<String> {
+        self.plugins.check_files(files).await
+    }
+
     async fn keep(&self, identity: PeerCredentials) -> Result<(), String> {
         let keeper = self.identity.clone();
         let kept = run_blocking(move || keeper.store(identity)).await;
@@ -100,7 +112,13 @@ mod tests {
         write.await.unwrap();
         let (node_state, identity) = (watch::Sender::new(NodeState::Sealed), Arc::new(NodeIdentity::in_memory()));
         let trials = TestCore::new(&[]).await.core.audit_trials().clone();
-        let service = NodeService::new(node.context.clone(), identity.clone(), node_state.subscribe(), trials);
+        let service = NodeService::new(
+            node.context.clone(),
+            identity.clone(),
+            node_state.subscribe(),
+            trials,
+            Arc::new(PluginHost::new(Default::default())),
+        );
         assert!(!service.is_active());
         node_state.send_replace(NodeState::Active);
         assert!(service.is_active());

@@ -125,6 +125,7 @@ mod tests {
 
     fn mount(description: &str) -> MountEntry {
         MountEntry {
+            plugin: None,
             uuid: "m".to_owned(),
             accessor: "caching_1".to_owned(),
             kind: "caching".to_owned(),

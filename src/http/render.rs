@@ -7,8 +7,9 @@ use coffer_sdk::Operation;
 /// Renders the response to a request for `path`.
 pub fn render_response(operation: Operation, path: &str, mut response: Response) -> HttpResponse {
     let index = response.written.map(|written| written.performance.wal.0);
-    let headers = std::mem::take(&mut response.headers);
-    let response = headers.into_iter().fold(body(operation, path, response), |response, (name, value)| response.with_header(name, value));
+    let (headers, plugin_headers) = (std::mem::take(&mut response.headers), std::mem::take(&mut response.plugin_headers));
+    let response = body(operation, path, response).with_overrides(plugin_headers);
+    let response = headers.into_iter().fold(response, |response, (name, value)| response.with_header(name, value));
     match index {
         Some(wal) if operation.is_write() && wal > 0 => response.with_header("x-coffer-wal", wal.to_string()),
         _ => response,
@@ -37,7 +38,7 @@ fn body(operation: Operation, path: &str, response: Response) -> HttpResponse {
     if response.is_accepted {
         return if has_more { HttpResponse::json(202, &response.envelope(path)) } else { HttpResponse::empty(202) };
     }
-    if !has_more && response.lease_id.is_empty() {
+    if !has_more && response.lease_id.is_empty() && response.status != Some(200) {
         return match operation {
             Operation::Read | Operation::List => HttpResponse::errors(404, Vec::new()),
             _ => HttpResponse::empty(204),

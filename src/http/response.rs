@@ -14,8 +14,10 @@ pub struct HttpResponse {
     pub status: u16,
     /// Lower-case names.
     headers: Vec<(&'static str, String)>,
+    /// Replace all other headers of the same names.
+    overrides: Vec<(String, String)>,
     body: Bytes,
-    streamed: Option<StreamedBody>,
+    streamed: Option<Box<StreamedBody>>,
 }
 
 impl std::fmt::Debug for HttpResponse {
@@ -30,13 +32,13 @@ pub const JSON: &str = "application/json";
 impl HttpResponse {
     /// Bytes with a media type.
     pub fn bytes(status: u16, content_type: &str, body: impl Into<Bytes>) -> Self {
-        Self { status, headers: vec![("content-type", content_type.to_owned())], body: body.into(), streamed: None }
+        Self { status, headers: vec![("content-type", content_type.to_owned())], body: body.into(), streamed: None, overrides: Vec::new() }
     }
     /// A body that is produced while it is sent.
     pub fn streamed(streamed: StreamedBody) -> Self {
         let response = Self::bytes(200, streamed.content_type, Bytes::new());
         let response = streamed.headers.iter().fold(response, |response, (name, value)| response.with_header(name, value.clone()));
-        Self { streamed: Some(streamed), ..response }
+        Self { streamed: Some(Box::new(streamed)), ..response }
     }
     /// No body.
     pub fn empty(status: u16) -> Self {
@@ -73,6 +75,11 @@ impl HttpResponse {
         self.headers.push((name, value));
         self
     }
+    /// Sets headers that replace all others of the same names.
+    #[must_use]
+    pub fn with_overrides(self, overrides: Vec<(String, String)>) -> Self {
+        Self { overrides, ..self }
+    }
     /// A header's value.
     #[cfg(any(test, fuzzing))]
     pub fn header(&self, name: &str) -> Option<&str> {
@@ -90,6 +97,8 @@ impl HttpResponse {
             ("strict-transport-security".to_owned(), b"max-age=31536000; includeSubDomains".to_vec()),
         ];
         headers.extend(self.headers.into_iter().map(|(name, value)| (name.to_owned(), value.into_bytes())));
-        RawResponse { status: self.status, headers, body: self.body, streamed: self.streamed }
+        headers.retain(|(name, _)| self.overrides.iter().all(|(other, _)| other != name));
+        headers.extend(self.overrides.into_iter().map(|(name, value)| (name, value.into_bytes())));
+        RawResponse { status: self.status, headers, body: self.body, streamed: self.streamed.map(|streamed| *streamed) }
     }
 }

@@ -16,7 +16,11 @@ pub fn error_response(error: &RequestError, has_token: bool) -> HttpResponse {
     // A failover isn't an internal error, and standbys would log it for every request. Failed audit devices are logged where they fail.
     if status == 500
         && !matches!(error, RequestError::NoActive | RequestError::Audit | RequestError::AuditResponse)
-        && !matches!(error, RequestError::Engine(EngineError::AsFailure(_)) | RequestError::External(EngineError::AsFailure(_)))
+        && !matches!(
+            error,
+            RequestError::Engine(EngineError::AsFailure(_) | EngineError::Plugin { .. })
+                | RequestError::External(EngineError::AsFailure(_))
+        )
     {
         tracing::error!(error = %chain(error), "request failed");
     }
@@ -54,7 +58,8 @@ fn engine(error: &EngineError) -> (u16, Vec<String>) {
         EngineError::NotFound(text) if text.is_empty() => (404, Vec::new()),
         EngineError::NotFound(text) if text == "unsupported path" => (404, vec![listed(text)]),
         EngineError::NotFound(_) => one(404, error),
-        EngineError::Unavailable(_) | EngineError::RolledBack(_) => one(503, error),
+        EngineError::Unavailable(_) | EngineError::RolledBack(_) | EngineError::PluginDown(_) => one(503, error),
+        EngineError::Plugin { status, text, is_listed } => (*status, vec![if *is_listed { listed(text) } else { text.clone() }]),
         EngineError::TooMany(text) => (429, vec![listed(text)]),
         EngineError::AsFailure(text) => (500, vec![listed(text)]),
         EngineError::Barrier(_) | EngineError::Internal(_) => (500, vec![listed("internal error")]),

@@ -99,6 +99,10 @@ pub struct MountEntry {
     pub external_entropy_access: bool,
     /// Whether the mount was being removed.
     pub tainted: bool,
+    /// Requested version of an external plugin.
+    pub plugin_version: String,
+    /// Hash of the external plugin that has served the mount.
+    pub running_sha256: String,
     /// Version of the engine, with the product at the end.
     pub running_plugin_version: String,
     /// Prefix of the mount's rows.

@@ -60,6 +60,9 @@ pub const FOLLOWER_READS: &str = "reads on standbys";
 /// Feature: rows of namespaces other than root.
 pub const NAMESPACES: &str = "namespaces";
 
+/// Feature: mounts and database connections of external plugins.
+pub const PLUGINS: &str = "external plugins";
+
 /// Feature: the active node continues a switchover, and a cancelled one keeps a concurrent fence.
 pub const SWITCHOVER: &str = "switchover";
 

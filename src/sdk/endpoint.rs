@@ -77,6 +77,12 @@ impl<H, X: Copy> EndpointOf<H, X> {
         self.route.takes_snapshot = true;
         self
     }
+    /// Leaves [`Fields::check`] to the handler.
+    #[must_use]
+    pub const fn defers_field_check(mut self) -> Self {
+        self.route.defers_field_check = true;
+        self
+    }
     /// Declares the failpoint that requests reach when they commit.
     #[must_use]
     pub const fn failpoint(mut self, failpoint: CommitFailpoint) -> Self {
@@ -102,7 +108,9 @@ impl<H, X> EndpointOf<H, X> {
     /// If a field has another type.
     pub fn handler_of(table: &'static [Self], call: &Call<'_>) -> Result<&'static H, EngineError> {
         let endpoint = Self::of(table, call.route)?;
-        endpoint.route.fields.check(call.data())?;
+        if !endpoint.route.defers_field_check {
+            endpoint.route.fields.check(call.data())?;
+        }
         Ok(&endpoint.handler)
     }
 }

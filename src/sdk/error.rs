@@ -5,7 +5,7 @@ use coffer_barrier::BarrierError;
 
 /// Error of a request to an engine. `http` maps the variants to HTTP statuses.
 ///
-/// The texts of the first ten are sent to the client: they name the cause and contain no storage key.
+/// Texts that are sent to the client name the cause and contain no storage key.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
     /// The request is invalid.
@@ -43,6 +43,19 @@ pub enum EngineError {
     /// The request is invalid, but clients expect the status of a server error.
     #[error("{0}")]
     AsFailure(String),
+    /// An external plugin has rejected the request.
+    #[error("{text}")]
+    Plugin {
+        /// The HTTP status that the plugin has chosen.
+        status: u16,
+        /// The plugin's text.
+        text: String,
+        /// Whether clients expect the text as a list with one item.
+        is_listed: bool,
+    },
+    /// An external plugin is not running, and has not received the request.
+    #[error("{0}")]
+    PluginDown(String),
     /// Storage failed. The text is for the log.
     #[error("read or write storage")]
     Barrier(#[from] BarrierError),

@@ -90,6 +90,7 @@ impl Harness {
             entropy: entropy.clone(),
             connector: connector.clone(),
             passwords: Arc::new(TestPasswords::default()),
+            database_plugins: None,
         };
         let now = Timestamp::parse_rfc3339("2026-01-01T00:00:00Z").expect("a literal");
         let keyring = Arc::new(Keyring::first(entropy.as_ref(), now));

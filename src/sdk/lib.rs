@@ -14,6 +14,7 @@ pub mod certificate_summary;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod conformance;
+pub mod database_plugin;
 mod endpoint;
 pub mod entity;
 mod error;

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::database_plugin::DatabasePlugins;
 use super::external::Connector;
 use super::migrate::{MigrateFn, MigrateLeaseFn};
 use super::task_page::TaskPage;
@@ -142,6 +143,8 @@ pub struct Mount {
     pub connector: Arc<dyn Connector>,
     /// Generates passwords from password policies.
     pub passwords: Arc<dyn PasswordGenerator>,
+    /// External database plugins; `None` outside a server.
+    pub database_plugins: Option<Arc<dyn DatabasePlugins>>,
 }
 
 impl Mount {

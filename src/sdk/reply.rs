@@ -42,6 +42,10 @@ pub struct Reply {
 pub struct ExternalTask(pub Map<String, Value>);
 
 impl ExternalTask {
+    /// Field of a task's result with an object that is added to [`LeaseSpec::internal`] instead of the response. A task that returns it is
+    /// never repeated, and must not write to the storage.
+    pub const LEASE_DATA: &str = "lease_data";
+
     /// Deserializes the task.
     ///
     /// # Errors
@@ -102,6 +106,8 @@ pub enum Body {
         renewable: bool,
         /// Remaining TTL in seconds.
         lease_duration: u64,
+        /// Data of an external plugin.
+        data: Option<Map<String, Value>>,
     },
     /// Response that is already wrapped: `sys/wrapping/rewrap`. For system engines.
     Wrapped(WrapInfo),

@@ -70,6 +70,8 @@ pub struct Route {
     pub is_never_wrapped: bool,
     /// Whether the request body is a snapshot: not JSON, and too large for memory.
     pub takes_snapshot: bool,
+    /// Whether the handler checks the declared fields itself, because they don't apply to all requests.
+    pub defers_field_check: bool,
     /// Failpoint that the endpoint's requests reach when they commit.
     pub failpoint: Option<CommitFailpoint>,
 }
@@ -89,6 +91,7 @@ impl Route {
             last_resort: false,
             is_never_wrapped: false,
             takes_snapshot: false,
+            defers_field_check: false,
             failpoint: None,
         }
     }

@@ -26,6 +26,10 @@ pub struct Args {
     pub dev_tls: bool,
     /// `-dev-tls-cert-dir`: folder for the certificates of dev mode.
     pub dev_tls_cert_dir: Option<PathBuf>,
+    /// `-dev-plugin-dir`.
+    pub dev_plugin_dir: Option<PathBuf>,
+    /// `-dev-plugin-init=false`.
+    pub dev_skip_plugin_init: bool,
     /// `-log-level`.
     pub log_level: Option<String>,
     /// `-log-format`.
@@ -39,17 +43,10 @@ pub struct Args {
 }
 
 /// Ignored flags with a value. They cause a warning.
-const IGNORED_VALUES: &[&str] = &[
-    "experiment",
-    "log-rotate-bytes",
-    "log-rotate-duration",
-    "log-rotate-max-files",
-    "dev-plugin-dir",
-    "dev-latency",
-    "dev-latency-jitter",
-];
+const IGNORED_VALUES: &[&str] =
+    &["experiment", "log-rotate-bytes", "log-rotate-duration", "log-rotate-max-files", "dev-latency", "dev-latency-jitter"];
 /// Ignored flags without a value. They cause a warning.
-const IGNORED: &[&str] = &["exit-on-core-shutdown", "combine-logs", "disable-gated-logs", "dev-ha", "dev-transactional", "dev-plugin-init"];
+const IGNORED: &[&str] = &["exit-on-core-shutdown", "combine-logs", "disable-gated-logs", "dev-ha", "dev-transactional"];
 /// Unsupported flags, with an alternative. They cause an error.
 const REFUSED: &[(&str, &str)] = &[
     ("recovery", "unseal keys cannot be recovered without the shares"),
@@ -97,6 +94,8 @@ impl Args {
                 "dev-kv-v1" => out.dev_kv_v1 = is_on?,
                 "dev-tls" => out.dev_tls = is_on?,
                 "dev-tls-cert-dir" => out.dev_tls_cert_dir = present(value()?).map(PathBuf::from),
+                "dev-plugin-dir" => out.dev_plugin_dir = present(value()?).map(PathBuf::from),
+                "dev-plugin-init" => out.dev_skip_plugin_init = !is_on?,
                 "h" | "help" => out.help = true,
                 _ if IGNORED.contains(&name) => {}
                 _ if IGNORED_VALUES.contains(&name) => {

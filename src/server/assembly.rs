@@ -155,7 +155,8 @@ impl Assembly {
         });
         observer.attach(&core);
         let api = Api::new(core.clone(), api);
-        let node = Arc::new(NodeService::new(context, identity, core.lifecycle().follow_node_state(), core.audit_trials().clone()));
+        let (trials, plugins) = (core.audit_trials().clone(), core.mounts().plugins().host.clone());
+        let node = Arc::new(NodeService::new(context, identity, core.lifecycle().follow_node_state(), trials, plugins));
         Ok(Self { raft, core, api, streams, dr_streams, node })
     }
 

@@ -114,6 +114,17 @@ pub async fn open(core: &Core, root_token: Option<&str>) -> anyhow::Result<DevCr
     Ok(DevCredentials { unseal_key, root_token: answer.root_token.clone() })
 }
 
+/// Registers each plugin in `directory` under the name of its file.
+pub async fn register_plugins(core: &Core, directory: &Path) {
+    let files = std::fs::read_dir(directory).inspect_err(|error| tracing::warn!(%error, "failed to read -dev-plugin-dir"));
+    for file in files.into_iter().flatten().flatten() {
+        match core.mounts().plugins().register_file(file.file_name().to_string_lossy().into_owned()).await {
+            Ok(plugin) => tracing::info!(%plugin, "registered a plugin"),
+            Err(error) => tracing::warn!(file = ?file.file_name(), %error, "failed to register a plugin"),
+        }
+    }
+}
+
 /// Stores the root token for the command line. Replaces an existing token.
 ///
 /// # Errors

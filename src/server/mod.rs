@@ -109,6 +109,7 @@ fn prepare(args: &Args, env: &dyn Fn(&str) -> Option<String>) -> anyhow::Result<
     let dev = if args.dev { Some(DevMode::make(args)?) } else { None };
     if let Some(dev) = &dev {
         dev.configure(&mut config);
+        config.plugins.directory = args.dev_plugin_dir.clone().or(config.plugins.directory);
     }
     config.check()?;
     let memory = match config.storage.as_mut().filter(|storage| storage.kind == StorageKind::InMemory) {
@@ -215,6 +216,9 @@ async fn start(args: &Args, config: &Config, dev: Option<&DevMode>) -> anyhow::R
     console::print_line(&banner::settings(config, &node.addresses.api, &node.addresses.cluster, &storage));
     let Some(dev) = dev else { return Ok(node) };
     let opened = dev::open(&node.core, args.dev_root_token.as_deref()).await?;
+    if let Some(directory) = args.dev_plugin_dir.as_ref().filter(|_| !args.dev_skip_plugin_init) {
+        dev::register_plugins(&node.core, directory).await;
+    }
     // Open the ports only after unsealing, because clients that wait for the port expect an unsealed server.
     node.serve();
     let home = std::env::var_os("HOME").filter(|_| !args.dev_no_store_token);

@@ -224,6 +224,7 @@ impl Node {
         // Transfer leadership first, so that another node takes over while this one still forwards requests.
         self.lifecycle.end(STOP_TIMEOUT).await;
         self.doors.end(STOP_TIMEOUT).await;
+        self.core.mounts().plugins().host.wait_for_exits().await;
         self.port.shutdown().await;
         self.raft.shutdown().await;
         let store = self.store;
@@ -269,6 +270,7 @@ fn core_options(config: &Config, addresses: &AdvertisedAddresses, dev_kv: Option
             _ => core::StandbyReads::Linearizable,
         },
         last_resort: config.storage.as_ref().map(|storage| storage.path.join(LAST_RESORT)),
+        plugins: coffer_plugin::HostConfig { call_timeout: config.default_max_request_duration, ..config.plugins.clone() },
         sanitized: config.sanitized(addresses),
         ..defaults
     }

@@ -198,7 +198,7 @@ fn commands_match_vault(shell: &Shell<'_>) {
         ("operator rekey -backup-retrieve", 2, "Error retrieving rekey stored keys: Error making API request."),
         ("plugin info", 1, "Not enough arguments (expected 1 or 2, got 0)"),
         ("pki health-check nowhere", 1, "non-PKI mount: path cert/ca did not exist: route entry not found"),
-        ("plugin deregister secret nope", 2, "Error deregistering plugin named nope: Error making API request."),
+        ("plugin deregister -version=latest secret nope", 2, "Error deregistering plugin named nope: Error making API request."),
         ("plugin reload -mounts=nope", 2, "Error reloading plugin/mounts: Error making API request."),
     ] {
         let output = shell.run(&line.split(' ').collect::<Vec<_>>());

@@ -37,7 +37,7 @@ const UNREAD: [(&str, &str); 8] = [
 ];
 
 /// Paths that refuse every write, whatever its fields are.
-const NO_PLUGINS: [&str; 3] = ["post /sys/plugins/catalog/", "post /sys/plugins/pins/", "post /sys/plugins/runtimes/"];
+const NO_RUNTIMES: &str = "post /sys/plugins/runtimes/";
 
 /// Prefixes of the paths that Coffer doesn't serve.
 const NOT_SERVED: &[&str] = &[
@@ -63,7 +63,7 @@ const NOT_SERVED: &[&str] = &[
     "/sys/replication/dr/secondary/license/",
     // Disabled by default.
     "/sys/raw",
-    // For external plugins.
+    // Identity tokens and well-known paths of plugins, and their registration without a type.
     "/identity/oidc/{}/.well-known/",
     "/sys/plugins/catalog/{}",
     "/sys/well-known",
@@ -156,7 +156,7 @@ fn each_operation_and_field_of_vault_is_implemented_or_refused() {
     assert_eq!(other_sudo.map(|(path, _)| path).collect::<Vec<_>>(), OTHER_SUDO);
     let (mut compared, mut dropped) = (0, Vec::new());
     for (operation, names) in theirs.fields {
-        if NO_PLUGINS.iter().any(|prefix| operation.starts_with(prefix)) {
+        if operation.starts_with(NO_RUNTIMES) {
             continue;
         }
         let Some(declared) = ours.fields.get(&operation) else {

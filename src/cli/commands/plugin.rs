@@ -26,13 +26,13 @@ pub const COMMANDS: &[Command] = &[
         summary: "Show one plugin",
         arguments: "TYPE NAME",
         examples: &["plugin info secret pki", "plugin info auth approle"],
-        flags: &[Flag::text("version", "Version of the plugin. Default: the built-in one.")],
+        flags: &[Flag::text("version", "Version of the plugin. Default: the entry without a version.")],
         prints: OutputKind::Field,
         run: info,
     },
     Command {
         name: "plugin register",
-        summary: "Register an external plugin at a server that supports them",
+        summary: "Register an external plugin",
         arguments: "TYPE NAME",
         examples: &["plugin register -sha256=d3f0a8be... auth my-plugin"],
         flags: &[
@@ -79,6 +79,15 @@ pub const COMMANDS: &[Command] = &[
         flags: &[],
         prints: OutputKind::Format,
         run: reload_status,
+    },
+    Command {
+        name: "plugin status",
+        summary: "Show the state of external plugins, and which nodes and sites have their binaries",
+        arguments: "",
+        examples: &["plugin status"],
+        flags: &[],
+        prints: OutputKind::Format,
+        run: status,
     },
     Command {
         name: "plugin runtime list",
@@ -167,7 +176,9 @@ fn register(run: &mut Invocation) -> Outcome {
         "sha256": run.text("sha256").unwrap_or_default(),
         "version": run.text("version").unwrap_or_default(),
     });
-    run.run_call(&ApiCall::put(format!("sys/plugins/catalog/{kind}/{name}"), body), &format!("Error registering plugin {name}"))?;
+    let call = ApiCall::put(format!("sys/plugins/catalog/{kind}/{name}"), body);
+    let response = run.run_call(&call, &format!("Error registering plugin {name}"))?.unwrap_or_default();
+    run.warn_of(&response);
     run.print_message(&format!("Success! Registered plugin: {name}"));
     Ok(0)
 }
@@ -175,7 +186,8 @@ fn register(run: &mut Invocation) -> Outcome {
 fn deregister(run: &mut Invocation) -> Outcome {
     let (kind, name) = type_and_name(run)?;
     let call = ApiCall::delete(format!("sys/plugins/catalog/{kind}/{name}")).with_some("version", run.text("version"));
-    run.run_call(&call, &format!("Error deregistering plugin named {name}"))?;
+    let response = run.run_call(&call, &format!("Error deregistering plugin named {name}"))?.unwrap_or_default();
+    run.warn_of(&response);
     run.print_message(&format!("Success! Deregistered plugin (if it was registered): {name}"));
     Ok(0)
 }
@@ -214,6 +226,29 @@ fn reload_call(parsed: &Parsed, is_in_namespace: bool) -> Result<ApiCall, Failur
     }
     let kind = if kind.is_empty() { "unknown" } else { check_type(kind).map(|()| kind)? };
     Ok(ApiCall::put(format!("sys/plugins/reload/{kind}/{plugin}"), json!({ "scope": scope })))
+}
+
+fn status(run: &mut Invocation) -> Outcome {
+    run.expect_args(0, 0)?;
+    let status =
+        Value::from(members_of(&run.run_call(&ApiCall::get("sys/plugins/status"), "Error reading the status")?.unwrap_or_default()));
+    if run.is_structured() {
+        run.print_structured(&status);
+        return Ok(0);
+    }
+    let fields = |object: &Value| object.as_object().cloned().unwrap_or_default().into_iter();
+    let mounts = fields(&status["mounts"]).map(|(path, mount)| {
+        [path]
+            .into_iter()
+            .chain(["plugin", "version", "state", "error"].map(|name| mount.get(name).map(go_text).unwrap_or_default()))
+            .collect()
+    });
+    let binaries = fields(&status["binaries"])
+        .flat_map(|(id, nodes)| fields(&nodes).map(move |(node, state)| vec![id.clone(), node, go_text(&state)]));
+    run.print(&table::with_heading(&["Mount", "Plugin", "Version", "State", "Error"], mounts.collect()));
+    run.print("");
+    run.print(&table::with_heading(&["Plugin", "Node", "Binary"], binaries.collect()));
+    Ok(0)
 }
 
 fn list_runtimes(run: &mut Invocation) -> Outcome {

@@ -17,6 +17,7 @@ pub const FLAGS: &[Flag] = &[
     Flag::switch("dev-no-store-token", "Do not write the root token to ~/.vault-token."),
     Flag::switch("dev-no-kv", "Do not mount secret/."),
     Flag::switch("dev-kv-v1", "Mount version 1 of the key-value engine at secret/."),
+    Flag::text("dev-plugin-dir", "Plugin directory of the dev server, whose files are registered at the start."),
     Flag::switch("dev-tls", "Enable TLS, with a certificate of a new certificate authority."),
     Flag::text("dev-tls-cert-dir", "Folder for the certificates of -dev-tls."),
 ];

@@ -17,5 +17,5 @@ pub mod token;
 pub mod ttl;
 pub mod wrapping;
 
-pub use mount_directory::{MountDirectory, MountInfo};
+pub use mount_directory::{MountDirectory, MountInfo, Renewed};
 pub use stored_lease::{Lease, StoredLease};

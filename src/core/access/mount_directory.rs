@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::{Map, Value};
+use tokio::sync::Semaphore;
 
 use super::stored_lease::Lease;
 use super::ttl::TtlLimits;
 use coffer_barrier::Txn;
-use coffer_sdk::{EngineError, ExternalTask, Grant, RenewalRequest};
-use coffer_types::{Namespace, Timestamp};
+use coffer_plugin::TokenRenewal;
+use coffer_sdk::{EngineError, ExternalTask, Grant, LeaseSpec, RenewalRequest};
+use coffer_types::{Namespace, Timestamp, Ttl};
 
 /// Properties of a mount.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +26,14 @@ pub struct MountInfo {
     pub kind: String,
     /// Whether the mount is local to this cluster.
     pub is_local: bool,
+}
+
+/// An external plugin's response to the renewal of a lease.
+pub struct Renewed {
+    /// The new terms.
+    pub spec: LeaseSpec,
+    /// Data for the client.
+    pub data: Option<Map<String, Value>>,
 }
 
 /// Interface to the mounts that leases and tokens use. The mount table implements it.
@@ -41,6 +51,27 @@ pub trait MountDirectory: Send + Sync + 'static {
     async fn renew(&self, lease: &Lease, until: Timestamp, txn: &mut Txn) -> Result<(), EngineError> {
         let (_, _, _) = (lease, until, txn);
         Ok(())
+    }
+    /// Renews `lease` at the external plugin that issued it, which returns its new terms. `None` for built-in engines.
+    ///
+    /// # Errors
+    /// If the plugin refuses the renewal.
+    async fn renew_at_plugin(&self, lease: &Lease, increment: Ttl) -> Result<Option<Renewed>, EngineError> {
+        let (_, _) = (lease, increment);
+        Ok(None)
+    }
+    /// Returns what the external plugin of this mount grants to a token now. `None` for built-in methods.
+    ///
+    /// # Errors
+    /// If the plugin refuses the renewal.
+    async fn renew_token_at_plugin(&self, mount_id: &str, renewal: TokenRenewal<'_>) -> Result<Option<Grant>, EngineError> {
+        let (_, _) = (mount_id, renewal);
+        Ok(None)
+    }
+    /// Returns the permits for revocations of a mount that may hang. They run beside the expiration queue.
+    fn revocation_permits(&self, mount_id: &str) -> Option<Arc<Semaphore>> {
+        let _ = mount_id;
+        None
     }
     /// Runs an external task through the engine of the mount `mount_id`: see [`coffer_sdk::Engine::run_external_task`]. Succeeds if the
     /// mount no longer exists.

@@ -1,5 +1,6 @@
 //! `sys/audit` and `sys/audit-hash`: lists, enables and disables audit devices, and hashes text as a device does.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde_json::{Map, json};
@@ -22,6 +23,8 @@ pub struct AuditApi {
     pub entropy: Arc<dyn Entropy>,
     /// Audit devices, and the test of a new one on each node.
     pub trials: AuditTrials,
+    /// No device may write there: a record could become part of a program.
+    pub plugin_directory: Option<PathBuf>,
 }
 
 type Endpoint = SystemEndpoint<AuditApi>;
@@ -79,6 +82,12 @@ fn path<'a>(call: &Call<'a>) -> &'a str {
 }
 
 impl AuditApi {
+    fn is_in_plugin_directory(&self, path: &Path) -> bool {
+        let existing = std::path::absolute(path).ok().and_then(|path| path.ancestors().find_map(|path| path.canonicalize().ok()));
+        let directory = self.plugin_directory.as_ref().and_then(|directory| directory.canonicalize().ok());
+        existing.zip(directory).is_some_and(|(existing, directory)| existing.starts_with(directory))
+    }
+
     fn list(&self) -> Result<Reply, EngineError> {
         let enabled = self.trials.table.enabled().map_err(|error| EngineError::Internal(error.to_string()))?;
         let failing = self.trials.table.health().failing;
@@ -125,6 +134,9 @@ impl AuditApi {
         };
         if row.options.get("exclude").is_some_and(|rules| !rules.is_empty()) {
             return Err(EngineError::invalid("the option exclude is not supported: every field would be recorded"));
+        }
+        if ["file_path", "path"].iter().filter_map(|name| row.options.get(*name)).any(|path| self.is_in_plugin_directory(path.as_ref())) {
+            return Err(EngineError::invalid("an audit file must not be in plugin_directory"));
         }
         let is_fallback = |row: &AuditRow| matches!(Selection::parse(&row.options), Ok(Selection::Fallback));
         let enabled = self.trials.table.enabled().map_err(|error| EngineError::Unavailable(error.to_string()))?;

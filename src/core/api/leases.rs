@@ -136,9 +136,9 @@ impl LeasesApi {
             None => Err(EngineError::invalid("lease not found")),
             Some(LeaseRecord::Token(..)) => Err(EngineError::invalid("tokens cannot be renewed through this endpoint")),
             Some(LeaseRecord::Secret(lease)) => {
-                let (lease, warnings) = self.leases.renew(txn, *lease, increment, call.now).await?;
+                let (lease, warnings, data) = self.leases.renew(txn, *lease, increment, call.now).await?;
                 let lease_id = call.mount.namespace.relative(&lease.id).to_owned();
-                let body = Body::Renewed { lease_duration: lease.ttl_left(call.now).0, lease_id, renewable: lease.renewable };
+                let body = Body::Renewed { lease_duration: lease.ttl_left(call.now).0, lease_id, renewable: lease.renewable, data };
                 Ok(Reply { body, warnings, ..Reply::default() })
             }
         }

@@ -11,15 +11,15 @@ const DESCRIPTION: Field = Field::new("description", FieldType::Text, "Descripti
 const OPTIONS: Field = Field::new("options", FieldType::Map, "Options of the engine type, such as version.");
 /// Settings that are refused, at the top level and in `config`.
 const REFUSED: &[Field] = &[
-    Field::refused("plugin_version", FieldType::Text, "Not supported: engines are built in and have one version."),
     Field::refused("identity_token_key", FieldType::Text, "Not supported: Coffer has no workload identity federation for mounts.")
         .with_default("default"),
-    Field::refused("override_pinned_version", FieldType::Flag, "Not supported: engines are built in and have one version."),
+    Field::refused("override_pinned_version", FieldType::Flag, "Not supported: a pin applies to all mounts of its plugin."),
 ];
 
 const CREATION: &[Field] = &[
     DESCRIPTION,
     OPTIONS,
+    Field::new("plugin_version", FieldType::Text, "Version of an external plugin. A change takes effect at the next reload."),
     Field::new("type", FieldType::Text, "Type of the engine, such as kv or userpass. Required when the mount is enabled."),
     Field::new("local", FieldType::Flag, "Whether the mount belongs to this cluster only. Other mounts are replicated to secondaries.")
         .with_default("false"),
@@ -45,7 +45,11 @@ pub const TUNE: Fields = Fields::Open(&[
     &[
         Field::new("default_lease_ttl", FieldType::Duration, "Default TTL of leases and tokens; 0 or system for the system's default."),
         Field::new("max_lease_ttl", FieldType::Duration, "Maximum TTL of leases and tokens; 0 or system for the system's maximum."),
-        Field::new("force_no_cache", FieldType::Flag, "Stored without effect: caches never return outdated values."),
+        Field::new(
+            "force_no_cache",
+            FieldType::Flag,
+            "Asks an external plugin to cache nothing. Caches of built-in engines are never outdated.",
+        ),
         Field::new(
             "listing_visibility",
             FieldType::Text,

@@ -7,9 +7,14 @@ use serde_json::{Map, Value, json};
 use crate::mounts::{MountConfig, MountEntry, MountedEngine};
 use coffer_sdk::MountClass;
 
-/// Returns the version of all engines, which are built in.
+/// Returns the version of all built-in engines.
 pub fn builtin_version() -> String {
     format!("v{}+builtin", env!("CARGO_PKG_VERSION"))
+}
+
+/// Returns the version that serves a mount; empty while its plugin isn't running.
+pub fn running_version(mounted: &MountedEngine) -> String {
+    mounted.plugin.as_ref().map_or_else(builtin_version, |plugin| plugin.running().map(|entry| entry.version).unwrap_or_default())
 }
 
 /// Returns the properties of a mount, for listings and single reads.
@@ -18,7 +23,8 @@ pub fn info(mounted: &MountedEngine) -> Map<String, Value> {
     // Typed clients expect a map for engines that can be mounted, and null for those that every cluster has.
     let is_mountable = mounted.engine().is_some_and(|(kind, _)| kind.mountable);
     let options = row.options.clone().or_else(|| is_mountable.then(BTreeMap::new));
-    coffer_types::object(json!({
+    let running = mounted.plugin.as_ref().and_then(|plugin| plugin.running());
+    let mut data = coffer_types::object(json!({
         "type": row.kind,
         "description": row.description,
         "accessor": row.accessor,
@@ -27,12 +33,16 @@ pub fn info(mounted: &MountedEngine) -> Map<String, Value> {
         "seal_wrap": row.seal_wrap,
         "external_entropy_access": row.external_entropy_access,
         "options": options,
-        "plugin_version": "",
-        "running_plugin_version": builtin_version(),
-        "running_sha256": "",
+        "plugin_version": row.plugin.as_ref().map_or("", |plugin| &plugin.version),
+        "running_plugin_version": running_version(mounted),
+        "running_sha256": running.map(|entry| entry.file.sha256).unwrap_or_default(),
         "deprecation_status": "supported",
         "config": config(mounted.class, row),
-    }))
+    }));
+    if row.plugin.is_some() {
+        data.shift_remove("deprecation_status");
+    }
+    data
 }
 
 fn config(class: MountClass, row: &MountEntry) -> Map<String, Value> {
@@ -65,6 +75,9 @@ pub fn tuning(mounted: &MountedEngine) -> Map<String, Value> {
         "max_lease_ttl": mounted.mount.max_ttl.0,
         "force_no_cache": config.force_no_cache,
     }));
+    if let Some(plugin) = row.plugin.as_ref().filter(|plugin| !plugin.version.is_empty()) {
+        data.insert("plugin_version".to_owned(), json!(plugin.version));
+    }
     if let Some(options) = &row.options {
         data.insert("options".to_owned(), json!(options));
     }

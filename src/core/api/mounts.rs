@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::{mount_config, mount_view, tune};
+use super::{mount_config, mount_plugin, mount_view, tune};
 use crate::access::lease::{LeaseManager, OnFailure};
 use crate::access::quota;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
@@ -16,6 +16,7 @@ use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::mounts;
 use crate::mounts::{MountEntry, MountTable, MountTombstone, MountedEngine};
 use coffer_barrier::Txn;
+use coffer_plugin::PluginEntry;
 use coffer_sdk::Operation::{Delete, Read, Update};
 use coffer_sdk::{Access, Call, EngineError, Fields, MountClass, Reply, WriteScope};
 use coffer_types::{NamespaceId, Scope};
@@ -32,8 +33,13 @@ pub struct MountsApi {
 type Endpoint = SystemEndpoint<MountsApi>;
 
 static SECRET_ENDPOINTS: &[Endpoint] = &[
-    Endpoint::new("mounts", &[Read], "Returns the mounted secrets engines, by path.", SyncHandler(|api, call, _| api.list(call)))
-        .id("mounts-list-secrets-engines"),
+    Endpoint::new(
+        "mounts",
+        &[Read],
+        "Returns the mounted secrets engines, by path.",
+        AsyncHandler(|api, call, _| Box::pin(api.list(call))),
+    )
+    .id("mounts-list-secrets-engines"),
     Endpoint::new("mounts/*path/tune", &[Read], "Returns the settings of a secrets engine.", SyncHandler(tune::read))
         .fields(Fields::Any)
         .id("mounts-read-tuning-information"),
@@ -41,13 +47,23 @@ static SECRET_ENDPOINTS: &[Endpoint] = &[
         .fields(mount_config::TUNE)
         .writes(WriteScope::Dynamic)
         .id("mounts-tune-configuration-parameters"),
-    Endpoint::new("mounts/*path", &[Read], "Returns the properties of a secrets engine.", SyncHandler(|api, call, _| api.read(call)))
-        .fields(Fields::Any)
-        .id("mounts-read-configuration"),
-    Endpoint::new("mounts/*path", &[Update], "Mounts a secrets engine at a path.", SyncHandler(|api, call, txn| api.enable(call, txn)))
-        .fields(mount_config::ENABLE)
-        .writes(WriteScope::Dynamic)
-        .id("mounts-enable-secrets-engine"),
+    Endpoint::new(
+        "mounts/*path",
+        &[Read],
+        "Returns the properties of a secrets engine.",
+        AsyncHandler(|api, call, _| Box::pin(api.read(call))),
+    )
+    .fields(Fields::Any)
+    .id("mounts-read-configuration"),
+    Endpoint::new(
+        "mounts/*path",
+        &[Update],
+        "Mounts a secrets engine at a path.",
+        AsyncHandler(|api, call, txn| Box::pin(api.enable(call, txn))),
+    )
+    .fields(mount_config::ENABLE)
+    .writes(WriteScope::Dynamic)
+    .id("mounts-enable-secrets-engine"),
     Endpoint::new(
         "mounts/*path",
         &[Delete],
@@ -60,7 +76,7 @@ static SECRET_ENDPOINTS: &[Endpoint] = &[
 ];
 
 static AUTH_ENDPOINTS: &[Endpoint] = &[
-    Endpoint::new("auth", &[Read], "Returns the enabled auth methods, by path.", SyncHandler(|api, call, _| api.list(call)))
+    Endpoint::new("auth", &[Read], "Returns the enabled auth methods, by path.", AsyncHandler(|api, call, _| Box::pin(api.list(call))))
         .id("auth-list-enabled-methods"),
     Endpoint::new("auth/*path/tune", &[Read], "Returns the settings of an auth method.", SyncHandler(tune::read))
         .fields(Fields::Any)
@@ -71,15 +87,25 @@ static AUTH_ENDPOINTS: &[Endpoint] = &[
         .access(Access::Sudo)
         .writes(WriteScope::Dynamic)
         .id("auth-tune-configuration-parameters"),
-    Endpoint::new("auth/*path", &[Read], "Returns the properties of an auth method.", SyncHandler(|api, call, _| api.read(call)))
-        .fields(Fields::Any)
-        .access(Access::Sudo)
-        .id("auth-read-configuration"),
-    Endpoint::new("auth/*path", &[Update], "Enables an auth method at a path.", SyncHandler(|api, call, txn| api.enable(call, txn)))
-        .fields(mount_config::ENABLE)
-        .access(Access::Sudo)
-        .writes(WriteScope::Dynamic)
-        .id("auth-enable-method"),
+    Endpoint::new(
+        "auth/*path",
+        &[Read],
+        "Returns the properties of an auth method.",
+        AsyncHandler(|api, call, _| Box::pin(api.read(call))),
+    )
+    .fields(Fields::Any)
+    .access(Access::Sudo)
+    .id("auth-read-configuration"),
+    Endpoint::new(
+        "auth/*path",
+        &[Update],
+        "Enables an auth method at a path.",
+        AsyncHandler(|api, call, txn| Box::pin(api.enable(call, txn))),
+    )
+    .fields(mount_config::ENABLE)
+    .access(Access::Sudo)
+    .writes(WriteScope::Dynamic)
+    .id("auth-enable-method"),
     Endpoint::new(
         "auth/*path",
         &[Delete],
@@ -120,10 +146,13 @@ impl MountsApi {
         self.mounts.router().map_err(|error| EngineError::Internal(error.to_string()))
     }
 
-    fn list(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
+    async fn list(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         let namespace = &call.mount.namespace;
         let mut mounts = BTreeMap::new();
-        for mounted in self.router()?.in_namespace(&namespace.id).filter(|mounted| mounted.class == self.class) {
+        let router = self.router()?;
+        let stored: Vec<_> = router.in_namespace(&namespace.id).filter(|mounted| mounted.class == self.class).collect();
+        self.await_plugins(&stored).await?;
+        for mounted in stored {
             mounts.insert(shown_path(mounted).to_owned(), Value::Object(mount_view::info(mounted)));
         }
         for mounted in self.mounts.built_ins_of(namespace).filter(|mounted| mounted.class == self.class) {
@@ -132,7 +161,7 @@ impl MountsApi {
         Ok(Reply::data(mounts.into_iter().collect()))
     }
 
-    fn read(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
+    async fn read(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         let path = path_of(call)?;
         let router = self.router()?;
         let (namespace, full) = (&call.mount.namespace, mounts::full_path(self.class, path));
@@ -143,17 +172,18 @@ impl MountsApi {
                 MountClass::Auth => format!("No auth engine at {path}/"),
             })
         })?;
+        self.await_plugins(&[&mounted]).await?;
         Ok(Reply::data(mount_view::info(&mounted)))
     }
 
-    fn enable(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    async fn enable(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let (path, data) = (path_of(call)?, call.data());
         check_path(path)?;
         if self.class == MountClass::Secret && is_protected(path) {
             return Err(EngineError::invalid(format!("cannot mount \"{path}/\"")));
         }
-        let mut row = self.requested_row(call)?;
-        let is_lockable = self.mounts.is_lockable(self.class, &row.kind);
+        let (mut row, plugin) = self.requested_row(call, txn)?;
+        let is_lockable = plugin.is_none() && self.mounts.is_lockable(self.class, &row);
         mount_config::change(&mut row, self.class, is_lockable, &mount_config::section(data, "config")?)?;
         mount_config::check_new_ttls(&row.config, self.mounts.system_ttls())?;
         let scope = if data.flag("local")?.unwrap_or(false) { Scope::Local } else { Scope::Shared };
@@ -179,12 +209,16 @@ impl MountsApi {
             // Not in the response: a warning would change its status, which clients check.
             tracing::warn!(namespace = %namespace.path, path = full, "seal_wrap and external_entropy_access have no effect on this mount");
         }
+        // The primary tries the plugin of a shared mount.
+        if let Some(entry) = plugin.filter(|_| scope == Scope::Local || !txn.reader().role().is_secondary()) {
+            row.plugin = Some(self.try_plugin(entry, &row).await?);
+        }
         txn.put_json(keys::mount(scope, &namespace.id, self.class, path), &row);
         Ok(Reply::empty())
     }
 
-    /// Returns the row of the mount to enable, without identity and configuration.
-    fn requested_row(&self, call: &Call<'_>) -> Result<MountEntry, EngineError> {
+    /// Returns the row of the mount to enable, without identity and configuration, and its external plugin.
+    fn requested_row(&self, call: &Call<'_>, txn: &mut Txn) -> Result<(MountEntry, Option<PluginEntry>), EngineError> {
         let data = call.data();
         let mut kind = data.text("type")?.unwrap_or_default();
         let mut options = data.text_map("options")?.filter(|options| !options.is_empty());
@@ -213,10 +247,11 @@ impl MountsApi {
         {
             return Err(EngineError::invalid(format!("mount type of \"{kind}\" is not mountable")));
         }
-        if engine.is_none() {
+        let plugin = mount_plugin::select(txn, self.class, &kind, data)?;
+        if engine.is_none() && plugin.is_none() {
             return Err(EngineError::invalid(format!("plugin not found in the catalog: {kind}")));
         }
-        if let Some(version) = options.as_ref().and_then(|options| options.get("version")) {
+        if let Some(version) = options.as_ref().and_then(|options| options.get("version")).filter(|_| plugin.is_none()) {
             match (self.class, kind.as_str()) {
                 (MountClass::Secret, "kv") if ["1", "2"].contains(&version.as_str()) => {}
                 (MountClass::Secret, "kv") => return Err(EngineError::invalid(format!("invalid version provided: {version}"))),
@@ -233,7 +268,7 @@ impl MountsApi {
         row.options = options;
         row.seal_wrap = data.flag("seal_wrap")?.unwrap_or(false);
         row.external_entropy_access = data.flag("external_entropy_access")?.unwrap_or(false);
-        Ok(row)
+        Ok((row, plugin))
     }
 
     async fn disable(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {

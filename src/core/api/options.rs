@@ -10,6 +10,7 @@ use crate::node::seal::UnsealerSet;
 use crate::node::usage::USAGE_GAUGE_PERIOD_DEFAULT;
 use crate::replication::OutageReturnConfig;
 use crate::snapshots::SafetySnapshotConfig;
+use coffer_plugin::HostConfig;
 use coffer_types::Ttl;
 use coffer_types::limits::{DEFAULT_LEASE_TTL_SECS, WAL_WAIT_DEFAULT};
 
@@ -67,6 +68,8 @@ pub struct CoreOptions {
     pub standby_reads: StandbyReads,
     /// `max_concurrent_requests`: not zero. Default: depends on the number of processors.
     pub max_concurrent_requests: Option<usize>,
+    /// Settings of external plugins.
+    pub plugins: HostConfig,
     /// Operations that need no token.
     pub unauthenticated_access: UnauthenticatedAccess,
     /// File for audit records of operators while no audit device works; `None` rejects all requests then.
@@ -94,6 +97,7 @@ impl Default for CoreOptions {
             unauthenticated_access: UnauthenticatedAccess::default(),
             standby_reads: StandbyReads::default(),
             max_concurrent_requests: None,
+            plugins: HostConfig::default(),
             last_resort: None,
             sanitized: Map::new(),
         }

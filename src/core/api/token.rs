@@ -450,12 +450,18 @@ impl TokenApi {
         let missing = if by == TokenSelector::Accessor { "invalid accessor" } else { "token not found" };
         let named = self.named(call, txn, by)?.filter(|(found, _)| !found.entry.is_revoked);
         let (mut found, text) = named.ok_or_else(|| EngineError::invalid(missing))?;
+        let increment = call.data().ttl("increment")?.unwrap_or_default();
         if !found.entry.mount_id.is_empty() {
             let (entry, connection) = (&found.entry, &call.request.connection);
             let holder =
                 RenewalRequest { meta: &entry.meta, internal: &entry.internal, policies: &entry.policies, connection, now: call.now };
-            let earned = self.mounts.check_renewal(&entry.mount_id, &holder, txn)?;
+            let mut earned = self.mounts.check_renewal(&entry.mount_id, &holder, txn)?;
             self.mounts.ask_renewal(&entry.mount_id, &holder, txn).await?;
+            if entry.renewable
+                && let Some(grant) = self.mounts.renew_token_at_plugin(&entry.mount_id, entry.renewal(increment, connection)).await?
+            {
+                Arc::make_mut(&mut found.entry).internal = earned.insert(grant).internal.clone();
+            }
             if let Some(grant) = earned {
                 self.regroup(txn, &found, &grant)?;
                 // The final expiration is that of the login, even if the user's setting has changed.
@@ -463,7 +469,6 @@ impl TokenApi {
                 *terms = TtlTerms { explicit_max_secs: terms.explicit_max_secs, ..TtlTerms::from(&grant) };
             }
         }
-        let increment = call.data().ttl("increment")?.unwrap_or_default();
         let limits = self.mounts.limits(&found.entry.mount_id, &found.entry.path).unwrap_or_else(|| TtlLimits::from(call.mount));
         let warnings = self.tokens.renew(txn, &mut found, increment, limits, call.now)?;
         let known = self.entity_of(&found)?;

@@ -1,7 +1,7 @@
 //! `sys/mounts/PATH/tune` and `sys/auth/PATH/tune`: settings of one mount.
 
 use super::mounts::{MountsApi, change_epoch, find_row, is_protected};
-use super::{mount_config, mount_view};
+use super::{mount_config, mount_plugin, mount_view};
 use crate::base::{NamespaceRow, keys};
 use crate::mounts;
 use crate::mounts::MountEntry;
@@ -49,8 +49,10 @@ pub(super) fn write(api: &MountsApi, call: &Call<'_>, txn: &mut Txn) -> Result<R
     let Some((scope, mut row)) = find_row(txn, &namespace.id, class, path)? else {
         return Err(EngineError::invalid(format!("tune of path \"{full}\" failed: no mount entry found")));
     };
+    mount_plugin::tune(txn, class, &mut row, call.data())?;
     let reply = change(api, &mut row, class, scope, call.data())?;
     if !reply.warnings.is_empty()
+        && row.plugin.is_none()
         && let Some(upgraded) = api.mounts.open(scope, namespace, class, path, row.clone())
         && let Some((kind, engine)) = upgraded.engine()
     {
@@ -67,6 +69,7 @@ fn tune_token_mount(api: &MountsApi, call: &Call<'_>, txn: &mut Txn) -> Result<R
     let key = keys::namespace(namespace.path.trim_end_matches('/'));
     let stored: NamespaceRow = txn.get_json(&key)?.ok_or_else(deleted)?;
     let mut row = api.mounts.built_in_at(namespace, "auth/token/").ok_or_else(deleted)?.0.row.clone();
+    mount_plugin::tune(txn, MountClass::Auth, &mut row, call.data())?;
     let reply = change(api, &mut row, MountClass::Auth, Scope::Shared, call.data())?;
     txn.put_json(key, &NamespaceRow { token_mount: Some(serde_json::json!(row)), ..stored });
     Ok(reply)
@@ -74,7 +77,7 @@ fn tune_token_mount(api: &MountsApi, call: &Call<'_>, txn: &mut Txn) -> Result<R
 
 fn change(api: &MountsApi, row: &mut MountEntry, class: MountClass, scope: Scope, data: &FieldData) -> Result<Reply, EngineError> {
     check_fixed(row, scope, data)?;
-    let is_lockable = api.mounts.is_lockable(class, &row.kind);
+    let is_lockable = api.mounts.is_lockable(class, row);
     mount_config::change(row, class, is_lockable, data)?;
     mount_config::check_tuned_ttls(&row.config)?;
     if let Some(description) = data.text("description")? {
@@ -101,7 +104,7 @@ fn check_fixed(row: &MountEntry, scope: Scope, data: &FieldData) -> Result<(), E
 fn change_options(row: &mut MountEntry, data: &FieldData) -> Result<Reply, EngineError> {
     let Some(sent) = data.text_map("options")?.filter(|sent| !sent.is_empty()) else { return Ok(Reply::empty()) };
     let mut reply = Reply::empty();
-    if let Some(requested) = sent.get("version") {
+    if let Some(requested) = sent.get("version").filter(|_| row.plugin.is_none() || row.kind == "kv") {
         if row.kind != "kv" {
             return Err(EngineError::invalid(format!("secrets engine \"{}\" does not allow setting a version", row.kind)));
         }

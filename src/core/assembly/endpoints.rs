@@ -34,7 +34,11 @@ impl Services {
             Arc::new(api::RemountApi(secret_mounts.clone())),
             Arc::new(secret_mounts),
             Arc::new(auth_mounts),
-            Arc::new(api::AuditApi { entropy: self.context.entropy.clone(), trials: self.audit_trials.clone() }),
+            Arc::new(api::AuditApi {
+                entropy: self.context.entropy.clone(),
+                trials: self.audit_trials.clone(),
+                plugin_directory: self.options.plugins.directory.clone(),
+            }),
             Arc::new(api::PoliciesApi),
             Arc::new(api::PasswordPoliciesApi(self.mounts.passwords().clone())),
             Arc::new(api::LockedUsersApi(self.mounts.clone())),
@@ -82,7 +86,12 @@ impl Services {
             Arc::new(self.in_flight.clone()),
             Arc::new(self.events.clone()),
             Arc::new(api::ServerInfoApi),
-            Arc::new(api::PluginsApi { mounts: self.mounts.clone(), audit_kinds }),
+            Arc::new(api::PluginsApi {
+                context: self.context.clone(),
+                replication: [self.replication.clone(), self.dr_replication.clone()],
+                mounts: self.mounts.clone(),
+                audit_kinds,
+            }),
         ];
         let (tokens, policies, identities) = (self.tokens.clone(), self.policies.clone(), self.identities.clone());
         let token = api::TokenApi::new(tokens.clone(), policies.clone(), self.mounts.clone(), identities.clone());

@@ -121,6 +121,7 @@ impl Core {
         let services = Services::new(deps);
         let endpoints = services.endpoints(audit_kinds, node_routes);
         let pipeline = services.pipeline(endpoints.clone(), applied.subscribe(), error_status);
+        services.mounts.plugins().set_forwarder(Arc::<Pipeline>::downgrade(&pipeline));
         let active_services = services.active_services(&pipeline);
         Arc::new(Self {
             context: services.context,
@@ -151,7 +152,7 @@ impl Services {
     fn new(deps: CoreDeps) -> Self {
         let CoreDeps { context, upstream, streams, dr: (dr_streams, dr_contact), primary_client, options, .. } = deps;
         let system_ttls = SystemTtls { default: options.default_lease_ttl, max: options.max_lease_ttl };
-        let mounts = Arc::new(MountTable::new(context.clone(), deps.kinds, system_ttls, options.dev_kv));
+        let mounts = Arc::new(MountTable::new(context.clone(), deps.kinds, system_ttls, options.dev_kv, options.plugins.clone()));
         let tokens = Arc::new(TokenStore::new(context.clone(), mounts.clone()));
         let lockouts = Arc::new(LockoutTracker::default());
         lockouts.configure(options.lockout.clone());
@@ -181,6 +182,7 @@ impl Services {
                 snapshots: snapshots.clone(),
                 mounts: mounts.clone(),
                 leases: leases.clone(),
+                upstream: upstream.clone(),
                 gate: gate.clone(),
             })
         };

@@ -276,7 +276,7 @@ impl NodeContext {
         self.gate.get_or_init(|| Arc::downgrade(gate));
     }
 
-    fn gate(&self) -> Option<Arc<dyn DurabilityGate>> {
+    pub(crate) fn gate(&self) -> Option<Arc<dyn DurabilityGate>> {
         self.gate.get()?.upgrade()
     }
 

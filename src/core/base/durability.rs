@@ -4,10 +4,11 @@ use std::fmt;
 use std::str::FromStr;
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use coffer_sdk::EngineError;
-use coffer_types::Scope;
+use coffer_types::{MountId, Scope};
 
 /// Durability level of a write, ordered from weakest to strongest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -50,6 +51,12 @@ pub trait DurabilityGate: Send + Sync + 'static {
     /// # Errors
     /// At [`Durability::SyncStrict`], if none has confirmed them in time.
     async fn confirm_task(&self, scope: Scope, is_critical: bool) -> Result<(), EngineError>;
+
+    /// Runs `write` outside a request, and waits for secondaries at the level of `mount`.
+    ///
+    /// # Errors
+    /// Those of `write`, and at [`Durability::SyncStrict`] if no secondary has confirmed it.
+    async fn write_confirmed(&self, mount: &MountId, write: BoxFuture<'_, Result<(), EngineError>>) -> Result<(), EngineError>;
 
     /// Reports whether the set's level refuses writes of `scope` now.
     fn is_refusing(&self, scope: Scope) -> bool;

@@ -115,6 +115,15 @@ impl Footprint {
         }
     }
 
+    /// Records accesses of other tasks for this request, up to `view`: reads of `rows`, and writes up to the scope `written`.
+    pub fn record_untracked(self, view: Arc<dyn ReadView>, rows: impl IntoIterator<Item = KeyPrefix>, written: Option<Scope>) {
+        self.record(|reads| reads.prefixes.extend(rows));
+        if let Some(scope) = written {
+            TrackedWrite { footprint: self.clone(), scope, is_critical: false, view: view.clone() }.committed(&view.positions(), &*view);
+        }
+        self.observe(view);
+    }
+
     /// Returns `view`, recording the reads from it.
     pub(super) fn observe(self, view: Arc<dyn ReadView>) -> Arc<dyn ReadView> {
         let mut state = self.state();

@@ -2,6 +2,7 @@
 //!
 //! Rows marked *raw* are not encrypted by the barrier's keyring: the node needs them to open it.
 
+use coffer_plugin::PluginType;
 use coffer_sdk::MountClass;
 use coffer_state_machine::{COPIED, WalLog};
 use coffer_types::{KeyPrefix, Month, NamespaceId, RowKey, Scope, SetId};
@@ -306,6 +307,26 @@ pub fn split_mount(path: &str) -> Option<(NamespaceId, MountClass, &str)> {
     };
     let (class, path) = rest.split_once('/')?;
     Some((namespace, if class == "auth" { MountClass::Auth } else { MountClass::Secret }, path))
+}
+/// The catalog entry of an external plugin. `version` may be empty.
+pub fn plugin(kind: PluginType, name: &str, version: &str) -> RowKey {
+    RowKey::shared(plugin_versions(kind, name).path + if version.is_empty() { "unversioned" } else { version })
+}
+/// All catalog entries of one plugin.
+pub fn plugin_versions(kind: PluginType, name: &str) -> KeyPrefix {
+    KeyPrefix::new(Scope::Shared, format!("{}{}/{name}/", plugins().path, kind.name()))
+}
+/// The catalog of external plugins.
+pub fn plugins() -> KeyPrefix {
+    KeyPrefix::new(Scope::Shared, "sys/plugin/catalog/")
+}
+/// The pinned version of a plugin.
+pub fn plugin_pin(kind: PluginType, name: &str) -> RowKey {
+    RowKey::shared(format!("{}{}/{name}", plugin_pins().path, kind.name()))
+}
+/// All pinned versions.
+pub fn plugin_pins() -> KeyPrefix {
+    KeyPrefix::new(Scope::Shared, "sys/plugin/pin/")
 }
 /// The audit device at `path` (without the final slash).
 pub fn audit_device(scope: Scope, path: &str) -> RowKey {

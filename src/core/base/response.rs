@@ -36,6 +36,8 @@ pub struct Response {
     pub status: Option<u16>,
     /// More HTTP headers.
     pub headers: Vec<(&'static str, String)>,
+    /// HTTP headers of an external plugin, which replace the defaults.
+    pub plugin_headers: Vec<(String, String)>,
     /// Nothing exists at the path (404), though `data` may have details.
     pub is_missing: bool,
     /// The work continues in the background (202).

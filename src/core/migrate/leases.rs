@@ -4,7 +4,7 @@
 //! Leases that the new engine can't revoke become irrevocable, so they stay listed.
 
 use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::mounts::{CarriedMounts, mount_of};
 use super::snapshot_sink::SnapshotSink;
@@ -16,7 +16,8 @@ use crate::access::ttl::TtlTerms;
 use crate::base::{Hold, keys};
 use coffer_crypto::mac::MacKey;
 use coffer_migrate::{BackupError, MigrationReport, Namespace, UnsealedBackup, seconds, timestamp};
-use coffer_types::Secret;
+use coffer_plugin::LeaseState;
+use coffer_types::{Secret, fields_of};
 
 pub(super) const LEASES: &str = "sys/expire/id/";
 /// Name of the secret's type among the data of a lease.
@@ -28,6 +29,7 @@ struct SourceLease {
     lease_id: String,
     client_token: String,
     path: String,
+    data: Value,
     /// `None` for the lease of a token.
     secret: Option<SourceSecret>,
     issue_time: String,
@@ -78,10 +80,15 @@ pub(super) fn migrate(
 
 fn lease_of(source: SourceLease, secret: SourceSecret, mounts: &CarriedMounts) -> Lease {
     let mount = mount_of(mounts, &source.path);
-    let mut data = secret.internal_data.unwrap_or_default();
-    let secret_type = data.remove(SECRET_TYPE);
-    let migrate = mount.and_then(|mount| mount.migrate_lease);
-    let internal = migrate.and_then(|migrate| migrate(secret_type.as_ref().and_then(Value::as_str).unwrap_or_default(), data));
+    let internal = match mount.and_then(|mount| mount.path_in_plugin(&source.path)) {
+        Some(path) => {
+            Some(fields_of(&LeaseState { path, data: source.data.to_string(), internal_data: json!(secret.internal_data).to_string() }))
+        }
+        None => mount.and_then(|mount| {
+            let mut data = secret.internal_data.unwrap_or_default();
+            mount.migrate_lease?(data.remove(SECRET_TYPE).as_ref().and_then(Value::as_str).unwrap_or_default(), data)
+        }),
+    };
     let revoke_error = match (&internal, source.revoke_error.filter(|error| !error.is_empty())) {
         (_, Some(error)) => error,
         (None, _) => "Coffer can't revoke these credentials of the old server: remove them by hand".to_owned(),

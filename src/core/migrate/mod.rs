@@ -15,6 +15,7 @@ mod moved_rows;
 mod namespaces;
 mod offline;
 mod oidc;
+mod plugins;
 mod policies;
 #[cfg(any(test, fuzzing))]
 pub mod properties;
@@ -60,9 +61,10 @@ pub fn translate(
     sink.write(|txn| keys.write(entropy.as_ref(), txn))?;
     let mut report = backup.begin_report();
     let (namespaces, mut carried) = (namespaces::migrate(backup, &mut sink, &mut report)?, CarriedMounts::new());
+    let catalog = Arc::new(plugins::migrate(backup, &mut sink, &mut report)?);
     for namespace in &namespaces {
         let passwords = policies::migrate(backup, namespace, &mut sink, &mut report)?;
-        carried.extend(mounts::migrate(backup, namespace, kinds, &passwords, &mut sink, &mut report)?);
+        carried.extend(mounts::migrate(backup, namespace, kinds, &catalog, &passwords, &mut sink, &mut report)?);
     }
     identity::migrate(backup, &namespaces, &mut sink, &mut report)?;
     mfa::migrate(backup, &namespaces, &mut sink, &mut report)?;

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::namespaces::id_of;
 use super::offline::Offline;
+use super::plugins::{SourceCatalog, copy_rows};
 use super::snapshot_sink::SnapshotSink;
 use crate::base::keys;
 use crate::mounts::{MountConfig, MountEntry};
@@ -38,6 +39,15 @@ pub(super) struct CarriedMount {
     pub(super) id: String,
     pub(super) accessor: String,
     pub(super) migrate_lease: Option<MigrateLeaseFn>,
+    /// Complete path of the mount, if it has an external plugin.
+    pub(super) plugin_path: Option<String>,
+}
+
+impl CarriedMount {
+    /// Returns the complete path `path` as the mount's external plugin sees it; `None` for a built-in engine.
+    pub(super) fn path_in_plugin(&self, path: &str) -> Option<String> {
+        path.strip_prefix(self.plugin_path.as_ref()?).map(str::to_owned)
+    }
 }
 
 /// Carried mounts by complete path, with the final slash.
@@ -53,6 +63,7 @@ pub(super) fn migrate(
     backup: &UnsealedBackup,
     namespace: &Namespace,
     kinds: &'static [&'static EngineKind],
+    catalog: &Arc<SourceCatalog>,
     passwords: &Arc<dyn PasswordGenerator>,
     sink: &mut SnapshotSink<'_>,
     report: &mut MigrationReport,
@@ -85,6 +96,21 @@ pub(super) fn migrate(
                 report.change(&path, "the mount was being disabled, and is not carried");
                 continue;
             }
+            if let Some(plugin) = catalog.plugin_of(class.into(), entry) {
+                if !catalog.contains(class.into(), &entry.kind, &plugin.version) {
+                    report.lose(
+                        &path,
+                        format!("the data is carried, but the mount returns 503 until you register a plugin as {:?}", entry.kind),
+                    );
+                }
+                sink.write(|txn| txn.put_json(key, &MountEntry { plugin: Some(plugin), ..row }))?;
+                report_settings(backup, entry, &path, report)?;
+                copy_rows(backup, entry, scope, sink)?;
+                report.carry("mounts");
+                let (id, accessor) = (entry.uuid.clone(), entry.accessor.clone());
+                carried.insert(path.clone(), CarriedMount { id, accessor, migrate_lease: None, plugin_path: Some(path) });
+                continue;
+            }
             let Some(kind) = kinds.iter().find(|kind| kind.class == class && kind.is_called(&entry.kind)) else {
                 backup.count(&entry.rows)?;
                 report.lose(&path, format!("Coffer has no engine of type {:?}, so the mount and its data are lost", entry.kind));
@@ -96,10 +122,7 @@ pub(super) fn migrate(
                 continue;
             };
             sink.write(|txn| txn.put_json(key, &row))?;
-            for name in unsupported_settings(entry) {
-                backup.record(&entry.table_row, RowOutcome::Reported)?;
-                report.lose(&path, format!("Coffer has no setting {name}, so the mount works without it"));
-            }
+            report_settings(backup, entry, &path, report)?;
             let (seed, now) = (sink.seed.clone(), sink.now);
             let mount = Mount {
                 id: MountId::new(&entry.uuid),
@@ -114,6 +137,7 @@ pub(super) fn migrate(
                 entropy: Arc::new(DerivedEntropy::new(&seed, &entry.uuid)),
                 connector: Arc::new(Offline),
                 passwords: passwords.clone(),
+                database_plugins: Some(catalog.clone()),
             };
             let engine = (kind.open)(mount.clone());
             let mut storage = sink.mount(&entry.uuid, scope, kind.local);
@@ -129,7 +153,12 @@ pub(super) fn migrate(
                 sink: &mut storage,
             })?;
             report.carry("mounts");
-            let mount = CarriedMount { id: entry.uuid.clone(), accessor: entry.accessor.clone(), migrate_lease: kind.migrate_lease };
+            let mount = CarriedMount {
+                id: entry.uuid.clone(),
+                accessor: entry.accessor.clone(),
+                migrate_lease: kind.migrate_lease,
+                plugin_path: None,
+            };
             carried.insert(path, mount);
         }
     }
@@ -146,6 +175,14 @@ pub(super) fn mount_paths(backup: &UnsealedBackup, namespaces: &[Namespace]) -> 
         }
     }
     Ok(paths)
+}
+
+fn report_settings(backup: &UnsealedBackup, entry: &SourceMount, path: &str, report: &mut MigrationReport) -> Result<(), BackupError> {
+    for name in unsupported_settings(entry) {
+        backup.record(&entry.table_row, RowOutcome::Reported)?;
+        report.lose(path, format!("Coffer has no setting {name}, so the mount works without it"));
+    }
+    Ok(())
 }
 
 /// Returns the names of tuned settings that Coffer doesn't have.
@@ -186,6 +223,7 @@ fn row_of(entry: &SourceMount, class: MountClass) -> MountEntry {
         options: entry.options.clone().filter(|options| !options.is_empty()),
         seal_wrap: entry.seal_wrap,
         external_entropy_access: entry.external_entropy_access,
+        plugin: None,
         config: MountConfig {
             default_lease_ttl: ttl(config.default_lease_ttl),
             max_lease_ttl: ttl(config.max_lease_ttl),

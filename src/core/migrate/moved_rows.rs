@@ -15,6 +15,7 @@ const MOVED: &[(&str, &str)] = &[
     ("lease/token/", "leases"),
     ("mount/", "mounts"),
     ("namespace/", "namespaces"),
+    ("plugin/", "plugins"),
     ("policy/", "policies"),
     ("quota/config", "quotas"),
     ("quota/lease-count/", "quotas"),

@@ -13,8 +13,7 @@ const LOSSES: &[(&str, &str, &str)] = &[
 const SETTINGS: &[(&str, &str, &str)] = &[
     ("sys/quotas/lease-count/", "sys/quotas/lease-count/", "create the quota again"),
     ("core/login/lockedUsers/", "locked users", "they can log in again"),
-    ("core/plugin-catalog/", "sys/plugins/catalog/", "Coffer runs no external plugins, so they can't be enabled"),
-    ("core/plugin-runtime-catalog/", "sys/plugins/runtimes/catalog/", "Coffer runs no external plugins, so it needs no runtimes"),
+    ("core/plugin-runtime-catalog/", "sys/plugins/runtimes/catalog/", "Coffer runs no plugins in containers, so it needs no runtimes"),
     (
         "core/raft/autopilot/configuration",
         "sys/storage/raft/autopilot/configuration",

@@ -21,6 +21,7 @@ use crate::base::keys;
 use coffer_crypto::hash::Hash;
 use coffer_crypto::mac::MacKey;
 use coffer_migrate::{BackupError, MigrationReport, MountTable, Namespace, RowOutcome, UnsealedBackup, seconds, timestamp};
+use coffer_plugin::LoginState;
 use coffer_sdk::migrate::api_fields;
 use coffer_types::{Secret, Timestamp};
 
@@ -79,6 +80,30 @@ struct SourceAuth {
     max_ttl: u64,
     renewable: bool,
     internal_data: Option<Map<String, Value>>,
+    alias: Option<SourceAlias>,
+    group_aliases: Option<Vec<SourceAlias>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SourceAlias {
+    name: String,
+    metadata: Option<BTreeMap<String, String>>,
+}
+
+impl SourceAuth {
+    /// Returns the data for renewals. `plugin_path`: the path of the login at an external plugin.
+    fn into_internal(self, plugin_path: Option<String>) -> Map<String, Value> {
+        let Some(path) = plugin_path else { return self.internal_data.unwrap_or_default() };
+        let alias = self.alias.unwrap_or_default();
+        coffer_types::fields_of(&LoginState {
+            path,
+            internal_data: Value::from(self.internal_data).to_string(),
+            alias: alias.name,
+            alias_metadata: alias.metadata.unwrap_or_default(),
+            groups: self.group_aliases.into_iter().flatten().map(|group| group.name).collect(),
+        })
+    }
 }
 
 pub(super) fn migrate(
@@ -202,7 +227,7 @@ fn entry_of(
         role: token.role.clone(),
         bound_cidrs: token.bound_cidrs.clone().unwrap_or_default(),
         entity_id: token.entity_id.clone(),
-        internal: auth.internal_data.unwrap_or_default(),
+        internal: auth.into_internal(mount.and_then(|mount| mount.path_in_plugin(&token.path))),
         ..TokenEntry::default()
     })
 }

@@ -127,6 +127,7 @@ pub(crate) fn default_row(kind: &str) -> MountEntry {
         seal_wrap: false,
         external_entropy_access: false,
         config: MountConfig { token_type: token_type.to_owned(), ..MountConfig::default() },
+        plugin: None,
     }
 }
 

@@ -299,7 +299,8 @@ mod tests {
         };
         world.write(disable).await.unwrap();
         let system = SystemTtls { default: mount.default_ttl, max: mount.max_ttl };
-        let mounts = Arc::new(MountTable::new(world.node.context.clone(), coffer_auth::ALL, system, None));
+        let mounts =
+            Arc::new(MountTable::new(world.node.context.clone(), coffer_auth::ALL, system, None, coffer_plugin::HostConfig::default()));
         mounts.load().await.unwrap();
         Sweeper::new(world.node.context.clone(), mounts, world.leases.clone(), world.identities.clone()).sweep_all().await.unwrap();
         world.find(&token).is_some()
@@ -326,7 +327,8 @@ mod tests {
         };
         world.write(write).await.unwrap();
         let system = SystemTtls { default: Ttl(3600), max: Ttl(3600) };
-        let mounts = Arc::new(MountTable::new(world.node.context.clone(), coffer_engines::ALL, system, None));
+        let mounts =
+            Arc::new(MountTable::new(world.node.context.clone(), coffer_engines::ALL, system, None, coffer_plugin::HostConfig::default()));
         let sweeper = Sweeper::new(world.node.context.clone(), mounts, world.leases.clone(), world.identities.clone());
         sweeper.adopt_orphans().unwrap();
         sweeper.sweep_all().await.unwrap();

@@ -7,6 +7,7 @@ use super::built_in::OF_CORE;
 use super::{MountBackend, MountEntry, MountTable, MountedEngine, Router, all_paths, full_path};
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
+use coffer_plugin::PluginMount;
 use coffer_sdk::{Mount, MountClass};
 use coffer_types::{KeyPrefix, MountId, Namespace, NamespaceId, RowKey, Scope, Ttl};
 
@@ -102,14 +103,15 @@ impl MountTable {
         let (namespace, path) = (&mounted.mount.namespace, mounted.mount.local_path().trim_end_matches('/'));
         for scope in [Scope::Local, Scope::Shared] {
             let row: Option<MountEntry> = then.get_json(&keys::mount(scope, &namespace.id, mounted.class, path))?;
-            if let Some(row) = row.filter(|row| row.kind == mounted.row.kind) {
+            if let Some(row) = row.filter(|row| row.kind == mounted.row.kind && row.plugin.is_none()) {
                 return Ok(self.open(scope, namespace, mounted.class, path, row));
             }
         }
         Ok(None)
     }
 
-    /// Opens the engine of a row. `None`, with an error in the log, if this node doesn't support the type.
+    /// Opens the engine of a row. `None`, with an error in the log, if this node doesn't support the type. The row of an external
+    /// plugin must be the committed one.
     pub(crate) fn open(
         &self,
         scope: Scope,
@@ -133,7 +135,13 @@ impl MountTable {
             entropy: self.context.entropy.clone(),
             connector: Arc::new(super::connector::FencedConnector(self.context.clone())),
             passwords: self.passwords.in_namespace(&namespace.id),
+            database_plugins: Some(self.plugins.databases.clone()),
         };
+        if row.plugin.is_some() {
+            let plugin = self.plugins.open(class, &mount, keys::mount(scope, &namespace.id, class, path), &row);
+            let opened = MountBackend::Engine(PluginMount::kind(class), plugin.supervisor.clone());
+            return Some(MountedEngine { class, mount, row, opened, plugin: Some(plugin) });
+        }
         let kind = if namespace.is_root() { &row.kind } else { row.kind.strip_prefix("ns_").unwrap_or(&row.kind) };
         let opened = match (class, kind) {
             (MountClass::Secret, "system") => MountBackend::System,
@@ -147,7 +155,7 @@ impl MountTable {
                 MountBackend::Engine(kind, (kind.open)(mount.clone()))
             }
         };
-        Some(MountedEngine { class, mount, row, opened })
+        Some(MountedEngine { class, mount, row, opened, plugin: None })
     }
 }
 

@@ -12,6 +12,7 @@ mod cleanup;
 mod connector;
 mod load;
 mod periodic;
+mod plugins;
 mod revoker;
 pub mod router;
 mod row;
@@ -28,8 +29,10 @@ pub(crate) use built_in::default_row;
 pub use cleanup::Sweeper;
 use load::MountLocation;
 pub use periodic::{PeriodicRunner, PeriodicSchedule};
+pub(crate) use plugins::catalog;
+pub use plugins::{LeaseForwarder, MountedPlugin, Plugins};
 pub use router::{MountConflict, Router};
-pub use row::{MountBackend, MountConfig, MountEntry, MountTombstone, MountedEngine, SystemTtls};
+pub use row::{ExternalPlugin, MountBackend, MountConfig, MountEntry, MountTombstone, MountedEngine, SystemTtls};
 pub use service::MountTableService;
 pub use settings::{Cors, DEFAULT_AUDITED_HEADERS, RuntimeSettings, read_audited_headers};
 
@@ -37,6 +40,7 @@ use crate::access::password_policy::PasswordPolicyStore;
 use crate::base::{DerivedState, Namespaces, NodeContext, RowSet, SealedError, WriteError, keys};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::Entropy;
+use coffer_plugin::HostConfig;
 use coffer_sdk::{EngineError, EngineKind, MountClass};
 use coffer_state_machine::{AppliedEntry, ReplicationRole};
 use coffer_types::limits::PAGE_NAMES_MAX;
@@ -133,6 +137,7 @@ pub struct MountTable {
     system: SystemTtls,
     dev_kv: Option<&'static str>,
     passwords: Arc<PasswordPolicyStore>,
+    plugins: Plugins,
     cache: Arc<CachedTable>,
     /// Held during a refresh: one at a time.
     replacing: Mutex<()>,
@@ -140,14 +145,26 @@ pub struct MountTable {
 
 impl MountTable {
     /// Creates an empty table.
-    pub fn new(context: Arc<NodeContext>, kinds: &'static [&'static EngineKind], system: SystemTtls, dev_kv: Option<&'static str>) -> Self {
+    pub fn new(
+        context: Arc<NodeContext>,
+        kinds: &'static [&'static EngineKind],
+        system: SystemTtls,
+        dev_kv: Option<&'static str>,
+        host: HostConfig,
+    ) -> Self {
         let cache = Arc::<CachedTable>::default();
         let of_scope = |scope| [keys::all_mounts(scope), keys::mount_tombstones(scope)].map(RowSet::from);
         let of_namespaces = [keys::namespaces(), keys::namespace_tombstones()].map(RowSet::from);
         let rows = [RowSet::Engines].into_iter().chain(of_scope(Scope::Shared)).chain(of_scope(Scope::Local)).chain(of_namespaces);
         context.caches.register("mounts", rows, &cache);
         let passwords = Arc::new(PasswordPolicyStore::new(context.clone()));
-        Self { passwords, context, kinds, system, dev_kv, cache, replacing: Mutex::default() }
+        let plugins = Plugins::new(context.clone(), host, Arc::downgrade(&cache));
+        Self { passwords, plugins, context, kinds, system, dev_kv, cache, replacing: Mutex::default() }
+    }
+
+    /// Returns the external plugins.
+    pub fn plugins(&self) -> &Plugins {
+        &self.plugins
     }
 
     /// Returns all engine types.
@@ -160,9 +177,9 @@ impl MountTable {
         self.kinds.iter().copied().find(|kind| kind.class == class && kind.is_called(name))
     }
 
-    /// Reports whether user lockout applies to the engine type.
-    pub fn is_lockable(&self, class: MountClass, name: &str) -> bool {
-        self.kind(class, name).is_some_and(|kind| kind.login.is_some())
+    /// Reports whether user lockout applies to the mount.
+    pub fn is_lockable(&self, class: MountClass, row: &MountEntry) -> bool {
+        row.plugin.is_none() && self.kind(class, &row.kind).is_some_and(|kind| kind.login.is_some())
     }
 
     /// Returns all namespaces.
@@ -235,6 +252,7 @@ impl MountTable {
         if !self.context.store.dr_role().is_secondary() {
             self.write_defaults().await?;
         }
+        self.plugins.activate();
         self.load_cache().map_err(|error| match error {
             MountTableError::Sealed(sealed) => WriteError::Sealed(sealed),
             MountTableError::NotActive => WriteError::Sealed(SealedError),
@@ -266,6 +284,7 @@ impl MountTable {
         *self.pending() = PendingInvalidations::default();
         self.cache.is_stale.store(false, Ordering::Release);
         self.cache.router.store(Arc::new(Router::default()));
+        self.plugins.deactivate();
     }
 
     fn refresh(&self) -> Result<(), MountTableError> {
@@ -302,6 +321,7 @@ impl MountTable {
         // Store the table before resetting the flag: a request that finds no flag finds the new table. Concurrent changes keep the flag
         // set.
         self.cache.router.store(Arc::new(table));
+        self.plugins.reconcile(&self.cache.router.load());
         if !pending.all && pending.keys.is_empty() {
             self.cache.is_stale.store(false, Ordering::Release);
         }

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::{Map, Value};
+use tokio::sync::Semaphore;
 
-use super::{MountTable, MountedEngine, Router};
+use super::{MountTable, MountedEngine, MountedPlugin, Router};
 use crate::access::Lease;
 use crate::access::ttl::TtlLimits;
-use crate::access::{MountDirectory, MountInfo};
+use crate::access::{MountDirectory, MountInfo, Renewed};
 use coffer_barrier::Txn;
+use coffer_plugin::TokenRenewal;
 use coffer_sdk::{Backend, EngineError, EngineKind, ExternalTask, Grant, PeriodicContext, RenewalRequest};
-use coffer_types::{Scope, Timestamp};
+use coffer_types::{Scope, Timestamp, Ttl};
 
 #[async_trait]
 impl MountDirectory for MountTable {
@@ -20,6 +22,9 @@ impl MountDirectory for MountTable {
         self.context.permit_external_change(Scope::Local).await?;
         let table = self.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
         let Some((mounted, (kind, engine))) = of(&table, &lease.mount_id) else { return Ok(()) };
+        if let Some(plugin) = &mounted.plugin {
+            return self.plugins.revoke(plugin, lease).await;
+        }
         let mount = &mounted.mount;
         let is_copy = mount.scope == Scope::Shared && !self.context.store.capabilities().may_write(Scope::Shared);
         let due = PeriodicContext { mount, now: self.context.now(), is_copy };
@@ -32,6 +37,20 @@ impl MountDirectory for MountTable {
         let Some((mounted, (kind, engine))) = of(&table, &lease.mount_id) else { return Ok(()) };
         let mount = &mounted.mount;
         engine.engine().renew(&lease.spec(), until, &mut txn.storage(&mount.id, mount.scope, kind.local)).await
+    }
+
+    async fn renew_at_plugin(&self, lease: &Lease, increment: Ttl) -> Result<Option<Renewed>, EngineError> {
+        let Some(plugin) = self.plugin_of(&lease.mount_id)? else { return Ok(None) };
+        self.plugins.renew(&plugin, lease, increment).await.map(Some)
+    }
+
+    async fn renew_token_at_plugin(&self, mount_id: &str, renewal: TokenRenewal<'_>) -> Result<Option<Grant>, EngineError> {
+        let Some(plugin) = self.plugin_of(mount_id)? else { return Ok(None) };
+        self.plugins.renew_token(&plugin, renewal).await.map(Some)
+    }
+
+    fn revocation_permits(&self, mount_id: &str) -> Option<Arc<Semaphore>> {
+        self.plugins.revocation_permits(self.router().ok()?.by_id(mount_id)?)
     }
 
     async fn run_external_task(
@@ -86,6 +105,14 @@ impl MountDirectory for MountTable {
     }
 }
 
+impl MountTable {
+    /// Returns the external plugin of the mount with this id.
+    fn plugin_of(&self, mount_id: &str) -> Result<Option<Arc<MountedPlugin>>, EngineError> {
+        let table = self.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        Ok(table.by_id(mount_id).and_then(|mounted| mounted.plugin.clone()))
+    }
+}
+
 /// Returns the mount with this id, and its engine.
 fn of<'t>(table: &'t Router, mount_id: &str) -> Option<(&'t MountedEngine, (&'static EngineKind, &'t Arc<dyn Backend>))> {
     let mounted = table.by_id(mount_id)?;
@@ -116,7 +143,7 @@ mod tests {
         };
         node.context.write(write).await.unwrap();
         let system = SystemTtls { default: Ttl(100_000), max: Ttl(100_000) };
-        let mounts = Arc::new(MountTable::new(node.context.clone(), coffer_auth::ALL, system, None));
+        let mounts = Arc::new(MountTable::new(node.context.clone(), coffer_auth::ALL, system, None, coffer_plugin::HostConfig::default()));
         mounts.load().await.unwrap();
         assert_eq!(mounts.limits("moved", "auth/up/login/a").unwrap().max, Ttl(3600));
         assert!(mounts.limits("gone", "auth/up/login/a").is_none());

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::MountedPlugin;
 use coffer_sdk::{Backend, EngineKind, Mount, MountClass};
 use coffer_types::{NamespaceId, RowKey, Scope, Ttl};
 
@@ -36,6 +37,21 @@ pub struct MountEntry {
     /// Settings that `tune` changes.
     #[serde(default)]
     pub config: MountConfig,
+    /// Present if the type names an external plugin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plugin: Option<ExternalPlugin>,
+}
+
+/// Settings of a mount of an external plugin.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ExternalPlugin {
+    /// Version in the catalog, unless another one is pinned. May be empty.
+    pub version: String,
+    /// Id of the mount for the plugin.
+    pub backend_uuid: String,
+    /// Id of the last global reload.
+    pub reload_id: String,
 }
 
 /// Settings that `tune` changes. Absent lists were never set.
@@ -46,7 +62,7 @@ pub struct MountConfig {
     pub default_lease_ttl: u64,
     /// Maximum TTL in seconds; zero for the system's.
     pub max_lease_ttl: u64,
-    /// Stored and returned without effect.
+    /// Only external plugins have caches that it disables.
     pub force_no_cache: bool,
     /// Empty, `unauth` or `hidden`.
     pub listing_visibility: String,
@@ -95,6 +111,8 @@ pub struct MountedEngine {
     pub row: MountEntry,
     /// Request handler.
     pub opened: MountBackend,
+    /// The external plugin behind `opened`.
+    pub plugin: Option<Arc<MountedPlugin>>,
 }
 
 /// Request handler of a mount.

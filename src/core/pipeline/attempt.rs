@@ -87,6 +87,10 @@ impl Pipeline {
         may_combine: bool,
     ) -> Result<Option<Response>, RequestError> {
         let (routed, leadership) = self.route_as_leader(ctx, may_combine.then_some(&*row_lock)).await?;
+        if let Some(plugin) = routed.plugin() {
+            // Boxed: the future would make every request larger.
+            return Box::pin(self.serve_plugin(ctx, plugin, trail)).await;
+        }
         let outcome = self.run_routed(ctx, routed, &leadership, trail, row_lock).await;
         match &outcome {
             // Discloses nothing, and an unknown outcome must stay unknown.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 
 use crate::access::token::client_id;
-use crate::api::builtin_version;
+use crate::api::running_version;
 use crate::audit::ActiveDevices;
 use crate::base::{RequestError, Response};
 use crate::mounts::{MountTableError, MountedEngine};
@@ -110,6 +110,11 @@ impl<'r> AuditTrail<'r> {
         self.has_limited_token
     }
 
+    /// Records that the use of the token is committed, so that a rejection consumes no other.
+    pub(super) fn set_use_consumed(&mut self) {
+        self.has_limited_token = false;
+    }
+
     /// Records the request, once for all retries.
     pub(super) async fn record_request(&mut self, _: &Permit) -> Result<(), RequestError> {
         if !self.is_logged {
@@ -192,7 +197,7 @@ impl<'r> AuditTrail<'r> {
         if devices.is_empty() {
             return Ok(());
         }
-        let version = builtin_version();
+        let version = self.mounted.as_deref().map(running_version).unwrap_or_default();
         let mount = self.mounted.as_ref().map(|mounted| RequestMount {
             mount_point: &mounted.mount.path,
             mount_type: &mounted.row.kind,

@@ -36,7 +36,7 @@ impl Pipeline {
             rows.clone().filter(|(_, exists)| *exists).filter_map(|((id, name), _)| Some((id, version_row(name)?.0))).collect();
         for ((id, name), exists) in rows {
             self.events.publish(|| {
-                let mounted = router.by_id(id)?;
+                let mounted = router.by_id(id).filter(|mounted| mounted.plugin.is_none())?;
                 let (path, version) = request_of_row(is_version_2(&mounted.mount), name, exists, |secret| written.contains(&(id, secret)))?;
                 event(mounted, &path, if exists { Update } else { Delete }, version)
             });

@@ -82,6 +82,18 @@ impl Pipeline {
         }
     }
 
+    /// Consumes a use of the request's token in a transaction of its own. Returns the token afterwards; `None` if its uses are unlimited.
+    pub(super) async fn commit_token_use(&self, request: &AuthorizedRequest<'_>) -> Result<Option<ValidToken>, RequestError> {
+        let (ctx, is_limited) = (request.ctx, request.identity.token.as_ref().is_some_and(|token| token.entry.is_limited));
+        let Some(token) = ctx.request.token.as_ref().filter(|_| is_limited) else { return Ok(None) };
+        let consumed = self.context.write(|txn| {
+            let mut token = self.tokens.identify(txn, token, &ctx.request.connection, ctx.now)?;
+            self.tokens.consume_use(txn, &mut token, ctx.now)?;
+            Ok(Some(token))
+        });
+        Ok(consumed.await?)
+    }
+
     /// Consumes a use of the token of a rejected request, in a transaction of its own: the transaction of the request was dropped.
     ///
     /// # Errors

@@ -88,7 +88,8 @@ impl Pipeline {
                 response.warnings.extend(lease.warnings);
             }
             Body::Auth(auth) => response.auth = Some(*auth),
-            Body::Renewed { lease_id, renewable, lease_duration } => {
+            Body::Renewed { lease_id, renewable, lease_duration, data } => {
+                response.data = data;
                 response.lease_id = lease_id;
                 response.renewable = renewable;
                 response.lease_duration = lease_duration;

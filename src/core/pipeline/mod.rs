@@ -15,7 +15,8 @@
 //! One request is one transaction: every stage reads and writes in it. Optimistic concurrency: on a conflict the request runs again, up to
 //! a limit. A write with an unknown outcome is reported as such and never retried.
 //!
-//! The active node runs all requests, and standbys those that write nothing (`standby`).
+//! The active node runs all requests, and standbys those that write nothing (`standby`). External plugins run outside the transaction
+//! (`plugin`).
 //!
 //! Not here: rules for tokens, policies, leases and wrapping (`access`), the router (`mounts`).
 
@@ -36,6 +37,7 @@ mod login;
 mod mount_metrics;
 mod namespace;
 mod permit;
+mod plugin;
 mod primary;
 mod quota;
 mod recover;
@@ -198,8 +200,8 @@ impl Pipeline {
         Ok(self.route(request)?.mounted.is_some_and(|mounted| mounted.row.config.has_flag(MountConfig::TRIM_SLASHES)))
     }
 
-    /// Reports whether the endpoint of `request` needs no token.
+    /// Reports whether the endpoint of `request` needs no token. That of a plugin may turn out to need none.
     pub fn needs_no_token(&self, request: &Request) -> bool {
-        self.route(request).is_ok_and(|routed| routed.access() == Access::Unauthenticated)
+        self.route(request).is_ok_and(|routed| routed.access() == Access::Unauthenticated || routed.plugin().is_some())
     }
 }

@@ -32,7 +32,7 @@ impl Permit {
         operation: Operation,
         leadership: &'r Leadership,
     ) -> AuthorizedRequest<'r> {
-        AuthorizedRequest { ctx, target, identity, operation, leadership, permit: self }
+        AuthorizedRequest { ctx, target, identity, operation, leadership, plugin_role: None, permit: self }
     }
 }
 
@@ -46,6 +46,8 @@ pub(super) struct AuthorizedRequest<'r> {
     /// Operation of the request, after the existence check.
     pub(super) operation: Operation,
     pub(super) leadership: &'r Leadership,
+    /// Role of a login at an external plugin, if a lease count quota depends on it.
+    pub(super) plugin_role: Option<String>,
     permit: Permit,
 }
 

@@ -41,7 +41,11 @@ impl Pipeline {
             if rules.config.exempts(path) {
                 return RateLimitDecision::default();
             }
-            let role = request.filter(|_| rules.rate_limits.tell_roles(path)).and_then(|request| self.role_of(request));
+            let role = match request.filter(|_| rules.rate_limits.tell_roles(path)) {
+                // Boxed: the future would make every request larger.
+                Some(request) => Box::pin(self.role_of(request)).await,
+                None => None,
+            };
             let Some(limit) = rules.rate_limits.find(&self.namespace_of(path), path, role.as_deref()) else {
                 return RateLimitDecision::default();
             };
@@ -66,8 +70,11 @@ impl Pipeline {
     }
 
     /// Returns the role of a login; none if it cannot be read, which rejects no request here.
-    fn role_of(&self, request: &Request) -> Option<String> {
+    async fn role_of(&self, request: &Request) -> Option<String> {
         let routed = self.route(request).ok()?;
+        if routed.plugin().is_some() {
+            return self.plugin_role(request, routed.known_target()?).await;
+        }
         login_role(request, routed.known_target()?, &mut self.context.begin().ok()?).ok()?
     }
 
@@ -98,7 +105,7 @@ impl Pipeline {
         let AuthorizedRequest { ctx, target, identity, .. } = request;
         let path = ctx.request.path.as_str();
         let role = if rules.lease_counts.tell_roles(path) { login_role(ctx.request, target, txn)? } else { None };
-        let quota = rules.lease_counts.find(&target.mounted.mount.namespace.path, path, role.as_deref());
+        let quota = rules.lease_counts.find(&target.mounted.mount.namespace.path, path, role.as_deref().or(request.plugin_role.as_deref()));
         if let Some(role) = quota.map(|quota| &quota.rule.place.role).filter(|role| !role.is_empty()) {
             leases.extend(count_for_role(txn, &leases, &format!("{}{role}", target.mounted.mount.path))?);
         }

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::namespace::{check_chroot, check_lock, is_in_namespaces};
 use super::{Pipeline, RequestContext};
 use crate::base::{RequestError, SystemBackend};
-use crate::mounts::{MountBackend, MountTableError, MountedEngine};
+use crate::mounts::{MountBackend, MountTableError, MountedEngine, MountedPlugin};
 use coffer_sdk::{
     Access, Backend, Call, Caller, Captures, EngineError, EngineKind, LoginRules, Operation, Permissions, Request, Route, RouteError,
     WriteScope, field_warnings, reject_unknown_fields, replace_nulls,
@@ -137,6 +137,10 @@ impl<'c> RoutedRequest<'c> {
     /// Returns the endpoint, if there is one.
     pub(super) fn known_target(&self) -> Option<&RouteTarget<'c>> {
         self.target.as_ref().ok()
+    }
+
+    pub(super) fn plugin(&self) -> Option<&Arc<MountedPlugin>> {
+        self.mounted.as_ref()?.plugin.as_ref()
     }
 
     pub(super) fn route(&self) -> Option<&'static Route> {

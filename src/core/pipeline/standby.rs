@@ -155,7 +155,7 @@ fn may_run(request: &Request, target: &RouteTarget<'_>) -> bool {
         }
         _ => false,
     };
-    only_reads && !has_own_rules && !is_wrapped && !request.headers.contains_key(CONSISTENCY_HEADER)
+    only_reads && target.mounted.plugin.is_none() && !has_own_rules && !is_wrapped && !request.headers.contains_key(CONSISTENCY_HEADER)
 }
 
 /// Reports whether later stages would write: leases, tokens, wrapped responses, external tasks.

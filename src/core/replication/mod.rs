@@ -26,6 +26,7 @@ pub mod filter;
 mod lag_probe;
 mod log_type;
 pub mod membership;
+pub mod plugin_files;
 mod primary;
 #[cfg(any(test, fuzzing))]
 pub mod properties;
@@ -107,6 +108,8 @@ pub struct ReplicationDeps {
     pub mounts: Arc<MountTable>,
     /// Revokes the leases of mounts that the primary removes.
     pub leases: Arc<LeaseManager>,
+    /// Calls the other nodes of this cluster.
+    pub upstream: Arc<dyn Upstream>,
     /// Tracks which writes secondaries have confirmed.
     pub gate: Arc<SyncGate>,
 }
@@ -127,6 +130,7 @@ pub struct Replication {
     snapshots: Arc<Snapshots>,
     mounts: Arc<MountTable>,
     leases: Arc<LeaseManager>,
+    upstream: Arc<dyn Upstream>,
     gate: Arc<SyncGate>,
     /// Of performance replication: DR replication.
     dr: OnceLock<Weak<Self>>,
@@ -169,6 +173,7 @@ impl Replication {
             snapshots,
             mounts,
             leases,
+            upstream,
             gate,
         } = parts;
         let replication = Arc::new(Self {
@@ -186,6 +191,7 @@ impl Replication {
             snapshots,
             mounts,
             leases,
+            upstream,
             gate,
             dr: OnceLock::new(),
             dev_root_token: OnceLock::new(),

@@ -13,8 +13,10 @@ use serde_json::{Map, Value};
 use super::failover::fence::{FenceError, PromotionAck, PromotionNotice};
 use super::failover::history::HistoryResponse;
 use super::membership::discovery::SiteState;
+use super::plugin_files::FileReport;
 use crate::base::Durability;
 use coffer_crypto::cert::PeerCredentials;
+use coffer_plugin::PluginFile;
 use coffer_raft::Member;
 use coffer_replication::AuditTrialResult;
 use coffer_sdk::{ByteStream, Caller, Operation, Request, StreamedBody};
@@ -206,6 +208,11 @@ pub trait Upstream: Send + Sync + 'static {
         let (_, _) = (node, request);
         Err(ForwardError::Unreachable("nodes cannot be asked".to_owned()))
     }
+    /// Checks that another node of this cluster has the binaries of plugins.
+    async fn check_plugins(&self, node: &Member, files: &[PluginFile]) -> FileReport {
+        let (_, _) = (node, files);
+        FileReport::Unknown("nodes cannot be asked".to_owned())
+    }
     /// Lets another node of this cluster test an audit device.
     async fn try_audit(&self, node: &Member, kind: &str, options: &BTreeMap<String, String>) -> AuditTrialResult {
         let (_, _, _) = (node, kind, options);
@@ -306,6 +313,10 @@ pub trait PeerNodeService: Send + Sync + 'static {
     async fn issue(&self, name: &str) -> Result<PeerCredentials, String>;
     /// Reloads the cluster's certificate authorities if they have changed. Does nothing on a sealed node.
     async fn learn(&self) {}
+    /// Returns for each file why this node can't run it, or an empty text.
+    async fn check_plugins(&self, files: Vec<PluginFile>) -> Vec<String> {
+        vec!["this node runs no plugins".to_owned(); files.len()]
+    }
     /// Tests an audit device for the active node.
     async fn try_audit(&self, kind: String, options: BTreeMap<String, String>) -> AuditTrialResult;
     /// Stores and publishes this node's renewed certificate.

@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::plugin::DatabaseError;
-use super::{Database, connection_url, name, password, plugin, statement};
+use super::{Database, connection_url, fields, name, password, plugin, statement};
 use coffer_sdk::toolkit::StoredObject;
 use coffer_sdk::toolkit::username_template::{self, UsernameContext};
-use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage};
+use coffer_sdk::{Call, EngineError, FieldData, Mount, Reply, Storage};
 use coffer_types::{Secret, object};
 
 /// Fields that are never returned.
@@ -19,7 +19,10 @@ const SECRETS: [&str; 7] =
 #[serde(default)]
 pub(super) struct ConnectionConfig {
     pub(super) plugin_name: String,
-    plugin_version: String,
+    pub(super) plugin_version: String,
+    /// Whether the plugin is one of the catalog.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_external: bool,
     allowed_roles: Vec<String>,
     pub(super) skip_static_role_import_rotation: bool,
     pub(super) root_rotation_statements: Vec<String>,
@@ -33,6 +36,22 @@ pub(super) struct ConnectionConfig {
 }
 
 impl ConnectionConfig {
+    /// Applies `plugin_name` and `plugin_version`. While both stay the same, so does the choice between built-in and external.
+    fn select_plugin(&mut self, mount: &Mount, data: &FieldData) -> Result<(), EngineError> {
+        let name = data.text("plugin_name")?.unwrap_or_else(|| self.plugin_name.clone());
+        let version = match data.text("plugin_version")? {
+            version if name != self.plugin_name => version.unwrap_or_default(),
+            Some(version) if version != self.plugin_version => version,
+            _ => return Ok(()),
+        };
+        let external = mount.database_plugins.as_ref().map(|catalog| catalog.select(&name, &version)).transpose()?.flatten();
+        if external.is_none() && !version.is_empty() && !version.contains("+builtin") {
+            return Err(EngineError::invalid("plugin_version is not supported for a built-in plugin"));
+        }
+        (self.plugin_name, self.is_external, self.plugin_version) = (name, external.is_some(), external.unwrap_or(version));
+        Ok(())
+    }
+
     /// Returns the fields of the plugin.
     pub(super) fn details(&self) -> FieldData {
         FieldData(self.details.clone())
@@ -157,17 +176,11 @@ pub(super) fn required(storage: &mut Storage<'_>, name: &str) -> Result<Connecti
 pub(super) async fn write(engine: &Database, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let (name, data) = (name(call)?, call.data());
     let mut connection: ConnectionConfig = ConnectionConfig::load(storage, name)?.unwrap_or_default();
-    if let Some(plugin) = data.text("plugin_name")? {
-        connection.plugin_name = plugin;
-    }
+    connection.select_plugin(call.mount, data)?;
+    let declared = if connection.is_external { fields::EXTERNAL_CONNECTION } else { fields::CONNECTION };
+    declared.check(data)?;
     if connection.plugin_name.is_empty() {
         return Err(EngineError::invalid("empty plugin name"));
-    }
-    if let Some(version) = data.text("plugin_version")? {
-        if !version.is_empty() && !version.contains("+builtin") {
-            return Err(EngineError::invalid("plugin_version is not supported: Coffer has only built-in plugins"));
-        }
-        connection.plugin_version = version;
     }
     if let Some(roles) = data.texts("allowed_roles")? {
         connection.allowed_roles = roles;
@@ -182,20 +195,23 @@ pub(super) async fn write(engine: &Database, call: &Call<'_>, storage: &mut Stor
         connection.password_policy = policy;
         password::generate(call.mount, &connection)?;
     }
-    for field in super::fields::DETAILS {
+    if data.get("password").is_some() {
+        connection.next_password = None;
+    }
+    connection.skips_verification = data.flag("verify_connection")?.map_or(connection.skips_verification, |verifies| !verifies);
+    if connection.is_external {
+        return write_external(engine, call, connection, storage).await;
+    }
+    for field in fields::DETAILS {
         if let Some(value) = data.get(field.name) {
             connection.details.insert(field.name.to_owned(), value.clone());
         }
-    }
-    if data.get("password").is_some() {
-        connection.next_password = None;
     }
     let failure = |error: EngineError| EngineError::invalid(format!("error creating database object: {error}"));
     // A placeholder user, so that the other settings can be checked.
     let placeholder_user = connection.is_self_managed().then(|| connection.as_user("user", "password", None));
     let plugin = engine.plugins.open_new(name, placeholder_user.as_ref().unwrap_or(&connection)).map_err(failure)?;
     connection.check_template(call)?;
-    connection.skips_verification = data.flag("verify_connection")?.map_or(connection.skips_verification, |verifies| !verifies);
     if connection.is_verified() {
         let verified = plugin.verify().await;
         verified.map_err(|error| {
@@ -212,6 +228,23 @@ pub(super) async fn write(engine: &Database, call: &Call<'_>, storage: &mut Stor
         None | Some(0 | 4) => reply,
         Some(_) => reply.warn("protocol_version has no effect: Coffer uses version 4, which Cassandra has since 2.2"),
     })
+}
+
+async fn write_external(
+    engine: &Database,
+    call: &Call<'_>,
+    mut connection: ConnectionConfig,
+    storage: &mut Storage<'_>,
+) -> Result<Reply, EngineError> {
+    let common = fields::EXTERNAL_CONNECTION.names().unwrap_or_default();
+    connection.details.extend(call.data().0.clone().into_iter().filter(|(field, _)| field != "name" && !common.contains(&field.as_str())));
+    if connection.is_self_managed() {
+        return Err(EngineError::invalid("self_managed is not supported with an external plugin"));
+    }
+    let connected = engine.plugins.external(&connection)?.connect(connection.is_verified()).await;
+    (_, connection.details) = connected.map_err(|error| EngineError::Invalid(format!("error creating database object: {error}")))?;
+    storage.put_json(&ConnectionConfig::row(name(call)?), &connection);
+    Ok(Reply::empty())
 }
 
 /// `DELETE config/:name`. Leases of the connection cannot be revoked until it is created again.

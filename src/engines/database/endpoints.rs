@@ -19,6 +19,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
         AsyncHandler(|engine, call, storage| Box::pin(connection::write(engine, call, storage))),
     )
     .fields(fields::CONNECTION)
+    .defers_field_check()
     .exists(ConnectionConfig::exists),
     Endpoint::new("config/:name", &[Delete], "Deletes a connection.", SyncHandler(connection::delete)),
     Endpoint::new(

@@ -72,24 +72,22 @@ pub(super) const DETAILS: &[Field] = &[
 
 pub(super) const LIST: Fields =
     Fields::Typed(&[&[Field::new("after", Text, "Lists names after this one."), Field::new("limit", Integer, "Most names to list.")]]);
-pub(super) const CONNECTION: Fields = Fields::Typed(&[
-    refused::ROOT_ROTATION,
-    DETAILS,
-    &[
-        Field::new(
-            "plugin_name",
-            Text,
-            "Database product: postgresql-database-plugin, mysql-database-plugin, redis-database-plugin, mongodb-database-plugin and others. Required.",
-        ),
-        Field::new("plugin_version", Text, "Empty, or a version with +builtin: Coffer has only its own plugins."),
-        Field::new("verify_connection", Flag, "Logs in before the connection is stored, also at later writes. Default: true."),
-        Field::new("allowed_roles", List, "Roles that may use the connection, with * as a wildcard. Default: none."),
-        Field::new("skip_static_role_import_rotation", Flag, "Default of skip_import_rotation for static roles."),
-        Field::new("root_rotation_statements", Json, "Statements that change Coffer's own password. Default: the product's.")
-            .cleared_as(List),
-        Field::new("password_policy", Text, "Password policy for new passwords. Default: 20 letters, digits and a hyphen."),
-    ],
-]);
+pub(super) const CONNECTION: Fields = Fields::Typed(&[refused::ROOT_ROTATION, DETAILS, COMMON]);
+/// An external plugin receives all other fields.
+pub(super) const EXTERNAL_CONNECTION: Fields = Fields::Typed(&[refused::ROOT_ROTATION, COMMON]);
+const COMMON: &[Field] = &[
+    Field::new(
+        "plugin_name",
+        Text,
+        "Database product: postgresql-database-plugin, mysql-database-plugin, redis-database-plugin, mongodb-database-plugin and others. Required.",
+    ),
+    Field::new("plugin_version", Text, "Version of an external plugin, or one with +builtin for the built-in product."),
+    Field::new("verify_connection", Flag, "Logs in before the connection is stored, also at later writes. Default: true."),
+    Field::new("allowed_roles", List, "Roles that may use the connection, with * as a wildcard. Default: none."),
+    Field::new("skip_static_role_import_rotation", Flag, "Default of skip_import_rotation for static roles."),
+    Field::new("root_rotation_statements", Json, "Statements that change Coffer's own password. Default: the product's.").cleared_as(List),
+    Field::new("password_policy", Text, "Password policy for new passwords. Default: 20 letters, digits and a hyphen."),
+];
 pub(super) const ROLE: Fields = Fields::Typed(&[
     CREDENTIAL_TYPE,
     &[

@@ -11,7 +11,7 @@ use super::static_role::StaticRole;
 use coffer_migrate::{BackupError, seconds, timestamp};
 use coffer_sdk::migrate::{MountImport, rename};
 use coffer_sdk::toolkit::PasswordRotation;
-use coffer_sdk::{EngineError, FieldData, Storage};
+use coffer_sdk::{EngineError, FieldData, Mount, Storage};
 
 /// Names of a role's statements in rows, and in the API.
 const STATEMENTS: [(&str, &str); 4] = [
@@ -87,6 +87,18 @@ fn take_connections(import: &mut MountImport<'_>) -> Result<(), BackupError> {
         let row = row?;
         let path = &row.key[rows.len()..].to_owned();
         let mut stored: Map<String, Value> = row.json()?;
+        if let Some(connection) = external_connection(import.mount, &stored) {
+            import.write(|storage| storage.put_json(path, &connection))?;
+            import
+                .report
+                .change(format!("{}{path}", import.path), format!("the connection needs the external plugin {:?}", connection.plugin_name));
+            if ["rotation_period", "rotation_schedule"].iter().filter_map(|name| stored.get(*name)).any(|value| *value != 0 && *value != "")
+            {
+                import.lose(path, "the root password is no longer rotated on a schedule");
+            }
+            import.report.carry("database connections");
+            continue;
+        }
         if let Some(Value::Object(details)) = stored.remove("connection_details") {
             stored.extend(details);
         }
@@ -109,6 +121,18 @@ fn take_connections(import: &mut MountImport<'_>) -> Result<(), BackupError> {
         }
     }
     Ok(())
+}
+
+/// Returns the connection with its settings unchanged, if an external plugin serves it.
+fn external_connection(mount: &Mount, stored: &Map<String, Value>) -> Option<ConnectionConfig> {
+    let mut fields = stored.clone();
+    fields.retain(|_, value| !value.is_null());
+    rename(&mut fields, &[("connection_details", "details"), ("root_credentials_rotate_statements", "root_rotation_statements")]);
+    let mut connection: ConnectionConfig = serde_json::from_value(fields.into()).ok()?;
+    connection.plugin_version = mount.database_plugins.as_ref()?.select(&connection.plugin_name, &connection.plugin_version).ok()??;
+    connection.skips_verification = stored.get("verify_connection").is_some_and(|verifies| *verifies == false);
+    connection.is_external = true;
+    Some(connection)
 }
 
 fn take_static_roles(import: &mut MountImport<'_>) -> Result<(), BackupError> {

@@ -13,6 +13,7 @@ mod credential_config;
 mod credentials;
 mod elasticsearch;
 mod endpoints;
+mod external;
 mod fields;
 mod migrate;
 mod mongodb;
@@ -38,16 +39,17 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use open_plugins::OpenPlugins;
 use plugin::NewUser;
 use static_role::StaticRole;
 
+use coffer_sdk::database_plugin::UserRequest;
 use coffer_sdk::migrate::same_lease_data;
 use coffer_sdk::toolkit::{PasswordRotation, RotationLocks, name_in_path};
 use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
-use coffer_types::Timestamp;
+use coffer_types::{Timestamp, object};
 
 /// Interval between two looks for static roles whose rotation is due.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -70,7 +72,7 @@ struct Database {
 
 impl Database {
     fn new(mount: &Mount) -> Self {
-        Self { plugins: OpenPlugins::new(mount.connector.clone()), rotation_locks: RotationLocks::default() }
+        Self { plugins: OpenPlugins::new(mount), rotation_locks: RotationLocks::default() }
     }
 }
 
@@ -80,6 +82,8 @@ impl Database {
 enum DatabaseTask {
     /// Creates the user of a lease.
     CreateUser { db_name: String, user: NewUser },
+    /// Creates the user of a lease through an external plugin, which chooses the name.
+    CreateUnnamedUser { db_name: String, user: UserRequest },
     /// Changes the password of a static role.
     RotateRole { name: String },
     /// Changes the password that Coffer logs in with.
@@ -97,6 +101,11 @@ impl Engine for Database {
         match intent.parse()? {
             DatabaseTask::CreateUser { db_name, user } => {
                 self.plugins.open(storage, &db_name)?.create_user(&user).await.map_err(|error| error.of(&db_name))?;
+            }
+            DatabaseTask::CreateUnnamedUser { db_name, user } => {
+                let username =
+                    self.plugins.open(storage, &db_name)?.create_unnamed_user(&user).await.map_err(|error| error.of(&db_name))?;
+                return Ok(object(json!({ "username": username, ExternalTask::LEASE_DATA: { "username": username } })));
             }
             DatabaseTask::RotateRole { name } => rotation::run_role_rotation(self, &name, now, storage).await?,
             DatabaseTask::RotateRoot { name } => rotation::run_root_rotation(self, &name, storage).await?,

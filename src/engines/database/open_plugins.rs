@@ -8,10 +8,12 @@ use std::sync::Arc;
 use quick_cache::sync::Cache;
 
 use super::connection::{self, ConnectionConfig};
+use super::external::External;
 use super::plugin::{self, Plugin};
+use coffer_sdk::database_plugin::DatabasePlugins;
 use coffer_sdk::external::Connector;
 use coffer_sdk::toolkit::StoredObject;
-use coffer_sdk::{EngineError, Storage};
+use coffer_sdk::{EngineError, Mount, Storage};
 use coffer_types::Revision;
 
 /// Most databases of one mount in the cache.
@@ -20,11 +22,12 @@ const OPEN_MAX: usize = 1024;
 pub(super) struct OpenPlugins {
     cache: Cache<Box<str>, (Revision, Arc<dyn Plugin>)>,
     connector: Arc<dyn Connector>,
+    catalog: Option<Arc<dyn DatabasePlugins>>,
 }
 
 impl OpenPlugins {
-    pub(super) fn new(connector: Arc<dyn Connector>) -> Self {
-        Self { cache: Cache::new(OPEN_MAX), connector }
+    pub(super) fn new(mount: &Mount) -> Self {
+        Self { cache: Cache::new(OPEN_MAX), connector: mount.connector.clone(), catalog: mount.database_plugins.clone() }
     }
 
     /// Returns the database of the connection `name`.
@@ -42,8 +45,15 @@ impl OpenPlugins {
 
     /// Opens a database with settings that may not be stored yet.
     pub(super) fn open_new(&self, name: &str, connection: &ConnectionConfig) -> Result<Arc<dyn Plugin>, EngineError> {
+        if connection.is_external {
+            return Ok(Arc::new(self.external(connection)?));
+        }
         let opened = plugin::find(&connection.plugin_name).and_then(|product| (product.open)(connection, self.connector.clone()));
         opened.map_err(|error| error.of(name))
+    }
+
+    pub(super) fn external(&self, connection: &ConnectionConfig) -> Result<External, EngineError> {
+        Ok(External::new(self.catalog.clone().ok_or(EngineError::Unsupported)?, connection.clone()))
     }
 
     /// Drops the connection `name` from the cache.

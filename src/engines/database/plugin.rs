@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use super::connection::ConnectionConfig;
 use super::{cassandra, elasticsearch, mongodb, mssql, mysql, postgres, redis};
+use coffer_sdk::database_plugin::UserRequest;
 use coffer_sdk::external::Connector;
 use coffer_sdk::{EngineError, FieldData, FieldError};
 use coffer_types::{Secret, Timestamp};
@@ -50,8 +51,12 @@ pub(super) fn names() -> Vec<&'static str> {
 /// Finds a product by `plugin_name`.
 pub(super) fn find(name: &str) -> Result<&'static Product, DatabaseError> {
     let result = ALL.iter().copied().flatten().find(|product| product.name == name);
-    result
-        .ok_or_else(|| DatabaseError::Settings(format!("there is no plugin {name:?}; plugin_name must be one of: {}", names().join(", "))))
+    result.ok_or_else(|| {
+        DatabaseError::Settings(format!(
+            "there is no plugin {name:?}; plugin_name must be a registered plugin, or one of: {}",
+            names().join(", ")
+        ))
+    })
 }
 
 /// A user to create. It has all settings, so later changes of the role don't matter.
@@ -84,6 +89,11 @@ pub(super) trait Plugin: Send + Sync + 'static {
     /// Removes a user. A missing user is no error.
     async fn delete_user(&self, username: &str, statements: &[String]) -> Result<(), DatabaseError>;
 
+    /// Creates a user whose name an external plugin chooses, and returns the name. Not idempotent.
+    async fn create_unnamed_user(&self, _user: &UserRequest) -> Result<String, DatabaseError> {
+        Err(DatabaseError::changed_plugin())
+    }
+
     /// Returns the database of the user that these statements create, if the product needs it to remove the user.
     fn user_database(&self, _creation: &[String]) -> Result<Option<String>, DatabaseError> {
         Ok(None)
@@ -111,6 +121,9 @@ pub(super) enum DatabaseError {
     /// The database returned an error.
     #[error("{0}")]
     Refused(String),
+    /// The external plugin is not running.
+    #[error("{0}")]
+    PluginDown(String),
 }
 
 /// Names the required cipher suites after an alert that servers send if they have none of them.
@@ -151,6 +164,10 @@ pub(super) async fn with_timeout<T>(work: impl Future<Output = Result<T, Databas
 }
 
 impl DatabaseError {
+    pub(super) fn changed_plugin() -> Self {
+        Self::Settings("plugin_name has changed during the request, try again".to_owned())
+    }
+
     /// Removes a secret value from the text: servers may quote statements.
     pub(super) fn redact(self, secret: &str) -> Self {
         match self {
@@ -164,6 +181,7 @@ impl DatabaseError {
         match self {
             Self::Settings(text) => EngineError::Invalid(format!("database {name:?}: {text}")),
             Self::Unreachable(_) => EngineError::Unavailable(format!("database {name:?} cannot be reached: {self}")),
+            Self::PluginDown(text) => EngineError::PluginDown(format!("database {name:?}: {text}")),
             Self::Refused(text) => EngineError::AsFailure(format!("database {name:?} refused: {text}")),
         }
     }

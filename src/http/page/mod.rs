@@ -107,6 +107,7 @@ impl Node for Api {
             entropy: self.core.context().entropy.clone(),
             connector: self.core.context().connector.clone(),
             passwords: self.core.mounts().passwords().in_namespace(&NamespaceId::ROOT),
+            database_plugins: None,
         });
         table.routes().into_iter().map(|route| (route, route.fields)).collect()
     }

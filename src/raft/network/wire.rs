@@ -36,7 +36,7 @@ pub const FEATURES_REQUEST: &[u8] = b"features";
 
 /// Features that this version supports, and earlier ones don't.
 pub const FEATURES: &[&str] =
-    &[crate::DR_REPLICATION, crate::FOLLOWER_READS, crate::NAMESPACES, crate::SWITCHOVER, crate::REPLICATION_CONFIG];
+    &[crate::DR_REPLICATION, crate::FOLLOWER_READS, crate::NAMESPACES, crate::SWITCHOVER, crate::REPLICATION_CONFIG, crate::PLUGINS];
 
 /// Response to a candidate that was removed from the group by an entry that its log lacks, instead of a vote.
 pub const REMOVED: &[u8] = b"removed";

@@ -125,6 +125,8 @@ pub struct Config {
     pub disable_linearizable_reads: bool,
     /// Setting `max_concurrent_requests`; zero for the default.
     pub max_concurrent_requests: u64,
+    /// Settings of external plugins.
+    pub plugins: coffer_plugin::HostConfig,
     /// Whether `sys/metrics` is enabled.
     pub has_metrics: bool,
     /// `usage_gauge_period` of `telemetry`.
@@ -161,6 +163,7 @@ impl Default for Config {
             disable_performance_standby: false,
             disable_linearizable_reads: false,
             max_concurrent_requests: 0,
+            plugins: coffer_plugin::HostConfig::default(),
             has_metrics: true,
             usage_gauge_period: None,
             pid_file: None,

@@ -18,6 +18,8 @@ pub fn merge(config: &mut Config, file: &str, root: &Stanza) -> Result<(), Confi
     set(&mut config.cluster_name, fields.text("cluster_name")?);
     config.log.merge(&mut fields)?;
     set(&mut config.pid_file, fields.text("pid_file")?.map(PathBuf::from));
+    set(&mut config.plugins.directory, fields.text("plugin_directory")?.filter(|path| !path.is_empty()).map(PathBuf::from));
+    set(&mut config.plugins.tmpdir, fields.text("plugin_tmpdir")?.filter(|path| !path.is_empty()).map(PathBuf::from));
     put(&mut config.ui, fields.flag("ui")?);
     put(&mut config.default_lease_ttl, fields.ttl("default_lease_ttl")?);
     put(&mut config.max_lease_ttl, fields.ttl("max_lease_ttl")?);

@@ -23,6 +23,8 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("log_file", "", "File that receives a copy of standard error. Reopened on SIGHUP. `VAULT_LOG_FILE`, `-log-file`"),
             key("pid_file", "", "File for the process id"),
             key("ui", "true", "Serves the web interface at `/ui/`. `VAULT_UI`"),
+            key("plugin_directory", "", "Folder with the binaries of [external plugins](../plugins.md). Without it, none runs"),
+            key("plugin_tmpdir", "", "Folder for the sockets of plugins, with a short path. Default: `TMPDIR`, or `/tmp`"),
             key(
                 "disable_performance_standby",
                 "false",

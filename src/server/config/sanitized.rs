@@ -38,6 +38,7 @@ impl Config {
             "listeners": listeners,
             "log_format": if self.log.is_json { "json" } else { "standard" },
             "log_level": self.log.level.clone().unwrap_or_default(),
+            "plugin_directory": self.plugins.directory.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),
             "pid_file": self.pid_file.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),
             "raw_storage_endpoint": false,
             "seals": seals,

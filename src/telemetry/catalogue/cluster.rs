@@ -49,6 +49,18 @@ pub const SNAPSHOTS: &[Metric] = &[
     counter("vault.autosnapshots.save.errors", "attempts", "Failed snapshots, which are retried."),
 ];
 
+pub const PLUGINS: &[Metric] = &[
+    gauge("coffer_plugin_mounts_failed", "mounts", "Mounts that return 503 because their `plugin` doesn't start. On the active node."),
+    counter("coffer_plugin_starts_total", "processes", "Starts of a `plugin`, by `outcome`: started or failed."),
+    counter("coffer_plugin_crashes_total", "processes", "Processes of a `plugin` that exited, or failed their health check."),
+    counter(
+        "coffer_plugin_calls_failed_total",
+        "calls",
+        "Calls without a response of the `plugin`, by `reason`: timeout, connection or overload.",
+    ),
+    counter("coffer_plugin_log_lines_dropped_total", "lines", "Log lines of a `plugin` beyond 100 in a second."),
+];
+
 pub const PROCESS: &[Metric] = &[
     gauge("process_start_time_seconds", "s", "Start time of the process, since 1970."),
     gauge("process_cpu_seconds_total", "s", "CPU time of the process."),

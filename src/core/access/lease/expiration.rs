@@ -114,7 +114,7 @@ impl LeaseManager {
     ///
     /// # Errors
     /// If this node can't read or write now.
-    pub(crate) async fn run_once(&self) -> Result<Duration, EngineError> {
+    pub(crate) async fn run_once(self: &Arc<Self>) -> Result<Duration, EngineError> {
         if !self.ctx.may_revoke_leases() {
             return Ok(PAUSE_MAX);
         }
@@ -163,7 +163,7 @@ impl LeaseManager {
         }
     }
 
-    async fn sweep_one_lease(&self, due: &ExpirationEntry) -> Result<(), EngineError> {
+    async fn sweep_one_lease(self: &Arc<Self>, due: &ExpirationEntry) -> Result<(), EngineError> {
         let swept = match &due.what {
             ExpiringItem::Lease(id) => self.sweep_lease(due, id).await,
             ExpiringItem::Intent(id) => self.settle_abandoned_task(due, id).await,

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use super::sweep::ExpirationEntry;
 use super::{LeaseManager, metrics};
+use crate::access::StoredLease;
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{WriteError, keys};
 use coffer_barrier::Txn;
@@ -160,13 +161,31 @@ impl LeaseManager {
                 txn.mark_critical();
             }
             self.ctx.confirm_task(if is_shared { Scope::Shared } else { Scope::Local }, txn.is_critical()).await?;
-            let data = self.mounts.run_external_task(&stored.mount_id, &stored.intent, now, &mut txn).await?;
+            let mut data = self.mounts.run_external_task(&stored.mount_id, &stored.intent, now, &mut txn).await?;
+            if let Some(Value::Object(internal)) = data.remove(ExternalTask::LEASE_DATA) {
+                drop(row_lock);
+                return self.complete_lease(id, &stored, &internal).await.map(|()| data);
+            }
             Self::end_intent(&mut txn, id, &stored);
             if self.ctx.commit_with_lock(txn, now, &mut row_lock).await.map_err(EngineError::from)?.is_some() {
                 return Ok(data);
             }
         }
         Err(WriteError::Conflict.into())
+    }
+
+    /// Ends the task of the lease `id`, and adds its result to the lease. A conflict doesn't repeat the task.
+    async fn complete_lease(&self, id: &str, stored: &StoredExternalTask, internal: &Map<String, Value>) -> Result<(), EngineError> {
+        let written = self.ctx.write(|txn| {
+            Self::end_intent(txn, id, stored);
+            let Some(StoredLease::Secret(mut lease)) = txn.get_json(&keys::lease(id))? else {
+                return Err(EngineError::invalid_as_failure("the lease was removed while its secret was created"));
+            };
+            lease.internal.extend(internal.clone());
+            txn.put_json(keys::lease(id), &StoredLease::Secret(lease));
+            Ok(())
+        });
+        Ok(written.await?)
     }
 
     /// After a failure: revokes the lease of the task, deletes a task that can never succeed, and keeps others for a retry.

@@ -2,16 +2,18 @@
 
 use std::time::Instant;
 
+use serde_json::{Map, Value};
+
 use super::{LeaseManager, metrics};
 use crate::access::ttl;
-use crate::access::{Lease, StoredLease};
+use crate::access::{Lease, Renewed, StoredLease};
 use crate::base::keys;
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
 use coffer_types::{Timestamp, Ttl};
 
 impl LeaseManager {
-    /// Renews a lease. Returns the renewed lease and warnings.
+    /// Renews a lease. Returns the renewed lease, warnings, and a plugin's data for the client.
     ///
     /// # Errors
     /// If it can't be renewed, with a text for the client.
@@ -21,7 +23,7 @@ impl LeaseManager {
         mut lease: Lease,
         increment: Ttl,
         now: Timestamp,
-    ) -> Result<(Lease, Vec<String>), EngineError> {
+    ) -> Result<(Lease, Vec<String>, Option<Map<String, Value>>), EngineError> {
         if lease.is_irrevocable {
             return Err(EngineError::invalid("lease is expired and has failed previous revocation attempts"));
         }
@@ -32,6 +34,11 @@ impl LeaseManager {
             return Err(EngineError::invalid("lease is not renewable"));
         }
         let limits = self.mounts.limits(&lease.mount_id, &lease.path).ok_or_else(|| EngineError::invalid("lease not found"))?;
+        let data = self.mounts.renew_at_plugin(&lease, increment).await?.and_then(|Renewed { spec, data }| {
+            (lease.terms.default_secs, lease.terms.max_secs) = (spec.ttl.0, spec.max_ttl.0);
+            (lease.renewable, lease.internal) = (spec.renewable, spec.internal);
+            data
+        });
         let given = ttl::grant(limits, &lease.terms, increment, Timestamp(lease.issued_ms), now)
             .map_err(|past| EngineError::invalid(past.to_string()))?;
         let began = Instant::now();
@@ -43,6 +50,6 @@ impl LeaseManager {
         txn.put_json(keys::expiration(lease.due_ms, &lease.due_name()), &true);
         txn.put_json(keys::lease(&lease.id), &StoredLease::Secret(Box::new(lease.clone())));
         metrics::renewed(began);
-        Ok((lease, given.warnings))
+        Ok((lease, given.warnings, data))
     }
 }

@@ -1,5 +1,6 @@
 //! Processes one entry of the expiration queue: a step of a token's sweep, or an attempt to revoke a lease.
 
+use std::sync::{Arc, PoisonError};
 use std::time::Instant;
 
 use super::lookup::{LeaseRecord, find};
@@ -21,6 +22,8 @@ const ATTEMPTS_MAX: u32 = 6;
 const RETRY_DELAY_MS: u64 = 10_000;
 /// Delay of a revocation while the lease's external task still runs.
 const TASK_DELAY_MS: u64 = 2_000;
+/// Delay after which a revocation beside the queue is repeated if it has left no result: longer than the default time limit of a plugin.
+const DETACHED_DELAY_MS: u64 = 120_000;
 
 /// Entry of the expiration queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -157,7 +160,7 @@ impl LeaseManager {
     ///
     /// # Errors
     /// If neither can be stored.
-    pub(super) async fn sweep_lease(&self, due: &ExpirationEntry, id: &str) -> Result<(), EngineError> {
+    pub(super) async fn sweep_lease(self: &Arc<Self>, due: &ExpirationEntry, id: &str) -> Result<(), EngineError> {
         let now = self.ctx.now();
         let mut txn = self.begin()?;
         let lease = match find(&mut txn, id)? {
@@ -169,24 +172,53 @@ impl LeaseManager {
         };
         if txn.exists(&keys::external_task(id))? {
             // The lease's external task still runs.
-            txn.delete(due.row.clone());
-            let lease = Box::new(Lease { due_ms: now.0 + TASK_DELAY_MS, ..*lease });
-            txn.put_json(keys::expiration(lease.due_ms, &lease.due_name()), &true);
-            txn.put_json(keys::lease(id), &StoredLease::Secret(lease));
+            Self::reschedule(&mut txn, lease, now.0 + TASK_DELAY_MS);
             return self.settle(txn, now).await;
         }
         if self.abandon_if_orphaned(&mut txn, &lease) {
             return self.settle(txn, now).await;
         }
-        let began = Instant::now();
-        match self.mounts.revoke(&lease, &mut txn).await {
+        let Some(permits) = self.mounts.revocation_permits(&lease.mount_id) else { return self.revoke_expired(txn, &lease).await };
+        let permit = permits.try_acquire_owned().ok();
+        Self::reschedule(&mut txn, lease, now.0 + if permit.is_some() { DETACHED_DELAY_MS } else { TASK_DELAY_MS });
+        if let (Some(_), Some(permit)) = (self.ctx.commit(txn, now).await?, permit) {
+            let (leases, id) = (self.clone(), id.to_owned());
+            let mut background = self.background.lock().unwrap_or_else(PoisonError::into_inner);
+            while background.try_join_next().is_some() {}
+            background.spawn(async move {
+                if let Err(error) = leases.revoke_detached(&id).await {
+                    tracing::warn!(lease = id, %error, "failed to store the result of a revocation");
+                }
+                drop(permit);
+            });
+        }
+        Ok(())
+    }
+
+    fn reschedule(txn: &mut Txn, mut lease: Box<Lease>, due_ms: u64) {
+        txn.delete(keys::expiration(lease.due_ms, &lease.due_name()));
+        lease.due_ms = due_ms;
+        txn.put_json(keys::expiration(due_ms, &lease.due_name()), &true);
+        txn.put_json(keys::lease(&lease.id), &StoredLease::Secret(lease));
+    }
+
+    async fn revoke_detached(&self, id: &str) -> Result<(), EngineError> {
+        let mut txn = self.begin()?;
+        let Some(LeaseRecord::Secret(lease)) = find(&mut txn, id)? else { return Ok(()) };
+        self.revoke_expired(txn, &lease).await
+    }
+
+    async fn revoke_expired(&self, mut txn: Txn, lease: &Lease) -> Result<(), EngineError> {
+        let (id, now, began) = (lease.id.as_str(), self.ctx.now(), Instant::now());
+        match self.mounts.revoke(lease, &mut txn).await {
             Ok(()) => {
-                Self::remove(&mut txn, &lease);
+                Self::remove(&mut txn, lease);
                 metrics::revoked(began);
             }
             Err(error) => {
                 metrics::failed();
-                let failures = lease.failures + 1;
+                // A lease waits for its plugin indefinitely.
+                let failures = lease.failures + u32::from(!matches!(error, EngineError::PluginDown(_)));
                 tracing::warn!(lease = id, failures, %error, "revoking a lease failed");
                 // Discard what the engine wrote before it failed.
                 txn = self.begin()?;
@@ -195,11 +227,8 @@ impl LeaseManager {
                 if failures >= ATTEMPTS_MAX {
                     Self::mark_irrevocable(&mut txn, *lease, &error.to_string());
                 } else {
-                    txn.delete(keys::expiration(lease.due_ms, &lease.due_name()));
-                    lease.due_ms = now.0 + self.retry_delay_ms(failures);
                     lease.revoke_error = error.to_string().chars().take(crate::access::stored_lease::ERROR_CHARS_MAX).collect();
-                    txn.put_json(keys::expiration(lease.due_ms, &lease.due_name()), &true);
-                    txn.put_json(keys::lease(id), &StoredLease::Secret(lease));
+                    Self::reschedule(&mut txn, lease, now.0 + self.retry_delay_ms(failures));
                 }
             }
         }

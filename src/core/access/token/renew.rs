@@ -4,13 +4,33 @@ use std::sync::Arc;
 
 use super::entry::write_entry;
 use super::role::TokenRole;
-use super::{TokenStore, ValidToken};
+use super::{TokenEntry, TokenStore, ValidToken};
 use crate::access::ttl;
 use crate::access::ttl::TtlLimits;
 use crate::base::keys;
 use coffer_barrier::Txn;
-use coffer_sdk::EngineError;
+use coffer_plugin::TokenRenewal;
+use coffer_sdk::{ClientConnection, EngineError, Grant};
 use coffer_types::{Timestamp, Ttl};
+
+impl TokenEntry {
+    /// Describes a renewal to the external plugin that has issued the token.
+    pub fn renewal<'a>(&'a self, increment: Ttl, client: &'a ClientConnection) -> TokenRenewal<'a> {
+        let token = Grant {
+            display_name: self.display_name.clone(),
+            policies: self.policies.clone(),
+            metadata: self.meta.clone(),
+            ttl: Ttl(self.terms.default_secs),
+            max_ttl: Ttl(self.terms.max_secs),
+            explicit_max_ttl: Ttl(self.terms.explicit_max_secs),
+            period: Ttl(self.terms.period_secs),
+            bound_cidrs: self.bound_cidrs.clone(),
+            internal: self.internal.clone(),
+            ..Grant::default()
+        };
+        TokenRenewal { token, accessor: &self.accessor, entity_id: &self.entity_id, issued: Timestamp(self.issued_ms), increment, client }
+    }
+}
 
 impl TokenStore {
     /// Renews a valid token within the mount's `limits` and its own settings. Returns warnings.

@@ -124,6 +124,7 @@ impl TokenFixture {
             entropy: self.node.entropy.clone(),
             connector: self.node.context.connector.clone(),
             passwords: Arc::new(TestPasswords::default()),
+            database_plugins: None,
         }
     }
 

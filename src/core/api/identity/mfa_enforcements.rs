@@ -7,6 +7,7 @@ use crate::access::identity::rows::all_below;
 use crate::access::mfa::rows::LoginEnforcement;
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
+use crate::mounts::catalog;
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
@@ -127,7 +128,8 @@ fn write(api: &LoginEnforcementApi, call: &Call<'_>, txn: &mut Txn) -> Result<Re
         api.0.method(call, accessor)?;
     }
     for name in &rule.auth_method_types {
-        if !api.0.mounts.kinds().iter().any(|kind| kind.class == MountClass::Auth && kind.name == name) {
+        let is_plugin = !catalog::versions(txn, MountClass::Auth.into(), name)?.is_empty();
+        if !is_plugin && !api.0.mounts.kinds().iter().any(|kind| kind.class == MountClass::Auth && kind.name == name) {
             return Err(EngineError::Invalid(format!("unknown auth method type {name:?}")));
         }
     }

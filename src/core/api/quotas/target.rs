@@ -35,7 +35,7 @@ pub(super) fn read(api: &QuotasApi, data: &FieldData) -> Result<QuotaTarget, Eng
         if mounted.class != MountClass::Auth {
             return Err(EngineError::invalid(unsuitable(&mount)));
         }
-        if mounted.engine().is_none_or(|(kind, _)| kind.login_role.is_none()) {
+        if mounted.plugin.is_none() && mounted.engine().is_none_or(|(kind, _)| kind.login_role.is_none()) {
             return Err(EngineError::invalid(format!("Mount path {mount:?} does not support use with role-based quotas")));
         }
     }

@@ -12,6 +12,7 @@ use crate::base::{Durability, Footprint, NodeState, RequestError, Response, Writ
 use crate::pipeline::admission::{Arrival, caller_id};
 use crate::pipeline::durability::DURABILITY_HEADER;
 use crate::pipeline::login::{ADMIT, USE_PASSCODES};
+use crate::pipeline::plugin::LEASE_OPERATION;
 use crate::pipeline::reports::REPORT;
 use crate::pipeline::route::RoutedRequest;
 use crate::pipeline::{Pipeline, RequestContext, RequestOrigin};
@@ -37,6 +38,7 @@ impl Pipeline {
             ADMIT => return self.confirmed(self.login_entity_for_secondary(call.data)).await,
             USE_PASSCODES => return self.confirmed(self.use_passcodes_of_secondary(call.data)).await,
             REPORT => return self.confirmed(self.merge_report_of_secondary(call.data)).await,
+            LEASE_OPERATION => return Box::pin(self.run_lease_operation_of_secondary(call.data)).await,
             READ_INDEX => return self.read_index_for_secondary().await,
             _ => {}
         }
@@ -91,7 +93,7 @@ impl Pipeline {
     }
 
     /// Reports whether a request has failed without effect, because another node or cluster has taken over.
-    fn must_run_elsewhere(&self, error: &RequestError) -> bool {
+    pub(in crate::pipeline) fn must_run_elsewhere(&self, error: &RequestError) -> bool {
         let is_demoted = matches!(error, RequestError::Write(WriteError::Refused(_))) && !self.context.store.role().is_primary();
         is_demoted || error.is_leadership_lost()
     }

@@ -56,22 +56,24 @@ impl Pipeline {
 
     /// Returns the response of the primary, once the write is replicated or a timeout has expired.
     pub(in crate::pipeline) async fn response_of_primary(&self, request: &AuthorizedRequest<'_>) -> Result<Response, RequestError> {
+        request.leadership.confirm(&*self.context.raft).await?;
+        // The transaction of this request, which may contain the last use, is not committed.
+        let has_limited_token = self.commit_token_use(request).await?.is_some();
+        self.send_to_primary(request, !has_limited_token).await
+    }
+
+    /// As [`Self::response_of_primary`], after the token's use is committed.
+    pub(in crate::pipeline) async fn send_to_primary(
+        &self,
+        request: &AuthorizedRequest<'_>,
+        may_restart: bool,
+    ) -> Result<Response, RequestError> {
         let AuthorizedRequest { ctx, identity, .. } = request;
         if matches!(ctx.origin, RequestOrigin::Secondary { .. }) {
             return Err(EngineError::Unavailable("this cluster is a secondary itself".to_owned()).into());
         }
-        request.leadership.confirm(&*self.context.raft).await?;
-        let has_limited_token = identity.token.as_ref().is_some_and(|token| token.entry.is_limited);
-        if let Some(token) = ctx.request.token.as_ref().filter(|_| has_limited_token) {
-            // The transaction of this request, which may contain the last use, is not committed.
-            let consumed = self.context.write(|txn| {
-                let mut found = self.tokens.identify(txn, token, &ctx.request.connection, ctx.now)?;
-                Ok(self.tokens.consume_use(txn, &mut found, ctx.now)?)
-            });
-            consumed.await?;
-        }
         let message = PrimaryWriteRequest::of(ctx.request, &identity.caller).with_durability(requested_durability(ctx.request)?);
-        let reply = self.primary.send(message, !has_limited_token).await?;
+        let reply = self.primary.send(message, may_restart).await?;
         if reply.status >= 400 && reply.data.is_none() {
             return Err(RequestError::Upstream { status: reply.status, errors: reply.errors });
         }

@@ -10,9 +10,11 @@ use super::topology::MemberStatus;
 use super::{Member, Site};
 use crate::replication::Replication;
 use crate::replication::failover::fence::FenceError;
+use crate::replication::plugin_files::FileReports;
 use crate::replication::record::KnownPrimary;
 use crate::replication::switchover::{Handoff, SwitchoverReport, SwitchoverRequest};
 use crate::replication::sync::LogTip;
+use coffer_plugin::PluginFile;
 use coffer_sdk::EngineError;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,6 +38,8 @@ pub enum MemberRequest {
     CheckSupport,
     /// Requests the member and its DR secondaries, as voters of the failover group.
     Clusters,
+    /// Requests which of the member's nodes have these binaries.
+    CheckPlugins(Vec<PluginFile>),
 }
 
 /// The response to a [`MemberRequest`].
@@ -50,6 +54,8 @@ pub enum MemberResponse {
     Tip(LogTip),
     /// The member and its DR secondaries, with their ids.
     Clusters(Vec<(String, Member)>),
+    /// The binaries of the member's nodes.
+    Plugins(FileReports),
     /// The request has succeeded.
     Accepted,
     /// The request is invalid, with the reason.
@@ -116,6 +122,7 @@ impl Replication {
             }
             MemberRequest::Tip { fence } => self.handle_tip_request(fence).await.map(MemberResponse::Tip),
             MemberRequest::Clusters => self.own_clusters().map(MemberResponse::Clusters),
+            MemberRequest::CheckPlugins(files) => Ok(MemberResponse::Plugins(self.check_nodes(&files).await)),
             MemberRequest::CheckSupport => self.check_support().await.map(|()| MemberResponse::Accepted),
             MemberRequest::Handoff(handoff) => self.accept_handoff(sender, &handoff).await.map(|()| MemberResponse::Accepted),
         };

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use arc_swap::Guard;
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use tokio::time::timeout;
 
 use super::policy::SyncPolicy;
@@ -14,7 +15,7 @@ use crate::replication::auto_failover::{NO_LEASE, Supervision};
 use coffer_replication::{ReplicationHandle, Shipment};
 use coffer_sdk::EngineError;
 use coffer_state_machine::WalLog;
-use coffer_types::{Scope, WalIndex};
+use coffer_types::{MountId, Scope, WalIndex};
 
 /// Time limit for a confirmation, after which the cluster continues alone.
 const LENIENT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -203,6 +204,13 @@ impl DurabilityGate for SyncGate {
             }
         }
         Ok(())
+    }
+
+    async fn write_confirmed(&self, mount: &MountId, write: BoxFuture<'_, Result<(), EngineError>>) -> Result<(), EngineError> {
+        let Some(footprint) = self.footprint(Durability::Async)? else { return write.await };
+        footprint.raise(self.policy().config.durability_of(mount.as_str()));
+        Footprint::scope(Some(footprint.clone()), write).await?;
+        self.confirm(&footprint).await.map(drop).map_err(|error| EngineError::Unavailable(error.to_string()))
     }
 
     fn is_refusing(&self, scope: Scope) -> bool {

@@ -326,7 +326,7 @@ async fn invalid_input_is_rejected_with_a_solution() {
     distrusting["tls_ca"] = json!("x");
     for (sent, part) in [
         (json!({}), "empty plugin name"),
-        (json!({"plugin_name": "oracle"}), "plugin_name must be one of: postgresql-database-plugin"),
+        (json!({"plugin_name": "oracle"}), "must be a registered plugin, or one of: postgresql-database-plugin"),
         (json!({"plugin_name": "postgresql-database-plugin"}), "connection_url cannot be empty"),
         (connection(), "error verifying connection: db.example:5432: connection refused; set verify_connection=false"),
         (with("connection_url", json!("postgresql:///app")), "names no host"),

@@ -82,6 +82,7 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<SealStanz
     let mut texts = Vec::new();
     for name in kind.keys {
         let value = if FLAGS.contains(name) { fields.flag(name)?.map(|flag| flag.to_string()) } else { fields.text(name)? };
+        config.plugins.withheld.extend(value.as_deref().and_then(|value| value.strip_prefix("env://")).map(str::to_owned));
         texts.extend(value.map(|value| (*name, Secret::new(value))));
     }
     let name = fields.text("name")?.unwrap_or_else(|| block.label.clone());

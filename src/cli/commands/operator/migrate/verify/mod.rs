@@ -31,6 +31,7 @@ const MOUNT_FIELDS: [&str; 6] = ["accessor", "description", "local", "options", 
 const BUILT_IN: [&str; 4] = ["cubbyhole", "identity", "system", "token"];
 /// Type of a mount that every server of Vault 2 has, and Coffer lacks. The report of the move names the mount unless it is empty.
 const AGENT_REGISTRY: &str = "agent_registry";
+const IS_EXTERNAL: &str = "is_external";
 
 pub(super) fn verify(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
@@ -76,9 +77,14 @@ fn compare_namespace(servers: &Servers) -> Result<(), Failure> {
             if BUILT_IN.contains(&kind.trim_start_matches("ns_")) {
                 continue;
             }
-            let fields = values::different_fields(mount, other);
+            let mut fields = values::different_fields(mount, other);
+            fields.retain(|field| *field != IS_EXTERNAL);
             if !fields.is_empty() {
                 servers.differ(&full_path, format!("different: {}", fields.join(", ")));
+            }
+            if other[IS_EXTERNAL] == true {
+                lock(&servers.findings.opaque_mounts).insert(format!("{}{full_path}", servers.namespace));
+                continue;
             }
             match kind {
                 "kv" | "generic" => kv::compare_mount(servers, &full_path, mount["options"]["version"] == "2")?,
@@ -101,7 +107,10 @@ fn mounts(client: &crate::client::Client, table: &str) -> Result<Map<String, Val
     let mut mounts = members_of(&envelope.unwrap_or_default());
     mounts.retain(|path, mount| path.ends_with('/') && mount.is_object());
     for mount in mounts.values_mut().filter_map(Value::as_object_mut) {
+        // Only built-in engines have a deprecation status.
+        let is_external = !mount.contains_key("deprecation_status");
         mount.retain(|field, _| MOUNT_FIELDS.contains(&field.as_str()));
+        mount.insert(IS_EXTERNAL.to_owned(), is_external.into());
     }
     Ok(mounts)
 }
@@ -109,12 +118,13 @@ fn mounts(client: &crate::client::Client, table: &str) -> Result<Map<String, Val
 fn print(run: &Invocation, findings: &Findings) {
     let [compared, unsampled, omitted] =
         [&findings.compared, &findings.unsampled, &findings.omitted].map(|count| count.load(Ordering::Relaxed));
-    let differences = lock(&findings.differences);
+    let (differences, opaque) = (lock(&findings.differences), Vec::from_iter(lock(&findings.opaque_mounts).clone()));
     if run.is_structured() {
         let listed: Vec<Value> = differences.iter().map(|difference| json!({ "path": difference.path, "text": difference.text })).collect();
-        run.print_structured(
-            &json!({ "compared": compared, "differences": listed, "omitted_differences": omitted, "secrets_outside_sample": unsampled }),
-        );
+        run.print_structured(&json!({
+            "compared": compared, "differences": listed, "omitted_differences": omitted, "secrets_outside_sample": unsampled,
+            "mounts_not_compared": opaque,
+        }));
         return;
     }
     let total = differences.len() as u64 + omitted;
@@ -125,6 +135,9 @@ fn print(run: &Invocation, findings: &Findings) {
     );
     if unsampled > 0 {
         text.push_str(&format!(" Outside the sample, compared by name only: {}.", quantity(unsampled, "secrets")));
+    }
+    if !opaque.is_empty() {
+        text.push_str(&format!(" Not compared: the contents of external plugins at {}.", opaque.join(", ")));
     }
     if total > 0 {
         let rows: Vec<Vec<String>> =

@@ -43,6 +43,8 @@ pub(super) struct Findings {
     pub(super) differences: Mutex<BTreeSet<Difference>>,
     /// Number of differences that are not listed.
     pub(super) omitted: AtomicU64,
+    /// Mounts of external plugins, whose objects are unknown.
+    pub(super) opaque_mounts: Mutex<BTreeSet<String>>,
 }
 
 /// One namespace of both servers.

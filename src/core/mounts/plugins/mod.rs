@@ -1,0 +1,142 @@
+//! Mounts of external plugins. The active node runs an instance for each, which outlives tuning and moving of its mount.
+//!
+//! Not here: processes and protocol (`coffer_plugin`), requests (`pipeline::plugin`), the API of the catalog (`api::plugins`).
+
+pub(crate) mod catalog;
+mod databases;
+mod leases;
+mod registration;
+mod services;
+
+use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock, PoisonError, Weak};
+
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+
+pub use leases::LeaseForwarder;
+
+use super::{CachedTable, MountEntry, MountedEngine, Router};
+use crate::base::{NodeContext, keys};
+use coffer_plugin::{HostConfig, MountStatus, PluginEntry, PluginHost, PluginMount};
+use coffer_sdk::database_plugin::DatabasePlugins;
+use coffer_sdk::{Mount, MountClass};
+use coffer_types::{MountId, RowKey, Scope};
+use services::{CoreServices, Settings};
+
+/// Maximum number of expired leases that one mount revokes at a time.
+const REVOCATIONS_MAX: usize = 32;
+
+/// The plugin of one mount.
+pub struct MountedPlugin {
+    /// Runs its instances.
+    pub supervisor: Arc<PluginMount>,
+    services: Arc<CoreServices>,
+    started: Once,
+}
+
+impl MountedPlugin {
+    /// Returns the catalog entry of the running instance.
+    pub fn running(&self) -> Option<PluginEntry> {
+        if let MountStatus::Running(entry, _) = self.supervisor.status() { Some(entry) } else { None }
+    }
+
+    /// Returns the number of the plugin's committed writes in each scope, the wider one first.
+    pub fn write_counts(&self) -> [(Scope, u64); 2] {
+        [Scope::Shared, Scope::Local].map(|scope| (scope, self.services.write_count(scope).load(Ordering::Acquire)))
+    }
+}
+
+#[derive(Default)]
+struct Registry {
+    /// Present while this node is active. Any thread may refresh the mount table.
+    runtime: Option<Handle>,
+    mounts: HashMap<MountId, Arc<MountedPlugin>>,
+    revocations: HashMap<MountId, Arc<Semaphore>>,
+}
+
+/// The external plugins of this node.
+pub struct Plugins {
+    /// Starts their processes.
+    pub host: Arc<PluginHost>,
+    pub(super) databases: Arc<dyn DatabasePlugins>,
+    context: Arc<NodeContext>,
+    table: Weak<CachedTable>,
+    registry: Mutex<Registry>,
+    forwarder: OnceLock<Weak<dyn LeaseForwarder>>,
+}
+
+impl Plugins {
+    pub(super) fn new(context: Arc<NodeContext>, config: HostConfig, table: Weak<CachedTable>) -> Self {
+        let host = Arc::new(PluginHost::new(config));
+        let databases = Arc::new(databases::Databases { context: context.clone(), host: host.clone() });
+        Self { host, databases, context, table, registry: Mutex::default(), forwarder: OnceLock::new() }
+    }
+
+    fn registry(&self) -> MutexGuard<'_, Registry> {
+        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the plugin of the committed row at `key`, with these settings from now on.
+    pub(super) fn open(&self, class: MountClass, mount: &Mount, key: RowKey, row: &MountEntry) -> Arc<MountedPlugin> {
+        let settings = Arc::new(Settings { class, mount: mount.clone(), key, row: row.clone() });
+        let create = || {
+            let services = Arc::new(CoreServices::new(self.context.clone(), self.table.clone(), settings.clone()));
+            let supervisor = Arc::new(PluginMount::new(self.host.clone(), &row.kind, class, services.clone()));
+            Arc::new(MountedPlugin { supervisor, services, started: Once::new() })
+        };
+        let plugin = self.registry().mounts.entry(mount.id.clone()).or_insert_with(create).clone();
+        let before = plugin.services.settings.swap(settings);
+        let reload_id = |row: &MountEntry| row.plugin.as_ref().map(|plugin| plugin.reload_id.clone());
+        if reload_id(&before.row) != reload_id(row) {
+            self.reload(&[&plugin]);
+        } else if before.row.options != row.options {
+            plugin.services.reloads.fetch_add(1, Ordering::AcqRel);
+        }
+        plugin
+    }
+
+    /// Replaces the instances of `plugins`, in new processes.
+    pub fn reload(&self, plugins: &[&Arc<MountedPlugin>]) {
+        plugins.iter().for_each(|plugin| self.host.evict(&plugin.services.settings.load().row.kind));
+        for plugin in plugins {
+            plugin.services.reloads.fetch_add(1, Ordering::AcqRel);
+        }
+    }
+
+    /// Starts the plugins of `router`, and stops all others. It must be published first, or they would miss invalidations.
+    pub(super) fn reconcile(&self, router: &Router) {
+        let Registry { runtime, mounts, revocations } = &mut *self.registry();
+        revocations.retain(|id, _| router.by_id(id.as_str()).is_some());
+        mounts.extract_if(|id, _| router.by_id(id.as_str()).is_none()).for_each(|(_, plugin)| plugin.supervisor.stop());
+        let Some(runtime) = runtime else { return };
+        for plugin in mounts.values() {
+            plugin.started.call_once(|| drop(runtime.spawn(plugin.supervisor.clone().run())));
+        }
+    }
+
+    /// Returns the permits for revocations of a mount whose leases may need an external plugin.
+    pub(super) fn revocation_permits(&self, mounted: &MountedEngine) -> Option<Arc<Semaphore>> {
+        let has_catalog = || self.context.store.reader().list(&keys::plugins(), None, 1).is_ok_and(|entries| !entries.is_empty());
+        let is_database = mounted.engine().is_some_and(|(kind, _)| !(kind.plugins)().is_empty());
+        let permits = || {
+            self.registry().revocations.entry(mounted.mount.id.clone()).or_insert_with(|| Semaphore::new(REVOCATIONS_MAX).into()).clone()
+        };
+        (mounted.plugin.is_some() || is_database && has_catalog()).then(permits)
+    }
+
+    pub(super) fn activate(&self) {
+        self.registry().runtime = Some(Handle::current());
+    }
+
+    /// Reports whether this node runs plugins.
+    pub fn is_active(&self) -> bool {
+        self.registry().runtime.is_some()
+    }
+
+    pub(super) fn deactivate(&self) {
+        let registry = std::mem::take(&mut *self.registry());
+        registry.mounts.values().for_each(|plugin| plugin.supervisor.stop());
+    }
+}

@@ -1,0 +1,89 @@
+//! The stages after a plugin's handler: login, lease, wrap and commit.
+
+use crate::access::Lease;
+use crate::base::row_locks::RowLockGuard;
+use crate::base::{RequestError, Response, WriteError};
+use crate::mounts::{MountEntry, MountedPlugin};
+use crate::pipeline::Pipeline;
+use crate::pipeline::mount_metrics::NewToken;
+use crate::pipeline::permit::AuthorizedRequest;
+use crate::pipeline::wrap::WrapRequest;
+use coffer_barrier::Txn;
+use coffer_plugin::{PluginReply, PluginResponse};
+use coffer_sdk::{Body, EngineError, Reply};
+use coffer_types::limits::CONFLICT_RETRIES_MAX;
+
+impl Pipeline {
+    /// Returns the client's response. `base` has the position of the plugin's writes. A secret that gets no lease is revoked.
+    pub(super) async fn complete(
+        &self,
+        request: &AuthorizedRequest<'_>,
+        plugin: &MountedPlugin,
+        reply: &PluginReply,
+        base: Response,
+    ) -> Result<Response, RequestError> {
+        let result = self.commit_reply(request, reply).await;
+        if let Some(spec) = result.as_ref().err().and_then(|_| reply.lease(request.target.path)) {
+            let lease = Lease { internal: spec.internal, issued_ms: request.ctx.now.0, ..Lease::default() };
+            if let Err(error) = self.mounts.plugins().revoke(plugin, &lease).await {
+                tracing::error!(%error, path = request.target.mounted.mount.path, "failed to revoke a plugin's secret that has no lease");
+            }
+        }
+        let mut response = result?;
+        response.warnings.extend(base.warnings);
+        // A secondary may not have reached the position of the primary's write.
+        let written = base.written.into_iter().chain(response.written).max_by_key(|positions| positions.performance.wal);
+        Ok(Response { written, generation: response.generation.or(base.generation), ..response })
+    }
+
+    async fn commit_reply(&self, request: &AuthorizedRequest<'_>, reply: &PluginReply) -> Result<Response, RequestError> {
+        let AuthorizedRequest { ctx, target, identity, operation, .. } = request;
+        let (permissions, mounted) = (self.permissions(identity), &target.mounted);
+        let call = target.call(*ctx, &identity.caller, &permissions, *operation);
+        let PluginResponse { reply, login_data, headers, wrapping } =
+            reply.to_response(&call, mounted.class, mounted.row.config.list("allowed_response_headers"))?;
+        let reply = without_kv_lease(&mounted.row, reply);
+        let demanded = wrapping.map(|(ttl, jwt)| Reply::from(Body::Wrap { data: Default::default(), ttl, jwt }));
+        let (wrapping, mut row_lock) = (WrapRequest::of(request, demanded.as_ref().unwrap_or(&reply)), RowLockGuard::default());
+        for _ in 0..CONFLICT_RETRIES_MAX {
+            let (mut txn, mut reply) = (self.context.begin().map_err(|_| RequestError::Sealed)?, reply.clone());
+            if matches!(reply.body, Body::Leased(..) | Body::Login(_)) {
+                self.require_owners(request, &mut txn)?;
+            }
+            let login = self.log_in(request, &mut reply, &mut txn).await?;
+            let data = login_data.clone().filter(|_| login.as_ref().is_some_and(|login| !login.is_pending));
+            let mut response = self.build_response(request, reply, login, &mut txn)?;
+            (response.data, response.plugin_headers) = (response.data.or(data), headers.clone());
+            let new_token = NewToken::of(request, &response);
+            self.wrap(request, wrapping, &mut response, &mut txn)?;
+            if self.commit(request, &mut response, txn, &mut row_lock).await? {
+                new_token.into_iter().for_each(NewToken::record);
+                return Ok(response);
+            }
+        }
+        Err(WriteError::Conflict.into())
+    }
+
+    /// Makes the mount and the token preconditions: a lease would outlive one that was removed while the handler ran.
+    fn require_owners(&self, request: &AuthorizedRequest<'_>, txn: &mut Txn) -> Result<(), EngineError> {
+        let (ctx, mounted) = (request.ctx, &request.target.mounted);
+        if txn.get_json::<MountEntry>(&mounted.row_key())?.is_none_or(|row| row.uuid != mounted.row.uuid) {
+            return Err(EngineError::Unavailable("the mount was disabled or moved during the request".to_owned()));
+        }
+        // After the token's last use, the lease stage has a better error.
+        let was_valid = request.identity.token.as_ref().is_some_and(|token| !token.entry.is_revoked);
+        if let Some(token) = ctx.request.token.as_ref().filter(|_| was_valid) {
+            self.tokens.authenticate(txn, token, &ctx.request.connection, self.context.now())?;
+        }
+        Ok(())
+    }
+}
+
+/// As in Vault, the TTL of a plugin called `kv` only advises the client when to read again.
+fn without_kv_lease(row: &MountEntry, reply: Reply) -> Reply {
+    let wants_leases = row.options.as_ref().and_then(|options| options.get("leased_passthrough")).is_some_and(|flag| flag == "true");
+    match reply.body {
+        Body::Leased(data, lease) if row.kind == "kv" && !wants_leases => Reply { body: Body::Data(data), refresh: lease.ttl, ..reply },
+        _ => reply,
+    }
+}
