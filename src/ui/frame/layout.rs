@@ -14,6 +14,7 @@ use crate::screens::replication::ReplicationStatus;
 const POLICIES: &str = "sys/policies/acl/";
 const AUTH: &str = "sys/auth";
 const AUDIT: &str = "sys/audit";
+const PLUGINS: &str = "sys/plugins/status";
 const NODES: &str = "sys/storage/raft/configuration";
 const ENABLE: &str = "sys/replication/performance/primary/enable";
 
@@ -36,7 +37,7 @@ pub async fn load_frame_data(ctx: &PageContext<'_>, outcome: &ScreenOutcome) -> 
     if ctx.seal["sealed"] != false || !matches!(outcome, ScreenOutcome::Screen(screen) if screen.status < 500) {
         return FrameData::default();
     }
-    let paths = [POLICIES, AUTH, AUDIT, NODES, ENABLE];
+    let paths = [POLICIES, AUTH, AUDIT, PLUGINS, NODES, ENABLE];
     let (rights, replication, dr, namespaces) =
         futures::join!(ctx.rights(&paths), ReplicationStatus::read(ctx), ReplicationStatus::of_type(ctx, true), namespaces(ctx));
     FrameData { rights, replication, dr, namespaces }
@@ -153,6 +154,7 @@ fn status_menu(ctx: &PageContext<'_>, around: &FrameData) -> Markup {
                 a href="/ui/cluster" { strong { "Unsealed" } span { "Seal and key shares of " (ctx.cluster()) } }
                 @if rights.may("read", NODES) { a href="/ui/cluster#nodes" { strong { "Raft storage" } span { "Nodes and snapshots" } } }
                 @if rights.may("read", AUDIT) { a href="/ui/audit" { strong { "Audit devices" } span { "Who did what" } } }
+                @if rights.may("read", PLUGINS) { a href="/ui/plugins" { strong { "Plugins" } span { "External engines and their state" } } }
             }
         }
     }

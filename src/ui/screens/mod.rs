@@ -13,6 +13,7 @@ mod leases;
 mod mounts;
 mod namespaces;
 mod permissions;
+mod plugins;
 mod policies;
 mod policy_hints;
 pub mod replication;
@@ -100,9 +101,10 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         "generate-root" => shares::generate_root(ctx).await,
         "cluster" if rest == "restore" => restore::show(ctx).await,
         "cluster" => cluster::show(ctx, rest).await,
+        "plugins" => plugins::show(ctx).await,
         "audit" => audit::show(ctx).await,
-        "do" if rest == "enable-mounts" && !ctx.query.has("type") => Ok(actions::mounts::choice(ctx, false).into()),
-        "do" if rest == "enable-auth" && !ctx.query.has("type") => Ok(actions::mounts::choice(ctx, true).into()),
+        "do" if rest == "enable-mounts" && !ctx.query.has("type") => Ok(actions::mounts::choice(ctx, false).await.into()),
+        "do" if rest == "enable-auth" && !ctx.query.has("type") => Ok(actions::mounts::choice(ctx, true).await.into()),
         "do" => actions::run(rest, ctx).await,
         _ => Err(ScreenError::NotFound),
     }

@@ -3,6 +3,7 @@
 mod identity;
 pub mod mounts;
 mod namespaces;
+mod plugins;
 mod replication;
 mod server;
 
@@ -86,6 +87,7 @@ pub async fn run(id: &str, ctx: &PageContext<'_>) -> Result<ScreenOutcome, Scree
 pub async fn find(id: &str, ctx: &PageContext<'_>) -> Option<ActionForm> {
     let mut act = match id.split_once('-') {
         Some((what, table @ ("mounts" | "auth"))) => mounts::find(what, table == "auth", ctx).await?,
+        Some((what, "plugin")) => plugins::find(what, &ctx.query)?,
         _ if id.ends_with("-namespace") => namespaces::find(id, &ctx.query)?,
         _ => match server::tool(id).or_else(|| server::access(id)).or_else(|| server::nodes(id)).or_else(|| replication::find(id)) {
             Some(act) if act.base.starts_with("sys/replication/") => replication::complete(id, act, ctx).await,

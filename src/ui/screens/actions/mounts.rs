@@ -13,8 +13,8 @@ use coffer_sdk::task_page::TaskPage;
 
 /// Kind of engine in the list of kinds to enable.
 struct MountKind {
-    name: &'static str,
-    title: &'static str,
+    name: String,
+    title: String,
     about: &'static str,
 }
 
@@ -39,19 +39,25 @@ const WITHOUT_PAGE: &[(&str, &str, &str)] = &[
 ];
 
 /// Returns the kinds that users can mount, the most common first.
-fn kinds(ctx: &PageContext<'_>, is_auth: bool) -> Vec<MountKind> {
+async fn kinds(ctx: &PageContext<'_>, is_auth: bool) -> Vec<MountKind> {
+    let catalog = Value::from(ctx.data("sys/plugins/catalog").await.unwrap_or_default());
     let kinds = ctx.node.kinds();
     let kinds = kinds.iter().filter(|kind| kind.is_auth == is_auth && kind.is_mountable);
     let described = |name: &'static str, page: Option<&TaskPage>| {
         let known = WITHOUT_PAGE.iter().find(|(other, _, _)| *other == name);
         let (title, about) =
             page.map(|page| (page.title, page.about)).or(known.map(|(_, title, about)| (*title, *about))).unwrap_or((name, ""));
-        MountKind { name, title, about }
+        MountKind { name: name.to_owned(), title: title.to_owned(), about }
     };
     let mut all: Vec<_> = kinds
         .flat_map(|kind| if kind.name == "kv" { vec![("kv-v2", None), ("kv", None)] } else { vec![(kind.name, kind.page)] })
         .map(|(name, page)| described(name, page))
         .collect();
+    for name in catalog[if is_auth { "auth" } else { "secret" }].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        if all.iter().all(|kind| kind.name != name) {
+            all.push(MountKind { name: name.to_owned(), title: name.to_owned(), about: "External plugin." });
+        }
+    }
     let usual = ["kv-v2", "pki", "database", "userpass", "oidc", "approle"];
     all.sort_by_key(|kind| (usual.iter().position(|name| *name == kind.name).unwrap_or(usual.len()), kind.title.to_lowercase()));
     all
@@ -66,15 +72,16 @@ fn default_path(kind: &str) -> &str {
 }
 
 /// Renders the kinds to choose from.
-pub fn choice(ctx: &PageContext<'_>, is_auth: bool) -> Screen {
+pub async fn choice(ctx: &PageContext<'_>, is_auth: bool) -> Screen {
     let (area, back, title, id) = if is_auth {
         (NavSection::Access, ("Access", "/ui/access/"), "Enable an auth method", "enable-auth")
     } else {
         (NavSection::Secrets, ("Secrets engines", "/ui/secrets/"), "Enable a secrets engine", "enable-mounts")
     };
+    let kinds = kinds(ctx, is_auth).await;
     let body = html! {
-        ul.tiles { @for kind in kinds(ctx, is_auth) {
-            li { a href=(url(&format!("/ui/do/{id}"), &[("type", kind.name)])) { strong { (kind.title) } span { (kind.about) } } }
+        ul.tiles { @for kind in kinds {
+            li { a href=(url(&format!("/ui/do/{id}"), &[("type", &kind.name)])) { strong { (kind.title) } span { (kind.about) } } }
         } }
     };
     Screen::new(area, title, body).breadcrumb(back.0, back.1)
@@ -91,13 +98,14 @@ pub async fn find(what: &str, is_auth: bool, ctx: &PageContext<'_>) -> Option<Ac
     let name = ctx.query.text("path").to_owned();
     Some(match what {
         "enable" => {
-            let kinds = kinds(ctx, is_auth);
-            let kinds: Vec<_> = kinds.iter().map(|kind| (kind.name, kind.title)).collect();
+            let kinds = kinds(ctx, is_auth).await;
+            let kinds: Vec<_> = kinds.iter().map(|kind| (kind.name.as_str(), kind.title.as_str())).collect();
             let inputs = vec![
                 Input::new("type", "Type", choices(&kinds)).required(),
                 path.value(default_path(ctx.query.text("type"))).help("Path of the mount, such as the name of your team."),
                 Input::new("description", "Description", Line),
                 Input::new("local", "Local to this cluster", Flag).rare().help("The mount is not replicated to other clusters."),
+                Input::new("plugin_version", "Version of an external plugin", Line).rare(),
                 Input::new("config.default_lease_ttl", "Default lease TTL", Duration).rare(),
                 Input::new("config.max_lease_ttl", "Maximum lease TTL", Duration).rare(),
             ];

@@ -1,6 +1,7 @@
 //! Generic screens for engines without their own: lists, objects and a form for each endpoint, generated from the endpoint table. New
 //! engines need no code here.
 
+mod plugin;
 mod table;
 
 use maud::{Markup, html};
@@ -42,6 +43,9 @@ pub async fn show(ctx: &PageContext<'_>, mount: Mount, path: &str) -> Result<Scr
     }
     let path = path.trim_end_matches('/');
     let table = EndpointIndex(ctx.node.lines(&mount.kind, mount.is_auth, &mount.version));
+    if table.0.is_empty() && !mount.is_built_in() {
+        return Ok(plugin::help(ctx, &mount).await.into());
+    }
     let captures = table.0.iter().find_map(|(route, _)| matched(route.pattern, path)).unwrap_or_default();
     let engine_path = EnginePath { mount: &mount, table, path, captures };
     match ctx.query.get("do") {
