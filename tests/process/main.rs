@@ -59,6 +59,7 @@ mod pki;
 mod plaintext_scanner;
 #[cfg(feature = "chaos")]
 mod planted;
+mod plugins;
 mod recover;
 mod recovery;
 mod registration;

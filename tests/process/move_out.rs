@@ -1,11 +1,11 @@
 //! `operator copy`: a cluster is copied into a real Vault, whose clients then use their credentials there.
 
 mod empty_target;
-mod old_server;
+pub mod old_server;
 mod pages;
 mod round_trip;
 mod undelete;
-mod vault;
+pub mod vault;
 
 use std::path::Path;
 
@@ -19,52 +19,52 @@ use vault::Vault;
 
 /// A server with a token.
 #[derive(Clone, Copy)]
-struct Api<'a> {
-    port: u16,
-    token: &'a str,
+pub struct Api<'a> {
+    pub port: u16,
+    pub token: &'a str,
 }
 
 impl<'a> Api<'a> {
-    fn of(cluster: &'a Cluster) -> Self {
+    pub fn of(cluster: &'a Cluster) -> Self {
         Self { port: cluster.nodes[0].port, token: &cluster.root }
     }
 
-    fn with<'t>(self, token: &'t Value) -> Api<'t> {
+    pub fn with<'t>(self, token: &'t Value) -> Api<'t> {
         Api { port: self.port, token: token.as_str().unwrap() }
     }
 
-    fn text(self, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
+    pub fn text(self, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
         let request = ureq::http::Request::builder().method(method).uri(format!("http://127.0.0.1:{}/v1/{path}", self.port));
         let agent: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).proxy(None).build().into();
         let mut response = agent.run(request.header("X-Vault-Token", self.token).body(body).unwrap()).ok()?;
         Some((response.status().as_u16(), response.body_mut().read_to_string().ok()?))
     }
 
-    fn status(self, path: &str) -> u16 {
+    pub fn status(self, path: &str) -> u16 {
         self.text("GET", path, "").unwrap().0
     }
 
     /// Sends a request that must succeed.
     #[track_caller]
-    fn call(self, method: &str, path: &str, body: &str) -> Value {
+    pub fn call(self, method: &str, path: &str, body: &str) -> Value {
         let (status, text) = self.text(method, path, body).unwrap();
         assert!(status < 300, "{path}: {status} {text}");
         serde_json::from_str(&text).unwrap_or_default()
     }
 
     #[track_caller]
-    fn get(self, path: &str) -> Value {
+    pub fn get(self, path: &str) -> Value {
         self.call("GET", path, "")["data"].take()
     }
 
     #[track_caller]
-    fn put(self, path: &str, body: Value) -> Value {
+    pub fn put(self, path: &str, body: Value) -> Value {
         self.call("POST", path, &body.to_string())
     }
 
     /// Sends one write for each line: a path, and JSON if it has a body.
     #[track_caller]
-    fn fill(self, lines: &str) {
+    pub fn fill(self, lines: &str) {
         for line in lines.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let (path, body) = line.split_once(' ').unwrap_or((line, "{}"));
             self.call("POST", path, body);

@@ -17,7 +17,7 @@ use super::runbooks::by_role;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn released() -> Option<PathBuf> {
+pub fn released() -> Option<PathBuf> {
     coffer_testkit::require("released", "make upgrade-test", std::env::var_os("COFFER_RELEASED").map(PathBuf::from))
 }
 

@@ -163,6 +163,8 @@ def main() -> int:
         folder = (arguments.keep or Path(cleanup.enter_context(tempfile.TemporaryDirectory()))).resolve()
         folder.mkdir(parents=True, exist_ok=True)
         environment = prepare(folder, arguments.groups, arguments.plugins)
+        (folder / "plugins").mkdir()
+        shutil.copy(Path(arguments.coffer).parent / "examples/example-plugin", folder / "plugins/example")
         services = Services(folder, environment, cleanup)
         services.create_keys(HOSTS)
         StandIn(STAND_IN, folder)

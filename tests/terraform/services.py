@@ -59,6 +59,7 @@ class Services:
 
     def start_server(self, program: str, *, is_vault: bool) -> None:
         options = ["-dev", "-dev-no-store-token", f"-dev-root-token-id={TOKEN}", f"-dev-listen-address=127.0.0.1:{SERVER}"]
+        options += [f"-dev-plugin-dir={self.folder / 'plugins'}", "-dev-plugin-init=false"]
         if is_vault:
             # Autopilot needs Raft, which Vault's dev mode does not use by default.
             (self.folder / "raft").mkdir()

@@ -11,7 +11,10 @@ use crate::node::{Node, free_ports, wait_until};
 
 /// Starts a node with the data of `vault`.
 pub(super) fn move_in(vault: &Vault, folder: &Path, flags: &[&str]) -> Node {
-    let mut node = Node::new(folder, "new", "new-0", free_ports(), &[]);
+    move_into(Node::new(folder, "new", "new-0", free_ports(), &[]), vault, folder, flags)
+}
+
+pub fn move_into(mut node: Node, vault: &Vault, folder: &Path, flags: &[&str]) -> Node {
     node.start();
     let keys = folder.join("keys.txt");
     fs::write(&keys, &vault.key).unwrap();

@@ -1,10 +1,13 @@
 //! A real Vault with file storage, stopped on drop.
 
 use std::fs;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 use serde_json::json;
 
 use super::Api;
@@ -25,11 +28,14 @@ impl Vault {
         let [program] = coffer_testkit::require_programs("vault", "deploy/servers.sh", ["vault"])?;
         let (port, storage, config) = (free_ports(), folder.join("vault"), folder.join("vault.json"));
         let listener = json!({ "tcp": { "address": format!("127.0.0.1:{port}"), "tls_disable": true } });
-        fs::write(&config, json!({ "storage": { "file": { "path": storage } }, "listener": listener, "disable_mlock": true }).to_string())
-            .unwrap();
+        let plugins = folder.join("plugins");
+        fs::create_dir_all(&plugins).unwrap();
+        let settings =
+            json!({ "storage": { "file": { "path": storage } }, "listener": listener, "disable_mlock": true, "plugin_directory": plugins });
+        fs::write(&config, settings.to_string()).unwrap();
         let mut command = Command::new(program);
         command.arg("server").arg("-config").arg(config).env_clear().without_cloud().env("HOME", folder).env("CHECKPOINT_DISABLE", "1");
-        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let child = command.env("TMPDIR", folder).process_group(0).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         let mut vault = Self { child, port, storage, root: String::new(), key: String::new() };
         wait_until("Vault responds", Duration::from_secs(90), || vault.api().text("GET", "sys/seal-status", "").is_some());
         let init = vault.api().put("sys/init", json!({ "secret_shares": 1, "secret_threshold": 1 }));
@@ -39,14 +45,15 @@ impl Vault {
         Some(vault)
     }
 
-    pub(super) fn api(&self) -> Api<'_> {
+    pub fn api(&self) -> Api<'_> {
         Api { port: self.port, token: &self.root }
     }
 }
 
 impl Drop for Vault {
     fn drop(&mut self) {
-        let _ = self.child.kill();
+        // Vault's plugins would outlive it.
+        let _ = killpg(Pid::from_raw(self.child.id().cast_signed()), Signal::SIGKILL);
         let _ = self.child.wait();
     }
 }

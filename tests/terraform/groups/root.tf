@@ -49,3 +49,31 @@ resource "vault_raft_autopilot" "main" {
   min_quorum                         = 3
   server_stabilization_time          = "30s"
 }
+
+resource "vault_plugin" "first" {
+  type    = "secret"
+  name    = "example"
+  version = "v1.0.0"
+  command = "example"
+  sha256  = filesha256("plugins/example")
+  args    = [local.text]
+}
+
+resource "vault_plugin" "second" {
+  type    = "secret"
+  name    = "example"
+  version = "v2.0.0"
+  command = "example"
+  sha256  = filesha256("plugins/example")
+}
+
+resource "vault_plugin_pinned_version" "example" {
+  type    = "secret"
+  name    = "example"
+  version = var.changed ? vault_plugin.second.version : vault_plugin.first.version
+}
+
+resource "vault_mount" "plugin" {
+  path = "plugin"
+  type = vault_plugin_pinned_version.example.name
+}

@@ -1,0 +1,54 @@
+//! A database plugin, with a real PostgreSQL.
+
+use super::*;
+use coffer_testkit::Postgres;
+
+pub(super) fn set_up(api: Api<'_>, server: &Postgres) {
+    server.create_manager();
+    api.put("sys/plugins/catalog/database/example", entry(&["v1.0.0"]));
+    api.put("sys/mounts/database", json!({ "type": "database" }));
+    // Built-in products refuse `auth_type`.
+    let mut connection = json!({
+        "plugin_name": "example", "allowed_roles": "*", "address": format!("127.0.0.1:{}", server.port), "auth_type": "own",
+        "username": "manager", "password": "wrong",
+    });
+    check_error(api, "PUT database/config/pg", connection.clone(), 400, "password authentication failed");
+    connection["password"] = "first".into();
+    api.put("database/config/pg", connection);
+    let creation = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'";
+    api.put("database/roles/app", json!({ "db_name": "pg", "creation_statements": creation, "default_ttl": "1h" }));
+}
+
+pub(super) fn can_log_in(server: &Postgres, user: &Value) -> bool {
+    server.sql_as(user["username"].as_str().unwrap(), user["password"].as_str().unwrap(), "SELECT 1").is_ok()
+}
+
+#[test]
+fn users_and_passwords_are_managed_as_with_a_built_in_product() {
+    let Some(server) = Postgres::start() else { return };
+    let (_folder, mut cluster) = start(1);
+    let api = active(&cluster);
+    set_up(api, &server);
+    let details = api.get("database/config/pg")["connection_details"].take();
+    assert_eq!((&details["auth_type"], details.get("password")), (&json!("own"), None));
+    api.put("database/rotate-root/pg", json!({}));
+    assert!(server.sql_as("manager", "first", "SELECT 1").is_err());
+
+    let user = api.call("GET", "database/creds/app", "");
+    assert!(can_log_in(&server, &user["data"]) && user["data"].as_object().unwrap().len() == 2, "{user}");
+    api.put("sys/leases/renew", json!({ "lease_id": user["lease_id"], "increment": 7200 }));
+    assert_eq!(server.sql("SELECT rolvaliduntil > now() + '119 min' FROM pg_roles WHERE rolname LIKE 'v-app-%'"), Ok("t".to_owned()));
+
+    server.sql("CREATE ROLE legacy LOGIN").unwrap();
+    api.put("database/static-roles/legacy", json!({ "db_name": "pg", "username": "legacy", "rotation_period": "1h" }));
+    let before = api.get("database/static-creds/legacy");
+    api.fill("sys/plugins/reload/database/example\n database/rotate-role/legacy");
+    assert!(!can_log_in(&server, &before) && can_log_in(&server, &api.get("database/static-creds/legacy")));
+
+    api.put("database/roles/bad", json!({ "db_name": "pg", "creation_statements": "SELECT \"{{password}}\"" }));
+    check_error(api, "GET database/creds/bad", json!({}), 500, "***");
+    cluster.nodes[0].kill();
+    cluster.restart(0, &cluster.keys.clone());
+    active(&cluster).call("DELETE", "sys/mounts/database", "");
+    assert_eq!(server.user_count(), 0);
+}
