@@ -117,7 +117,7 @@ pub async fn log(devices: &DeviceMap, event: &Event<'_>) -> Result<(), AuditErro
 
 /// Writes a record to the chosen devices, and reports for each whether it has accepted the record.
 async fn write(devices: &DeviceMap, event: &Event<'_>, is_chosen: impl Fn(&Selection) -> bool) -> Vec<bool> {
-    let mut writes = Vec::new();
+    let mut writes = Vec::with_capacity(devices.len());
     for (path, device) in devices.iter().filter(|(_, device)| is_chosen(&device.selection)) {
         writes.push(async move { device.record(path, event).await.is_ok() });
     }

@@ -198,7 +198,7 @@ impl BoundListener {
             // IPv6 sockets report IPv4 addresses in another form than operators, policies and audit records use.
             let remote = SocketAddr::new(remote.ip().to_canonical(), remote.port());
             let context = ConnectionContext {
-                api: api.clone(),
+                api: Arc::new(api.clone()),
                 limits: self.limits,
                 remote,
                 certificates: Arc::default(),
@@ -294,7 +294,8 @@ where
 
 /// Context of one connection.
 struct ConnectionContext {
-    api: Api,
+    /// One for each connection, so that cores don't contend for its reference count.
+    api: Arc<Api>,
     limits: Limits,
     remote: SocketAddr,
     certificates: Arc<[Bytes]>,

@@ -33,9 +33,9 @@ const CLASSES: [&str; 5] = ["other", "2xx", "3xx", "4xx", "5xx"];
 const FREQUENT: [u16; 7] = [200, 204, 400, 403, 404, 429, 503];
 
 /// A request in progress, until it is dropped.
-pub struct InFlightGuard(Gauge);
+pub struct InFlightGuard<'m>(&'m Gauge);
 
-impl Drop for InFlightGuard {
+impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
         self.0.decrement(1.0);
     }
@@ -64,9 +64,9 @@ fn responses(status: u16) -> Counter {
 
 impl RequestMetrics {
     /// Counts a request as one in progress.
-    pub fn enter(&self) -> InFlightGuard {
+    pub fn enter(&self) -> InFlightGuard<'_> {
         self.in_flight.increment(1.0);
-        InFlightGuard(self.in_flight.clone())
+        InFlightGuard(&self.in_flight)
     }
 
     /// Records a response.

@@ -76,7 +76,8 @@ mod tests {
             let get = async |path: &str| {
                 let headers = vec![("x-vault-token".to_owned(), token.into())];
                 let raw = RawRequest { method: "GET".to_owned(), uri: format!("/v1/sys/{path}"), headers, ..RawRequest::default() };
-                let response = api.respond(raw, RequestSource::Client { unauthenticated_metrics: false }, ()).await;
+                let response =
+                    std::sync::Arc::new(api.clone()).respond(raw, RequestSource::Client { unauthenticated_metrics: false }, ()).await;
                 (response.status, serde_json::from_slice::<Value>(&response.body).unwrap())
             };
             for path in ["health", "seal-status"] {

@@ -117,7 +117,7 @@ impl Api {
 
     /// Serves one request. A started request is completed even if the client disconnects. `held` is dropped afterwards: the request's share
     /// of the limits.
-    pub(super) async fn respond(&self, raw: RawRequest, origin: RequestSource, held: impl Send + 'static) -> RawResponse {
+    pub(super) async fn respond(self: &Arc<Self>, raw: RawRequest, origin: RequestSource, held: impl Send + 'static) -> RawResponse {
         let started = Instant::now();
         let api = self.clone();
         let limit = if raw.upload.is_some() || saves_first(&raw.uri) { SNAPSHOT_DURATION_MAX } else { self.options.max_request_duration };
@@ -140,7 +140,7 @@ impl Api {
     /// Serves a request of the simulator, which doesn't use HTTP.
     #[cfg(feature = "sim")]
     pub async fn serve_client(&self, request: RawRequest) -> RawResponse {
-        self.respond(request, RequestSource::Client { unauthenticated_metrics: false }, ()).await
+        Arc::new(self.clone()).respond(request, RequestSource::Client { unauthenticated_metrics: false }, ()).await
     }
 
     /// A standby has already applied these rules to forwarded requests.
@@ -316,7 +316,7 @@ impl Api {
 #[async_trait]
 impl RequestServer for Api {
     async fn serve(&self, request: RawRequest) -> Option<RawResponse> {
-        Some(self.respond(request, RequestSource::Node, ()).await).filter(|response| response.status != UNSERVED)
+        Some(Arc::new(self.clone()).respond(request, RequestSource::Node, ()).await).filter(|response| response.status != UNSERVED)
     }
 }
 
@@ -340,6 +340,7 @@ mod tests {
             ..RawRequest::default()
         };
         {
+            let api = Arc::new(api.clone());
             let mut response = Box::pin(api.respond(raw, RequestSource::Node, ()));
             assert!(futures::poll!(&mut response).is_pending());
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -376,7 +377,7 @@ mod tests {
                 body: vec![b'x'; length].into(),
                 ..RawRequest::default()
             };
-            let status = api.respond(raw, RequestSource::Client { unauthenticated_metrics: false }, ()).await.status;
+            let status = Arc::new(api.clone()).respond(raw, RequestSource::Client { unauthenticated_metrics: false }, ()).await.status;
             assert_eq!(status, expected, "{path} {token} {length}");
         }
     }

@@ -1,9 +1,10 @@
 //! `sys/in-flight-req`: requests in progress on this node.
 
-use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use serde_json::{Map, json};
+use slab::Slab;
 
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
@@ -12,40 +13,41 @@ use coffer_types::{ApiPath, RequestId, Timestamp};
 
 /// Request in progress.
 struct InFlightRequest {
+    id: RequestId,
     start: Timestamp,
-    remote: String,
+    remote: Option<SocketAddr>,
     path: ApiPath,
     method: &'static str,
 }
 
 /// Requests in progress, and their API.
 #[derive(Clone, Default)]
-pub struct InFlightApi(Arc<Mutex<BTreeMap<RequestId, InFlightRequest>>>);
+pub struct InFlightApi(Arc<Mutex<Slab<InFlightRequest>>>);
 
 /// Removes the request from the list when it is dropped.
-pub struct InFlightGuard(InFlightApi, RequestId);
+pub struct InFlightGuard<'a>(&'a InFlightApi, usize);
 
 impl InFlightApi {
-    fn requests(&self) -> MutexGuard<'_, BTreeMap<RequestId, InFlightRequest>> {
+    fn requests(&self) -> MutexGuard<'_, Slab<InFlightRequest>> {
         self.0.lock().expect("no holder of this lock panics")
     }
 
     /// Adds `request` to the list until the guard is dropped.
-    pub fn register(&self, request: &Request, start: Timestamp) -> InFlightGuard {
+    pub fn register(&self, request: &Request, start: Timestamp) -> InFlightGuard<'_> {
         let entry = InFlightRequest {
+            id: request.id.clone(),
             start,
-            remote: request.connection.remote.map(|remote| remote.to_string()).unwrap_or_default(),
+            remote: request.connection.remote,
             path: request.path.clone(),
             method: request.operation.name(),
         };
-        self.requests().insert(request.id.clone(), entry);
-        InFlightGuard(self.clone(), request.id.clone())
+        InFlightGuard(self, self.requests().insert(entry))
     }
 }
 
-impl Drop for InFlightGuard {
+impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
-        self.0.requests().remove(&self.1);
+        self.0.requests().remove(self.1);
     }
 }
 
@@ -68,15 +70,15 @@ impl SystemApi for InFlightApi {
 impl InFlightApi {
     fn list(&self) -> Reply {
         let requests = self.requests();
-        let entries = requests.iter().map(|(id, request)| {
+        let entries = requests.iter().map(|(_, request)| {
             let info = json!({
                 "start_time": request.start.rfc3339(),
-                "client_remote_address": request.remote,
+                "client_remote_address": request.remote.map(|remote| remote.to_string()).unwrap_or_default(),
                 "request_path": request.path.as_str(),
                 "request_method": request.method,
                 "client_id": "",
             });
-            (id.to_string(), info)
+            (request.id.to_string(), info)
         });
         Reply::data(entries.collect::<Map<_, _>>())
     }

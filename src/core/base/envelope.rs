@@ -7,6 +7,9 @@ use super::{AuthInfo, Response, WrapInfo};
 /// Fields of every envelope. The same names in `data` are not repeated at the top level.
 const FIELDS: [&str; 9] = ["request_id", "lease_id", "renewable", "lease_duration", "data", "wrap_info", "warnings", "auth", "mount_type"];
 
+/// Fits most responses.
+const CAPACITY: usize = 1024;
+
 /// The JSON envelope of a response.
 pub struct Envelope<'a> {
     response: &'a Response,
@@ -28,7 +31,11 @@ impl Envelope<'_> {
     pub fn to_json(&self) -> serde_json::Result<String> {
         match &self.response.exact_numbers {
             Some(exact) => exact.clone().inside("data").render(self),
-            None => serde_json::to_string(self),
+            None => {
+                let mut json = Vec::with_capacity(CAPACITY);
+                serde_json::to_writer(&mut json, self)?;
+                String::from_utf8(json).map_err(serde::ser::Error::custom)
+            }
         }
     }
 

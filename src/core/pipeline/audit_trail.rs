@@ -6,7 +6,7 @@
 //! The trail collects the details of a request on its way through the pipeline, so that the record of a rejection has all of them.
 
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use serde_json::{Map, Value};
 
@@ -34,6 +34,7 @@ pub(super) struct AuditTrail<'r> {
     namespace: Arc<Namespace>,
     mounted: Option<Arc<MountedEngine>>,
     caller: Arc<Caller>,
+    client_id: OnceLock<String>,
     token: Option<TokenInfo<'static>>,
     has_limited_token: bool,
     policy_result: Option<Result<Vec<String>, ()>>,
@@ -60,6 +61,7 @@ impl<'r> AuditTrail<'r> {
             namespace: Arc::default(),
             mounted: None,
             caller: Arc::default(),
+            client_id: OnceLock::new(),
             token: None,
             has_limited_token: false,
             policy_result: None,
@@ -84,6 +86,7 @@ impl<'r> AuditTrail<'r> {
 
     pub(super) fn set_identity(&mut self, identity: &RequestIdentity) {
         self.caller = identity.caller.clone();
+        self.client_id.take();
         self.has_limited_token =
             self.ctx.approvals.resumed().is_none() && identity.token.as_ref().is_some_and(|token| token.entry.num_uses > 0);
         self.token = identity.token.as_ref().or(identity.optional_token.as_ref()).map(|token| TokenInfo {
@@ -235,7 +238,7 @@ impl<'r> AuditTrail<'r> {
             caller: &self.caller,
             caller_namespace: namespaces.by_id(&self.caller.namespace).map_or("", |namespace| &namespace.path),
             shown: self.token,
-            client_id: &client_id(&self.caller),
+            client_id: self.client_id.get_or_init(|| client_id(&self.caller)),
             verdict: self.policy_result.as_ref().map(|result| match result {
                 Ok(granting) => PolicyDecision::Allowed(granting),
                 Err(()) => PolicyDecision::Denied,

@@ -16,7 +16,7 @@ async fn ask(api: &Api, method: &str, uri: &str, headers: &[(&str, &str)], body:
 async fn page(api: &Api, method: &str, uri: &str, headers: &[(&str, &str)], body: &str) -> (u16, Vec<(String, String)>, String) {
     let headers = headers.iter().map(|(name, value)| ((*name).to_owned(), value.as_bytes().to_vec())).collect();
     let raw = RawRequest { method: method.to_owned(), uri: uri.to_owned(), headers, body: body.to_owned().into(), ..RawRequest::default() };
-    let response = api.respond(raw, RequestSource::Client { unauthenticated_metrics: false }, ()).await;
+    let response = std::sync::Arc::new(api.clone()).respond(raw, RequestSource::Client { unauthenticated_metrics: false }, ()).await;
     let headers = response.headers.into_iter().map(|(name, value)| (name, String::from_utf8(value).unwrap())).collect();
     (response.status, headers, String::from_utf8(response.body.to_vec()).unwrap())
 }

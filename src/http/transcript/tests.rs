@@ -52,7 +52,7 @@ async fn serve(test: &TestCore, request: RawRequest) -> RawResponse {
         return audit_records(&request).unwrap();
     }
     let api = Api::new(test.core.clone(), Options::default());
-    api.respond(request, crate::serve::RequestSource::Client { unauthenticated_metrics: false }, ()).await
+    std::sync::Arc::new(api.clone()).respond(request, crate::serve::RequestSource::Client { unauthenticated_metrics: false }, ()).await
 }
 
 /// Simulates that another node becomes active: all state that is in no row is lost.

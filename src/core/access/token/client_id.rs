@@ -17,12 +17,9 @@ pub fn client_id(caller: &Caller) -> String {
     if !caller.entity_id.is_empty() || caller.policies.is_empty() {
         return caller.entity_id.clone();
     }
-    let mut policies = caller.policies.clone();
+    let mut policies: Vec<_> = caller.policies.iter().map(String::as_bytes).collect();
     policies.sort_unstable();
-    let mut named: Vec<u8> = policies.join(&char::from(BETWEEN).to_string()).into_bytes();
-    named.push(AFTER);
-    named.extend_from_slice(caller.namespace.to_string().as_bytes());
-    STANDARD.encode(sha256(&named))
+    STANDARD.encode(sha256(&[policies.join(&BETWEEN), caller.namespace.to_string().into_bytes()].join(&AFTER)))
 }
 
 #[cfg(test)]
