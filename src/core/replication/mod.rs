@@ -26,6 +26,7 @@ pub mod filter;
 mod lag_probe;
 mod log_type;
 pub mod membership;
+mod merkle_root;
 pub mod plugin_files;
 mod primary;
 #[cfg(any(test, fuzzing))]
@@ -75,6 +76,7 @@ use coffer_sdk::{EngineError, Reply};
 use coffer_state_machine::{AppliedEntry, WalLog};
 use coffer_types::Secret;
 use divergence::Divergence;
+use merkle_root::MerkleRootCache;
 use record::RoleRecord;
 use sync::SyncGate;
 
@@ -146,6 +148,7 @@ pub struct Replication {
     returning: Mutex<Option<failover::outage_return::PendingClusters>>,
     /// Time of the last verification of the Merkle trees, in seconds; zero for never.
     checked_at: AtomicU64,
+    merkle_root: MerkleRootCache,
     is_corrupted: AtomicBool,
 }
 
@@ -202,6 +205,7 @@ impl Replication {
             notified: failover::notify::NotifiedPrimaries::default(),
             returning: Mutex::default(),
             checked_at: AtomicU64::new(0),
+            merkle_root: MerkleRootCache::default(),
             is_corrupted: AtomicBool::new(false),
         });
         if let Some(performance) = &replication.performance {

@@ -9,7 +9,7 @@ use super::auto_failover::NO_LEASE;
 use super::filter::FilterMode;
 use super::membership::{Member, members};
 use super::record::{Promotion, RoleRecord};
-use super::{Replication, check, secondary};
+use super::{Replication, secondary};
 use crate::base::keys;
 use crate::mounts;
 use coffer_sdk::EngineError;
@@ -27,16 +27,12 @@ impl Replication {
         let (role, positions) = (reader.role_in(self.log), reader.positions());
         let Some(set) = role.set() else { return object(json!({ "mode": "disabled" })) };
         let record = self.ctx.begin().ok().and_then(|mut txn| RoleRecord::read(&mut txn, self.log).ok()).unwrap_or_default();
-        let mut pages = reader.pages(Scope::Shared).to_vec();
-        if self.is_dr() {
-            pages.extend_from_slice(&reader.pages(Scope::Local));
-        }
         let checked = self.checked_at.load(Ordering::Relaxed);
         let mut status = object(json!({
             "mode": role.mode(),
             "cluster_id": set.as_str(),
             "generation": role.generation().0,
-            "merkle_root": hex::encode(check::root(&pages)),
+            "merkle_root": self.merkle_root.get(&reader, self.log),
             "corrupted_merkle_tree": self.is_corrupted.load(Ordering::Relaxed),
             "last_corruption_check_epoch": if checked == 0 { NEVER.to_owned() } else { checked.to_string() },
             "last_reindex_epoch": "0",

@@ -8,8 +8,8 @@
 //! Separate rows for each sum would be a third of the bytes of a write. So a write appends one row of changes, and after [`FOLD_BYTES`] of
 //! changes the branches are written again, in the same batch that removes the changes.
 //!
-//! A version has the same form in memory, so a commit copies no sums. The rare reader of a complete tree replays the changes. The
-//! committing thread needs single sums, and has an array with the newest ones.
+//! A version has the same form in memory, so a commit copies no sums. The committing thread has an array with the newest ones, which
+//! readers of the last version copy. Readers of earlier versions replay the changes.
 
 use std::ops::Range;
 use std::sync::{Arc, RwLock};
@@ -80,6 +80,12 @@ impl PageChanges {
     }
 }
 
+struct NewestSums {
+    sums: Sums,
+    /// [`Trees::next`] of their version.
+    next: u64,
+}
+
 /// Trees of a version.
 #[derive(Clone)]
 pub(super) struct Trees {
@@ -87,7 +93,7 @@ pub(super) struct Trees {
     /// Changes since the branches were written, newest first.
     changes: ListSync<PageChanges>,
     /// Sums after the last commit, shared by all versions since the last wipe.
-    newest: Arc<RwLock<Sums>>,
+    newest: Arc<RwLock<NewestSums>>,
     /// Number of the next row of changes, and bytes of changes since the last compaction.
     next: u64,
     unfolded: u64,
@@ -98,7 +104,13 @@ pub(super) type TreeRow = (Vec<u8>, Option<Vec<u8>>);
 
 impl Trees {
     fn empty(next: u64) -> Self {
-        Self { branches: Arc::new(Sums::empty()), changes: ListSync::new_sync(), newest: Arc::new(Sums::empty().into()), next, unfolded: 0 }
+        Self {
+            branches: Arc::new(Sums::empty()),
+            changes: ListSync::new_sync(),
+            newest: Arc::new(NewestSums { sums: Sums::empty(), next }.into()),
+            next,
+            unfolded: 0,
+        }
     }
 
     /// Loads the trees of an opened database.
@@ -120,7 +132,7 @@ impl Trees {
                 [scope, branch] if row.len() == BRANCH_BYTES => {
                     let location = locate(scope, PageId(u16::from_be_bytes([branch, 0])), BRANCH_BYTES).ok_or_else(corrupt)?;
                     Arc::make_mut(&mut trees.branches).0[location.clone()].copy_from_slice(row);
-                    trees.newest.write().expect(UNPOISONED).0[location].copy_from_slice(row);
+                    trees.newest.write().expect(UNPOISONED).sums.0[location].copy_from_slice(row);
                 }
                 _ => return Err(corrupt()),
             }
@@ -133,16 +145,20 @@ impl Trees {
     /// Returns the sums of all pages of `scope` in this version.
     pub(super) fn pages(&self, scope: Scope) -> Arc<[PageSum]> {
         let Some(location) = locate(scope as u8, PageId(0), TREE_BYTES) else { return vec![PageSum::default(); PAGES].into() };
+        let copy = |sums: &Sums| sums.0[location].as_chunks().0.iter().copied().map(PageSum).collect();
+        if let Some(newest) = self.newest.read().ok().filter(|newest| newest.next == self.next) {
+            return copy(&newest.sums);
+        }
         let mut sums = Sums::clone(&self.branches);
         self.changes.iter().collect::<Vec<_>>().into_iter().rev().for_each(|changes| sums.apply(changes));
-        sums.0[location].as_chunks().0.iter().copied().map(PageSum).collect()
+        copy(&sums)
     }
 
     /// Returns the sum of a page after the last commit, which may be later than this version.
     pub(super) fn newest(&self, scope: Scope, page: PageId) -> PageSum {
         let mut sum = PageSum::default();
         if let Some(location) = locate(scope as u8, page, SUM_BYTES) {
-            sum.0.copy_from_slice(&self.newest.read().expect(UNPOISONED).0[location]);
+            sum.0.copy_from_slice(&self.newest.read().expect(UNPOISONED).sums.0[location]);
         }
         sum
     }
@@ -159,8 +175,10 @@ impl Trees {
 
     /// Adds the changes of one write. Idempotent for the newest sums, so a write that failed can be repeated.
     pub(super) fn append(&mut self, changes: PageChanges) {
-        self.newest.write().expect(UNPOISONED).apply(&changes);
         self.next += 1;
+        let mut newest = self.newest.write().expect(UNPOISONED);
+        newest.sums.apply(&changes);
+        newest.next = self.next;
         self.unfolded += changes.0.len() as u64;
         self.changes.push_front_mut(changes);
     }
@@ -170,7 +188,7 @@ impl Trees {
         if self.unfolded < FOLD_BYTES {
             return None;
         }
-        self.branches = Arc::new(self.newest.read().expect(UNPOISONED).clone());
+        self.branches = Arc::new(self.newest.read().expect(UNPOISONED).sums.clone());
         (self.changes, self.unfolded) = (ListSync::new_sync(), 0);
         let keys = SCOPES.into_iter().flat_map(|scope| (0..=u8::MAX).map(move |number| vec![scope as u8, number]));
         let rows = self.branches.0.chunks(BRANCH_BYTES).map(|sums| (sums != [0; BRANCH_BYTES]).then(|| sums.to_vec()));
