@@ -12,8 +12,8 @@ use coffer_types::{Clock, SystemClock, Timestamp};
 
 static HANDLE: OnceLock<PrometheusHandle> = OnceLock::new();
 
-/// How often histograms drop old samples.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(30);
+/// How often histograms aggregate their samples. An export aggregates the remaining ones itself.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Converts a duration to milliseconds, the unit of Vault's summaries.
 pub fn millis(duration: Duration) -> f64 {
@@ -26,12 +26,12 @@ pub fn install() {
         Ok(handle) => {
             super::process::began();
             super::catalogue::describe();
-            let handle_for_upkeep = HANDLE.get_or_init(|| handle).clone();
+            let handle = HANDLE.get_or_init(|| handle);
             if let Ok(runtime) = tokio::runtime::Handle::try_current() {
                 runtime.spawn(async move {
                     loop {
                         tokio::time::sleep(UPKEEP_INTERVAL).await;
-                        handle_for_upkeep.run_upkeep();
+                        let _ = tokio::task::spawn_blocking(|| handle.run_upkeep()).await;
                     }
                 });
             }
