@@ -26,7 +26,7 @@ release: setup ## Build the optimized binary
 	@deploy/build.sh --release
 	@echo "$(CARGO_TARGET_DIR)/release/coffer"
 
-package: setup ## Build a .deb, a .tar.gz and the files for a container image (PROFILE=dev builds faster)
+package: setup ## Build a .deb, a .tar.gz and the files for a container image (PROFILE=dev builds faster, PROFILE=pgo runs faster)
 	@deploy/package.sh $(PROFILE)
 
 stop: ## Stop the clusters that `make demo` left running

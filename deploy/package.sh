@@ -1,14 +1,18 @@
 #!/usr/bin/env bash
 # Builds a .deb, a .tar.gz and the folder for a container image.
 #
-#   deploy/package.sh [PROFILE]    Cargo's profile: release (default), or dev, which builds faster
+#   deploy/package.sh [PROFILE]    release (default); dev, which builds faster; or pgo, which runs faster (deploy/pgo.sh)
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 profile=${1:-release}
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/coffer/target}
-deploy/build.sh --profile "$profile"
-built=$CARGO_TARGET_DIR/${profile/#dev/debug}/coffer
+if [ "$profile" = pgo ]; then
+  built=$(deploy/pgo.sh)
+else
+  deploy/build.sh --profile "$profile"
+  built=$CARGO_TARGET_DIR/${profile/#dev/debug}/coffer
+fi
 version=$(cargo pkgid --offline); version=${version##*[#@]}
 # For reproducible builds.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || date +%s)

@@ -20,11 +20,11 @@ build() { # flags of all crates, flags of the binary...
 
 echo "pgo: 1/3, building an instrumented binary" >&2
 # Link-time optimization changes no counter. Coffer's RocksDB lacks unused parts, so the linker must drop their callers.
-build "-Cprofile-generate -Cllvm-args=-runtime-counter-relocation" -Copt-level=0 -Clink-arg=-Wl,--gc-sections
+build -Cprofile-generate -Copt-level=0 -Clink-arg=-Wl,--gc-sections
 
 echo "pgo: 2/3, training" >&2
-# %c maps the counters to their file, because the servers end with SIGKILL. Unoptimized stack frames are large.
-LLVM_PROFILE_FILE=$work/%p%c.profraw RUST_MIN_STACK=$((64 << 20)) COFFER_BENCH_COFFER=$built \
+# Unoptimized stack frames are large.
+LLVM_PROFILE_FILE=$work/%p.profraw RUST_MIN_STACK=$((64 << 20)) COFFER_BENCH_COFFER=$built \
   cargo bench --profile dev --bench scoreboard -- --only headline,lag --quick --seconds 4 --without vault,openbao,etcd --out "$work" >&2
 ! grep -q '"missing":"failed' "$work"/*.json || { echo "pgo: the training failed" >&2; exit 1; }
 # Without --sparse, functions that the training never calls would be optimized for size.

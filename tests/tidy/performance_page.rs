@@ -40,6 +40,8 @@ struct Run {
     commit: String,
     #[serde(default)]
     profile_overrides: Vec<String>,
+    /// Versions, with the path of a binary that `make bench` has not built.
+    systems: BTreeMap<String, String>,
     machine: Machine,
     settings: Settings,
     metrics: Vec<Metric>,
@@ -133,7 +135,8 @@ fn origin(run: &Run, metrics: &str) -> String {
     let length = if *quick { "--quick".to_owned() } else { format!("--rounds {rounds}") };
     let commit = commit.get(..7).unwrap_or(commit);
     let make = format!("make bench ARGS=\"--only {metrics} {length} --seconds {seconds}\"");
-    let command = [&run.profile_overrides[..], &[make]].concat().join(" ");
+    let pgo = run.systems["coffer"].ends_with("pgo/coffer").then(|| "COFFER_BENCH_COFFER=$(deploy/pgo.sh)".to_owned());
+    let command = [&run.profile_overrides[..], pgo.as_slice(), &[make]].concat().join(" ");
     format!("`{command}`, {cores} cores of {cpu}, commit [{commit}](../{RESULTS}/{file})")
 }
 

@@ -50,10 +50,12 @@ impl Server {
         Ok(())
     }
 
-    /// Sends SIGKILL without waiting for the exit.
+    /// Sends SIGKILL without waiting for the exit. An instrumented binary gets SIGTERM, because it writes its profile at exit.
     pub fn signal_kill(&mut self) {
-        if let Some(child) = &mut self.child {
-            let _ = child.kill();
+        if !self.has_exited()
+            && let Some(pid) = self.pid()
+        {
+            send(pid, if std::env::var_os("LLVM_PROFILE_FILE").is_some() { Signal::SIGTERM } else { Signal::SIGKILL });
         }
     }
 
@@ -115,8 +117,12 @@ fn has_setpriv() -> bool {
 /// Kills all running servers when the scoreboard is interrupted.
 pub fn end_all() {
     for pid in running().iter() {
-        let _ = kill(Pid::from_raw(i32::try_from(*pid).unwrap_or(i32::MAX)), Signal::SIGKILL);
+        send(*pid, Signal::SIGKILL);
     }
+}
+
+fn send(pid: u32, signal: Signal) {
+    let _ = kill(Pid::from_raw(i32::try_from(pid).unwrap_or(i32::MAX)), signal);
 }
 
 /// Returns `count` free ports outside the range for outgoing connections, so that the port of a killed node is still free at its restart.
