@@ -1,11 +1,15 @@
 //! Pending challenges of joining nodes. Pure, and bounded, because unauthenticated clients can request them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tokio::time::Instant;
 
 use coffer_types::Secret;
 use coffer_types::limits::{JOIN_CHALLENGE_TTL, JOIN_CHALLENGES_MAX};
+
+/// Age up to which a challenge is sent again. The rest of its lifetime is for the answer.
+const REUSE_MAX: Duration = Duration::from_secs(JOIN_CHALLENGE_TTL.as_secs() / 2);
 
 /// A pending challenge.
 #[derive(Debug, Default)]
@@ -23,14 +27,15 @@ pub(super) enum ChallengeResult {
 }
 
 impl Challenges {
-    /// Stores the expected `answer` of `server_id`. Evicts the oldest challenge if there are too many.
-    pub(super) fn expect(&mut self, server_id: &str, answer: Secret<Vec<u8>>, now: Instant) {
-        self.0.retain(|_, (_, at)| now.saturating_duration_since(*at) < JOIN_CHALLENGE_TTL);
+    /// Returns the answer that `server_id` must give: that of a recent challenge, or else `answer`. A joining node requests challenges
+    /// concurrently, and none may invalidate another. Evicts the oldest challenge if there are too many.
+    pub(super) fn expect(&mut self, server_id: &str, answer: Secret<Vec<u8>>, now: Instant) -> &Secret<Vec<u8>> {
+        self.0.retain(|id, (_, at)| now.saturating_duration_since(*at) < if id == server_id { REUSE_MAX } else { JOIN_CHALLENGE_TTL });
         if !self.0.contains_key(server_id) && self.0.len() >= JOIN_CHALLENGES_MAX {
             let oldest = self.0.iter().min_by_key(|(_, (_, at))| *at).map(|(id, _)| id.clone());
             oldest.map(|id| self.0.remove(&id));
         }
-        self.0.insert(server_id.to_owned(), (answer, now));
+        &self.0.entry(server_id.to_owned()).or_insert((answer, now)).0
     }
 
     /// Checks the answer of `server_id`, once.
@@ -46,8 +51,6 @@ impl Challenges {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn answer(byte: u8) -> Secret<Vec<u8>> {
@@ -63,6 +66,16 @@ mod tests {
         assert_eq!(challenges.verify("a", &[1; 16], now), ChallengeResult::Unexpected);
         challenges.expect("a", answer(1), now);
         assert_eq!(challenges.verify("a", &[1; 16], now), ChallengeResult::Right);
+    }
+
+    #[test]
+    fn a_second_challenge_replaces_only_an_old_one() {
+        for (delay, expected) in [(Duration::ZERO, [1; 16]), (REUSE_MAX, [2; 16])] {
+            let (mut challenges, now) = (Challenges::default(), Instant::now());
+            challenges.expect("a", answer(1), now);
+            assert!(challenges.expect("a", answer(2), now + delay).ct_eq(&expected));
+            assert_eq!(challenges.verify("a", &expected, now + delay), ChallengeResult::Right);
+        }
     }
 
     #[test]

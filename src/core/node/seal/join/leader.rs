@@ -53,9 +53,9 @@ impl JoinHandler {
         let seal = ClusterSeal::of(&self.seal).map_err(|error| EngineError::Internal(error.to_string()))?;
         let seal = seal.ok_or_else(|| EngineError::Unavailable("Vault is not initialized".to_owned()))?;
         let source = self.ctx.entropy.as_ref();
-        let answer = entropy::random_secret(source, CHALLENGE_BYTES);
-        let challenge = self.seal.join_cipher()?.encrypt(source, CHALLENGE_CONTEXT, answer.expose());
-        self.challenges.lock().expect("no holder of this lock panics").expect(server_id, answer, Instant::now());
+        let (answer, cipher) = (entropy::random_secret(source, CHALLENGE_BYTES), self.seal.join_cipher()?);
+        let mut challenges = self.challenges.lock().expect("no holder of this lock panics");
+        let challenge = cipher.encrypt(source, CHALLENGE_CONTEXT, challenges.expect(server_id, answer, Instant::now()).expose());
         Ok(json!({
             "challenge": STANDARD.encode(challenge),
             "seal_config": seal.to_json(),
