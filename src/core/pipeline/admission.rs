@@ -21,8 +21,9 @@ pub const OVERLOADED: &str = "the server is overloaded and has not run this requ
 
 const SLOTS_PER_PROCESSOR: usize = 64;
 const OPERATOR_SLOTS: usize = 32;
-/// Most queued requests of each class.
-const QUEUE_LEN_MAX: usize = 2048;
+/// Most queued requests of each class: one for each connection of a listener. An overflow is rejected at once, so clients that retry at
+/// once would spend the processors on rejections.
+const QUEUE_LEN_MAX: usize = 4096;
 /// A namespace with a shorter queue has a burst, and its requests wait longer than those of a flood.
 const BURST_LEN_MAX: usize = 64;
 const BURST_WAIT_MAX: Duration = Duration::from_secs(20);
