@@ -57,10 +57,10 @@ impl PartialEq for ConfigSecret {
 impl Eq for ConfigSecret {}
 
 /// Creates the error for a requirement that the stanza does not meet.
-type Needs<'n> = &'n dyn Fn(&str) -> ConfigError;
+type RequirementError<'n> = &'n dyn Fn(&str) -> ConfigError;
 
 /// Reads the keys of the method `kind`.
-pub fn read(kind: &str, config: &mut StanzaReader<'_>, needs: Needs<'_>) -> Result<CloudMethod, ConfigError> {
+pub fn read(kind: &str, config: &mut StanzaReader<'_>, needs: RequirementError<'_>) -> Result<CloudMethod, ConfigError> {
     let role = config.text("role")?.ok_or_else(|| needs("role"))?;
     let proof = match kind {
         "aws" => aws(config, needs)?,
@@ -70,7 +70,7 @@ pub fn read(kind: &str, config: &mut StanzaReader<'_>, needs: Needs<'_>) -> Resu
     Ok(CloudMethod { role, proof })
 }
 
-fn aws(config: &mut StanzaReader<'_>, needs: Needs<'_>) -> Result<IdentityProof, ConfigError> {
+fn aws(config: &mut StanzaReader<'_>, needs: RequirementError<'_>) -> Result<IdentityProof, ConfigError> {
     config.refuse(&["credential_poll_interval"], "remove it, because each login reads the current credentials")?;
     match config.text("type")?.as_deref() {
         Some("iam") => {
@@ -92,7 +92,7 @@ fn aws(config: &mut StanzaReader<'_>, needs: Needs<'_>) -> Result<IdentityProof,
     }
 }
 
-fn gcp(config: &mut StanzaReader<'_>, needs: Needs<'_>) -> Result<IdentityProof, ConfigError> {
+fn gcp(config: &mut StanzaReader<'_>, needs: RequirementError<'_>) -> Result<IdentityProof, ConfigError> {
     config.refuse(&["project"], "remove it, because the service account determines the project")?;
     let service_account = config.known_text("service_account", |text| name(text, "-_.@"), "an email address or a unique id")?;
     let service_account = service_account.filter(|account| account != "default");
@@ -114,7 +114,7 @@ fn gcp(config: &mut StanzaReader<'_>, needs: Needs<'_>) -> Result<IdentityProof,
     }
 }
 
-fn azure(config: &mut StanzaReader<'_>, needs: Needs<'_>) -> Result<IdentityProof, ConfigError> {
+fn azure(config: &mut StanzaReader<'_>, needs: RequirementError<'_>) -> Result<IdentityProof, ConfigError> {
     let resource = config.text("resource")?.ok_or_else(|| needs("resource"))?;
     let client_id = config.text("client_id")?;
     if config.flag("authenticate_from_environment")?.unwrap_or(false) {

@@ -19,7 +19,7 @@ pub struct Evaluator {
     files: BTreeMap<String, Secret<String>>,
     /// `requests` and `responses`, by the names of both stanzas.
     history: Value,
-    /// Has the values of all evaluated sources.
+    /// Removes evaluated values from error messages.
     pub redactor: Redactor,
 }
 
