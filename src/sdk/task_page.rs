@@ -254,6 +254,13 @@ pub enum TaskInputKind {
 impl TaskInput {
     /// Name of a new object.
     pub const NAME: Self = Self::new("name", "Name", TaskInputKind::Line).required();
+    /// Schedule of a root credential.
+    pub const ROTATION_PERIOD: Self =
+        Self::new("rotation_period", "Rotate the credential every", TaskInputKind::Duration).help("Afterwards only Coffer has it.").rare();
+    /// Enables workload identity federation.
+    pub const AUDIENCE: Self = Self::new("identity_token_audience", "Audience for federation", TaskInputKind::Line)
+        .help("Logs in with an identity token instead of a stored key.")
+        .rare();
 
     /// Creates an optional field.
     pub const fn new(name: &'static str, label: &'static str, kind: TaskInputKind) -> Self {

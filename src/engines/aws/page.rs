@@ -6,9 +6,12 @@ use coffer_sdk::task_page::{Block, List, Start, Tab, Task, TaskCall, TaskInput, 
 
 const CREATE: TaskCall = TaskCall::new(Update, "roles/{name}");
 const ACCOUNT: &[TaskInput] = &[
-    TaskInput::new("access_key", "Access key", Line).required(),
-    TaskInput::new("secret_key", "Secret key", Secret).required(),
+    TaskInput::new("access_key", "Access key", Line).help("Not needed with federation or the server's identity."),
+    TaskInput::new("secret_key", "Secret key", Secret),
     TaskInput::new("region", "Region", Line).help("For example eu-west-1."),
+    TaskInput::ROTATION_PERIOD,
+    TaskInput::AUDIENCE,
+    TaskInput::new("role_arn", "IAM role for federation", Line).rare(),
 ];
 
 pub(super) static PAGE: TaskPage = TaskPage {

@@ -28,7 +28,9 @@ pub(super) static PAGE: TaskPage = TaskPage {
                 TaskInput::new("subscription_id", "Subscription id", Line).required(),
                 TaskInput::new("tenant_id", "Tenant id", Line).required(),
                 TaskInput::new("client_id", "Client id", Line).required(),
-                TaskInput::new("client_secret", "Client secret", Secret).required(),
+                TaskInput::new("client_secret", "Client secret", Secret).help("Not needed with federation or the server's identity."),
+                TaskInput::ROTATION_PERIOD,
+                TaskInput::AUDIENCE,
             ],
             ..Task::new("connect", "Connect a tenant", "Connect", &[TaskCall::new(Update, "config")])
         },

@@ -67,7 +67,13 @@ pub(super) static PAGE: TaskPage = TaskPage {
     tasks: &[
         Task {
             about: "Coffer creates service accounts and keys with the rights of this service account.",
-            inputs: &[TaskInput::new("credentials", "Key file", Text).required().help("Content of the JSON file.")],
+            inputs: &[
+                TaskInput::new("credentials", "Key file", Text)
+                    .help("Content of the JSON file. Not needed with federation or the server's identity."),
+                TaskInput::ROTATION_PERIOD,
+                TaskInput::AUDIENCE,
+                TaskInput::new("service_account_email", "Service account for federation", Line).rare(),
+            ],
             ..Task::new("connect", "Connect Google Cloud", "Connect", &[TaskCall::new(Update, "config")])
         },
         Task {
