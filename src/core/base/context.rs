@@ -272,9 +272,12 @@ impl NodeContext {
     /// If another cluster may be responsible for that system.
     pub async fn permit_external_change(&self, scope: Scope) -> Result<(), EngineError> {
         self.until_resumed(|paused| paused.has(scope)).await?;
+        if self.may_change_externally(scope) { Ok(()) } else { Err(EngineError::Unavailable(REPLACED.to_owned())) }
+    }
+
+    pub(crate) fn may_change_externally(&self, scope: Scope) -> bool {
         let may = self.store.capabilities();
-        let is_allowed = if scope == Scope::Shared { may.shared_external_changes } else { may.external_changes };
-        if is_allowed { Ok(()) } else { Err(EngineError::Unavailable(REPLACED.to_owned())) }
+        if scope == Scope::Shared { may.shared_external_changes } else { may.external_changes }
     }
 
     /// Connects the gate of synchronous replication, once.

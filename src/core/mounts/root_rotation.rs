@@ -16,14 +16,15 @@ use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, Wr
 use coffer_barrier::Txn;
 use coffer_sdk::root_rotation::{Progress, advance, due_paths, record_failure};
 use coffer_sdk::{EngineError, Storage};
-use coffer_types::Scope;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
+use coffer_types::{Scope, Timestamp};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(90);
 const RUNNING_MAX: usize = 256;
 /// Lower than [`RUNNING_MAX`], so that one mount with unreachable servers doesn't delay the others.
 const RUNNING_PER_MOUNT_MAX: usize = 16;
+const DELAY: &str = "coffer_root_rotation_delay_seconds";
 const NO_SECONDARY: &str = "no secondary is in sync, so a failover would lose the new credential: bring one back, or revoke it";
 
 /// Runs the rotations that are due.
@@ -52,13 +53,16 @@ impl ActiveNodeService for RootRotationScheduler {
 
     async fn stop(&self) {
         self.task.stop().await;
+        metrics::gauge!(DELAY).set(0);
     }
 }
 
+fn is_responsible(context: &NodeContext, scope: Scope) -> bool {
+    context.may_change_externally(scope) && context.store.capabilities().may_write(scope)
+}
+
 fn may_rotate(context: &NodeContext, scope: Scope) -> bool {
-    let may = context.store.capabilities();
-    let may_change = if scope == Scope::Shared { may.shared_external_changes } else { may.external_changes };
-    may_change && may.may_write(scope) && !context.is_held().unwrap_or(true) && !context.lacks_in_sync_secondary(scope)
+    is_responsible(context, scope) && !context.is_held().unwrap_or(true) && !context.lacks_in_sync_secondary(scope)
 }
 
 fn storage_of<'t>(mounted: &'t MountedEngine, txn: &'t mut Txn) -> Storage<'t> {
@@ -74,16 +78,20 @@ async fn run(mounts: Arc<MountTable>) {
         let (Ok(router), Ok(mut txn)) = (mounts.router(), context.begin()) else { continue };
         let has_credential =
             |mounted: &&Arc<MountedEngine>| mounted.engine().is_some_and(|(_, backend)| backend.engine().root_credential().is_some());
-        for mounted in router.all().filter(has_credential).filter(|mounted| may_rotate(context, mounted.mount.scope)) {
-            let limit = RUNNING_PER_MOUNT_MAX.min(RUNNING_MAX - running.len());
+        let mut delay = Duration::ZERO;
+        for mounted in router.all().filter(has_credential).filter(|mounted| is_responsible(context, mounted.mount.scope)) {
             let entries = due_paths(&mut storage_of(mounted, &mut txn), context.now(), RUNNING_PER_MOUNT_MAX);
             let entries =
                 entries.inspect_err(|error| tracing::warn!(%error, mount = mounted.mount.path, "failed to read the rotation queue"));
-            for (due, path) in entries.into_iter().flatten().take(limit) {
-                let entry = running.entry((mounted.mount.accessor.clone(), path.clone()));
-                entry.or_insert_with(|| tasks.spawn(rotate(context.clone(), mounted.clone(), due, path)));
+            for (due, path) in entries.into_iter().flatten() {
+                delay = delay.max(context.now().since(Timestamp::from_secs(due)));
+                if running.len() < RUNNING_MAX && may_rotate(context, mounted.mount.scope) {
+                    let entry = running.entry((mounted.mount.accessor.clone(), path.clone()));
+                    entry.or_insert_with(|| tasks.spawn(rotate(context.clone(), mounted.clone(), due, path)));
+                }
             }
         }
+        metrics::gauge!(DELAY).set(delay);
     }
 }
 

@@ -72,6 +72,7 @@ pub const REQUESTS: &[Metric] = &[
         "attempts",
         "Scheduled rotations of root credentials, by `outcome`: rotated, failed or missed_window.",
     ),
+    gauge("coffer_root_rotation_delay_seconds", "s", "Time for which the oldest attempt of a scheduled rotation has been due."),
     counter(
         "coffer_intent_failures_total",
         "attempts",
