@@ -86,7 +86,10 @@ impl Federation {
                 return Err(EngineError::Invalid(format!("'{field}' and 'identity_token_audience' must be set together")));
             }
         }
-        Ok(Reply { needs_identity_key: self.is_enabled(), ..Reply::empty() })
+        let reply = Reply { needs_identity_key: self.is_enabled(), ..Reply::empty() };
+        // No error: Terraform keeps sending the lifetime after a switch to a key.
+        let has_unused_ttl = !self.is_enabled() && data.ttl(TTL.name)?.is_some_and(|ttl| ttl != Ttl::ZERO);
+        Ok(if has_unused_ttl { reply.warn("identity_token_ttl applies only with identity_token_audience.") } else { reply })
     }
 
     /// Returns the reply of a read, with the other settings in `data`.
