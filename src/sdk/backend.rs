@@ -5,7 +5,8 @@
 use std::sync::Arc;
 
 use super::endpoint::{find_endpoint, ready, routes};
-use super::{Call, Captures, EndpointOf, Engine, EngineError, HandlerFuture, Operation, Reply, Route, RouteError, Storage, root_rotation};
+use super::root_rotation::{EngineHandler, handle_config};
+use super::{Call, Captures, EndpointOf, Engine, EngineError, HandlerFuture, Operation, Reply, Route, RouteError, Storage};
 
 /// Handler of an engine `E`. May run more than once for one request, so its only effect is what it writes to the `Storage`.
 #[derive(Debug)]
@@ -96,17 +97,14 @@ impl<E: Engine> EndpointTable<MountRows> for BackendInstance<E> {
 
     fn handle<'a>(&'a self, call: &'a Call<'a>, storage: &'a mut Storage<'_>) -> HandlerFuture<'a> {
         match self.engine.root_credential().filter(|credential| credential.config_pattern() == call.route.pattern) {
-            None => self.run_handler(call, storage),
-            Some(credential) => Box::pin(async move {
-                let reply = self.run_handler(call, storage).await?;
-                root_rotation::handle_config(credential, call, reply, storage)
-            }),
+            None => self.run(call, storage),
+            Some(credential) => Box::pin(handle_config(credential, self, call, storage)),
         }
     }
 }
 
-impl<E: Engine> BackendInstance<E> {
-    fn run_handler<'a>(&'a self, call: &'a Call<'a>, storage: &'a mut Storage<'_>) -> HandlerFuture<'a> {
+impl<E: Engine> EngineHandler for BackendInstance<E> {
+    fn run<'a>(&'a self, call: &'a Call<'a>, storage: &'a mut Storage<'_>) -> HandlerFuture<'a> {
         match Endpoint::handler_of(self.table, call) {
             Err(error) => ready(Err(error)),
             Ok(Handler::SyncHandler(handler)) => ready(handler(&self.engine, call, storage)),

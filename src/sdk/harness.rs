@@ -247,6 +247,15 @@ impl Harness {
         rotated
     }
 
+    /// Writes `fields`, which contain the credential from before a rotation, and checks that the configuration stays the same.
+    pub async fn check_rotated_credential_is_kept(&mut self, path: &str, fields: Value) {
+        let stored = |this: &Self| this.begin().storage(&this.mount.id, this.mount.scope, this.local).get_json::<Value>(path).unwrap();
+        let before = stored(self);
+        let reply = self.call(Operation::Update, path, fields).await.unwrap();
+        assert_eq!(stored(self), before);
+        assert!(reply.warnings.concat().contains("the rotated one is kept"));
+    }
+
     /// Renews a lease until `until`.
     ///
     /// # Errors

@@ -4,12 +4,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use url::Url;
 
-use super::rotation::RetiredKey;
-use coffer_sdk::external::Connector;
-use coffer_sdk::external::aws::{AwsClient, endpoint_in};
+use coffer_sdk::external::aws::endpoint_in;
 use coffer_sdk::mount_identity::{AWS, Federation};
+use coffer_sdk::root_rotation::aws::RetiredKey;
 use coffer_sdk::{BarrierError, Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
-use coffer_types::Timestamp;
 
 /// Row of the configuration.
 pub(super) const ROW: &str = "config/client";
@@ -86,12 +84,6 @@ impl Config {
     /// Returns the configured number of retries. Below zero: the default.
     pub(super) fn max_retries(&self) -> i64 {
         self.max_retries.unwrap_or(-1)
-    }
-
-    /// Returns a client with the stored key.
-    pub(super) fn client<'c>(&'c self, connector: &'c dyn Connector, now: Timestamp) -> AwsClient<'c> {
-        let Self { access_key, secret_key, .. } = self;
-        AwsClient { connector, access_key, secret_key, session_token: None, max_retries: self.max_retries(), now }
     }
 
     /// Updates the fields that `data` contains.

@@ -10,7 +10,7 @@ use crate::cloud_rotation::{CloudRotation, NextSecret};
 use coffer_sdk::external::TlsTrust;
 use coffer_sdk::external::json_api::bearer;
 use coffer_sdk::external::rest::{self, RestError, encode, required};
-use coffer_sdk::root_rotation::{CLOUD_INTERVAL_MIN, RootCredential};
+use coffer_sdk::root_rotation::{CLOUD_INTERVAL_MIN, CredentialFields, RootCredential};
 use coffer_sdk::{EngineError, Mount, Reply, Storage};
 use coffer_types::{Timestamp, Ttl};
 
@@ -38,6 +38,10 @@ impl Azure {
 impl RootCredential for Azure {
     fn interval_min(&self) -> Ttl {
         CLOUD_INTERVAL_MIN
+    }
+
+    fn fields(&self) -> CredentialFields {
+        CredentialFields::AZURE
     }
 
     fn check_rotation(&self, _: &str, interval: Ttl, storage: &mut Storage<'_>) -> Result<(), EngineError> {

@@ -11,7 +11,7 @@ use coffer_sdk::external::json_api::bearer;
 use coffer_sdk::external::oauth::ServiceAccount;
 use coffer_sdk::external::rest::{self, RestError, encode, required};
 use coffer_sdk::external::{ExternalError, TlsTrust};
-use coffer_sdk::root_rotation::{CLOUD_INTERVAL_MIN, RootCredential};
+use coffer_sdk::root_rotation::{CLOUD_INTERVAL_MIN, CredentialFields, RootCredential};
 use coffer_sdk::{EngineError, Mount, Reply, Storage, base64};
 use coffer_types::{Timestamp, Ttl};
 
@@ -37,6 +37,10 @@ impl Gcp {
 impl RootCredential for Gcp {
     fn interval_min(&self) -> Ttl {
         CLOUD_INTERVAL_MIN
+    }
+
+    fn fields(&self) -> CredentialFields {
+        CredentialFields::GOOGLE.stored_at("/credentials")
     }
 
     fn check_rotation(&self, _: &str, _: Ttl, storage: &mut Storage<'_>) -> Result<(), EngineError> {

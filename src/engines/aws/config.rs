@@ -7,6 +7,7 @@ use super::endpoints::ROOT_SETTINGS;
 use super::{Aws, naming};
 use coffer_sdk::external::aws::{AwsService, endpoint_in};
 use coffer_sdk::mount_identity::{AWS, Federation};
+use coffer_sdk::root_rotation::aws::RetiredKey;
 use coffer_sdk::toolkit::with_fields;
 use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage};
 use coffer_types::{Ttl, object};
@@ -16,16 +17,6 @@ const LEASE: &str = "config/lease";
 pub(super) const NO_KEY: &str = "AWS is not configured yet: write access_key and secret_key to config/root";
 /// Most fallbacks of STS. Each can take the time of all retries.
 const FALLBACKS_MAX: usize = 8;
-
-/// A replaced access key.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct RetiredAccessKey {
-    pub(super) access_key: String,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(super) secret_key: String,
-    /// Time of its deletion.
-    pub(super) until_ms: u64,
-}
 
 /// Stored configuration of Coffer's user in AWS.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -45,7 +36,7 @@ pub(super) struct Root {
     pub(super) max_retries: i64,
     pub(super) username_template: String,
     /// The previous access key.
-    pub(super) retired: Option<RetiredAccessKey>,
+    pub(super) retired: Option<RetiredKey>,
     #[serde(skip_serializing_if = "Federation::is_default")]
     pub(super) federation: Federation,
 }
@@ -125,9 +116,6 @@ pub(super) fn write_root(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<R
     }
     for field in ["iam_endpoint", "sts_endpoint"] {
         endpoint_in(call.data(), field)?;
-    }
-    if root.access_key != stored.access_key {
-        root.retired = None;
     }
     naming::check(&root.username_template, call)?;
     root.store(storage);

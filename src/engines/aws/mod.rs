@@ -41,6 +41,7 @@ use role::Role;
 use coffer_sdk::external::Connector;
 use coffer_sdk::mount_identity::CloudLogin;
 use coffer_sdk::root_rotation::RootCredential;
+use coffer_sdk::root_rotation::aws::RetiredKey;
 use coffer_sdk::toolkit::{RotationLocks, name_in_path, roles_api_path};
 use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
@@ -80,12 +81,7 @@ enum AwsTask {
         role: Box<Role>,
     },
     RotateRoot,
-    DeleteKey {
-        access_key: String,
-        /// Time at which a later task replaces this one.
-        #[serde(default)]
-        until_ms: u64,
-    },
+    DeleteKey(RetiredKey),
     RotateStaticRole {
         name: String,
         rotation_id: String,
@@ -116,9 +112,7 @@ impl Engine for Aws {
                 Ok(users::ensure_user(&client, &username, &policy_name, &role).await?)
             }
             AwsTask::RotateRoot => rotation::run_root_rotation(self, now, storage).await,
-            AwsTask::DeleteKey { access_key, until_ms } => {
-                rotation::delete_key(self, &access_key, until_ms, now, storage).await.map(|()| Map::new())
-            }
+            AwsTask::DeleteKey(retired) => rotation::delete_key(self, retired, now, storage).await.map(|()| Map::new()),
             AwsTask::RotateStaticRole { name, rotation_id } => {
                 static_keys::rotate(self, &name, &rotation_id, now, storage).await.map(|()| Map::new()).map_err(EngineError::into_retryable)
             }

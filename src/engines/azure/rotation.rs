@@ -11,7 +11,7 @@ use super::config::{Config, ROW};
 use super::role::unique_name;
 use super::{Azure, AzureTask};
 use coffer_sdk::external::rest::RestError;
-use coffer_sdk::root_rotation::{CLOUD_INTERVAL_MIN, RootCredential};
+use coffer_sdk::root_rotation::{CLOUD_INTERVAL_MIN, CredentialFields, RootCredential};
 use coffer_sdk::{EngineError, ExternalTask, Mount, PeriodicContext, Reply, Storage};
 use coffer_types::{Timestamp, Ttl, fields_of};
 
@@ -38,6 +38,10 @@ fn own_application(client: &Client<'_>) -> ApplicationKey {
 impl RootCredential for Azure {
     fn interval_min(&self) -> Ttl {
         CLOUD_INTERVAL_MIN
+    }
+
+    fn fields(&self) -> CredentialFields {
+        CredentialFields::AZURE
     }
 
     fn check_rotation(&self, _: &str, interval: Ttl, storage: &mut Storage<'_>) -> Result<(), EngineError> {

@@ -10,7 +10,7 @@ use super::connection::ConnectionConfig;
 use super::plugin::Plugin;
 use super::static_role::StaticRole;
 use super::{Database, DatabaseTask, connection, password};
-use coffer_sdk::root_rotation::RootCredential;
+use coffer_sdk::root_rotation::{CredentialFields, RootCredential};
 use coffer_sdk::toolkit::{PasswordRotation, StoredObject};
 use coffer_sdk::{EngineError, Mount, Reply, Storage};
 use coffer_types::{Timestamp, Ttl, fields_of};
@@ -61,6 +61,10 @@ pub(super) async fn run_role_rotation(engine: &Database, name: &str, now: Timest
 impl RootCredential for Database {
     fn config_pattern(&self) -> &'static str {
         "config/:name"
+    }
+
+    fn fields(&self) -> CredentialFields {
+        CredentialFields::new("username", "password").stored_at("/details")
     }
 
     fn check_rotation(&self, path: &str, _: Ttl, storage: &mut Storage<'_>) -> Result<(), EngineError> {

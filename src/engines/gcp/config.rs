@@ -9,7 +9,7 @@ use super::client::{Client, NO_KEY, REPLICATION_DELAY, SigningKey, account_name}
 use super::{Gcp, GcpTask, cleanup};
 use coffer_sdk::external::oauth::ServiceAccount;
 use coffer_sdk::mount_identity::{CloudLogin, Federation, GOOGLE};
-use coffer_sdk::root_rotation::{CLOUD_INTERVAL_MIN, RootCredential};
+use coffer_sdk::root_rotation::{CLOUD_INTERVAL_MIN, CredentialFields, RootCredential};
 use coffer_sdk::{Call, EngineError, Mount, Reply, Storage};
 use coffer_types::{Timestamp, Ttl, fields_of, object};
 
@@ -79,6 +79,10 @@ pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply,
 impl RootCredential for Gcp {
     fn interval_min(&self) -> Ttl {
         CLOUD_INTERVAL_MIN
+    }
+
+    fn fields(&self) -> CredentialFields {
+        CredentialFields::GOOGLE.stored_at("/key/file")
     }
 
     fn check_rotation(&self, _: &str, _: Ttl, storage: &mut Storage<'_>) -> Result<(), EngineError> {

@@ -6,7 +6,7 @@ use super::account::Account;
 use super::config::Config;
 use super::static_role::StaticRole;
 use super::{Ldap, LdapTask, config, password};
-use coffer_sdk::root_rotation::RootCredential;
+use coffer_sdk::root_rotation::{CredentialFields, RootCredential};
 use coffer_sdk::toolkit::{PasswordRotation, StoredObject};
 use coffer_sdk::{EngineError, Mount, Reply, Storage};
 use coffer_types::{Timestamp, Ttl, fields_of};
@@ -25,6 +25,10 @@ pub(super) async fn run_role_rotation(engine: &Ldap, name: &str, now: Timestamp,
 
 #[async_trait]
 impl RootCredential for Ldap {
+    fn fields(&self) -> CredentialFields {
+        CredentialFields::LDAP
+    }
+
     fn check_rotation(&self, _: &str, _: Ttl, storage: &mut Storage<'_>) -> Result<(), EngineError> {
         rotatable(storage).map(drop)
     }

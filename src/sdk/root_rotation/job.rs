@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::initial::Fingerprint;
 use crate::toolkit::Schedule;
 use crate::{BarrierError, Engine, EngineError, ExternalTask, FieldData, Mount, Page, Storage};
 use coffer_types::{Timestamp, Ttl, object};
@@ -30,6 +31,7 @@ pub(super) struct RotationJob {
     task: Option<ExternalTask>,
     failures: u32,
     error: Option<String>,
+    pub(super) initial: Option<Fingerprint>,
 }
 
 /// The queue is flat, so that one listing returns all entries that are due.
@@ -59,7 +61,7 @@ impl RotationJob {
         if self.is_active() {
             storage.put_json(&queue_row(self.due, path), &true);
         }
-        if self.is_active() || self.is_disabled {
+        if self.is_active() || self.is_disabled || self.rotated.is_some() {
             storage.put_json(&[JOBS, path].concat(), self);
         }
     }
@@ -104,7 +106,7 @@ impl RotationJob {
         let status = [
             ("next_vault_rotation", self.is_active().then(|| time(self.due))),
             ("last_scheduled_rotation", self.rotated.map(time)),
-            ("last_rotation_error", self.error.clone()),
+            ("last_rotation_error", self.error.clone().filter(|_| self.schedule != Schedule::default())),
         ];
         data.extend(status.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.into()))));
         data

@@ -3,21 +3,27 @@
 //! An engine implements [`RootCredential`]. The schedule's fields in its configuration are handled here.
 //! Not here: the scheduler (`core::mounts::root_rotation`).
 
+pub mod aws;
+mod initial;
 mod job;
 #[cfg(test)]
 mod tests;
 
 use async_trait::async_trait;
 
+pub use initial::CredentialFields;
 pub use job::{Progress, advance, api_path, due_paths, record_failure};
 
 use crate::FieldType::{Duration, Flag, Text};
-use crate::{Body, Call, EngineError, Field, Mount, Operation, Reply, Storage};
+use crate::{Body, Call, EngineError, Field, HandlerFuture, Mount, Operation, Reply, Request, Storage};
 use coffer_types::{Timestamp, Ttl};
 use job::RotationJob;
 
 /// [`RootCredential::interval_min`] in clouds, where a replaced key stays valid for up to two minutes.
 pub const CLOUD_INTERVAL_MIN: Ttl = Ttl(180);
+
+const KEPT_ROTATED: &str =
+    "A rotation has replaced the credential in this request, so the rotated one is kept. To restore it, write it without other fields.";
 
 /// Fields of the endpoint at [`RootCredential::config_pattern`].
 pub const FIELDS: &[Field] = &[
@@ -35,6 +41,8 @@ pub trait RootCredential: Send + Sync {
     fn config_pattern(&self) -> &'static str {
         "config"
     }
+    /// Location of the credential in a configuration.
+    fn fields(&self) -> CredentialFields;
     /// Shortest time between two rotations.
     fn interval_min(&self) -> Ttl {
         Ttl::ZERO
@@ -51,32 +59,60 @@ pub trait RootCredential: Send + Sync {
     async fn start_rotation(&self, path: &str, mount: &Mount, now: Timestamp, storage: &mut Storage<'_>) -> Result<Reply, EngineError>;
 }
 
-/// Completes a request for a configuration, after the engine's handler has returned `reply`.
-pub(crate) fn handle_config(
+/// Runs the engine's own handler of a call.
+pub(crate) trait EngineHandler: Sync {
+    fn run<'a>(&'a self, call: &'a Call<'a>, storage: &'a mut Storage<'_>) -> HandlerFuture<'a>;
+}
+
+/// Serves a request for a configuration.
+pub(crate) async fn handle_config(
     credential: &dyn RootCredential,
+    handler: &dyn EngineHandler,
     call: &Call<'_>,
-    mut reply: Reply,
     storage: &mut Storage<'_>,
 ) -> Result<Reply, EngineError> {
     let path = call.path.trim_end_matches('/');
+    if matches!(call.operation, Operation::Create | Operation::Update) {
+        return write_config(credential, handler, call, path, storage).await;
+    }
+    let mut reply = handler.run(call, storage).await?;
     match (call.operation, &mut reply.body) {
         (Operation::Read, Body::Data(data)) if storage.exists(path)? => {
             data.extend(RotationJob::load(storage, path)?.unwrap_or_default().to_response_data());
         }
         (Operation::Delete, _) => drop(RotationJob::take(storage, path)?),
-        (Operation::Create | Operation::Update, _) => {
-            let mut job = RotationJob::take(storage, path)?.unwrap_or_default();
-            job.update(call.data(), call.now.secs())?;
-            if let Some(interval) = job.interval() {
-                let interval_min = credential.interval_min();
-                credential.check_rotation(path, interval.max(interval_min), storage)?;
-                if interval < interval_min {
-                    reply = reply.warn(format!("This credential is rotated at most every {} seconds.", interval_min.0));
-                }
-            }
-            job.store(storage, path);
-        }
         _ => {}
     }
+    Ok(reply)
+}
+
+async fn write_config(
+    credential: &dyn RootCredential,
+    handler: &dyn EngineHandler,
+    call: &Call<'_>,
+    path: &str,
+    storage: &mut Storage<'_>,
+) -> Result<Reply, EngineError> {
+    let (fields, mut job) = (credential.fields(), RotationJob::take(storage, path)?.unwrap_or_default());
+    let previous = fields.stored(storage, path)?;
+    let stripped =
+        job.initial.as_ref().zip(previous.as_ref()).and_then(|(initial, current)| fields.strip_replaced(call.data(), initial, current));
+    let mut reply = match stripped {
+        Some(data) => handler.run(&Call { request: &Request { data, ..call.request.clone() }, ..*call }, storage).await?.warn(KEPT_ROTATED),
+        None => handler.run(call, storage).await?,
+    };
+    let current = fields.stored(storage, path)?;
+    if job.initial.is_none() || current != previous {
+        job.initial = current;
+    }
+    job.update(call.data(), call.now.secs())?;
+    if let Some(interval) = job.interval() {
+        let interval_min = credential.interval_min();
+        credential.check_rotation(path, interval.max(interval_min), storage)?;
+        if interval < interval_min {
+            reply = reply.warn(format!("This credential is rotated at most every {} seconds.", interval_min.0));
+        }
+    }
+    job.store(storage, path);
     Ok(reply)
 }

@@ -41,6 +41,9 @@ impl RootCredential for Counter {
     fn config_pattern(&self) -> &'static str {
         "config/:name"
     }
+    fn fields(&self) -> CredentialFields {
+        CredentialFields::LDAP
+    }
     fn check_rotation(&self, _: &str, _: Ttl, _: &mut Storage<'_>) -> Result<(), EngineError> {
         Ok(())
     }

@@ -80,6 +80,14 @@ async fn a_key_that_is_configured_again_is_not_deleted() {
 }
 
 #[tokio::test]
+async fn the_old_key_deletes_itself_if_the_configured_one_is_cleared() {
+    let (mut harness, keys) = configured().await;
+    harness.call(Update, "config/client", json!({ "access_key": "", "secret_key": "" })).await.unwrap();
+    assert_eq!(a_minute_later(&mut harness).await, "");
+    assert!(!keys.lock().unwrap()[0]);
+}
+
+#[tokio::test]
 async fn a_promoted_cluster_deletes_the_key_that_its_predecessor_has_left() {
     let (mut harness, keys) = configured().await;
     harness.now = harness.now.plus(Ttl(60));

@@ -40,6 +40,8 @@ async fn the_old_secret_is_removed_only_by_a_working_new_one() {
     harness.now = harness.now.plus(Ttl(600));
     assert_eq!(harness.run_due_external_tasks().await.unwrap(), 1);
     assert_eq!(*secrets.lock().unwrap(), ["sss"]);
+    harness.check_rotated_credential_is_kept("config", json!({ "client_secret": "s", "rotation_period": 0 })).await;
+    harness.check_rotated_credential_is_kept("config", json!({ "client_secret": "s", "rotation_period": "1h" })).await;
     harness.call(Update, "rotate-root", Value::Null).await.unwrap();
 }
 

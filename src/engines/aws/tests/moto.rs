@@ -193,3 +193,19 @@ async fn the_root_key_rotates_on_a_schedule_and_survives_a_concurrent_attempt() 
     moto.skip_verification(0);
     assert_eq!((rotate_after(&mut harness, 60).await, stored_key(&mut harness).await), (1, second));
 }
+
+#[tokio::test]
+async fn the_initial_key_neither_returns_nor_outlives_its_configuration() {
+    let Some((mut harness, moto)) = mounted().await else { return };
+    let stored_key = async |harness: &mut Harness| harness.data(Read, "config/root", Value::Null).await["access_key"].take();
+    let mut config = json!({ "access_key": stored_key(&mut harness).await, "secret_key": "initial", "rotation_period": "1h" });
+    harness.call(Update, "config/root", config.clone()).await.unwrap();
+    assert_eq!(harness.rotate_roots_after(3600).await, 1);
+    let rotated = stored_key(&mut harness).await;
+    harness.check_rotated_credential_is_kept("config/root", config.clone()).await;
+    config["access_key"] = rotated.clone();
+    harness.check_rotated_credential_is_kept("config/root", config).await;
+    harness.call(Update, "config/root", json!({ "access_key": "", "secret_key": "", "rotation_period": 0 })).await.unwrap();
+    assert_eq!(rotate_after(&mut harness, 60).await, 1);
+    assert_eq!(json!(texts(&iam(&moto, "ListAccessKeys&UserName=coffer"), "AccessKeyId")), json!([rotated]));
+}

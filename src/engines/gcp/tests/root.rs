@@ -6,11 +6,14 @@ use coffer_sdk::mount_identity::testing::{METADATA, provide};
 
 #[tokio::test]
 async fn the_key_rotates_on_a_schedule() {
-    let (mut harness, cloud) = mounted().await;
+    let mut harness = Harness::new(&KIND, &[]);
+    let cloud = Cloud::serve(&harness.connector);
+    let config = json!({ "credentials": cloud.lock().unwrap().create_key(ROOT).1, "rotation_period": "1h" });
     harness.repeats_tasks = false;
-    harness.call(Update, "config", json!({ "rotation_period": "1h" })).await.unwrap();
+    harness.call(Update, "config", config.clone()).await.unwrap();
     assert_eq!((harness.rotate_roots_after(3600).await, harness.rotate_roots_after(60).await), (1, 0));
     assert_eq!((harness.run_due_external_tasks().await.unwrap(), keys_of(&cloud, ROOT)), (1, vec!["key2".to_owned()]));
+    harness.check_rotated_credential_is_kept("config", config).await;
     assert!(refused(&mut harness, "config", json!({ "credentials": "" })).await.contains("needs a stored key"));
 }
 
