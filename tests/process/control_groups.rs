@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::browser::Browser;
 use crate::cluster::Cluster;
+use crate::dr;
 use crate::move_out::Api;
 use crate::node::wait_until;
 use crate::page::sign_in;
@@ -189,6 +190,27 @@ fn a_secondary_collects_approvals_in_the_namespace_of_the_policy() {
     a.put("sys/wrapping/unwrap", token.clone());
     check_error(a, UNWRAP, token, 400, "not valid");
     assert_eq!(primary.get("team/kv/metadata/x")["current_version"], 2);
+}
+
+#[test]
+fn a_promoted_dr_secondary_has_the_approvals_and_the_unwraps() {
+    let folder = tempfile::tempdir().unwrap();
+    let [mut first, second] = ["first", "second"].map(|name| Cluster::start(folder.path(), name, 1));
+    let (root, node) = (Api::of(&first), &second.nodes[0]);
+    dr::add_dr_secondary(first.active(), root.token, &second, "copy");
+    set_up(root, "");
+    let tokens = log_in(root, "", "client_token");
+    let [a, b, ..] = tokens.each_ref().map(|token| root.with(token));
+    let [spent, approved, pending] = [(); 3].map(|()| defer(a, "PUT", "kv/data/x"));
+    assert!(approve(b, &spent.0) && approve(b, &approved.0));
+    a.put("sys/wrapping/unwrap", spent.1.clone());
+    dr::wait_until_equal(first.active(), node);
+    first.nodes[0].kill();
+    dr::promote(node, &first.keys);
+    let a = Api { port: node.port, ..a };
+    check_error(a, UNWRAP, spent.1, 400, "not valid");
+    check_error(a, UNWRAP, pending.1, 400, "further");
+    assert_eq!(a.put("sys/wrapping/unwrap", approved.1)["data"]["version"], 3);
 }
 
 #[test]

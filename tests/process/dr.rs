@@ -88,6 +88,12 @@ pub(super) fn operation_token(node: &Node, keys: &[String]) -> String {
     run(node, &["operator", "generate-root", "-dr-token", &format!("-decode={encoded}"), &format!("-otp={otp}")])
 }
 
+/// Promotes a DR secondary, and waits until it serves clients.
+pub(super) fn promote(node: &Node, keys: &[String]) {
+    node.put_ok(&format!("{DR}/secondary/promote"), "", &json!({ "dr_operation_token": operation_token(node, keys) }));
+    wait_until("the cluster is a DR primary", TIMEOUT, || node.health() == 200 && status(node)["mode"] == "primary");
+}
+
 /// A performance primary of one node, with data that only DR replication copies.
 struct PrimaryWithData {
     cluster: Cluster,

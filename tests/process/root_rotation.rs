@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::database::{new_user, set_up};
+use crate::dr;
 use crate::node::{Node, wait_until};
 use crate::roles::{TIMEOUT, activate, replication_put, start_primary, status, wait_for_role, wait_for_streaming};
 use coffer_testkit::Postgres;
@@ -103,6 +104,12 @@ fn check_failovers(cluster: &mut Cluster, proxy: &LossyProxy, path: &str) {
     wait_for_rotation(cluster.active(), &root, path);
 }
 
+fn check_initial_password_is_not_restored(cluster: &Cluster, path: &str, config: &Value) {
+    let response = cluster.standby().put_ok(path, &cluster.root, config);
+    assert!(response["warnings"].to_string().contains("the rotated one is kept"), "{response}");
+    wait_for_rotation(cluster.standby(), &cluster.root, path);
+}
+
 fn connect(node: &Node, root: &str, server: &Postgres) -> LossyProxy {
     server.create_manager();
     set_up(node, root, server);
@@ -119,6 +126,7 @@ fn the_next_active_node_completes_a_rotation_in_postgresql() {
     let mut cluster = Cluster::start(folder.path(), "rotation", 3);
     let proxy = connect(cluster.active(), &cluster.root, &server);
     check_failovers(&mut cluster, &proxy, DATABASE);
+    check_initial_password_is_not_restored(&cluster, DATABASE, &json!({ "password": "first", "verify_connection": false }));
     server.sql_as("manager", "first", "SELECT 1").unwrap_err();
     new_user(cluster.active(), &cluster.root);
 }
@@ -138,6 +146,7 @@ fn check_directory(mount: &str, config: &str) {
     cluster.nodes[active].kill();
     cluster.restart(active, &keys);
     check_failovers(&mut cluster, &proxy, config);
+    check_initial_password_is_not_restored(&cluster, config, &account);
 }
 
 #[test]
@@ -181,4 +190,50 @@ fn a_rotation_waits_for_a_secondary_which_completes_it_after_its_promotion() {
     first.nodes[0].kill();
     wait_until_postponed(secondary, &tester);
     new_user(secondary, &tester);
+}
+
+#[test]
+fn a_filtered_secondary_uses_rotated_passwords_and_a_strict_primary_reports_its_delay() {
+    let (Some(server), folder) = (Postgres::start(), tempfile::tempdir().unwrap()) else { return };
+    let (first, [edge, mut full]) = (start_primary(folder.path()), ["edge", "full"].map(|name| Cluster::start(folder.path(), name, 1)));
+    let (primary, root) = (first.active(), first.root.as_str());
+    let _proxy = connect(primary, root, &server);
+    replication_put(primary, root, "primary/paths-filter/edge", &json!({ "mode": "deny", "paths": "shared/" }));
+    let tester = activate(primary, root, &edge, "edge");
+    activate(primary, root, &full, "full");
+    edge.active().put_ok(DATABASE, &tester, &json!({ "rotation_period": 5 }));
+    wait_for_rotation(edge.active(), &tester, DATABASE);
+    new_user(edge.active(), &tester);
+    assert_eq!(edge.active().metric("coffer_root_rotations_total"), None);
+
+    primary.put_ok("sys/replication/config", root, &json!({ "durability": "sync-strict" }));
+    full.nodes[0].kill();
+    wait_until("the rotation is overdue", TIMEOUT, || primary.metric("coffer_root_rotation_delay_seconds") > Some(5.0));
+    full.restart(0, &first.keys);
+    (0..2).for_each(|_| wait_for_rotation(primary, root, DATABASE));
+}
+
+#[test]
+fn a_promoted_dr_secondary_completes_a_rotation_and_a_restored_cluster_reports_its_stale_password() {
+    let (Some(server), folder) = (Postgres::start(), tempfile::tempdir().unwrap()) else { return };
+    let [mut first, second] = ["first", "second"].map(|name| Cluster::start(folder.path(), name, 1));
+    let (root, node, backup) = (&first.root.clone(), &second.nodes[0], folder.path().join("backup").display().to_string());
+    let proxy = connect(first.active(), root, &server);
+    dr::add_dr_secondary(first.active(), root, &second, "copy");
+    proxy.lose(Lost::Response, || drop(first.active().put_ok(DATABASE, root, &json!({ "rotation_period": 5 }))));
+    first.nodes[0].kill();
+    dr::promote(node, &first.keys);
+    wait_for_rotation(node, root, DATABASE);
+
+    let snapshot = |command| {
+        let (code, output) = node.coffer(&["operator", "raft", "snapshot", command, &backup], &[("VAULT_TOKEN", root)]);
+        assert_eq!(code, 0, "{output}");
+    };
+    snapshot("save");
+    (0..2).for_each(|_| wait_for_rotation(node, root, DATABASE));
+    snapshot("restore");
+    wait_until("the rotation fails", TIMEOUT, || read(node, root, DATABASE, "last_rotation_error").to_string().contains("password"));
+    server.sql("ALTER ROLE manager PASSWORD 'first'").unwrap();
+    node.put_ok(DATABASE, root, &json!({ "password": "first" }));
+    wait_for_rotation(node, root, DATABASE);
 }

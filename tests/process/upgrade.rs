@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::cluster::Cluster;
 use super::follow::follow;
 use super::load::{Load, check_all};
+use super::move_out::Api;
 use super::node::{Node, wait_until};
 use super::replication::{Pair, start_pair_with};
 use super::roles::{status, wait_for_role, wait_for_streaming, wait_until_equal};
@@ -159,6 +160,26 @@ fn clusters_of_a_release_are_upgraded_node_by_node_under_load() {
             objects[1 - at].iter().for_each(|objects| objects.check_shared(node));
         }
         objects[at].iter().for_each(|objects| objects.unwrap(cluster.active()));
+    }
+}
+
+/// An earlier version would grant the access without approval.
+#[test]
+fn control_groups_are_refused_until_the_secondary_is_upgraded() {
+    let Some(released) = released() else { return };
+    let mut pair = start_pair_with(1, |node| node.program.clone_from(&released));
+    let (keys, root, port) = (pair.primary.keys.clone(), pair.primary.root.clone(), pair.primary.nodes[0].port);
+    let factor = r#"factor "f" { identity { group_names = ["g"] approvals = 1 } }"#;
+    let policy = json!({ "policy": format!(r#"path "a" {{ capabilities = ["read"] control_group = {{ {factor} }} }}"#) }).to_string();
+    for (cluster, expected) in [(&mut pair.primary, "upgrade it first"), (&mut pair.secondary, "warnings")] {
+        cluster.nodes[0].terminate();
+        cluster.nodes[0].program = env!("CARGO_BIN_EXE_coffer").into();
+        cluster.restart(0, &keys);
+        let primary = Api { port, token: &root };
+        wait_until("the secondary is connected", TIMEOUT, || {
+            primary.text("GET", "sys/replication/performance/status", "").unwrap().1.contains("\"connected\"")
+        });
+        wait_until(expected, TIMEOUT, || primary.text("PUT", "sys/policies/acl/controlled", &policy).unwrap().1.contains(expected));
     }
 }
 
