@@ -46,6 +46,7 @@ step "bugs are planted in a copy" jepsen/plant.sh target/planted
 simulate() { make --no-print-directory -C target/planted sim "$@"; }
 step "two seeds run twice give equal traces" simulate SEEDS=1..2 ARGS=--twice
 step "seeds ${SMOKE_SEEDS:=3..4}" simulate SEEDS="$SMOKE_SEEDS"
+step "control groups" simulate SEEDS=400002..400003
 step "random operators" simulate SEEDS=2..7 ARGS=--operators
 step "random operators at sync-strict" simulate SEEDS=100000..100003 ARGS=--operators
 step "automatic failover" simulate SEEDS=200000..200003 ARGS=--operators

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use jepsen::core::Kind;
 
-use crate::bursts;
 use crate::history::Histories;
 use crate::net::{CallError, HostId, now};
 use crate::operator::send;
@@ -18,6 +17,7 @@ use crate::policy_enforcement::PolicyProbe;
 use crate::rng::Rng;
 use crate::transport::raw;
 use crate::world::Simulation;
+use crate::{approvals, bursts};
 
 /// Versioned registers, read and written through the primary.
 pub const REGISTER: &str = "register";
@@ -213,12 +213,14 @@ impl Clients {
         let mut probe = PolicyProbe::new(number);
         // Secondaries receive policies and passwords with a delay.
         let is_origin = cluster == 0 && !self.world.plan.changes_roles();
+        let has_approvals = approvals::SEEDS.contains(&self.world.plan.seed) && !self.world.plan.changes_roles();
         let delay_max = u64::try_from(self.world.plan.client_delay_max.as_millis()).unwrap_or(1000);
         while !self.is_over.load(Ordering::Relaxed) {
             tokio::time::sleep(Duration::from_millis(rng.between(1, delay_max))).await;
             let host = self.any_host(cluster, &mut rng);
             let task_rng = Rng::new(rng.number(), "one");
             match rng.below(100) {
+                0..8 if has_approvals => self.spawn_task(self.clone().race_approved_writes(cluster, task_rng)),
                 0..30 if is_origin => self.read(cluster, host, &mut rng, &mut process, REGISTER).await,
                 // Reads from a secondary, or a cluster that may become one, can be stale.
                 0..30 => self.read(cluster, host, &mut rng, &mut process, SECONDARY_READS).await,

@@ -6,6 +6,7 @@
 //! Not here: gRPC, TLS, HTTP and RocksDB. `jepsen` tests them with real processes.
 
 mod after_heal;
+mod approvals;
 mod audits;
 mod basic_operations;
 mod bursts;
