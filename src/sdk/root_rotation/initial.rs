@@ -16,6 +16,8 @@ pub struct CredentialFields {
     stored_at: &'static str,
     /// Request field whose JSON text has these fields.
     key_file: Option<&'static str>,
+    /// An administrator can set an earlier password again, but a cloud never issues the same key.
+    is_password: bool,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -26,17 +28,17 @@ pub(super) struct Fingerprint {
 
 impl CredentialFields {
     /// An access key of AWS.
-    pub const AWS: Self = Self::new("access_key", "secret_key");
+    pub const AWS: Self = Self { is_password: false, ..Self::new("access_key", "secret_key") };
     /// A secret of an application in Microsoft Entra.
-    pub const AZURE: Self = Self::new("client_id", "client_secret");
+    pub const AZURE: Self = Self { is_password: false, ..Self::new("client_id", "client_secret") };
     /// A key file of Google Cloud.
-    pub const GOOGLE: Self = Self { key_file: Some("credentials"), ..Self::new("client_email", "private_key_id") };
+    pub const GOOGLE: Self = Self { key_file: Some("credentials"), is_password: false, ..Self::new("client_email", "private_key_id") };
     /// An account in a directory.
     pub const LDAP: Self = Self::new("binddn", "bindpass");
 
-    /// Fields with the same names in a request and in the configuration.
+    /// An account and its password, with the same names in a request and in the configuration.
     pub const fn new(account: &'static str, secret: &'static str) -> Self {
-        Self { account, secret, stored_at: "", key_file: None }
+        Self { account, secret, stored_at: "", key_file: None, is_password: true }
     }
 
     /// Stored in the object at a JSON pointer.
@@ -56,16 +58,55 @@ impl CredentialFields {
         Ok(config.pointer(self.stored_at).and_then(Value::as_object).and_then(|fields| self.fingerprint(&FieldData(fields.clone()))))
     }
 
-    /// Returns the other fields of a write that repeats a replaced credential. A write without other fields is a deliberate reset.
+    /// Returns the other fields of a write that repeats a replaced credential. A password without other fields is a deliberate reset.
     pub(super) fn strip_replaced(&self, data: &FieldData, initial: &Fingerprint, current: &Fingerprint) -> Option<FieldData> {
         let written = match self.key_file {
             Some(field) => self.fingerprint(&FieldData(serde_json::from_str(&data.text(field).ok()??).ok()?)),
             None => self.fingerprint(data),
-        }?;
-        // In AWS a rotation changes the key's id too, and Terraform reads the new one.
-        let is_same_account = ["", &initial.account, &current.account].contains(&written.account.as_str());
+        };
+        // In AWS a rotation changes the key's id too. Terraform sends either id, and omits a write-only secret.
+        let is_initial = match written {
+            Some(Fingerprint { account, secret_hash }) => {
+                secret_hash == initial.secret_hash && ["", &initial.account, &current.account].contains(&account.as_str())
+            }
+            None => initial.account != current.account && data.text(self.account).ok()?? == initial.account,
+        };
         let mut others = data.clone();
         others.0.retain(|name, _| ![self.account, self.key_file.unwrap_or(self.secret)].contains(&name.as_str()));
-        (initial != current && written.secret_hash == initial.secret_hash && is_same_account && !others.0.is_empty()).then_some(others)
+        let is_reset = self.is_password && others.0.is_empty();
+        (is_initial && initial != current && !is_reset).then_some(others)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use coffer_types::object;
+
+    #[test]
+    fn only_a_replaced_credential_is_stripped() {
+        let (aws, google, ldap) = (CredentialFields::AWS, CredentialFields::GOOGLE, CredentialFields::LDAP);
+        let key_file = |id: &str| json!({ "credentials": json!({ "client_email": "a", "private_key_id": id }).to_string() });
+        for (fields, rotated_account, write, expected) in [
+            (ldap, "a", json!({ "binddn": "a", "bindpass": "initial", "url": "u" }), Some(json!({ "url": "u" }))),
+            (ldap, "a", json!({ "binddn": "a", "bindpass": "initial" }), None),
+            (ldap, "a", json!({ "binddn": "other", "bindpass": "initial", "url": "u" }), None),
+            (ldap, "a", json!({ "binddn": "a", "bindpass": "new", "url": "u" }), None),
+            (ldap, "a", json!({ "binddn": "a", "url": "u" }), None),
+            (aws, "b", json!({ "access_key": "a", "secret_key": "initial" }), Some(json!({}))),
+            (aws, "b", json!({ "access_key": "b", "secret_key": "initial" }), Some(json!({}))),
+            (aws, "b", json!({ "access_key": "a", "region": "r" }), Some(json!({ "region": "r" }))),
+            (aws, "b", json!({ "access_key": "", "secret_key": "" }), None),
+            (google, "a", key_file("initial"), Some(json!({}))),
+            (google, "a", key_file("new"), None),
+        ] {
+            let [initial, rotated] = [("a", "initial"), (rotated_account, "rotated")].map(|(account, secret)| {
+                fields.fingerprint(&FieldData(object(json!({ fields.account: account, fields.secret: secret })))).unwrap()
+            });
+            let strip = |current| fields.strip_replaced(&FieldData(object(write.clone())), &initial, current).map(|data| json!(data.0));
+            assert_eq!((strip(&rotated), strip(&initial)), (expected, None), "{write}");
+        }
     }
 }

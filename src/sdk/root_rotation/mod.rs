@@ -22,8 +22,7 @@ use job::RotationJob;
 /// [`RootCredential::interval_min`] in clouds, where a replaced key stays valid for up to two minutes.
 pub const CLOUD_INTERVAL_MIN: Ttl = Ttl(180);
 
-const KEPT_ROTATED: &str =
-    "A rotation has replaced the credential in this request, so the rotated one is kept. To restore it, write it without other fields.";
+const KEPT_ROTATED: &str = "A rotation has replaced the credential in this request, so the rotated one is kept. To reset a password, write it without other fields.";
 
 /// Fields of the endpoint at [`RootCredential::config_pattern`].
 pub const FIELDS: &[Field] = &[

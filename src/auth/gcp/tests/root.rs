@@ -22,8 +22,6 @@ async fn the_key_is_replaced_a_minute_after_its_successor_was_created() {
         assert_eq!(harness.data(Read, "config", Value::Null).await["private_key_id"], key_id);
     }
     harness.check_rotated_credential_is_kept("config", json!({ "credentials": credentials(), "rotation_period": "2h" })).await;
-    harness.call(Update, "config", json!({ "credentials": credentials() })).await.unwrap();
-    assert_eq!(harness.data(Read, "config", Value::Null).await["private_key_id"], "p");
 }
 
 #[tokio::test]
