@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 
+use super::rocks::listing_cache::CACHED_NAMES_MIN;
 use super::{MemStore, ReadView, RocksOptions, RocksStore, StateStore, StoreStateReader, WalRetention, restore};
 use coffer_snapshot::{SnapshotMetadata as SnapshotMeta, SnapshotRow, Writer};
 use coffer_state_machine::{
@@ -406,6 +407,38 @@ fn pages_cover_the_rows(store: &dyn StateStore, entries: &[(u8, u8, u8)]) {
     check_pages(store);
 }
 
+/// Checks old and new read views in turns, in folders that are large enough to be cached.
+fn children_are_those_of_the_read_view(store: &dyn StateStore, entries: &[(u8, u8, u8)]) {
+    const PREFIXES: [&str; 4] = ["", "m/", "m/a/", "m/a"];
+    let fill = |scope| {
+        PREFIXES
+            .iter()
+            .flat_map(move |prefix| (0..CACHED_NAMES_MIN).map(move |name| put(RowKey::new(scope, format!("{prefix}_{name}")), "v")))
+    };
+    let mut driven = LoggedStore::new(store);
+    driven.write(Scope::ALL.into_iter().flat_map(fill).collect());
+    for (what, name, scope) in entries {
+        let (before, scope) = (store.reader(), Scope::ALL[usize::from(*scope)]);
+        let prefix = PREFIXES[usize::from(*name) % PREFIXES.len()];
+        let key = RowKey::new(scope, [prefix, ["_0", "x", "y/z"][usize::from(what % 3)]].concat());
+        driven.run(match what {
+            0 => Command::Adopt { role: ReplicationRole::Alone, ops: Vec::new(), encrypted: KeyUse::default() },
+            1..4 => write(fill(scope).collect()),
+            4..20 => write(vec![delete(key)]),
+            _ => write(vec![put(key, "v")]),
+        });
+        for view in [store.reader(), before, store.reader()] {
+            for under in PREFIXES.map(|prefix| KeyPrefix::new(scope, prefix)) {
+                let paths = view.list(&under, None, usize::MAX).unwrap();
+                let mut expected: Vec<&str> =
+                    paths.iter().filter_map(|path| path[under.path.len()..].split_inclusive('/').next()).collect();
+                expected.dedup();
+                assert_eq!(view.children(&under, None, usize::MAX).unwrap(), expected, "{under:?}");
+            }
+        }
+    }
+}
+
 macro_rules! contract {
     ($store:ident, $make:expr) => {
         mod $store {
@@ -422,6 +455,11 @@ macro_rules! contract {
                 fn pages_cover_the_rows(entries in entries()) {
                     let (store, _folder) = $make;
                     super::pages_cover_the_rows(&store, &entries);
+                }
+                #[test]
+                fn children_are_those_of_the_read_view(entries in entries()) {
+                    let (store, _folder) = $make;
+                    super::children_are_those_of_the_read_view(&store, &entries);
                 }
             }
         }

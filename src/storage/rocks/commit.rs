@@ -177,6 +177,7 @@ impl CommitBuilder {
 
     fn wipe(&mut self) {
         self.next.database.row_cache.clear();
+        self.next.database.listing_cache.invalidate_all(self.next.commit);
         for family in [Family::Shared, Family::Local, Family::Tree, Family::PageIndex] {
             self.delete_range(family, [], END);
         }
@@ -212,6 +213,9 @@ impl CommitBuilder {
                 database.row_cache.remove(&row.key);
                 batch.delete_cf(family, path);
             }
+        }
+        if !row.existed || row.value.is_none() {
+            database.listing_cache.invalidate(&row.key, *commit);
         }
         if let Some(page) = row.page.filter(|_| row.existed != row.value.is_some()) {
             let index = Family::PageIndex.handle(&database.db);

@@ -17,6 +17,7 @@ use rocksdb::{Cache, ColumnFamily, ColumnFamilyDescriptor, DB};
 
 use super::RocksOptions;
 use super::folders::StateFolder;
+use super::listing_cache::ListingCache;
 use super::options;
 use super::row_cache::RowCache;
 use crate::StorageError;
@@ -82,7 +83,12 @@ pub(super) fn open(folder: StateFolder, options: &RocksOptions) -> Result<Shared
     let db = DB::open_cf_descriptors(&options::database(options), folder.path(), families);
     let db = db.map_err(StorageError::rocks("open the state database"))?;
     folder.make_current()?;
-    Ok(Arc::new(Database { db, folder, row_cache: RowCache::with_capacity_bytes(options.row_cache_bytes) }))
+    Ok(Arc::new(Database {
+        db,
+        folder,
+        row_cache: RowCache::with_capacity_bytes(options.row_cache_bytes),
+        listing_cache: ListingCache::with_capacity_bytes(options.row_cache_bytes / 4),
+    }))
 }
 
 /// Appends an encoded row to `out`.
@@ -221,6 +227,7 @@ pub(super) struct Database {
     pub(super) db: DB,
     pub(super) folder: StateFolder,
     pub(super) row_cache: RowCache,
+    pub(super) listing_cache: ListingCache,
 }
 
 impl Database {

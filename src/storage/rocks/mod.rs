@@ -9,6 +9,7 @@ mod commit;
 mod direct_io;
 mod families;
 mod folders;
+pub(crate) mod listing_cache;
 mod options;
 mod pages;
 mod reader;

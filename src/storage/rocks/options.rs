@@ -16,7 +16,7 @@ pub struct RocksOptions {
     pub folder: PathBuf,
     /// Size of the block cache, in bytes.
     pub cache_bytes: usize,
-    /// Size of the row cache, in bytes.
+    /// Size of the row cache, in bytes. The listing cache adds a quarter.
     pub row_cache_bytes: usize,
     /// Limit of unflushed rows in memory, in bytes. After a crash, about this much is replayed from the Raft log.
     pub unflushed_bytes_max: usize,

@@ -7,6 +7,7 @@ use rocksdb::{DBRawIterator, ReadOptions};
 
 use self::held::OwnedDbSnapshot;
 use super::families::{Family, decode_path, decode_row, meta_key, page_key};
+use super::listing_cache::ListingKey;
 use super::version::{StateVersion, path_after};
 use crate::{ReadView, StorageError};
 use coffer_state_machine::{KeyUses, PageId, PageSum, ReplicationRole, StoredRow, WalPositions};
@@ -59,6 +60,37 @@ impl RocksReader {
         Ok(row)
     }
 
+    fn scan_children(&self, under: &KeyPrefix, after: Option<&str>, limit: usize) -> Result<Vec<String>, StorageError> {
+        let prefix = under.path.as_bytes();
+        let start = match after {
+            None => prefix.to_vec(),
+            Some(after) => beyond(prefix, after),
+        };
+        let mut rows = self.from(Family::of(under.scope), prefix, &start);
+        let mut names: Vec<String> = Vec::new();
+        while names.len() < limit {
+            let Some(key) = rows.key() else { break };
+            let rest = path_after(key, prefix.len())?;
+            match rest.split_once('/') {
+                None => {
+                    if after.is_none_or(|after| rest > after) {
+                        names.push(rest.to_owned());
+                    }
+                    rows.next();
+                }
+                Some((folder, _)) => {
+                    let name = format!("{folder}/");
+                    rows.seek(beyond(prefix, &name));
+                    if after.is_none_or(|after| name.as_str() > after) {
+                        names.push(name);
+                    }
+                }
+            }
+        }
+        rows.status().map_err(StorageError::rocks(READ))?;
+        Ok(names)
+    }
+
     fn value(&self, family: Family, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, StorageError> {
         let handle = family.handle(&self.at.database.db);
         self.held.borrow_dependent().get_cf(handle, key).map_err(StorageError::rocks(READ))
@@ -109,34 +141,12 @@ impl ReadView for RocksReader {
     }
 
     fn children(&self, under: &KeyPrefix, after: Option<&str>, limit: usize) -> Result<Vec<String>, StorageError> {
-        let prefix = under.path.as_bytes();
-        let start = match after {
-            None => prefix.to_vec(),
-            Some(after) => beyond(prefix, after),
-        };
-        let mut rows = self.from(Family::of(under.scope), prefix, &start);
-        let mut names: Vec<String> = Vec::new();
-        while names.len() < limit {
-            let Some(key) = rows.key() else { break };
-            let rest = path_after(key, prefix.len())?;
-            match rest.split_once('/') {
-                None => {
-                    if after.is_none_or(|after| rest > after) {
-                        names.push(rest.to_owned());
-                    }
-                    rows.next();
-                }
-                Some((folder, _)) => {
-                    let name = format!("{folder}/");
-                    rows.seek(beyond(prefix, &name));
-                    if after.is_none_or(|after| name.as_str() > after) {
-                        names.push(name);
-                    }
-                }
-            }
+        let cache = &self.at.database.listing_cache;
+        let key = ListingKey { under: under.clone(), after: after.map(str::to_owned), limit };
+        if let Some(names) = cache.get(&key, self.at.commit) {
+            return Ok(names);
         }
-        rows.status().map_err(StorageError::rocks(READ))?;
-        Ok(names)
+        self.scan_children(under, after, limit).inspect(|names| cache.add(key, names, self.at.commit))
     }
 
     fn page_rows(&self, scope: Scope, page: PageId) -> Result<Vec<(Arc<str>, StoredRow)>, StorageError> {
