@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use super::AuditError;
 use super::json::JsonWriter;
+use super::listing_cache::{CACHED_NAMES_MIN, ListingCache};
 use coffer_crypto::mac::MacKey;
 
 const PREFIX: &str = "hmac-sha256:";
@@ -74,18 +75,19 @@ pub(super) struct DataRules<'a> {
 #[derive(Clone, Debug)]
 pub struct Hasher {
     key: Arc<MacKey>,
+    listings: Arc<ListingCache>,
     pub(super) options: Options,
 }
 
 impl Hasher {
     /// A hasher with the device's key.
     pub fn new(salt: &[u8], options: Options) -> Self {
-        Self { key: Arc::new(MacKey::new(salt)), options }
+        Self { key: Arc::new(MacKey::new(salt)), listings: Arc::new(ListingCache::new()), options }
     }
 
     /// A hasher without `log_raw`: for values such as unseal shares.
     pub(super) fn strict(&self) -> Self {
-        Self { key: self.key.clone(), options: Options { log_raw: false, ..self.options.clone() } }
+        Self { options: Options { log_raw: false, ..self.options.clone() }, ..self.clone() }
     }
 
     pub(super) fn is_clone_of(&self, other: &Self) -> bool {
@@ -120,11 +122,29 @@ impl Hasher {
         match value {
             Value::Array(values) => json.array(values, |json, value| self.write_value(json, name, value, rules)),
             Value::Object(map) => self.write_map(json, map, rules),
-            _ if self.options.log_raw || rules.plain.iter().any(|plain| plain == name) => json.value(value),
+            _ if self.is_plain(name, rules) => json.value(value),
             Value::String(text) => self.text(text).write(json),
             Value::Number(number) if rules.hashes_numbers => self.text(&number.to_string()).write(json),
             _ => json.value(value),
         }
+    }
+
+    /// As [`Self::write_value`], for the field `keys` in the listing of `path`.
+    pub(super) fn write_listing(&self, json: &mut JsonWriter, path: &str, keys: &Value, rules: DataRules<'_>) {
+        let is_cacheable = keys.as_array().is_some_and(|names| names.len() >= CACHED_NAMES_MIN && names.iter().all(Value::is_string));
+        if !is_cacheable || self.is_plain("keys", rules) {
+            return self.write_value(json, "keys", keys, rules);
+        }
+        // With the path, the time of a hit tells nothing about other folders.
+        let digest = self.key.sign(&serde_json::to_vec(&(path, keys)).expect("strings are JSON"));
+        match self.listings.get(&digest) {
+            Some(hashed) => json.splice(&hashed),
+            None => self.listings.insert(digest, json.capture(|json| self.write_value(json, "keys", keys, rules))),
+        }
+    }
+
+    fn is_plain(&self, name: &str, rules: DataRules<'_>) -> bool {
+        self.options.log_raw || rules.plain.iter().any(|plain| plain == name)
     }
 
     /// Returns what [`Self::write_value`] writes.
@@ -137,6 +157,20 @@ impl Hasher {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cached_listing_equals_an_uncached_one() {
+        let options = Options::parse(&BTreeMap::new()).unwrap();
+        let raw = Hasher::new(b"salt", Options { log_raw: true, ..options.clone() });
+        for hasher in [raw.clone(), raw.strict(), raw, Hasher::new(b"other", options)] {
+            for (last, plain) in [(["a", "bc"], "keys"), (["a", "bc"], ""), (["a", "bc"], ""), (["ab", "c"], ""), (["ab", "c"], "keys")] {
+                let keys: Value = ["name"; CACHED_NAMES_MIN].into_iter().chain(last).collect();
+                let rules = DataRules { plain: &[plain.to_owned()], hashes_numbers: false };
+                let expected = JsonWriter::line(|json| hasher.write_value(json, "keys", &keys, rules));
+                assert_eq!(JsonWriter::line(|json| hasher.write_listing(json, "kv/", &keys, rules)), expected);
+            }
+        }
+    }
 
     #[test]
     fn errors_name_the_invalid_option() {

@@ -30,9 +30,19 @@ impl JsonWriter {
         start..self.0.len() - 1
     }
 
-    /// Appends fields of another line: see [`Self::range_of`].
-    pub fn splice(&mut self, fields: &[u8]) {
-        self.0.extend_from_slice(fields);
+    /// Writes a value, and returns its JSON.
+    pub fn capture(&mut self, value: impl FnOnce(&mut Self)) -> &[u8] {
+        let range = self.range_of(value);
+        &self.0[range]
+    }
+
+    /// Appends fields or a value of another line.
+    pub fn splice(&mut self, json: &[u8]) {
+        if json.len() > CAPACITY {
+            // With room for the rest of the line, which would copy the buffer again.
+            self.0.reserve(json.len() + CAPACITY);
+        }
+        self.0.extend_from_slice(json);
         self.0.push(b',');
     }
 

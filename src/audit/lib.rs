@@ -14,6 +14,7 @@ mod hasher;
 mod json;
 mod last_resort;
 mod line;
+mod listing_cache;
 mod metrics;
 mod queue;
 mod record_cache;

@@ -222,13 +222,15 @@ fn response(json: &mut JsonWriter, event: &Event<'_>, hasher: &Hasher, plain: &[
 fn response_data(json: &mut JsonWriter, data: &Map<String, Value>, event: &Event<'_>, hasher: &Hasher, plain: &[String]) {
     // Unwrapped data may be that of a request.
     let rules = DataRules { plain, hashes_numbers: event.request.path.as_str().ends_with("sys/wrapping/unwrap") };
-    let elides = event.operation == Operation::List && hasher.options.elide_list_responses;
+    let is_listing = event.operation == Operation::List;
+    let elides = is_listing && hasher.options.elide_list_responses;
     for (key, value) in data {
         let is_elided = elides && ["keys", "key_info"].contains(&key.as_str());
         json.key(key);
         match value {
             Value::Array(values) if is_elided => json.value(&values.len()),
             Value::Object(map) if is_elided => json.value(&map.len()),
+            _ if is_listing && key == "keys" => hasher.write_listing(json, event.request.path.as_str(), value, rules),
             _ => hasher.write_value(json, key, value, rules),
         }
     }
