@@ -1,6 +1,5 @@
 //! Pending challenges of joining nodes. Pure, and bounded, because unauthenticated clients can request them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -11,9 +10,16 @@ use coffer_types::limits::{JOIN_CHALLENGE_TTL, JOIN_CHALLENGES_MAX};
 /// Age up to which a challenge is sent again. The rest of its lifetime is for the answer.
 const REUSE_MAX: Duration = Duration::from_secs(JOIN_CHALLENGE_TTL.as_secs() / 2);
 
-/// A pending challenge.
+#[derive(Debug)]
+struct Challenge {
+    server_id: String,
+    answer: Secret<Vec<u8>>,
+    issued_at: Instant,
+}
+
+/// Pending challenges, oldest first. A node has at most two valid ones.
 #[derive(Debug, Default)]
-pub(super) struct Challenges(BTreeMap<String, (Secret<Vec<u8>>, Instant)>);
+pub(super) struct Challenges(Vec<Challenge>);
 
 /// Result of checking an answer.
 #[derive(Debug, PartialEq, Eq)]
@@ -30,22 +36,24 @@ impl Challenges {
     /// Returns the answer that `server_id` must give: that of a recent challenge, or else `answer`. A joining node requests challenges
     /// concurrently, and none may invalidate another. Evicts the oldest challenge if there are too many.
     pub(super) fn expect(&mut self, server_id: &str, answer: Secret<Vec<u8>>, now: Instant) -> &Secret<Vec<u8>> {
-        self.0.retain(|id, (_, at)| now.saturating_duration_since(*at) < if id == server_id { REUSE_MAX } else { JOIN_CHALLENGE_TTL });
-        if !self.0.contains_key(server_id) && self.0.len() >= JOIN_CHALLENGES_MAX {
-            let oldest = self.0.iter().min_by_key(|(_, (_, at))| *at).map(|(id, _)| id.clone());
-            oldest.map(|id| self.0.remove(&id));
+        if let Some(recent) = self.0.iter().position(|pending| pending.server_id == server_id && now < pending.issued_at + REUSE_MAX) {
+            return &self.0[recent].answer;
         }
-        &self.0.entry(server_id.to_owned()).or_insert((answer, now)).0
+        if self.0.len() >= JOIN_CHALLENGES_MAX {
+            self.0.remove(0);
+        }
+        self.0.push(Challenge { server_id: server_id.to_owned(), answer, issued_at: now });
+        &self.0[self.0.len() - 1].answer
     }
 
     /// Checks the answer of `server_id`, once.
     pub(super) fn verify(&mut self, server_id: &str, answer: &[u8], now: Instant) -> ChallengeResult {
-        let found = self.0.remove(server_id);
-        let Some((expected, at)) = found else { return ChallengeResult::Unexpected };
-        if now.saturating_duration_since(at) >= JOIN_CHALLENGE_TTL {
+        self.0.retain(|pending| now < pending.issued_at + JOIN_CHALLENGE_TTL);
+        let issued: Vec<Challenge> = self.0.extract_if(.., |pending| pending.server_id == server_id).collect();
+        if issued.is_empty() {
             return ChallengeResult::Unexpected;
         }
-        if expected.ct_eq(answer) { ChallengeResult::Right } else { ChallengeResult::Wrong }
+        if issued.iter().any(|challenge| challenge.answer.ct_eq(answer)) { ChallengeResult::Right } else { ChallengeResult::Wrong }
     }
 }
 
@@ -69,12 +77,13 @@ mod tests {
     }
 
     #[test]
-    fn a_second_challenge_replaces_only_an_old_one() {
-        for (delay, expected) in [(Duration::ZERO, [1; 16]), (REUSE_MAX, [2; 16])] {
+    fn a_second_challenge_does_not_invalidate_the_first() {
+        for (delay, second, given) in [(Duration::ZERO, 1, 1), (REUSE_MAX, 2, 1), (REUSE_MAX, 2, 2)] {
             let (mut challenges, now) = (Challenges::default(), Instant::now());
             challenges.expect("a", answer(1), now);
-            assert!(challenges.expect("a", answer(2), now + delay).ct_eq(&expected));
-            assert_eq!(challenges.verify("a", &expected, now + delay), ChallengeResult::Right);
+            assert!(challenges.expect("a", answer(2), now + delay).ct_eq(&[second; 16]));
+            assert_eq!(challenges.verify("a", &[given; 16], now + delay), ChallengeResult::Right);
+            assert_eq!(challenges.verify("a", &[second; 16], now + delay), ChallengeResult::Unexpected);
         }
     }
 
