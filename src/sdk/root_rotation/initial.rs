@@ -78,12 +78,37 @@ impl CredentialFields {
     }
 }
 
+/// Returns the initial credential after a client's write. Only a new secret replaces the initial one.
+pub(super) fn after_write(
+    initial: Option<Fingerprint>,
+    previous: Option<Fingerprint>,
+    current: Option<Fingerprint>,
+) -> Option<Fingerprint> {
+    let current = current?;
+    Some(match initial.zip(previous) {
+        Some((initial, previous)) if previous == current => initial,
+        Some((initial, previous)) if previous.secret_hash == current.secret_hash => Fingerprint { account: current.account, ..initial },
+        _ => current,
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
     use coffer_types::object;
+
+    #[test]
+    fn renaming_the_account_keeps_the_initial_secret() {
+        let credential = |(account, secret): (&str, &str)| Some(Fingerprint { account: account.into(), secret_hash: secret.into() });
+        for (written, expected) in
+            [(("a", "rotated"), ("a", "initial")), (("b", "rotated"), ("b", "initial")), (("a", "new"), ("a", "new"))]
+        {
+            let initial = after_write(credential(("a", "initial")), credential(("a", "rotated")), credential(written));
+            assert!(initial == credential(expected), "{written:?}");
+        }
+    }
 
     #[test]
     fn only_a_replaced_credential_is_stripped() {

@@ -101,9 +101,7 @@ async fn write_config(
         None => handler.run(call, storage).await?,
     };
     let current = fields.stored(storage, path)?;
-    if job.initial.is_none() || current != previous {
-        job.initial = current;
-    }
+    job.initial = initial::after_write(job.initial.take(), previous, current);
     job.update(call.data(), call.now.secs())?;
     if let Some(interval) = job.interval() {
         let interval_min = credential.interval_min();
