@@ -127,7 +127,7 @@ impl Core {
     }
     /// Records the size of a successful response, for the admission of equal requests.
     pub fn record_response_size(&self, arrival: &Arrival<'_>, bytes: usize) {
-        self.pipeline.admission.record_response(arrival, bytes);
+        self.pipeline.admission.sizes.record_response(arrival, bytes);
     }
     /// Serves one request on the active node.
     ///

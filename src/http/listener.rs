@@ -36,11 +36,8 @@ use super::tls::TlsIdentity;
 use super::websocket::WebSocketUpgrade;
 use coffer_core::{RawRequest, RawResponse};
 use coffer_telemetry::LogRateLimit;
-use coffer_types::limits::BODY_BYTES_MAX;
+use coffer_types::limits::{API_CONNECTIONS_MAX, BODY_BYTES_MAX};
 use coffer_types::listening;
-
-/// Most connections of one listener. Beyond that, an idle or slow connection is closed. Below the usual limit of open files.
-const CONNECTIONS_MAX: usize = 4096;
 
 /// Longest a TLS handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -171,7 +168,7 @@ impl BoundListener {
     /// Serves until `stop`, then waits for running requests.
     pub async fn run(self, api: Api, stop: CancellationToken) {
         let api = api.with_redactions(&self.redactions);
-        let connection_limit = ConnectionLimit::new(CONNECTIONS_MAX);
+        let connection_limit = ConnectionLimit::new(API_CONNECTIONS_MAX);
         let not_accepted = LogRateLimit::default();
         let graceful = GracefulShutdown::new();
         loop {

@@ -25,19 +25,19 @@ pub struct Slot<'s> {
     /// Also owns the work that the request submits to a [`CpuPool`](super::CpuPool).
     pub tenant: Tenant,
     /// Whether the request may compute for milliseconds without yielding. The other tasks of its thread move to another one.
-    pub is_long: bool,
+    pub is_blocking: bool,
 }
 
 impl Slot<'_> {
     /// Runs `request` in this slot.
     pub fn run<F: Future + Unpin>(self, mut request: F) -> impl Future<Output = F::Output> {
-        let Self { permit, tenant, is_long } = self;
+        let Self { permit, tenant, is_blocking } = self;
         let mut permit = Some(permit);
         poll_fn(move |cx| {
             TENANT.set(tenant);
             HOLDS_SLOT.set(false);
             let request = Pin::new(&mut request);
-            let poll = if is_long { run_blocking_in_place(|| request.poll(cx)) } else { request.poll(cx) };
+            let poll = if is_blocking { run_blocking_in_place(|| request.poll(cx)) } else { request.poll(cx) };
             TENANT.take();
             permit.take_if(|_| poll.is_ready() || !HOLDS_SLOT.get());
             poll
@@ -87,7 +87,7 @@ mod tests {
             yield_now().await;
             current_tenant()
         });
-        let mut running = pin!(Slot { permit: semaphore.try_acquire(tenant).unwrap(), tenant, is_long: false }.run(request));
+        let mut running = pin!(Slot { permit: semaphore.try_acquire(tenant).unwrap(), tenant, is_blocking: false }.run(request));
         for is_released in [false, true] {
             assert!(poll!(&mut running).is_pending());
             assert_eq!(semaphore.try_acquire(tenant).is_some(), is_released);
@@ -100,7 +100,7 @@ mod tests {
         let semaphore = FairSemaphore::new(SemaphoreLimits { permits: 1, permits_per_namespace: 1, waiters: 1 });
         let (tenant, limit) = (Tenant::default(), Duration::from_millis(5));
         let request = pin!(holding_slot_for(limit, std::future::pending::<()>()));
-        let mut running = pin!(Slot { permit: semaphore.try_acquire(tenant).unwrap(), tenant, is_long: false }.run(request));
+        let mut running = pin!(Slot { permit: semaphore.try_acquire(tenant).unwrap(), tenant, is_blocking: false }.run(request));
         for is_released in [false, true] {
             assert!(poll!(&mut running).is_pending());
             assert_eq!(semaphore.try_acquire(tenant).is_some(), is_released);

@@ -80,6 +80,9 @@ pub const DEFAULT_LEASE_TTL_SECS: u64 = 768 * 3600;
 /// Most secondaries of one primary: bounds metrics' labels and the streams of an active node.
 pub const SECONDARIES_MAX: usize = 128;
 
+/// Most connections of one API listener. Beyond that, an idle or slow connection is closed. Below the usual limit of open files.
+pub const API_CONNECTIONS_MAX: usize = 4096;
+
 /// Join challenges that are pending at one time: bounds the memory that unauthenticated clients can occupy (CVE-2024-8185).
 pub const JOIN_CHALLENGES_MAX: usize = 32;
 

@@ -26,7 +26,7 @@ use super::node::identity::NodeIdentity;
 use super::node::lifecycle::Lifecycle;
 use super::node::seal::join::{JoinClient, JoinHandler};
 use super::node::seal::{InitRows, Seal, SealParts};
-use super::pipeline::{Admission, Pipeline, PrimaryForwarder, ReadIndexRounds};
+use super::pipeline::{AdmissionController, Pipeline, PrimaryForwarder, ReadIndexRounds};
 use super::replication::divergence::Divergence;
 use super::replication::dr::operation_token::OperationTokens;
 use super::replication::sync::SyncGate;
@@ -269,7 +269,7 @@ impl Services {
             loaded_snapshots: self.loaded_snapshots.clone(),
             in_flight: self.in_flight.clone(),
             events: self.events.clone(),
-            admission: Admission::new(self.options.max_concurrent_requests),
+            admission: AdmissionController::new(self.options.max_concurrent_requests),
             standby_reads: self.options.standby_reads,
             durations: metrics::histogram!("vault.core.handle_request"),
             promotions: RowValue::new(&self.context.caches, "promotions", [keys::promotions().into()]),

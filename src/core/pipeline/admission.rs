@@ -3,18 +3,17 @@
 //! A request's latency follows from the work that is in progress, in the runtime and in the Raft log. With that work bounded, a flood
 //! waits in its own queue. Not here: rate limits (`quota`), when a request releases its slot (`coffer_pool::Slot`).
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use quick_cache::sync::Cache;
 use tokio::time::{Instant, timeout};
 
 use super::Pipeline;
+use super::request_class::{Arrival, RequestClass, SizePredictor, id_of};
 use crate::base::RequestError;
 use coffer_pool::{FairSemaphore, Permit, SemaphoreLimits, Slot, Tenant, processors};
-use coffer_sdk::Operation;
 use coffer_types::Secret;
+use coffer_types::limits::API_CONNECTIONS_MAX;
 
 /// Error text of a request that was shed.
 pub const OVERLOADED: &str = "the server is overloaded and has not run this request, try again later";
@@ -23,75 +22,15 @@ const SLOTS_PER_PROCESSOR: usize = 64;
 const OPERATOR_SLOTS: usize = 32;
 /// Most queued requests of each class: one for each connection of a listener. An overflow is rejected at once, so clients that retry at
 /// once would spend the processors on rejections.
-const QUEUE_LEN_MAX: usize = 4096;
+const QUEUE_LEN_MAX: usize = API_CONNECTIONS_MAX;
 /// A namespace with a shorter queue has a burst, and its requests wait longer than those of a flood.
 const BURST_LEN_MAX: usize = 64;
 const BURST_WAIT_MAX: Duration = Duration::from_secs(20);
 const FLOOD_WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long capacity stays reserved after requests of different namespaces.
 const RESERVATION: Duration = Duration::from_secs(10);
-/// A request with a larger body or response is long.
-const LONG_BYTES: usize = 32 * 1024;
-/// Each name of a listing is a row to read and a value to hash.
-const LONG_LISTING_BYTES: usize = 4 * 1024;
-const PREDICTIONS_MAX: usize = 4096;
-
-/// Endpoints below `sys/` in the root namespace, with which operators examine and relieve an overloaded cluster.
-const OPERATOR_PATHS: [&str; 11] = [
-    "audit",
-    "ha-status",
-    "in-flight-req",
-    "loggers",
-    "metrics",
-    "namespaces/api-lock/",
-    "quotas/",
-    "replication/",
-    "seal",
-    "step-down",
-    "storage/",
-];
-
 const WAITED: &str = "coffer_admission_wait_seconds";
 const REJECTED: &str = "coffer_admission_rejected_total";
-
-/// A request before its body is parsed.
-#[derive(Clone, Copy)]
-pub struct Arrival<'a> {
-    /// The operation.
-    pub operation: Operation,
-    /// With the namespace.
-    pub path: &'a str,
-    /// The decoded query.
-    pub query: &'a [(String, String)],
-    /// Size of the body.
-    pub body_bytes: usize,
-    /// The client's address, with its port.
-    pub remote: &'a str,
-}
-
-impl Arrival<'_> {
-    fn id(&self) -> u64 {
-        id_of((self.operation.name(), self.path, self.query))
-    }
-}
-
-/// Each class has its own slots and queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RequestClass {
-    Operator,
-    Short,
-    Long,
-}
-
-impl RequestClass {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Operator => "operator",
-            Self::Short => "short",
-            Self::Long => "long",
-        }
-    }
-}
 
 #[derive(Default)]
 struct NamespaceActivity {
@@ -100,16 +39,16 @@ struct NamespaceActivity {
 }
 
 /// The slots and queues of a node.
-pub struct Admission {
+pub struct AdmissionController {
     /// Indexed by [`RequestClass`].
     slots: [FairSemaphore; 3],
     waits: [metrics::Histogram; 3],
-    /// Listings are long and other requests short, except for these, according to their last response.
-    exceptions: Cache<u64, ()>,
+    /// Learns from responses which requests are long.
+    pub sizes: SizePredictor,
     activity: Mutex<NamespaceActivity>,
 }
 
-impl Admission {
+impl AdmissionController {
     /// `max_concurrent_requests` overrides the number of slots for short requests.
     pub fn new(max_concurrent_requests: Option<usize>) -> Self {
         let processors = processors();
@@ -120,29 +59,8 @@ impl Admission {
             slots: [slots(OPERATOR_SLOTS, OPERATOR_SLOTS), slots(short, short / 4), slots(2 * processors, processors - 1)],
             waits: [RequestClass::Operator, RequestClass::Short, RequestClass::Long]
                 .map(|class| metrics::histogram!(WAITED, "class" => class.name())),
-            exceptions: Cache::new(PREDICTIONS_MAX),
+            sizes: SizePredictor::new(),
             activity: Mutex::default(),
-        }
-    }
-
-    /// Records the size of a successful response, which predicts the class of the next equal request.
-    pub fn record_response(&self, arrival: &Arrival<'_>, bytes: usize) {
-        let is_exception = if arrival.operation == Operation::List { bytes <= LONG_LISTING_BYTES } else { bytes > LONG_BYTES };
-        if !is_exception {
-            self.exceptions.remove(&arrival.id());
-        } else if arrival.body_bytes <= LONG_BYTES {
-            self.exceptions.insert(arrival.id(), ());
-        }
-    }
-
-    fn classify(&self, arrival: &Arrival<'_>) -> RequestClass {
-        let is_operator = arrival.path.strip_prefix("sys/").is_some_and(|path| OPERATOR_PATHS.iter().any(|own| path.starts_with(own)));
-        if is_operator {
-            RequestClass::Operator
-        } else if arrival.body_bytes > LONG_BYTES || (arrival.operation == Operation::List) != self.exceptions.contains_key(&arrival.id()) {
-            RequestClass::Long
-        } else {
-            RequestClass::Short
         }
     }
 
@@ -175,7 +93,8 @@ impl Pipeline {
     /// # Errors
     /// If the request is shed.
     pub async fn acquire_slot(&self, arrival: &Arrival<'_>, caller: impl FnOnce() -> Option<u64>) -> Result<Slot<'_>, RequestError> {
-        let class = self.admission.classify(arrival);
+        let bytes = self.admission.sizes.predict_bytes(arrival);
+        let class = RequestClass::of(arrival, bytes);
         let namespace = self.context.namespaces().map_or(0, |namespaces| id_of(&namespaces.of_path(arrival.path).id));
         let has_neighbors = class != RequestClass::Operator && self.admission.record_activity(namespace);
         let mut tenant = Tenant { namespace, caller: id_of(arrival.remote.rsplit_once(':').map(|(host, _)| host)), has_neighbors };
@@ -187,7 +106,7 @@ impl Pipeline {
                 Box::pin(self.admission.queue(class, tenant)).await?
             }
         };
-        Ok(Slot { permit, tenant, is_long: class == RequestClass::Long })
+        Ok(Slot { permit, tenant, is_blocking: class == RequestClass::Long && bytes > arrival.size_limits().inline })
     }
 
     /// Returns the id of the client with this token; `None` if the token is invalid.
@@ -200,34 +119,4 @@ impl Pipeline {
 /// All tokens of an entity have one share.
 pub(super) fn caller_id(entity_id: &str, token_id: &str) -> u64 {
     id_of(if entity_id.is_empty() { token_id } else { entity_id })
-}
-
-fn id_of(value: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    value.hash(&mut hasher);
-    hasher.finish()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::RequestClass::{Long, Operator, Short};
-    use super::*;
-
-    #[test]
-    fn the_class_follows_from_path_body_and_last_response() {
-        let admission = Admission::new(None);
-        let read = |path| Arrival { operation: Operation::Read, path, query: &[], body_bytes: 0, remote: "" };
-        for (path, class) in [("sys/step-down", Operator), ("team/sys/quotas/config", Short), ("sys/leases/renew", Short)] {
-            assert_eq!(admission.classify(&read(path)), class, "{path}");
-        }
-        assert_eq!(admission.classify(&Arrival { body_bytes: 1 << 20, ..read("kv/a") }), Long);
-        for (operation, initial) in [(Operation::Read, Short), (Operation::List, Long)] {
-            let arrival = Arrival { operation, ..read("kv/a") };
-            assert_eq!(admission.classify(&arrival), initial);
-            for (bytes, class) in [(100, Short), (1 << 20, Long), (100, Short)] {
-                admission.record_response(&arrival, bytes);
-                assert_eq!(admission.classify(&arrival), class);
-            }
-        }
-    }
 }

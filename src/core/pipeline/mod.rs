@@ -43,6 +43,7 @@ mod primary;
 mod quota;
 mod recover;
 mod reports;
+mod request_class;
 mod route;
 mod stages;
 mod standby;
@@ -56,11 +57,12 @@ use std::time::Instant;
 
 use metrics::Histogram;
 
-pub use admission::{Admission, Arrival, OVERLOADED};
+pub use admission::{AdmissionController, OVERLOADED};
 pub use namespace::CHROOT_HEADER;
 pub use primary::{FreshnessService, PrimaryForwarder, ReadIndexRounds};
 pub use quota::RateLimitDecision;
 pub use reports::ClusterReportService;
+pub use request_class::Arrival;
 
 use super::access::identity::IdentityStore;
 use super::access::lease::LeaseManager;
@@ -117,7 +119,7 @@ pub struct Pipeline {
     /// Snapshots that are loaded for reading.
     pub loaded_snapshots: Arc<LoadedSnapshots>,
     /// Slots and queues of requests.
-    pub admission: Admission,
+    pub admission: AdmissionController,
     /// Requests in progress.
     pub in_flight: InFlightApi,
     /// Events for subscribed clients.

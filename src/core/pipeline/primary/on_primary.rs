@@ -9,12 +9,13 @@ use serde_json::{Map, Value};
 
 use super::freshness::READ_INDEX;
 use crate::base::{Durability, Footprint, NodeState, RequestError, Response, WriteError};
-use crate::pipeline::admission::{Arrival, caller_id};
+use crate::pipeline::admission::caller_id;
 use crate::pipeline::control_group::ApprovalSource;
 use crate::pipeline::durability::DURABILITY_HEADER;
 use crate::pipeline::login::{ADMIT, USE_PASSCODES};
 use crate::pipeline::plugin::LEASE_OPERATION;
 use crate::pipeline::reports::REPORT;
+use crate::pipeline::request_class::Arrival;
 use crate::pipeline::route::RoutedRequest;
 use crate::pipeline::{Pipeline, RequestContext, RequestOrigin};
 use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
