@@ -39,7 +39,7 @@ impl JsonWriter {
     /// Appends fields or a value of another line.
     pub fn splice(&mut self, json: &[u8]) {
         if json.len() > CAPACITY {
-            // With room for the rest of the line, which would copy the buffer again.
+            // Spare capacity avoids a second reallocation for the rest of the line.
             self.0.reserve(json.len() + CAPACITY);
         }
         self.0.extend_from_slice(json);

@@ -89,7 +89,7 @@ impl RequestClass {
 
 /// Predicts the size of a response from the last one to an equal request.
 pub struct SizePredictor {
-    /// Listings are expected to exceed [`SizeLimits::inline`], and other responses are not. Has the last sizes of the exceptions.
+    /// Last response sizes of listings within [`SizeLimits::inline`], and of other requests above it.
     exceptions: Cache<u64, usize>,
 }
 
