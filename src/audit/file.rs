@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::queue::{Sink, queued};
+use super::writeback::SyncingWriter;
 use super::{AuditDevice, AuditDeviceKind, AuditError};
 
 /// The device type `file`.
@@ -76,7 +77,8 @@ impl FileTarget {
                 if *mode != 0 {
                     file.set_permissions(std::fs::Permissions::from_mode(*mode)).map_err(to_error)?;
                 }
-                Ok(Box::new(file))
+                let file = Arc::new(file);
+                Ok(Box::new(SyncingWriter::new(file.clone(), move || file.sync_data()).map_err(to_error)?))
             }
         }
     }

@@ -22,6 +22,7 @@ mod retry_open;
 mod selection;
 mod socket;
 mod syslog;
+mod writeback;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
