@@ -9,6 +9,8 @@ mod direct_file;
 pub mod disk;
 pub(crate) mod entry;
 pub(crate) mod file;
+#[cfg(test)]
+pub(crate) mod hooked_disk;
 pub(crate) mod recovery;
 pub(crate) mod space;
 pub(crate) mod state;

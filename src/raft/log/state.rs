@@ -16,6 +16,7 @@ use super::disk::{DiskFile, LogFileSystem, OpenMode};
 use super::entry::entry_len;
 use super::file::{EntryLocation, LogPosition, read_entry, segment_path};
 use crate::types::{Entry, LogId, Types, Vote};
+use coffer_pool::run_blocking_in_place;
 use coffer_types::limits::APPEND_BYTES_MAX;
 
 /// Size of the entry cache, in bytes: enough for followers that keep up.
@@ -166,6 +167,11 @@ impl LogReader {
             });
             within.map(|kept| (kept.slot, kept.entry.clone())).collect()
         };
+        // Direct writes bypass the page cache, so evicted entries come from the disk. Heartbeats must not wait for it.
+        if located.iter().all(|(_, entry)| entry.is_some()) { self.load(located) } else { run_blocking_in_place(|| self.load(located)) }
+    }
+
+    fn load(&self, located: Vec<(EntryLocation, Option<Entry>)>) -> io::Result<Vec<Entry>> {
         let mut open: Option<(u64, Arc<dyn DiskFile>)> = None;
         let mut entries = Vec::with_capacity(located.len());
         for (slot, entry) in located {

@@ -13,6 +13,7 @@ use super::super::CommitError;
 use super::super::types::{Payload, log_id as id};
 use super::disk::{DiskFile, SystemDisk};
 use super::file::FRAME_HEAD;
+use super::hooked_disk::{DiskCall, hooked_disk};
 use super::*;
 
 fn reopen(folder: &Path, applied: Option<LogId>) -> Result<LogStore, StartError> {
@@ -346,18 +347,10 @@ async fn entries_wait_for_disk_space_and_none_is_lost() {
 struct Gate {
     /// Number of started syncs of segments.
     begun: Arc<AtomicU64>,
-    /// Number of finished syncs of any file.
+    /// Number of syncs of any file.
     calls: Arc<AtomicU64>,
     /// Number of syncs of segments that may start.
     admitted: Arc<(Mutex<u64>, Condvar)>,
-}
-
-/// A file whose syncs are blocked by the gate.
-struct GatedFile {
-    file: Arc<dyn DiskFile>,
-    /// Whether the file is the low-water mark, which is synced at intervals.
-    is_mark: bool,
-    gate: Gate,
 }
 
 impl Gate {
@@ -365,60 +358,30 @@ impl Gate {
         *self.admitted.0.lock().unwrap() = up_to;
         self.admitted.1.notify_all();
     }
-}
 
-impl DiskFile for GatedFile {
-    fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
-        self.file.write_at(bytes, at)
-    }
-    fn read_at(&self, out: &mut [u8], at: u64) -> io::Result<()> {
-        self.file.read_at(out, at)
-    }
-    fn cut(&self, len: u64) -> io::Result<()> {
-        self.file.cut(len)
-    }
-    fn sync(&self, depth: SyncMode) -> io::Result<()> {
-        if depth == SyncMode::Bytes && !self.is_mark {
-            let nth = self.gate.begun.fetch_add(1, Ordering::SeqCst) + 1;
-            let (admitted, changed) = &*self.gate.admitted;
-            drop(changed.wait_while(admitted.lock().unwrap(), |admitted| *admitted < nth).unwrap());
-        }
-        self.file.sync(depth)?;
-        self.gate.calls.fetch_add(1, Ordering::SeqCst);
-        Ok(())
+    fn disk(&self) -> Arc<dyn LogFileSystem> {
+        let gate = self.clone();
+        hooked_disk(move |call, path| {
+            let DiskCall::Sync(mode) = call else { return };
+            gate.calls.fetch_add(1, Ordering::SeqCst);
+            if mode == SyncMode::Bytes && is_segment(path) {
+                let nth = gate.begun.fetch_add(1, Ordering::SeqCst) + 1;
+                let (admitted, changed) = &*gate.admitted;
+                drop(changed.wait_while(admitted.lock().unwrap(), |admitted| *admitted < nth).unwrap());
+            }
+        })
     }
 }
 
-impl LogFileSystem for Gate {
-    fn make_folder(&self, folder: &Path) -> io::Result<()> {
-        SystemDisk.make_folder(folder)
-    }
-    fn names(&self, folder: &Path) -> io::Result<Vec<String>> {
-        SystemDisk.names(folder)
-    }
-    fn read(&self, file: &Path) -> io::Result<Vec<u8>> {
-        SystemDisk.read(file)
-    }
-    fn open(&self, file: &Path, how: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let is_mark = file.ends_with("acknowledged");
-        Ok(Arc::new(GatedFile { file: SystemDisk.open(file, how)?, is_mark, gate: self.clone() }))
-    }
-    fn remove(&self, file: &Path) -> io::Result<()> {
-        SystemDisk.remove(file)
-    }
-    fn sync_folder(&self, folder: &Path) -> io::Result<()> {
-        SystemDisk.sync_folder(folder)?;
-        self.calls.fetch_add(1, Ordering::SeqCst);
-        Ok(())
-    }
+fn is_segment(path: &Path) -> bool {
+    path.parent().is_some_and(|folder| folder.ends_with(LOG))
 }
 
 #[tokio::test]
 async fn queued_appends_share_one_fsync() {
     let folder = tempfile::tempdir().unwrap();
     let gate = Gate::default();
-    let disk: Arc<dyn LogFileSystem> = Arc::new(gate.clone());
-    let mut store = open(&disk, folder.path(), None).unwrap();
+    let mut store = open(&gate.disk(), folder.path(), None).unwrap();
     let counts = store.control().counts;
     gate.admit(5);
     for index in 0..5 {
@@ -451,8 +414,7 @@ async fn acknowledged_writes_are_synced() {
     let folder = tempfile::tempdir().unwrap();
     let gate = Gate::default();
     gate.admit(u64::MAX);
-    let disk: Arc<dyn LogFileSystem> = Arc::new(gate.clone());
-    let mut store = open(&disk, folder.path(), None).unwrap();
+    let mut store = open(&gate.disk(), folder.path(), None).unwrap();
     let synced = |times: u64| assert_eq!(gate.begun.load(Ordering::SeqCst), times);
     store.save_vote(&Vote::new_committed(1, 1)).await.unwrap();
     synced(1);
@@ -461,4 +423,23 @@ async fn acknowledged_writes_are_synced() {
     append(&mut store, [entry(1, 1)]).await;
     synced(3);
     store.control().stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_read_of_a_segment_does_not_block_the_runtime() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut store = reopen(folder.path(), None).unwrap();
+    append(&mut store, [entry(1, 0)]).await;
+    store.control().stop().await;
+    let (outcomes, has_run) = std::sync::mpsc::channel();
+    let disk = hooked_disk(move |call, path| {
+        if call == DiskCall::Read && is_segment(path) {
+            let (sender, receiver) = std::sync::mpsc::channel();
+            tokio::spawn(async move { sender.send(()) });
+            outcomes.send(receiver.recv_timeout(Duration::from_secs(20)).is_ok()).unwrap();
+        }
+    });
+    let mut store = open(&disk, folder.path(), None).unwrap();
+    assert_eq!(tokio::spawn(async move { indexes(&mut store).await }).await.unwrap(), [(1, 0)]);
+    assert_eq!(has_run.try_iter().last(), Some(true));
 }
