@@ -16,6 +16,7 @@ use bytes::Bytes;
 use rocksdb::{Cache, ColumnFamily, ColumnFamilyDescriptor, DB};
 
 use super::RocksOptions;
+use super::disk_wait::ReadOffloader;
 use super::folders::StateFolder;
 use super::listing_cache::ListingCache;
 use super::options;
@@ -88,6 +89,7 @@ pub(super) fn open(folder: StateFolder, options: &RocksOptions) -> Result<Shared
         folder,
         row_cache: RowCache::with_capacity_bytes(options.row_cache_bytes),
         listing_cache: ListingCache::with_capacity_bytes(options.row_cache_bytes / 4),
+        read_offloader: ReadOffloader::default(),
     }))
 }
 
@@ -228,6 +230,7 @@ pub(super) struct Database {
     pub(super) folder: StateFolder,
     pub(super) row_cache: RowCache,
     pub(super) listing_cache: ListingCache,
+    pub(super) read_offloader: ReadOffloader,
 }
 
 impl Database {

@@ -7,6 +7,7 @@
 
 mod commit;
 mod direct_io;
+mod disk_wait;
 mod families;
 mod folders;
 pub(crate) mod listing_cache;
@@ -28,6 +29,7 @@ pub use options::RocksOptions;
 
 use super::{CommitMetadata, ReadView, StateStore, StorageError, WalRetention};
 use coffer_chaos::failpoint;
+use coffer_pool::run_blocking_in_place;
 use coffer_state_machine::{AppliedEntry, KeyUses, PageId, PageSum, ReplicationRole, StoredRow, WalLog, WalPositions};
 use coffer_types::{Position, RowKey, Scope, WalIndex};
 use commit::CommitBuilder;
@@ -110,11 +112,14 @@ impl StateStore for RocksStore {
         self.now().at.database.get(Family::Meta, families::meta_key(name))
     }
     fn commit(&self, applied: &[AppliedEntry], meta: &CommitMetadata) -> Result<(), StorageError> {
-        let writing = self.writing();
-        let mut gathered = CommitBuilder::on(&self.now().at, applied);
-        applied.iter().for_each(|applied| gathered.add(applied));
-        gathered.meta(meta);
-        self.write(&writing, gathered)
+        let commit = || {
+            let writing = self.writing();
+            let mut gathered = CommitBuilder::on(&self.now().at, applied);
+            applied.iter().for_each(|applied| gathered.add(applied));
+            gathered.meta(meta);
+            self.write(&writing, gathered)
+        };
+        if disk_wait::may_stall_write(&self.now().at.database.db) { run_blocking_in_place(commit) } else { commit() }
     }
     fn flush(&self) -> Result<(), StorageError> {
         let now = self.now();

@@ -9,6 +9,9 @@ use super::direct_io;
 use super::families::{Family, PAGE_KEY_BYTES};
 use coffer_state_machine::PAGES;
 
+/// Most memtables of a column family, including those that wait for a flush.
+pub(super) const MEMTABLES_MAX: u8 = 4;
+
 /// Folder and memory limits of the state.
 #[derive(Clone, Debug)]
 pub struct RocksOptions {
@@ -84,7 +87,7 @@ pub(super) fn family(family: Family, options: &RocksOptions, cache: &Cache, stag
     rocks.set_compression_type(DBCompressionType::None);
     rocks.set_level_compaction_dynamic_level_bytes(true);
     rocks.set_write_buffer_size(options.unflushed_bytes_max / 4 + stagger);
-    rocks.set_max_write_buffer_number(4);
+    rocks.set_max_write_buffer_number(MEMTABLES_MAX.into());
     if has_filters {
         rocks.set_memtable_prefix_bloom_ratio(0.05);
         rocks.set_memtable_whole_key_filtering(true);

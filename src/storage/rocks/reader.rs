@@ -52,7 +52,8 @@ impl RocksReader {
             return Ok(cached);
         }
         let handle = Family::of(key.scope).handle(&self.at.database.db);
-        let row = self.held.borrow_dependent().get_pinned_cf(handle, key.path.as_bytes()).map_err(StorageError::rocks(READ))?;
+        let get = |options| self.held.borrow_dependent().get_pinned_cf_opt(handle, key.path.as_bytes(), options);
+        let row = self.at.database.read_offloader.read(get).map_err(StorageError::rocks(READ))?;
         let row = row.map(|row| decode_row(Bytes::copy_from_slice(&row))).transpose()?;
         if row.is_some() || caches_absence {
             cache.add(key, row.as_ref(), self.at.commit);
