@@ -34,6 +34,8 @@ pub struct Wires {
     pub all_take: Duration,
     /// Number of messages that requested the read index.
     pub read_index_requests: usize,
+    /// Number of messages that requested a latency measurement.
+    pub latency_requests: usize,
     /// Duration of sending a snapshot.
     pub snapshots_take: Duration,
 }
@@ -93,8 +95,10 @@ impl MemTransport {
 impl Transport for MemTransport {
     async fn call(&self, to: NodeId, _: &Member, call: RaftRpc, message: Bytes) -> Result<Bytes, TransportError> {
         let receiver = self.reach(to)?;
-        if call == RaftRpc::ReadIndex {
-            self.wires.lock().unwrap().read_index_requests += 1;
+        match call {
+            RaftRpc::ReadIndex => self.wires.lock().unwrap().read_index_requests += 1,
+            RaftRpc::Reach => self.wires.lock().unwrap().latency_requests += 1,
+            _ => {}
         }
         self.travel(to).await;
         receiver.call(call, message).await.map_err(TransportError::Broken)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 
 use super::apply::adapter::stored_state;
+use super::log::hooked_disk::hooked_disk;
 use super::network::transport::RaftRpc;
 use super::network::wire::encode;
 use super::testing::{Group, MessageDirection, StateLocation, member, options, put, wait_until, write};
@@ -509,6 +510,26 @@ async fn a_leader_with_slow_connections_publishes_a_transfer_target() {
     assert_eq!(Some(group.nodes[new].id), transfer_target);
     wait_until(&group.nodes[old], |status| status.transfer_target.is_none()).await;
     write(&group.nodes[new], "a").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_disks_cause_no_leadership_transfer() {
+    static DELAY_MS: AtomicU64 = AtomicU64::new(0);
+    let group = Group::of_three(StateLocation::Memory, |options| {
+        options.disk = hooked_disk(|_, _| std::thread::sleep(Duration::from_millis(DELAY_MS.load(Ordering::Relaxed))));
+        options.election_timeout = (Duration::from_secs(2), Duration::from_secs(3));
+    })
+    .await;
+    let leader = &group.nodes[group.leader(None).await];
+    DELAY_MS.store(100, Ordering::Relaxed);
+    let writes = async {
+        // A measurement asks two followers. The second one begins after the leader has evaluated the first.
+        while group.wires.lock().unwrap().latency_requests <= 2 {
+            write(leader, "a").await;
+            assert_eq!(leader.raft().status().borrow().transfer_target, None);
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), writes).await.unwrap();
 }
 
 /// openraft keeps reporting the last leader. A standby that used this would report itself as healthy and forward requests to a stopped

@@ -1,9 +1,10 @@
 //! Leadership transfer from a leader with slow connections to a follower with faster ones.
 //!
 //! A commit takes as long as the round trip from the leader to a majority. Raft replaces a leader that is silent, but not one whose packets
-//! are late or lost now and then: every write is slow as long as that lasts. So a leader measures its heartbeats. If they stay slow, it
-//! requests the same from its followers: each sends some pings to all other voters and reports the round trip to a majority. If one of them
-//! is much faster, it becomes the transfer target in the status, and `core::node` transfers leadership to it.
+//! are late or lost now and then: every write is slow as long as that lasts. So a leader measures its heartbeats. If they stay slow, each
+//! voter sends some pings to all others and reports the round trip to a majority. If a follower is much faster than the leader, it becomes
+//! the transfer target in the status, and `core::node` transfers leadership to it. Only pings are compared: the response to a heartbeat
+//! also waits for the follower's disk, which no transfer speeds up.
 //!
 //! If all connections are long (nodes on three continents), no follower is faster, and nothing happens. Nor does it if the leader is slow
 //! because of its load, which would move with leadership: a leader whose timers are late doesn't measure, and a node that received
@@ -119,8 +120,7 @@ impl LatencyMonitor {
     pub async fn measure_majority_latency(&self) -> Result<Bytes, String> {
         let _one = self.measuring.try_lock().map_err(|_| "another latency measurement is running".to_owned())?;
         let (others, _) = self.others();
-        let lines = join_all(others.iter().map(|(id, seat)| self.measure(*id, seat))).await;
-        let took = of_majority(lines.into_iter().map(Some).collect()).ok_or("no majority answers")?;
+        let took = self.ping_majority(&others).await.ok_or("no majority answers")?;
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         Ok(encode(&LatencyReport { micros, is_disk_full: self.space.is_low() }))
     }
@@ -165,6 +165,16 @@ impl LatencyMonitor {
         Ok(())
     }
 
+    async fn ping_majority(&self, others: &[(u64, MemberInfo)]) -> Option<Duration> {
+        let round_trips = join_all(others.iter().map(|(id, seat)| self.measure(*id, seat))).await;
+        of_majority(round_trips.into_iter().map(Some).collect())
+    }
+
+    /// Reports whether a timer of `length` has fired late, because this node is overloaded.
+    fn is_late(&self, began: Instant, length: Duration) -> bool {
+        began.elapsed() > length + self.beat / BUSY
+    }
+
     async fn measure(&self, to: u64, seat: &MemberInfo) -> Duration {
         let ping = |life: Duration| timeout(life, self.transport.call(NodeId(to), &seat.member, RaftRpc::Ping, Bytes::new()));
         // The first ping may have to open a connection, which isn't part of the latency.
@@ -172,7 +182,12 @@ impl LatencyMonitor {
         let mut sum = Duration::ZERO;
         for _ in 0..PINGS {
             let began = Instant::now();
-            sum += if matches!(ping(self.beat).await, Ok(Ok(_))) { began.elapsed() } else { self.missed };
+            sum += match ping(self.beat).await {
+                // The response may have arrived in time.
+                _ if self.is_late(began, self.beat) => self.beat,
+                Ok(Ok(_)) => began.elapsed(),
+                _ => self.missed,
+            };
             sleep(self.beat / 2).await;
         }
         sum / PINGS
@@ -196,7 +211,7 @@ impl LatencyMonitor {
         loop {
             let began = Instant::now();
             sleep(self.beat * CHECK_BEATS).await;
-            let is_busy = began.elapsed() > self.beat * CHECK_BEATS + self.beat / BUSY;
+            let is_busy = self.is_late(began, self.beat * CHECK_BEATS);
             let (others, is_leader) = self.others();
             if !is_leader {
                 (bad_looks, pause) = (0, PAUSE_BEATS);
@@ -208,18 +223,22 @@ impl LatencyMonitor {
             let is_full = self.space.is_low() && !others.is_empty();
             let is_slow = |mine: &Duration| *mine >= self.beat / 2 && !is_busy && !self.received_leadership_recently();
             // A leader without a majority was just elected, or doesn't lead for long.
-            let Some(mine) = mine.filter(|mine| is_full || is_slow(mine)) else {
+            if !mine.is_some_and(|mine| is_full || is_slow(&mine)) {
                 bad_looks = 0;
                 continue;
-            };
+            }
             bad_looks += 1;
             if bad_looks < SLOW_CHECKS_MIN {
                 continue;
             }
             bad_looks = 0;
             // A sealed node can't become active.
-            let unsealed: Vec<_> = others.into_iter().filter(|(id, _)| lines.of(*id).is_sealed() != Some(true)).collect();
-            let measured = self.ask(&unsealed).await;
+            let unsealed: Vec<_> = others.iter().filter(|(id, _)| lines.of(*id).is_sealed() != Some(true)).cloned().collect();
+            let (mine, measured) = tokio::join!(self.ping_majority(&others), self.ask(&unsealed));
+            let Some(mine) = mine.filter(|mine| is_full || is_slow(mine)) else {
+                tracing::debug!("heartbeats are slow and pings are fast, keeping leadership");
+                continue;
+            };
             if let Some((other, _)) = measured.iter().min_by_key(|(_, took)| *took).filter(|_| is_full) {
                 tracing::warn!(transfer_target = %other, "data disk is full, transferring leadership");
                 transfer_target.send_replace(Some(*other));
