@@ -8,12 +8,13 @@ use crate::load::generator::{generate, generate_all};
 use crate::load::latencies::quantile;
 use crate::load::plan::{Event, LoadModel, Outcome, Plan, Work};
 use crate::metric::Metric;
-use crate::result::{CaseRun, MetricResult};
+use crate::result::{CaseRun, MetricResult, TableRow};
 use crate::rounds::slowly;
 use crate::session::Session;
 use crate::stage::BenchContext;
 
 const IDLE: &str = "no flood";
+const ALL_FLOODS: &str = "all floods";
 const LATENCIES: [&str; 2] = ["quiet read, p99 ms", "quiet write, p99 ms"];
 const SERVED: &str = "flood requests served/s";
 const SHED: &str = "flood requests that failed";
@@ -42,7 +43,8 @@ impl Metric for Fairness {
             lines.extend(LATENCIES.map(|unit| row(case, unit).bar("gate", gate(unit))));
             lines.extend([SERVED, SHED].map(|unit| row(case, unit).context()));
         }
-        lines.push(row("all floods", ELECTIONS).bar("gate", 0.0));
+        let elections = rounds.reading_by(|counts| counts.iter().sum(), System::Coffer, ALL_FLOODS, ELECTIONS);
+        lines.push(TableRow::new("all floods and rounds", ELECTIONS, false, elections).bar("gate", 0.0));
         Ok(MetricResult { lines, ..rounds.measured() })
     }
 }
@@ -91,7 +93,7 @@ fn measure(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
         run.values.insert(SHED.into(), flood.failed.values().sum::<u64>() as f64);
         runs.push(run);
     }
-    runs.push(CaseRun::of_coffer("all floods", [(ELECTIONS, term()? - first_term)]));
+    runs.push(CaseRun::of_coffer(ALL_FLOODS, [(ELECTIONS, term()? - first_term)]));
     Ok(runs)
 }
 
