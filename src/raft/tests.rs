@@ -520,16 +520,34 @@ async fn slow_disks_cause_no_leadership_transfer() {
         options.election_timeout = (Duration::from_secs(2), Duration::from_secs(3));
     })
     .await;
-    let leader = &group.nodes[group.leader(None).await];
     DELAY_MS.store(100, Ordering::Relaxed);
-    let writes = async {
+    check_no_transfer_target(&group, async |leader| write(leader, "a").await).await;
+}
+
+/// The leader's pings time out, and those between the followers don't.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slightly_slower_connections_cause_no_leadership_transfer() {
+    let group = Group::of_three(StateLocation::Memory, |options| {
+        options.heartbeat_interval = Duration::from_millis(35);
+        options.election_timeout = (Duration::from_secs(2), Duration::from_secs(3));
+    })
+    .await;
+    group.wires.lock().unwrap().all_take = Duration::from_millis(28);
+    group.slow_down(group.leader(None).await);
+    check_no_transfer_target(&group, async |_| tokio::time::sleep(Duration::from_millis(10)).await).await;
+}
+
+/// Repeats `step` on the leader until it has compared its round trips with those of its followers.
+async fn check_no_transfer_target(group: &Group, step: impl AsyncFn(&super::testing::Node)) {
+    let leader = &group.nodes[group.leader(None).await];
+    let steps = async {
         // A measurement asks two followers. The second one begins after the leader has evaluated the first.
         while group.wires.lock().unwrap().latency_requests <= 2 {
-            write(leader, "a").await;
+            step(leader).await;
             assert_eq!(leader.raft().status().borrow().transfer_target, None);
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), writes).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(60), steps).await.unwrap();
 }
 
 /// openraft keeps reporting the last leader. A standby that used this would report itself as healthy and forward requests to a stopped
