@@ -1,8 +1,10 @@
 //! Tests of a Raft group with three nodes in one process.
 
+mod latency;
+
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,7 +12,6 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 
 use super::apply::adapter::stored_state;
-use super::log::hooked_disk::hooked_disk;
 use super::network::transport::RaftRpc;
 use super::network::wire::encode;
 use super::testing::{Group, MessageDirection, StateLocation, member, options, put, wait_until, write};
@@ -497,59 +498,6 @@ async fn a_transfer_ends_the_lease() {
     assert!(!matches!(proved, Ok(Ok(()))), "it proved to lead after another did");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_slow_connections_publishes_a_transfer_target() {
-    let group = Group::of_three(StateLocation::Memory, |_| {}).await;
-    let old = group.leader(None).await;
-    assert_eq!(group.nodes[old].raft().status().borrow().transfer_target, None);
-    group.slow_down(old);
-    wait_until(&group.nodes[old], |status| status.transfer_target.is_some()).await;
-    let transfer_target = group.nodes[old].raft().status().borrow().transfer_target;
-    group.nodes[old].raft().hand_over().await.unwrap();
-    let new = group.leader(None).await;
-    assert_eq!(Some(group.nodes[new].id), transfer_target);
-    wait_until(&group.nodes[old], |status| status.transfer_target.is_none()).await;
-    write(&group.nodes[new], "a").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slow_disks_cause_no_leadership_transfer() {
-    static DELAY_MS: AtomicU64 = AtomicU64::new(0);
-    let group = Group::of_three(StateLocation::Memory, |options| {
-        options.disk = hooked_disk(|_, _| std::thread::sleep(Duration::from_millis(DELAY_MS.load(Ordering::Relaxed))));
-        options.election_timeout = (Duration::from_secs(2), Duration::from_secs(3));
-    })
-    .await;
-    DELAY_MS.store(100, Ordering::Relaxed);
-    check_no_transfer_target(&group, async |leader| write(leader, "a").await).await;
-}
-
-/// The leader's pings time out, and those between the followers don't.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slightly_slower_connections_cause_no_leadership_transfer() {
-    let group = Group::of_three(StateLocation::Memory, |options| {
-        options.heartbeat_interval = Duration::from_millis(35);
-        options.election_timeout = (Duration::from_secs(2), Duration::from_secs(3));
-    })
-    .await;
-    group.wires.lock().unwrap().all_take = Duration::from_millis(28);
-    group.slow_down(group.leader(None).await);
-    check_no_transfer_target(&group, async |_| tokio::time::sleep(Duration::from_millis(10)).await).await;
-}
-
-/// Repeats `step` on the leader until it has compared its round trips with those of its followers.
-async fn check_no_transfer_target(group: &Group, step: impl AsyncFn(&super::testing::Node)) {
-    let leader = &group.nodes[group.leader(None).await];
-    let steps = async {
-        // A measurement asks two followers. The second one begins after the leader has evaluated the first.
-        while group.wires.lock().unwrap().latency_requests <= 2 {
-            step(leader).await;
-            assert_eq!(leader.raft().status().borrow().transfer_target, None);
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), steps).await.unwrap();
-}
-
 /// openraft keeps reporting the last leader. A standby that used this would report itself as healthy and forward requests to a stopped
 /// node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -571,16 +519,6 @@ async fn a_stopped_leader_is_not_reported_even_without_a_quorum() {
     assert_eq!(group.nodes[left].raft().status().borrow().leader, None);
     group.start(leader).await;
     wait_until(&group.nodes[left], |status| status.leader.is_some()).await;
-}
-
-/// By then, the connections may be fast again.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unused_transfer_target_is_published_for_a_limited_time() {
-    let group = Group::of_three(StateLocation::Memory, |_| {}).await;
-    let leader = group.leader(None).await;
-    group.slow_down(leader);
-    wait_until(&group.nodes[leader], |status| status.transfer_target.is_some()).await;
-    wait_until(&group.nodes[leader], |status| status.transfer_target.is_none() && status.is_leader).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
