@@ -55,12 +55,10 @@ sim: setup ## Run deterministic simulations of clusters with faults (SEEDS=1..20
 
 jepsen: setup ## Inject faults into real clusters and check their histories, as root (ARGS="run --topo 3 --workload register,set --nemesis partition,kill", ARGS=--help)
 	@cargo build --quiet
-	@cargo build --quiet --manifest-path jepsen/Cargo.toml
 	@$(CARGO_TARGET_DIR)/debug/jepsen $(ARGS)
 
 smoke: setup ## Run a few minutes of every kind of fault-injection test
 	@cargo build --quiet
-	@cargo build --quiet --manifest-path jepsen/Cargo.toml
 	@SMOKE_REAL=$(or $(SMOKE_REAL),1) jepsen/smoke.sh
 
 mutants: setup ## Run mutation tests on lines that differ from BASE, by default main (ARGS=--list)

@@ -17,7 +17,7 @@ cd "$fresh"
 # A version of its own, or cargo takes this crate for the one that it was copied from.
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)
 sed -i "0,/^version = \"$version\"/s//version = \"$version+planted\"/" Cargo.toml
-sed -i "/^name = \"coffer/{n;s/\"$version\"/\"$version+planted\"/}" Cargo.lock jepsen/Cargo.lock
+sed -i "/^name = \"\(coffer\|jepsen\)/{n;s/\"$version\"/\"$version+planted\"/}" Cargo.lock
 cp "$bugs/switch.rs" src/chaos/bugs.rs
 for crate in src/*/Cargo.toml; do
   grep -q '^coffer-chaos\|^name = "coffer-chaos"' "$crate" || sed -i 's/^\[dependencies\]$/&\ncoffer-chaos.workspace = true/' "$crate"

@@ -38,7 +38,7 @@ real() { # NAME TOPOLOGY WORKLOADS NEMESES SECONDS
 echo "smoke: checkers"
 which=()
 [ "${SMOKE_REAL:=1}" = 1 ] || which=(--lib --test fixtures --test cli)
-step "fixtures and proofs" cargo test --quiet --manifest-path jepsen/Cargo.toml "${which[@]}"
+step "fixtures and proofs" cargo test --quiet --package jepsen "${which[@]}"
 
 echo "smoke: simulated clusters"
 # One build for all that is simulated: a copy with planted bugs, each off until it is asked for. It stays, for the next time.

@@ -11,22 +11,13 @@
 pub mod core;
 
 pub mod check;
-#[cfg(feature = "operators")]
 pub mod operators;
 
-#[cfg(feature = "harness")]
 pub mod cli;
-#[cfg(feature = "harness")]
 pub mod client;
-#[cfg(feature = "harness")]
 pub mod damage;
-#[cfg(feature = "harness")]
 pub mod nemesis;
-#[cfg(feature = "harness")]
 pub mod report;
-#[cfg(feature = "harness")]
 pub mod sites;
-#[cfg(feature = "harness")]
 pub mod work;
-#[cfg(feature = "harness")]
 pub mod world;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(name)
+    coffer_testkit::checkout().join("jepsen/fixtures").join(name)
 }
 
 fn jepsen(arguments: &[&str]) -> Output {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use jepsen::check::Verdict;
 use jepsen::check::compose::{NAMED, named};
@@ -31,7 +31,7 @@ fn fixtures() -> Vec<Fixture> {
     let mut found = Vec::new();
     for folder in ["good", "bad"] {
         for entry in
-            fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(folder)).expect("the fixtures lie beside the sources")
+            fs::read_dir(coffer_testkit::checkout().join("jepsen/fixtures").join(folder)).expect("the fixtures lie beside the sources")
         {
             let path = entry.expect("its entries too").path();
             let text = fs::read_to_string(&path).expect("fixtures are text");

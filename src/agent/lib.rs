@@ -18,7 +18,6 @@ mod start;
 mod supervisor;
 
 pub use auth::CloudAccess;
-#[cfg(any(test, feature = "testing"))]
 pub use config::reference::STANZAS;
 pub use start::main;
 

@@ -28,7 +28,6 @@ mod migrate;
 mod output;
 mod prompt;
 mod recover;
-#[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod reference;
 mod resolver;

@@ -27,7 +27,7 @@ fn one<M: Message + Default + Clone + PartialEq + Debug>(bytes: &[u8], read: imp
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_types::properties::inputs::check;
+    use coffer_testkit::inputs::check;
 
     #[test]
     fn messages_have_one_meaning() {

@@ -10,7 +10,6 @@ use coffer_types::{Ttl, parse_lenient_bool};
 pub struct StanzaReader<'f> {
     file: &'f str,
     fields: Vec<Field>,
-    #[cfg(any(test, feature = "testing"))]
     stanza: String,
 }
 
@@ -20,13 +19,11 @@ impl<'f> StanzaReader<'f> {
         Self {
             file,
             fields: stanza.fields.clone(),
-            #[cfg(any(test, feature = "testing"))]
             stanza: stanza.name.clone(),
         }
     }
 
     fn take(&mut self, name: &str) -> Option<Field> {
-        #[cfg(any(test, feature = "testing"))]
         super::reference::record(&self.stanza, name);
         let mut matching = None;
         self.fields.retain(|field| {

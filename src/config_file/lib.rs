@@ -5,7 +5,6 @@
 mod address;
 mod fields;
 mod log;
-#[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod reference;
 mod tls;

@@ -30,21 +30,25 @@ pub struct StanzaKeys {
 }
 
 thread_local! {
-    /// Keys that this thread has read, with the name of their stanza.
-    static READ: RefCell<BTreeSet<(String, String)>> = const { RefCell::new(BTreeSet::new()) };
+    /// Keys that this thread has read during a [`check`], with the name of their stanza.
+    static READ: RefCell<Option<BTreeSet<(String, String)>>> = const { RefCell::new(None) };
 }
 
 /// Records that a key was read.
 pub fn record(stanza: &str, name: &str) {
-    READ.with_borrow_mut(|read| read.insert((stanza.to_owned(), name.to_owned())));
+    READ.with_borrow_mut(|read| {
+        if let Some(read) = read {
+            read.insert((stanza.to_owned(), name.to_owned()));
+        }
+    });
 }
 
 /// Checks that `stanzas` declare exactly the keys that `load` reads. `rejected` are keys that are read only to report them as errors.
 #[track_caller]
 pub fn check(stanzas: &[StanzaKeys], rejected: &[&str], load: impl FnOnce()) {
-    READ.with_borrow_mut(BTreeSet::clear);
+    READ.set(Some(BTreeSet::new()));
     load();
-    let read: BTreeSet<(String, String)> = READ.take().into_iter().filter(|(_, name)| !rejected.contains(&name.as_str())).collect();
+    let read: BTreeSet<(String, String)> = READ.take().into_iter().flatten().filter(|(_, name)| !rejected.contains(&name.as_str())).collect();
     let name = |title: &'static str| title.rsplit(" / ").next().and_then(|title| title.split(' ').next()).unwrap_or_default().to_owned();
     let declared: BTreeSet<(String, String)> =
         stanzas.iter().flat_map(|stanza| stanza.keys.iter().map(move |key| (name(stanza.title), key.name.to_owned()))).collect();

@@ -18,7 +18,6 @@ mod observer;
 mod pipeline;
 pub mod replication;
 pub mod snapshots;
-#[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod testing;
 

@@ -6,7 +6,6 @@ mod azure;
 mod consul;
 mod cubbyhole;
 mod database;
-#[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod example;
 mod gcp;

@@ -41,7 +41,7 @@ pub fn json(bytes: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_types::properties::inputs::check;
+    use coffer_testkit::inputs::check;
 
     #[test]
     fn request_lines_have_one_meaning() {

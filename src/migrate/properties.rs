@@ -41,7 +41,7 @@ fn file_of(bytes: &[u8]) -> std::io::Result<File> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_types::properties::inputs;
+    use coffer_testkit::inputs;
 
     #[test]
     fn arbitrary_files_are_read_or_rejected() {

@@ -18,7 +18,6 @@ pub mod properties;
 mod proposals;
 mod recovery;
 mod service;
-#[cfg(feature = "testing")]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod single_node;
 #[cfg(test)]
@@ -44,7 +43,6 @@ pub use network::contact::{PeerContact, PeerContacts};
 pub use network::transport;
 pub use recovery::{StoppedNodeState, inspect, recover_as_only_member};
 pub use service::{RaftConfig, StartError, start};
-#[cfg(feature = "testing")]
 pub use single_node::SingleNodeLog;
 
 use coffer_state_machine::{AppliedEntry, ApplyOutcome, Command};

@@ -51,7 +51,7 @@ pub fn messages(bytes: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_types::properties::inputs::check;
+    use coffer_testkit::inputs::check;
 
     #[test]
     fn truncated_logs_contain_a_prefix_of_the_entries() {

@@ -11,7 +11,6 @@ mod backend;
 pub mod base64;
 pub mod certificate_path;
 pub mod certificate_summary;
-#[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod conformance;
 pub mod database_plugin;
@@ -20,7 +19,6 @@ pub mod entity;
 mod error;
 pub mod external;
 mod fields;
-#[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod harness;
 pub mod help;
@@ -32,7 +30,6 @@ mod mount;
 pub mod mount_identity;
 mod nulls;
 pub mod openapi;
-#[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod openssl;
 mod passwords;
@@ -47,7 +44,6 @@ pub mod task_page;
 pub mod toolkit;
 pub mod tools;
 pub mod totp;
-#[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod x509_v1;
 
@@ -65,7 +61,6 @@ pub use fields::{Field, FieldType, Fields, field_warnings, reject_unknown_fields
 pub use mount::{EngineKind, LoginRules, Mount, MountClass};
 pub use nulls::replace_nulls;
 pub use passwords::PasswordGenerator;
-#[cfg(any(test, feature = "testing"))]
 pub use passwords::TestPasswords;
 pub use path_pattern::Captures;
 pub use reply::{AuthInfo, Body, ExternalTask, Grant, LeaseSpec, RawBody, Reply, TokenKind, WrapInfo};

@@ -15,11 +15,9 @@ pub trait PasswordGenerator: Send + Sync + 'static {
 }
 
 /// One policy, `test`, whose passwords are numbered.
-#[cfg(any(test, feature = "testing"))]
 #[derive(Debug, Default)]
 pub struct TestPasswords(std::sync::atomic::AtomicU32);
 
-#[cfg(any(test, feature = "testing"))]
 impl PasswordGenerator for TestPasswords {
     fn generate(&self, policy: &str) -> Result<Secret<String>, EngineError> {
         if policy != "test" {

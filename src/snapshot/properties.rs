@@ -19,7 +19,7 @@ pub fn snapshot(bytes: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_types::properties::inputs;
+    use coffer_testkit::inputs;
 
     #[test]
     fn arbitrary_files_are_rejected() {

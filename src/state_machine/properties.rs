@@ -24,7 +24,7 @@ pub fn stored(bytes: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_types::properties::inputs::check;
+    use coffer_testkit::inputs::check;
 
     #[test]
     fn stored_bytes_have_one_meaning() {

@@ -12,7 +12,6 @@ mod metrics;
 mod monitor;
 mod process;
 
-#[cfg(any(test, feature = "testing"))]
 pub use catalogue::metric_tables;
 pub use catalogue::{Metric, all_metrics, register_server_metrics};
 pub use exposition::set_node_label;

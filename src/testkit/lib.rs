@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 pub mod consul;
+pub mod inputs;
 pub mod kdc;
 pub mod kubernetes;
 mod mariadb;
@@ -52,6 +53,12 @@ fn folder() -> TempDir {
         chown(folder.path(), Some(NOBODY), Some(NOBODY)).unwrap();
     }
     folder
+}
+
+/// Returns the root of the checkout that the test runs in. Checkouts share their builds, so a path of compile time may name another one.
+pub fn checkout() -> PathBuf {
+    let package = std::env::current_dir().unwrap();
+    package.ancestors().find(|folder| folder.join("src/testkit").is_dir()).expect("tests run in a checkout").to_owned()
 }
 
 /// Returns a program of that name, in one of these folders or the usual ones.

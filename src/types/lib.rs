@@ -21,7 +21,7 @@ mod number;
 mod path;
 pub mod pem;
 mod position;
-#[cfg(any(test, fuzzing, feature = "testing"))]
+#[cfg(any(test, fuzzing))]
 pub mod properties;
 mod secret;
 pub mod sudo;

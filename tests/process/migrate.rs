@@ -27,7 +27,7 @@ const OTHER_FIELDS: &[&str] =
     &["big", "current_metadata_version", "namespace_id", "not_before_bound", "period", "revocation_signature_algorithm"];
 
 fn sample(name: &str) -> String {
-    format!("{}/tests/migrate/{name}", env!("CARGO_MANIFEST_DIR"))
+    format!("{}/tests/migrate/{name}", coffer_testkit::checkout().display())
 }
 
 fn json_of(name: &str) -> Value {

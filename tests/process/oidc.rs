@@ -46,7 +46,7 @@ impl Provider {
         let has_tools = succeeds("node", &["--version"]) && succeeds("curl", &["--version"]);
         let folder = coffer_testkit::require("nodejs", "apt-get install nodejs npm curl", INSTALLED.as_ref().filter(|_| has_tools))?;
         let port = free_ports();
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/oidc_provider.mjs");
+        let script = coffer_testkit::checkout().join("tests/process/oidc_provider.mjs");
         let mut node = Command::new("node");
         node.arg(script).arg(folder).arg(port.to_string()).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let provider = Self { child: node.spawn().unwrap(), port };

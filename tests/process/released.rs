@@ -13,7 +13,7 @@ use super::sync_replication::put_eventually;
 
 /// Unpacks the data of the release `commit`. Returns its keys and tokens.
 fn unpack(commit: &str, into: &Path) -> Value {
-    let archive = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{commit}.tar.xz"));
+    let archive = coffer_testkit::checkout().join(format!("tests/released/{commit}.tar.xz"));
     let done = Command::new("tar").arg("-xJf").arg(&archive).arg("-C").arg(into).status().expect("tar can be run");
     assert!(done.success(), "unpacking {} needs tar and xz (Debian: xz-utils)", archive.display());
     serde_json::from_str(&std::fs::read_to_string(into.join("facts.json")).unwrap()).unwrap()

@@ -9,7 +9,6 @@ mod cloud;
 mod keep_alive;
 mod listener;
 mod persist;
-#[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod reference;
 mod templates;

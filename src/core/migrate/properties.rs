@@ -96,7 +96,7 @@ mod tests {
     use std::sync::LazyLock;
 
     use super::*;
-    use coffer_types::properties::inputs;
+    use coffer_testkit::inputs;
 
     static KINDS: LazyLock<Vec<&'static EngineKind>> = LazyLock::new(|| [coffer_engines::ALL, coffer_auth::ALL].concat());
 

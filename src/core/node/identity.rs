@@ -47,7 +47,6 @@ impl NodeIdentity {
     }
 
     /// Sets the lifetime of issued certificates, so that tests needn't wait for days.
-    #[cfg(any(test, feature = "testing"))]
     pub fn with_certificate_ttl(self, life: Ttl) -> Self {
         Self { life, ..self }
     }

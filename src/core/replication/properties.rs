@@ -18,7 +18,7 @@ pub fn token(bytes: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coffer_types::properties::inputs::check;
+    use coffer_testkit::inputs::check;
 
     #[test]
     fn tokens_are_taken_apart_or_refused() {

@@ -12,11 +12,9 @@ pub mod ldap;
 pub mod oauth;
 pub mod okta;
 pub mod rest;
-#[cfg(any(test, feature = "sim", feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod testing;
 mod token_cache;
-#[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod web;
 pub mod xml;
@@ -31,7 +29,6 @@ use tokio::net::UdpSocket;
 
 pub use self::backoff::{Backoff, RetryAfter};
 pub use self::http::{ExternalRequest, ExternalResponse, HttpConnection, HttpRoute, call, call_once};
-#[cfg(any(test, feature = "sim", feature = "testing"))]
 pub use testing::TestConnector;
 pub use token_cache::TokenCache;
 

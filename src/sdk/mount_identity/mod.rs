@@ -3,7 +3,6 @@
 //! A failed federation never falls back to the server's identity.
 
 mod federation;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
 use std::fmt;

@@ -74,7 +74,6 @@ impl MemStore {
     }
 
     /// Returns the sums of all pages of `scope` that are not empty. The simulator compares them after every commit.
-    #[cfg(any(test, feature = "sim", feature = "testing"))]
     pub fn sums(&self, scope: Scope) -> Vec<(PageId, PageSum)> {
         let state = self.state();
         let within = state.now.pages.range((scope, PageId(0))..=(scope, PageId(u16::MAX)));

@@ -111,7 +111,6 @@ pub fn register_server_metrics() {
 }
 
 /// Returns the tables of `docs/reference/metrics.md`.
-#[cfg(any(test, feature = "testing"))]
 pub fn metric_tables() -> String {
     let row = |Metric { name, kind, unit, help, node_labels, .. }: &Metric| {
         let labels = if node_labels.is_empty() { String::new() } else { format!(" With `{}`.", node_labels.join("` and `")) };

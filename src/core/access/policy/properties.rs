@@ -25,7 +25,7 @@ mod tests {
     use proptest::sample::{select, subsequence};
 
     use super::*;
-    use coffer_types::properties::inputs::{always, check};
+    use coffer_testkit::inputs::{always, check};
 
     #[test]
     fn policies_decide_or_are_refused() {
