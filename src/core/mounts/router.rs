@@ -9,6 +9,7 @@ use std::sync::Arc;
 use rpds::HashTrieMapSync;
 
 use super::MountedEngine;
+use crate::base::ProvenSync;
 use coffer_types::{MountId, NamespaceId};
 
 /// Mounts of one namespace, by path within it.
@@ -17,9 +18,9 @@ type MountsByPath = BTreeMap<String, Arc<MountedEngine>>;
 /// Immutable table of all mounts.
 #[derive(Clone, Debug, Default)]
 pub struct Router {
-    by_namespace: HashTrieMapSync<NamespaceId, Arc<MountsByPath>>,
-    by_id: HashTrieMapSync<MountId, Arc<MountedEngine>>,
-    by_accessor: HashTrieMapSync<String, Arc<MountedEngine>>,
+    by_namespace: ProvenSync<HashTrieMapSync<NamespaceId, Arc<MountsByPath>>>,
+    by_id: ProvenSync<HashTrieMapSync<MountId, Arc<MountedEngine>>>,
+    by_accessor: ProvenSync<HashTrieMapSync<String, Arc<MountedEngine>>>,
 }
 
 /// Conflict with an existing mount. Texts are for the client, with paths without `auth/`.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use rpds::RedBlackTreeMapSync;
 
+use crate::base::ProvenSync;
 use coffer_state_machine::{Batch, Precondition, StoredRow};
 use coffer_types::limits::BATCH_BYTES_MAX;
 use coffer_types::{Revision, RowKey, Term};
@@ -12,7 +13,7 @@ use coffer_types::{Revision, RowKey, Term};
 const BYTES_MAX: usize = BATCH_BYTES_MAX / 8;
 
 /// Rows after the batches; `None` for a deleted one.
-pub(super) type ProposedRows = RedBlackTreeMapSync<RowKey, Option<StoredRow>>;
+pub(super) type ProposedRows = ProvenSync<RedBlackTreeMapSync<RowKey, Option<StoredRow>>>;
 
 /// Contains overwritten values too, because secondaries derive events from each write.
 #[derive(Default)]

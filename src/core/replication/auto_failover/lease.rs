@@ -7,6 +7,7 @@ use arc_swap::ArcSwapOption;
 use tokio::sync::Notify;
 
 use crate::base::Durability;
+use crate::base::ProvenSync;
 use crate::replication::sync::SyncGate;
 use coffer_failover::{Group, Rank};
 use coffer_state_machine::WalLog;
@@ -18,7 +19,7 @@ pub(in crate::replication) const NO_LEASE: &str = "this primary has no lease fro
 /// The state of automatic failover on the active node.
 #[derive(Default)]
 pub(in crate::replication) struct Supervision {
-    pub(super) group: ArcSwapOption<Group>,
+    pub(super) group: ProvenSync<ArcSwapOption<Group>>,
     /// By log: whether this node has committed that no secondary of it is a candidate.
     is_alone: [AtomicBool; 2],
     /// Wakes the service after a role change.
