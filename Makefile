@@ -2,15 +2,16 @@
 
 # Outside the checkout, so that all checkouts share one build of RocksDB.
 export CARGO_TARGET_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/coffer/target
-# Incremental compilation slows a first build down, so only the targets that run after each edit use it.
-export CARGO_INCREMENTAL ?= $(if $(filter test check sim docs surface transcripts upgrade-test,$(MAKECMDGOALS)),1,0)
 # With ccache, all profiles and target folders share compiled C code.
 export PATH := /usr/lib/ccache:/usr/lib64/ccache:$(PATH)
 # More threads than cores, because most tests wait for servers.
+export NEXTEST_TEST_THREADS ?= $(shell echo $$((4 * $$(nproc))))
 export RUST_TEST_THREADS ?= $(shell echo $$((3 * $$(nproc))))
+# Builds with fault injection share the compiled dependencies, but don't replace the program that users and tests run.
+WITH_FAULTS := CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/faults
 ARGS ?=
 
-.PHONY: help demo dev release package test surface upgrade-test fuzz sim jepsen smoke check mutants transcripts bench clients cold-build docs proto fmt setup stop
+.PHONY: help demo dev release package test quick surface upgrade-test fuzz sim failpoints jepsen smoke check lint mutants transcripts bench clients cold-build docs proto fmt setup stop
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 13
@@ -32,17 +33,19 @@ package: setup ## Build a .deb, a .tar.gz and the files for a container image (P
 stop: ## Stop the clusters that `make demo` left running
 	@deploy/demo.sh --stop
 
-test: setup ## Install the servers that tests need, run all tests, and list those that were skipped
+test: setup ## Install the servers that tests need, run all tests, and list what was skipped (ARGS="--test process dr::")
 	@deploy/test.sh $(ARGS)
+
+quick: lint ## Before a commit: format, lints, and the tests of the crates that differ from BASE, by default main
+	@deploy/quick.sh $(BASE)
 
 VAULT_HOME := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/coffer/vault
 surface: setup ## Check that each operation and request field of Vault is implemented or refused (installs Vault with micromamba)
-	@deploy/servers.sh >/dev/null
-	COFFER_TEST_VAULT=$(VAULT_HOME)/bin/vault cargo test --test surface
+	@COFFER_TEST_SKIP= deploy/test.sh --test process surface::
 
 upgrade-test: setup ## Test rolling upgrades from an earlier release, which is built from git (RELEASED=COMMIT)
 	@deploy/build.sh
-	released=$$(deploy/released.sh $(RELEASED)) && COFFER_RELEASED=$$released cargo test --test process upgrade:: $(ARGS)
+	released=$$(deploy/released.sh $(RELEASED)) && COFFER_RELEASED=$$released deploy/test.sh --test process upgrade:: $(ARGS)
 
 fuzz: setup ## Fuzz the parsers (ARGS="300 hcl policy": seconds for each target, and the targets)
 	@deploy/fuzz.sh $(ARGS)
@@ -50,16 +53,20 @@ fuzz: setup ## Fuzz the parsers (ARGS="300 hcl policy": seconds for each target,
 # FAST=1 also optimizes Coffer's own code: compiling takes some minutes longer, and each seed takes a seventh of the time.
 sim: export CARGO_PROFILE_DEV_OPT_LEVEL = $(if $(FAST),2,0)
 sim: setup ## Run deterministic simulations of clusters with faults (SEEDS=1..20 ARGS=--twice, or SEED=7 ARGS=--trace=FILE; FAST=1 for hundreds)
-	@cargo build --quiet --features sim --test sim
-	cargo test --quiet --features sim --test sim -- $(if $(SEED),--seed=$(SEED),--seeds=$(or $(SEEDS),1..20)) $(ARGS)
+	@$(WITH_FAULTS) cargo test --quiet --features sim --test sim -- $(if $(SEED),--seed=$(SEED),--seeds=$(or $(SEEDS),1..20)) $(ARGS)
+
+# The feature `sim` includes `chaos`, and shares its build with the simulator.
+failpoints: setup ## Run the tests that crash real servers at failpoints
+	@$(WITH_FAULTS) COFFER_NO_BUILD=1 deploy/test.sh --features sim --test failpoints
+	@$(WITH_FAULTS) COFFER_NO_BUILD=1 deploy/test.sh --features sim --package coffer-chaos
 
 jepsen: setup ## Inject faults into real clusters and check their histories, as root (ARGS="run --topo 3 --workload register,set --nemesis partition,kill", ARGS=--help)
 	@cargo build --quiet
 	@$(CARGO_TARGET_DIR)/debug/jepsen $(ARGS)
 
-smoke: setup ## Run a few minutes of every kind of fault-injection test
-	@cargo build --quiet
-	@SMOKE_REAL=$(or $(SMOKE_REAL),1) jepsen/smoke.sh
+smoke: setup ## Run a few minutes of every kind of fault-injection test (SMOKE_REAL=0 leaves out real clusters)
+	@jepsen/smoke.sh
+	@[ "$(SMOKE_REAL)" = 0 ] || COFFER_TEST_SKIP= deploy/test.sh suite::jepsen::
 
 mutants: setup ## Run mutation tests on lines that differ from BASE, by default main (ARGS=--list)
 	@command -v cargo-mutants >/dev/null || cargo install --quiet --locked cargo-mutants
@@ -77,13 +84,15 @@ bench: setup ## Run the benchmarks against Vault, OpenBao and etcd (ARGS="--only
 	@deploy/peers.sh
 	cargo bench --bench scoreboard -- $(ARGS)
 
-check: setup ## Check the format, lints, docs, licences, advisories and project rules
-	cargo fmt --all --check
-	cargo clippy --all-targets --test surface --quiet -- -D warnings
-	RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --document-private-items --quiet
+check: lint ## Check the format, lints, docs, licences, advisories and project rules
+	RUSTDOCFLAGS="-D warnings" cargo doc --all-features --no-deps --document-private-items --quiet
 	@deploy/licences.sh
-	@deploy/lint.sh
 	cargo test --quiet --test tidy
+
+lint: setup
+	cargo fmt --all --check
+	cargo clippy --all-features --all-targets --quiet -- -D warnings
+	@deploy/lint.sh
 
 clients: setup ## Run the test suites of third-party client libraries, and Terraform, against this build (ARGS="hvac -k transit")
 	@deploy/build.sh
@@ -105,3 +114,4 @@ fmt: ## Format the code
 
 setup:
 	@deploy/setup.sh
+	@deploy/own-target.sh

@@ -2,6 +2,12 @@
 # Checks licences, bans, sources and advisories of all dependencies against deny.toml.
 set -euo pipefail
 
+# conda-forge's build saves minutes of compiling.
+home=${XDG_CACHE_HOME:-$HOME/.cache}/coffer/deny
+PATH=$PATH:$home/bin
+if ! command -v cargo-deny >/dev/null && command -v micromamba >/dev/null; then
+  micromamba create -y -q -p "$home" -c conda-forge cargo-deny >/dev/null || true
+fi
 if ! command -v cargo-deny >/dev/null; then
   echo "check: installing cargo-deny"
   # In its own target directory, because its features differ. Not optimized, because it runs for seconds.

@@ -10,7 +10,7 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/coff
 if [ "$profile" = pgo ]; then
   built=$(deploy/pgo.sh)
 else
-  deploy/build.sh --profile "$profile"
+  [ -n "${COFFER_NO_BUILD:-}" ] || deploy/build.sh --profile "$profile"
   built=$CARGO_TARGET_DIR/${profile/#dev/debug}/coffer
 fi
 version=$(cargo pkgid --offline); version=${version##*[#@]}

@@ -16,7 +16,7 @@ echo "building $revision: this takes some minutes, once" >&2
 mkdir -p "$home"
 source=$(mktemp -d "$home/source.XXXXXX")
 trap 'rm -rf "$source"' EXIT
-git archive "$commit" | tar -x -C "$source"
+git archive "$commit" | tar -x -m -C "$source"
 
 # Use today's build profile, which compiles faster.
 profile='/^\[profile\.dev/,/^\[profile\.release/'
@@ -26,11 +26,26 @@ profile='/^\[profile\.dev/,/^\[profile\.release/'
 } >"$source/Cargo.new"
 mv "$source/Cargo.new" "$source/Cargo.toml"
 
-# Reuse the compiled RocksDB if its version is the same.
-version() { grep -A 1 '^name = "librocksdb-sys"' "$1/Cargo.lock"; }
-rocksdb=$(find "${CARGO_TARGET_DIR:-${home%/released}/target}" -maxdepth 1 -name 'rocksdb-*' -print -quit 2>/dev/null || true)
-if [ -n "$rocksdb" ] && [ "$(version .)" = "$(version "$source")" ]; then export ROCKSDB_LIB_DIR=$rocksdb ROCKSDB_STATIC=1; fi
+# Today's build script finds the compiled RocksDB, if its version is the same.
+[ ! -e "$source/src/storage/build.rs" ] || cp src/storage/build.rs "$source/src/storage"
 
-(cd "$source" && CARGO_TARGET_DIR=$source/target cargo build --quiet --locked --bin coffer >&2)
-mv "$source/target/debug/coffer" "$program"
+# Enable today's features of the dependencies, so that their compiled crates are reused. The release keeps its own versions.
+features() { (cd "$1" && cargo tree --quiet --locked --prefix=none --edges=normal,no-proc-macro --format='{p} {f}' | sed 's/ (\*)//' | sort -u); }
+if [ -e "$source/src/types/Cargo.toml" ]; then
+  dependencies=$(awk '
+    NR == FNR { names[$1]; versions[$1 $2]; next }
+    ($1 $2 in versions || !($1 in names)) && $3 ~ /^[^(]/ {
+      gsub(",", "\", \"", $3)
+      printf "crate-%d = { package = \"%s\", version = \"=%s\", default-features = false, features = [\"%s\"] }\n", FNR, $1, substr($2, 2), $3
+    }' <(features "$source") <(features .))
+  mkdir "$source/src/features"
+  touch "$source/src/features/lib.rs"
+  printf '[package]\nname = "features"\nedition = "2024"\n[lib]\npath = "lib.rs"\n[dependencies]\n%s\n' "$dependencies" >"$source/src/features/Cargo.toml"
+fi
+
+# With a wrapper, Cargo keeps the release's own crates apart from today's, which have the same names and versions.
+build=${CARGO_TARGET_DIR:-${home%/released}/target}
+(cd "$source" && CARGO_BUILD_BUILD_DIR=$build CARGO_TARGET_DIR=$source/target RUSTC_WORKSPACE_WRAPPER=$(command -v env) cargo build --quiet --bin coffer >&2)
+cp "$source/target/debug/coffer" "$program.new"
+mv "$program.new" "$program"
 echo "$program"

@@ -50,6 +50,14 @@ conda() { # folder, one of its programs, packages
 conda "$servers" mongod mongodb consul nomad
 conda "$servers-2" kube-apiserver rabbitmq-server minio-server kubernetes-server etcd
 conda "$cache/vault" terraform vault=2.0.1 terraform terraform-provider-vault=5.9.0
+cargo nextest --version &>/dev/null || conda "$cache/nextest" cargo-nextest cargo-nextest
+
+provider=$cache/oidc-provider
+if [ ! -e "$provider/node_modules/.package-lock.json" ] && command -v npm >/dev/null; then
+  echo "servers: installing oidc-provider"
+  mkdir -p "$provider"
+  npm install --silent --no-audit --no-fund --ignore-scripts --prefix "$provider" oidc-provider@9.16.1 || failed oidc-provider
+fi
 
 python=$cache/moto
 if [ ! -e "$python/bin/moto_server" ] || [ ! -e "$python/bin/openapi-spec-validator" ]; then
@@ -58,4 +66,4 @@ if [ ! -e "$python/bin/moto_server" ] || [ ! -e "$python/bin/openapi-spec-valida
     failed moto
 fi
 deploy/peers.sh
-echo "$servers/bin:$servers-2/bin:$python/bin:$cache/vault/bin" >&3
+echo "$servers/bin:$servers-2/bin:$python/bin:$cache/vault/bin:$cache/nextest/bin" >&3

@@ -1,25 +1,51 @@
 #!/usr/bin/env bash
-# Runs the tests, and ends with the list of those that were skipped.
+# Runs the tests in one queue, and ends with the requirements whose tests were skipped.
 #
-#   deploy/test.sh [ARGUMENTS OF CARGO TEST]
+#   deploy/test.sh [ARGUMENTS OF CARGO NEXTEST RUN]
 #
-# COFFER_TEST_SKIP lists the requirements whose tests are skipped, such as postgres,browser. The default, `missing`, stands for
-# all that this machine doesn't meet. If it is empty, such tests fail.
+# COFFER_TEST_SKIP lists the requirements (tests/requirements.txt) whose tests are skipped, such as postgres,browser. The default,
+# `missing`, stands for all that this machine doesn't meet. If it is empty, such tests fail.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-PATH=$PATH:$(deploy/servers.sh)
-deploy/build.sh --tests --examples
-COFFER_TEST_SKIP_LOG=$(mktemp)
-trap 'rm -f "$COFFER_TEST_SKIP_LOG"' EXIT
-export COFFER_TEST_SKIP=${COFFER_TEST_SKIP-missing} COFFER_TEST_SKIP_LOG
-status=0
-cargo test "$@" || status=$?
+# The servers are installed while the tests are compiled.
+exec {folders}< <(deploy/servers.sh)
+[ -n "${COFFER_NO_BUILD:-}" ] || deploy/build.sh --tests --examples
+read -r -u "$folders" path
+PATH=$PATH:$path
 
-if [ -s "$COFFER_TEST_SKIP_LOG" ]; then
-  echo "These tests were SKIPPED, although the runner counts them as passed:"
-  sort -u "$COFFER_TEST_SKIP_LOG" | awk -F '\t' '$1 != last { print "  requires " $1 ":"; last = $1 } { print "    " $2 }'
+# The checks of the requirements use this function, and the tests search the same folders.
+# shellcheck disable=SC2329
+have() { for program; do PATH=$PATH:/usr/sbin command -v "$program" || return 1; done; }
+
+skip=,${COFFER_TEST_SKIP-missing}, skipped=() filters=()
+while read -r key value; do
+  case $key in
+    \[*\]) name=${key//[][]/} is_skipped=no ;;
+    check)
+      if [[ $skip == *,$name,* ]] || { [[ $skip == *,missing,* ]] && ! (eval "$value") &>/dev/null </dev/null; }; then is_skipped=yes; fi
+      ;;
+    remedy) [ $is_skipped = no ] || skipped+=("$name: $value") ;;
+    test) [ $is_skipped = no ] || filters+=(--skip "$value") ;;
+  esac
+done <tests/requirements.txt
+
+for name in ${skip//,/ }; do
+  [ "$name" = missing ] || grep -qxF "[$name]" tests/requirements.txt ||
+    { echo "test: COFFER_TEST_SKIP names $name, which tests/requirements.txt doesn't list" >&2; exit 2; }
+done
+[[ " $* " == *" -- "* ]] || set -- "$@" --
+
+status=0
+if cargo nextest --version &>/dev/null; then
+  cargo nextest run "$@" "${filters[@]}" || status=$?
 else
-  echo "No test was skipped."
+  echo "test: without cargo-nextest, test programs run one after the other, and skipped tests count as filtered out"
+  cargo test --no-fail-fast "$@" "${filters[@]}" || status=$?
+fi
+
+if [ ${#skipped[@]} -gt 0 ]; then
+  echo "Tests with these requirements were skipped (tests/requirements.txt lists them):"
+  printf '  %s\n' "${skipped[@]}"
 fi
 exit "$status"

@@ -1,19 +1,12 @@
 #!/usr/bin/env bash
-# A few minutes of everything that breaks Coffer on purpose: the checkers' own proofs, simulated clusters, real clusters, and two planted
-# bugs that must be found. Ends in "N passed, N failed"; a verdict of "unknown" is a failure. `make smoke` builds what it needs.
+# Everything that needs a build with fault injection: the tests of failpoints, simulated clusters, and two planted bugs that must be found.
+# Ends in "N passed, N failed".
 #
-# SMOKE_SEEDS=3..4      seeds of the simulator, besides 1 and 2, which run twice
-# SMOKE_BUGS="14:1 26:1"  planted bugs with the seeds to try first; two others each day otherwise
-# SMOKE_SEED=1           seed of the real runs
-# SMOKE_REAL=auto        real clusters where this machine can break them, but neither the toy that stands for one nor a browser
-# SMOKE_REAL=0           no real clusters either: only what comes out the same on any machine
+# SMOKE_SEEDS=3..4        seeds of the simulator, besides 1 and 2, which run twice
+# SMOKE_BUGS="14:1 26:1"  planted bugs with the seeds to try first; otherwise two that follow from the commit
 set -uo pipefail
 cd "$(dirname "$0")/.."
-target=${CARGO_TARGET_DIR:?where cargo builds}
-jepsen="$target/debug/jepsen"
 runs=$(mktemp -d)
-# Simulating builds the program anew, with what the simulator needs: real clusters run the one that users get.
-cp "$target/debug/coffer" "$runs/coffer"
 passed=0 failed=0
 
 # step NAME COMMAND...: runs it, shows what it said only if it failed.
@@ -30,19 +23,12 @@ step() {
   fi
 }
 
-real() { # NAME TOPOLOGY WORKLOADS NEMESES SECONDS
-  step "real $2: $3 under $4" "$jepsen" run --coffer "$runs/coffer" --topo "$2" --workload "$3" --nemesis "$4" --time "$5" \
-    --seed "${SMOKE_SEED:-1}" --out "$runs/$1"
-}
-
-echo "smoke: checkers"
-which=()
-[ "${SMOKE_REAL:=1}" = 1 ] || which=(--lib --test fixtures --test cli)
-step "fixtures and proofs" cargo test --quiet --package jepsen "${which[@]}"
+echo "smoke: failpoints"
+# One build for all steps: a copy with planted bugs, each off until it is asked for. It stays, for the next time.
+step "bugs are planted in a copy" jepsen/plant.sh target/planted
+step "tests of failpoints" make --no-print-directory -C target/planted failpoints
 
 echo "smoke: simulated clusters"
-# One build for all that is simulated: a copy with planted bugs, each off until it is asked for. It stays, for the next time.
-step "bugs are planted in a copy" jepsen/plant.sh target/planted
 simulate() { make --no-print-directory -C target/planted sim "$@"; }
 step "two seeds run twice give equal traces" simulate SEEDS=1..2 ARGS=--twice
 step "seeds ${SMOKE_SEEDS:=3..4}" simulate SEEDS="$SMOKE_SEEDS"
@@ -50,17 +36,7 @@ step "control groups" simulate SEEDS=400002..400003
 step "random operators" simulate SEEDS=2..7 ARGS=--operators
 step "random operators at sync-strict" simulate SEEDS=100000..100003 ARGS=--operators
 step "automatic failover" simulate SEEDS=200000..200003 ARGS=--operators
-
-echo "smoke: real clusters"
-if [ "$SMOKE_REAL" = 0 ]; then
-  echo "  left out"
-elif [ "$(id -u)" = 0 ] && [ -c /dev/net/tun ] && command -v ip >/dev/null && "$jepsen" probe >/dev/null 2>&1; then
-  real three 3 register,set partition,kill,pause,freeze 40
-  real pair P3+S3 set,prefix,canary,crossing,converge partition,kill 40
-  real disaster P1+S1+D1 takeover dr 20
-else
-  echo "  skipped: needs root, /dev/net/tun, the program ip (Debian: iproute2), and all that \`jepsen probe\` calls needed"
-fi
+step "random operators with automatic failover" simulate SEEDS=300000..300003 ARGS=--operators
 
 echo "smoke: planted bugs"
 # Numbers, each with the seed that found it last.
@@ -69,8 +45,10 @@ for file in jepsen/bugs/*.patch; do
   number=${file#jepsen/bugs/}
   found+=("$((10#${number%%-*})):$(sed -n 's/^Found-by: make sim SEED=\([0-9]*\).*/\1/p' "$file")")
 done
-day=$(($(date +%s) / 86400))
-bugs=${SMOKE_BUGS:-${found[$((2 * day % ${#found[@]}))]} ${found[$(((2 * day + 1) % ${#found[@]}))]}}
+# The hash of the commit's files, which a rebase without changes keeps.
+tree=$(git rev-parse 'HEAD^{tree}' 2>/dev/null || echo 0)
+pick=$((16#${tree:0:7}))
+bugs=${SMOKE_BUGS:-${found[$((pick % ${#found[@]}))]} ${found[$(((pick + 1) % ${#found[@]}))]}}
 turns_red() { # NUMBER SEED
   local seed green ARGS
   green=$(seq 1 2; seq "${SMOKE_SEEDS%..*}" "${SMOKE_SEEDS#*..}")

@@ -86,6 +86,17 @@ fn in_rounds(
     Ok(rounds)
 }
 
+/// Turns a panic of the launcher into an error, so that the other systems are still measured.
+///
+/// # Errors
+/// If `measure` fails or panics.
+pub fn catch_panic<T>(measure: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    std::panic::catch_unwind(std::panic::AssertUnwindSafe(measure)).unwrap_or_else(|payload| {
+        let text = payload.downcast_ref::<String>().map(String::as_str).or_else(|| payload.downcast_ref::<&str>().copied());
+        anyhow::bail!("{}", text.unwrap_or("panic"))
+    })
+}
+
 /// Prefix of the reason for runs that are invalid only because the machine's performance changed.
 pub const NOISE: &str = "the machine changed";
 
@@ -119,7 +130,7 @@ impl Rounds {
         for place in 0..places * present.len() {
             let system = present[place % present.len()];
             let kept = stage.folders.created();
-            let made = turn(system).unwrap_or_else(|error| {
+            let made = catch_panic(|| turn(system)).unwrap_or_else(|error| {
                 let text = format!("{error:#}");
                 self.notes.push(format!("round {round}: {} failed: {text}", system.name()));
                 vec![CaseRun { system: system.name().into(), void: Some(text), ..CaseRun::default() }]

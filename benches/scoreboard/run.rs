@@ -10,7 +10,7 @@ use crate::machine::{self, Machine};
 use crate::metric::Metric;
 use crate::result::{MetricResult, Scoreboard};
 use crate::stage::BenchContext;
-use crate::{cluster, metrics, page, table};
+use crate::{metrics, page, rounds, table};
 
 /// Results of a build with debug assertions are not meaningful.
 const PROFILE: &str = if cfg!(debug_assertions) { "debug" } else { "release" };
@@ -48,8 +48,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     let name = format!("{}-{}", began.strftime("%Y-%m-%dT%H%M"), board.commit);
     for metric in chosen {
         stage.bar.set_prefix(metric.name());
-        let measured = metric
-            .run(&stage)
+        let measured = rounds::catch_panic(|| metric.run(&stage))
             .unwrap_or_else(|error| MetricResult { missing: Some(format!("failed: {error:#}")), ..MetricResult::default() });
         // Clusters end with their metric. Remaining files are removed with the scratch folder.
         let _ = stage.folders.sweep(0);
@@ -113,7 +112,7 @@ fn end_with_signals(scratch: &Path) {
                 _ = tokio::signal::ctrl_c() => {}
                 _ = term.recv() => {}
             }
-            cluster::server::end_all();
+            coffer_testkit::cluster::Process::kill_all();
             let _ = fs::remove_dir_all(&scratch);
             std::process::exit(130);
         });

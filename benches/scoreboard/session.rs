@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::cluster::vault_api::VaultApi;
 use crate::cluster::{Cluster, NODES, OwnCounters, System};
 use crate::counters::{Counters, resident_mib};
 use crate::load::generator::generate;
@@ -11,6 +10,7 @@ use crate::load::latencies::quantile;
 use crate::load::plan::{Event, LoadModel, Outcome, Plan, Target, Work};
 use crate::result::CaseRun;
 use crate::stage::BenchContext;
+use coffer_testkit::cluster::Client;
 
 /// Time for which the load continues after measuring, before the nodes are killed.
 const BEFORE_KILL: Duration = Duration::from_millis(300);
@@ -117,9 +117,9 @@ impl<'s> Session<'s> {
     ///
     /// # Errors
     /// If the cluster is not a server with the Vault API, or has no active node.
-    pub fn vault(&self) -> anyhow::Result<(VaultApi, String)> {
+    pub fn vault(&self) -> anyhow::Result<(Client, String)> {
         let Target::Vault { address, token, .. } = self.cluster.target()? else { anyhow::bail!("this is no server of the Vault API") };
-        Ok((VaultApi::new(&address), self.cluster.root_token().unwrap_or(token)))
+        Ok((Client::new(&address), self.cluster.root_token().unwrap_or(token)))
     }
 
     /// Ends a session without checking writes.

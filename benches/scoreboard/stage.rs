@@ -10,7 +10,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::args::Args;
 use crate::cluster::vault::{Program, VaultCluster};
-use crate::cluster::{Cluster, ClusterConfig, System, coffer, etcd, openbao, server};
+use crate::cluster::{Cluster, ClusterConfig, System, coffer, etcd, openbao, programs};
 use crate::load::plan::{LoadModel, Plan, Target, Work};
 use crate::machine::block_device;
 use crate::result::Settings;
@@ -65,7 +65,7 @@ impl BenchContext {
                 (System::Coffer, Ok(coffer::binary())),
                 find(System::OpenBao, openbao::binary()),
                 find(System::Etcd, etcd::binary()),
-                find(System::Vault, server::program("COFFER_BENCH_VAULT", "vault")),
+                find(System::Vault, programs::program("COFFER_BENCH_VAULT", "vault")),
             ]),
             is_watched: !bar.is_hidden(),
             bar,

@@ -1,6 +1,6 @@
 //! The command line: exit codes, messages and files.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Output};
 
 fn fixture(name: &str) -> PathBuf {

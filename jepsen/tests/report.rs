@@ -1,6 +1,6 @@
 //! The report in a real browser: headless Chromium, without a network.
 //!
-//! The browser prints the document tree after the script has run. Without Chromium, the test prints a message and checks nothing.
+//! The browser prints the document tree after the script has run.
 
 use std::fs;
 use std::path::Path;
@@ -83,10 +83,7 @@ fn a_browser_shows_the_verdict_and_every_plot_and_its_script_runs_to_the_end() {
     let output = report(run.path());
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let page = run.path().join("report.html");
-    let Some(browser) = browser() else {
-        eprintln!("skipped: no Chromium is installed, so nobody opened the page");
-        return;
-    };
+    let browser = coffer_testkit::require("browser", browser());
     let profile = tempfile::tempdir().expect("a folder for this test");
     let tree = dump(browser, &page, profile.path());
     let root = tree.split_once("<head>").expect("a page has a head").0;

@@ -16,11 +16,7 @@ pub struct StanzaReader<'f> {
 impl<'f> StanzaReader<'f> {
     /// Creates a reader.
     pub fn of(file: &'f str, stanza: &Stanza) -> Self {
-        Self {
-            file,
-            fields: stanza.fields.clone(),
-            stanza: stanza.name.clone(),
-        }
+        Self { file, fields: stanza.fields.clone(), stanza: stanza.name.clone() }
     }
 
     fn take(&mut self, name: &str) -> Option<Field> {

@@ -48,7 +48,8 @@ pub fn record(stanza: &str, name: &str) {
 pub fn check(stanzas: &[StanzaKeys], rejected: &[&str], load: impl FnOnce()) {
     READ.set(Some(BTreeSet::new()));
     load();
-    let read: BTreeSet<(String, String)> = READ.take().into_iter().flatten().filter(|(_, name)| !rejected.contains(&name.as_str())).collect();
+    let read: BTreeSet<(String, String)> =
+        READ.take().into_iter().flatten().filter(|(_, name)| !rejected.contains(&name.as_str())).collect();
     let name = |title: &'static str| title.rsplit(" / ").next().and_then(|title| title.split(' ').next()).unwrap_or_default().to_owned();
     let declared: BTreeSet<(String, String)> =
         stanzas.iter().flat_map(|stanza| stanza.keys.iter().map(move |key| (name(stanza.title), key.name.to_owned()))).collect();

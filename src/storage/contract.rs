@@ -485,22 +485,6 @@ fn open(folder: &Path) -> RocksStore {
     RocksStore::open(RocksOptions { cache_bytes: 1 << 20, unflushed_bytes_max: 8 << 20, ..RocksOptions::new(folder) }).unwrap()
 }
 
-/// Crashes between the steps of pointing to a state.
-#[cfg(feature = "chaos")]
-#[test]
-fn a_crash_while_replacing_the_pointer_leaves_a_valid_state() {
-    use coffer_chaos::{FailpointOutcome, hook, unhook};
-    for point in ["pointer-rename.before", "pointer-rename.after"] {
-        let folder = tempfile::tempdir().unwrap();
-        drop(open(folder.path()));
-        hook(move |name| if name == point { FailpointOutcome::Fail } else { FailpointOutcome::Pass });
-        let broken_off = RocksStore::open(RocksOptions::new(folder.path()));
-        unhook();
-        assert!(broken_off.is_err(), "{point}");
-        drop(open(folder.path()));
-    }
-}
-
 /// Copies the folder of an open state, as a crash would leave it.
 fn crashed(folder: &Path) -> tempfile::TempDir {
     loop {

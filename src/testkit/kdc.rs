@@ -20,11 +20,11 @@ pub struct Kdc {
 
 impl Kdc {
     /// Starts a realm with the service and the users.
-    pub fn start(users: &[&str]) -> Option<Self> {
+    pub fn start(users: &[&str]) -> Self {
         let features = Command::new("curl").arg("--version").output().map(|output| output.stdout).unwrap_or_default();
         let is_installed = ["/usr/sbin/krb5kdc", "/usr/sbin/kadmin.local", "/usr/bin/kinit"].iter().all(|path| Path::new(path).exists());
         let is_usable = is_installed && String::from_utf8_lossy(&features).contains("SPNEGO");
-        crate::require("kerberos", "apt-get install krb5-kdc krb5-admin-server krb5-user curl", is_usable.then_some(()))?;
+        crate::require("kerberos", is_usable.then_some(()));
         let mut kdc = Self { folder: tempfile::tempdir().unwrap(), server: None };
         kdc.configure();
         kdc.run("kdb5_util", &["create", "-s", "-P", "master"]);
@@ -40,7 +40,7 @@ impl Kdc {
                 kdc.server = Some(kdc.command("krb5kdc").arg("-n").stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
             }
             if kdc.log().contains("commencing operation") {
-                return Some(kdc);
+                return kdc;
             }
             std::thread::sleep(Duration::from_millis(20));
         }

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::ops::Deref;
 use std::path::Path;
 
-use super::{Running, command, folder, free_port, require_programs};
+use super::{Running, command, folder, free_ports, require_programs};
 
 /// Token with all rights.
 pub const ADMINISTRATOR: &str = "administrator-token";
@@ -25,11 +25,10 @@ fn is_listening(running: &Running) -> bool {
 
 impl Kubernetes {
     /// Starts a server.
-    pub fn start() -> Option<Self> {
-        let remedy = "micromamba install -c conda-forge kubernetes-server etcd";
-        let [program, etcd] = require_programs("kubernetes", remedy, ["kube-apiserver", "etcd"])?;
+    pub fn start() -> Self {
+        let [program, etcd] = require_programs("kubernetes", ["kube-apiserver", "etcd"]);
         let start = move |folder: &Path, port: u16| {
-            let (clients, peers) = (format!("http://127.0.0.1:{port}"), format!("http://127.0.0.1:{}", free_port()));
+            let (clients, peers) = (format!("http://127.0.0.1:{port}"), format!("http://127.0.0.1:{}", free_ports()));
             let mut server = command(&etcd, folder);
             server.args(["--data-dir=data", "--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
             server.args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers]);
@@ -53,7 +52,7 @@ impl Kubernetes {
             server.arg("--authorization-mode=RBAC");
             server
         };
-        Some(Self { certificate: identity.cert.der().to_vec(), server: Running::serve(files, start, is_listening), _etcd: etcd })
+        Self { certificate: identity.cert.der().to_vec(), server: Running::serve(files, start, is_listening), _etcd: etcd }
     }
 }
 

@@ -1,8 +1,9 @@
-//! Real servers for tests: databases, Consul, Nomad, OpenLDAP, a Kerberos KDC, moto and Vault. Each has its own folder and port, and stops
-//! when it is dropped.
+//! Support for tests and benchmarks: the launcher of Coffer's own servers ([`cluster`]), and real servers of other systems, such as
+//! databases, OpenLDAP and Vault. Each has its own folder and port, and stops when it is dropped.
 
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
+pub mod cluster;
 pub mod consul;
 pub mod inputs;
 pub mod kdc;
@@ -12,6 +13,7 @@ pub mod minio;
 pub mod mongodb;
 pub mod moto;
 pub mod nomad;
+mod ports;
 mod postgres;
 pub mod proxy;
 pub mod rabbitmq;
@@ -19,10 +21,11 @@ mod redis;
 mod requirement;
 pub mod slapd;
 pub mod vault;
+mod wait;
+mod without_cloud;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -35,9 +38,12 @@ use tempfile::TempDir;
 
 pub use mariadb::MariaDb;
 pub use mongodb::MongoDb;
+pub use ports::free_ports;
 pub use postgres::Postgres;
 pub use redis::Redis;
 pub use requirement::{require, require_programs};
+pub use wait::{wait_for, wait_for_count, wait_until};
+pub use without_cloud::WithoutCloud;
 
 /// User of the servers if root runs the tests: they refuse to run as root.
 const NOBODY: u32 = 65_534;
@@ -61,16 +67,17 @@ pub fn checkout() -> PathBuf {
     package.ancestors().find(|folder| folder.join("src/testkit").is_dir()).expect("tests run in a checkout").to_owned()
 }
 
+/// Returns the folder in which `deploy/servers.sh` and `deploy/peers.sh` install programs.
+pub fn cache() -> PathBuf {
+    let in_home = || std::env::home_dir().unwrap_or_default().join(".cache");
+    std::env::var_os("XDG_CACHE_HOME").map_or_else(in_home, PathBuf::from).join("coffer")
+}
+
 /// Returns a program of that name, in one of these folders or the usual ones.
 pub fn find(program: &str, folders: impl IntoIterator<Item = PathBuf>) -> Option<PathBuf> {
     let usual = ["/usr/sbin", "/usr/bin", "/usr/local/bin"].map(PathBuf::from);
     let in_path = std::env::var_os("PATH").map(|path| std::env::split_paths(&path).collect::<Vec<_>>()).unwrap_or_default();
     folders.into_iter().chain(in_path).chain(usual).map(|folder| folder.join(program)).find(|path| path.exists())
-}
-
-/// Returns a port of this machine that no server uses.
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 fn command(program: &Path, folder: &Path) -> Command {
@@ -137,7 +144,7 @@ impl Running {
     fn serve(folder: TempDir, start: impl Fn(&Path, u16) -> Command + Send + 'static, is_ready: impl Fn(&Self) -> bool) -> Self {
         let mut running = Self { folder, start: Box::new(start), server: None, port: 0 };
         for _ in 0..5 {
-            running.port = free_port();
+            running.port = free_ports();
             running.resume();
             let deadline = Instant::now() + Duration::from_secs(60);
             while Instant::now() < deadline && running.server.as_mut().unwrap().try_wait().unwrap().is_none() {

@@ -21,9 +21,8 @@ fn sql(client: &Path, running: &Running, how: &[&str], sql: &str) -> Result<Stri
 
 impl MariaDb {
     /// Starts a server with more options.
-    pub fn start(options: &[String]) -> Option<Self> {
-        let [install, server, client] =
-            require_programs("mariadb", "apt-get install mariadb-server", ["mariadb-install-db", "mariadbd", "mariadb"])?;
+    pub fn start(options: &[String]) -> Self {
+        let [install, server, client] = require_programs("mariadb", ["mariadb-install-db", "mariadbd", "mariadb"]);
         let folder = folder();
         let mut install = command(&install, folder.path());
         install.args(["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db"]).args(QUICK);
@@ -37,7 +36,7 @@ impl MariaDb {
         };
         let running =
             Running::serve(folder, start, |running| sql(&client, running, &["-uroot", "--socket=data/socket"], "SELECT 1").is_ok());
-        Some(Self { running, client })
+        Self { running, client }
     }
 
     /// Runs statements as superuser.

@@ -15,8 +15,8 @@ pub struct Minio(Running);
 
 impl Minio {
     /// Starts a server.
-    pub fn start() -> Option<Self> {
-        let [program] = require_programs("minio", "micromamba install -c conda-forge minio-server", ["minio"])?;
+    pub fn start() -> Self {
+        let [program] = require_programs("minio", ["minio"]);
         let start = move |folder: &Path, port: u16| {
             let mut server = command(&program, folder);
             server.args(["server", "--address", &format!("127.0.0.1:{port}"), "data"]).env("HOME", folder);
@@ -27,7 +27,7 @@ impl Minio {
             server
         };
         let is_ready = |running: &Running| ureq::get(format!("http://127.0.0.1:{}/minio/health/cluster", running.port)).call().is_ok();
-        Some(Self(Running::serve(folder(), start, is_ready)))
+        Self(Running::serve(folder(), start, is_ready))
     }
 }
 

@@ -59,8 +59,8 @@ impl Client {
 
 impl MongoDb {
     /// Starts a server with more options.
-    pub fn start(options: &[String]) -> Option<Self> {
-        let [server] = require_programs("mongodb", "micromamba install -c conda-forge mongodb", ["mongod"])?;
+    pub fn start(options: &[String]) -> Self {
+        let [server] = require_programs("mongodb", ["mongod"]);
         let options = options.to_vec();
         let start = move |folder: &std::path::Path, port: u16| {
             let mut server = command(&server, folder);
@@ -70,7 +70,7 @@ impl MongoDb {
         };
         let is_ready =
             |running: &Running| Client::connect(running.port).is_ok_and(|mut client| client.call("admin", doc! { "hello": 1 }).is_ok());
-        Some(Self { running: Running::serve(folder(), start, is_ready) })
+        Self { running: Running::serve(folder(), start, is_ready) }
     }
 
     /// Creates the user that Coffer logs in with. Without any user, the server accepts that from its own host.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::{free_port, require_programs};
+use crate::{free_ports, require_programs};
 
 /// A running server.
 pub struct Moto {
@@ -47,9 +47,9 @@ impl Moto {
     }
 
     /// Starts the server. After `unauthenticated` requests, it verifies signatures and IAM policies.
-    pub fn start(unauthenticated: Option<u32>) -> Option<Self> {
-        let [program] = require_programs("moto", "pip install 'moto[server]'", ["moto_server"])?;
-        let port = free_port();
+    pub fn start(unauthenticated: Option<u32>) -> Self {
+        let [program] = require_programs("moto", ["moto_server"]);
+        let port = free_ports();
         let mut command = Command::new(program);
         command.args(["-H", "127.0.0.1", "-p", &port.to_string()]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         command.envs(unauthenticated.map(|count| ("INITIAL_NO_AUTH_ACTION_COUNT", count.to_string())));
@@ -59,7 +59,7 @@ impl Moto {
             assert!(Instant::now() < deadline, "moto_server does not respond");
             std::thread::sleep(Duration::from_millis(50));
         }
-        Some(moto)
+        moto
     }
 }
 

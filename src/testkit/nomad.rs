@@ -5,17 +5,17 @@ use std::net::TcpStream;
 use std::ops::Deref;
 use std::path::Path;
 
-use super::{Running, command, folder, free_port, require_programs};
+use super::{Running, command, folder, free_ports, require_programs};
 
 pub struct Nomad(Running);
 
 impl Nomad {
     /// Starts a server.
-    pub fn start() -> Option<Self> {
-        let [program] = require_programs("nomad", "micromamba install -c conda-forge nomad", ["nomad"])?;
+    pub fn start() -> Self {
+        let [program] = require_programs("nomad", ["nomad"]);
         let start = move |folder: &Path, port: u16| {
             let own = "http = \"127.0.0.1\"\n rpc = \"127.0.0.1\"\n serf = \"127.0.0.1\"";
-            let ports = format!("http = {port}\n rpc = {}\n serf = {}", free_port(), free_port());
+            let ports = format!("http = {port}\n rpc = {}\n serf = {}", free_ports(), free_ports());
             let config = format!(
                 "disable_update_check = true\n bind_addr = \"127.0.0.1\"\n data_dir = \"{}\"\n ports {{\n {ports}\n }}\n advertise {{\n {own}\n }}\n \
                  server {{\n enabled = true\n bootstrap_expect = 1\n }}\n acl {{\n enabled = true\n }}\n",
@@ -28,7 +28,7 @@ impl Nomad {
         };
         let is_ready =
             |running: &Running| running.log().contains("initialized keyring") && TcpStream::connect(("127.0.0.1", running.port)).is_ok();
-        Some(Self(Running::serve(folder(), start, is_ready)))
+        Self(Running::serve(folder(), start, is_ready))
     }
 }
 

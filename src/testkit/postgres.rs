@@ -28,12 +28,12 @@ fn sql_as(client: &Path, running: &Running, user: &str, password: &str, sql: &st
 
 impl Postgres {
     /// Starts a server.
-    pub fn start() -> Option<Self> {
+    pub fn start() -> Self {
         // Debian keeps its programs out of the way, by version.
         let versions = || fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().map(|entry| entry.path().join("bin"));
         let programs = ["initdb", "postgres", "psql"].map(|program| find(program, versions()));
         let programs = programs.into_iter().collect::<Option<Vec<_>>>().and_then(|paths| paths.try_into().ok());
-        let [initdb, postgres, client]: [PathBuf; 3] = require("postgres", "apt-get install postgresql", programs)?;
+        let [initdb, postgres, client]: [PathBuf; 3] = require("postgres", programs);
         let folder = folder();
         let password = folder.path().join("password");
         fs::write(&password, PASSWORD).unwrap();
@@ -46,7 +46,7 @@ impl Postgres {
             server
         };
         let running = Running::serve(folder, start, |running| sql_as(&client, running, "postgres", PASSWORD, "SELECT 1").is_ok());
-        Some(Self { running, client })
+        Self { running, client }
     }
 
     /// Runs statements as superuser.

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::ops::Deref;
 use std::path::Path;
 
-use super::{Running, command, folder, free_port, require_programs};
+use super::{Running, command, folder, free_ports, require_programs};
 
 /// Name and password of the administrator.
 pub const ADMINISTRATOR: (&str, &str) = ("coffer", "s3cret");
@@ -24,9 +24,8 @@ fn is_listening(running: &Running) -> bool {
 
 impl RabbitMq {
     /// Starts a server.
-    pub fn start() -> Option<Self> {
-        let remedy = "micromamba install -c conda-forge rabbitmq-server";
-        let [program, epmd] = require_programs("rabbitmq", remedy, ["rabbitmq-server", "epmd"])?;
+    pub fn start() -> Self {
+        let [program, epmd] = require_programs("rabbitmq", ["rabbitmq-server", "epmd"]);
         let mut path = OsString::from(epmd.parent().unwrap());
         path.push(":/usr/bin:/bin");
         // Erlang would start a port mapper that listens on all addresses and outlives the server.
@@ -47,7 +46,7 @@ impl RabbitMq {
             let mut server = command(&program, folder);
             server.env("PATH", &path).env("HOME", folder).env("LC_ALL", "C.UTF-8").env("ERL_EPMD_PORT", mapper_port.to_string());
             server.env("ERL_FLAGS", "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1} +S 1 +sbwt none");
-            server.env("RABBITMQ_NODENAME", "rabbit@localhost").env("RABBITMQ_DIST_PORT", free_port().to_string());
+            server.env("RABBITMQ_NODENAME", "rabbit@localhost").env("RABBITMQ_DIST_PORT", free_ports().to_string());
             for (name, file) in
                 [("CONFIG_FILE", "rabbitmq.conf"), ("ENABLED_PLUGINS_FILE", "plugins"), ("MNESIA_BASE", "data"), ("LOG_BASE", "logs")]
             {
@@ -58,7 +57,7 @@ impl RabbitMq {
             server
         };
         let server = Running::serve(folder(), start, |running| running.log().contains("Server startup complete"));
-        Some(Self { server, _port_mapper: port_mapper })
+        Self { server, _port_mapper: port_mapper }
     }
 }
 

@@ -25,8 +25,8 @@ fn call(client: &Path, running: &Running, user: &str, password: &str, words: &[&
 
 impl Redis {
     /// Starts a server with more options.
-    pub fn start(options: &[String]) -> Option<Self> {
-        let [server, client] = require_programs("redis", "apt-get install redis-server", ["redis-server", "redis-cli"])?;
+    pub fn start(options: &[String]) -> Self {
+        let [server, client] = require_programs("redis", ["redis-server", "redis-cli"]);
         let folder = folder();
         let mut users = command(Path::new("/bin/sh"), folder.path());
         message(&users.args(["-c", "printf %s \"$0\" > users.acl", USERS]).output().unwrap()).unwrap();
@@ -37,7 +37,7 @@ impl Redis {
             server
         };
         let running = Running::serve(folder, start, |running| call(&client, running, "root", "of-root", &["PING"]).is_ok());
-        Some(Self { running, client })
+        Self { running, client }
     }
 
     /// Runs a command as a user. Returns the response, or the error.

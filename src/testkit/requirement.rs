@@ -1,35 +1,63 @@
-//! Programs and privileges that tests require. A test without them fails, unless `COFFER_TEST_SKIP` permits skipping it.
+//! Programs and privileges that tests require. A test without them fails: `make test` skips it beforehand, as `tests/requirements.txt`
+//! specifies.
 
-use std::env;
-use std::fs::File;
-use std::io::Write;
+use std::path::PathBuf;
+use std::{env, fs};
 
-/// Comma-separated names of requirements whose tests are skipped. `missing` stands for all that this machine doesn't meet.
-const SKIP: &str = "COFFER_TEST_SKIP";
-/// File that lists the skipped tests, because the test runner hides their output.
-const SKIP_LOG: &str = "COFFER_TEST_SKIP_LOG";
+const LIST: &str = "tests/requirements.txt";
 
-/// Returns `resource`, or `None` if the calling test is to be skipped. `remedy` is the command that meets the requirement.
+/// Returns `resource`, which meets the requirement `name`.
 ///
 /// # Panics
 ///
-/// If `resource` is missing and skipping is not permitted.
-pub fn require<T>(name: &str, remedy: &str, resource: Option<T>) -> Option<T> {
-    let skip = env::var(SKIP).unwrap_or_default();
-    if !skip.split(',').any(|entry| entry == name || (entry == "missing" && resource.is_none())) {
-        assert!(resource.is_some(), "this test requires {name}: {remedy}; or skip it with {SKIP}={name}");
-        return resource;
+/// If `resource` is missing, or if the requirement doesn't list the calling test.
+pub fn require<T>(name: &str, resource: Option<T>) -> T {
+    eprintln!("requires {name}");
+    let list = fs::read_to_string(crate::checkout().join(LIST)).unwrap();
+    let requirement = Requirement::find(&list, name).unwrap_or_else(|| panic!("{LIST} has no section [{name}]"));
+    if let Ok(test) = env::var("NEXTEST_TEST_NAME") {
+        assert!(requirement.covers(&test), "add {test} to [{name}] in {LIST}, so that it is skipped where {name} is missing");
     }
-    let record = format!("{name} ({remedy})\t{}\n", std::thread::current().name().unwrap_or("unnamed test"));
-    match env::var_os(SKIP_LOG) {
-        Some(path) => File::options().append(true).create(true).open(path).unwrap().write_all(record.as_bytes()).unwrap(),
-        None => std::io::stderr().write_all(format!("skipped: {record}").as_bytes()).unwrap(),
-    }
-    None
+    resource
+        .unwrap_or_else(|| panic!("this test requires {name}: {}; or skip it with COFFER_TEST_SKIP={name} make test", requirement.remedy))
 }
 
 /// Returns the paths of `programs`: see [`require`].
-pub fn require_programs<const N: usize>(name: &str, remedy: &str, programs: [&str; N]) -> Option<[std::path::PathBuf; N]> {
-    let paths: Option<Vec<_>> = programs.iter().map(|program| crate::find(program, [])).collect();
-    require(name, remedy, paths.and_then(|paths| paths.try_into().ok()))
+pub fn require_programs<const N: usize>(name: &str, programs: [&str; N]) -> [PathBuf; N] {
+    programs.map(|program| require(name, crate::find(program, [])))
+}
+
+struct Requirement<'l> {
+    remedy: &'l str,
+    /// Parts of test names.
+    tests: Vec<&'l str>,
+}
+
+impl<'l> Requirement<'l> {
+    fn find(list: &'l str, name: &str) -> Option<Self> {
+        let header = format!("[{name}]");
+        let section: Vec<&str> = list.lines().skip_while(|line| *line != header).take_while(|line| !line.is_empty()).collect();
+        let remedy = section.iter().find_map(|line| line.strip_prefix("remedy "))?;
+        let tests = section.iter().filter_map(|line| line.strip_prefix("test ")).collect();
+        Some(Self { remedy, tests })
+    }
+
+    fn covers(&self, test: &str) -> bool {
+        self.tests.iter().any(|part| test.contains(part))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_requirement_covers_only_the_tests_of_its_section() {
+        let list = "[a]\ncheck true\nremedy install a\ntest one::\n\n[b]\ncheck true\nremedy install b\ntest two::\n";
+        let requirement = Requirement::find(list, "a").unwrap();
+        assert_eq!(requirement.remedy, "install a");
+        assert!(requirement.covers("module::one::works"));
+        assert!(!requirement.covers("module::two::works"));
+        assert!(Requirement::find(list, "c").is_none());
+    }
 }

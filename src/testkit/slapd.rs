@@ -107,8 +107,8 @@ fn certificate(name: &str) -> (String, String) {
 
 impl Slapd {
     /// Starts a server.
-    pub fn start() -> Option<Self> {
-        let program = crate::require("slapd", "apt-get install slapd ldap-utils", program())?;
+    pub fn start() -> Self {
+        let program = crate::require("slapd", program());
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).unwrap();
         let (fields, client) = (certificate("ldap.example"), certificate("coffer"));
@@ -136,7 +136,7 @@ impl Slapd {
             let free = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
             [slapd.port, slapd.tls_port] = free.map(|listener| listener.local_addr().unwrap().port());
             if slapd.serve() {
-                return Some(slapd);
+                return slapd;
             }
         }
         panic!("OpenLDAP does not start: {}", fs::read_to_string(slapd.folder.path().join("log")).unwrap_or_default());

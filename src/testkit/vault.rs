@@ -26,15 +26,15 @@ pub struct Vault(Running);
 
 impl Vault {
     /// Starts a server with one mount, such as `mounts/database` or `auth/okta`.
-    pub async fn start(connector: Arc<dyn Connector>, mount: &str) -> Option<Self> {
-        let vault = Self::with_config(connector, "").await?;
+    pub async fn start(connector: Arc<dyn Connector>, mount: &str) -> Self {
+        let vault = Self::with_config(connector, "").await;
         vault.write(&format!("sys/{mount}"), json!({ "type": mount.rsplit('/').next() })).await;
-        Some(vault)
+        vault
     }
 
     /// Starts a server with additional configuration, such as a seal.
-    pub async fn with_config(connector: Arc<dyn Connector>, config: &str) -> Option<Self> {
-        let [program] = require_programs("vault", "micromamba install -c conda-forge vault", ["vault"])?;
+    pub async fn with_config(connector: Arc<dyn Connector>, config: &str) -> Self {
+        let [program] = require_programs("vault", ["vault"]);
         let (folder, (proxy_port, certificate)) = (folder(), proxy::start(connector).await);
         fs::write(folder.path().join("ca.pem"), certificate).unwrap();
         fs::write(folder.path().join("vault.hcl"), config).unwrap();
@@ -47,7 +47,7 @@ impl Vault {
             server
         };
         let is_ready = |running: &Running| running.log().contains("Root Token: root");
-        Some(Self(spawn_blocking(move || Running::serve(folder, start, is_ready)).await.unwrap()))
+        Self(spawn_blocking(move || Running::serve(folder, start, is_ready)).await.unwrap())
     }
 
     /// Sends a request with the root token. Returns the body of the response, as an error unless the status is 2xx.

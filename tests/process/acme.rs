@@ -8,14 +8,12 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use coffer_testkit::require;
 use serde_json::json;
 use simple_dns::rdata::{A, RData, TXT};
 use simple_dns::{CLASS, Packet, QTYPE, ResourceRecord, TYPE};
 
-use super::node::wait_until;
 use super::replication::start_pair;
-use super::without_cloud::WithoutCloud;
+use coffer_testkit::{WithoutCloud, require, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const CERTBOT: &str = "/usr/bin/certbot";
@@ -30,11 +28,8 @@ fn enter_namespace(test: &str) -> bool {
     }
     let can = |program: &str, args: &[&str]| Command::new(program).args(args).output().is_ok_and(|output| output.status.success());
     let has_namespaces = can("ip", &["-V"]) && can("unshare", &["--map-root-user", "--net", "true"]);
-    if require("certbot", "apt-get install certbot", Path::new(CERTBOT).exists().then_some(())).is_none()
-        || require("netns", "apt-get install iproute2, and permit unshare --net", has_namespaces.then_some(())).is_none()
-    {
-        return false;
-    }
+    require("certbot", Path::new(CERTBOT).exists().then_some(()));
+    require("netns", has_namespaces.then_some(()));
     let mut again = Command::new("unshare");
     again.args(["--map-root-user", "--net"]).arg(std::env::current_exe().unwrap()).args([test, "--exact", "--nocapture"]);
     let output = again.env(IN_NAMESPACE, "1").output().unwrap();

@@ -10,9 +10,8 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, free_ports, wait_until};
-use super::without_cloud::WithoutCloud;
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::{WithoutCloud, free_ports, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use super::cluster::Cluster;
 use coffer_crypto::jws::{Algorithm, SigningKey};
 use coffer_sdk::external::web::{self, RecordedRequest};
 use coffer_sdk::external::{Connector, TestConnector};
+use coffer_testkit::cluster::Cluster;
 use coffer_testkit::proxy;
 use coffer_types::{Clock, SystemClock, object};
 

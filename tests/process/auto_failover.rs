@@ -6,15 +6,16 @@ use std::path::Path;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::dr::{self, DR};
 use super::follow::blocks;
 use super::load::{Load, check_all};
 use super::manual::run_commands;
-use super::node::{Node, free_ports, wait_until};
-use super::roles::{API, TIMEOUT, activate, start_primary, status, wait_for_streaming};
+use super::roles::TIMEOUT;
 use super::switchover::{replication, wait_until_healthy};
 use super::sync_replication::{CONFIG, check, put_eventually};
+use coffer_testkit::cluster::dr::DR;
+use coffer_testkit::cluster::performance::{API, activate, start_primary, status, wait_for_streaming};
+use coffer_testkit::cluster::{Client, Cluster, Node, dr};
+use coffer_testkit::{free_ports, wait_until};
 
 /// Returns a witness and its join token.
 fn start_witness(folder: &Path) -> (Node, String) {
@@ -26,7 +27,7 @@ fn start_witness(folder: &Path) -> (Node, String) {
     (witness, fs::read_to_string(file).unwrap())
 }
 
-fn wait_until_ready(node: &Node, status: fn(&Node) -> Value) {
+fn wait_until_ready(node: &Node, status: fn(&Client) -> Value) {
     wait_until("the set could fail over", TIMEOUT, || status(node)["auto_failover"]["ready"] == true);
 }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::bucket::{BUCKET, Storage};
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
+use coffer_testkit::cluster::{Cluster, Node};
 use coffer_testkit::minio::{ACCESS_KEY, REGION, SECRET_KEY};
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const CONFIG: &str = "sys/storage/raft/snapshot-auto/config";
@@ -124,7 +124,7 @@ fn into_a_bucket(storage: &Storage, folder: &Path) -> Cluster {
 
 #[test]
 fn a_bucket_of_minio_receives_snapshots() {
-    let Some(storage) = Storage::minio() else { return };
+    let storage = Storage::minio();
     let temp = tempfile::tempdir().unwrap();
     let cluster = into_a_bucket(&storage, temp.path());
     let (node, root) = (cluster.active(), &cluster.root);
@@ -136,7 +136,7 @@ fn a_bucket_of_minio_receives_snapshots() {
 
 #[test]
 fn a_bucket_of_moto_server_receives_snapshots() {
-    let Some(storage) = Storage::moto() else { return };
+    let storage = Storage::moto();
     let temp = tempfile::tempdir().unwrap();
     into_a_bucket(&storage, temp.path());
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::{Cluster, Node};
 use coffer_testkit::moto::{Moto, between};
+use coffer_testkit::{free_ports, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ROLE: &str = "arn:aws:iam::123456789012:role/unseal";
@@ -18,8 +18,8 @@ const POLICY: &str =
 const TRUST: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Principal":{"AWS":"*"},"Action":"sts:AssumeRole"}]}"#;
 
 /// Starts AWS with a key and a role that may use it. Returns the stanza of the seal, and credentials of the role.
-fn start_aws() -> Option<(Moto, String, Value)> {
-    let moto = Moto::start(Some(4))?;
+fn start_aws() -> (Moto, String, Value) {
+    let moto = Moto::start(Some(4));
     let query = |service: &str, parameters: &[(&str, &str)]| {
         let form = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
         moto.call(service, "", "application/x-www-form-urlencoded", &form)
@@ -35,7 +35,7 @@ fn start_aws() -> Option<(Moto, String, Value)> {
     let key = between(&key, "\"KeyId\": \"", "\"");
     let seal =
         format!("seal \"awskms\" {{\n  endpoint = \"http://{}\"\n  region = \"eu-west-1\"\n  kms_key_id = \"{key}\"\n}}", moto.address);
-    Some((moto, seal, credentials))
+    (moto, seal, credentials)
 }
 
 /// Serves `credentials` as the instance metadata service and as the agent of EKS Pod Identity. Returns the URL.
@@ -63,7 +63,7 @@ pub fn serve_metadata(credentials: &Value) -> String {
 
 #[test]
 fn pods_use_the_key_with_their_identity() {
-    let Some((moto, seal, credentials)) = start_aws() else { return };
+    let (moto, seal, credentials) = start_aws();
     let folder = tempfile::tempdir().unwrap();
     let node = Node::new(folder.path(), "pod", "pod", free_ports(), &[]);
     node.configure("storage \"raft\" {", &format!("{seal}\nstorage \"raft\" {{"));
@@ -97,7 +97,7 @@ fn pods_use_the_key_with_their_identity() {
 
 #[test]
 fn a_node_unseals_itself_with_the_role_of_its_instance() {
-    let Some((_moto, seal, credentials)) = start_aws() else { return };
+    let (_moto, seal, credentials) = start_aws();
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start_with(folder.path(), "instance", 1, |node| {
         node.configure("storage \"raft\" {", &format!("{seal}\nstorage \"raft\" {{"));

@@ -5,9 +5,9 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::node::wait_until;
+use coffer_testkit::cluster::Cluster;
 use coffer_testkit::moto::{Moto, between};
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLICY: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":["kms:Encrypt","kms:Decrypt"],"Resource":"*"}]}"#;
@@ -34,7 +34,7 @@ fn change_policy(moto: &Moto, action: &str, parameters: &[(&str, &str)]) {
 
 #[test]
 fn a_cluster_unseals_itself_with_aws_kms_and_reports_denied_access() {
-    let Some(moto) = Moto::start(Some(4)) else { return };
+    let moto = Moto::start(Some(4));
     iam(&moto, "CreateUser", &[]);
     let credentials = iam(&moto, "CreateAccessKey", &[]);
     let (access_key, secret_key) =

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
 use coffer_crypto::aws_signature::{AwsSigner, amz_date};
 use coffer_sdk::base64::encode;
 use coffer_sdk::openssl::OpenSsl;
+use coffer_testkit::cluster::Cluster;
 use coffer_testkit::moto::{Moto, between};
 use coffer_types::{Clock, SystemClock};
 
@@ -58,7 +58,7 @@ fn verify_signatures(moto: &Moto, verifies: bool) {
 
 #[test]
 fn instances_and_principals_of_two_accounts_log_in() {
-    let Some(moto) = Moto::start(None) else { return };
+    let moto = Moto::start(None);
     let create_user = |name: &str| {
         query(&moto, OWN, "iam", "CreateUser", &[("UserName", name)]);
         query(&moto, OWN, "iam", "CreateAccessKey", &[("UserName", name)])

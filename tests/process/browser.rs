@@ -1,6 +1,5 @@
 //! Drives Chromium over WebDriver, and finds elements by their visible text.
 
-use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -8,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::node::wait_until;
+use coffer_testkit::{free_ports, wait_until};
 
 /// Timeout of a page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,9 +30,9 @@ fn literal(text: &str) -> String {
 
 impl Browser {
     /// Starts a browser with an empty profile.
-    pub fn start() -> Option<Self> {
-        coffer_testkit::require_programs("browser", "apt-get install chromium chromium-driver", ["chromium", "chromedriver"])?;
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    pub fn start() -> Self {
+        coffer_testkit::require_programs("browser", ["chromium", "chromedriver"]);
+        let port = free_ports();
         let driver =
             Command::new("chromedriver").arg(format!("--port={port}")).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         let agent: ureq::Agent =
@@ -61,7 +60,7 @@ impl Browser {
             json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": { "args": args }, "unhandledPromptBehavior": "accept" } } });
         let id = browser.send("POST", "/session", &capabilities)["sessionId"].as_str().unwrap().to_owned();
         browser.session = format!("{}/session/{id}", browser.session);
-        Some(browser)
+        browser
     }
 
     fn try_send(&self, method: &str, path: &str, body: &Value) -> Result<Value, Value> {

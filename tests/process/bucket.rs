@@ -27,15 +27,15 @@ pub struct Storage {
 
 impl Storage {
     /// Starts `moto_server`.
-    pub fn moto() -> Option<Self> {
-        let server = Moto::start(None)?;
-        Some(Self::with_bucket(server.address.clone(), Box::new(server)))
+    pub fn moto() -> Self {
+        let server = Moto::start(None);
+        Self::with_bucket(server.address.clone(), Box::new(server))
     }
 
     /// Starts MinIO.
-    pub fn minio() -> Option<Self> {
-        let server = Minio::start()?;
-        Some(Self::with_bucket(format!("127.0.0.1:{}", server.port), Box::new(server)))
+    pub fn minio() -> Self {
+        let server = Minio::start();
+        Self::with_bucket(format!("127.0.0.1:{}", server.port), Box::new(server))
     }
 
     fn with_bucket(address: String, server: Box<dyn Any>) -> Self {

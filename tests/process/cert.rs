@@ -6,8 +6,8 @@ use std::path::Path;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, free_ports};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::free_ports;
 
 /// Files with a client's certificate and key.
 struct Client {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::wait_until;
+use coffer_testkit::cluster::Cluster;
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 const CLIENTS: usize = 32;

@@ -6,14 +6,13 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::browser::Browser;
-use crate::cluster::Cluster;
-use crate::dr;
+use crate::dr::promote;
 use crate::move_out::Api;
-use crate::node::wait_until;
 use crate::page::sign_in;
 use crate::plugins::check_error;
 use crate::replication::start_pair_with;
-use coffer_testkit::Postgres;
+use coffer_testkit::cluster::{Cluster, dr};
+use coffer_testkit::{Postgres, wait_until};
 
 const UNWRAP: &str = "PUT sys/wrapping/unwrap";
 const AUTHORIZE: &str = "PUT sys/control-group/authorize";
@@ -149,11 +148,11 @@ fn concurrent_unwraps_during_a_failover_write_once() {
 
 #[test]
 fn approved_database_credentials_are_announced_and_created_once() {
-    let (Some(server), folder) = (Postgres::start(), tempfile::tempdir().unwrap()) else { return };
+    let (server, folder) = (Postgres::start(), tempfile::tempdir().unwrap());
     let cluster = Cluster::start(folder.path(), "approved-user", 1);
     let root = Api::of(&cluster);
     server.create_manager();
-    crate::database::set_up(cluster.active(), root.token, &server);
+    coffer_testkit::cluster::database::set_up(cluster.active(), root.token, &server);
     set_up(root, "");
     control(root, "", "database/creds/*", 1);
     let url = format!("http://127.0.0.1:{}/v1/sys/events/subscribe/control-group*", root.port);
@@ -206,7 +205,7 @@ fn a_promoted_dr_secondary_has_the_approvals_and_the_unwraps() {
     a.put("sys/wrapping/unwrap", spent.1.clone());
     dr::wait_until_equal(first.active(), node);
     first.nodes[0].kill();
-    dr::promote(node, &first.keys);
+    promote(node, &first.keys);
     let a = Api { port: node.port, ..a };
     check_error(a, UNWRAP, spent.1, 400, "not valid");
     check_error(a, UNWRAP, pending.1, 400, "further");
@@ -215,7 +214,7 @@ fn a_promoted_dr_secondary_has_the_approvals_and_the_unwraps() {
 
 #[test]
 fn a_secret_is_requested_approved_and_read_in_a_browser() {
-    let (Some(requester), Some(approver)) = (Browser::start(), Browser::start()) else { return };
+    let (requester, approver) = (Browser::start(), Browser::start());
     let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(folder.path(), "approval-page", 1);
     set_up(Api::of(&cluster), "");

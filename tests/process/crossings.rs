@@ -5,11 +5,12 @@ use std::io::{BufRead, BufReader};
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, free_ports, wait_until};
-use super::roles::{TIMEOUT, activate, replication_put, start_primary, status, wait_for_role, wait_until_equal};
+use super::roles::TIMEOUT;
 use coffer_sdk::external::xml::texts;
+use coffer_testkit::cluster::performance::{activate, replication_put, start_primary, status, wait_for_role, wait_until_equal};
+use coffer_testkit::cluster::{Cluster, Node};
 use coffer_testkit::moto::{Moto, between};
+use coffer_testkit::{free_ports, wait_until};
 
 fn iam(moto: &Moto, action: &str, user: &str) -> String {
     moto.call("iam", "", "application/x-www-form-urlencoded", &format!("Version=2010-05-08&Action={action}&UserName={user}"))
@@ -17,7 +18,7 @@ fn iam(moto: &Moto, action: &str, user: &str) -> String {
 
 #[test]
 fn only_the_primary_changes_the_keys_of_static_roles_before_and_after_a_promotion() {
-    let Some(moto) = Moto::start(None) else { return };
+    let moto = Moto::start(None);
     let folder = tempfile::tempdir().unwrap();
     let (first, second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
     let (a, b, root) = (&first.nodes[0], &second.nodes[0], first.root.as_str());

@@ -1,44 +1,22 @@
 //! Users of real databases: created by each cluster, dropped with their leases, and cleaned up after a crash.
 
 use std::fs::{self, Permissions};
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
 use super::replication::start_pair;
+use coffer_testkit::cluster::database::{new_user, set_up};
+use coffer_testkit::cluster::{Cluster, Node};
 use coffer_testkit::mongodb::Client;
-use coffer_testkit::{MariaDb, MongoDb, Postgres, Redis};
+use coffer_testkit::{MariaDb, MongoDb, Postgres, Redis, free_ports, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-pub const CREATION: &str =
-    "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'; GRANT SELECT ON things TO \"{{name}}\"";
-
-/// Creates a mount with a connection and a role, `app`.
-pub fn set_up(node: &Node, root: &str, server: &Postgres) {
-    node.put_ok("sys/mounts/database", root, &json!({"type": "database"}));
-    let url = format!("postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{}/postgres", server.port);
-    let connection = json!({
-        "plugin_name": "postgresql-database-plugin", "allowed_roles": ["*"], "connection_url": url,
-        "username": "manager", "password": "first",
-    });
-    node.put_ok("database/config/pg", root, &connection);
-    node.put_ok("database/roles/app", root, &json!({"db_name": "pg", "creation_statements": CREATION, "default_ttl": "1h"}));
-}
-
-/// Returns lease id, username and password of a new user.
-pub fn new_user(node: &Node, token: &str) -> [String; 3] {
-    let (status, response) = node.get("database/creds/app", token).expect("a response");
-    assert_eq!(status, 200, "{response}");
-    [&response["lease_id"], &response["data"]["username"], &response["data"]["password"]].map(|text| text.as_str().unwrap().to_owned())
-}
 
 #[test]
 fn users_are_dropped_with_their_leases_and_never_logged() {
-    let Some(server) = Postgres::start() else { return };
+    let server = Postgres::start();
     server.create_manager();
     let folder = tempfile::tempdir().unwrap();
     let enable_trace_log = |node: &mut Node| node.configure("log_level = \"info\"", "log_level = \"trace\"");
@@ -69,7 +47,7 @@ fn users_are_dropped_with_their_leases_and_never_logged() {
 
 #[test]
 fn a_secondary_creates_users_and_returns_passwords_rotated_by_its_primary() {
-    let Some(server) = Postgres::start() else { return };
+    let server = Postgres::start();
     server.create_manager();
     server.sql("CREATE ROLE legacy LOGIN").unwrap();
     let mut pair = start_pair(1);
@@ -103,7 +81,7 @@ fn connects_to_mysql_and_redis_over_tls() {
         fs::write(certificates.path().join(name), pem).unwrap();
         certificates.path().join(name).display().to_string()
     });
-    let tls_port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let tls_port = free_ports();
     let options = [
         "--tls-port",
         &tls_port.to_string(),
@@ -116,8 +94,8 @@ fn connects_to_mysql_and_redis_over_tls() {
         "--tls-ca-cert-file",
         &certificate,
     ];
-    let Some(redis) = Redis::start(&options.map(str::to_owned)) else { return };
-    let Some(mysql) = MariaDb::start(&[format!("--ssl-cert={certificate}"), format!("--ssl-key={key}")]) else { return };
+    let redis = Redis::start(&options.map(str::to_owned));
+    let mysql = MariaDb::start(&[format!("--ssl-cert={certificate}"), format!("--ssl-key={key}")]);
     mysql.create_manager();
 
     let folder = tempfile::tempdir().unwrap();
@@ -177,7 +155,7 @@ fn connects_to_mongodb_with_a_client_certificate() {
     // The server accepts connections without TLS too, to create the first users.
     let options = ["--tlsMode", "preferTLS", "--tlsCertificateKeyFile", &server_file, "--tlsCAFile", &authority_file];
     let options = options.map(str::to_owned).into_iter().chain(["--tlsAllowConnectionsWithoutCertificates".to_owned()]);
-    let Some(server) = MongoDb::start(&options.collect::<Vec<_>>()) else { return };
+    let server = MongoDb::start(&options.collect::<Vec<_>>());
     server.create_manager();
     let user = bson::doc! { "createUser": "CN=coffer", "roles": [{ "role": "userAdminAnyDatabase", "db": "admin" }] };
     Client::connect(server.port).unwrap().call("$external", user).unwrap();
@@ -202,46 +180,4 @@ fn connects_to_mongodb_with_a_client_certificate() {
     assert!(server.log_in(&name, &password).is_ok());
     node.put_ok("sys/leases/revoke", root, &json!({"lease_id": lease}));
     assert!(server.log_in(&name, &password).is_err());
-}
-
-/// Wherever a node crashes during a request, no user without a lease and no lease without a user remains.
-#[cfg(feature = "chaos")]
-#[test]
-fn a_crash_leaves_no_user_without_a_lease() {
-    use std::collections::BTreeSet;
-    let Some(server) = Postgres::start() else { return };
-    server.create_manager();
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(folder.path(), "database", 1);
-    let (root, keys) = (cluster.root.clone(), cluster.keys.clone());
-    set_up(cluster.active(), &root, &server);
-    new_user(cluster.active(), &root);
-    // Crash after the log entry; and after creating the user, before the result is written or applied.
-    for point in ["lease-persist.after kill", "log-sync.before kill:2", "apply-batch.before kill:2"] {
-        assert_eq!(cluster.nodes[0].chaos(&format!("failpoint {point}")), "ok");
-        wait_until("the node crashes", TIMEOUT, || {
-            let _ = cluster.nodes[0].get("database/creds/app", &root);
-            cluster.nodes[0].has_exited()
-        });
-        cluster.nodes[0].kill();
-        cluster.restart(0, &keys);
-        let node = cluster.active();
-        assert_eq!(node.chaos("clock offset 70000"), "ok");
-        let leases = || node.call("LIST", "sys/leases/lookup/database/creds/app", &root, None).unwrap().1["data"]["keys"].clone();
-        wait_until("users without a lease are dropped", TIMEOUT, || {
-            let leased_users: BTreeSet<String> = leases()
-                .as_array()
-                .into_iter()
-                .flatten()
-                .map(|id| json!({"lease_id": format!("database/creds/app/{}", id.as_str().unwrap())}))
-                .filter(|id| node.put("sys/leases/lookup", &root, id).unwrap().0 == 200)
-                .map(|id| id.to_string())
-                .collect();
-            leased_users.len() == server.user_count()
-        });
-    }
-    let node = cluster.active();
-    assert!(server.user_count() > 0, "the first user remains");
-    node.put_ok("sys/leases/revoke-prefix/database", &root, &json!({}));
-    assert_eq!(server.user_count(), 0);
 }

@@ -1,47 +1,20 @@
 //! DR replication: the secondary rejects all clients until it is promoted, and then has all data, tokens and leases of its primary.
 
 use std::path::Path;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
-use super::roles::{self, TIMEOUT, put, read};
-
-pub(super) const DR: &str = "sys/replication/dr";
-
-pub(super) fn status(node: &Node) -> Value {
-    node.get(&format!("{DR}/status"), "").map(|(_, response)| response["data"].clone()).unwrap_or_default()
-}
+use super::roles::{TIMEOUT, put, read};
+use coffer_testkit::cluster::dr::{DR, activation_token, add_dr_secondary, status, wait_until_equal};
+pub(super) use coffer_testkit::cluster::performance;
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::wait_until;
 
 /// Checks that a call fails with this status and error.
 #[track_caller]
 fn check_error(node: &Node, token: &str, path: &str, body: &Value, (status, words): (u16, &str)) {
     let (code, response) = node.put(path, token, body).expect("a response");
     assert!(code == status && response["errors"].to_string().contains(words), "{path}: expected {status} {words:?}, got {code} {response}");
-}
-
-pub(super) fn activation_token(primary: &Node, token: &str, id: &str) -> String {
-    let response = primary.put_ok(&format!("{DR}/primary/secondary-token"), token, &json!({ "id": id }));
-    response["wrap_info"]["token"].as_str().expect("an activation token").to_owned()
-}
-
-/// Makes `cluster` a DR secondary of `primary`, and enables DR replication on `primary` if necessary.
-pub(super) fn add_dr_secondary(primary: &Node, root: &str, cluster: &Cluster, id: &str) {
-    if status(primary)["mode"] == "disabled" {
-        primary.put_ok(&format!("{DR}/primary/enable"), root, &json!({}));
-        wait_until("the cluster is a DR primary", TIMEOUT, || primary.health() == 200 && status(primary)["mode"] == "primary");
-    }
-    let token = activation_token(primary, root, id);
-    // Another node may take over while the call runs. Repeated with the same token, it has the same effect.
-    wait_until("the cluster is a DR secondary", TIMEOUT, || {
-        let enable = || cluster.active().put(&format!("{DR}/secondary/enable"), &cluster.root, &json!({ "token": token }));
-        cluster.nodes.iter().any(|node| node.health() == 472) || enable().is_some_and(|(code, _)| code == 200)
-    });
-    wait_until("the DR secondary streams", Duration::from_secs(120), || {
-        cluster.nodes.iter().all(|node| node.health() == 472 && status(node)["state"] == "stream-wals")
-    });
 }
 
 /// Returns the index of a DR secondary's active node.
@@ -53,15 +26,6 @@ fn active(cluster: &Cluster) -> usize {
         active.is_some()
     });
     active.unwrap()
-}
-
-/// Waits until both clusters have equal data and the same DR WAL position.
-#[track_caller]
-pub(super) fn wait_until_equal(first: &Node, second: &Node) {
-    wait_until("both clusters are equal", TIMEOUT, || {
-        let (first, second) = (status(first), status(second));
-        first["merkle_root"].is_string() && first["merkle_root"] == second["merkle_root"] && first["last_dr_wal"] == second["last_dr_wal"]
-    });
 }
 
 /// Runs a command that must succeed. Returns its output.
@@ -102,7 +66,7 @@ struct PrimaryWithData {
 }
 
 fn site(folder: &Path) -> PrimaryWithData {
-    let cluster = roles::start_primary(folder);
+    let cluster = performance::start_primary(folder);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     node.put_ok("sys/mounts/here", root, &json!({"type": "kv", "local": true}));
     node.put_ok("here/note", root, &json!({"v": "local"}));
@@ -180,11 +144,11 @@ fn a_promoted_dr_secondary_replaces_the_lost_cluster() {
     let (keys, root) = (first.keys.clone(), first.root.clone());
     let (b, c) = (&second.nodes[0], &third.nodes[0]);
     add_dr_secondary(&first.nodes[0], &root, &second, "copy");
-    let tester = roles::activate(&first.nodes[0], &root, &third, "third");
+    let tester = performance::activate(&first.nodes[0], &root, &third, "third");
     put(&first.nodes[0], &root, "new", "new");
     wait_until_equal(&first.nodes[0], b);
-    roles::wait_until_equal(&first.nodes[0], c);
-    let position = roles::status(c)["last_remote_wal"].as_u64().unwrap();
+    performance::wait_until_equal(&first.nodes[0], c);
+    let position = performance::status(c)["last_remote_wal"].as_u64().unwrap();
 
     first.nodes[0].kill();
     let token = operation_token(b, &keys);
@@ -195,7 +159,7 @@ fn a_promoted_dr_secondary_replaces_the_lost_cluster() {
     assert_eq!((&dry["data"]["dry_run"], b.health()), (&json!(true), 472));
     b.put_ok(&promote, "", &json!({ "dr_operation_token": token }));
     wait_until("the promoted cluster serves", TIMEOUT, || b.health() == 200);
-    assert_eq!((&status(b)["mode"], &roles::status(b)["mode"]), (&json!("primary"), &json!("primary")));
+    assert_eq!((&status(b)["mode"], &performance::status(b)["mode"]), (&json!("primary"), &json!("primary")));
 
     // Tokens, cubbyholes, local data and logins still work.
     assert_eq!(read(b, &client, "new").as_deref(), Some("new"));
@@ -208,7 +172,7 @@ fn a_promoted_dr_secondary_replaces_the_lost_cluster() {
     // The performance secondary follows from the same position.
     put(b, &root, "after", "after");
     wait_until("the performance secondary has the write", TIMEOUT, || read(c, &tester, "after").as_deref() == Some("after"));
-    assert!(roles::status(c)["last_remote_wal"].as_u64() > Some(position));
+    assert!(performance::status(c)["last_remote_wal"].as_u64() > Some(position));
     assert_eq!(b.metric("vault_logshipper_streamWALs_missing_guard").unwrap_or_default(), 0.0, "no Merkle comparison is necessary");
     c.put_ok("shared/forwarded", &tester, &json!({"v": "forwarded"}));
     assert_eq!(read(b, &root, "forwarded").as_deref(), Some("forwarded"));

@@ -2,25 +2,25 @@
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::dr::{DR, activation_token, add_dr_secondary, operation_token, status};
-use super::node::Node;
-use super::roles::{self, API};
+use super::dr::operation_token;
+use coffer_testkit::cluster::dr::{DR, activation_token, add_dr_secondary, status};
+use coffer_testkit::cluster::performance::API;
+use coffer_testkit::cluster::{Cluster, Node, performance};
 
 /// Returns health and replication roles of a cluster.
 fn role(node: &Node) -> Value {
     let of = |status: &Value| json!([status["mode"], status["cluster_id"], status["generation"], status["known_secondaries"]]);
-    json!([node.health(), of(&status(node)), of(&roles::status(node))])
+    json!([node.health(), of(&status(node)), of(&performance::status(node))])
 }
 
 #[test]
 fn an_invalid_call_returns_the_correct_one_and_changes_nothing() {
     let folder = tempfile::tempdir().unwrap();
-    let first = roles::start_primary(folder.path());
+    let first = performance::start_primary(folder.path());
     let (second, third) = (Cluster::start(folder.path(), "second", 1), Cluster::start(folder.path(), "third", 1));
     let (primary, dr_secondary, alone, root) = (&first.nodes[0], &second.nodes[0], &third.nodes[0], first.root.as_str());
     add_dr_secondary(primary, root, &second, "copy");
-    let (dr, performance) = (activation_token(primary, root, "unused"), roles::activation_token(primary, root, "unused"));
+    let (dr, performance) = (activation_token(primary, root, "unused"), performance::activation_token(primary, root, "unused"));
     let client = primary.put_ok("auth/token/create", root, &json!({"policies": "superuser"}));
     let client = client["auth"]["client_token"].as_str().unwrap();
     let replaced = operation_token(dr_secondary, &first.keys);

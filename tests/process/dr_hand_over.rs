@@ -2,11 +2,12 @@
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::dr::{self, DR};
-use super::node::{Node, wait_until};
-use super::roles::{API, TIMEOUT, read, start_primary};
+use super::roles::{TIMEOUT, read};
 use super::sync_replication::put_eventually;
+use coffer_testkit::cluster::dr::DR;
+use coffer_testkit::cluster::performance::{API, start_primary};
+use coffer_testkit::cluster::{Cluster, Node, dr};
+use coffer_testkit::wait_until;
 
 fn rejoin_and_hand_over(replaced: &Node, successor: &Node, root: &str) -> Value {
     let put = |path: &str, body: Value| put_eventually(replaced, root, &format!("{DR}/{path}"), &body)["data"].clone();

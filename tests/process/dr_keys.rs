@@ -2,10 +2,11 @@
 
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::dr::{DR, add_dr_secondary, status, wait_until_equal};
-use super::node::{Node, wait_until};
-use super::roles::{self, API, TIMEOUT, put, read, wait_for_role};
+use super::roles::{TIMEOUT, put, read};
+use coffer_testkit::cluster::dr::{DR, add_dr_secondary, status, wait_until_equal};
+use coffer_testkit::cluster::performance::{API, wait_for_role};
+use coffer_testkit::cluster::{Cluster, Node, performance};
+use coffer_testkit::wait_until;
 
 /// Returns an activation token that is encrypted to a public key of `secondary`.
 fn activation_token(primary: &Node, root: &str, secondary: &Node, own: &str, api: &str) -> String {
@@ -19,7 +20,7 @@ fn activation_token(primary: &Node, root: &str, secondary: &Node, own: &str, api
 #[test]
 fn a_secondary_is_activated_by_its_public_key_without_the_api_of_its_primary() {
     let folder = tempfile::tempdir().unwrap();
-    let first = roles::start_primary(folder.path());
+    let first = performance::start_primary(folder.path());
     let (second, third) = (Cluster::start(folder.path(), "second", 1), Cluster::start(folder.path(), "third", 1));
     let (a, b, c, root) = (&first.nodes[0], &second.nodes[0], &third.nodes[0], first.root.as_str());
     a.put_ok(&format!("{DR}/primary/enable"), root, &json!({}));
@@ -35,12 +36,12 @@ fn a_secondary_is_activated_by_its_public_key_without_the_api_of_its_primary() {
         assert!(dry["data"]["ready"] == true && dry["data"]["check_primary_api"].to_string().contains("skipped"), "{dry}");
         node.put_ok(&enable, own, &body);
         wait_until("the secondary streams", TIMEOUT, || {
-            let status = if api == API { roles::status(node) } else { status(node) };
+            let status = if api == API { performance::status(node) } else { status(node) };
             status["state"] == "stream-wals" && status["secondary_id"] == "by-key"
         });
     }
     put(a, root, "new", "new");
-    roles::wait_until_equal(a, b);
+    performance::wait_until_equal(a, b);
     wait_until_equal(a, c);
 }
 
@@ -48,16 +49,16 @@ fn a_secondary_is_activated_by_its_public_key_without_the_api_of_its_primary() {
 #[test]
 fn a_dr_primary_becomes_a_performance_secondary() {
     let folder = tempfile::tempdir().unwrap();
-    let main = roles::start_primary(folder.path());
+    let main = performance::start_primary(folder.path());
     let (mut site, dr_secondary) = (Cluster::start(folder.path(), "site", 1), Cluster::start(folder.path(), "copy", 1));
     let (a, root) = (&main.nodes[0], main.root.as_str());
     add_dr_secondary(&site.nodes[0], &site.root, &dr_secondary, "copy");
-    let tester = roles::activate(a, root, &site, "site");
+    let tester = performance::activate(a, root, &site, "site");
     let (b, c) = (&site.nodes[0], &dr_secondary.nodes[0]);
     wait_until("the DR secondary has the new keys and data", TIMEOUT * 2, || c.health() == 472 && status(c)["state"] == "stream-wals");
     b.put_ok("cubbyhole/mine", &tester, &json!({"v": "secret"}));
     put(a, root, "new", "new");
-    roles::wait_until_equal(a, b);
+    performance::wait_until_equal(a, b);
     wait_until_equal(b, c);
 
     site.nodes[0].kill();

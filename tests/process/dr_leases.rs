@@ -4,22 +4,21 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::database::{CREATION, new_user, set_up};
-use super::dr::{DR, add_dr_secondary, wait_until_equal};
-use super::node::wait_until;
-use super::roles::{self, TIMEOUT};
-use coffer_testkit::Postgres;
+use super::roles::TIMEOUT;
+use coffer_testkit::cluster::database::{CREATION, new_user, set_up};
+use coffer_testkit::cluster::dr::{DR, add_dr_secondary, wait_until_equal};
+use coffer_testkit::cluster::{Cluster, performance};
+use coffer_testkit::{Postgres, wait_until};
 
 /// TTL of a lease that expires while no primary is available.
 const SHORT: Duration = Duration::from_secs(15);
 
 #[test]
 fn a_promoted_dr_secondary_revokes_leases_that_expired_before() {
-    let Some(server) = Postgres::start() else { return };
+    let server = Postgres::start();
     server.create_manager();
     let folder = tempfile::tempdir().unwrap();
-    let (mut first, second) = (roles::start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let (mut first, second) = (performance::start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
     let root = first.root.clone();
     let (a, b) = (&first.nodes[0], &second.nodes[0]);
     set_up(a, &root, &server);

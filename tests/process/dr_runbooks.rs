@@ -5,12 +5,12 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::dr::{status, wait_until_equal};
 use super::follow::{CommandTarget, follow};
 use super::load::{Load, check_all};
-use super::node::{Node, free_ports, wait_until};
-use super::roles::{self, TIMEOUT, put, read};
+use super::roles::{TIMEOUT, put, read};
+use coffer_testkit::cluster::dr::{status, wait_until_equal};
+use coffer_testkit::cluster::{Cluster, Node, performance};
+use coffer_testkit::wait_until;
 
 /// A cluster with a DR secondary, and the operator's access to both.
 struct Sites {
@@ -50,11 +50,11 @@ impl Sites {
     fn start(folder: &Path, size: usize) -> Self {
         let main = Cluster::start(folder, "main", size);
         let (keys, root, node) = (main.keys.clone(), main.root.clone(), main.active());
-        roles::add_tester(node, &root);
+        performance::add_tester(node, &root);
         node.put_ok("sys/mounts/shared", &root, &json!({"type": "kv"}));
-        node.put_ok(&format!("{}/primary/enable", roles::API), &root, &json!({}));
+        node.put_ok(&format!("{}/primary/enable", performance::API), &root, &json!({}));
         wait_until("the cluster is a primary", TIMEOUT, || {
-            main.nodes.iter().any(|node| node.health() == 200 && roles::status(node)["mode"] == "primary")
+            main.nodes.iter().any(|node| node.health() == 200 && performance::status(node)["mode"] == "primary")
         });
         let client = main.active().put_ok("auth/token/create", &root, &json!({"policies": "superuser", "ttl": "1h", "no_parent": true}));
         let client = client["auth"]["client_token"].as_str().unwrap().to_owned();
@@ -118,7 +118,7 @@ fn a_site_with_a_performance_secondary_is_lost_and_returns() {
     let mut sites = Sites::start(folder.path(), 3);
     let (root, client) = (sites.root.clone(), sites.client.clone());
     let third = Cluster::start(folder.path(), "third", 1);
-    let tester = roles::activate(sites.active(0), &root, &third, "third");
+    let tester = performance::activate(sites.active(0), &root, &third, "third");
     let short = sites.active(0).put_ok("auth/token/create", &root, &json!({"policies": "superuser", "ttl": "10s", "no_parent": true}));
     let short = short["auth"]["client_token"].as_str().unwrap().to_owned();
     let load = Load::start("main", &sites.clusters[0], &client);
@@ -168,7 +168,7 @@ fn a_dr_secondary_is_tested_without_affecting_its_primary() {
     put(sites.active(0), &sites.client, "old", "old");
     wait_until_equal_sites(&sites);
     let before = status(sites.active(0));
-    let test = Cluster { nodes: vec![Node::new(folder.path(), "test", "test", free_ports(), &[])], keys: Vec::new(), root: String::new() };
+    let test = Cluster::configure(folder.path(), "test", 1);
     sites.clusters.push(test);
     sites.clusters[2].nodes[0].start();
     sites.targets.insert("test", CommandTarget { cluster: 2, token: sites.root.clone(), ..CommandTarget::default() });

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{wait_for_count, wait_until};
+use coffer_testkit::cluster::Cluster;
+use coffer_testkit::{wait_for_count, wait_until};
 
 const WRITERS: usize = 16;
 const WRITES: usize = 1000;
@@ -79,8 +79,8 @@ fn kill_9_loses_no_acknowledged_write() {
     let acknowledged = acknowledged.into_inner().unwrap();
     assert!(acknowledged.len() > WRITES * 9 / 10, "only {} of {WRITES} writes were acknowledged", acknowledged.len());
     // Kill all three nodes at once, and read all secrets.
-    cluster.nodes.iter_mut().for_each(super::node::Node::kill);
-    cluster.nodes.iter_mut().for_each(super::node::Node::start);
+    cluster.nodes.iter_mut().for_each(coffer_testkit::cluster::Node::kill);
+    cluster.nodes.iter_mut().for_each(coffer_testkit::cluster::Node::start);
     let keys = cluster.keys.clone();
     cluster.nodes.iter().for_each(|node| node.unseal(&keys));
     let active = cluster.active();
@@ -101,11 +101,11 @@ fn a_write_costs_one_entry_and_at_most_two_fsyncs() {
     let root = cluster.root.as_str();
     let node = cluster.active();
     node.put_ok("sys/mounts/secret", root, &json!({"type": "kv", "options": {"version": "2"}}));
-    let applied = |node: &super::node::Node| -> u64 {
+    let applied = |node: &coffer_testkit::cluster::Node| -> u64 {
         node.get("sys/leader", "").and_then(|(_, response)| response["raft_applied_index"].as_u64()).expect("an applied index")
     };
-    let fsyncs = |node: &super::node::Node| node.metric("vault_raft_log_syncs").expect("the counter of fsyncs");
-    let encryptions = |node: &super::node::Node| -> u64 {
+    let fsyncs = |node: &coffer_testkit::cluster::Node| node.metric("vault_raft_log_syncs").expect("the counter of fsyncs");
+    let encryptions = |node: &coffer_testkit::cluster::Node| -> u64 {
         node.get("sys/key-status", root)
             .and_then(|(_, response)| response["data"]["encryptions"].as_u64())
             .expect("a number of encryptions")

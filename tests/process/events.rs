@@ -4,8 +4,9 @@ use std::io::{BufRead, BufReader};
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::roles::{TIMEOUT, activate, start_primary};
+use super::roles::TIMEOUT;
+use coffer_testkit::cluster::Cluster;
+use coffer_testkit::cluster::performance::{activate, start_primary};
 
 #[test]
 fn a_secondary_reports_changes_of_shared_secrets() {

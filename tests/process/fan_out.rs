@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::node::wait_until;
-use super::roles::{API, TIMEOUT, activate, start_primary, wait_until_equal};
+use super::roles::TIMEOUT;
 use super::switchover::{switch_over, wait_until_healthy};
+use coffer_testkit::cluster::Cluster;
+use coffer_testkit::cluster::performance::{API, activate, start_primary, wait_until_equal};
+use coffer_testkit::wait_until;
 
 const SECONDARIES: usize = 6;
 const WRITERS: usize = 21;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::cluster::Cluster;
 use super::load::StopOnDrop;
-use super::node::{Node, wait_for_count, wait_until};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::{wait_for_count, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 

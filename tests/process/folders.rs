@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::cluster::Cluster;
+use coffer_testkit::cluster::Cluster;
 
 const POLICY: &str = r#"
     path "secret/*" { capabilities = ["create", "read", "update", "delete", "list"] }

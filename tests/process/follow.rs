@@ -12,9 +12,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
-use super::without_cloud::WithoutCloud;
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::{WithoutCloud, wait_until};
 
 /// Path of an installed server's configuration.
 const CONFIG: &str = "/etc/coffer/coffer.hcl";

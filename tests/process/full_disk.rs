@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -21,12 +21,12 @@ struct SmallDisk(PathBuf);
 
 impl SmallDisk {
     /// Mounts a file system with `mib` MiB. Returns `None` if this user may not mount file systems.
-    fn mount(folder: &Path, mib: u32) -> Option<Self> {
+    fn mount(folder: &Path, mib: u32) -> Self {
         fs::create_dir_all(folder).unwrap();
         let size = format!("size={mib}m");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(folder).output();
         let disk = mounted.is_ok_and(|output| output.status.success()).then(|| Self(folder.to_owned()));
-        coffer_testkit::require("mount", "run the tests as root", disk)
+        coffer_testkit::require("mount", disk)
     }
 
     fn filler(&self) -> PathBuf {
@@ -106,7 +106,7 @@ impl<'a> Writers<'a> {
 #[test]
 fn writes_fail_and_reads_succeed_on_a_full_disk_until_it_has_space() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(disk) = SmallDisk::mount(&folder.path().join("full-0"), 512) else { return };
+    let disk = SmallDisk::mount(&folder.path().join("full-0"), 512);
     let mut cluster = Cluster::start(folder.path(), "full", 1);
     cluster.nodes[0].put_ok("sys/mounts/secret", &cluster.root, &json!({"type": "kv"}));
     let before = cluster.nodes[0].pid();
@@ -161,7 +161,7 @@ fn run_on_drop<F: Fn()>(last: F) -> impl Drop {
 #[test]
 fn a_leader_without_disk_space_transfers_leadership() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(disk) = SmallDisk::mount(&folder.path().join("over-0"), 512) else { return };
+    let disk = SmallDisk::mount(&folder.path().join("over-0"), 512);
     let cluster = Cluster::start(folder.path(), "over", 3);
     let root = &cluster.root;
     cluster.active().put_ok("sys/mounts/secret", root, &json!({"type": "kv"}));

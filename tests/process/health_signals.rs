@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
 use super::relay::Relay;
-use super::roles::{activation_token, status, wait_for_role};
+use coffer_testkit::cluster::performance::{activation_token, status, wait_for_role};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

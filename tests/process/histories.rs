@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
-use super::roles::{
-    API, TIMEOUT, activate, activation_token, add_tester, put, read, replication_put, start_primary, status, wait_for_role,
-    wait_for_streaming, wait_until_equal,
-};
+use super::roles::{TIMEOUT, put, read};
 use super::sites::{DIVERGENCE, diverged};
+use coffer_testkit::cluster::performance::{
+    API, activate, activation_token, add_tester, replication_put, start_primary, status, wait_for_role, wait_for_streaming,
+    wait_until_equal,
+};
+use coffer_testkit::cluster::{Cluster, Node, Set};
+use coffer_testkit::wait_until;
 
 /// Returns the summary of the only diverged history.
 #[track_caller]
@@ -47,9 +48,9 @@ pub(super) fn copy_folder(from: &Path, to: &Path) {
 #[test]
 fn a_secondary_keeps_writes_that_a_reset_primary_lacks() {
     let folder = tempfile::tempdir().unwrap();
-    let (mut first, second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [mut first, second] = Set::new(folder.path()).secondary("second").start();
     let (root, keys) = (first.root.clone(), first.keys.clone());
-    let tester = activate(&first.nodes[0], &root, &second, "second");
+    let tester = second.token.clone();
     let b = &second.nodes[0];
     let (data, old_data) = (folder.path().join("first-0"), folder.path().join("kept"));
     first.nodes[0].kill();
@@ -116,9 +117,9 @@ fn a_secondary_keeps_writes_that_a_recovered_primary_lacks() {
 #[test]
 fn expired_records_are_counted_and_saved_in_a_snapshot() {
     let folder = tempfile::tempdir().unwrap();
-    let (mut first, mut second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [mut first, mut second] = Set::new(folder.path()).secondary("second").start();
     let (root, keys) = (first.root.clone(), first.keys.clone());
-    let tester = activate(&first.nodes[0], &root, &second, "second");
+    let tester = second.token.clone();
     wait_until_equal(&first.nodes[0], &second.nodes[0]);
     second.nodes[0].kill();
     first.nodes[0].terminate();
@@ -229,9 +230,9 @@ fn after_two_promotions_the_fenced_cluster_reports_its_own_writes() {
 fn writes_discarded_by_a_restore_are_not_reported_as_diverged() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("early.snap").display().to_string();
-    let (first, second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [first, second] = Set::new(folder.path()).secondary("second").start();
     let (a, b, root) = (&first.nodes[0], &second.nodes[0], first.root.as_str());
-    let tester = activate(a, root, &second, "second");
+    let tester = second.token.clone();
     let run = |node: &Node, args: &[&str], token: &str| {
         let (code, output) = node.coffer(&[&["operator", "raft", "snapshot"], args].concat(), &[("VAULT_TOKEN", token)]);
         assert_eq!(code, 0, "{output}");

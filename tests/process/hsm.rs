@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::{free_ports, wait_until};
 
 pub const LIBRARY: &str = "/usr/lib/softhsm/libsofthsm2.so";
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -22,8 +22,8 @@ pub struct SoftHsm {
 }
 
 impl SoftHsm {
-    pub fn new() -> Option<Self> {
-        coffer_testkit::require("softhsm", "apt-get install softhsm2", Path::new(LIBRARY).exists().then_some(()))?;
+    pub fn new() -> Self {
+        coffer_testkit::require("softhsm", Path::new(LIBRARY).exists().then_some(()));
         let folder = tempfile::tempdir().unwrap();
         let (tokens, settings) = (folder.path().join("tokens"), folder.path().join("softhsm2.conf"));
         fs::create_dir(&tokens).unwrap();
@@ -33,7 +33,7 @@ impl SoftHsm {
         assert!(output.status.success(), "{output:?}");
         let token = fs::read_dir(&tokens).unwrap().next().unwrap().unwrap().path();
         let login_file = (token.join("token.object"), fs::read(token.join("token.object")).unwrap());
-        Some(Self { folder, token, login_file })
+        Self { folder, token, login_file }
     }
 
     pub fn configure(&self, node: &mut Node, more: &str) {
@@ -55,7 +55,7 @@ fn wait_for_warning(node: &Node, part: &str) {
 
 #[test]
 fn a_cluster_unseals_itself_with_a_key_in_an_hsm() {
-    let Some(hsm) = SoftHsm::new() else { return };
+    let hsm = SoftHsm::new();
     let mut cluster = Cluster::start_with(hsm.folder.path(), "hsm", 1, |node| hsm.configure(node, ""));
     let node = &mut cluster.nodes[0];
     assert_eq!(node.get("sys/seal-status", "").unwrap().1["type"], "pkcs11");
@@ -92,7 +92,7 @@ fn a_cluster_unseals_itself_with_a_key_in_an_hsm() {
 /// SoftHSM uses the IV that it receives.
 #[test]
 fn a_key_is_never_stored_with_a_zeroed_iv() {
-    let Some(hsm) = SoftHsm::new() else { return };
+    let hsm = SoftHsm::new();
     let mut node = Node::new(hsm.folder.path(), "hsm", "hsm-0", free_ports(), &[]);
     hsm.configure(&mut node, "module_generates_iv = \"true\"");
     node.start();
@@ -103,7 +103,7 @@ fn a_key_is_never_stored_with_a_zeroed_iv() {
 
 #[test]
 fn a_module_without_gcm_uses_cbc_with_an_hmac() {
-    let Some(hsm) = SoftHsm::new() else { return };
+    let hsm = SoftHsm::new();
     let cbc = "mechanism = \"CKM_AES_CBC_PAD\"\nhmac_key_label = \"mac\"";
     let mut cluster = Cluster::start_with(hsm.folder.path(), "hsm", 1, |node| hsm.configure(node, cbc));
     let node = &mut cluster.nodes[0];

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::node::{Node, wait_until};
 use super::replication::start_pair;
+use coffer_testkit::cluster::Node;
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -11,7 +11,8 @@ use serde_json::json;
 
 use super::follow::{InitOutput, blocks, commands};
 use super::manual::bash;
-use super::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::{free_ports, wait_until};
 
 const HEADING: &str = "A cluster";
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -82,7 +83,7 @@ impl Machine {
 
 #[test]
 fn a_cluster_forms_with_certificates_of_a_private_authority() {
-    let Some(_) = coffer_testkit::require_programs("openssl", "install OpenSSL 3", ["openssl"]) else { return };
+    coffer_testkit::require_programs("openssl", ["openssl"]);
     let folder = tempfile::tempdir().unwrap();
     let ports = [free_ports(), free_ports(), free_ports()];
     let mut machines: Vec<_> = (1..).zip(ports).map(|(number, port)| Machine::new(folder.path(), number, port)).collect();
@@ -115,7 +116,7 @@ fn a_cluster_forms_with_certificates_of_a_private_authority() {
 
 #[test]
 fn a_node_that_cannot_join_names_the_reason_and_the_fix() {
-    let Some(_) = coffer_testkit::require_programs("openssl", "install OpenSSL 3", ["openssl"]) else { return };
+    coffer_testkit::require_programs("openssl", ["openssl"]);
     let folder = tempfile::tempdir().unwrap();
     let [private, sealed, stopped] = [free_ports(), free_ports(), free_ports()];
     let create = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc";

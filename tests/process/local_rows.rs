@@ -9,10 +9,10 @@ use coffer::storage::{RocksOptions, RocksStore, StateStore};
 use coffer::types::{KeyPrefix, RowKey, Scope};
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
 use super::plaintext_scanner::PlaintextScanner;
-use super::roles::{activate, add_tester, status, wait_for_role};
+use coffer_testkit::cluster::performance::{activate, add_tester, status, wait_for_role};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -5,8 +5,9 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::browser::Browser;
-use super::node::{Node, free_ports, wait_until};
 use super::page::first_run;
+use coffer_testkit::cluster::Node;
+use coffer_testkit::{free_ports, wait_until};
 
 /// A multiple of the page size: no further page follows the last one.
 const NAMES: usize = 3000;
@@ -14,7 +15,7 @@ const WRITERS: usize = 8;
 
 #[test]
 fn scrolling_a_long_list_keeps_only_a_part_of_it_in_the_page() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let folder = tempfile::tempdir().unwrap();
     let mut node = Node::new(folder.path(), "long", "long-0", free_ports(), &[]);
     node.start();

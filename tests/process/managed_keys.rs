@@ -6,12 +6,12 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
 use crate::hsm::{LIBRARY, SoftHsm};
 use crate::move_out::Api;
-use crate::node::Node;
 use crate::plugins::check_error;
 use crate::replication::start_pair_with;
+use coffer_testkit::cluster::performance::wait_for_role;
+use coffer_testkit::cluster::{Cluster, Node};
 use coffer_testkit::moto::Moto;
 
 const KEYS: &str = "sys/managed-keys/pkcs11";
@@ -58,7 +58,7 @@ fn check_authority(api: Api<'_>, folder: &Path, name: &str) {
 
 #[test]
 fn engines_use_keys_on_the_token_of_the_seal() {
-    let Some(hsm) = SoftHsm::new() else { return };
+    let hsm = SoftHsm::new();
     let folder = hsm.folder.path();
     let cluster = Cluster::start_with(folder, "managed", 1, |node| {
         hsm.configure(node, "");
@@ -127,7 +127,7 @@ fn engines_use_keys_on_the_token_of_the_seal() {
 
 #[test]
 fn an_outage_or_a_wrong_pin_fails_only_signatures() {
-    let Some(hsm) = SoftHsm::new() else { return };
+    let hsm = SoftHsm::new();
     let mut cluster = Cluster::start_with(hsm.folder.path(), "outage", 1, |node| attach(&hsm, node));
     let (root, keys) = (cluster.root.clone(), cluster.keys.clone());
     let api = Api { port: cluster.nodes[0].port, token: &root };
@@ -164,7 +164,7 @@ fn an_outage_or_a_wrong_pin_fails_only_signatures() {
 
 #[test]
 fn a_secondary_with_another_key_under_the_label_issues_nothing() {
-    let (Some(first), Some(second)) = (SoftHsm::new(), SoftHsm::new()) else { return };
+    let (first, second) = (SoftHsm::new(), SoftHsm::new());
     let import = "SOFTHSM2_CONF=softhsm2.conf softhsm2-util --import key.pem --token coffer --label ca --id 01 --pin 1234";
     shell(second.folder.path(), &format!("openssl genpkey -algorithm RSA -out key.pem && {import}"));
     let pair = start_pair_with(1, |node| attach(if node.name.starts_with("primary") { &first } else { &second }, node));
@@ -180,7 +180,7 @@ fn a_secondary_with_another_key_under_the_label_issues_nothing() {
 
 #[test]
 fn a_secondary_with_a_copy_of_the_key_signs_without_its_primary_and_after_its_promotion() {
-    let (Some(first), Some(second)) = (SoftHsm::new(), SoftHsm::new()) else { return };
+    let (first, second) = (SoftHsm::new(), SoftHsm::new());
     let key = first.folder.path().join("key.pem").display().to_string();
     shell(first.folder.path(), "openssl genpkey -algorithm RSA -out key.pem");
     for hsm in [&first, &second] {
@@ -202,13 +202,13 @@ fn a_secondary_with_a_copy_of_the_key_signs_without_its_primary_and_after_its_pr
     };
     check_issuing();
     secondary.fill("sys/replication/performance/secondary/promote");
-    crate::roles::wait_for_role(&pair.secondary.nodes[0], "primary");
+    wait_for_role(&pair.secondary.nodes[0], "primary");
     check_issuing();
 }
 
 #[test]
 fn all_nodes_sign_with_a_key_in_aws_kms() {
-    let Some(moto) = Moto::start(None) else { return };
+    let moto = Moto::start(None);
     let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(folder.path(), "managed-aws", 3);
     let (api, endpoint) = (Api::of(&cluster), format!("http://{}", moto.address));

@@ -7,9 +7,9 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use super::cluster::Cluster;
 use super::switchover::wait_until_healthy;
-use super::without_cloud::WithoutCloud;
+use coffer_testkit::WithoutCloud;
+use coffer_testkit::cluster::Cluster;
 
 const PRELUDE: &str = r#"set -eu
 trap 'echo "failed: $BASH_COMMAND" >&2' ERR

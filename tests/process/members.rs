@@ -1,11 +1,12 @@
 //! Cluster membership: joining by the command line, removal, the state of a removed node, and joining again.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::{free_ports, wait_for_count, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -96,6 +97,7 @@ fn a_stopping_node_forwards_late_requests() {
     let (ending, root) = (cluster.active_index(), cluster.root.clone());
     let node = &cluster.nodes[ending];
     node.put_ok("sys/mounts/shared", &root, &json!({"type": "kv"}));
+    let response_count = AtomicUsize::new(0);
     let write = |writer: usize| {
         let mut responses = Vec::new();
         // Until the node no longer responds.
@@ -103,12 +105,13 @@ fn a_stopping_node_forwards_late_requests() {
             let began = Instant::now();
             let Some((code, response)) = node.put(&format!("shared/{writer}-{n}"), &root, &json!({"v": "v"})) else { break };
             responses.push((code, began.elapsed(), response));
+            response_count.fetch_add(1, Ordering::Relaxed);
         }
         responses
     };
     let responses: Vec<_> = std::thread::scope(|scope| {
         let writers: Vec<_> = (0..4).map(|writer| scope.spawn(move || write(writer))).collect();
-        std::thread::sleep(Duration::from_millis(300));
+        wait_for_count("responses", TIMEOUT, 40, || response_count.load(Ordering::Relaxed));
         node.signal(nix::sys::signal::Signal::SIGTERM);
         writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect()
     });

@@ -20,7 +20,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::{free_ports, wait_until};
 
 /// Fields with another value: settings and times without an equivalent in Coffer, a default that OpenBao writes out, an older name, and an integer that it rounds.
 const OTHER_FIELDS: &[&str] =

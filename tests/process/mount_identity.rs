@@ -3,15 +3,15 @@
 use serde_json::{Value, json};
 
 use crate::aws_identity::serve_metadata;
-use crate::cluster::Cluster;
 use crate::move_out::Api;
 use crate::move_out::vault::Vault;
-use crate::node::wait_until;
 use crate::plugins::check_error;
 use crate::relay::Relay;
 use crate::replication::start_pair;
 use crate::roles::TIMEOUT;
+use coffer_testkit::cluster::Cluster;
 use coffer_testkit::moto::{Moto, between};
+use coffer_testkit::wait_until;
 
 const ROLE: &str = "arn:aws:iam::123456789012:role/coffer";
 const POLICY: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"*","Resource":"*"}]}"#;
@@ -22,13 +22,13 @@ fn query(moto: &Moto, service: &str, parameters: &[(&str, &str)]) -> String {
 }
 
 /// Starts AWS with a role, behind a relay that records the requests.
-fn start_aws() -> Option<(Moto, Relay, Value)> {
-    let moto = Moto::start(None)?;
+fn start_aws() -> (Moto, Relay, Value) {
+    let moto = Moto::start(None);
     query(&moto, "iam", &[("Action", "CreateRole"), ("RoleName", "coffer"), ("AssumeRolePolicyDocument", "{}")]);
     query(&moto, "iam", &[("Action", "PutRolePolicy"), ("RoleName", "coffer"), ("PolicyName", "all"), ("PolicyDocument", POLICY)]);
     let relay = Relay::to(moto.address.rsplit_once(':').unwrap().1.parse().unwrap());
     let url = format!("http://127.0.0.1:{}", relay.port);
-    Some((moto, relay, json!({ "iam_endpoint": url, "sts_endpoint": url })))
+    (moto, relay, json!({ "iam_endpoint": url, "sts_endpoint": url }))
 }
 
 fn mount(api: Api<'_>, namespace: &str, endpoints: &Value) {
@@ -49,7 +49,7 @@ fn bound_role() -> Value {
 
 #[test]
 fn only_allowed_namespaces_use_the_role_of_the_instance() {
-    let (Some((moto, relay, endpoints)), folder) = (start_aws(), tempfile::tempdir().unwrap()) else { return };
+    let ((moto, relay, endpoints), folder) = (start_aws(), tempfile::tempdir().unwrap());
     let session = query(&moto, "sts", &[("Action", "AssumeRole"), ("RoleArn", ROLE), ("RoleSessionName", "instance")]);
     let text = |name: &str| between(&session, &format!("<{name}>"), "<");
     let credentials =
@@ -88,7 +88,7 @@ fn only_allowed_namespaces_use_the_role_of_the_instance() {
 #[test]
 fn a_tenant_federates_on_a_secondary_with_tokens_that_vault_accepts() {
     let folder = tempfile::tempdir().unwrap();
-    let (Some((moto, relay, endpoints)), Some(vault)) = (start_aws(), Vault::start(folder.path())) else { return };
+    let ((moto, relay, endpoints), vault) = (start_aws(), Vault::start(folder.path()));
     let pair = start_pair(1);
     let (primary, secondary) = (Api::of(&pair.primary), Api { token: &pair.tester, ..Api::of(&pair.secondary) });
     let (id, address) = (primary.put("sys/namespaces/team", json!({}))["data"]["id"].take(), format!("http://127.0.0.1:{}", primary.port));

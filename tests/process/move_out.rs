@@ -11,10 +11,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::database;
-use super::node::Node;
 use coffer_testkit::Postgres;
+use coffer_testkit::cluster::{Cluster, Node, database};
 use vault::Vault;
 
 /// A server with a token.
@@ -149,8 +147,8 @@ fn nothing_is_written_after_a_denied_read_or_to_the_cluster_itself() {
 #[test]
 fn a_live_password_is_rotated_only_after_a_decision() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(vault) = Vault::start(folder.path()) else { return };
-    let Some(postgres) = Postgres::start() else { return };
+    let vault = Vault::start(folder.path());
+    let postgres = Postgres::start();
     postgres.create_manager();
     postgres.sql_as("manager", "first", "CREATE ROLE shop LOGIN").unwrap();
     let cluster = start(folder.path(), "from");

@@ -2,19 +2,16 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::{free_ports, require, require_programs, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Package of the npm registry, for tests only.
-const PACKAGE: &str = "oidc-provider@9.16.1";
 pub const SECRET: &str = "secret-of-the-client";
 
 /// A provider on loopback that logs in everybody as alice, also in a browser. Stopped on drop.
@@ -28,30 +25,20 @@ fn succeeds(program: &str, args: &[&str]) -> bool {
     quiet.is_ok_and(|status| status.success())
 }
 
-/// Folder in the user's cache where the provider is installed. Only one test installs it. npm writes its package list last.
-static INSTALLED: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
-    let caches = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
-    let folder = caches.or_else(|| Some(Path::new(&std::env::var_os("HOME")?).join(".cache")))?.join("coffer/oidc-provider");
-    if folder.join("node_modules/.package-lock.json").exists() {
-        return Some(folder);
-    }
-    std::fs::create_dir_all(&folder).ok()?;
-    let prefix = folder.to_str()?;
-    succeeds("npm", &["install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", prefix, PACKAGE]).then_some(folder)
-});
-
 impl Provider {
     /// Starts the provider.
-    pub fn start() -> Option<Self> {
-        let has_tools = succeeds("node", &["--version"]) && succeeds("curl", &["--version"]);
-        let folder = coffer_testkit::require("nodejs", "apt-get install nodejs npm curl", INSTALLED.as_ref().filter(|_| has_tools))?;
+    pub fn start() -> Self {
+        require_programs("nodejs", ["node", "curl"]);
+        let folder = coffer_testkit::cache().join("oidc-provider");
+        // npm writes its package list last.
+        require("nodejs", folder.join("node_modules/.package-lock.json").exists().then_some(()));
         let port = free_ports();
         let script = coffer_testkit::checkout().join("tests/process/oidc_provider.mjs");
         let mut node = Command::new("node");
         node.arg(script).arg(folder).arg(port.to_string()).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let provider = Self { child: node.spawn().unwrap(), port };
         wait_until("the provider responds", TIMEOUT, || succeeds("curl", &["-sf", &format!("{}/jwks", provider.url())]));
-        Some(provider)
+        provider
     }
 
     pub fn url(&self) -> String {
@@ -107,7 +94,7 @@ fn finish_login(node: &Node, address: &str) -> (u16, Value) {
 
 #[test]
 fn users_log_in_with_a_local_or_remote_browser() {
-    let Some(provider) = Provider::start() else { return };
+    let provider = Provider::start();
     let folder = tempfile::tempdir().unwrap();
     let enable_trace_log = |node: &mut Node| node.configure("log_level = \"info\"", "log_level = \"trace\"");
     let cluster = Cluster::start_with(folder.path(), "oidc", 1, enable_trace_log);
@@ -157,7 +144,7 @@ fn users_log_in_with_a_local_or_remote_browser() {
 
 #[test]
 fn a_login_continues_after_a_failover() {
-    let Some(provider) = Provider::start() else { return };
+    let provider = Provider::start();
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(folder.path(), "oidc", 3);
     set_up(cluster.active(), &cluster.root, &provider);

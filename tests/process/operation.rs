@@ -12,7 +12,8 @@ use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 
 use super::follow::commands;
 use super::load::StopOnDrop;
-use super::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::{free_ports, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

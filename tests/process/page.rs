@@ -7,7 +7,8 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::browser::Browser;
-use super::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::{free_ports, wait_until};
 
 /// Names and values with HTML that must be escaped.
 const HOSTILE: &str = "<script>alert(1)</script>\"'&amp;";
@@ -62,7 +63,7 @@ pub fn sign_in(browser: &Browser, node: &Node, name: &str) {
 
 #[test]
 fn the_replication_guide_works_in_a_browser() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let folder = tempfile::tempdir().unwrap();
     let [mut primary, mut secondary] =
         ["primary", "secondary"].map(|name| Node::new(folder.path(), name, &format!("{name}-0"), free_ports(), &[]));
@@ -170,7 +171,7 @@ fn the_replication_guide_works_in_a_browser() {
 
 #[test]
 fn a_certificate_from_nothing_takes_six_clicks() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let folder = tempfile::tempdir().unwrap();
     let mut node = Node::new(folder.path(), "pki", "pki-0", free_ports(), &[]);
     node.start();
@@ -216,7 +217,7 @@ fn a_certificate_from_nothing_takes_six_clicks() {
 
 #[test]
 fn tabs_and_tables_change_without_a_page_load() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let folder = tempfile::tempdir().unwrap();
     let mut node = Node::new(folder.path(), "views", "views-0", free_ports(), &[]);
     node.start();
@@ -259,7 +260,7 @@ fn tabs_and_tables_change_without_a_page_load() {
 
 #[test]
 fn entities_second_factors_and_deleted_secrets_are_managed_in_a_browser() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let folder = tempfile::tempdir().unwrap();
     let mut node = Node::new(folder.path(), "people", "people-0", free_ports(), &[]);
     node.start();

@@ -4,15 +4,15 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::dr;
-use super::node::{Node, wait_until};
+use super::dr::operation_token;
 use super::plaintext_scanner::PlaintextScanner;
-use super::roles::{
-    API, TIMEOUT, activate, activation_token, put, read, replication_put, start_primary, status, wait_for_role, wait_for_streaming,
-    wait_until_equal,
-};
+use super::roles::{TIMEOUT, put, read};
 use super::sites::DIVERGENCE;
+use coffer_testkit::cluster::performance::{
+    API, activate, activation_token, replication_put, start_primary, status, wait_for_role, wait_for_streaming, wait_until_equal,
+};
+use coffer_testkit::cluster::{Cluster, Node, dr};
+use coffer_testkit::wait_until;
 
 /// Names of secrets. Unlike values, names are stored as they are.
 const KEPT: &str = "canary-of-a-selected-mount";
@@ -183,7 +183,7 @@ fn the_dr_copy_of_a_filtered_secondary_takes_over_with_its_filter() {
     dr::wait_until_equal(&second.nodes[0], c);
 
     second.nodes[0].kill();
-    let operation_token = dr::operation_token(c, &first.keys);
+    let operation_token = operation_token(c, &first.keys);
     c.put_ok(&format!("{}/secondary/promote", dr::DR), "", &json!({ "dr_operation_token": operation_token }));
     wait_until("the copy serves", TIMEOUT, || c.health() == 200);
     a.put_ok(&format!("eu/{DENIED}-2"), root, &json!({"v": 1}));

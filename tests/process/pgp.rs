@@ -8,7 +8,8 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD as STANDARD;
 use serde_json::{Value, json};
 
-use super::node::{Node, free_ports};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::free_ports;
 
 /// Keyring with private keys in a temporary folder.
 struct Gpg(tempfile::TempDir);
@@ -21,10 +22,10 @@ impl Drop for Gpg {
 }
 
 impl Gpg {
-    fn new() -> Option<Self> {
-        coffer_testkit::require_programs("gpg", "apt-get install gnupg", ["gpg"])?;
+    fn new() -> Self {
+        coffer_testkit::require_programs("gpg", ["gpg"]);
         // The path of the agent's socket must be short.
-        Some(Self(tempfile::Builder::new().prefix("gpg").tempdir_in("/tmp").unwrap()))
+        Self(tempfile::Builder::new().prefix("gpg").tempdir_in("/tmp").unwrap())
     }
 
     fn run(&self, args: &[&str], input: &[u8]) -> Vec<u8> {
@@ -72,7 +73,7 @@ fn run(node: &Node, token: &str, args: &[&str]) -> Value {
 
 #[test]
 fn gpg_decrypts_shares_and_root_tokens() {
-    let Some(gpg) = Gpg::new() else { return };
+    let gpg = Gpg::new();
     let ann = gpg.create("ann", "default", &["--armor"]);
     let bob = gpg.create("bob", "future-default", &[]);
     let signer = gpg.create("signer", "ed25519", &["--armor"]);
@@ -131,7 +132,7 @@ fn gpg_decrypts_shares_and_root_tokens() {
 
 #[test]
 fn init_refuses_keys_that_would_not_encrypt() {
-    let Some(gpg) = Gpg::new() else { return };
+    let gpg = Gpg::new();
     let old = gpg.create("old", "dsa1024", &[]);
     gpg.add_subkey("old", "elg1024");
     let carriage_returns = gpg.create("ann", "future-default", &["--armor"]);

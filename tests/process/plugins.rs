@@ -17,9 +17,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::cluster::Cluster;
 use crate::move_out::Api;
-use crate::node::{Node, wait_until};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 

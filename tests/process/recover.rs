@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::cluster::Cluster;
+use coffer_testkit::cluster::Cluster;
 
 #[test]
 fn recovers_a_folder_and_leaves_other_secrets_unchanged() {

@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, free_ports, wait_for_count, wait_until};
-use super::without_cloud::WithoutCloud;
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::{WithoutCloud, free_ports, wait_for_count, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::wait_until;
+use coffer_testkit::cluster::Cluster;
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const TOKEN: &str = "of-the-agent";

@@ -1,15 +1,15 @@
 //! Compatibility with stored data of released builds, from the archives in `tests/released`.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::dr;
-use super::node::{Node, free_ports, wait_until};
 use super::switchover::wait_until_healthy;
 use super::sync_replication::put_eventually;
+use coffer_testkit::cluster::{Node, dr};
+use coffer_testkit::{free_ports, wait_until};
 
 /// Unpacks the data of the release `commit`. Returns its keys and tokens.
 fn unpack(commit: &str, into: &Path) -> Value {

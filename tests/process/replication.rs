@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
-use super::roles::{activation_token, add_tester, status, wait_for_login, wait_for_role};
+use coffer_testkit::cluster::performance::{activation_token, enable_primary, enable_secondary, status};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -34,7 +34,6 @@ pub fn start_pair_with(size: usize, mut prepare: impl FnMut(&mut Node)) -> Pair 
     let secondary = Cluster::start_with(folder.path(), "secondary", size, &mut prepare);
     let root = primary.root.as_str();
     let node = primary.active();
-    add_tester(node, root);
     node.put_ok("sys/mounts/secret", root, &json!({"type": "kv", "options": {"version": "2"}}));
     node.put_ok("sys/mounts/here", root, &json!({"type": "kv", "local": true}));
     node.put_ok("here/note", root, &json!({"v": "primary"}));
@@ -47,18 +46,12 @@ pub fn start_pair_with(size: usize, mut prepare: impl FnMut(&mut Node)) -> Pair 
     remote.put_ok("sys/mounts/former", old_root, &json!({"type": "kv", "local": true}));
     remote.put_ok("former/note", old_root, &json!({"v": "gone"}));
 
-    node.put_ok("sys/replication/performance/primary/enable", root, &json!({}));
-    wait_for_role(primary.active(), "primary");
+    enable_primary(&primary, &json!({}));
     let token = activation_token(primary.active(), root, "s1");
-    remote.put_ok("sys/replication/performance/secondary/enable", old_root, &json!({ "token": token }));
-    wait_until("the secondary streams", TIMEOUT, || status(&secondary.nodes[0])["state"] == "stream-wals");
-    wait_until("all nodes of the secondary serve without manual unsealing", TIMEOUT, || {
-        secondary.nodes.iter().all(|node| matches!(node.health(), 200 | 429))
-    });
+    let tester = enable_secondary(&secondary, &token);
     // The activation token is valid once.
     let (again, _) = secondary.active().put("sys/replication/performance/secondary/enable", old_root, &json!({ "token": token })).unwrap();
     assert!(again >= 400, "{again}");
-    let tester = wait_for_login(secondary.active());
     Pair { _folder: folder, primary, secondary, tester }
 }
 

@@ -2,10 +2,12 @@
 
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::dr::{self, DR};
-use super::node::{Node, wait_until};
-use super::roles::{API, TIMEOUT, activate, put, read, replication_put, start_primary, status, wait_for_role, wait_until_equal};
+use super::dr::operation_token;
+use super::roles::{TIMEOUT, put, read};
+use coffer_testkit::cluster::dr::DR;
+use coffer_testkit::cluster::performance::{API, activate, replication_put, start_primary, status, wait_for_role, wait_until_equal};
+use coffer_testkit::cluster::{Cluster, Node, Set, dr};
+use coffer_testkit::wait_until;
 
 fn wait_for_members(node: &Node, count: usize) {
     wait_until("the site knows all members", TIMEOUT, || status(node)["members"].as_array().is_some_and(|members| members.len() == count));
@@ -39,10 +41,9 @@ fn a_filtered_secondary_follows_a_promotion_and_keeps_its_filter() {
 #[test]
 fn two_sites_that_were_promoted_apart_find_each_other() {
     let folder = tempfile::tempdir().unwrap();
-    let mut first = start_primary(folder.path());
-    let (mut second, mut third) = (Cluster::start(folder.path(), "second", 1), Cluster::start(folder.path(), "third", 1));
-    let (root, keys) = (first.root.clone(), first.keys.clone());
-    let (at_b, at_c) = (activate(&first.nodes[0], &root, &second, "second"), activate(&first.nodes[0], &root, &third, "third"));
+    let [mut first, mut second, mut third] = Set::new(folder.path()).secondary("second").secondary("third").start();
+    let keys = first.keys.clone();
+    let (at_b, at_c) = (second.token.clone(), third.token.clone());
     [&second, &third].into_iter().for_each(|site| wait_for_members(&site.nodes[0], 2));
     wait_until_equal(&first.nodes[0], &second.nodes[0]);
     first.nodes[0].kill();
@@ -65,10 +66,9 @@ fn two_sites_that_were_promoted_apart_find_each_other() {
 #[test]
 fn a_promotion_is_refused_while_the_primary_runs_and_fetches_what_another_secondary_has() {
     let folder = tempfile::tempdir().unwrap();
-    let mut first = start_primary(folder.path());
-    let (second, third) = (Cluster::start(folder.path(), "second", 1), Cluster::start(folder.path(), "third", 1));
+    let [mut first, second, third] = Set::new(folder.path()).secondary("second").secondary("third").start();
     let (a, b, c, root) = (&first.nodes[0], &second.nodes[0], &third.nodes[0], first.root.clone());
-    let (at_b, at_c) = (activate(a, &root, &second, "second"), activate(a, &root, &third, "third"));
+    let (at_b, at_c) = (second.token.clone(), third.token.clone());
     [b, c].into_iter().for_each(|node| wait_for_members(node, 2));
     replication_put(b, &at_b, "secondary/update-primary", &json!({"token": ""}));
     wait_until("the second site is disconnected", TIMEOUT, || status(b)["state"] == "idle");
@@ -133,7 +133,7 @@ fn a_replaced_performance_secondary_leaves_the_stream_to_its_successor() {
     let (primary, replaced, successor) = (&main.nodes[0], &edge.nodes[0], &copy.nodes[0]);
     let tester = activate(primary, &main.root, &edge, "edge");
     dr::add_dr_secondary(replaced, &tester, &copy, "copy");
-    let token = dr::operation_token(successor, &main.keys);
+    let token = operation_token(successor, &main.keys);
     successor.put_ok(&format!("{DR}/secondary/promote"), "", &json!({"dr_operation_token": token, "force": true}));
     wait_until("the replaced cluster closes its stream", TIMEOUT, || {
         status(replaced)["last_error"].to_string().contains("its successor follows the primary")
@@ -147,8 +147,7 @@ fn a_replaced_performance_secondary_leaves_the_stream_to_its_successor() {
 #[test]
 fn a_promotion_right_after_the_demotion_warns_of_no_loss() {
     let folder = tempfile::tempdir().unwrap();
-    let (main, copy) = (start_primary(folder.path()), Cluster::start(folder.path(), "copy", 1));
-    dr::add_dr_secondary(&main.nodes[0], &main.root, &copy, "copy");
+    let [main, copy] = Set::new(folder.path()).dr_secondary("copy").start();
     main.nodes[0].put_ok(&format!("{DR}/primary/demote"), &main.root, &json!({}));
     wait_until("the demoted cluster has an active node", TIMEOUT, || dr::status(&main.nodes[0])["mode"] == "secondary");
     let promotion = json!({"dr_operation_token": main.root, "force": true});

@@ -1,73 +1,25 @@
 //! Replication roles: changes lose no writes, and errors name the correct operation.
 
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
 use super::load::StopOnDrop;
-use super::node::{Node, wait_until};
+use coffer_testkit::cluster::performance::{
+    API, activate, activation_token, login, replication_put, start_primary, status, wait_for_login, wait_for_role, wait_for_streaming,
+    wait_until_equal,
+};
+use coffer_testkit::cluster::{Cluster, Node, Set};
+use coffer_testkit::wait_until;
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
-pub(super) const API: &str = "sys/replication/performance";
-
-pub(super) fn status(node: &Node) -> Value {
-    node.get(&format!("{API}/status"), "").map(|(_, response)| response["data"].clone()).unwrap_or_default()
-}
-
-#[track_caller]
-pub(super) fn replication_put(node: &Node, token: &str, what: &str, body: &Value) -> Value {
-    node.put_ok(&format!("{API}/{what}"), token, body)
-}
 
 /// Checks that a replication call fails with status 400 and an error that contains `expected`.
 #[track_caller]
 fn check_error(node: &Node, token: &str, what: &str, body: &Value, expected: &str) {
     let (code, response) = node.put(&format!("{API}/{what}"), token, body).expect("a response");
     assert!(code == 400 && response["errors"].to_string().contains(expected), "{what}: {code} {response} does not contain {expected:?}");
-}
-
-pub(super) fn activation_token(primary: &Node, token: &str, id: &str) -> String {
-    let response = replication_put(primary, token, "primary/secondary-token", &json!({ "id": id }));
-    response["wrap_info"]["token"].as_str().expect("an activation token").to_owned()
-}
-
-#[track_caller]
-pub(super) fn wait_for_role(node: &Node, mode: &str) {
-    wait_until(mode, TIMEOUT, || node.health() == 200 && status(node)["mode"] == mode);
-}
-
-#[track_caller]
-pub(super) fn wait_for_streaming(node: &Node) {
-    wait_until("the secondary streams", TIMEOUT, || node.health() == 200 && status(node)["state"] == "stream-wals");
-}
-
-/// Waits until both clusters have equal data and the same WAL position.
-#[track_caller]
-pub(super) fn wait_until_equal(first: &Node, second: &Node) {
-    wait_until("both ends are equal", TIMEOUT, || {
-        let (first_status, second_status) = (status(first), status(second));
-        first_status["merkle_root"].is_string()
-            && first_status["merkle_root"] == second_status["merkle_root"]
-            && first_status["last_performance_wal"] == second_status["last_performance_wal"]
-    });
-}
-
-fn login(node: &Node) -> Option<String> {
-    let (code, response) = node.put("auth/userpass/login/tester", "", &json!({"password": "changeme"}))?;
-    (code == 200).then(|| response["auth"]["client_token"].as_str().unwrap().to_owned())
-}
-
-#[track_caller]
-pub(super) fn wait_for_login(node: &Node) -> String {
-    let mut token = None;
-    wait_until("the primary's user logs in", TIMEOUT, || {
-        token = login(node);
-        token.is_some()
-    });
-    token.unwrap()
 }
 
 #[track_caller]
@@ -78,14 +30,6 @@ pub(super) fn put(node: &Node, token: &str, name: &str, value: &str) {
 pub(super) fn read(node: &Node, token: &str, name: &str) -> Option<String> {
     let (code, response) = node.get(&format!("shared/{name}"), token)?;
     (code == 200).then(|| response["data"]["v"].as_str().unwrap().to_owned())
-}
-
-/// Creates the user `tester` with all permissions.
-pub(super) fn add_tester(node: &Node, root: &str) {
-    let policy = "path \"*\" { capabilities = [\"create\",\"read\",\"update\",\"patch\",\"delete\",\"list\",\"sudo\"] }";
-    node.put_ok("sys/policies/acl/superuser", root, &json!({ "policy": policy }));
-    node.put_ok("sys/auth/userpass", root, &json!({"type": "userpass"}));
-    node.put_ok("auth/userpass/users/tester", root, &json!({"password": "changeme", "policies": "superuser"}));
 }
 
 /// Writes secrets to `node` during `operation`. Returns the names of the acknowledged ones.
@@ -114,32 +58,12 @@ fn write_during(node: &Node, token: &str, operation: impl FnOnce()) -> Vec<Strin
     })
 }
 
-/// Starts a primary with one node, a user and a secret.
-pub(super) fn start_primary(folder: &Path) -> Cluster {
-    let cluster = Cluster::start(folder, "first", 1);
-    let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
-    add_tester(node, root);
-    node.put_ok("sys/mounts/shared", root, &json!({"type": "kv"}));
-    put(node, root, "old", "old");
-    replication_put(node, root, "primary/enable", &json!({}));
-    wait_for_role(node, "primary");
-    cluster
-}
-
-/// Makes `cluster` a secondary and returns a token of the user there.
-pub(super) fn activate(primary: &Node, token: &str, cluster: &Cluster, id: &str) -> String {
-    let node = &cluster.nodes[0];
-    replication_put(node, &cluster.root, "secondary/enable", &json!({ "token": activation_token(primary, token, id) }));
-    wait_for_streaming(node);
-    wait_for_login(node)
-}
-
 #[test]
 fn two_clusters_swap_roles_without_a_wipe() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [first, second] = Set::new(folder.path()).secondary("second").start();
     let (a, b, root) = (&first.nodes[0], &second.nodes[0], first.root.as_str());
-    let tester = activate(a, root, &second, "second");
+    let tester = second.token.clone();
     for (what, words) in [
         ("primary/enable", "use secondary/promote"),
         ("primary/demote", "use secondary/update-primary"),
@@ -223,9 +147,9 @@ fn a_secondary_finds_the_next_active_node_after_a_failover_of_the_primary() {
 #[test]
 fn a_returning_primary_is_fenced_and_becomes_a_secondary() {
     let folder = tempfile::tempdir().unwrap();
-    let (mut first, mut second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [mut first, mut second] = Set::new(folder.path()).secondary("second").start();
     let (keys, root) = (first.keys.clone(), first.root.clone());
-    let tester = activate(&first.nodes[0], &root, &second, "second");
+    let tester = second.token.clone();
     second.nodes[0].kill();
     put(&first.nodes[0], &root, "stale", "not replicated");
     first.nodes[0].kill();
@@ -269,9 +193,9 @@ fn a_returning_primary_is_fenced_and_becomes_a_secondary() {
 #[test]
 fn promoting_a_connected_secondary_under_load_loses_no_write_and_leaves_one_primary() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [first, second] = Set::new(folder.path()).secondary("second").start();
     let (a, b, root) = (&first.nodes[0], &second.nodes[0], first.root.as_str());
-    let tester = activate(a, root, &second, "second");
+    let tester = second.token.clone();
     let written = write_during(a, root, || {
         // The promotion is rejected while the secondary lags by a record.
         wait_until("the secondary is promoted", TIMEOUT, || {
@@ -334,9 +258,9 @@ fn a_revoked_secondary_can_reconnect_and_a_disabled_one_starts_with_a_wipe() {
 #[test]
 fn a_conflicting_local_mount_is_reported_until_it_is_disabled() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [first, second] = Set::new(folder.path()).secondary("second").start();
     let (a, b, root) = (&first.nodes[0], &second.nodes[0], first.root.as_str());
-    let tester = activate(a, root, &second, "second");
+    let tester = second.token.clone();
     let (code, response) = b.put("sys/mounts/shared", &tester, &json!({"type": "kv", "local": true})).unwrap();
     assert!(code == 400 && response.to_string().contains("path is already in use at shared/"), "{code} {response}");
     b.put_ok("sys/mounts/both", &tester, &json!({"type": "kv", "local": true}));
@@ -363,9 +287,9 @@ fn a_conflicting_local_mount_is_reported_until_it_is_disabled() {
 #[test]
 fn the_secondary_uses_the_unseal_keys_of_the_primary() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, mut second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [first, mut second] = Set::new(folder.path()).secondary("second").start();
     let (a, root) = (&first.nodes[0], first.root.as_str());
-    let tester = activate(a, root, &second, "second");
+    let tester = second.token.clone();
     let b = &second.nodes[0];
     assert_eq!(b.put("sys/rotate", &tester, &json!({})).unwrap().0, 400);
     assert_eq!(b.put("sys/rekey/init", &tester, &json!({"secret_shares": 1, "secret_threshold": 1})).unwrap().0, 400);
@@ -406,9 +330,9 @@ fn the_secondary_uses_the_unseal_keys_of_the_primary() {
 #[test]
 fn a_secondary_reads_its_forwarded_writes_immediately() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
-    let (a, b, root) = (&first.nodes[0], &second.nodes[0], first.root.as_str());
-    let tester = activate(a, root, &second, "second");
+    let [first, second] = Set::new(folder.path()).secondary("second").start();
+    let (a, b) = (&first.nodes[0], &second.nodes[0]);
+    let tester = second.token.clone();
     std::thread::scope(|scope| {
         for thread in 0..8 {
             let (b, tester) = (&b, tester.as_str());
@@ -455,9 +379,9 @@ fn a_crash_during_the_initial_sync_never_exposes_partial_data() {
 #[test]
 fn swapping_roles_under_load_loses_no_acknowledged_write() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [first, second] = Set::new(folder.path()).secondary("second").start();
     let (a, b, root) = (&first.nodes[0], &second.nodes[0], first.root.as_str());
-    let tester = activate(a, root, &second, "second");
+    let tester = second.token.clone();
     let written = write_during(a, root, || drop(replication_put(a, root, "primary/demote", &json!({}))));
     replication_put(b, &tester, "secondary/promote", &json!({}));
     wait_for_role(b, "primary");
@@ -469,9 +393,9 @@ fn swapping_roles_under_load_loses_no_acknowledged_write() {
 #[test]
 fn writes_wait_until_a_planned_switch_of_sites_is_complete() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [first, second] = Set::new(folder.path()).secondary("second").start();
     let (a, b, root) = (&first.nodes[0], &second.nodes[0], first.root.as_str());
-    let tester = activate(a, root, &second, "second");
+    let tester = second.token.clone();
     replication_put(a, root, "primary/demote", &json!({}));
     wait_for_role(a, "secondary");
     std::thread::scope(|scope| {
@@ -515,9 +439,8 @@ fn both_sides_report_their_state_and_a_promotion_reports_possible_losses() {
         "replication_primary_canary_age_ms",
     ];
     let folder = tempfile::tempdir().unwrap();
-    let (mut first, second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
-    let root = first.root.clone();
-    let tester = activate(&first.nodes[0], &root, &second, "second");
+    let [mut first, second] = Set::new(folder.path()).secondary("second").start();
+    let tester = second.token.clone();
     let b = &second.nodes[0];
     wait_until_equal(&first.nodes[0], b);
     wait_until("the secondary is up to date", TIMEOUT, || status(b)["lag_seconds"] == 0.0);

@@ -5,13 +5,14 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::cluster::Cluster;
-use super::dr::{self, DR};
 use super::histories::copy_folder;
-use super::node::{Node, wait_until};
-use super::roles::{API, TIMEOUT, activate, put, read, start_primary, status};
+use super::roles::{TIMEOUT, put, read};
 use super::sites::{DIVERGENCE, diverged};
 use super::sync_replication::put_eventually;
+use coffer_testkit::cluster::dr::DR;
+use coffer_testkit::cluster::performance::{API, activate, start_primary, status};
+use coffer_testkit::cluster::{Cluster, Node, dr};
+use coffer_testkit::wait_until;
 
 /// Runs `writes`, then stops the secondary and restarts the primary from its state before them.
 fn lose(folder: &Path, primary: &mut Cluster, secondary: &mut Cluster, writes: impl FnOnce(&Node, &Node)) {

@@ -8,13 +8,14 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
-use crate::database::{new_user, set_up};
-use crate::dr;
-use crate::node::{Node, wait_until};
-use crate::roles::{TIMEOUT, activate, replication_put, start_primary, status, wait_for_role, wait_for_streaming};
+use crate::dr::promote;
+use crate::roles::TIMEOUT;
 use coffer_testkit::Postgres;
+use coffer_testkit::cluster::database::{new_user, set_up};
+use coffer_testkit::cluster::performance::{activate, replication_put, start_primary, status, wait_for_role, wait_for_streaming};
+use coffer_testkit::cluster::{Cluster, Node, Set, dr};
 use coffer_testkit::slapd::Slapd;
+use coffer_testkit::wait_until;
 
 const DATABASE: &str = "database/config/pg";
 const LAST: &str = "last_scheduled_rotation";
@@ -122,7 +123,7 @@ fn connect(node: &Node, root: &str, server: &Postgres) -> LossyProxy {
 
 #[test]
 fn the_next_active_node_completes_a_rotation_in_postgresql() {
-    let (Some(server), folder) = (Postgres::start(), tempfile::tempdir().unwrap()) else { return };
+    let (server, folder) = (Postgres::start(), tempfile::tempdir().unwrap());
     let mut cluster = Cluster::start(folder.path(), "rotation", 3);
     let proxy = connect(cluster.active(), &cluster.root, &server);
     check_failovers(&mut cluster, &proxy, DATABASE);
@@ -132,7 +133,7 @@ fn the_next_active_node_completes_a_rotation_in_postgresql() {
 }
 
 fn check_directory(mount: &str, config: &str) {
-    let (Some(server), folder) = (Slapd::start(), tempfile::tempdir().unwrap()) else { return };
+    let (server, folder) = (Slapd::start(), tempfile::tempdir().unwrap());
     let (mut cluster, proxy) = (Cluster::start(folder.path(), "rotation", 3), LossyProxy::to(server.port, ["userPassword", ""]));
     let (node, root, url) = (cluster.active(), &cluster.root, format!("ldap://127.0.0.1:{}", proxy.port));
     node.put_ok("sys/namespaces/team", root, &json!({}));
@@ -161,10 +162,10 @@ fn the_next_active_node_completes_a_rotation_of_the_ldap_method() {
 
 #[test]
 fn a_rotation_waits_for_a_secondary_which_completes_it_after_its_promotion() {
-    let (Some(server), folder) = (Postgres::start(), tempfile::tempdir().unwrap()) else { return };
-    let (mut first, mut second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let (server, folder) = (Postgres::start(), tempfile::tempdir().unwrap());
+    let [mut first, mut second] = Set::new(folder.path()).secondary("second").start();
     let (primary, root) = (&first.nodes[0], first.root.as_str());
-    let (proxy, tester) = (connect(primary, root, &server), activate(primary, root, &second, "second"));
+    let (proxy, tester) = (connect(primary, root, &server), second.token.clone());
     second.nodes[0].kill();
     primary.put_ok(DATABASE, root, &json!({ "rotation_period": 5 }));
     wait_until_postponed(primary, root);
@@ -194,7 +195,7 @@ fn a_rotation_waits_for_a_secondary_which_completes_it_after_its_promotion() {
 
 #[test]
 fn a_filtered_secondary_uses_rotated_passwords_and_a_strict_primary_reports_its_delay() {
-    let (Some(server), folder) = (Postgres::start(), tempfile::tempdir().unwrap()) else { return };
+    let (server, folder) = (Postgres::start(), tempfile::tempdir().unwrap());
     let (first, [edge, mut full]) = (start_primary(folder.path()), ["edge", "full"].map(|name| Cluster::start(folder.path(), name, 1)));
     let (primary, root) = (first.active(), first.root.as_str());
     let _proxy = connect(primary, root, &server);
@@ -215,14 +216,14 @@ fn a_filtered_secondary_uses_rotated_passwords_and_a_strict_primary_reports_its_
 
 #[test]
 fn a_promoted_dr_secondary_completes_a_rotation_and_a_restored_cluster_reports_its_stale_password() {
-    let (Some(server), folder) = (Postgres::start(), tempfile::tempdir().unwrap()) else { return };
+    let (server, folder) = (Postgres::start(), tempfile::tempdir().unwrap());
     let [mut first, second] = ["first", "second"].map(|name| Cluster::start(folder.path(), name, 1));
     let (root, node, backup) = (&first.root.clone(), &second.nodes[0], folder.path().join("backup").display().to_string());
     let proxy = connect(first.active(), root, &server);
     dr::add_dr_secondary(first.active(), root, &second, "copy");
     proxy.lose(Lost::Response, || drop(first.active().put_ok(DATABASE, root, &json!({ "rotation_period": 5 }))));
     first.nodes[0].kill();
-    dr::promote(node, &first.keys);
+    promote(node, &first.keys);
     wait_for_rotation(node, root, DATABASE);
 
     let snapshot = |command| {

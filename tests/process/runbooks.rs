@@ -6,12 +6,13 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::cluster::Cluster;
 use super::follow::{CommandTarget, follow};
 use super::load::{Load, check_all};
-use super::node::{Node, free_ports, wait_until};
 use super::operation::CertificateAuthority;
-use super::roles::{TIMEOUT, activate, put, read, start_primary, status, wait_for_role, wait_for_streaming, wait_until_equal};
+use super::roles::{TIMEOUT, put, read};
+use coffer_testkit::cluster::performance::{activate, start_primary, status, wait_for_role, wait_for_streaming, wait_until_equal};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::{free_ports, wait_until};
 
 /// Certificate authority of the second site.
 const CA_FILE: &str = "ca.pem";
@@ -217,7 +218,7 @@ fn a_backup_restores_an_earlier_state_and_a_lost_cluster() {
     clusters[0].nodes.iter_mut().for_each(replace_machine);
     let mut new = Node::new(folder.path(), "second", "second", free_ports(), &[]);
     new.start();
-    clusters.push(Cluster { nodes: vec![new], keys: Vec::new(), root: String::new() });
+    clusters.push(Cluster::of(vec![new], Vec::new(), String::new()));
     targets.insert("new", CommandTarget { cluster: 1, node: 0, token: root.clone(), ..CommandTarget::default() });
     follow("Into a new cluster", &mut clusters, &keys, &targets, |_, _| {});
     assert_eq!(read(clusters[1].active(), &root, "old").as_deref(), Some("old"));

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::wait_until;
-use super::roles::activation_token;
+use coffer_testkit::cluster::Cluster;
+use coffer_testkit::cluster::performance::activation_token;
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ENABLE: &str = "sys/replication/performance/secondary/enable";

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{ApiResponse, Node, wait_until};
-use super::roles::{activate, start_primary, wait_until_equal};
+use coffer_testkit::cluster::performance::wait_until_equal;
+use coffer_testkit::cluster::{ApiResponse, Cluster, Node, Set};
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -87,8 +87,7 @@ fn keys_created(node: &Node) -> String {
 #[test]
 fn a_rekey_names_secondaries_that_still_have_the_previous_keys() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, mut second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
-    activate(&first.nodes[0], &first.root, &second, "second");
+    let [first, mut second] = Set::new(folder.path()).secondary("second").start();
     let (node, root) = (&first.nodes[0], first.root.as_str());
     let new_keys = |done: &Value| -> Vec<String> {
         done["keys_base64"].as_array().unwrap().iter().map(|key| key.as_str().unwrap().to_owned()).collect()

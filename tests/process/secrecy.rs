@@ -4,8 +4,8 @@ use std::fs;
 
 use serde_json::json;
 
-use super::cluster::Cluster;
 use super::plaintext_scanner::PlaintextScanner;
+use coffer_testkit::cluster::Cluster;
 
 const CANARY: &str = "canary-7f3a9c51d2e8";
 

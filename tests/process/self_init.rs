@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::{free_ports, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const PASSWORD: &str = "Xq7vTn2kLp9w";

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 
-use super::cluster::Cluster;
-use super::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::{free_ports, wait_until};
 
 /// Creates a self-signed certificate. Returns certificate and key.
 fn self_signed() -> (String, String) {

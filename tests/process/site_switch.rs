@@ -1,13 +1,13 @@
 //! Planned switch of two sites in a browser: the checklist of each cluster leads to the next step, until the switch is complete.
 
 use super::browser::Browser;
-use super::node::Node;
 use super::page::{picture, sign_in};
 use super::replication::start_pair;
+use coffer_testkit::cluster::Node;
 
 #[test]
 fn the_checklists_lead_through_a_planned_switch() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let pair = start_pair(1);
     let (old, new) = (pair.primary.active(), pair.secondary.active());
     let open = |node: &Node, path: &str| browser.open(&format!("http://127.0.0.1:{}/ui/{path}", node.port));

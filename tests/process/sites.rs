@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
-use super::roles::{
-    API, TIMEOUT, activate, activation_token, put, read, replication_put, start_primary, status, wait_for_role, wait_for_streaming,
-    wait_until_equal,
+use super::roles::{TIMEOUT, put, read};
+use coffer_testkit::cluster::performance::{
+    API, activate, activation_token, replication_put, start_primary, status, wait_for_role, wait_for_streaming, wait_until_equal,
 };
+use coffer_testkit::cluster::{Cluster, Node, Set};
+use coffer_testkit::wait_until;
 
 pub(super) const DIVERGENCE: &str = "sys/replication/performance/divergence";
 
@@ -104,9 +104,9 @@ fn diverged_writes_of_a_replaced_primary_are_reported_exported_and_handed_over()
 #[test]
 fn a_planned_switch_leaves_no_diverged_writes() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [first, second] = Set::new(folder.path()).secondary("second").start();
     let (a, b, root) = (&first.nodes[0], &second.nodes[0], first.root.as_str());
-    let tester = activate(a, root, &second, "second");
+    let tester = second.token.clone();
     wait_until_equal(a, b);
     replication_put(a, root, "primary/demote", &json!({}));
     wait_for_role(a, "secondary");

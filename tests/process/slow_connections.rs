@@ -5,8 +5,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const GET: &[u8] = b"GET /v1/sys/health HTTP/1.1\r\nHost: x\r\n\r\n";

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
 use super::load::StopOnDrop;
-use super::node::{Node, free_ports, wait_for_count, wait_until};
-use super::roles::{activate, replication_put, start_primary, wait_until_equal};
+use coffer_testkit::cluster::performance::{activate, replication_put, start_primary, wait_until_equal};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::{free_ports, wait_for_count, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -9,16 +9,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, free_ports, wait_until};
 use super::replication::start_pair;
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::{free_ports, require_programs, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Reports whether the calling test runs: see [`coffer_testkit::require`].
-fn is_installed(program: &str, package: &str) -> bool {
-    coffer_testkit::require("ssh", &format!("apt-get install {package}"), Path::new(program).exists().then_some(())).is_some()
-}
 
 fn run(program: &str, args: &[&str]) -> (bool, String) {
     let output = Command::new(program).args(args).stdin(Stdio::null()).output().unwrap();
@@ -44,9 +39,7 @@ fn issue(node: &Node, root: &str, path: &str, (folder, name): (&Path, &str), bod
 
 #[test]
 fn openssh_reads_certificates_of_all_ca_key_types() {
-    if !is_installed("/usr/bin/ssh-keygen", "openssh-client") {
-        return;
-    }
+    require_programs("ssh", ["ssh-keygen"]);
     let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(folder.path(), "primary", 1);
     let (node, root) = (cluster.active(), cluster.root.clone());
@@ -129,9 +122,7 @@ impl Drop for Server {
 
 #[test]
 fn server_and_users_authenticate_with_certificates_only() {
-    if !is_installed("/usr/sbin/sshd", "openssh-server") || !is_installed("/usr/bin/ssh", "openssh-client") {
-        return;
-    }
+    require_programs("ssh", ["sshd", "ssh"]);
     let temporary = tempfile::tempdir().unwrap();
     let folder = temporary.path();
     let cluster = Cluster::start(folder, "primary", 1);
@@ -192,9 +183,7 @@ exec "$COFFER" write -field=username ssh/verify otp="$password"
 
 #[test]
 fn a_one_time_password_is_entered_by_sshpass_or_printed() {
-    if !is_installed("/usr/bin/ssh", "openssh-client") {
-        return;
-    }
+    require_programs("ssh", ["ssh", "sshpass"]);
     let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(folder.path(), "primary", 1);
     let (node, root) = (cluster.active(), cluster.root.clone());
@@ -212,10 +201,8 @@ fn a_one_time_password_is_entered_by_sshpass_or_printed() {
     assert!(code == 4 && output.contains("Port=2222 joe@127.0.0.1 -F none uptime\n"), "{output}");
     let otp = output.lines().find_map(|line| line.rsplit_once("yourself: ")).map(|(_, otp)| otp).unwrap();
     assert_eq!(node.put_ok("ssh/verify", "", &json!({ "otp": otp }))["data"]["username"], "joe");
-    if is_installed("/usr/bin/sshpass", "sshpass") {
-        let (code, output) = log_in(&format!("{}:/usr/bin", programs.display()));
-        assert!(code == 0 && output.ends_with("joe"), "{code} {output}");
-    }
+    let (code, output) = log_in(&format!("{}:/usr/bin", programs.display()));
+    assert!(code == 0 && output.ends_with("joe"), "{code} {output}");
 }
 
 #[test]

@@ -3,11 +3,12 @@
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
-use super::roles::{TIMEOUT, activation_token, put, replication_put, start_primary, status, wait_for_login};
+use super::roles::{TIMEOUT, put};
 use super::switchover::{replication, switch_over, wait_until_healthy};
 use super::sync_replication::{CONFIG, check, put_eventually};
+use coffer_testkit::cluster::performance::{activation_token, replication_put, start_primary, status, wait_for_login};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::wait_until;
 
 #[test]
 fn no_node_of_a_secondary_serves_data_beyond_its_limit() {

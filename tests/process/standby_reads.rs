@@ -7,8 +7,8 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::wait_until;
 
 const SERVED: &str = "coffer_standby_reads_total";
 

@@ -3,11 +3,11 @@
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::dr;
 use super::load::{Load, check_all};
-use super::node::{Node, wait_until};
-use super::roles::{API, TIMEOUT, activate, put, read, start_primary, status, wait_until_equal};
+use super::roles::{TIMEOUT, put, read};
+use coffer_testkit::cluster::performance::{status, wait_until_equal};
+use coffer_testkit::cluster::{Node, Set, dr};
+use coffer_testkit::wait_until;
 
 pub(super) fn replication(node: &Node, token: &str, args: &[&str]) -> (i32, String) {
     node.coffer(&[&["replication"], args].concat(), &[("VAULT_TOKEN", token)])
@@ -28,14 +28,16 @@ pub(super) fn wait_until_healthy(node: &Node, token: &str, kind: &str, count: us
     set["primary"].as_str().unwrap().to_owned()
 }
 
-/// On a busy machine, the target may be too slow. Then the primary keeps its role, and the switchover is repeated.
+/// On a busy machine, the target may be too slow: the primary keeps its role, or the call returns before the target has confirmed its
+/// takeover. The command is idempotent, so it is repeated until it succeeds.
 pub(super) fn switch_over(node: &Node, token: &str, flags: &[&str]) -> String {
     let mut output = String::new();
     wait_until("the switchover succeeds", TIMEOUT, || {
         let code;
         (code, output) = replication(node, token, &[&["switchover"], flags].concat());
         let is_unchanged = output.contains("is still the primary") || output.contains("Nothing was changed");
-        assert!(code == 0 || is_unchanged, "{output}");
+        let is_pending = output.contains("committed, but not confirmed");
+        assert!(code == 0 || is_unchanged || is_pending, "{output}");
         code == 0
     });
     output
@@ -50,13 +52,10 @@ fn check_refusal(node: &Node, token: &str, to: &str, reason: &str) {
 #[test]
 fn clients_of_all_sites_get_no_error_and_lose_no_write() {
     let folder = tempfile::tempdir().unwrap();
-    let first = start_primary(folder.path());
-    let (second, edge) = (Cluster::start(folder.path(), "second", 1), Cluster::start(folder.path(), "edge", 1));
-    let (a, b, c, at_a) = (&first.nodes[0], &second.nodes[0], &edge.nodes[0], first.root.clone());
-    a.put_ok("sys/mounts/payroll", &at_a, &json!({"type": "kv"}));
+    let [first, second, edge] = Set::new(folder.path()).secondary("second").filtered("edge", "payroll/").start();
+    let [a, b, c] = [&first, &second, &edge].map(|site| &site.nodes[0]);
+    let [at_a, at_b, at_c] = [&first, &second, &edge].map(|site| site.token.clone());
     a.put_ok("payroll/x", &at_a, &json!({"v": "x"}));
-    a.put_ok(&format!("{API}/primary/paths-filter/edge"), &at_a, &json!({"mode": "deny", "paths": "payroll/"}));
-    let (at_b, at_c) = (activate(a, &at_a, &second, "second"), activate(a, &at_a, &edge, "edge"));
     let first_id = wait_until_healthy(c, &at_c, "performance", 3);
     assert_eq!(topology(c, &at_c, "performance")["best_candidate"], "second");
 
@@ -87,9 +86,8 @@ fn clients_of_all_sites_get_no_error_and_lose_no_write() {
 #[test]
 fn a_switchover_to_a_site_that_is_away_changes_nothing() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, mut second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [first, mut second] = Set::new(folder.path()).secondary("second").start();
     let (a, root) = (&first.nodes[0], &first.root);
-    activate(a, root, &second, "second");
     wait_until_healthy(a, root, "performance", 2);
 
     second.nodes[0].signal(Signal::SIGSTOP);
@@ -105,11 +103,9 @@ fn a_switchover_to_a_site_that_is_away_changes_nothing() {
 #[test]
 fn a_dr_switchover_keeps_tokens_and_performance_secondaries() {
     let folder = tempfile::tempdir().unwrap();
-    let main = start_primary(folder.path());
-    let (copy, edge) = (Cluster::start(folder.path(), "copy", 1), Cluster::start(folder.path(), "edge", 1));
+    let [main, edge, copy] = Set::new(folder.path()).secondary("edge").dr_secondary("copy").start();
     let (a, b, c, root) = (&main.nodes[0], &copy.nodes[0], &edge.nodes[0], &main.root);
-    let at_c = activate(a, root, &edge, "edge");
-    dr::add_dr_secondary(a, root, &copy, "copy");
+    let at_c = edge.token.clone();
     let main_id = wait_until_healthy(b, root, "dr", 2);
     assert_eq!(b.put(&format!("{}/switchover", dr::DR), "hvs.invalid", &json!({"to": "copy"})).unwrap().0, 403);
     let copy_addr = format!(":{}", b.port + 1);

@@ -3,12 +3,13 @@
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::dr::{self, DR};
 use super::load::{Load, check_all};
-use super::node::{Node, wait_until};
-use super::roles::{API, TIMEOUT, activate, put, read, start_primary, status, wait_for_role};
+use super::roles::{TIMEOUT, put, read};
 use super::switchover::{switch_over, topology, wait_until_healthy};
+use coffer_testkit::cluster::dr::DR;
+use coffer_testkit::cluster::performance::{API, activate, start_primary, status, wait_for_role};
+use coffer_testkit::cluster::{Cluster, Node, Set};
+use coffer_testkit::wait_until;
 
 pub(super) const CONFIG: &str = "sys/replication/config";
 
@@ -37,10 +38,9 @@ fn set_durability(node: &Node, token: &str, level: &str) {
 #[test]
 fn a_strict_set_loses_no_write_with_its_primary() {
     let folder = tempfile::tempdir().unwrap();
-    let mut first = start_primary(folder.path());
-    let (second, mut third) = (Cluster::start(folder.path(), "second", 1), Cluster::start(folder.path(), "third", 1));
+    let [mut first, second, mut third] = Set::new(folder.path()).secondary("second").secondary("third").start();
     let (a, b, root) = (&first.nodes[0], &second.nodes[0], first.root.clone());
-    let (at_b, at_c) = (activate(a, &root, &second, "second"), activate(a, &root, &third, "third"));
+    let (at_b, at_c) = (second.token.clone(), third.token.clone());
     let first_id = wait_until_healthy(a, &root, "performance", 3);
     set_durability(b, &at_b, "sync-strict");
     assert_eq!(topology(b, &at_b, "performance")["durability"], "sync-strict");
@@ -108,11 +108,9 @@ fn an_unconfirmed_write_does_not_leave_the_primary() {
 #[test]
 fn tokens_and_revocations_survive_the_loss_of_their_site() {
     let folder = tempfile::tempdir().unwrap();
-    let mut main = start_primary(folder.path());
-    let (copy, edge) = (Cluster::start(folder.path(), "copy", 1), Cluster::start(folder.path(), "edge", 1));
+    let [mut main, edge, copy] = Set::new(folder.path()).secondary("edge").dr_secondary("copy").start();
     let (a, b, c, root) = (&main.nodes[0], &copy.nodes[0], &edge.nodes[0], main.root.clone());
-    let at_c = activate(a, &root, &edge, "edge");
-    dr::add_dr_secondary(a, &root, &copy, "copy");
+    let at_c = edge.token.clone();
     let main_id = wait_until_healthy(a, &root, "dr", 2);
     set_durability(a, &root, "sync-strict");
     let create = || a.put_ok("auth/token/create", &root, &json!({}))["auth"]["client_token"].as_str().unwrap().to_owned();
@@ -138,9 +136,9 @@ fn tokens_and_revocations_survive_the_loss_of_their_site() {
 #[test]
 fn keys_revocations_mounts_and_requests_get_more_than_async() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, mut second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [first, mut second] = Set::new(folder.path()).secondary("second").start();
     let (a, root) = (&first.nodes[0], first.root.as_str());
-    let at_b = activate(a, root, &second, "second");
+    let at_b = second.token.clone();
     a.put_ok("sys/namespaces/team", root, &json!({}));
     a.put_ok("team/sys/mounts/kv", root, &json!({"type": "kv"}));
     a.put_ok("sys/mounts/transit", root, &json!({"type": "transit"}));
@@ -171,9 +169,9 @@ fn keys_revocations_mounts_and_requests_get_more_than_async() {
 #[test]
 fn sync_survives_a_restore_and_continues_alone() {
     let folder = tempfile::tempdir().unwrap();
-    let (first, mut second) = (start_primary(folder.path()), Cluster::start(folder.path(), "second", 1));
+    let [first, mut second] = Set::new(folder.path()).secondary("second").start();
     let (a, root, file) = (&first.nodes[0], first.root.as_str(), folder.path().join("backup.snap"));
-    let at_b = activate(a, root, &second, "second");
+    let at_b = second.token.clone();
     let snapshot = |verb| {
         let (code, output) = a.coffer(&["operator", "raft", "snapshot", verb, file.to_str().unwrap()], &[("VAULT_TOKEN", root)]);
         assert_eq!(code, 0, "{output}");

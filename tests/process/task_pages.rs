@@ -5,16 +5,14 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::browser::Browser;
-use super::cluster::Cluster;
-use super::database;
-use super::node::{Node, free_ports, wait_until};
 use super::oidc::{self, Provider};
 use super::page::{first_run, picture, sign_in};
-use coffer_testkit::Postgres;
+use coffer_testkit::cluster::{Cluster, Node, database};
+use coffer_testkit::{Postgres, free_ports, wait_until};
 
 #[test]
 fn a_postgresql_role_generates_credentials_in_a_browser() {
-    let (Some(browser), Some(server)) = (Browser::start(), Postgres::start()) else { return };
+    let (browser, server) = (Browser::start(), Postgres::start());
     server.create_manager();
     let folder = tempfile::tempdir().unwrap();
     let mut node = Node::new(folder.path(), "database", "database-0", free_ports(), &[]);
@@ -48,7 +46,7 @@ fn a_postgresql_role_generates_credentials_in_a_browser() {
 
 #[test]
 fn a_developer_reads_one_secret_and_gets_one_credential() {
-    let (Some(browser), Some(server)) = (Browser::start(), Postgres::start()) else { return };
+    let (browser, server) = (Browser::start(), Postgres::start());
     server.create_manager();
     let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(folder.path(), "developer", 1);
@@ -87,7 +85,7 @@ fn a_developer_reads_one_secret_and_gets_one_credential() {
 
 #[test]
 fn a_team_logs_in_with_its_provider_in_its_namespace() {
-    let (Some(browser), Some(provider)) = (Browser::start(), Provider::start()) else { return };
+    let (browser, provider) = (Browser::start(), Provider::start());
     let folder = tempfile::tempdir().unwrap();
     let mut node = Node::new(folder.path(), "team", "team-0", free_ports(), &[]);
     node.start();

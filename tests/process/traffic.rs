@@ -9,11 +9,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
 use super::plaintext_scanner::PlaintextScanner;
 use super::relay::{Relay, tls_records};
-use super::roles::{activation_token, wait_for_role, wait_for_streaming};
+use coffer_testkit::cluster::performance::{activation_token, wait_for_role, wait_for_streaming};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Large enough to be visible in the byte count of every connection that carries it.

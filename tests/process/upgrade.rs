@@ -7,19 +7,19 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
 use super::follow::follow;
 use super::load::{Load, check_all};
 use super::move_out::Api;
-use super::node::{Node, wait_until};
 use super::replication::{Pair, start_pair_with};
-use super::roles::{status, wait_for_role, wait_for_streaming, wait_until_equal};
 use super::runbooks::by_role;
+use coffer_testkit::cluster::performance::{status, wait_for_role, wait_for_streaming, wait_until_equal};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub fn released() -> Option<PathBuf> {
-    coffer_testkit::require("released", "make upgrade-test", std::env::var_os("COFFER_RELEASED").map(PathBuf::from))
+pub fn released() -> PathBuf {
+    coffer_testkit::require("released", std::env::var_os("COFFER_RELEASED").map(PathBuf::from))
 }
 
 /// Objects of a client, created at one time: token, lease, secrets, keys.
@@ -122,7 +122,7 @@ fn make_each_node_active(cluster: &Cluster, operator: &str, stage: &str) -> Vec<
 
 #[test]
 fn clusters_of_a_release_are_upgraded_node_by_node_under_load() {
-    let Some(released) = released() else { return };
+    let released = released();
     let pair = start_pair_with(3, |node| node.program.clone_from(&released));
     let Pair { primary, secondary, tester, .. } = pair;
     let (keys, operators) = (primary.keys.clone(), [primary.root.clone(), tester]);
@@ -166,7 +166,7 @@ fn clusters_of_a_release_are_upgraded_node_by_node_under_load() {
 /// An earlier version would grant the access without approval.
 #[test]
 fn control_groups_are_refused_until_the_secondary_is_upgraded() {
-    let Some(released) = released() else { return };
+    let released = released();
     let mut pair = start_pair_with(1, |node| node.program.clone_from(&released));
     let (keys, root, port) = (pair.primary.keys.clone(), pair.primary.root.clone(), pair.primary.nodes[0].port);
     let factor = r#"factor "f" { identity { group_names = ["g"] approvals = 1 } }"#;
@@ -186,7 +186,7 @@ fn control_groups_are_refused_until_the_secondary_is_upgraded() {
 /// The documentation advises against this order, but it works as long as the roles don't change.
 #[test]
 fn a_primary_may_be_newer_than_its_secondary() {
-    let Some(released) = released() else { return };
+    let released = released();
     let pair = start_pair_with(1, |node| node.program.clone_from(&released));
     let Pair { primary, secondary, tester, .. } = pair;
     let (keys, operators) = (primary.keys.clone(), [primary.root.clone(), tester]);
@@ -216,7 +216,7 @@ fn a_primary_may_be_newer_than_its_secondary() {
 /// As long as no data exists that the old program doesn't support.
 #[test]
 fn a_node_can_return_to_the_old_program() {
-    let Some(released) = released() else { return };
+    let released = released();
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start_with(folder.path(), "back", 1, |node| node.program.clone_from(&released));
     let (keys, root) = (cluster.keys.clone(), cluster.root.clone());

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
-use super::node::{Node, wait_until};
-use super::roles::{activation_token, add_tester, replication_put, wait_for_login, wait_for_role};
+use coffer_testkit::cluster::performance::{activation_token, add_tester, replication_put, wait_for_login, wait_for_role};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

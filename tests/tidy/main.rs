@@ -1,6 +1,8 @@
 //! House rules for the code: dependencies between layers, file headers and sizes, documentation links, planted bugs.
 
 mod core_folders;
+mod every_test_runs;
+mod fault_injection;
 mod performance_page;
 #[path = "../../proto/sum.rs"]
 mod sum;
@@ -276,17 +278,6 @@ fn documentation_links_are_valid() {
         }
     }
     assert!(violations.is_empty(), "broken links:\n{}", violations.join("\n"));
-}
-
-/// Checks the binary that these tests were built with: texts of the feature `chaos` must not be in a default build.
-#[test]
-fn default_builds_contain_no_fault_injection() {
-    let binary = fs::read(env!("CARGO_BIN_EXE_coffer")).expect("the binary was built");
-    for word in ["fault injection is enabled", "COFFER_FAILPOINTS", "chaos.sock", "log-sync.before"] {
-        let (first, word) = (word.as_bytes()[0], word.as_bytes());
-        let exists = binary.iter().enumerate().any(|(at, byte)| *byte == first && binary[at..].starts_with(word));
-        assert_eq!(exists, cfg!(feature = "chaos"), "{:?}", String::from_utf8_lossy(word));
-    }
 }
 
 /// Code changes that affect a planted bug must update its patch.

@@ -10,11 +10,12 @@ const BINARY_VARIABLE: &str = "COFFER_BENCH_COFFER";
 
 /// Returns the path of the binary.
 pub fn binary() -> PathBuf {
-    std::env::var_os(BINARY_VARIABLE).map_or_else(|| env!("CARGO_BIN_EXE_coffer").into(), PathBuf::from)
+    let configured = std::env::var_os(BINARY_VARIABLE).and_then(|path| std::path::absolute(path).ok());
+    configured.unwrap_or_else(coffer_testkit::cluster::program)
 }
 
 pub fn program() -> Program {
-    Program { system: System::Coffer, binary: binary(), lines: "disable_mlock = true\n".into() }
+    Program { system: System::Coffer, binary: binary(), lines: String::new() }
 }
 
 /// Starts a cluster and prepares it for the load.
@@ -27,6 +28,6 @@ pub fn start(config: &ClusterConfig) -> anyhow::Result<VaultCluster> {
 
 /// Returns the version of the binary.
 pub fn version() -> anyhow::Result<String> {
-    let version = super::server::first_line_of(&binary(), &["version"])?;
+    let version = super::programs::first_line_of(&binary(), &["version"])?;
     Ok(std::env::var_os(BINARY_VARIABLE).map_or(version.clone(), |path| format!("{version}, NOT built here: {}", path.display())))
 }

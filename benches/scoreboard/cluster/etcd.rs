@@ -4,14 +4,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use coffer_testkit::cluster::Process;
+use coffer_testkit::free_ports;
 use serde_json::Value;
 
-use super::server::{Server, free_ports};
 use super::{Cluster, ClusterConfig, LONG, NODES, System, wait_for};
 use crate::load::plan::Target;
 
 pub struct EtcdCluster {
-    servers: Vec<Server>,
+    binary: PathBuf,
+    /// Process and arguments of each node.
+    servers: Vec<(Process, Vec<String>)>,
     addresses: Vec<String>,
 }
 
@@ -20,7 +23,7 @@ pub struct EtcdCluster {
 /// # Errors
 /// If it is not installed. The error contains instructions.
 pub fn binary() -> anyhow::Result<PathBuf> {
-    super::server::program("COFFER_BENCH_ETCD", "etcd")
+    super::programs::program("COFFER_BENCH_ETCD", "etcd")
 }
 
 /// Returns the version of the binary.
@@ -28,7 +31,7 @@ pub fn binary() -> anyhow::Result<PathBuf> {
 /// # Errors
 /// If it cannot be run.
 pub fn version(binary: &Path) -> anyhow::Result<String> {
-    super::server::first_line_of(binary, &["--version"])
+    super::programs::first_line_of(binary, &["--version"])
 }
 
 /// Starts a cluster.
@@ -37,13 +40,13 @@ pub fn version(binary: &Path) -> anyhow::Result<String> {
 /// If a node does not start, or no leader is elected.
 pub fn start(binary: &Path, config: &ClusterConfig) -> anyhow::Result<EtcdCluster> {
     fs::create_dir_all(&config.folder)?;
-    let ports = free_ports(2 * NODES as usize)?;
+    let ports: Vec<u16> = (0..NODES).map(|_| free_ports()).collect();
     let name = |node: usize| format!("{}{}", config.name, node + 1);
     let peers: Vec<String> =
-        ports.chunks(2).enumerate().map(|(node, pair)| format!("{}=https://127.0.0.1:{}", name(node), pair[1])).collect();
+        ports.iter().enumerate().map(|(node, port)| format!("{}=https://127.0.0.1:{}", name(node), port + 1)).collect();
     let (mut servers, mut addresses) = (Vec::new(), Vec::new());
-    for (node, pair) in ports.chunks(2).enumerate() {
-        let (client, peer) = (format!("http://127.0.0.1:{}", pair[0]), format!("https://127.0.0.1:{}", pair[1]));
+    for (node, port) in ports.iter().enumerate() {
+        let (client, peer) = (format!("http://127.0.0.1:{port}"), format!("https://127.0.0.1:{}", port + 1));
         let folder = config.folder.join(name(node));
         let arguments: Vec<String> = [
             ("--name", name(node)),
@@ -62,10 +65,10 @@ pub fn start(binary: &Path, config: &ClusterConfig) -> anyhow::Result<EtcdCluste
         // TLS between nodes, like the other systems.
         .chain(["--peer-auto-tls".to_owned()])
         .collect();
-        servers.push(Server::new(&name(node), binary, arguments, config.folder.join(format!("{}.log", name(node)))));
-        addresses.push(format!("127.0.0.1:{}", pair[0]));
+        servers.push((Process::new(folder.with_extension("log")), arguments));
+        addresses.push(format!("127.0.0.1:{port}"));
     }
-    let mut cluster = EtcdCluster { servers, addresses };
+    let mut cluster = EtcdCluster { binary: binary.into(), servers, addresses };
     cluster.restart()?;
     Ok(cluster)
 }
@@ -89,11 +92,11 @@ impl Cluster for EtcdCluster {
     fn system(&self) -> System {
         System::Etcd
     }
-    fn servers(&self) -> &[Server] {
-        &self.servers
+    fn servers(&self) -> Vec<&Process> {
+        self.servers.iter().map(|(process, _)| process).collect()
     }
-    fn servers_mut(&mut self) -> &mut [Server] {
-        &mut self.servers
+    fn servers_mut(&mut self) -> Vec<&mut Process> {
+        self.servers.iter_mut().map(|(process, _)| process).collect()
     }
     fn target(&self) -> anyhow::Result<Target> {
         let address = wait_for("a leader of etcd", LONG, || self.leader())?;
@@ -103,9 +106,10 @@ impl Cluster for EtcdCluster {
         self.addresses.iter().map(|address| Target::Etcd { address: address.clone() }).collect()
     }
     fn restart(&mut self) -> anyhow::Result<()> {
-        for server in &mut self.servers {
-            server.start()?;
+        for (process, arguments) in self.servers.iter_mut().filter(|(process, _)| process.pid().is_none()) {
+            let mut command = process.command(&self.binary);
+            process.start(command.args(arguments));
         }
-        self.target().map(|_| ()).with_context(|| self.servers[0].log_tail())
+        self.target().map(|_| ()).with_context(|| self.servers[0].0.log_tail())
     }
 }

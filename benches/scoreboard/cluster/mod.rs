@@ -9,18 +9,19 @@ pub mod coffer;
 pub mod etcd;
 pub mod openbao;
 pub mod pair;
-pub mod server;
+pub mod programs;
 pub mod vault;
-pub mod vault_api;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context;
+use coffer_testkit::cluster::Process;
+pub use coffer_testkit::wait_for;
+use nix::sys::signal::Signal;
 
 use crate::load::plan::Target;
-use server::Server;
 
 /// Number of nodes per cluster.
 pub const NODES: u32 = 3;
@@ -84,8 +85,8 @@ pub struct Checkpoints {
 /// A running cluster.
 pub trait Cluster {
     fn system(&self) -> System;
-    fn servers(&self) -> &[Server];
-    fn servers_mut(&mut self) -> &mut [Server];
+    fn servers(&self) -> Vec<&Process>;
+    fn servers_mut(&mut self) -> Vec<&mut Process>;
     /// Returns the address of the active node, with a token, for writes.
     ///
     /// # Errors
@@ -119,13 +120,14 @@ pub trait Cluster {
     /// If it does not accept writes within [`LONG`].
     fn restart(&mut self) -> anyhow::Result<()>;
 
-    /// Kills all nodes with SIGKILL at nearly the same time.
+    /// Kills all nodes with SIGKILL at nearly the same time. An instrumented binary gets SIGTERM, because it writes its profile at exit.
     fn kill(&mut self) {
-        for server in self.servers_mut() {
-            server.signal_kill();
+        let signal = if std::env::var_os("LLVM_PROFILE_FILE").is_some() { Signal::SIGTERM } else { Signal::SIGKILL };
+        for server in self.servers() {
+            server.signal(signal);
         }
         for server in self.servers_mut() {
-            server.reap();
+            server.wait();
         }
     }
     /// Returns the system's own counters by name, summed over all nodes.
@@ -146,21 +148,6 @@ pub trait Cluster {
     }
     /// Process ids of running nodes.
     fn pids(&self) -> Vec<u32> {
-        self.servers().iter().filter_map(Server::pid).collect()
-    }
-}
-
-/// Polls `poll` until it returns a value.
-///
-/// # Errors
-/// After `limit`. The error contains `what`.
-pub fn wait_for<T>(what: &str, limit: Duration, mut poll: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
-    let start = Instant::now();
-    loop {
-        if let Some(value) = poll() {
-            return Ok(value);
-        }
-        anyhow::ensure!(start.elapsed() < limit, "waited {limit:?} for {what}");
-        std::thread::sleep(Duration::from_millis(20));
+        self.servers().into_iter().filter_map(Process::pid).collect()
     }
 }

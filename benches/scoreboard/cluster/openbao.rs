@@ -10,7 +10,7 @@ use super::{ClusterConfig, System};
 /// # Errors
 /// If it is not installed. The error contains instructions.
 pub fn binary() -> anyhow::Result<PathBuf> {
-    super::server::program("COFFER_BENCH_OPENBAO", "bao")
+    super::programs::program("COFFER_BENCH_OPENBAO", "bao")
 }
 
 /// Starts a cluster and prepares it for the load.
@@ -30,5 +30,5 @@ pub fn start(binary: &Path, config: &ClusterConfig) -> anyhow::Result<VaultClust
 /// # Errors
 /// If it cannot be run.
 pub fn version(binary: &Path) -> anyhow::Result<String> {
-    super::server::first_line_of(binary, &["version"])
+    super::programs::first_line_of(binary, &["version"])
 }

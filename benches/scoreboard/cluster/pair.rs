@@ -6,17 +6,13 @@
 use std::time::Duration;
 
 use anyhow::Context;
+use coffer_testkit::cluster::{Client, performance};
 use serde_json::{Value, json};
 
 use super::vault::VaultCluster;
-use super::vault_api::VaultApi;
 use super::{ClusterConfig, LONG, coffer, wait_for};
-use crate::lag::status;
 use crate::stage::BenchContext;
 use crate::wan::Wan;
-
-const PERFORMANCE: &str = "sys/replication/performance";
-const USER: &str = "auth/userpass/users/bench";
 
 /// Two clusters, and the relay between them.
 pub struct Pair {
@@ -57,8 +53,8 @@ impl Pair {
             coffer::start(&ClusterConfig { folder, name: name.into(), audit: false, lines: lines.into(), nodes })
         };
         let (primary, mut secondary) = (cluster("primary", None)?, cluster("secondary", secondary_nodes)?);
-        let wan = Wan::start(&primary.cluster_addresses)?;
-        enable_primary(&primary, &wan.doors)?;
+        let wan = Wan::start(&primary.cluster_addresses())?;
+        enable_primary(&primary, &wan.doors);
         activate(&primary, &mut secondary, "bench")?;
         let pair = Self { primary, secondary, wan };
         pair.check_addresses()?;
@@ -68,7 +64,7 @@ impl Pair {
     /// Checks that the secondary knows only the relay's addresses.
     fn check_addresses(&self) -> anyhow::Result<()> {
         let addresses = wait_for("addresses of the primary", LONG, || {
-            let addresses = status::of(self.secondary.active().ok()?)["known_primary_cluster_addrs"].as_array()?.clone();
+            let addresses = performance::status(self.secondary.active().ok()?)["known_primary_cluster_addrs"].as_array()?.clone();
             (!addresses.is_empty()).then_some(addresses)
         })?;
         let is_relay = |addresses: &Value| {
@@ -83,8 +79,8 @@ impl Pair {
     /// # Errors
     /// If one of them has no active node.
     pub fn positions(&self) -> anyhow::Result<(u64, u64)> {
-        let last = status::of(self.primary.active()?)["last_performance_wal"].as_u64().context("the primary's position")?;
-        let has = status::of(self.secondary.active()?)["last_remote_wal"].as_u64().context("the secondary's position")?;
+        let last = performance::status(self.primary.active()?)["last_performance_wal"].as_u64().context("the primary's position")?;
+        let has = performance::status(self.secondary.active()?)["last_remote_wal"].as_u64().context("the secondary's position")?;
         Ok((last, has))
     }
 
@@ -104,7 +100,7 @@ impl Pair {
     /// # Errors
     /// If the data differs, or a cluster doesn't report its Merkle root.
     pub fn must_be_equal(&self) -> anyhow::Result<()> {
-        let root = |api| status::of(api)["merkle_root"].as_str().map(str::to_owned);
+        let root = |api| performance::status(api)["merkle_root"].as_str().map(str::to_owned);
         wait_for("equal hashes of all shared rows", LONG, || {
             let (primary_root, secondary_root) = (root(self.primary.active().ok()?)?, root(self.secondary.active().ok()?)?);
             (primary_root == secondary_root).then_some(())
@@ -114,48 +110,31 @@ impl Pair {
     /// Returns the number of streams that began with records, and of streams that began with a comparison, over all nodes of the primary
     /// since they started.
     pub fn streams(&self) -> (f64, f64) {
-        let counted = self.primary.apis.iter().map(streams_of);
+        let counted = self.primary.nodes.iter().map(|node| streams_of(node));
         counted.fold((0.0, 0.0), |(records, comparisons), of_one| (records + of_one.0, comparisons + of_one.1))
     }
 
     /// Returns the size of the records that the primary retains for its secondaries.
     pub fn retained_bytes(&self) -> Option<f64> {
-        self.primary.active().ok()?.metric("vault_logshipper_buffer_size", "")
+        self.primary.active().ok()?.metric("vault_logshipper_buffer_size")
     }
 }
 
-/// Creates a user, and enables replication. Secondaries connect to `addrs`, or else to the nodes.
-pub fn enable_primary(cluster: &VaultCluster, addrs: &[String]) -> anyhow::Result<()> {
-    let (root, primary) = (&cluster.root_token, cluster.active()?);
-    primary.must("POST", "sys/auth/userpass", root, &json!({"type": "userpass"}))?;
-    primary.must("POST", USER, root, &json!({"password": "bench", "policies": "bench"}))?;
-    primary.must("POST", &format!("{PERFORMANCE}/primary/enable"), root, &json!({ "primary_cluster_addr": addrs }))?;
-    wait_for("a primary", LONG, || (status::of(primary)["mode"] == "primary").then_some(()))
+/// Enables replication. Secondaries connect to `addrs`, or else to the nodes.
+pub fn enable_primary(cluster: &VaultCluster, addrs: &[String]) {
+    performance::enable_primary(cluster, &json!({ "primary_cluster_addr": addrs }));
 }
 
 /// Activates `secondary`, and logs in there, because tokens are local.
 pub fn activate(primary: &VaultCluster, secondary: &mut VaultCluster, id: &str) -> anyhow::Result<()> {
-    let response = wait_for("an activation token", LONG, || {
-        primary
-            .active()
-            .ok()?
-            .must("POST", &format!("{PERFORMANCE}/primary/secondary-token"), &primary.root_token, &json!({ "id": id }))
-            .ok()
-    })?;
-    let token = &response["wrap_info"]["token"];
-    secondary.active()?.must("POST", &format!("{PERFORMANCE}/secondary/enable"), &secondary.root_token, &json!({ "token": token }))?;
+    secondary.token = performance::activate(primary.active()?, &primary.root, secondary, id);
     // The secondary has adopted the primary's seal.
-    secondary.unseal_key.clone_from(&primary.unseal_key);
-    secondary.unseal()?;
-    let response = wait_for("a login on the secondary", LONG, || {
-        secondary.active().ok()?.must("POST", "auth/userpass/login/bench", "", &json!({"password": "bench"})).ok()
-    })?;
-    secondary.token = response["auth"]["client_token"].as_str().context("no token in the response")?.into();
+    secondary.keys.clone_from(&primary.keys);
     Ok(())
 }
 
 /// Returns the streams of one node, as [`Pair::streams`]. Zero if the node does not run.
-pub fn streams_of(node: &VaultApi) -> (f64, f64) {
-    let counted = |name: &str| node.metric(name, "").unwrap_or_default();
+pub fn streams_of(node: &Client) -> (f64, f64) {
+    let counted = |name: &str| node.metric(name).unwrap_or_default();
     (counted("vault_logshipper_streamWALs_guard_found"), counted("vault_logshipper_streamWALs_missing_guard"))
 }

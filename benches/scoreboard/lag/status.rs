@@ -5,20 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use serde_json::Value;
-
 use super::clock::now_ns;
 use super::samples::Lags;
-use crate::cluster::vault_api::VaultApi;
+use coffer_testkit::cluster::Client;
+use coffer_testkit::cluster::performance::status;
 
-const PATH: &str = "sys/replication/performance/status";
 /// Interval of status requests. Typical for monitoring, and without effect on the measurement.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// Returns the status of a node. `null` if it is not available.
-pub fn of(api: &VaultApi) -> Value {
-    api.call("GET", PATH, "", None).map(|(_, mut answer)| answer["data"].take()).unwrap_or_default()
-}
 
 /// Time of a response, and the reported lag in microseconds.
 type LagSample = (u64, u64);
@@ -43,13 +36,13 @@ pub struct LagReportError {
 
 impl StatusPoller {
     /// Starts polling.
-    pub fn begin(secondary: VaultApi) -> Self {
+    pub fn begin(secondary: Client) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let thread = std::thread::spawn(move || {
             let mut reported = Vec::new();
             while !stopped.load(Ordering::Relaxed) {
-                if let Some(seconds) = of(&secondary)["lag_seconds"].as_f64() {
+                if let Some(seconds) = status(&secondary)["lag_seconds"].as_f64() {
                     reported.push((now_ns(), (seconds * 1e6) as u64));
                 }
                 std::thread::sleep(POLL_INTERVAL);

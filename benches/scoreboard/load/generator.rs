@@ -6,7 +6,7 @@ use std::process::Stdio;
 use anyhow::Context;
 
 use super::plan::{Event, LoadModel, Outcome, Plan, Target, Work};
-use crate::cluster::server::tied;
+use coffer_testkit::cluster::tied;
 
 /// Runs `plan` in a separate process. Calls `on` when measuring starts and when it ends.
 ///

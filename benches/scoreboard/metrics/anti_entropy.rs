@@ -91,7 +91,7 @@ impl Bench<'_> {
     fn fill(&self, rows: u32) -> anyhow::Result<()> {
         self.stage.show_progress(&format!("write {rows} rows"));
         fill(self.pair.primary.target()?, FILLING, rows / 2, self.stage.settings.value_bytes)?;
-        self.pair.primary.active()?.must("POST", &format!("sys/mounts/{PLAIN}"), &self.pair.primary.root_token, &json!({"type": "kv"}))?;
+        self.pair.primary.active()?.must("POST", &format!("sys/mounts/{PLAIN}"), &self.pair.primary.root, &json!({"type": "kv"}))?;
         Ok(())
     }
 
@@ -99,7 +99,7 @@ impl Bench<'_> {
         self.stage.show_progress(&case(differing));
         self.pair.in_sync(CATCH_UP)?;
         self.pair.wan.cut()?;
-        let (active, root) = (self.pair.primary.active()?.clone(), self.pair.primary.root_token.clone());
+        let (active, root) = (self.pair.primary.active()?.clone(), self.pair.primary.root.clone());
         let value = json!({"value": "x".repeat(self.stage.settings.value_bytes)});
         let passing = format!("{PLAIN}/passing");
         active.must("PUT", &passing, &root, &value)?;
@@ -113,10 +113,10 @@ impl Bench<'_> {
         active.must("DELETE", &passing, &root, &json!({}))?;
         std::thread::sleep(GAUGE);
         wait_for("the records to be removed", LONG, || {
-            active.metric("vault_logshipper_buffer_length", "").is_some_and(|kept| kept <= 1.0).then_some(())
+            active.metric("vault_logshipper_buffer_length").is_some_and(|kept| kept <= 1.0).then_some(())
         })?;
 
-        let asked = || active.metric("coffer_replication_comparison_rounds_total", "").unwrap_or_default();
+        let asked = || active.metric("coffer_replication_comparison_rounds_total").unwrap_or_default();
         let (rounds, wire, pids) = (asked(), self.wire_bytes()?, self.pids());
         let (started, before) = (Instant::now(), Counters::of(&pids, None));
         self.pair.wan.hang_up()?;

@@ -5,7 +5,6 @@ use serde_json::json;
 
 use super::kv_write::clients;
 use crate::cluster::System;
-use crate::cluster::vault_api::VaultApi;
 use crate::load::plan::{LoadModel, RecordedValue, Work};
 use crate::metric::Metric;
 use crate::probe::Probe;
@@ -13,6 +12,7 @@ use crate::result::{CaseRun, MetricResult};
 use crate::rounds::interleaved;
 use crate::session::{Case, Session};
 use crate::stage::BenchContext;
+use coffer_testkit::cluster::Client;
 
 const SYSTEMS: [System; 2] = [System::Coffer, System::OpenBao];
 const CLIENTS: [u32; 2] = [1, 64];
@@ -83,7 +83,7 @@ fn turn(stage: &BenchContext, system: System) -> anyhow::Result<Vec<CaseRun>> {
 }
 
 /// Mounts `pki` with a root certificate.
-pub(super) fn create_authority(api: &VaultApi, root: &str) -> anyhow::Result<()> {
+pub(super) fn create_authority(api: &Client, root: &str) -> anyhow::Result<()> {
     api.must("POST", "sys/mounts/pki", root, &json!({"type": "pki", "config": {"max_lease_ttl": "87600h"}}))?;
     let authority = json!({"common_name": "Scoreboard Root", "key_type": "ec", "key_bits": 256, "ttl": "80000h"});
     api.must("POST", "pki/root/generate/internal", root, &authority)?;

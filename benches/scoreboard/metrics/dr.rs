@@ -12,11 +12,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::cluster::vault::VaultCluster;
-use crate::cluster::vault_api::VaultApi;
-use crate::cluster::{Cluster, ClusterConfig, LONG, System, coffer, wait_for};
+use crate::cluster::{Cluster, ClusterConfig, System, coffer, wait_for};
 use crate::counters::Counters;
 use crate::load::generator::generate;
 use crate::load::plan::{Event, LoadModel, Outcome};
@@ -25,8 +24,9 @@ use crate::probe::median;
 use crate::result::{CaseRun, Measurement, MetricResult, TableRow};
 use crate::rounds::{Rounds, interleaved};
 use crate::stage::BenchContext;
+use coffer_testkit::cluster::Client;
+use coffer_testkit::cluster::dr::{self, DR, status};
 
-const DR: &str = "sys/replication/dr";
 const CLIENTS: u32 = 64;
 /// Timeout for the first synchronization.
 const CATCH_UP: Duration = Duration::from_secs(300);
@@ -78,10 +78,6 @@ struct Bench<'s> {
     copy: VaultCluster,
 }
 
-fn status(api: &VaultApi) -> Value {
-    api.call("GET", &format!("{DR}/status"), "", None).map(|(_, mut response)| response["data"].take()).unwrap_or_default()
-}
-
 impl Bench<'_> {
     fn turn(&self) -> anyhow::Result<Vec<CaseRun>> {
         self.stage.show_progress(ALONE);
@@ -106,17 +102,15 @@ impl Bench<'_> {
 
     /// Makes the second cluster a DR secondary, and waits until it streams.
     fn link(&self) -> anyhow::Result<()> {
-        let root = &self.primary.root_token;
-        self.primary.active()?.must("POST", &format!("{DR}/primary/enable"), root, &json!({}))?;
-        let token = wait_for("an activation token", LONG, || {
-            let response = self.primary.active().ok()?.must("POST", &format!("{DR}/primary/secondary-token"), root, &json!({"id": "copy"}));
-            Some(response.ok()?["wrap_info"]["token"].clone())
-        })?;
+        let root = &self.primary.root;
+        let primary = self.primary.active()?;
+        dr::enable_primary(primary, root);
+        let token = dr::activation_token(primary, root, "copy");
         let copy = self.copy.active()?;
         // After the first round, the cluster has the primary's tokens.
         let body = json!({ "token": token, "skip_snapshot": true });
         let enable = |own: &String| copy.must("POST", &format!("{DR}/secondary/enable"), own, &body).ok();
-        [&self.copy.root_token, root].into_iter().find_map(enable).context("the cluster did not become a DR secondary")?;
+        [&self.copy.root, root].into_iter().find_map(enable).context("the cluster did not become a DR secondary")?;
         wait_for("a complete DR secondary", CATCH_UP, || {
             let link = &status(self.primary.active().ok()?)["secondaries"][0];
             (link["state"] == "stream-wals" && link["lag_records"] == 0).then_some(())
@@ -125,8 +119,8 @@ impl Bench<'_> {
 
     /// Makes both clusters independent again.
     fn unlink(&self) -> anyhow::Result<()> {
-        let root = &self.primary.root_token;
-        let copy = self.copy.apis.first().context("the cluster has nodes")?;
+        let root = &self.primary.root;
+        let copy = self.copy.nodes.first().context("the cluster has nodes")?;
         copy.must("POST", &format!("{DR}/secondary/disable"), "", &json!({ "dr_operation_token": root }))?;
         self.primary.active()?.must("POST", &format!("{DR}/primary/disable"), root, &json!({}))?;
         self.copy.active().map(|_| ())
@@ -157,7 +151,7 @@ struct LagPoller {
 }
 
 impl LagPoller {
-    fn begin(primary: VaultApi) -> Self {
+    fn begin(primary: Client) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let thread = std::thread::spawn(move || {

@@ -53,7 +53,7 @@ fn measure(stage: &BenchContext, pair: &mut Pair, round_trip_ms: u64, level: &st
     pair.in_sync(LONG)?;
     let primary = &pair.primary;
     wait_for(level, LONG, || {
-        primary.active().ok()?.must("POST", "sys/replication/config", &primary.root_token, &json!({ "durability": level })).ok()
+        primary.active().ok()?.must("POST", "sys/replication/config", &primary.root, &json!({ "durability": level })).ok()
     })?;
     let write = |clients| generate(&stage.write_plan(primary.target()?, LoadModel::Closed, clients), |_| Ok(()));
     let (one, many) = (write(1)?, write(CLIENTS)?);

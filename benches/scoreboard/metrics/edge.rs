@@ -7,12 +7,12 @@ use serde_json::json;
 use crate::cluster::pair::Pair;
 use crate::cluster::vault::MOUNT;
 use crate::cluster::{Cluster, LONG, System, wait_for};
-use crate::lag::status;
 use crate::load::generator::fill;
 use crate::metric::Metric;
 use crate::result::{CaseRun, MetricResult, TableRow};
 use crate::rounds::interleaved;
 use crate::stage::BenchContext;
+use coffer_testkit::cluster::performance;
 
 /// The line of the site: 1 Mbit/s, 300 ms for both ways.
 const ONE_WAY: Duration = Duration::from_millis(150);
@@ -72,12 +72,12 @@ struct Bench<'s> {
 
 impl Bench<'_> {
     fn prepare(&self) -> anyhow::Result<()> {
-        let (primary, root) = (self.pair.primary.active()?, &self.pair.primary.root_token);
+        let (primary, root) = (self.pair.primary.active()?, &self.pair.primary.root);
         primary.must("POST", &format!("sys/mounts/{BRANCH}"), root, &json!({"type": "kv"}))?;
         let filter = json!({"mode": "deny", "paths": [MOUNT]});
         primary.must("POST", "sys/replication/performance/primary/paths-filter/bench", root, &filter)?;
         wait_for("a filtered secondary", LONG, || {
-            let site = status::of(self.pair.secondary.active().ok()?);
+            let site = performance::status(self.pair.secondary.active().ok()?);
             (site["paths_filter"] == "deny" && site["state"] == "stream-wals").then_some(())
         })
     }
@@ -89,7 +89,7 @@ impl Bench<'_> {
         self.stage.show_progress("cut, and write on the primary");
         let comparisons = self.pair.streams().1;
         self.pair.wan.cut()?;
-        let (primary, root) = (self.pair.primary.active()?.clone(), self.pair.primary.root_token.clone());
+        let (primary, root) = (self.pair.primary.active()?.clone(), self.pair.primary.root.clone());
         let value = "x".repeat(self.stage.settings.value_bytes);
         for n in 0..SELECTED {
             primary.must("PUT", &format!("{BRANCH}/{n}"), &root, &json!({"value": value, "round": self.round}))?;

@@ -4,13 +4,13 @@ use crate::cluster::pair::{activate, enable_primary};
 use crate::cluster::vault::VaultCluster;
 use crate::cluster::{Cluster, ClusterConfig, LONG, System, coffer, wait_for};
 use crate::counters::Counters;
-use crate::lag::status;
 use crate::load::generator::generate;
 use crate::load::plan::{LoadModel, Plan};
 use crate::metric::Metric;
 use crate::result::{CaseRun, MetricResult};
 use crate::rounds::slowly;
 use crate::stage::BenchContext;
+use coffer_testkit::cluster::performance;
 
 const CLIENTS: [u32; 2] = [1, 64];
 const TOTAL: &str = "CPU-µs of the primary";
@@ -54,7 +54,7 @@ fn measure(stage: &BenchContext, counts: &[u32]) -> anyhow::Result<Vec<CaseRun>>
     for &count in counts {
         // A new primary, so that secondaries have no data to copy.
         let (primary, mut secondaries) = (start("primary")?, Vec::new());
-        enable_primary(&primary, &[])?;
+        enable_primary(&primary, &[]);
         for number in 1..=count {
             stage.show_progress(&format!("activate secondary {number} of {count}"));
             let name = format!("secondary-{number}");
@@ -80,7 +80,7 @@ fn measure(stage: &BenchContext, counts: &[u32]) -> anyhow::Result<Vec<CaseRun>>
 }
 
 fn wait_until_equal(primary: &VaultCluster, secondaries: &[VaultCluster]) -> anyhow::Result<()> {
-    let root = |cluster: &VaultCluster| status::of(&cluster.apis[0])["merkle_root"].as_str().map(str::to_owned);
+    let root = |cluster: &VaultCluster| performance::status(&cluster.nodes[0])["merkle_root"].as_str().map(str::to_owned);
     let mut expected = root(primary);
     secondaries.iter().try_for_each(|secondary| {
         wait_for("equal hashes of all shared rows", LONG, || {

@@ -80,9 +80,9 @@ fn measure(stage: &BenchContext, size: u32) -> anyhow::Result<CaseRun> {
     let mut cluster =
         coffer::start(&ClusterConfig { folder: folder.clone(), name: "growth".into(), nodes: Some(1), ..Default::default() })?;
     let api = cluster.active()?.clone();
-    create_authority(&api, &cluster.root_token)?;
+    create_authority(&api, &cluster.root)?;
     let role = json!({"allowed_domains": "example.com", "allow_subdomains": true, "key_type": "ec", "key_bits": 256, "ttl": "24h"});
-    api.must("POST", "pki/roles/stored", &cluster.root_token, &role)?;
+    api.must("POST", "pki/roles/stored", &cluster.root, &role)?;
 
     let began = Instant::now();
     stage.show_progress(&format!("{size} secrets"));

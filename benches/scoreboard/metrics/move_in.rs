@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 
-use crate::cluster::server::tied;
 use crate::cluster::vault::{Program, VaultCluster};
 use crate::cluster::{Cluster, ClusterConfig, System, coffer};
 use crate::counters::{Counters, peak_resident_mib};
@@ -17,6 +16,7 @@ use crate::metric::Metric;
 use crate::result::{CaseRun, MetricResult};
 use crate::rounds::once;
 use crate::stage::BenchContext;
+use coffer_testkit::cluster::tied;
 
 const FOLDER_SIZE: u32 = 10_000;
 const FOLDERS: u32 = 100;
@@ -68,13 +68,13 @@ fn measure(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
         fill_folder(old.target()?, &format!("team-{folder}/"), FILL_CLIENTS, FOLDER_SIZE, stage.settings.value_bytes)?;
     }
     let [snapshot, keys] = ["vault.snap", "keys"].map(|name| old_config.folder.join(name).display().to_string());
-    fs::write(&keys, &old.unseal_key)?;
+    fs::write(&keys, &old.keys[0])?;
     run(stage, &old, &old, &["raft", "snapshot", "save", &snapshot])?;
 
     let new = VaultCluster::start_uninitialized(&coffer::program(), &config("coffer"))?;
     let moved = run(stage, &new, &old, &["migrate", &format!("-keys-file={keys}"), &snapshot])?;
     new.active()?;
-    let source = format!("-source=http://{}", old.apis[0].address);
+    let source = format!("-source=http://{}", old.nodes[0].address);
     let sampled = run(stage, &new, &old, &["migrate", "-verify", &source, SAMPLE])?;
     let complete = run(stage, &new, &old, &["migrate", "-verify", &source])?;
     Ok(vec![case(MOVE, &[&moved]), case(SAMPLED, &[&moved, &sampled]), case(COMPLETE, &[&moved, &complete])])
@@ -103,7 +103,7 @@ fn run(stage: &BenchContext, target: &VaultCluster, vault: &VaultCluster, argume
     let (before, began) = (Counters::of(&vault.pids(), None), Instant::now());
     let mut command = tied(&coffer::binary());
     command.arg("operator").args(arguments).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-    command.env("VAULT_ADDR", format!("http://{}", target.apis[0].address)).env("VAULT_TOKEN", &vault.root_token);
+    command.env("VAULT_ADDR", format!("http://{}", target.nodes[0].address)).env("VAULT_TOKEN", &vault.root);
     let mut child = command.spawn().context("start the command")?;
     let mut peak_mib = 0.0;
     let status = loop {

@@ -7,7 +7,6 @@ use serde_json::json;
 
 use super::{failover, restart};
 use crate::cluster::vault::{MOUNT, VaultCluster};
-use crate::cluster::vault_api::VaultApi;
 use crate::cluster::{Cluster, ClusterConfig, System, coffer};
 use crate::counters::Counters;
 use crate::metric::Metric;
@@ -15,6 +14,7 @@ use crate::probe::median;
 use crate::result::{CaseRun, Measurement, MetricResult, TableRow};
 use crate::rounds::{Rounds, slowly};
 use crate::stage::BenchContext;
+use coffer_testkit::cluster::Client;
 
 /// Numbers of namespaces. The first one is the baseline, and the gates apply to the second.
 const SIZES: [usize; 3] = [1, 10_000, 30_000];
@@ -94,7 +94,7 @@ fn turn(stage: &BenchContext, sizes: [usize; 3]) -> anyhow::Result<Vec<CaseRun>>
 
 fn unseal(cluster: &mut VaultCluster) -> anyhow::Result<CaseRun> {
     cluster.kill();
-    cluster.start_processes()?;
+    cluster.start_nodes();
     std::thread::sleep(REPLAY);
     let begun = Instant::now();
     cluster.unseal()?;
@@ -102,14 +102,14 @@ fn unseal(cluster: &mut VaultCluster) -> anyhow::Result<CaseRun> {
     Ok(CaseRun { values: [(UNSEAL.into(), begun.elapsed().as_secs_f64())].into(), ..CaseRun::default() })
 }
 
-fn client(cluster: &dyn Cluster) -> anyhow::Result<(VaultApi, String)> {
-    Ok((VaultApi::new(cluster.target()?.address()), cluster.root_token().context("no root token")?))
+fn client(cluster: &dyn Cluster) -> anyhow::Result<(Client, String)> {
+    Ok((Client::new(cluster.target()?.address()), cluster.root_token().context("no root token")?))
 }
 
 fn create(cluster: &dyn Cluster, numbers: std::ops::Range<usize>) -> anyhow::Result<()> {
     let clients = (0..CLIENTS).map(|_| client(cluster)).collect::<anyhow::Result<Vec<_>>>()?;
     std::thread::scope(|scope| {
-        let spawn = |(offset, (api, root)): (usize, (VaultApi, String))| {
+        let spawn = |(offset, (api, root)): (usize, (Client, String))| {
             let mut own = numbers.clone().skip(offset).step_by(CLIENTS);
             scope.spawn(move || {
                 own.try_for_each(|number| {
@@ -130,7 +130,7 @@ fn read_latency(cluster: &dyn Cluster, number: usize) -> anyhow::Result<f64> {
     api.must("POST", &path, &root, &json!({"data": {"a": "b"}}))?;
     let read = |_| {
         let begun = Instant::now();
-        let (status, _) = api.text("GET", &path, &root, None)?;
+        let (status, _) = api.send("GET", &path, &[("X-Vault-Token", &root)], None)?;
         anyhow::ensure!(status == 200, "GET {path}: {status}");
         Ok(begun.elapsed().as_secs_f64() * 1e6)
     };

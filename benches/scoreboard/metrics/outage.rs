@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use crate::cluster::pair::Pair;
 use crate::cluster::{Cluster, System, wait_for};
-use crate::lag::status;
 use crate::load::generator::fill;
 use crate::metric::Metric;
 use crate::result::{CaseRun, MetricResult, Plot, Series, TableRow};
 use crate::rounds::{Rounds, slowly};
 use crate::stage::BenchContext;
+use coffer_testkit::cluster::performance;
 
 /// Records of ten minutes at 500 writes per second.
 const ENTRIES: u32 = 300_000;
@@ -132,7 +132,7 @@ impl Bench<'_> {
     fn kill_active(&mut self) -> anyhow::Result<(f64, f64)> {
         let active = self.pair.primary.active()?.clone();
         let counted = crate::cluster::pair::streams_of(&active);
-        let index = self.pair.primary.apis.iter().position(|api| api.address == active.address).unwrap_or_default();
+        let index = self.pair.primary.nodes.iter().position(|node| node.address == active.address).unwrap_or_default();
         self.pair.primary.servers_mut()[index].kill();
         Ok(counted)
     }
@@ -153,7 +153,7 @@ impl Follow {
 
     fn until(&mut self, pair: &Pair, most: u64) -> anyhow::Result<()> {
         wait_for("the secondary to catch up", CATCH_UP, || {
-            let has = status::of(pair.secondary.active().ok()?)["last_remote_wal"].as_u64()?;
+            let has = performance::status(pair.secondary.active().ok()?)["last_remote_wal"].as_u64()?;
             let missing = self.last.saturating_sub(has);
             self.points.push((self.mended.elapsed().as_secs_f64(), missing as f64));
             (missing <= most).then_some(())

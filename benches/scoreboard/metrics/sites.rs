@@ -12,12 +12,12 @@ use super::failover::{OUTAGE, write_until};
 use crate::cluster::pair::{activate, enable_primary};
 use crate::cluster::vault::VaultCluster;
 use crate::cluster::{Cluster, ClusterConfig, LONG, System, coffer, wait_for};
-use crate::lag::status;
 use crate::load::plan::Target;
 use crate::metric::Metric;
 use crate::result::{CaseRun, MetricResult};
 use crate::rounds::interleaved;
 use crate::stage::BenchContext;
+use coffer_testkit::cluster::performance;
 
 const SWITCHOVER: &str = "switchover";
 /// Name, `failover_timeout` in seconds, and gate in milliseconds.
@@ -51,23 +51,23 @@ fn measure(stage: &BenchContext, case: &str, timeout: u64) -> anyhow::Result<[Ca
     let start =
         |name: &str| coffer::start(&ClusterConfig { folder: stage.folders.subfolder(name), name: name.into(), ..Default::default() });
     let (first, mut second, mut third) = (start("first")?, start("second")?, start("third")?);
-    enable_primary(&first, &[])?;
+    enable_primary(&first, &[]);
     activate(&first, &mut second, "second")?;
     activate(&first, &mut third, "third")?;
-    let post = |path: &str, body| first.active()?.must("POST", &format!("sys/replication/{path}"), &first.root_token, &body).map(drop);
+    let post = |path: &str, body| first.active()?.must("POST", &format!("sys/replication/{path}"), &first.root, &body).map(drop);
     let settings = json!({ "durability": "sync-strict", "auto_failover": true, "failover_timeout": timeout, "failover_priority": "third" });
     wait_for("the settings", LONG, || post("config", settings.clone()).ok())?;
     let switchover = longest_pause(SWITCHOVER, &third.target()?, || post("performance/switchover", json!({ "to": "second" })))?;
     [&second, &third].into_iter().try_for_each(wait_until_ready)?;
     let failover = longest_pause(case, &first.target()?, || {
-        second.servers_mut().iter_mut().for_each(|server| server.kill());
+        second.kill();
         Ok(())
     })?;
     Ok([switchover, failover])
 }
 
 fn wait_until_ready(site: &VaultCluster) -> anyhow::Result<()> {
-    wait_for("a candidate", LONG, || (status::of(site.active().ok()?)["auto_failover"]["ready"] == true).then_some(()))
+    wait_for("a candidate", LONG, || (performance::status(site.active().ok()?)["auto_failover"]["ready"] == true).then_some(()))
 }
 
 /// Writes without a pause from before `event`, until a write has succeeded that began after it.

@@ -61,7 +61,7 @@ fn measure(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
     let snapshots = stage.folders.subfolder("snapshots");
     fs::create_dir_all(&snapshots)?;
     let schedule = json!({"interval": "1m", "retain": 2, "storage_type": "local", "path_prefix": snapshots, "local_max_space": 1 << 30});
-    pair.primary.active()?.must("POST", "sys/storage/raft/snapshot-auto/config/steady", &pair.primary.root_token, &schedule)?;
+    pair.primary.active()?.must("POST", "sys/storage/raft/snapshot-auto/config/steady", &pair.primary.root, &schedule)?;
     let plans = [(Work::Read, 200.0), (Work::Write, 50.0), (Work::call("POST", "auth/token/create", json!({"ttl": "30s"})), 25.0)].map(
         |(work, rate)| Plan { work, keys: KEYS, warm_up_seconds: 0.0, ..stage.write_plan(target.clone(), LoadModel::Open { rate }, 16) },
     );

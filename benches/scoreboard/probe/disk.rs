@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 
 use super::Probe;
-use crate::cluster::server::tied;
 use crate::load::latencies::{Latencies, quantile};
+use coffer_testkit::cluster::tied;
 
 const BLOCK: usize = 4096;
 /// Size of the preallocated file, which is overwritten cyclically, so that a sync writes data and no new file size.

@@ -16,7 +16,7 @@ use std::time::Duration;
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::server::tied;
+use coffer_testkit::cluster::tied;
 
 /// Maximum factor between the measurements before and after a round.
 pub const DIFFERENCE_MAX: f64 = 2.0;

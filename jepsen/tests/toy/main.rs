@@ -13,6 +13,7 @@ use std::time::Duration;
 use jepsen::check::{Valid, Verdict};
 use jepsen::work::run::{RunConfig, Watch, run};
 use jepsen::world::netns;
+use libtest_mimic::{Arguments, Failed, Trial};
 
 /// A defect, and the verdict that must be false because of it.
 const CASES: &[(&str, Option<&str>)] =
@@ -76,18 +77,14 @@ fn main() -> ExitCode {
         }
         _ => {}
     }
-    if !nix::unistd::geteuid().is_root() {
-        println!("the harness needs root for its networks\n0 passed, 0 failed, {} skipped", CASES.len());
-        return ExitCode::SUCCESS;
-    }
-    let mut failed = 0;
-    for (vice, seen_by) in CASES {
-        let itself = std::env::current_exe().and_then(|program| Command::new(program).args(["run", vice]).status());
-        let is_right = itself.is_ok_and(|status| status.success());
-        failed += usize::from(!is_right);
-        let expected = seen_by.map_or("green".to_owned(), |name| format!("red by {name}"));
-        println!("test a_server_whose_vice_is_{vice} must be {expected} ... {}", if is_right { "ok" } else { "FAILED" });
-    }
-    println!("{} passed, {failed} failed", CASES.len() - failed);
-    ExitCode::from(u8::from(failed > 0))
+    let trials = CASES.iter().map(|(vice, _)| {
+        Trial::test(format!("suite::jepsen::toy_server_with_the_defect_{}", vice.replace('-', "_")), || run_in_a_process(vice))
+    });
+    libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
+}
+
+fn run_in_a_process(vice: &str) -> Result<(), Failed> {
+    coffer_testkit::require("jepsen", nix::unistd::geteuid().is_root().then_some(()));
+    let status = Command::new(std::env::current_exe()?).args(["run", vice]).status()?;
+    if status.success() { Ok(()) } else { Err("the checkers gave the wrong verdict".into()) }
 }

@@ -152,7 +152,7 @@ async fn invalid_input_is_refused_with_the_reason() {
 #[tokio::test]
 async fn vault_works_with_the_stand_in() {
     let (harness, members) = configured().await;
-    let Some(vault) = Vault::start(harness.connector.clone(), "auth/github").await else { return };
+    let vault = Vault::start(harness.connector.clone(), "auth/github").await;
     *members.lock().unwrap() = vec![("b0b", "Bob", vec![team("Core Team", "core-team", 7)]), ("m", "Mallory", Vec::new())];
     vault.write("auth/github/config", json!({ "organization": "acme", "base_url": "http://github.example/api/v3/" })).await;
     vault.write("auth/github/map/teams/core-team", json!({ "value": "core" })).await;

@@ -166,7 +166,7 @@ async fn invalid_settings_are_refused_with_the_reason() {
 #[tokio::test]
 async fn vault_works_with_the_stand_in() {
     let (harness, organization) = organization().await;
-    let Some(vault) = Vault::start(harness.connector.clone(), "auth/okta").await else { return };
+    let vault = Vault::start(harness.connector.clone(), "auth/okta").await;
     vault.write("auth/okta/config", json!({ "org_name": "acme", "base_url": "okta.example", "api_token": "key" })).await;
     vault.write("auth/okta/groups/ops", json!({ "policies": "ops" })).await;
     for (user, totp) in [("ann", ""), ("bob", "123456"), ("bob", "")] {

@@ -79,8 +79,8 @@ struct FreeRadius {
 
 impl FreeRadius {
     /// Starts a server.
-    fn start() -> Option<Self> {
-        let [program] = coffer_testkit::require_programs("freeradius", "apt-get install freeradius", ["freeradius"])?;
+    fn start() -> Self {
+        let [program] = coffer_testkit::require_programs("freeradius", ["freeradius"]);
         let folder = tempfile::tempdir().unwrap();
         let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         fs::write(folder.path().join("radiusd.conf"), CONFIG.replace("PORT", &port.to_string())).unwrap();
@@ -93,7 +93,7 @@ impl FreeRadius {
         loop {
             let log = fs::read_to_string(started._folder.path().join("log")).unwrap();
             if log.contains("Ready to process requests") {
-                return Some(started);
+                return started;
             }
             assert!(Instant::now() < deadline && started.server.try_wait().unwrap().is_none(), "FreeRADIUS does not start: {log}");
             std::thread::sleep(Duration::from_millis(20));
@@ -108,8 +108,8 @@ impl Drop for FreeRadius {
     }
 }
 
-async fn configured() -> Option<(Harness, FreeRadius)> {
-    let server = FreeRadius::start()?;
+async fn configured() -> (Harness, FreeRadius) {
+    let server = FreeRadius::start();
     let mut harness = Harness::new(&KIND, &[]);
     harness.connector.name("radius.example", "127.0.0.1");
     let config = json!({
@@ -117,7 +117,7 @@ async fn configured() -> Option<(Harness, FreeRadius)> {
         "unregistered_user_policies": "guest", "token_policies": "all",
     });
     harness.call(Update, "config", config).await.unwrap();
-    Some((harness, server))
+    (harness, server)
 }
 
 async fn log_in(harness: &mut Harness, username: &str, password: &str) -> Result<Box<Grant>, EngineError> {
@@ -129,7 +129,7 @@ async fn log_in(harness: &mut Harness, username: &str, password: &str) -> Result
 
 #[tokio::test]
 async fn users_log_in_with_the_passwords_of_the_server() {
-    let Some((mut harness, server)) = configured().await else { return };
+    let (mut harness, server) = configured().await;
     let password = "a password of more than 16 bytes: ä";
     let grant = log_in(&mut harness, "Ann", "typed").await.unwrap();
     assert_eq!((grant.alias.as_str(), grant.policies.as_slice()), ("ann", ["all".to_owned(), "guest".to_owned()].as_slice()));

@@ -102,7 +102,7 @@ async fn generic_paths_have_the_mount_as_a_parameter() {
 
 #[tokio::test]
 async fn a_validator_accepts_the_document() {
-    let Some([validator]) = require_programs("openapi", "pip install openapi-spec-validator", ["openapi-spec-validator"]) else { return };
+    let [validator] = require_programs("openapi", ["openapi-spec-validator"]);
     let (test, folder) = (with_mounts().await, tempfile::tempdir().unwrap());
     for is_generic in [false, true] {
         let response = test.call(Operation::Read, PATH, json!({ "generic_mount_paths": is_generic })).await.unwrap();

@@ -25,8 +25,8 @@ async fn consul(harness: &Harness, token: &str, method: Method, path: &str, body
 }
 
 /// Mounts the engine with a new server, which has the policy `read-shop`.
-async fn mounted() -> Option<(Harness, Consul)> {
-    let server = Consul::start()?;
+async fn mounted() -> (Harness, Consul) {
+    let server = Consul::start();
     let mut harness = Harness::new(&KIND, &[]);
     harness.connector.forward("consul.example", 8500, server.port);
     let policy = json!({ "Name": "read-shop", "Rules": "key_prefix \"shop/\" { policy = \"read\" }" });
@@ -34,7 +34,7 @@ async fn mounted() -> Option<(Harness, Consul)> {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     harness.call(Update, "config/access", json!({ "address": "consul.example:8500", "token": ROOT })).await.unwrap();
-    Some((harness, server))
+    (harness, server)
 }
 
 async fn leased(harness: &mut Harness, role: &str) -> (String, LeaseSpec) {
@@ -50,7 +50,7 @@ async fn refused(harness: &mut Harness, path: &str, data: Value) -> String {
 
 #[tokio::test]
 async fn a_token_has_the_rights_of_its_role_until_its_lease_is_revoked() {
-    let Some((mut harness, _server)) = mounted().await else { return };
+    let (mut harness, _server) = mounted().await;
     assert_eq!(consul(&harness, ROOT, Method::PUT, "kv/shop/a", json!(1)).await.0, 200);
     harness.call(Update, "roles/app", json!({ "consul_policies": "read-shop", "ttl": "1h", "local": true })).await.unwrap();
     let role = harness.data(Read, "roles/app", Value::Null).await;
@@ -77,7 +77,7 @@ async fn a_token_has_the_rights_of_its_role_until_its_lease_is_revoked() {
 
 #[tokio::test]
 async fn errors_name_the_cause_and_no_token() {
-    let Some((mut harness, server)) = mounted().await else { return };
+    let (mut harness, server) = mounted().await;
     harness.call(Update, "roles/app", json!({ "policies": "nothing" })).await.unwrap();
     let error = refused(&mut harness, "creds/app", Value::Null).await;
     assert!(
@@ -96,7 +96,7 @@ async fn errors_name_the_cause_and_no_token() {
 
 #[tokio::test]
 async fn only_the_lease_of_a_failed_creation_ends_without_consul() {
-    let Some((mut harness, _server)) = mounted().await else { return };
+    let (mut harness, _server) = mounted().await;
     harness.call(Update, "roles/app", json!({ "policies": "read-shop" })).await.unwrap();
     harness.call(Update, "roles/broken", json!({ "policies": "nothing" })).await.unwrap();
     let (_, delivered) = leased(&mut harness, "app").await;
@@ -180,7 +180,7 @@ async fn invalid_settings_are_rejected() {
 
 #[tokio::test]
 async fn a_moved_mount_issues_and_revokes_tokens() {
-    let Some((mut harness, _server)) = mounted().await else { return };
+    let (mut harness, _server) = mounted().await;
     harness.call(Update, "config/access", json!({ "address": "consul.example:8500", "token": "replaced" })).await.unwrap();
     let rows = json!({
         "config/access": { "address": "consul.example:8500", "scheme": "http", "token": ROOT, "ca_cert": "", "client_key": "" },

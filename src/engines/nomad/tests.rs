@@ -27,8 +27,8 @@ async fn nomad(harness: &Harness, token: &str, method: Method, path: &str, body:
 }
 
 /// Mounts the engine with a new server, which has the policy `reader`.
-async fn mounted() -> Option<(Harness, Nomad)> {
-    let server = Nomad::start()?;
+async fn mounted() -> (Harness, Nomad) {
+    let server = Nomad::start();
     let mut harness = Harness::new(&KIND, &[]);
     harness.connector.forward("nomad.example", 4646, server.port);
     while nomad(&harness, "", Method::POST, "acl/bootstrap", json!({ "BootstrapSecret": ROOT })).await.0 != 200 {
@@ -37,7 +37,7 @@ async fn mounted() -> Option<(Harness, Nomad)> {
     let policy = json!({ "Name": "reader", "Rules": "namespace \"default\" { policy = \"read\" }" });
     assert_eq!(nomad(&harness, ROOT, Method::POST, "acl/policy/reader", policy).await.0, 200);
     harness.call(Update, "config/access", json!({ "address": "http://nomad.example:4646", "token": ROOT })).await.unwrap();
-    Some((harness, server))
+    (harness, server)
 }
 
 async fn leased(harness: &mut Harness, role: &str) -> (Value, LeaseSpec) {
@@ -53,7 +53,7 @@ async fn refused(harness: &mut Harness, path: &str, data: Value) -> String {
 
 #[tokio::test]
 async fn a_token_has_the_rights_of_its_role_until_its_lease_is_revoked() {
-    let Some((mut harness, server)) = mounted().await else { return };
+    let (mut harness, server) = mounted().await;
     let count = async |harness: &Harness| nomad(harness, ROOT, Method::GET, "acl/tokens", Value::Null).await.1.as_array().unwrap().len();
     harness.call(Update, "config/lease", json!({ "ttl": "1h" })).await.unwrap();
     harness.call(Update, "role/app", json!({ "policies": "reader" })).await.unwrap();
@@ -84,7 +84,7 @@ async fn a_token_has_the_rights_of_its_role_until_its_lease_is_revoked() {
 
 #[tokio::test]
 async fn a_token_has_a_name_within_the_limit_and_is_revoked_after_a_rename() {
-    let Some((mut harness, _server)) = mounted().await else { return };
+    let (mut harness, _server) = mounted().await;
     harness.call(Update, "config/access", json!({ "max_token_name_length": 25 })).await.unwrap();
     harness.call(Update, "config/access", json!({ "token": ROOT })).await.unwrap();
     assert_eq!(harness.data(Read, "config/access", Value::Null).await["max_token_name_length"], 25);
@@ -128,7 +128,7 @@ async fn invalid_settings_are_rejected() {
 
 #[tokio::test]
 async fn a_moved_mount_issues_and_revokes_tokens() {
-    let Some((mut harness, _server)) = mounted().await else { return };
+    let (mut harness, _server) = mounted().await;
     harness.call(Delete, "config/access", Value::Null).await.unwrap();
     let rows = json!({
         "config/access": { "address": "http://nomad.example:4646", "token": ROOT, "max_token_name_length": 256, "ca_cert": "" },

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use super::{Fixture, with};
 use crate::agent::Agent;
 use crate::aws_login::{OWN, instance, query};
-use crate::node::wait_until;
 use coffer_sdk::openssl::OpenSsl;
 use coffer_testkit::moto::{Moto, between};
+use coffer_testkit::wait_until;
 
 const METADATA_ENDPOINT: &str = "AWS_EC2_METADATA_SERVICE_ENDPOINT";
 
@@ -25,7 +25,7 @@ fn serve_metadata(fixture: &Fixture, documents: Value) -> String {
 
 #[test]
 fn instances_pods_and_access_keys_sign_a_request() {
-    let Some(moto) = Moto::start(None) else { return };
+    let moto = Moto::start(None);
     instance(&moto, OWN);
     let arn = format!("arn:aws:iam::{OWN}:role/team/web");
     let session = query(&moto, OWN, "sts", "AssumeRole", &[("RoleArn", &arn), ("RoleSessionName", "instance")]);
@@ -72,7 +72,7 @@ fn instances_pods_and_access_keys_sign_a_request() {
 
 #[test]
 fn an_instance_repeats_the_nonce_of_its_first_login() {
-    let Some(moto) = Moto::start(None) else { return };
+    let moto = Moto::start(None);
     let (fixture, openssl, instance) = (Fixture::start("aws"), OpenSsl::new(), instance(&moto, OWN));
     openssl.write("document", format!("{instance:#}"));
     openssl.run("req -x509 -newkey rsa:2048 -nodes -subj /CN=aws -keyout key -out certificate");

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::node::{Node, wait_until};
 use crate::replication::start_pair;
-use crate::roles::status;
+use coffer_testkit::cluster::Node;
+use coffer_testkit::cluster::performance::status;
+use coffer_testkit::wait_until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const WRITES: usize = 300;

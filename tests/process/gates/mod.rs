@@ -10,7 +10,7 @@ mod writes;
 
 use serde_json::json;
 
-use super::cluster::Cluster;
+use coffer_testkit::cluster::Cluster;
 
 /// All checks share one cluster of three nodes, because starting a cluster takes longer than all checks.
 #[test]

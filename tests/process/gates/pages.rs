@@ -1,6 +1,6 @@
 //! Huge pages: the kernel clears 2 MiB at once, while requests wait.
 
-use crate::cluster::Cluster;
+use coffer_testkit::cluster::Cluster;
 
 /// Checks that huge pages are disabled: reads waited up to 50 ms for them.
 pub(super) fn huge_pages_are_disabled(cluster: &Cluster) {

@@ -4,8 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::json;
 
-use crate::cluster::Cluster;
-use crate::node::Node;
+use coffer_testkit::cluster::{Cluster, Node};
 
 /// Sequential writes of one client.
 const SEQUENTIAL: usize = 200;

@@ -6,11 +6,12 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::{json_of, keys_file, sample, unwrap_command};
-use crate::node::{Node, free_ports};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::free_ports;
 
 #[test]
 fn each_row_is_carried_or_bookkeeping_or_in_the_report() {
-    let Some([tar]) = coffer_testkit::require_programs("tar", "install tar", ["tar"]) else { return };
+    let [tar] = coffer_testkit::require_programs("tar", ["tar"]);
     let folder = tempfile::tempdir().unwrap();
     let node = Node::new(folder.path(), "unused", "unused", free_ports(), &[]);
     let files = fs::read_dir(sample("")).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());

@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{data, json_of, root_token, sample, unwrap_command};
-use crate::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::{free_ports, wait_until};
 
 #[test]
 fn nodes_unseal_themselves_after_the_move() {

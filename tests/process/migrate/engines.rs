@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{check_equal, data, json_of, keys_file, sample};
-use crate::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::{free_ports, wait_until};
 
 /// Fields that differ, by path.
 const OTHER_FIELDS: &[(&str, &[&str])] = &[

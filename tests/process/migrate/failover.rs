@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{data, json_of, keys_file, sample, shares};
-use crate::cluster::Cluster;
-use crate::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::{free_ports, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -28,7 +28,7 @@ fn a_held_cluster_stays_held_after_a_failover() {
     assert!(code == 0 && output.contains("The cluster is held"), "{output}");
     let keys = shares("engines");
     nodes.iter().for_each(|node| node.unseal(&keys));
-    let mut cluster = Cluster { nodes, keys, root: root.clone() };
+    let mut cluster = Cluster::of(nodes, keys, root.clone());
     wait_until("all nodes are voters", TIMEOUT, || {
         let servers = data(cluster.active(), "sys/storage/raft/configuration", &root)["config"]["servers"].clone();
         servers.as_array().is_some_and(|servers| servers.len() == 3 && servers.iter().all(|server| server["voter"] == true))

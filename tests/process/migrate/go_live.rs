@@ -3,8 +3,9 @@
 use serde_json::json;
 
 use super::{data, moved, root_token};
-use crate::node::{Node, free_ports};
 use crate::operation::CertificateAuthority;
+use coffer_testkit::cluster::Node;
+use coffer_testkit::free_ports;
 
 /// Adds a listener with a certificate of a private authority, and returns the flag for its address.
 fn add_tls_listener(node: &Node) -> String {

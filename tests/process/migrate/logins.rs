@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{check_equal, data, json_of, keys_file, sample};
-use crate::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::{free_ports, wait_until};
 
 #[test]
 fn logins_of_vault_are_carried() {

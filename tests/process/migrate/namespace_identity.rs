@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 
 use super::openbao::{program, start};
 use super::{check_equal, data};
-use crate::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::{free_ports, wait_until};
 
 #[test]
 fn second_factors_and_signing_keys_of_namespaces_are_carried() {
-    let Some(program) = program() else { return };
+    let program = program();
     let folder = tempfile::tempdir().unwrap();
     let (old, keys, root) = start(folder.path(), program);
     let put = |path: &str, body: Value| old.put_ok(path, &root, &body);

@@ -8,17 +8,16 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::data;
-use crate::database::{new_user, set_up};
-use crate::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::cluster::database::{new_user, set_up};
 use coffer_testkit::{Postgres, find, require};
+use coffer_testkit::{free_ports, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const COUNTER: &str = "secret/data/app/counter";
 
-pub(super) fn program() -> Option<PathBuf> {
-    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
-    let cache = cache.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cache")));
-    require("openbao", "deploy/peers.sh", find("bao", cache.map(|cache| cache.join("coffer/peers/bin"))))
+pub(super) fn program() -> PathBuf {
+    require("openbao", find("bao", [coffer_testkit::cache().join("peers/bin")]))
 }
 
 /// Starts OpenBao, and returns its unseal keys and root token.
@@ -50,7 +49,7 @@ impl Drop for StopGuard<'_> {
 
 #[test]
 fn a_server_moves_while_clients_write() {
-    let (Some(program), Some(database)) = (program(), Postgres::start()) else { return };
+    let (program, database) = (program(), Postgres::start());
     database.create_manager();
     let folder = tempfile::tempdir().unwrap();
     let (mut old, keys, root) = start(folder.path(), program);

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 use super::openbao::{program, start};
 use super::{check_equal, data};
-use crate::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::{free_ports, wait_until};
 
 /// Namespaces as they begin a path.
 const NAMESPACES: [&str; 3] = ["", "team/", "team/dev/"];
@@ -127,7 +128,7 @@ fn check_clients(new: &Node, clients: &[Client]) {
 
 #[test]
 fn a_second_run_writes_only_what_has_changed() {
-    let Some(program) = program() else { return };
+    let program = program();
     let folder = tempfile::tempdir().unwrap();
     let (old, keys, root) = start(folder.path(), program);
     old.put_ok("sys/namespaces/team", &root, &json!({ "custom_metadata": { "owner": "platform" } }));

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{check_equal, data, json_of, moved, root_token};
-use crate::node::Node;
+use coffer_testkit::cluster::Node;
 
 const BACKUP: &str = "vault-2.0.1";
 /// A moved time has whole seconds.

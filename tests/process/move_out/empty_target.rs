@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{Api, Vault, copy, run, start, subjects};
-use crate::node::wait_until;
+use coffer_testkit::wait_until;
 
 const LOSSES: &str = "auth/radius/config aws/config/root consul/config/access identity/entity/ identity/group/ ldap/config nomad/config/access \
                       pki/config/issuers secret/app ssh/config/ca team/ totp/keys/k transit/keys/closed";
@@ -13,7 +13,7 @@ const LOSSES: &str = "auth/radius/config aws/config/root consul/config/access id
 #[test]
 fn clients_find_their_data_in_a_new_vault() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(vault) = Vault::start(folder.path()) else { return };
+    let vault = Vault::start(folder.path());
     let cluster = start(folder.path(), "from");
     let (node, root, source, target) = (&cluster.nodes[0], cluster.root.as_str(), Api::of(&cluster), vault.api());
     source.fill(include_str!("objects.txt"));

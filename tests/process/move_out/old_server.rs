@@ -7,7 +7,8 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{Api, Vault, copy, subjects};
-use crate::node::{Node, free_ports, wait_until};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::{free_ports, wait_until};
 
 /// Starts a node with the data of `vault`.
 pub(super) fn move_in(vault: &Vault, folder: &Path, flags: &[&str]) -> Node {
@@ -28,7 +29,7 @@ pub fn move_into(mut node: Node, vault: &Vault, folder: &Path, flags: &[&str]) -
 #[test]
 fn only_the_changes_since_the_move_are_written_back() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(vault) = Vault::start(folder.path()) else { return };
+    let vault = Vault::start(folder.path());
     let (old, root) = (vault.api(), vault.root.as_str());
     old.fill("sys/mounts/secret {\"type\":\"kv-v2\"}");
     old.fill(include_str!("objects.txt"));

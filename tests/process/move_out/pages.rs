@@ -6,12 +6,13 @@ use serde_json::json;
 
 use super::{Api, Vault};
 use crate::manual::{bash, page_blocks};
-use crate::node::{Node, free_ports};
+use coffer_testkit::cluster::Node;
+use coffer_testkit::free_ports;
 
 #[test]
 fn the_pages_lead_from_vault_and_back() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(vault) = Vault::start(folder.path()) else { return };
+    let vault = Vault::start(folder.path());
     let (old, mut node) = (vault.api(), Node::new(folder.path(), "new", "new-0", free_ports(), &[]));
     old.fill(
         r#"sys/mounts/kv {"type":"kv"}

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::old_server::move_in;
 use super::{Api, Vault, copy, subjects};
-use crate::node::wait_until;
+use coffer_testkit::wait_until;
 
 const OBJECTS: &str = r#"auth/approle/role/App {"role_id":"AbC","bind_secret_id":false,"token_bound_cidrs":"127.0.0.1","token_policies":"Role"}
     auth/token/roles/ci {"allowed_policies":"a","allowed_entity_aliases":"Build*"}
@@ -31,7 +31,7 @@ fn observe(api: Api<'_>, accessor: &Value) -> Value {
 #[test]
 fn users_keep_their_entities_and_groups_whatever_the_case_of_their_names() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(vault) = Vault::start(folder.path()) else { return };
+    let vault = Vault::start(folder.path());
     let old = vault.api();
     for path in ["mounts/kv-v2", "mounts/consul", "auth/approle", "auth/okta", "auth/ldap"] {
         old.put(&format!("sys/{path}"), json!({ "type": path.rsplit('/').next() }));

@@ -11,8 +11,7 @@ use nix::unistd::Pid;
 use serde_json::json;
 
 use super::Api;
-use crate::node::{free_ports, wait_until};
-use crate::without_cloud::WithoutCloud;
+use coffer_testkit::{WithoutCloud, free_ports, wait_until};
 
 pub struct Vault {
     child: Child,
@@ -23,9 +22,9 @@ pub struct Vault {
 }
 
 impl Vault {
-    /// Starts, initializes and unseals a server. Returns `None` if the test is skipped.
-    pub fn start(folder: &Path) -> Option<Self> {
-        let [program] = coffer_testkit::require_programs("vault", "deploy/servers.sh", ["vault"])?;
+    /// Starts, initializes and unseals a server.
+    pub fn start(folder: &Path) -> Self {
+        let [program] = coffer_testkit::require_programs("vault", ["vault"]);
         let (port, storage, config) = (free_ports(), folder.join("vault"), folder.join("vault.json"));
         let listener = json!({ "tcp": { "address": format!("127.0.0.1:{port}"), "tls_disable": true } });
         let plugins = folder.join("plugins");
@@ -42,7 +41,7 @@ impl Vault {
         (vault.root, vault.key) = (init["root_token"].as_str().unwrap().to_owned(), init["keys"][0].as_str().unwrap().to_owned());
         vault.api().put("sys/unseal", json!({ "key": vault.key }));
         wait_until("Vault serves", Duration::from_secs(60), || vault.api().status("sys/mounts") == 200);
-        Some(vault)
+        vault
     }
 
     pub fn api(&self) -> Api<'_> {

@@ -1,8 +1,8 @@
 //! Deleted namespaces: the cleanup finishes by itself, also after a crash, and revokes accounts in other systems.
 
 use super::*;
-use crate::database::CREATION;
 use coffer_testkit::Postgres;
+use coffer_testkit::cluster::database::CREATION;
 
 /// Reports whether the log of a node names the end of the cleanup of the namespace `id`.
 fn is_cleaned_up(node: &Node, id: &str) -> bool {
@@ -45,7 +45,7 @@ fn the_cleanup_of_many_leases_continues_after_a_crash() {
 
 #[test]
 fn database_users_are_dropped_although_one_lease_is_irrevocable() {
-    let Some(server) = Postgres::start() else { return };
+    let server = Postgres::start();
     server.create_manager();
     let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(folder.path(), "deletion", 1);

@@ -84,7 +84,7 @@ fn a_plugin_never_takes_over_the_rows_of_a_built_in_engine() {
 
 #[test]
 fn registration_waits_for_the_upgrade_of_all_nodes() {
-    let Some(released) = crate::upgrade::released() else { return };
+    let released = crate::upgrade::released();
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start_with(folder.path(), "c", 3, |node| {
         prepare(node);

@@ -25,7 +25,7 @@ pub(super) fn can_log_in(server: &Postgres, user: &Value) -> bool {
 
 #[test]
 fn users_and_passwords_are_managed_as_with_a_built_in_product() {
-    let Some(server) = Postgres::start() else { return };
+    let server = Postgres::start();
     let (_folder, mut cluster) = start(1);
     let api = active(&cluster);
     set_up(api, &server);

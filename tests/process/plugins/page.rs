@@ -15,7 +15,7 @@ fn the_commands_of_the_manual_run() {
 
 #[test]
 fn a_plugin_is_registered_and_mounted_in_the_browser() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start();
     let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::start_with(folder.path(), "c", 1, prepare);
     let page = format!("http://127.0.0.1:{}/ui/plugins", cluster.nodes[0].port);

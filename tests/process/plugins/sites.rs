@@ -1,8 +1,9 @@
 //! Plugins on secondaries, and across promotions.
 
 use super::*;
-use crate::dr;
+use crate::dr::operation_token;
 use crate::replication::{Pair, start_pair_with};
+use coffer_testkit::cluster::dr;
 
 const PERFORMANCE: &str = "sys/replication/performance";
 
@@ -83,7 +84,7 @@ fn a_dr_secondary_starts_plugins_at_its_promotion() {
         (child_count(node), api.get("sys/plugins/status")["binaries"]["auth/example"]["DR site dr, node dr-0"].take()),
         (0, json!("ok"))
     );
-    let (before, token) = (pid(api, "example"), dr::operation_token(node, &primary.keys));
+    let (before, token) = (pid(api, "example"), operation_token(node, &primary.keys));
     node.put_ok("sys/replication/dr/secondary/promote", "", &json!({ "dr_operation_token": token, "force": true }));
     let api = Api { port: node.port, ..api };
     wait_until("the promoted cluster serves the mount", TIMEOUT, || api.status("example/local/a") == 200);

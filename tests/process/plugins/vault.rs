@@ -3,18 +3,18 @@
 use super::*;
 use crate::move_out::old_server::move_into;
 use crate::move_out::vault::Vault;
-use crate::node::free_ports;
 use coffer_testkit::Postgres;
+use coffer_testkit::free_ports;
 
 /// Fields whose values differ between servers.
 const RANDOM: [&str; 9] =
     ["request_id", "lease_id", "client_token", "accessor", "entity_id", "uuid", "reload_id", "token", "creation_time"];
 
-fn start_vault(folder: &Path) -> Option<Vault> {
+fn start_vault(folder: &Path) -> Vault {
     install(&binary(), &folder.join("plugins/example"));
-    let vault = Vault::start(folder)?;
+    let vault = Vault::start(folder);
     mount(vault.api());
-    Some(vault)
+    vault
 }
 
 fn mask(value: &mut Value) {
@@ -66,7 +66,7 @@ fn transcript(api: Api<'_>) -> Vec<(&'static str, Value)> {
 #[test]
 fn the_same_requests_get_the_responses_of_vault() {
     let (folder, cluster) = start(1);
-    let Some(vault) = start_vault(folder.path()) else { return };
+    let vault = start_vault(folder.path());
     let pairs = transcript(vault.api()).into_iter().zip(transcript(active(&cluster))).filter(|(vault, coffer)| vault != coffer);
     let differences: String =
         pairs.map(|((line, vault), (_, coffer))| format!("{line}\n  Vault:  {vault}\n  Coffer: {coffer}\n")).collect();
@@ -76,7 +76,7 @@ fn the_same_requests_get_the_responses_of_vault() {
 #[test]
 fn mounts_move_in_with_their_rows_leases_and_tokens() {
     let folder = tempfile::tempdir().unwrap();
-    let (Some(vault), Some(server)) = (start_vault(folder.path()), Postgres::start()) else { return };
+    let (vault, server) = (start_vault(folder.path()), Postgres::start());
     let old = vault.api();
     add_group(old);
     database::set_up(old, &server);

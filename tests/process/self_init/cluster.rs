@@ -57,7 +57,7 @@ fn nodes_that_disagree_on_the_founder_create_no_cluster() {
 #[test]
 fn stanzas_do_not_run_on_an_existing_cluster() {
     let folder = tempfile::tempdir().unwrap();
-    let mut cluster = crate::cluster::Cluster::start(folder.path(), "existing", 1);
+    let mut cluster = coffer_testkit::cluster::Cluster::start(folder.path(), "existing", 1);
     let node = &mut cluster.nodes[0];
     node.kill();
     let stanza = r#"initialize "a" { request "b" { operation = "update" path = "sys/auth/late" data = { type = "userpass" } } }"#;

@@ -1,7 +1,7 @@
 //! The first recovery keys, as in `docs/self-init.md`.
 
 use super::*;
-use crate::roles::{activation_token, replication_put, wait_for_role, wait_for_streaming};
+use coffer_testkit::cluster::performance::{activation_token, replication_put, wait_for_role, wait_for_streaming};
 
 const PATH: &str = "sys/rotate/recovery/init";
 

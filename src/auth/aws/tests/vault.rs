@@ -10,7 +10,7 @@ use coffer_testkit::vault::Vault;
 #[tokio::test]
 async fn vault_works_with_the_stand_in() {
     let (harness, _) = account().await;
-    let Some(vault) = Vault::start(harness.connector.clone(), "auth/aws").await else { return };
+    let vault = Vault::start(harness.connector.clone(), "auth/aws").await;
     let client = json!({
         "access_key": "VAULT", "secret_key": "secret", "endpoint": "aws.example", "iam_endpoint": "aws.example",
         "sts_endpoint": "http://sts.example:8443/vault", "sts_region": "eu-west-1", "max_retries": 0,

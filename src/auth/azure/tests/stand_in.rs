@@ -59,7 +59,7 @@ async fn vault_works_with_the_stand_in() {
     let (mut harness, signer) = (Harness::new(&KIND, &[]), Signer::new("RS256", "k"));
     let hosts = ["login.microsoftonline.com", "management.azure.com"];
     serve(&harness.connector, &signer, hosts, "https://management.core.windows.net//.default");
-    let Some(vault) = Vault::start(harness.connector.clone(), "auth/azure").await else { return };
+    let vault = Vault::start(harness.connector.clone(), "auth/azure").await;
     let config = json!({ "tenant_id": "tenant-1", "resource": "https://coffer.example", "client_id": "app", "client_secret": "hunter2&" });
     vault.write("auth/azure/config", config).await;
     vault.write("auth/azure/role/app", json!({ "bound_group_ids": "g1", "bound_resource_groups": "Shop" })).await;

@@ -95,7 +95,7 @@ async fn the_compute_endpoint_may_include_the_base_path() {
 #[tokio::test]
 async fn vault_works_with_the_stand_in() {
     let (mut harness, signers) = cloud(json!({})).await;
-    let Some(vault) = Vault::start(harness.connector.clone(), "auth/gcp").await else { return };
+    let vault = Vault::start(harness.connector.clone(), "auth/gcp").await;
     vault.write("auth/gcp/config", json!({ "credentials": credentials(), "custom_endpoint": endpoints() })).await;
     harness.now = SystemClock.now();
     let iam = json!({ "type": "iam", "bound_service_accounts": EMAIL, "add_group_aliases": true });

@@ -8,7 +8,7 @@ use coffer_types::{Clock, Secret, SystemClock};
 
 #[test]
 fn a_client_logs_in_with_the_newest_key_of_its_keytab() {
-    let Some(kdc) = Kdc::start(&["alice", "alice/admin", "bob"]) else { return };
+    let kdc = Kdc::start(&["alice", "alice/admin", "bob"]);
     let service_keys = keytab::parse(&kdc.new_service_key(&format!("aes256-cts-hmac-sha384-192:normal,{AES256}"))).unwrap();
     let older = Secret::new(kdc.file("users.keytab"));
     kdc.admin("ktadd -k users.keytab -e aes128-cts-hmac-sha1-96:normal alice");
@@ -52,7 +52,7 @@ fn a_client_logs_in_with_the_newest_key_of_its_keytab() {
 
 #[test]
 fn a_client_logs_in_to_a_realm_with_only_a_type_of_rfc_8009() {
-    let Some(kdc) = Kdc::start(&["alice"]) else { return };
+    let kdc = Kdc::start(&["alice"]);
     let config = String::from_utf8(kdc.file("krb5.conf")).unwrap();
     kdc.admin("modprinc +requires_preauth alice");
     for (name, number) in [("aes128-cts-hmac-sha256-128", 19), ("aes256-cts-hmac-sha384-192", 20)] {

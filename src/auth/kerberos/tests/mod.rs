@@ -18,8 +18,8 @@ const AES256: &str = "aes256-cts-hmac-sha1-96";
 const REFUSED: &str = "Kerberos authentication failed; see the server's log";
 
 /// Starts both servers, and configures a mount for them. The directory has no entry for `bob`.
-async fn realm() -> Option<(Harness, Kdc, Slapd)> {
-    let (kdc, slapd) = (Kdc::start(&["alice", "alice/admin", "bob"])?, Slapd::start()?);
+async fn realm() -> (Harness, Kdc, Slapd) {
+    let (kdc, slapd) = (Kdc::start(&["alice", "alice/admin", "bob"]), Slapd::start());
     let mut harness = Harness::new(&KIND, &[]);
     harness.connector.forward("ldap.example", 389, slapd.port);
     let keytab = encode(&kdc.new_service_key(AES256));
@@ -29,7 +29,7 @@ async fn realm() -> Option<(Harness, Kdc, Slapd)> {
     harness.call(Update, "config/ldap", directory).await.unwrap();
     harness.call(Update, "groups/DEVS", json!({ "policies": "dev" })).await.unwrap();
     harness.call(Update, "groups/staff", json!({ "policies": "staff" })).await.unwrap();
-    Some((harness, kdc, slapd))
+    (harness, kdc, slapd)
 }
 
 async fn send(harness: &mut Harness, authorization: &str) -> Result<Grant, String> {
@@ -48,7 +48,7 @@ async fn log_in(harness: &mut Harness, kdc: &Kdc, user: &str) -> Result<Grant, S
 
 #[tokio::test]
 async fn a_user_gets_the_policies_of_the_groups_in_the_directory() {
-    let Some((mut harness, kdc, mut slapd)) = realm().await else { return };
+    let (mut harness, kdc, mut slapd) = realm().await;
     let grant = log_in(&mut harness, &kdc, "alice").await.unwrap();
     assert_eq!(json!(grant.metadata), json!({ "domain": "EXAMPLE.ORG", "user": "alice" }));
     assert_eq!((json!(grant.policies), grant.alias.as_str(), grant.renewable), (json!(["all", "dev"]), "alice", false));
@@ -74,7 +74,7 @@ async fn a_user_gets_the_policies_of_the_groups_in_the_directory() {
 
 #[tokio::test]
 async fn an_authenticator_logs_in_once() {
-    let Some((mut harness, kdc, _slapd)) = realm().await else { return };
+    let (mut harness, kdc, _slapd) = realm().await;
     let (rows, authorization) = (harness.rows(), kdc.authorization(&["alice"]));
     harness.now = SystemClock.now();
     // Of two concurrent logins, only the first commits.
@@ -92,7 +92,7 @@ async fn an_authenticator_logs_in_once() {
 
 #[tokio::test]
 async fn a_new_service_key_needs_a_new_keytab() {
-    let Some((mut harness, kdc, _slapd)) = realm().await else { return };
+    let (mut harness, kdc, _slapd) = realm().await;
     let earlier = kdc.authorization(&["alice"]);
     let keytab = kdc.new_service_key("aes128-cts-hmac-sha1-96");
     assert_eq!(log_in(&mut harness, &kdc, "alice").await.unwrap_err(), REFUSED);
@@ -114,7 +114,7 @@ async fn a_new_service_key_needs_a_new_keytab() {
 
 #[tokio::test]
 async fn a_request_without_a_ticket_gets_a_challenge() {
-    let Some((mut harness, _kdc, _slapd)) = realm().await else { return };
+    let (mut harness, _kdc, _slapd) = realm().await;
     for (operation, data) in [(Read, Value::Null), (Update, Value::Null), (Update, json!({ "authorization": "Basic YTpi" }))] {
         let reply = harness.call(operation, "login", data).await.unwrap();
         assert_eq!((reply.status, reply.headers), (Some(401), vec![("www-authenticate", "Negotiate".to_owned())]));

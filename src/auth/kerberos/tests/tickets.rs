@@ -23,7 +23,7 @@ fn replaced(bytes: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
 
 #[test]
 fn times_and_addresses_limit_a_ticket() {
-    let Some(kdc) = Kdc::start(&["alice"]) else { return };
+    let kdc = Kdc::start(&["alice"]);
     let keys = keytab::parse(&kdc.new_service_key(AES256)).unwrap();
     let (usual, limited) = (token(&kdc, &["-l", "1h", "alice"]), token(&kdc, &["-a", "alice"]));
     let sent = verify(&usual, &keys, None, SystemClock.now()).unwrap().sent;
@@ -43,7 +43,7 @@ fn times_and_addresses_limit_a_ticket() {
 
 #[test]
 fn tickets_and_session_keys_may_have_the_types_of_rfc_8009() {
-    let Some(kdc) = Kdc::start(&["alice"]) else { return };
+    let kdc = Kdc::start(&["alice"]);
     for (name, number) in [("aes128-cts-hmac-sha256-128", 19), ("aes256-cts-hmac-sha384-192", 20)] {
         // As in FreeIPA, the service has a key with SHA-1 too, which the KDC prefers for the session.
         let keys = keytab::parse(&kdc.new_service_key(&format!("{name}:normal,{AES256}"))).unwrap();
@@ -59,7 +59,7 @@ fn tickets_and_session_keys_may_have_the_types_of_rfc_8009() {
 
 #[test]
 fn a_damaged_token_is_refused_or_is_a_replay() {
-    let Some(kdc) = Kdc::start(&["alice"]) else { return };
+    let kdc = Kdc::start(&["alice"]);
     let file = kdc.new_service_key(AES256);
     let (keys, token, now) = (keytab::parse(&file).unwrap(), token(&kdc, &["alice"]), SystemClock.now());
     let original = verify(&token, &keys, None, now).unwrap();

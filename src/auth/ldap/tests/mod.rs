@@ -25,8 +25,8 @@ const WRONG: &str = "ldap operation failed: failed to bind as user";
 type OpenConnections = Arc<AtomicUsize>;
 
 /// Configures a mount for a server at `ldap.example`.
-fn mounted() -> Option<(Harness, Slapd, OpenConnections)> {
-    let server = Slapd::start()?;
+fn mounted() -> (Harness, Slapd, OpenConnections) {
+    let server = Slapd::start();
     let (harness, port, open) = (Harness::new(&KIND, &[]), server.port, OpenConnections::default());
     let counted = open.clone();
     harness.connector.listen("ldap.example", 389, move |mut stream| {
@@ -39,7 +39,7 @@ fn mounted() -> Option<(Harness, Slapd, OpenConnections)> {
             open.fetch_sub(1, Ordering::SeqCst);
         }
     });
-    Some((harness, server, open))
+    (harness, server, open)
 }
 
 /// Configuration with an account that searches, and `more`.
@@ -69,7 +69,7 @@ async fn log_in(harness: &mut Harness, name: &str, password: &str) -> Result<Gra
 
 #[tokio::test]
 async fn users_and_groups_are_mapped_to_policies() {
-    let Some((mut harness, _server, _)) = mounted() else { return };
+    let (mut harness, _server, _) = mounted();
     set(&mut harness, "config", config(json!({ "token_policies": "everybody", "token_ttl": "1h" }))).await;
     set(&mut harness, "groups/DEVS", json!({ "policies": "dev,Deploy" })).await;
     set(&mut harness, "groups/local", json!({ "policies": "here" })).await;
@@ -86,7 +86,7 @@ async fn users_and_groups_are_mapped_to_policies() {
 
 #[tokio::test]
 async fn wrong_logins_get_the_same_error() {
-    let Some((mut harness, _server, _)) = mounted() else { return };
+    let (mut harness, _server, _) = mounted();
     let known = async |harness: &mut Harness, name: &str, password: &str| match try_login(harness, name, password).await {
         Err(EngineError::BadLogin { is_known, refusal: WRONG }) => is_known,
         other => panic!("{name}: {other:?}"),
@@ -109,7 +109,7 @@ async fn wrong_logins_get_the_same_error() {
 
 #[tokio::test]
 async fn users_are_found_in_each_configured_way() {
-    let Some((mut harness, _server, _)) = mounted() else { return };
+    let (mut harness, _server, _) = mounted();
     for more in [
         json!({ "binddn": "" }),
         json!({ "binddn": "", "discoverdn": true }),
@@ -132,7 +132,7 @@ async fn users_are_found_in_each_configured_way() {
 
 #[tokio::test]
 async fn names_can_be_case_sensitive() {
-    let Some((mut harness, _server, _)) = mounted() else { return };
+    let (mut harness, _server, _) = mounted();
     set(&mut harness, "config", config(json!({ "case_sensitive_names": true }))).await;
     set(&mut harness, "groups/Devs", json!({ "policies": "right" })).await;
     set(&mut harness, "groups/devs", json!({ "policies": "wrong" })).await;
@@ -143,7 +143,7 @@ async fn names_can_be_case_sensitive() {
 
 #[tokio::test]
 async fn the_old_group_behavior_shortens_no_dn_in_lower_case() {
-    let Some((mut harness, _server, _)) = mounted() else { return };
+    let (mut harness, _server, _) = mounted();
     for (is_old, group) in [(false, "Devs"), (true, "cn=Devs,ou=groups,dc=example,dc=org")] {
         set(&mut harness, "config", config(json!({ "groupattr": "entryDN", "use_pre111_group_cn_behavior": is_old }))).await;
         let groups = log_in(&mut harness, "alice", "of-alice").await.unwrap().groups;
@@ -153,7 +153,7 @@ async fn the_old_group_behavior_shortens_no_dn_in_lower_case() {
 
 #[tokio::test]
 async fn nested_groups_are_resolved() {
-    let Some((mut harness, _server, _)) = mounted() else { return };
+    let (mut harness, _server, _) = mounted();
     set(&mut harness, "config", config(json!({ "nested_groups": true }))).await;
     assert_eq!(log_in(&mut harness, "alice", "of-alice").await.unwrap().groups, ["Devs", "by-uid", "everybody", "staff"]);
     assert_eq!(log_in(&mut harness, "twin", "of-twin").await.unwrap().groups, [""; 0]);
@@ -161,7 +161,7 @@ async fn nested_groups_are_resolved() {
 
 #[tokio::test]
 async fn connections_are_reused_until_the_configuration_changes() {
-    let Some((mut harness, mut server, open)) = mounted() else { return };
+    let (mut harness, mut server, open) = mounted();
     set(&mut harness, "config", config(json!({}))).await;
     for _ in 0..5 {
         assert!(log_in(&mut harness, "alice", "of-alice").await.is_ok());
@@ -183,7 +183,7 @@ async fn connections_are_reused_until_the_configuration_changes() {
 
 #[tokio::test]
 async fn tls_verifies_the_server() {
-    let Some((mut harness, server, _)) = mounted() else { return };
+    let (mut harness, server, _) = mounted();
     harness.engine = (KIND.open)(Mount { connector: Arc::new(network::Loopback), ..harness.mount.clone() });
     let (plain, tls) = (format!("ldap://ldap.example:{}", server.port), format!("ldaps://ldap.example:{}", server.tls_port));
     let with = |url: &str, more: Value| {
@@ -259,7 +259,7 @@ async fn active_directory_uses_principal_names_and_token_groups() {
 
 #[tokio::test]
 async fn a_renewal_fails_if_the_policies_have_changed() {
-    let Some((mut harness, _server, _)) = mounted() else { return };
+    let (mut harness, _server, _) = mounted();
     set(&mut harness, "config", config(json!({ "token_ttl": "1h" }))).await;
     set(&mut harness, "groups/devs", json!({ "policies": "dev" })).await;
     let grant = log_in(&mut harness, "alice", "of-alice").await.unwrap();

@@ -15,7 +15,7 @@ async fn can_log_in(harness: &mut Harness) -> bool {
 
 #[tokio::test]
 async fn a_rotation_invalidates_the_old_password() {
-    let Some((mut harness, server, _)) = mounted() else { return };
+    let (mut harness, server, _) = mounted();
     harness.connector.forward("primary.example", 389, server.port);
     set(&mut harness, "config", config(json!({ "rotation_url": "ldap://primary.example" }))).await;
     for _ in 0..2 {
@@ -31,7 +31,7 @@ async fn a_rotation_invalidates_the_old_password() {
 
 #[tokio::test]
 async fn logins_continue_at_each_step_of_an_interrupted_rotation() {
-    let Some((mut harness, _server, _)) = mounted() else { return };
+    let (mut harness, _server, _) = mounted();
     set(&mut harness, "config", config(json!({}))).await;
     let before = harness.data(Read, "config", Value::Null).await;
     let mut tasks = Vec::new();
@@ -54,7 +54,7 @@ async fn logins_continue_at_each_step_of_an_interrupted_rotation() {
 
 #[tokio::test]
 async fn a_refused_rotation_retains_the_password() {
-    let Some((mut harness, _server, _)) = mounted() else { return };
+    let (mut harness, _server, _) = mounted();
     harness.repeats_tasks = false;
     for (settings, part) in [
         (json!({ "bindpass": "" }), "config needs bindpass"),

@@ -68,15 +68,15 @@ async fn validate(test: &TestCore, namespace: &str, requirement: &Value, payload
 }
 
 /// Starts Vault with the user `ann`, whose logins require one MFA method.
-async fn start_vault(connector: Arc<TestConnector>, kind: &str, settings: Value) -> Option<Vault> {
-    let vault = Vault::start(connector, "auth/userpass").await?;
+async fn start_vault(connector: Arc<TestConnector>, kind: &str, settings: Value) -> Vault {
+    let vault = Vault::start(connector, "auth/userpass").await;
     vault.write("auth/userpass/users/ann", json!({ "password": "right" })).await;
     let login = vault.write("auth/userpass/login/ann", json!({ "password": "right" })).await;
     vault.write("identity/entity", json!({ "id": login["auth"]["entity_id"], "name": "ann" })).await;
     let method = vault.write(&format!("identity/mfa/method/{kind}"), settings).await;
     let rule = json!({ "mfa_method_ids": [method["data"]["method_id"]], "auth_method_types": ["userpass"] });
     vault.write("identity/mfa/login-enforcement/all", rule).await;
-    Some(vault)
+    vault
 }
 
 /// Logs `ann` in to Vault with a push notification.

@@ -442,33 +442,6 @@ async fn an_answer_of_a_stranger_is_refused() {
     );
 }
 
-/// The old shares are valid until the commit, and the new ones after it.
-#[cfg(feature = "chaos")]
-#[tokio::test]
-async fn a_rekey_that_breaks_off_leaves_shares_that_unseal() {
-    for point in ["seal-config-write.before", "seal-config-write.between"] {
-        let node = Node::new(&Arc::default(), "a");
-        let old = node.init(3, 3).await;
-        node.unseal_all(&old.keys).await;
-        let request = RekeyRequest { secret_shares: 2, secret_threshold: 2, ..RekeyRequest::default() };
-        let nonce = node.seal.rekey_start(&request).unwrap().nonce;
-        for key in &old.keys[..2] {
-            node.seal.rekey_update(&share(key, &nonce)).await.unwrap();
-        }
-        coffer_chaos::hook(
-            move |name| if name == point { coffer_chaos::FailpointOutcome::Fail } else { coffer_chaos::FailpointOutcome::Pass },
-        );
-        let answer = node.seal.rekey_update(&share(&old.keys[2], &nonce)).await;
-        coffer_chaos::unhook();
-        node.seal.seal();
-        match answer {
-            Ok(RekeyResponse::Done { keys: new, .. }) => node.unseal_all(&new).await,
-            Ok(RekeyResponse::More(status)) => panic!("{status:?}"),
-            Err(_) => node.unseal_all(&old.keys).await,
-        }
-    }
-}
-
 /// The node has lost entries that it acknowledged, so it must not be part of a quorum.
 #[tokio::test]
 async fn a_voter_that_joins_with_nothing_is_removed_first() {

@@ -24,8 +24,8 @@ fn keys(moto: &Moto) -> Vec<String> {
 }
 
 /// Mounts the engine with a new server, which has the users `coffer` and `app`.
-async fn mounted() -> Option<(Harness, Moto)> {
-    let (moto, mut harness) = (Moto::start(None)?, Harness::new(&KIND, &[]));
+async fn mounted() -> (Harness, Moto) {
+    let (moto, mut harness) = (Moto::start(None), Harness::new(&KIND, &[]));
     harness.connector.forward("aws.example", 80, moto.address.rsplit_once(':').unwrap().1.parse().unwrap());
     for user in ["coffer", "app"] {
         iam(&moto, &format!("CreateUser&UserName={user}"));
@@ -34,7 +34,7 @@ async fn mounted() -> Option<(Harness, Moto)> {
     let root = json!({ "access_key": between(&key, "<AccessKeyId>", "<"), "secret_key": between(&key, "<SecretAccessKey>", "<"),
         "iam_endpoint": URL, "sts_endpoint": URL, "max_retries": 0 });
     harness.call(Update, "config/root", root).await.unwrap();
-    Some((harness, moto))
+    (harness, moto)
 }
 
 async fn current_key(harness: &mut Harness) -> String {
@@ -49,7 +49,7 @@ async fn rotate_after(harness: &mut Harness, seconds: u64) -> usize {
 /// The harness runs each rotation twice, as after a crash.
 #[tokio::test]
 async fn a_static_role_has_a_valid_key_until_it_is_deleted() {
-    let Some((mut harness, moto)) = mounted().await else { return };
+    let (mut harness, moto) = mounted().await;
     (0..2).for_each(|_| drop(iam(&moto, "CreateAccessKey&UserName=app")));
     let (newest, id) = (keys(&moto).pop().unwrap(), texts(&iam(&moto, "GetUser&UserName=app"), "UserId").remove(0));
     let role = harness.data(Update, "static-roles/app", json!({ "username": "app", "rotation_period": "1h" })).await;
@@ -89,7 +89,7 @@ async fn a_static_role_has_a_valid_key_until_it_is_deleted() {
 
 #[tokio::test]
 async fn a_static_role_changes_no_keys_of_other_users_or_later_rotations() {
-    let Some((mut harness, moto)) = mounted().await else { return };
+    let (mut harness, moto) = mounted().await;
     let role = |username: &str, period: u64| json!({ "username": username, "rotation_period": period });
     let (txn, interrupted) = harness.run(Update, "static-roles/app", role("app", 60)).await.unwrap();
     assert!(harness.commit(txn));
@@ -127,7 +127,7 @@ async fn a_static_role_changes_no_keys_of_other_users_or_later_rotations() {
 
 #[tokio::test]
 async fn sessions_are_issued_for_groups_and_moved_static_roles_rotate() {
-    let Some((mut harness, moto)) = mounted().await else { return };
+    let (mut harness, moto) = mounted().await;
     let policy = encode(r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "*"}]}"#);
     iam(&moto, "CreateGroup&GroupName=dev");
     harness.call(Update, "roles/dev", json!({ "credential_type": "federation_token", "iam_groups": "dev" })).await.unwrap();
@@ -157,7 +157,7 @@ fn lose_task(harness: &mut Harness) -> ExternalTask {
 
 #[tokio::test]
 async fn a_promoted_cluster_finishes_the_rotations_of_its_predecessor() {
-    let Some((mut harness, moto)) = mounted().await else { return };
+    let (mut harness, moto) = mounted().await;
     let (txn, _) = harness.run(Update, "static-roles/app", json!({ "username": "app", "rotation_period": "2160h" })).await.unwrap();
     assert!(harness.commit(txn));
     assert_eq!(rotate_after(&mut harness, 3600).await, 1);
@@ -178,7 +178,7 @@ async fn a_promoted_cluster_finishes_the_rotations_of_its_predecessor() {
 
 #[tokio::test]
 async fn the_root_key_rotates_on_a_schedule_and_survives_a_concurrent_attempt() {
-    let Some((mut harness, moto)) = mounted().await else { return };
+    let (mut harness, moto) = mounted().await;
     let policy = encode(r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"*","Resource":"*"}]}"#);
     iam(&moto, &format!("PutUserPolicy&UserName=coffer&PolicyName=all&PolicyDocument={policy}"));
     let stored_key = async |harness: &mut Harness| harness.data(Read, "config/root", Value::Null).await["access_key"].take();
@@ -196,7 +196,7 @@ async fn the_root_key_rotates_on_a_schedule_and_survives_a_concurrent_attempt() 
 
 #[tokio::test]
 async fn the_initial_key_neither_returns_nor_outlives_its_configuration() {
-    let Some((mut harness, moto)) = mounted().await else { return };
+    let (mut harness, moto) = mounted().await;
     let stored_key = async |harness: &mut Harness| harness.data(Read, "config/root", Value::Null).await["access_key"].take();
     let mut config = json!({ "access_key": stored_key(&mut harness).await, "secret_key": "initial", "rotation_period": "1h" });
     harness.call(Update, "config/root", config.clone()).await.unwrap();

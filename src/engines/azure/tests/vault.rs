@@ -8,7 +8,7 @@ use coffer_testkit::vault::Vault;
 #[tokio::test]
 async fn vault_works_with_the_stand_in() {
     let (harness, tenant) = mounted().await;
-    let Some(vault) = Vault::start(harness.connector.clone(), "mounts/azure").await else { return };
+    let vault = Vault::start(harness.connector.clone(), "mounts/azure").await;
     let config = json!({ "subscription_id": "sub", "tenant_id": "tenant", "client_id": "coffer-client", "client_secret": "first" });
     vault.write("azure/config", config).await;
     let is_valid = |secret: &Value| {

@@ -117,7 +117,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_this_process_reaches_the_server() {
-        let Some([program]) = coffer_testkit::require_programs("python", "apt-get install python3", ["python3"]) else { return };
+        let [program] = coffer_testkit::require_programs("python", ["python3"]);
         let connector = Arc::new(TestConnector::default());
         connector.listen("db.example", 1, |mut stream| async move { stream.write_all(b"hi").await.unwrap() });
         let relay = Relay::start(("db.example".to_owned(), 1), None, connector.clone()).unwrap();

@@ -139,7 +139,7 @@ async fn users_are_created_completely_or_not_at_all() {
 async fn vault_works_with_the_stand_in() {
     let harness = Harness::new(&KIND, &[]);
     let users = cassandra(&harness);
-    let Some(vault) = Vault::start(harness.connector.clone(), "mounts/database").await else { return };
+    let vault = Vault::start(harness.connector.clone(), "mounts/database").await;
     let served = users.clone();
     let port = listen(move |stream| session(stream, served.clone())).await;
     let connection = json!({

@@ -113,7 +113,7 @@ async fn vault_works_with_the_stand_in() {
     let harness = Harness::new(&KIND, &[]);
     let objects = elasticsearch(&harness);
     let object = |path: &str| objects.lock().unwrap()[path].clone();
-    let Some(vault) = Vault::start(harness.connector.clone(), "mounts/database").await else { return };
+    let vault = Vault::start(harness.connector.clone(), "mounts/database").await;
     vault.write("database/config/es", connection("url", "https://db.example:9200")).await;
     vault.write("database/rotate-root/es", json!({})).await;
     assert_ne!(object("user/manager")["password"], "first");

@@ -31,10 +31,10 @@ fn mounted_at(port: u16, usual: u16) -> Harness {
 }
 
 /// Mounts the engine with a new server.
-fn mounted() -> Option<(Harness, Postgres)> {
-    let server = Postgres::start()?;
+fn mounted() -> (Harness, Postgres) {
+    let server = Postgres::start();
     server.create_manager();
-    Some((mounted_at(server.port, 5432), server))
+    (mounted_at(server.port, 5432), server)
 }
 
 fn connection() -> Value {
@@ -59,7 +59,7 @@ async fn created(harness: &mut Harness, role: &str) -> (String, String, LeaseSpe
 
 #[tokio::test]
 async fn a_user_exists_until_its_lease_is_revoked() {
-    let Some((mut harness, server)) = mounted() else { return };
+    let (mut harness, server) = mounted();
     harness.call(Update, "config/pg", connection()).await.unwrap();
     let creation = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'; GRANT SELECT, INSERT ON things TO \"{{name}}\"";
     harness.call(Update, "roles/app", json!({"db_name": "pg", "creation_statements": creation, "default_ttl": "1h"})).await.unwrap();
@@ -83,7 +83,7 @@ async fn a_user_exists_until_its_lease_is_revoked() {
 
 #[tokio::test]
 async fn failed_creations_and_revocations_report_the_error() {
-    let Some((mut harness, server)) = mounted() else { return };
+    let (mut harness, server) = mounted();
     harness.call(Update, "config/pg", connection()).await.unwrap();
     let creation = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
     let role = |statements: Value| json!({"db_name": "pg", "creation_statements": statements});
@@ -110,7 +110,7 @@ async fn failed_creations_and_revocations_report_the_error() {
 
 #[tokio::test]
 async fn a_revoked_user_loses_its_sessions_and_rights_everywhere() {
-    let Some((mut harness, server)) = mounted() else { return };
+    let (mut harness, server) = mounted();
     let limits = json!({"max_idle_connections": -1, "max_open_connections": 200, "verify_connection": false});
     harness.call(Update, "config/pg", connection()).await.unwrap();
     harness.call(Update, "config/pg", limits).await.unwrap();
@@ -154,7 +154,7 @@ async fn a_revoked_user_loses_its_sessions_and_rights_everywhere() {
 
 #[tokio::test]
 async fn statements_are_parsed_in_all_documented_forms() {
-    let Some((mut harness, server)) = mounted() else { return };
+    let (mut harness, server) = mounted();
     let url = format!("{URL}?search_path=app&sslmode=allow");
     let mut connection = connection();
     connection["connection_url"] = json!(url);
@@ -179,7 +179,7 @@ async fn statements_are_parsed_in_all_documented_forms() {
 
 #[tokio::test]
 async fn passwords_rotate_and_are_only_in_storage() {
-    let Some((mut harness, server)) = mounted() else { return };
+    let (mut harness, server) = mounted();
     let hashing = json!({"password_authentication": "scram-sha-256"});
     harness.call(Update, "config/pg", connection()).await.unwrap();
     harness.call(Update, "config/pg", hashing).await.unwrap();
@@ -211,7 +211,7 @@ async fn passwords_rotate_and_are_only_in_storage() {
 
 #[tokio::test]
 async fn an_interrupted_rotation_keeps_a_valid_password() {
-    let Some((mut harness, server)) = mounted() else { return };
+    let (mut harness, server) = mounted();
     harness.call(Update, "config/pg", connection()).await.unwrap();
     // Written down, and not carried out; or carried out, and not written down.
     let (txn, reply) = harness.run(Update, "rotate-root/pg", json!({})).await.unwrap();
@@ -234,7 +234,7 @@ async fn an_interrupted_rotation_keeps_a_valid_password() {
 
 #[tokio::test]
 async fn the_pool_limits_and_replaces_connections() {
-    let Some((mut harness, mut server)) = mounted() else { return };
+    let (mut harness, mut server) = mounted();
     harness.call(Update, "config/pg", connection()).await.unwrap();
     let creation = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
     harness.call(Update, "roles/app", json!({"db_name": "pg", "creation_statements": creation})).await.unwrap();
@@ -257,7 +257,7 @@ async fn the_pool_limits_and_replaces_connections() {
 
 #[tokio::test]
 async fn a_password_rotates_within_its_scheduled_window() {
-    let Some((mut harness, mut server)) = mounted() else { return };
+    let (mut harness, mut server) = mounted();
     server.sql("CREATE ROLE legacy LOGIN PASSWORD 'known'").unwrap();
     harness.call(Update, "config/pg", connection()).await.unwrap();
     let role = json!({
@@ -292,7 +292,7 @@ async fn a_password_rotates_within_its_scheduled_window() {
 
 #[tokio::test]
 async fn users_may_change_their_passwords_themselves() {
-    let Some((mut harness, server)) = mounted() else { return };
+    let (mut harness, server) = mounted();
     server.sql("CREATE ROLE legacy LOGIN PASSWORD 'known'").unwrap();
     let connection =
         json!({"plugin_name": "postgresql-database-plugin", "allowed_roles": "*", "connection_url": URL, "self_managed": true});

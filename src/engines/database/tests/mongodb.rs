@@ -21,12 +21,12 @@ fn connection() -> Value {
     })
 }
 
-async fn mounted() -> Option<(Harness, MongoDb)> {
-    let server = MongoDb::start(&["--auth".to_owned()])?;
+async fn mounted() -> (Harness, MongoDb) {
+    let server = MongoDb::start(&["--auth".to_owned()]);
     server.create_manager();
     let mut harness = mounted_at(server.port, 27017);
     harness.call(Update, "config/mongo", connection()).await.unwrap();
-    Some((harness, server))
+    (harness, server)
 }
 
 /// Returns the names of dynamic users in all databases.
@@ -39,7 +39,7 @@ fn users(server: &MongoDb, password: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn a_user_has_its_roles_until_its_lease_is_revoked() {
-    let Some((mut harness, server)) = mounted().await else { return };
+    let (mut harness, server) = mounted().await;
     let role = |creation: &str| json!({"db_name": "mongo", "creation_statements": creation, "default_ttl": "1h"});
     harness.call(Update, "roles/app", role(CREATION)).await.unwrap();
     let (name, password, lease) = created(&mut harness, "app").await;
@@ -66,7 +66,7 @@ async fn a_user_has_its_roles_until_its_lease_is_revoked() {
 
 #[tokio::test]
 async fn invalid_statements_and_logins_are_reported() {
-    let Some((mut harness, server)) = mounted().await else { return };
+    let (mut harness, server) = mounted().await;
     let mut wrong = connection();
     wrong["password"] = json!("wrong");
     assert!(refused(&mut harness, "config/other", wrong).await.contains("db.example:27017: SCRAM failure: Authentication failed"));
@@ -101,7 +101,7 @@ async fn invalid_statements_and_logins_are_reported() {
 
 #[tokio::test]
 async fn the_administrator_of_one_database_revokes_and_rotates() {
-    let Some((mut harness, server)) = mounted().await else { return };
+    let (mut harness, server) = mounted().await;
     let mut manager = server.log_in("manager", "first").unwrap();
     let limited = doc! { "createUser": "limited", "pwd": "first", "roles": ["userAdmin"], "mechanisms": ["SCRAM-SHA-1"] };
     manager.call("shop", limited).unwrap();
@@ -142,7 +142,7 @@ async fn the_administrator_of_one_database_revokes_and_rotates() {
 
 #[tokio::test]
 async fn a_server_that_hangs_delays_no_request() {
-    let Some((mut harness, _server)) = mounted().await else { return };
+    let (mut harness, _server) = mounted().await;
     harness.connector.listen("hung.example", 27017, |stream| async move {
         tokio::time::sleep(Duration::from_secs(600)).await;
         drop(stream);
@@ -155,7 +155,7 @@ async fn a_server_that_hangs_delays_no_request() {
 
 #[tokio::test]
 async fn passwords_rotate_and_are_only_in_storage() {
-    let Some((mut harness, server)) = mounted().await else { return };
+    let (mut harness, server) = mounted().await;
     let mut manager = server.log_in("manager", "first").unwrap();
     manager.call("admin", doc! { "createUser": "legacy", "pwd": "known", "roles": [] }).unwrap();
     harness.call(Update, "rotate-root/mongo", json!({})).await.unwrap();
@@ -182,7 +182,7 @@ async fn passwords_rotate_and_are_only_in_storage() {
 #[tokio::test]
 async fn the_primary_of_a_replica_set_is_found() {
     let options = ["--replSet", "shop"].map(str::to_owned);
-    let (Some(first), Some(mut second)) = (MongoDb::start(&options), MongoDb::start(&options)) else { return };
+    let (first, mut second) = (MongoDb::start(&options), MongoDb::start(&options));
     let member =
         |id: i32, server: &MongoDb, priority: i32| doc! { "_id": id, "host": format!("127.0.0.1:{}", server.port), "priority": priority };
     let config = doc! { "_id": "shop", "members": [member(0, &first, 1), member(1, &second, 0)] };

@@ -164,7 +164,7 @@ async fn a_rotation_skips_rows_and_changes_nothing_if_it_fails() {
 
 #[tokio::test]
 async fn freetds_works_with_the_stand_in() {
-    let Some([program]) = require_programs("freetds", "apt-get install freetds-bin", ["tsql"]) else { return };
+    let [program] = require_programs("freetds", ["tsql"]);
     let (server, listener) =
         (Arc::new(SqlServer { tls: Some(tls().0), ..SqlServer::new() }), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let (folder, port, served) = (tempfile::tempdir().unwrap(), listener.local_addr().unwrap().port(), server.clone());

@@ -12,7 +12,7 @@ use coffer_testkit::vault::Vault;
 
 #[tokio::test]
 async fn vault_works_with_the_stand_in() {
-    let Some(vault) = Vault::start(Arc::new(TestConnector::default()), "mounts/database").await else { return };
+    let vault = Vault::start(Arc::new(TestConnector::default()), "mounts/database").await;
     let server = Arc::new(SqlServer { tls: Some(tls().0), ..SqlServer::new() });
     let shared = server.clone();
     let port = listen(move |stream| shared.clone().serve(Box::new(stream))).await;

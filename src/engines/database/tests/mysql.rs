@@ -10,8 +10,8 @@ use coffer_types::Ttl;
 
 const CREATION: &str = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'; GRANT SELECT, INSERT ON shop.* TO '{{name}}'@'%';";
 
-async fn mounted() -> Option<(Harness, MariaDb)> {
-    let server = MariaDb::start(&[])?;
+async fn mounted() -> (Harness, MariaDb) {
+    let server = MariaDb::start(&[]);
     server.create_manager();
     let mut harness = mounted_at(server.port, 3306);
     let connection = json!({
@@ -19,12 +19,12 @@ async fn mounted() -> Option<(Harness, MariaDb)> {
         "connection_url": "{{username}}:{{password}}@tcp(db.example:3306)/",
     });
     harness.call(Update, "config/my", connection).await.unwrap();
-    Some((harness, server))
+    (harness, server)
 }
 
 #[tokio::test]
 async fn an_account_exists_until_its_lease_is_revoked() {
-    let Some((mut harness, server)) = mounted().await else { return };
+    let (mut harness, server) = mounted().await;
     harness.call(Update, "roles/app", json!({"db_name": "my", "creation_statements": CREATION, "default_ttl": "1h"})).await.unwrap();
     let dialled = harness.connector.called().len();
     let (name, password, lease) = created(&mut harness, "app").await;
@@ -55,7 +55,7 @@ async fn an_account_exists_until_its_lease_is_revoked() {
 
 #[tokio::test]
 async fn a_failed_creation_reports_the_error_and_leaves_no_user() {
-    let Some((mut harness, server)) = mounted().await else { return };
+    let (mut harness, server) = mounted().await;
     let role = |statements: Value| json!({"db_name": "my", "creation_statements": statements});
     for (statement, part) in [
         (
@@ -87,7 +87,7 @@ async fn a_failed_creation_reports_the_error_and_leaves_no_user() {
 
 #[tokio::test]
 async fn a_revoked_user_loses_its_sessions_and_cannot_log_in_again() {
-    let Some((mut harness, server)) = mounted().await else { return };
+    let (mut harness, server) = mounted().await;
     server.sql("GRANT PROCESS, CONNECTION ADMIN ON *.* TO manager@'%'").unwrap();
     harness.call(Update, "roles/app", json!({"db_name": "my", "creation_statements": CREATION})).await.unwrap();
     let (name, password, lease) = created(&mut harness, "app").await;
@@ -112,7 +112,7 @@ async fn a_revoked_user_loses_its_sessions_and_cannot_log_in_again() {
 
 #[tokio::test]
 async fn passwords_rotate_and_are_only_in_storage() {
-    let Some((mut harness, server)) = mounted().await else { return };
+    let (mut harness, server) = mounted().await;
     harness.call(Update, "rotate-root/my", json!({})).await.unwrap();
     assert!(server.sql_as("manager", "first", "SELECT 1").unwrap_err().contains("Access denied"));
     harness.call(Update, "reset/my", json!({})).await.unwrap();

@@ -12,7 +12,7 @@ use coffer_types::Ttl;
 
 #[tokio::test]
 async fn users_are_created_saved_and_deleted() {
-    let Some(mut server) = Redis::start(&[]) else { return };
+    let mut server = Redis::start(&[]);
     let mut harness = mounted_at(server.port, 6379);
     let connection = json!({
         "plugin_name": "redis-database-plugin", "allowed_roles": "app*", "host": "db.example", "username": "manager", "password": "wrong",

@@ -8,7 +8,7 @@ use coffer_testkit::vault::Vault;
 #[tokio::test]
 async fn vault_works_with_the_stand_in() {
     let (harness, cloud) = mounted().await;
-    let Some(vault) = Vault::start(harness.connector.clone(), "mounts/gcp").await else { return };
+    let vault = Vault::start(harness.connector.clone(), "mounts/gcp").await;
     let (_, file) = cloud.lock().unwrap().create_key(ROOT);
     vault.write("gcp/config", json!({ "credentials": file })).await;
 

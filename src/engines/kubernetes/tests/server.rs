@@ -60,7 +60,7 @@ async fn expect_status(harness: &Harness, token: &str, path: &str, expected: u16
 
 #[tokio::test]
 async fn tokens_of_a_real_server_work_until_their_lease_is_revoked() {
-    let Some(server) = Kubernetes::start() else { return };
+    let server = Kubernetes::start();
     let mut harness = Harness::new(&KIND, &[]);
     forward(&harness, &server);
     expect_status(&harness, ADMINISTRATOR, &format!("{RBAC}/clusterroles/system:node"), 200).await;

@@ -16,7 +16,7 @@ async fn request(harness: &Harness, (username, password): (&str, &str), method: 
 
 #[tokio::test]
 async fn a_user_of_a_real_server_works_until_its_lease_is_revoked() {
-    let Some(server) = RabbitMq::start() else { return };
+    let server = RabbitMq::start();
     let mut harness = Harness::new(&KIND, &[]);
     harness.connector.forward("rabbit.example", 15672, server.port);
     let connection =

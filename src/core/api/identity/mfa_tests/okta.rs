@@ -108,7 +108,7 @@ async fn okta_verifies_push_notifications_and_passcodes() {
 async fn vault_works_with_the_stand_in() {
     let (connector, okta) = serve();
     let settings = json!({ "org_name": "acme", "base_url": "okta.example", "api_token": "t0ken" });
-    let Some(vault) = start_vault(connector, "okta", settings).await else { return };
+    let vault = start_vault(connector, "okta", settings).await;
     log_in_to_vault(&vault).await.unwrap();
     okta.lock().unwrap().result = "REJECTED";
     refused(log_in_to_vault(&vault).await, "explicitly rejected");

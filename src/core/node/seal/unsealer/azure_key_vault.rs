@@ -126,7 +126,7 @@ mod tests {
             "tenant_id": "tenant", "client_id": "app", "client_secret": "s&cret", "resource": "vault.example", "vault_name": "v",
             "key_name": "unseal",
         });
-        let Some(vault) = Vault::with_config(stand_in(), &json!({ "seal": { "azurekeyvault": seal } }).to_string()).await else { return };
+        let vault = Vault::with_config(stand_in(), &json!({ "seal": { "azurekeyvault": seal } }).to_string()).await;
         let status = vault.read("sys/seal-status").await;
         assert_eq!((&status["type"], &status["sealed"]), (&json!("azurekeyvault"), &json!(false)));
     }

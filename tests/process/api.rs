@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::process::{HttpResponse, Server};
+use coffer_testkit::cluster::{HttpResponse, Server};
 
 #[test]
 fn concurrent_and_unusual_requests_have_the_expected_results() {
     let home = tempfile::tempdir().unwrap();
-    let server = Server::start(&["-dev", "-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:0", "-log-level=warn"], home.path());
+    let server = Server::dev(home.path());
     one_of_many_writers_wins_each_version(&server);
     concurrent_requests_do_not_exceed_the_uses_of_a_token(&server);
     only_one_of_many_unwraps_succeeds(&server);

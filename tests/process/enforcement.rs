@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::process::Server;
+use coffer_testkit::cluster::Server;
 
 struct Dev {
     server: Server,
@@ -16,7 +16,7 @@ struct Dev {
 impl Dev {
     fn start() -> Self {
         let home = tempfile::tempdir().unwrap();
-        let server = Server::start(&["-dev", "-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:0", "-log-level=warn"], home.path());
+        let server = Server::dev(home.path());
         Self { server, home }
     }
 

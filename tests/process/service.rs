@@ -4,7 +4,7 @@ use std::fs::File;
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-use crate::process::Server;
+use coffer_testkit::cluster::Server;
 
 /// The arguments are those of Vault's official image, and the socket is that of its systemd unit.
 #[test]

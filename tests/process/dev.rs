@@ -2,16 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::process::Server;
-
-fn dev(home: &std::path::Path) -> Server {
-    Server::start(&["-dev", "-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:0", "-log-level=warn"], home)
-}
+use coffer_testkit::cluster::Server;
 
 #[test]
 fn a_dev_server_serves() {
     let home = tempfile::tempdir().unwrap();
-    let server = dev(home.path());
+    let server = Server::dev(home.path());
     assert_eq!(server.printed("Root Token: "), "root");
     assert!(!server.printed("Unseal Key: ").is_empty());
     assert_eq!(std::fs::read_to_string(home.path().join(".vault-token")).unwrap(), "root");

@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::process::Server;
-
-use super::without_cloud::WithoutCloud;
+use coffer_testkit::cluster::Server;
+use coffer_testkit::{WithoutCloud, wait_until};
 
 fn config(home: &Path) -> PathBuf {
     let path = home.join("config.hcl");
@@ -31,11 +30,7 @@ fn unseal(server: &Server, keys: &[String]) {
     for key in keys {
         assert_eq!(server.json("PUT", "/v1/sys/unseal", "", &json!({"key": key})).status, 200);
     }
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while server.call("GET", "/v1/sys/health", &[], b"").status != 200 {
-        assert!(Instant::now() < deadline, "the node becomes active");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait_until("the node is active", Duration::from_secs(30), || server.call("GET", "/v1/sys/health", &[], b"").status == 200);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Keeps the programs that tests start away from the cloud identity of the machine. Shared with `tests/process`.
+//! Keeps the programs that tests start away from the cloud identity of the machine.
 
 use std::process::Command;
 

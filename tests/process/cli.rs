@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::process::Server;
-
-use super::without_cloud::WithoutCloud;
+use coffer_testkit::WithoutCloud;
+use coffer_testkit::cluster::Server;
 
 struct Shell<'s> {
     server: &'s Server,
@@ -71,7 +70,7 @@ fn in_utf16(text: &str) -> Vec<u8> {
 #[test]
 fn commands_return_the_expected_output() {
     let folder = tempfile::tempdir().unwrap();
-    let server = Server::start(&["-dev", "-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:0", "-log-level=warn"], folder.path());
+    let server = Server::dev(folder.path());
     let shell = Shell { server: &server, folder: folder.path() };
 
     flags_may_follow_arguments(&shell);
@@ -179,9 +178,9 @@ fn printed_calls_are_valid(shell: &Shell<'_>) {
 #[test]
 fn a_server_continues_after_its_standard_output_is_closed() {
     let home = tempfile::tempdir().unwrap();
-    let mut server = Server::start(&["-dev", "-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:0", "-log-level=warn"], home.path());
+    let mut server = Server::dev(home.path());
     server.close_stdout();
-    server.signal("HUP");
+    server.signal(nix::sys::signal::Signal::SIGHUP);
     assert_eq!(server.json("GET", "/v1/auth/token/lookup-self", "root", &Value::Null).status, 200);
     assert!(server.end(), "the server shuts down cleanly");
 }

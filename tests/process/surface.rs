@@ -1,22 +1,13 @@
 //! Compares the API description with that of a running Vault: each operation is served or listed here, and each of its fields is
 //! implemented or refused, and it requires `sudo` as in Vault.
 
-#![allow(clippy::unwrap_used, reason = "tests")]
-
-#[allow(dead_code, reason = "shared with other tests")]
-#[path = "../it/process.rs"]
-mod process;
-#[path = "../it/without_cloud.rs"]
-mod without_cloud;
-
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::TcpListener;
-use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::process::Server;
+use coffer_testkit::cluster::{Client, Process, Server};
+use coffer_testkit::{WithoutCloud, free_ports, require_programs, wait_until};
 
 const ENGINES: &str = "aws azure consul database gcp kubernetes ldap nomad pki rabbitmq ssh totp transit";
 const AUTH_METHODS: &str = "approle aws azure cert gcp github jwt kerberos kubernetes ldap okta radius userpass";
@@ -86,15 +77,6 @@ struct Surface {
     sudo: BTreeMap<String, bool>,
 }
 
-struct Vault(Child);
-
-impl Drop for Vault {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// Mounts everything, and reads the API description.
 fn surface(call: impl Fn(&str, &str, Value) -> Value) -> Surface {
     for (table, kinds) in [("mounts", ENGINES), ("auth", AUTH_METHODS)] {
@@ -117,19 +99,16 @@ fn surface(call: impl Fn(&str, &str, Value) -> Value) -> Surface {
 }
 
 fn surface_of_vault() -> Surface {
-    let program = std::env::var("COFFER_TEST_VAULT").expect("`make surface` installs Vault and sets COFFER_TEST_VAULT");
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let mut command = Command::new(program);
+    let [program] = require_programs("vault", ["vault"]);
+    let folder = tempfile::tempdir().unwrap();
+    let address = format!("127.0.0.1:{}", free_ports());
+    let mut vault = Process::new(folder.path().join("log"));
+    let mut command = vault.command(&program);
     command.args(["server", "-dev", "-dev-no-store-token", "-dev-root-token-id=root", &format!("-dev-listen-address={address}")]);
-    let _vault = Vault(command.env("CHECKPOINT_DISABLE", "1").stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-    let call = |method: &str, path: &str, body: Value| {
-        let request = http::Request::builder().method(method).uri(format!("http://{address}{path}")).header("x-vault-token", "root");
-        let mut response = ureq::run(request.body(if method == "GET" { String::new() } else { body.to_string() }).unwrap()).ok()?;
-        Some(serde_json::from_str(&response.body_mut().read_to_string().ok()?).unwrap_or_default())
-    };
-    let is_ready = || call("GET", "/v1/sys/mounts/secret", json!({})).is_some();
-    assert!((0..600).inspect(|_| std::thread::sleep(Duration::from_millis(100))).any(|_| is_ready()), "Vault does not start");
-    surface(|method, path, body| call(method, path, body).unwrap())
+    vault.start(command.without_cloud().env("CHECKPOINT_DISABLE", "1"));
+    let client = Client::new(&address);
+    wait_until("Vault serves", Duration::from_secs(60), || matches!(client.get("sys/mounts/secret", "root"), Some((200, _))));
+    surface(|method, path, body| client.must(method, path.trim_start_matches("/v1/"), "root", &body).unwrap())
 }
 
 /// Sends a request, because a wildcard may serve an operation that the API description lacks.
@@ -147,7 +126,7 @@ fn is_served_or_listed(server: &Server, operation: &str) -> bool {
 #[test]
 fn each_operation_and_field_of_vault_is_implemented_or_refused() {
     let home = tempfile::tempdir().unwrap();
-    let server = Server::start(&["-dev", "-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:0", "-log-level=warn"], home.path());
+    let server = Server::dev(home.path());
     let (ours, theirs) = (surface(|method, path, body| server.json(method, path, "root", &body).json), surface_of_vault());
     let other_sudo = theirs.sudo.iter().filter(|(path, is_required)| ours.sudo.get(*path).is_some_and(|own| own != *is_required));
     assert_eq!(other_sudo.map(|(path, _)| path).collect::<Vec<_>>(), OTHER_SUDO);

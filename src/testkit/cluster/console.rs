@@ -1,27 +1,31 @@
-//! Starts the server process and sends HTTP requests to it. The system chooses the ports.
+//! A server that is started with arguments and observed through its output, as in a terminal. The system chooses the ports.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use nix::sys::signal::Signal;
 use serde_json::Value;
+use tempfile::NamedTempFile;
 
-use super::without_cloud::WithoutCloud;
+use super::{Process, TIMEOUT, program};
+use crate::{WithoutCloud, wait_for};
 
 /// A running server, stopped on drop.
 pub struct Server {
-    child: Child,
+    process: Process,
     /// Address such as `127.0.0.1:port`.
     pub address: String,
     lines: Vec<String>,
     /// Thread that reads standard output until it is closed.
     reader: Option<JoinHandle<()>>,
     is_read: Arc<AtomicBool>,
+    _log: NamedTempFile,
 }
 
 /// An HTTP response.
@@ -49,6 +53,11 @@ impl Server {
         Self::start_as(args, home, |_| {})
     }
 
+    /// Starts a development server whose root token is `root`.
+    pub fn dev(home: &Path) -> Self {
+        Self::start(&["-dev", "-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:0", "-log-level=warn"], home)
+    }
+
     /// Starts a process after `change` has modified its command.
     pub fn start_as(args: &[&str], home: &Path, change: impl FnOnce(&mut Command)) -> Self {
         let last = if args.contains(&"-dev") { "Development mode should NOT" } else { "==> Vault server started!" };
@@ -57,19 +66,13 @@ impl Server {
 
     /// Starts a process and waits for a line that starts with `expected_line`.
     pub fn start_until(expected_line: &str, args: &[&str], home: &Path, change: impl FnOnce(&mut Command)) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_coffer"));
-        command
-            .arg("server")
-            .args(args)
-            .env_clear()
-            .without_cloud()
-            .env("HOME", home)
-            .env("TMPDIR", home)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::inherit());
+        let log = NamedTempFile::new().unwrap();
+        let mut process = Process::new(log.path().to_owned());
+        let mut command = process.command(&program());
+        command.arg("server").args(args).env_clear().without_cloud().env("HOME", home).env("TMPDIR", home).stdout(Stdio::piped());
         change(&mut command);
-        let mut child = command.spawn().expect("the binary starts");
-        let stdout = child.stdout.take().expect("stdout is piped");
+        process.start(&mut command);
+        let stdout = process.take_stdout().expect("stdout is piped");
         let (sender, receiver) = mpsc::channel();
         let is_read = Arc::new(AtomicBool::new(true));
         let keeps_reading = is_read.clone();
@@ -80,33 +83,28 @@ impl Server {
                 }
             }
         });
-        let deadline = Instant::now() + Duration::from_secs(60);
+        let deadline = Instant::now() + TIMEOUT;
         let mut lines: Vec<String> = Vec::new();
         while !lines.last().is_some_and(|line| line.starts_with(expected_line)) {
             match receiver.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(line) => lines.push(line),
-                Err(_) => {
-                    let _ = child.kill();
-                    panic!("the server did not start: {lines:#?}");
-                }
+                Err(_) => panic!("the server did not start: {lines:#?}"),
             }
         }
         std::thread::spawn(move || for _ in receiver {});
         let url = lines.iter().find_map(|line| line.trim().strip_prefix("Api Address: ")).expect("the server prints its address");
         let address = url.split_once("://").expect("the address is a URL").1.to_owned();
-        Self { child, address, lines, reader: Some(reader), is_read }
+        Self { process, address, lines, reader: Some(reader), is_read, _log: log }
     }
 
-    /// Sends a signal such as `HUP`.
-    pub fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args([&format!("-{name}"), &self.child.id().to_string()]).status();
-        assert!(sent.expect("kill exists").success());
+    pub fn signal(&self, signal: Signal) {
+        self.process.signal(signal);
     }
 
     /// Closes standard output, as `| head` does. Causes another log line, because the thread notices that only when reading.
     pub fn close_stdout(&mut self) {
         self.is_read.store(false, Ordering::SeqCst);
-        self.signal("HUP");
+        self.signal(Signal::SIGHUP);
         self.reader.take().expect("standard output is open").join().expect("reading ends");
     }
 
@@ -115,7 +113,7 @@ impl Server {
         self.lines.iter().find_map(|line| line.trim().strip_prefix(start)).expect("the server prints this line").trim()
     }
 
-    /// Sends a request.
+    /// Sends a request as it is, so that it may be invalid.
     pub fn call(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> HttpResponse {
         let mut stream = TcpStream::connect(&self.address).expect("the server listens");
         stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a timeout can be set");
@@ -141,23 +139,8 @@ impl Server {
 
     /// Sends SIGTERM and waits for the exit. Returns whether it was successful.
     pub fn end(mut self) -> bool {
-        let pid = self.child.id().to_string();
-        let sent = Command::new("kill").args(["-TERM", &pid]).status().expect("kill exists").success();
-        let deadline = Instant::now() + Duration::from_secs(20);
-        while Instant::now() < deadline {
-            if let Ok(Some(status)) = self.child.try_wait() {
-                return sent && status.success();
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        false
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.signal(Signal::SIGTERM);
+        wait_for("the server exits", Duration::from_secs(20), || self.process.try_wait()).is_ok_and(|status| status.success())
     }
 }
 

@@ -1,0 +1,36 @@
+#!/usr/bin/env bash
+# Runs the project's rules, the unit tests of the crates that differ from BASE, and the changed modules of tests/process.
+#
+#   deploy/quick.sh [BASE]    by default main
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+base=$(git merge-base "${1:-main}" HEAD)
+# Together, these two packages enable all features of the dependencies, so nothing is compiled a second time.
+selection=(--package=coffer --package=jepsen --lib --test=tidy)
+filters=('binary(tidy)')
+while IFS=/ read -r top folder rest; do
+  case $top/$folder/$rest in
+    *.md) ;;
+    src/server/* | src/*.rs/) filters+=('package(=coffer) & kind(lib)') ;;
+    src/*)
+      [ -e "src/$folder/Cargo.toml" ] || continue
+      selection+=("--package=coffer-${folder//_/-}")
+      filters+=("package(=coffer-${folder//_/-})")
+      ;;
+    jepsen/src/*) filters+=('package(=jepsen)') ;;
+    tests/process/*)
+      selection+=(--test=process)
+      filters+=("binary(process) & test(/^${rest%%[./]*}::/)")
+      ;;
+  esac
+done < <(git diff --name-only "$base" && git ls-files --others --exclude-standard)
+
+mapfile -t selection < <(printf '%s\n' "${selection[@]}" | sort -u)
+mapfile -t filters < <(printf '%s\n' "${filters[@]}" | sort -u)
+printf 'quick: %s\n' "${filters[@]}"
+[[ ${selection[*]} != *--test=process* ]] || deploy/build.sh --examples
+PATH=$PATH:$(deploy/servers.sh)
+# `cargo test` has no such filters, so it runs all tests of the selection.
+cargo nextest --version &>/dev/null || filters=()
+COFFER_NO_BUILD=1 exec deploy/test.sh "${selection[@]}" "${filters[@]/#/--filterset=}"

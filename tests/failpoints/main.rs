@@ -1,0 +1,179 @@
+//! Tests that need the failpoints and the admin socket of a build with the feature `chaos`. `make smoke` runs them.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+#[path = "../tidy/fault_injection.rs"]
+mod fault_injection;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use coffer::chaos::{FailpointOutcome, hook, unhook};
+use coffer::storage::{RocksOptions, RocksStore};
+use coffer_testkit::cluster::database::{new_user, set_up};
+use coffer_testkit::cluster::{Cluster, Node, Set};
+use coffer_testkit::{Postgres, wait_until};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[test]
+fn a_panic_in_raft_ends_the_process() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(folder.path(), "panic", 1);
+    assert_eq!(cluster.nodes[0].chaos("failpoint apply-batch.before panic"), "ok");
+    // The process may exit before responding.
+    let _ = cluster.nodes[0].put("sys/policies/acl/p", &cluster.root, &json!({ "policy": "path \"a\" { capabilities = [\"read\"] }" }));
+    wait_until("the process has exited", Duration::from_secs(20), || cluster.nodes[0].has_exited());
+}
+
+#[test]
+fn a_response_without_an_audit_record_is_not_sent() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "audit", 1);
+    let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
+    node.put_ok("sys/policies/acl/p", root, &json!({ "policy": "path \"a\" { capabilities = [\"read\"] }" }));
+    let file = folder.path().join("audit.log");
+    node.put_ok("sys/audit/file", root, &json!({ "type": "file", "options": { "file_path": file } }));
+    assert_eq!(node.get("sys/policies/acl/p", root).unwrap().0, 200);
+    // The request is recorded, and the response fails to be.
+    assert_eq!(node.chaos("failpoint audit-write.before error:2"), "ok");
+    let (status, response) = node.get("sys/policies/acl/p", root).unwrap();
+    assert_eq!((status, &response["data"]), (500, &Value::Null));
+    assert_eq!(node.get("sys/policies/acl/p", root).unwrap().0, 200);
+}
+
+#[test]
+fn the_admin_socket_returns_the_state_and_sets_the_clock() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "socket", 1);
+    let node = &cluster.nodes[0];
+    let dump = || serde_json::from_str::<Value>(&node.chaos("dump")).unwrap();
+    let before = dump();
+    assert_eq!((&before["role"], &before["raft"]["leads"]), (&json!("disabled"), &json!(true)));
+    node.put_ok("sys/policies/acl/p", &cluster.root, &json!({ "policy": "path \"a\" { capabilities = [\"read\"] }" }));
+    let after = dump();
+    assert_ne!(before["roots"]["shared"], after["roots"]["shared"]);
+    assert!(after["performance"].as_u64() > before["performance"].as_u64(), "{before} {after}");
+    assert!(!after.to_string().contains(&cluster.root));
+
+    let now = || node.get("sys/health", "").unwrap().1["server_time_utc"].as_u64().unwrap();
+    let time_before = now();
+    assert_eq!(node.chaos("clock offset 3600000"), "ok");
+    assert!((3590..3700).contains(&(now() - time_before)));
+    assert!(node.chaos("failpoint nowhere kill").starts_with("error: "));
+}
+
+fn hit_by(node: &Node) -> BTreeSet<String> {
+    let dump: Value = serde_json::from_str(&node.chaos("dump")).unwrap();
+    dump["failpoints"].as_object().unwrap().keys().cloned().collect()
+}
+
+/// A failpoint that is never hit would make `jepsen grid` wait for a kill that never happens.
+#[test]
+fn ordinary_work_hits_every_failpoint() {
+    let folder = tempfile::tempdir().unwrap();
+    let [primary, secondary] = Set::new(folder.path()).secondary("second").start();
+    let (node, root) = (primary.active(), primary.root.as_str());
+    node.put_ok("sys/audit/file", root, &json!({ "type": "file", "options": { "file_path": node.log_path().with_extension("audit") } }));
+    node.put_ok("sys/rotate", root, &json!({}));
+    let limited = node.put_ok("auth/token/create", root, &json!({ "num_uses": 5 }));
+    let limited = limited["auth"]["client_token"].as_str().unwrap();
+    assert_eq!(node.get("auth/token/lookup-self", limited).unwrap().0, 200);
+    node.put_ok("auth/token/revoke", root, &json!({ "token": limited }));
+    let nonce = node.put_ok("sys/rekey/init", root, &json!({ "secret_shares": 3, "secret_threshold": 2 }))["nonce"].clone();
+    for key in &primary.keys {
+        node.put_ok("sys/rekey/update", root, &json!({ "key": key, "nonce": nonce }));
+    }
+    let mut passed: BTreeSet<String> = [&primary, &secondary].iter().flat_map(|cluster| hit_by(cluster.active())).collect();
+
+    let tune = |node: &mut Node| node.configure("storage \"raft\" {", "storage \"raft\" {\n  trailing_logs = 5\n  snapshot_threshold = 20");
+    let small = Cluster::start_with(folder.path(), "small", 1, tune);
+    wait_until("the node has created a snapshot and purged its log", Duration::from_secs(60), || {
+        small.active().put_ok("auth/token/create", &small.root, &json!({}));
+        hit_by(small.active()).contains("purge.after")
+    });
+    passed.extend(hit_by(small.active()));
+
+    let missing: Vec<&str> = coffer::chaos::POINTS.iter().map(|point| point.name).filter(|name| !passed.contains(*name)).collect();
+    assert_eq!(missing, [""; 0]);
+}
+
+/// Wherever a node crashes during a request, no user without a lease and no lease without a user remains.
+#[test]
+fn a_crash_leaves_no_user_without_a_lease() {
+    let server = Postgres::start();
+    server.create_manager();
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(folder.path(), "database", 1);
+    let (root, keys) = (cluster.root.clone(), cluster.keys.clone());
+    set_up(cluster.active(), &root, &server);
+    new_user(cluster.active(), &root);
+    // Crash after the log entry; and after creating the user, before the result is written or applied.
+    for point in ["lease-persist.after kill", "log-sync.before kill:2", "apply-batch.before kill:2"] {
+        assert_eq!(cluster.nodes[0].chaos(&format!("failpoint {point}")), "ok");
+        wait_until("the node crashes", TIMEOUT, || {
+            let _ = cluster.nodes[0].get("database/creds/app", &root);
+            cluster.nodes[0].has_exited()
+        });
+        cluster.nodes[0].kill();
+        cluster.restart(0, &keys);
+        let node = cluster.active();
+        assert_eq!(node.chaos("clock offset 70000"), "ok");
+        let leases = || node.call("LIST", "sys/leases/lookup/database/creds/app", &root, None).unwrap().1["data"]["keys"].clone();
+        wait_until("users without a lease are dropped", TIMEOUT, || {
+            let leased_users: BTreeSet<String> = leases()
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(|id| json!({"lease_id": format!("database/creds/app/{}", id.as_str().unwrap())}))
+                .filter(|id| node.put("sys/leases/lookup", &root, id).unwrap().0 == 200)
+                .map(|id| id.to_string())
+                .collect();
+            leased_users.len() == server.user_count()
+        });
+    }
+    let node = cluster.active();
+    assert!(server.user_count() > 0, "the first user remains");
+    node.put_ok("sys/leases/revoke-prefix/database", &root, &json!({}));
+    assert_eq!(server.user_count(), 0);
+}
+
+/// The old shares are valid until the commit, and the new ones after it.
+#[test]
+fn a_rekey_that_breaks_off_leaves_shares_that_unseal() {
+    for (point, is_committed) in [("seal-config-write.before", false), ("seal-config-write.after", true)] {
+        let folder = tempfile::tempdir().unwrap();
+        let cluster = Cluster::start(folder.path(), "rekey", 1);
+        let node = &cluster.nodes[0];
+        let request = json!({ "secret_shares": 1, "secret_threshold": 1, "require_verification": true });
+        let nonce = node.put_ok("sys/rekey/init", &cluster.root, &request)["nonce"].clone();
+        node.put_ok("sys/rekey/update", &cluster.root, &json!({ "key": cluster.keys[0], "nonce": nonce }));
+        let issued = node.put_ok("sys/rekey/update", &cluster.root, &json!({ "key": cluster.keys[1], "nonce": nonce }));
+        let new_keys: Vec<String> = serde_json::from_value(issued["keys_base64"].clone()).unwrap();
+
+        assert_eq!(node.chaos(&format!("failpoint {point} error")), "ok");
+        let verification = json!({ "key": new_keys[0], "nonce": issued["verification_nonce"] });
+        let (status, response) = node.put("sys/rekey/verify", &cluster.root, &verification).unwrap();
+        assert!(status >= 400 && response.to_string().contains("told to fail"), "{point}: {status} {response}");
+
+        node.put_ok("sys/seal", &cluster.root, &json!({}));
+        wait_until("the node is sealed", TIMEOUT, || node.health() == 503);
+        node.unseal(if is_committed { &new_keys } else { &cluster.keys });
+    }
+}
+
+#[test]
+fn a_crash_while_replacing_the_pointer_leaves_a_valid_state() {
+    for point in ["pointer-rename.before", "pointer-rename.after"] {
+        let folder = tempfile::tempdir().unwrap();
+        let open = || RocksStore::open(RocksOptions::new(folder.path())).map(drop);
+        open().unwrap();
+        hook(move |name| if name == point { FailpointOutcome::Fail } else { FailpointOutcome::Pass });
+        let broken_off = open();
+        unhook();
+        assert!(broken_off.is_err(), "{point}");
+        open().unwrap();
+    }
+}

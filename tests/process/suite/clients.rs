@@ -1,0 +1,21 @@
+//! The test suites of client libraries, and Terraform.
+
+use super::{run, script, succeeds};
+use coffer_testkit::{require, require_programs};
+
+#[track_caller]
+fn run_client(name: &str) {
+    require("netns", succeeds("unshare", &["--map-root-user", "--net", "true"]));
+    run(script("deploy/clients.sh").arg(name));
+}
+
+#[test]
+fn terraform_manages_its_resources() {
+    require_programs("terraform", ["terraform"]);
+    run_client("terraform");
+}
+
+#[test]
+fn hvac_passes_in_a_namespace() {
+    run_client("hvac-namespace");
+}
