@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use coffer_testkit::cluster::{Cluster, Node};
+use super::switchover::wait_until_healthy;
+use coffer_testkit::cluster::{Cluster, Node, Set};
 use coffer_testkit::{free_ports, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -70,4 +71,17 @@ fn nodes_that_move_at_once_find_each_other_through_retry_join() {
     });
     let expected: BTreeSet<String> = ports.iter().map(|port| format!("127.0.0.1:{}", port + 1)).collect();
     wait_until("every node is reached at its new address", TIMEOUT, || cluster.nodes.iter().all(|node| addresses(node, &root) == expected));
+}
+
+#[test]
+fn a_secondary_that_has_moved_reports_its_new_address() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, mut second] = Set::new(folder.path()).secondary("second").start();
+    // The report races with the change of Raft's membership.
+    for _ in 0..3 {
+        second.nodes[0].kill();
+        second.nodes[0] = Node::new(folder.path(), "second", "second-0", free_ports(), &[]);
+        second.restart(0, &first.keys);
+        wait_until_healthy(first.active(), &first.root, "performance", 2);
+    }
 }

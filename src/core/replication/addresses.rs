@@ -58,6 +58,10 @@ impl Replication {
     pub(super) fn node_addrs(&self) -> Vec<String> {
         let raft = self.ctx.raft.status().borrow().clone();
         let mut peers = raft.peers.clone();
+        // A node that has moved may connect to another cluster before Raft's membership has its new address.
+        if let Some(own) = peers.iter_mut().find(|peer| peer.id == raft.id) {
+            own.member.cluster_addr.clone_from(&self.own_cluster_addr);
+        }
         peers.sort_by_key(|peer| Some(peer.id) != raft.leader);
         peers.iter().filter(|peer| !peer.member.cluster_addr.is_empty()).map(|peer| url_of(&peer.member.cluster_addr)).collect()
     }

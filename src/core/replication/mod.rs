@@ -104,6 +104,8 @@ pub struct ReplicationDeps {
     pub divergence: Arc<Divergence>,
     /// URL in activation tokens; may be empty.
     pub api_addr: String,
+    /// `host:port` of this node for other nodes, as configured.
+    pub own_cluster_addr: String,
     /// Saves the cluster before its rows are replaced.
     pub snapshots: Arc<Snapshots>,
     /// Finds the mounts that a paths filter selects.
@@ -129,6 +131,7 @@ pub struct Replication {
     first_rows: Arc<dyn InitRows>,
     divergence: Arc<Divergence>,
     api_addr: String,
+    own_cluster_addr: String,
     snapshots: Arc<Snapshots>,
     mounts: Arc<MountTable>,
     leases: Arc<LeaseManager>,
@@ -173,6 +176,7 @@ impl Replication {
             first_rows,
             divergence,
             api_addr,
+            own_cluster_addr,
             snapshots,
             mounts,
             leases,
@@ -191,6 +195,7 @@ impl Replication {
             first_rows,
             divergence,
             api_addr,
+            own_cluster_addr,
             snapshots,
             mounts,
             leases,
