@@ -25,8 +25,8 @@ while read -r key value; do
     check)
       if [[ $skip == *,$name,* ]] || { [[ $skip == *,missing,* ]] && ! (eval "$value") &>/dev/null </dev/null; }; then is_skipped=yes; fi
       ;;
-    remedy) [ $is_skipped = no ] || skipped+=("$name: $value") ;;
-    test) [ $is_skipped = no ] || filters+=(--skip "$value") ;;
+    remedy) [ "$is_skipped" = no ] || skipped+=("$name: $value") ;;
+    test) [ "$is_skipped" = no ] || filters+=(--skip "$value") ;;
   esac
 done <tests/requirements.txt
 
