@@ -31,6 +31,9 @@ use coffer_types::limits::RPC_MESSAGE_BYTES_MAX;
 /// Time limit for a response. `raft` has shorter ones; this one is for a peer that is connected and never responds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Delay after a stream of appends has failed to connect. openraft backs off only in an open stream, and reconnects at once otherwise.
+const RECONNECT_DELAY: Duration = Duration::from_millis(50);
+
 /// Number of connections for append streams to one node.
 const APPEND_LANES: usize = 2;
 
@@ -131,7 +134,13 @@ impl Transport for RaftTransport {
         messages: BoxStream<'static, Bytes>,
     ) -> Result<BoxStream<'static, Result<Bytes, TransportError>>, TransportError> {
         let (lane, on_lane) = self.append_lane(to);
-        let mut client = self.client(member, lane).await?;
+        let mut client = match self.client(member, lane).await {
+            Ok(client) => client,
+            Err(error) => {
+                tokio::time::sleep(RECONNECT_DELAY).await;
+                return Err(error);
+            }
+        };
         let responses = tokio::time::timeout(CALL_TIMEOUT, client.append(Frames(messages))).await.map_err(|_| TransportError::Timeout)?;
         let responses = responses.map_err(failed)?.into_inner().map(move |response| {
             let _counted = &on_lane;

@@ -1,5 +1,6 @@
 //! Cluster membership: joining by the command line, removal, the state of a removed node, and joining again.
 
+use std::net::TcpListener;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -133,4 +134,23 @@ fn autopilot_removes_a_dead_node() {
     cluster.nodes[dead].kill();
     wait_until("the dead node is removed", 5 * TIMEOUT, || peers(&cluster).len() == 3);
     assert!(!peers(&cluster).contains(&format!("dead-{dead}")));
+}
+
+/// A leader that reconnects in a loop uses a whole core while a node is down.
+#[test]
+fn a_leader_pauses_between_connections_to_a_dead_node() {
+    const CONNECTIONS: usize = 200;
+    const PER_SECOND_MAX: f64 = 100.0;
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(folder.path(), "redial", 3);
+    let dead = (cluster.active_index() + 1) % 3;
+    cluster.nodes[dead].kill();
+    cluster.active().put_ok("cubbyhole/unreplicated", &cluster.root, &json!({"a": "b"}));
+
+    let listener = TcpListener::bind(("127.0.0.1", cluster.nodes[dead].port + 1)).unwrap();
+    let began = Instant::now();
+    listener.incoming().take(CONNECTIONS).for_each(drop);
+    // A slow machine only lowers the rate.
+    let per_second = CONNECTIONS as f64 / began.elapsed().as_secs_f64();
+    assert!(per_second < PER_SECOND_MAX, "{per_second} connections per second");
 }
