@@ -22,7 +22,7 @@ use crate::core::{Call, History, InvalidOperation, Op, Outcome, Value, calls};
 pub struct Options {
     /// Time before the expiration at which a credential may be revoked: lifetimes are whole seconds.
     pub early: Duration,
-    /// Time after the expiration, for a failover and the revocation itself. [`Outages`] are not included.
+    /// Time after the expiration, for a failover and the revocation itself. Outages are not included.
     pub late: Duration,
     /// Maximum lifetime of a credential that no client received.
     pub orphan: Duration,

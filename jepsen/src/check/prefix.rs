@@ -5,7 +5,7 @@
 //! the check is exact except for writes with an unknown outcome. Without them, only real time orders the writes: a snapshot is invalid if
 //! it has one write and lacks another that ended before the first one began.
 //!
-//! While a secondary is compared with its primary and repaired, it has no position. Reads during that time, and for [`SETTLING`] after it,
+//! While a secondary is compared with its primary and repaired, it has no position. Reads during that time, and for `SETTLING` after it,
 //! are ignored. The nemesis records these times: `compared`, `{:cluster c :from ns :to ns}`.
 
 use std::collections::BTreeMap;

@@ -90,7 +90,7 @@ fn thinned<'c>(calls: &[&'c Call], time: Time, scale: &Scale) -> Vec<(&'c Call, 
 /// The 99th percentile of latencies without a fault and during each fault, one per line. If a fault only affected some nodes, the others
 /// are listed separately.
 ///
-/// Operations that began within [`AFTERMATH`] after a fault are ignored.
+/// Operations that began within `AFTERMATH` after a fault are ignored.
 pub fn beside_faults(run: &Run) -> Vec<String> {
     let bands = bands::bands(&run.history);
     let p99 = |is_meant: &dyn Fn(&Call) -> bool| {
