@@ -12,7 +12,7 @@ pub fn clock_offset_ms() -> i64 {
     OFFSET_MS.load(Ordering::Relaxed)
 }
 
-/// Sets the offset, limited to [`OFFSET_MS_MAX`] in either direction.
+/// Sets the offset, limited to `OFFSET_MS_MAX` in either direction.
 pub fn set_clock_offset_ms(offset: i64) {
     OFFSET_MS.store(offset.clamp(-OFFSET_MS_MAX, OFFSET_MS_MAX), Ordering::Relaxed);
 }
