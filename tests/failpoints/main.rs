@@ -156,7 +156,10 @@ fn a_rekey_that_breaks_off_leaves_shares_that_unseal() {
         assert_eq!(node.chaos(&format!("failpoint {point} error")), "ok");
         let verification = json!({ "key": new_keys[0], "nonce": issued["verification_nonce"] });
         let (status, response) = node.put("sys/rekey/verify", &cluster.root, &verification).unwrap();
-        assert!(status >= 400 && response.to_string().contains("told to fail"), "{point}: {status} {response}");
+        assert_eq!(status, 500, "{point}: {response}");
+        wait_until("the log names the failpoint's error", TIMEOUT, || {
+            std::fs::read_to_string(node.log_path()).unwrap().contains("told to fail")
+        });
 
         node.put_ok("sys/seal", &cluster.root, &json!({}));
         wait_until("the node is sealed", TIMEOUT, || node.health() == 503);
