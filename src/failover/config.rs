@@ -69,8 +69,8 @@ impl GroupConfig {
             election_timeout_max: budget * 9 / 20,
             install_snapshot_timeout: budget * 2,
             enable_pre_vote: Some(true),
-            // Safe, because `store` makes an entry durable before it can be replicated. A site then leads through the failover of a node.
-            enable_leader_restore: Some(true),
+            // A leader whose disks were rolled back would assign used log ids to other entries, which followers take for duplicates.
+            enable_leader_restore: Some(false),
             // The recovery of a lost majority can roll a site back.
             allow_log_reversion: Some(true),
             snapshot_policy: SnapshotPolicy::LogsSinceLast(LOG_ENTRIES),

@@ -5,8 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use tokio::sync::Notify;
 
 use crate::config::LOG_ENTRIES;
+use crate::message::{Operation, Request};
 use crate::*;
 use coffer_crypto::cert::PeerCredentials;
 use coffer_crypto::entropy::OsEntropy;
@@ -119,6 +121,56 @@ async fn a_voter_returns_after_the_log_was_compacted_and_keeps_the_state_through
     let c = net.group("c").await;
     assert!(c.state().version >= LOG_ENTRIES * 3);
     register(&c, 101).await;
+}
+
+#[tokio::test]
+async fn a_leader_whose_disk_was_rolled_back_overwrites_no_committed_state() {
+    let (net, [a, b, c]) = Net::of_three().await;
+    register(&a, 1).await;
+    let copy = lock(&net.disks)["a"].clone();
+    register(&b, 2).await;
+    register(&c, 3).await;
+    a.shutdown().await;
+    net.add("a", serde_json::from_str(&copy).unwrap());
+    let a = net.group("a").await;
+    register(&b, 4).await;
+    register(&a, 5).await;
+    assert_eq!(a.state().version, 5);
+}
+
+/// A host whose saves never return.
+#[derive(Default)]
+struct HangingHost {
+    saving: Notify,
+}
+
+#[async_trait]
+impl Host for HangingHost {
+    async fn save(&self, _: &StoredGroup) -> Result<(), String> {
+        self.saving.notify_one();
+        std::future::pending().await
+    }
+
+    fn report(&self) -> SiteReport {
+        SiteReport::Ineligible
+    }
+}
+
+#[tokio::test]
+async fn a_message_after_a_shutdown_that_abandoned_a_save_gets_an_error() {
+    let record = new_record();
+    let JoinToken { id, voter, .. } = JoinToken::parse(&record.join_token("a").unwrap()).unwrap();
+    let fingerprint = voter.fingerprints.first().unwrap().clone();
+    let voters = [(id.clone(), voter)].into();
+    let config = GroupConfig { id: "group".to_owned(), founder: id.clone(), timeout: Duration::from_secs(2), voters };
+    let host = Arc::new(HangingHost::default());
+    let client = Arc::new(Port(Arc::default(), "a"));
+    let group = Group::start(id.clone(), config, record.server, StoredGroup::default(), host.clone(), client).await.unwrap();
+    host.saving.notified().await;
+    group.shutdown().await;
+
+    let envelope = Envelope { group: "group".to_owned(), to: id, request: Box::new(Request::Execute(Operation::Read)) };
+    assert!(group.handle(&fingerprint, envelope).await.is_err());
 }
 
 #[tokio::test]

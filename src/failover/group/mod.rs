@@ -84,8 +84,15 @@ impl Group {
     /// Stops the voter.
     pub async fn shutdown(&self) {
         let _stop = self.store.stop.drop_guard_ref();
-        let drained = async { (self.raft.shutdown().await, self.store.drain().await).0 };
-        if !matches!(tokio::time::timeout(DRAIN_TIMEOUT, drained).await, Ok(Ok(()))) {
+        let raft = self.raft.clone();
+        let store = self.store.clone();
+        // A task, because after openraft's `shutdown` was dropped halfway, each message in flight panics.
+        let drained = tokio::spawn(async move {
+            let stopped = raft.shutdown().await;
+            store.drain().await;
+            stopped
+        });
+        if !matches!(tokio::time::timeout(DRAIN_TIMEOUT, drained).await, Ok(Ok(Ok(())))) {
             tracing::debug!("abandoned the last save of the failover group's voter");
         }
     }
