@@ -27,7 +27,7 @@ fn start_witness(folder: &Path) -> (Node, String) {
     (witness, fs::read_to_string(file).unwrap())
 }
 
-fn wait_until_ready(node: &Node, status: fn(&Client) -> Value) {
+pub fn wait_until_ready(node: &Node, status: fn(&Client) -> Value) {
     wait_until("the set could fail over", TIMEOUT, || status(node)["auto_failover"]["ready"] == true);
 }
 

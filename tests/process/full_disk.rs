@@ -17,11 +17,11 @@ use coffer_testkit::wait_until;
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A file system in memory, unmounted when dropped.
-struct SmallDisk(PathBuf);
+pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Mounts a file system with `mib` MiB. Returns `None` if this user may not mount file systems.
-    fn mount(folder: &Path, mib: u32) -> Self {
+    /// Mounts a file system with `mib` MiB.
+    pub fn mount(folder: &Path, mib: u32) -> Self {
         fs::create_dir_all(folder).unwrap();
         let size = format!("size={mib}m");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(folder).output();
@@ -34,7 +34,7 @@ impl SmallDisk {
     }
 
     /// Fills the disk except for `leave_mib` MiB, as another program would.
-    fn fill(&self, leave_mib: u64) {
+    pub fn fill(&self, leave_mib: u64) {
         let disk = nix::sys::statvfs::statvfs(&self.0).unwrap();
         let mut remaining = (disk.blocks_available() * disk.fragment_size()).saturating_sub(leave_mib * 1024 * 1024);
         let mut filler = File::options().create(true).append(true).open(self.filler()).unwrap();
@@ -48,7 +48,7 @@ impl SmallDisk {
         }
     }
 
-    fn free(&self) {
+    pub fn free(&self) {
         fs::remove_file(self.filler()).unwrap();
     }
 }

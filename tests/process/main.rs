@@ -34,6 +34,7 @@ mod dr_runbooks;
 mod durability;
 mod enforcement;
 mod events;
+mod failing_primary;
 mod fan_out;
 mod far_behind;
 mod folders;

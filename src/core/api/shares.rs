@@ -277,7 +277,8 @@ impl KeyShareApi {
         let has_shares = data.get("keys") != Some(&json!([]));
         if is_valid && has_shares {
             let behind = futures::future::join_all(self.replication.iter().map(|replication| replication.secondaries_behind())).await;
-            let warnings: Vec<String> = behind.iter().flatten().map(|id| secondary_warning(id)).collect();
+            let keys_created = self.seal.status().ok().and_then(|status| status.keys_created).unwrap_or_default();
+            let warnings: Vec<String> = behind.iter().flatten().map(|id| secondary_warning(id, &keys_created)).collect();
             if !warnings.is_empty() {
                 data.insert("warnings".to_owned(), json!(warnings));
             }
@@ -335,11 +336,11 @@ impl KeyShareApi {
     }
 }
 
-fn secondary_warning(secondary_id: &str) -> String {
+fn secondary_warning(secondary_id: &str, keys_created: &str) -> String {
     tracing::warn!(secondary = secondary_id, "a secondary has not received the new unseal keys");
     format!(
         "The secondary {secondary_id:?} has not received the new keys: until then, its nodes are unsealed with the previous keys. Keep those until \
-         keys_created in its sys/seal-status is the same as here."
+         keys_created in its sys/seal-status is {keys_created}."
     )
 }
 
@@ -368,7 +369,7 @@ fn done(result: Result<(), SealError>) -> Result<Reply, EngineError> {
 pub(super) fn engine_error(error: SealError) -> EngineError {
     match error {
         SealError::Invalid(text) => EngineError::Invalid(text),
-        SealError::Sealed | SealError::Standby => EngineError::Unavailable(error.to_string()),
+        SealError::Sealed | SealError::Standby | SealError::Unavailable(_) => EngineError::Unavailable(error.to_string()),
         SealError::Unknown(_) => EngineError::AsFailure("the outcome is unknown: check the status of the operation".to_owned()),
         SealError::Failed(text) => EngineError::Internal(text),
     }

@@ -262,7 +262,8 @@ impl NodeContext {
 
     /// Reports whether this cluster may revoke its leases now, without waiting.
     pub fn may_revoke_leases(&self) -> bool {
-        self.store.capabilities().external_changes && !self.paused.borrow().has(Scope::Local)
+        let may_be_replaced = self.gate().is_some_and(|gate| gate.may_be_replaced(Scope::Local));
+        self.store.capabilities().external_changes && !self.paused.borrow().has(Scope::Local) && !may_be_replaced
     }
 
     /// Checks that this cluster may change an external system for rows of `scope`. After an outage, waits until it knows that it was not
@@ -273,6 +274,16 @@ impl NodeContext {
     pub async fn permit_external_change(&self, scope: Scope) -> Result<(), EngineError> {
         self.until_resumed(|paused| paused.has(scope)).await?;
         if self.may_change_externally(scope) { Ok(()) } else { Err(EngineError::Unavailable(REPLACED.to_owned())) }
+    }
+
+    /// Checks that this cluster may revoke or renew the external credential of a lease, which a successor may have renewed.
+    ///
+    /// # Errors
+    /// If another cluster may own the lease.
+    pub async fn permit_lease_change(&self) -> Result<(), EngineError> {
+        self.permit_external_change(Scope::Local).await?;
+        let Some(gate) = self.gate() else { return Ok(()) };
+        gate.confirm_ownership(Scope::Local).await
     }
 
     pub(crate) fn may_change_externally(&self, scope: Scope) -> bool {

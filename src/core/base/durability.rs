@@ -49,8 +49,17 @@ pub trait DurabilityGate: Send + Sync + 'static {
     /// Waits until secondaries have the committed rows of `scope`, before an external system is changed for them.
     ///
     /// # Errors
-    /// At [`Durability::SyncStrict`], if none has confirmed them in time.
+    /// If this primary may have been replaced, and at [`Durability::SyncStrict`], if none has confirmed them in time.
     async fn confirm_task(&self, scope: Scope, is_critical: bool) -> Result<(), EngineError>;
+
+    /// Establishes without a clock that no automatic failover has given the rows of `scope` to another site.
+    ///
+    /// # Errors
+    /// If one has, or the failover group does not respond.
+    async fn confirm_ownership(&self, scope: Scope) -> Result<(), EngineError>;
+
+    /// Reports whether an automatic failover may have done so, because this primary has no lease.
+    fn may_be_replaced(&self, scope: Scope) -> bool;
 
     /// Waits briefly until a secondary has all committed rows of `scope`, at any level. True if none has followed this primary.
     async fn is_replicated(&self, scope: Scope) -> bool;

@@ -19,7 +19,7 @@ use coffer_types::{Scope, Timestamp, Ttl};
 impl MountDirectory for MountTable {
     async fn revoke(&self, lease: &Lease, txn: &mut Txn) -> Result<(), EngineError> {
         // Pooled connections bypass the connector.
-        self.context.permit_external_change(Scope::Local).await?;
+        self.context.permit_lease_change().await?;
         let table = self.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
         let Some((mounted, (kind, engine))) = of(&table, &lease.mount_id) else { return Ok(()) };
         if let Some(plugin) = &mounted.plugin {
@@ -32,7 +32,7 @@ impl MountDirectory for MountTable {
     }
 
     async fn renew(&self, lease: &Lease, until: Timestamp, txn: &mut Txn) -> Result<(), EngineError> {
-        self.context.permit_external_change(Scope::Local).await?;
+        self.context.permit_lease_change().await?;
         let table = self.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
         let Some((mounted, (kind, engine))) = of(&table, &lease.mount_id) else { return Ok(()) };
         let mount = &mounted.mount;
@@ -41,6 +41,7 @@ impl MountDirectory for MountTable {
 
     async fn renew_at_plugin(&self, lease: &Lease, increment: Ttl) -> Result<Option<Renewed>, EngineError> {
         let Some(plugin) = self.plugin_of(&lease.mount_id)? else { return Ok(None) };
+        self.context.permit_lease_change().await?;
         self.plugins.renew(&plugin, lease, increment).await.map(Some)
     }
 

@@ -68,5 +68,8 @@ impl Pipeline {
             Ok(warning) => outcome.iter_mut().for_each(|response| response.warnings.extend(warning.clone())),
             Err(error) => *outcome = Err(error),
         }
+        if let (Ok(response), Some(reason)) = (outcome, self.gate.lease_warning()) {
+            response.warnings.push(format!("The response may be outdated: {reason}."));
+        }
     }
 }

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use serde_json::{Map, Value, json};
 
-use super::auto_failover::NO_LEASE;
 use super::filter::FilterMode;
 use super::membership::{Member, members};
 use super::record::{Promotion, RoleRecord};
@@ -68,8 +67,8 @@ impl Replication {
                 status.insert("known_secondaries".to_owned(), json!(self.known_secondaries()));
                 status.extend(streams);
                 status.extend(self.durability_status());
-                if self.gate.is_active_without_lease() {
-                    status.insert("state_reason".to_owned(), json!(NO_LEASE));
+                if let Some(reason) = self.gate.lease_warning() {
+                    status.insert("state_reason".to_owned(), json!(reason));
                 }
                 let filters = self.filters().unwrap_or_default();
                 if !filters.is_empty() {

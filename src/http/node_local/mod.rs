@@ -227,7 +227,7 @@ fn result<T: Serialize>(result: Result<T, SealError>) -> HttpResponse {
 fn error_response(error: &SealError) -> HttpResponse {
     let status = match error {
         SealError::Invalid(_) => 400,
-        SealError::Sealed | SealError::Standby => 503,
+        SealError::Sealed | SealError::Standby | SealError::Unavailable(_) => 503,
         SealError::Unknown(_) | SealError::Failed(_) => 500,
     };
     HttpResponse::error(status, error.to_string())

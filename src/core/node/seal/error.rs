@@ -17,6 +17,9 @@ pub enum SealError {
     /// Only the active node handles the request, and there is none now (503): otherwise `http` would have forwarded the request.
     #[error("Vault is in standby mode")]
     Standby,
+    /// The request can't be served now, and has changed nothing (503). The text is for the client.
+    #[error("{0}")]
+    Unavailable(String),
     /// The outcome is unknown: the change may have been made, or may still be (500).
     #[error(transparent)]
     Unknown(CommitError),

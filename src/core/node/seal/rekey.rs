@@ -16,7 +16,8 @@ use super::{Seal, SealError, ShareRequest};
 use crate::base::keys;
 use coffer_chaos::failpoint;
 use coffer_crypto::{entropy, shamir};
-use coffer_types::Secret;
+use coffer_raft::CommitError;
+use coffer_types::{Scope, Secret};
 
 /// Key that a rekey replaces.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -330,6 +331,8 @@ impl Seal {
     pub(super) async fn activate_seal(&self, seal: &NewSeal) -> Result<(), SealError> {
         let NewSeal { old, fresh, config, backup } = seal;
         let source = self.ctx.entropy.as_ref();
+        let confirm = || self.ctx.confirm_task(Scope::Shared, true);
+        confirm().await.map_err(|error| SealError::Unavailable(error.to_string()))?;
         failpoint!("seal-config-write.before", SealError::failed("told to fail"));
         self.ctx
             .write(|txn| {
@@ -352,6 +355,11 @@ impl Seal {
             })
             .await?;
         failpoint!("seal-config-write.after", SealError::failed("told to fail"));
+        // A successor that lacks the new seal would bring the old one back.
+        confirm().await.map_err(|error| {
+            tracing::warn!(%error, "no other site has confirmed the new seal");
+            SealError::Unknown(CommitError::Unknown)
+        })?;
         self.progress().rekey = None;
         tracing::warn!(shares = config.secret_shares, threshold = config.secret_threshold, "the seal has new shares");
         Ok(())

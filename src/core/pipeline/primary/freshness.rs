@@ -72,11 +72,13 @@ impl Pipeline {
     async fn catch_up_with_primary(&self) -> Result<(), String> {
         let role = self.context.store.role();
         if !role.is_secondary() {
-            return if role.may_write(Scope::Shared) {
-                self.gate.confirm_primacy().await
-            } else {
-                Err("this primary is demoted or replaced".to_owned())
-            };
+            if !role.may_write(Scope::Shared) {
+                return Err("this primary is demoted or replaced".to_owned());
+            }
+            if self.context.are_writes_paused(Scope::Shared) {
+                return Err("it has returned from an outage, and waits for its secondaries".to_owned());
+            }
+            return self.gate.confirm_primacy().await;
         }
         let round = timeout(FAILOVER_WAIT_MAX, self.read_index_rounds.next(self.request_read_index()));
         let (generation, position) = round.await.map_err(|_| "it does not respond")??;
@@ -102,7 +104,8 @@ impl Pipeline {
         self.respond_to_secondary(Ok::<_, RequestError>(Some(data)))
     }
 
-    /// Stores that the shared data is current, if the last confirmation is getting old. A primary does so too, for its demotion.
+    /// Stores that the shared data is current, if the last confirmation is getting old. A primary does so too, for the loss of its
+    /// lease or role.
     async fn refresh(&self) -> Result<(), String> {
         let (limit, fresh_at, now) = (self.gate.policy().config.max_staleness(), self.gate.policy().fresh_at, self.context.now());
         if limit.is_none_or(|limit| Duration::from_millis(now.0.abs_diff(fresh_at.0)) < limit / REFRESHES) {

@@ -2,24 +2,32 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
 
-use crate::base::Durability;
-use crate::base::ProvenSync;
+use super::withdrawal::{SiteHealth, Withdrawal};
+use crate::base::{Durability, ProvenSync};
 use crate::replication::sync::SyncGate;
 use coffer_failover::{Group, Rank};
+use coffer_sdk::EngineError;
 use coffer_state_machine::WalLog;
 use coffer_types::Scope;
 
-pub(in crate::replication) const NO_LEASE: &str = "this primary has no lease from a majority of the failover group, so another site may have \
+const NO_LEASE: &str = "this primary has no lease from a majority of the failover group, so another site may have \
     replaced it. Use another site. If the others are lost for good, set auto_failover=false at sys/replication/config";
+
+/// Time for which a check of ownership is retried, because the group may be electing its leader.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The state of automatic failover on the active node.
 #[derive(Default)]
 pub(in crate::replication) struct Supervision {
     pub(super) group: ProvenSync<ArcSwapOption<Group>>,
+    pub(super) health: SiteHealth,
     /// By log: whether this node has committed that no secondary of it is a candidate.
     is_alone: [AtomicBool; 2],
     /// Wakes the service after a role change.
@@ -68,16 +76,50 @@ impl SyncGate {
         policy.config.failover.group.is_some() && !policy.is_promoted_manually
     }
 
-    /// Reports whether this primary must refuse writes of `scope`, because a failover may have replaced it.
-    pub(in crate::replication) fn lacks_lease(&self, scope: Scope) -> bool {
-        self.is_supervised()
-            && self.ctx.store.capabilities().shared_writes
-            && (scope == Scope::Shared || self.policy().has_voters(scope))
-            && !self.group().is_some_and(|group| group.has_lease(self.rank()))
+    /// Reports whether this cluster is a primary that the group may replace.
+    pub(super) fn needs_lease(&self) -> bool {
+        self.is_supervised() && self.ctx.store.capabilities().shared_writes
     }
 
-    pub(in crate::replication) fn is_active_without_lease(&self) -> bool {
-        self.group().is_some() && self.lacks_lease(Scope::Shared)
+    /// Reports whether a failover would give the rows of `scope` to another site. Only a DR secondary inherits local ones.
+    fn may_lose_ownership(&self, scope: Scope) -> bool {
+        self.needs_lease() && (scope == Scope::Shared || self.policy().has_voters(scope))
+    }
+
+    /// Reports whether this primary must refuse writes of `scope`, because a failover may have replaced it.
+    pub(in crate::replication) fn lacks_lease(&self, scope: Scope) -> bool {
+        if !self.may_lose_ownership(scope) {
+            return false;
+        }
+        let has_lease = self.group().is_some_and(|group| group.has_lease(self.rank()));
+        !has_lease || self.withdrawal().is_some()
+    }
+
+    /// The reason why this primary has no lease, for the client.
+    pub(in crate::replication) fn lease_error(&self) -> &'static str {
+        self.withdrawal().map_or(NO_LEASE, Withdrawal::reason)
+    }
+
+    /// Returns [`Self::lease_error`] if this is the active node of a primary without a lease. A standby doesn't know.
+    pub fn lease_warning(&self) -> Option<&'static str> {
+        if !self.lacks_lease(Scope::Shared) {
+            return None;
+        }
+        let is_active = self.group().is_some() || self.withdrawal().is_some();
+        is_active.then(|| self.lease_error())
+    }
+
+    /// Establishes without a clock that no automatic failover has given the rows of `scope` to another site.
+    pub(in crate::replication) async fn ask_group_for_ownership(&self, scope: Scope) -> Result<(), EngineError> {
+        let deadline = Instant::now() + RETRY_TIMEOUT;
+        while self.may_lose_ownership(scope) {
+            match self.confirm_primacy().await {
+                Ok(()) => break,
+                Err(_) if Instant::now() < deadline => sleep(RETRY_DELAY).await,
+                Err(_) => return Err(EngineError::Unavailable(self.lease_error().to_owned())),
+            }
+        }
+        Ok(())
     }
 
     /// Reports whether a failover may rely on the secondaries of `log`, so that `sync` must not continue without them.
@@ -98,7 +140,8 @@ impl SyncGate {
         if !self.is_supervised() {
             return Ok(());
         }
-        let group = self.group().ok_or(NO_LEASE)?;
-        if group.read().await?.is_led_by(group.id(), self.rank()) { Ok(()) } else { Err(NO_LEASE.to_owned()) }
+        let group = self.group().ok_or(self.lease_error())?;
+        let is_primary = group.read().await?.is_led_by(group.id(), self.rank());
+        if is_primary && self.withdrawal().is_none() { Ok(()) } else { Err(self.lease_error().to_owned()) }
     }
 }

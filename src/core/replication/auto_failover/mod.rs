@@ -2,7 +2,7 @@
 //!
 //! | Role | Task of the active node |
 //! | --- | --- |
-//! | any | runs the cluster's voter (`service`) |
+//! | any | runs the cluster's voter (`service`), unless the site can't do its work (`withdrawal`) |
 //! | primary | registers, and lists the candidates (`primary`); keeps the voters current (`voters`); writes only under its `lease` |
 //! | candidate | runs for election, and is promoted (`candidate`) |
 //! | replaced primary | follows its successor (`rejoin`) |
@@ -19,10 +19,12 @@ mod service;
 mod settings;
 mod status;
 mod voters;
+mod withdrawal;
 
-pub(super) use lease::{NO_LEASE, Supervision};
+pub(super) use lease::Supervision;
 pub use service::AutoFailoverService;
 pub use settings::FailoverSettings;
+pub(super) use withdrawal::LastRecord;
 
 use super::Replication;
 use coffer_failover::SecondaryKind;

@@ -13,7 +13,7 @@ use crate::replication::sync::SyncPolicy;
 use coffer_barrier::Txn;
 use coffer_failover::{Candidates, Election, Group, GroupState, Rank, VoterId};
 use coffer_sdk::EngineError;
-use coffer_types::WalIndex;
+use coffer_types::{Scope, WalIndex};
 
 /// Log positions that secondaries must acknowledge to be candidates.
 #[derive(Default)]
@@ -58,7 +58,9 @@ impl Replication {
         let (mut candidates, mut released) = (Candidates::new(), Vec::new());
         for of_type in self.types() {
             let (log, mut secondaries) = (of_type.log, of_type.confirming_secondaries(policy)?);
-            let is_alone = level == Durability::Sync && {
+            // After an outage, a secondary that has not connected yet may have records that this primary has lost.
+            let is_returning = self.ctx.are_writes_paused(if of_type.is_dr() { Scope::Local } else { Scope::Shared });
+            let is_alone = level == Durability::Sync && !is_returning && {
                 let progress = self.gate.progress(log);
                 !progress.is_in_sync() && (progress.is_stalled() || group.has_quorum() && !secondaries.keys().any(|id| group.reaches(id)))
             };

@@ -42,7 +42,7 @@ impl ActiveNodeService for AutoFailoverService {
     async fn start(&self) -> Result<(), StartError> {
         let replication = self.replication.clone();
         self.task.start(async move {
-            tokio::join!(replication.supervise(), replication.maintain_voters());
+            tokio::join!(replication.supervise(), replication.maintain_voters(), replication.probe_commits());
         });
         Ok(())
     }
@@ -50,6 +50,7 @@ impl ActiveNodeService for AutoFailoverService {
     async fn stop(&self) {
         self.task.stop().await;
         self.replication.gate.supervision.stop().await;
+        self.replication.gate.supervision.health.reset();
         self.replication.measure_failover();
     }
 }
@@ -79,6 +80,10 @@ impl Replication {
             self.gate.supervision.stop().await;
             return Ok(());
         };
+        if self.gate.withdrawal().is_some() {
+            self.gate.supervision.stop().await;
+            return Ok(());
+        }
         let group = self.run_voter(config).await?;
         if self.ctx.store.capabilities().shared_writes {
             self.lead(&group, &policy, tracker).await
@@ -135,6 +140,9 @@ impl VoterService for Replication {
     }
 
     async fn handle(&self, fingerprint: &str, envelope: Envelope) -> Result<Response, String> {
+        if let Some(withdrawal) = self.gate.withdrawal() {
+            return Err(withdrawal.reason().to_owned());
+        }
         let group = self.gate.group().ok_or("this node is not active, or has not received the settings of automatic failover")?;
         // A deposed active node would respond with an outdated vote.
         self.ctx.raft.read_barrier().await.map_err(|error| error.to_string())?;

@@ -118,7 +118,13 @@ impl Replication {
         }
         let Ok(mut txn) = self.ctx.begin() else { return Vec::new() };
         let mut linked = self.linked();
-        linked.extend(self.responded_members().iter().cloned());
+        let mut responded = self.responded_members().clone();
+        if self.has_auto_failover() {
+            // Only its stream shows whether a secondary has records that this primary has lost.
+            let policy = self.gate.policy();
+            responded.retain(|id| !policy.log(self.log).voters.contains(id));
+        }
+        linked.extend(responded);
         let mut names = txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX).unwrap_or_default();
         names.retain(|id| {
             !linked.contains(id) && matches!(SecondaryRecord::read(&mut txn, self.log, id), Ok(Some(record)) if record.was_activated())

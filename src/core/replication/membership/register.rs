@@ -1,4 +1,4 @@
-//! The report with which a secondary opens its stream: how to reach it, and the filter that it last had.
+//! The report with which a secondary opens its stream: how to reach it, its last record, and the filter that it last had.
 //!
 //! The primary may lack that filter: a failover has lost it, or the secondary was activated under another id. A report can only narrow a filter.
 
@@ -9,6 +9,7 @@ use super::directory::read_all;
 use super::{Member, MemberCredentials};
 use crate::base::keys;
 use crate::replication::Replication;
+use crate::replication::auto_failover::LastRecord;
 use crate::replication::filter::StoredFilter;
 use crate::replication::record::{RoleRecord, SecondaryRecord};
 use coffer_barrier::{BarrierError, Txn};
@@ -18,6 +19,7 @@ use coffer_sdk::EngineError;
 struct SiteReport {
     member: Member,
     filter: Option<StoredFilter>,
+    last_record: Option<LastRecord>,
 }
 
 impl Replication {
@@ -25,7 +27,11 @@ impl Replication {
     pub(in crate::replication) fn encode_site_report(&self) -> Result<Bytes, EngineError> {
         let mut txn = self.begin()?;
         let Some(credentials) = MemberCredentials::read(&mut txn, self.log)? else { return Ok(Bytes::new()) };
-        let report = SiteReport { member: self.own_member(&mut txn, &credentials)?, filter: RoleRecord::read(&mut txn, self.log)?.filter };
+        let report = SiteReport {
+            member: self.own_member(&mut txn, &credentials)?,
+            filter: RoleRecord::read(&mut txn, self.log)?.filter,
+            last_record: self.last_record(&mut txn),
+        };
         Ok(serde_json::to_vec(&report).expect("texts and numbers are JSON").into())
     }
 
@@ -35,7 +41,10 @@ impl Replication {
             return Ok(());
         }
         let report = serde_json::from_slice::<SiteReport>(encoded).ok().filter(|report| report.member.site.is_within_limits());
-        let SiteReport { member, filter } = report.ok_or_else(|| EngineError::invalid("invalid site report"))?;
+        let SiteReport { member, filter, last_record } = report.ok_or_else(|| EngineError::invalid("invalid site report"))?;
+        if let Some(last_record) = &last_record {
+            self.check_rollback(id, last_record)?;
+        }
         let stored = self.ctx.write(|txn| {
             let mut records = read_all::<SecondaryRecord>(txn, &keys::secondaries(self.log))?;
             let record = records.remove(id).filter(|record| record.has_certificate(&member.fingerprint));

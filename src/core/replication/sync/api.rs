@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::config::ReplicationConfig;
 use super::policy::is_replicated;
-use crate::base::Durability;
+use crate::base::{Durability, keys};
 use crate::mounts::Router;
 use crate::replication::membership::requests::MemberRequest;
 use crate::replication::membership::{Member, members};
@@ -62,6 +62,10 @@ impl Replication {
             return Ok(dry_run::instead_of(reply));
         }
         ReplicationConfig::store(&mut txn, Some(&config))?;
+        if config.max_staleness() != before.max_staleness() && !self.gate.lacks_lease(Scope::Shared) {
+            // Standbys would refuse requests until the next refresh.
+            txn.put_json(keys::fresh_at(), &call.now.0);
+        }
         if self.ctx.commit(txn, call.now).await?.is_none() {
             return Err(EngineError::Unavailable("the settings changed concurrently, try again".to_owned()));
         }

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::policy::SyncPolicy;
 use super::unconfirmed::UnconfirmedRows;
 use crate::base::{Durability, DurabilityGate, Footprint, LogMark, NodeContext, RowValue, VersionedValue};
-use crate::replication::auto_failover::{NO_LEASE, Supervision};
+use crate::replication::auto_failover::Supervision;
 use coffer_replication::{ReplicationHandle, Shipment};
 use coffer_sdk::EngineError;
 use coffer_state_machine::WalLog;
@@ -142,7 +142,7 @@ impl SyncGate {
     /// Waits briefly for the lease, which a new primary or active node gets within a few round trips.
     async fn check_lease(&self, scope: Scope) -> Result<(), EngineError> {
         let leased = timeout(LENIENT_TIMEOUT, self.until(WalLog::Performance, || (!self.lacks_lease(scope)).then_some(())));
-        leased.await.map_err(|_| EngineError::Unavailable(format!("the write was refused: {NO_LEASE}")))
+        leased.await.map_err(|_| EngineError::Unavailable(format!("the write was refused: {}", self.lease_error())))
     }
 
     /// Waits until `mark` is confirmed. Returns false if no secondary is in sync.
@@ -195,6 +195,9 @@ impl DurabilityGate for SyncGate {
 
     async fn confirm_task(&self, scope: Scope, is_critical: bool) -> Result<(), EngineError> {
         self.check_lease(scope).await?;
+        if is_critical {
+            self.confirm_ownership(scope).await?;
+        }
         let requested = Footprint::current().map(|footprint| footprint.state().level);
         let level = self.policy().config.durability.max(requested.unwrap_or_default());
         for &log in WalLog::of_scope(scope).iter().filter(|_| is_critical || level > Durability::Async) {
@@ -204,6 +207,14 @@ impl DurabilityGate for SyncGate {
             }
         }
         Ok(())
+    }
+
+    async fn confirm_ownership(&self, scope: Scope) -> Result<(), EngineError> {
+        self.ask_group_for_ownership(scope).await
+    }
+
+    fn may_be_replaced(&self, scope: Scope) -> bool {
+        self.lacks_lease(scope)
     }
 
     async fn is_replicated(&self, scope: Scope) -> bool {

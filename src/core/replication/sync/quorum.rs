@@ -49,8 +49,8 @@ impl InSyncList {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogTip {
     /// The generation of the primary that wrote the last record.
-    pub(super) generation: u64,
-    pub(super) wal: u64,
+    pub(in crate::replication) generation: u64,
+    pub(in crate::replication) wal: u64,
     /// The latest generation that the member has accepted.
     pub(super) latest: u64,
 }

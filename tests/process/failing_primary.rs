@@ -1,0 +1,101 @@
+//! Automatic failover of a primary that still runs: its disks are rolled back or full, or it reaches no other site.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use nix::sys::signal::Signal;
+use serde_json::json;
+
+use super::auto_failover::wait_until_ready;
+use super::full_disk::SmallDisk;
+use super::roles::TIMEOUT;
+use super::switchover::wait_until_healthy;
+use super::sync_replication::{CONFIG, check, put_eventually};
+use coffer_testkit::cluster::performance::{status, wait_for_streaming};
+use coffer_testkit::cluster::{Cluster, Node, Set};
+use coffer_testkit::wait_until;
+
+/// Starts three sites at `sync-strict`. The first one is the primary, unless a busy machine has caused a failover.
+fn start_sites(folder: &Path) -> [Cluster; 3] {
+    let sites: [Cluster; 3] = Set::new(folder).secondary("second").secondary("third").start();
+    let (primary, root) = (&sites[0].nodes[0], &sites[0].root);
+    wait_until_healthy(primary, root, "performance", 3);
+    put_eventually(primary, root, CONFIG, &json!({"auto_failover": true, "durability": "sync-strict", "failover_cooldown": 0}));
+    sites.iter().for_each(|site| wait_until_ready(&site.nodes[0], status));
+    sites
+}
+
+fn is_primary(site: &Cluster) -> bool {
+    status(&site.nodes[0])["mode"] == "primary"
+}
+
+fn copy_data(node: &Node, to: &Path) {
+    node.signal(Signal::SIGSTOP);
+    let copied = Command::new("cp").arg("-a").arg(node.folder()).arg(to).status();
+    node.signal(Signal::SIGCONT);
+    assert!(copied.unwrap().success());
+}
+
+#[test]
+fn a_primary_whose_disk_is_rolled_back_is_replaced_without_a_loss() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut sites = start_sites(folder.path());
+    let first = &mut sites[0];
+    let copy = folder.path().join("copy");
+    copy_data(&first.nodes[0], &copy);
+    for n in 0..10 {
+        put_eventually(&first.nodes[0], &first.root, &format!("shared/n{n}"), &json!({"v": "acknowledged"}));
+    }
+
+    first.nodes[0].kill();
+    fs::remove_dir_all(first.nodes[0].folder()).unwrap();
+    fs::rename(copy, first.nodes[0].folder()).unwrap();
+    first.restart(0, &first.keys.clone());
+
+    for site in &sites {
+        put_eventually(&site.nodes[0], &site.token, "shared/later", &json!({"v": "later"}));
+        for n in 0..10 {
+            check(site.nodes[0].get(&format!("shared/n{n}"), &site.token), 200, "acknowledged");
+        }
+    }
+}
+
+#[test]
+fn a_primary_with_a_full_disk_is_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = SmallDisk::mount(&folder.path().join("first-0"), 256);
+    let [first, second, third] = start_sites(folder.path());
+    disk.fill(0);
+
+    wait_until("another site has taken over", TIMEOUT, || is_primary(&second) || is_primary(&third));
+    put_eventually(&second.nodes[0], &second.token, "shared/after", &json!({"v": "the failover"}));
+    disk.free();
+    wait_for_streaming(&first.nodes[0]);
+    wait_until("the former primary has the write", TIMEOUT, || matches!(first.nodes[0].get("shared/after", &first.root), Some((200, _))));
+}
+
+#[test]
+fn a_primary_that_is_cut_off_warns_rekeys_nothing_and_closes_after_max_staleness() {
+    let folder = tempfile::tempdir().unwrap();
+    let sites = start_sites(folder.path());
+    put_eventually(&sites[0].nodes[0], &sites[0].root, CONFIG, &json!({"max_staleness": "1h"}));
+    let primary = sites.iter().find(|site| is_primary(site)).unwrap();
+    let (node, token) = (&primary.nodes[0], &primary.token);
+    let signal_others = |signal| sites.iter().filter(|site| site.nodes[0].port != node.port).for_each(|site| site.nodes[0].signal(signal));
+
+    signal_others(Signal::SIGSTOP);
+    wait_until("reads warn", TIMEOUT, || node.get("shared/old", token).unwrap().1["warnings"].to_string().contains("may be outdated"));
+    assert_eq!(node.health(), 200);
+
+    let nonce = node.put_ok("sys/rekey/init", token, &json!({"secret_shares": 1, "secret_threshold": 1}))["nonce"].clone();
+    node.put_ok("sys/rekey/update", token, &json!({"key": sites[0].keys[0], "nonce": nonce}));
+    check(node.put("sys/rekey/update", token, &json!({"key": sites[0].keys[1], "nonce": nonce})), 503, "the write was refused");
+
+    node.put_ok(CONFIG, token, &json!({"max_staleness": "3s"}));
+    wait_until("the node is not ready", TIMEOUT, || node.health() == 472);
+    check(node.get("shared/old", token), 503, "last had the lease");
+
+    signal_others(Signal::SIGCONT);
+    wait_until("the node serves again", TIMEOUT, || node.get("shared/old", token).unwrap().0 == 200);
+}
