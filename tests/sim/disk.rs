@@ -44,6 +44,8 @@ pub struct Faults {
     pub fails_next: bool,
     /// No bytes can be added.
     pub is_full: bool,
+    /// No sync returns before this time of the simulation.
+    pub hangs_until: Duration,
 }
 
 enum Change {
@@ -296,7 +298,8 @@ impl LogFileSystem for SimDisk {
         let (low, high) = state.faults.sync_micros;
         let stall = state.faults.stall_permille;
         let micros = state.rng.between(low, high);
-        Some(Duration::from_micros(if state.rng.permille(stall) { micros * 100 } else { micros }))
+        let hang = state.faults.hangs_until.saturating_sub(crate::net::now());
+        Some(hang + Duration::from_micros(if state.rng.permille(stall) { micros * 100 } else { micros }))
     }
 }
 

@@ -1,8 +1,9 @@
 //! The simulated sites of the random operators (`jepsen::operators`).
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -15,20 +16,20 @@ use futures::TryStreamExt;
 use futures::future::try_join_all;
 use jepsen::operators::script::Script;
 use jepsen::operators::testbed::{
-    BrokerHandler, Mode, Position, Request, Response, Role, RowObserver, Scope, SealConfig, SiteState, Testbed,
+    BrokerHandler, DiskFault, Mode, Position, Request, Response, Role, RowObserver, Scope, SealConfig, SiteState, Testbed,
 };
 use serde_json::json;
 use tokio::time::sleep;
 
 use crate::clients::Clients;
-use crate::disk::CrashLoss;
+use crate::disk::{CrashLoss, Faults};
 use crate::nemesis::FaultRun;
 use crate::net::{self, HostId};
 use crate::operator::{self, STEP, active, is_complete, join};
 use crate::plan::Fault;
 use crate::rng::Rng;
 use crate::transport::raw;
-use crate::world::{HostCommand, Simulation};
+use crate::world::{DiskSnapshot, HostCommand, Simulation};
 use crate::{seal, talk, trace};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -40,14 +41,18 @@ const NODE_FAULTS: [Fault; 7] =
 const SCOPES: [(Scope, types::Scope); 3] =
     [(Scope::Shared, types::Scope::Shared), (Scope::Local, types::Scope::Local), (Scope::Node, types::Scope::Node)];
 
-struct SimulatedSites(Arc<Simulation>);
+struct SimulatedSites {
+    world: Arc<Simulation>,
+    disk_copies: Mutex<BTreeMap<HostId, DiskSnapshot>>,
+}
 
 /// Runs `script`, and reports each broken promise as a failure.
 ///
 /// # Errors
 /// If the sites can't be set up.
 pub async fn run(world: &Arc<Simulation>, script: Script) -> Result<(), String> {
-    let outcome = jepsen::operators::run(Arc::new(SimulatedSites(world.clone())), script).await?;
+    let sites = SimulatedSites { world: world.clone(), disk_copies: Mutex::default() };
+    let outcome = jepsen::operators::run(Arc::new(sites), script).await?;
     *world.actions.lock().expect("no holder of this lock panics") = outcome.actions;
     outcome.violations.into_iter().for_each(|violation| world.fail(violation));
     Ok(())
@@ -70,28 +75,28 @@ fn position_of(position: types::Position) -> Position {
 impl SimulatedSites {
     /// Returns the store of the active node, or else of a member.
     fn store(&self, site: usize) -> Arc<MemStore> {
-        self.0.slot(active(&self.0, site).unwrap_or_else(|| self.0.plan.all_of(site)[0])).store()
+        self.world.slot(active(&self.world, site).unwrap_or_else(|| self.world.plan.all_of(site)[0])).store()
     }
 
     fn standby(&self, site: usize) -> Option<HostId> {
-        self.0.plan.all_of(site).into_iter().find(|host| active(&self.0, site).is_some_and(|active| active != *host))
+        self.world.plan.all_of(site).into_iter().find(|host| active(&self.world, site).is_some_and(|active| active != *host))
     }
 
     fn stop_host(&self, host: HostId) {
-        self.0.slot(host).set_should_run(false);
-        self.0.send_command(HostCommand::Down(host, CrashLoss::Power));
+        self.world.slot(host).set_should_run(false);
+        self.world.send_command(HostCommand::Down(host, CrashLoss::Power));
     }
 
     fn start_host(&self, host: HostId) {
-        self.0.slot(host).set_should_run(true);
-        self.0.send_command(HostCommand::Start(host));
+        self.world.slot(host).set_should_run(true);
+        self.world.send_command(HostCommand::Start(host));
     }
 
     async fn send_to(&self, host: HostId, request: Request) -> Option<Response> {
         let mut sent = raw(&request.method, &request.path, Some(&request.token), &request.body);
         sent.headers.extend(request.headers.into_iter().map(|(name, value)| (name, value.into_bytes())));
         sent.upload = request.upload.map(|bytes| ByteStream::of(bytes.into()));
-        let reply = self.0.net.call(self.0.plan.clients_host(), host, talk::Request::Client(sent), REQUEST_TIMEOUT).await;
+        let reply = self.world.net.call(self.world.plan.clients_host(), host, talk::Request::Client(sent), REQUEST_TIMEOUT).await;
         let talk::Reply::Response(response) = reply.ok()? else { return None };
         let download = match response.streamed.and_then(|streamed| streamed.body.take()) {
             Some(chunks) => chunks.map_ok(Vec::from).try_concat().await.ok()?,
@@ -114,15 +119,15 @@ impl Testbed for SimulatedSites {
     }
 
     async fn initialize(&self) -> Result<Vec<String>, String> {
-        let sites = 0..self.0.plan.sizes.len();
-        try_join_all(sites.clone().map(|site| operator::create_cluster(&self.0, site))).await?;
-        tokio::spawn(seal::unseal_continuously(self.0.clone()));
-        Ok(sites.map(|site| self.0.root(site)).collect())
+        let sites = 0..self.world.plan.sizes.len();
+        try_join_all(sites.clone().map(|site| operator::create_cluster(&self.world, site))).await?;
+        tokio::spawn(seal::unseal_continuously(self.world.clone()));
+        Ok(sites.map(|site| self.world.root(site)).collect())
     }
 
     fn serve_broker(&self, handler: BrokerHandler) -> Result<String, String> {
-        let world = self.0.clone();
-        web::serve(&self.0.connector, "broker", 15672, move |request| {
+        let world = self.world.clone();
+        web::serve(&self.world.connector, "broker", 15672, move |request| {
             handler(trace::host().map(|host| world.slot(host).cluster), &request.method, &request.path);
             (200, json!({}))
         });
@@ -130,15 +135,15 @@ impl Testbed for SimulatedSites {
     }
 
     fn unseal_keys(&self) -> Vec<Vec<String>> {
-        self.0.seals()
+        self.world.seals()
     }
 
     fn add_unseal_keys(&self, shares: Vec<String>) {
-        self.0.add_unseal_keys(shares);
+        self.world.add_unseal_keys(shares);
     }
 
     fn is_up(&self, site: usize) -> bool {
-        active(&self.0, site).is_some()
+        active(&self.world, site).is_some()
     }
 
     fn state(&self, site: usize) -> SiteState {
@@ -154,7 +159,7 @@ impl Testbed for SimulatedSites {
     }
 
     fn is_token_valid(&self, site: usize, token: &str) -> bool {
-        let node = active(&self.0, site).and_then(|host| self.0.slot(host).running());
+        let node = active(&self.world, site).and_then(|host| self.world.slot(host).running());
         node.is_some_and(|node| node.core.is_token_valid(&Secret::new(token.to_owned())))
     }
 
@@ -165,8 +170,8 @@ impl Testbed for SimulatedSites {
     }
 
     fn observe_rows(&self, observer: RowObserver) {
-        let last_applied: Vec<AtomicU64> = self.0.plan.sizes.iter().map(|_| AtomicU64::new(0)).collect();
-        self.0.observe_commits(move |site, store, entries| {
+        let last_applied: Vec<AtomicU64> = self.world.plan.sizes.iter().map(|_| AtomicU64::new(0)).collect();
+        self.world.observe_commits(move |site, store, entries| {
             for entry in entries {
                 // Restarted nodes and standbys apply what their site has received earlier.
                 let is_new = last_applied[site].fetch_max(entry.at.0, Ordering::Relaxed) < entry.at.0;
@@ -180,73 +185,102 @@ impl Testbed for SimulatedSites {
     }
 
     async fn send(&self, site: usize, request: Request) -> Response {
-        match active(&self.0, site) {
+        match active(&self.world, site) {
             Some(host) => self.send_to(host, request).await.unwrap_or_default(),
             None => Response { status: Response::NOT_SENT, ..Response::default() },
         }
     }
 
     async fn stop(&self, site: usize) {
-        self.0.plan.all_of(site).into_iter().for_each(|host| self.stop_host(host));
+        self.world.plan.all_of(site).into_iter().for_each(|host| self.stop_host(host));
         sleep(Duration::from_millis(20)).await;
     }
 
     async fn start(&self, site: usize, seals: SealConfig) {
-        for host in self.0.plan.all_of(site) {
-            *self.0.slot(host).seals.lock().expect("no holder of this lock panics") = seals;
+        for host in self.world.plan.all_of(site) {
+            *self.world.slot(host).seals.lock().expect("no holder of this lock panics") = seals;
             self.start_host(host);
         }
     }
 
     fn set_link(&self, from: usize, to: usize, is_cut: bool) {
-        for host in self.0.plan.all_of(from) {
-            for peer in self.0.plan.all_of(to) {
-                self.0.net.cut(host, peer, is_cut);
+        for host in self.world.plan.all_of(from) {
+            for peer in self.world.plan.all_of(to) {
+                self.world.net.cut(host, peer, is_cut);
             }
         }
     }
 
     fn set_paused(&self, site: usize, is_paused: bool) {
-        self.0.plan.all_of(site).into_iter().for_each(|host| self.0.send_command(HostCommand::Hold(host, is_paused)));
+        self.world.plan.all_of(site).into_iter().for_each(|host| self.world.send_command(HostCommand::Hold(host, is_paused)));
     }
 
     async fn node_fault(&self, site: usize, seed: u64) {
         let mut rng = Rng::new(seed, "fault");
         let fault = *rng.pick(&NODE_FAULTS);
-        FaultRun { world: self.0.clone(), clients: Clients::new(self.0.clone()), rng }.run_in(site, fault).await;
+        FaultRun { world: self.world.clone(), clients: Clients::new(self.world.clone()), rng }.run_in(site, fault).await;
+    }
+
+    fn disk_faults(&self) -> &'static [DiskFault] {
+        &[DiskFault::Full, DiskFault::Hanging]
+    }
+
+    async fn impair_disks(&self, site: usize, fault: DiskFault, duration: Duration) {
+        let hosts = self.world.plan.all_of(site);
+        let set_faults = |change: &dyn Fn(&mut Faults)| hosts.iter().for_each(|host| self.world.slot(*host).disk.set_faults(change));
+        match fault {
+            DiskFault::Full => set_faults(&|faults| faults.is_full = true),
+            DiskFault::Hanging => set_faults(&|faults| faults.hangs_until = net::now() + duration),
+        }
+        sleep(duration).await;
+        set_faults(&|faults| faults.is_full = false);
+    }
+
+    fn copy_disks(&self, site: usize) -> Result<(), String> {
+        let copies = self.world.plan.all_of(site).into_iter().map(|host| (host, self.world.slot(host).snapshot()));
+        *self.disk_copies.lock().expect("no holder of this lock panics") = copies.collect();
+        Ok(())
+    }
+
+    fn roll_back_disks(&self, site: usize) -> Result<(), String> {
+        for (host, copy) in self.disk_copies.lock().expect("no holder of this lock panics").iter() {
+            self.world.slot(*host).restore(copy);
+        }
+        self.world.rolled_back(site);
+        Ok(())
     }
 
     async fn lose_quorum(&self, site: usize, lag: Duration) -> Option<usize> {
-        let survivor = self.standby(site).filter(|_| is_complete(&self.0, site))?;
+        let survivor = self.standby(site).filter(|_| is_complete(&self.world, site))?;
         self.stop_host(survivor);
         sleep(lag).await;
-        for host in self.0.plan.all_of(site).into_iter().filter(|host| *host != survivor) {
+        for host in self.world.plan.all_of(site).into_iter().filter(|host| *host != survivor) {
             self.stop_host(host);
-            self.0.send_command(HostCommand::Wipe(host));
+            self.world.send_command(HostCommand::Wipe(host));
         }
         sleep(Duration::from_millis(50)).await;
-        self.0.rolled_back(site);
+        self.world.rolled_back(site);
         Some(survivor.0)
     }
 
     async fn recover_quorum(&self, site: usize, survivor: usize) -> Result<(), String> {
         let survivor = HostId(survivor);
-        self.0.slot(survivor).recovers.store(true, Ordering::Relaxed);
+        self.world.slot(survivor).recovers.store(true, Ordering::Relaxed);
         self.start_host(survivor);
-        self.0.wait("the recovered node is active", STEP, || self.is_up(site)).await?;
-        for host in self.0.plan.all_of(site).into_iter().filter(|host| *host != survivor) {
+        self.world.wait("the recovered node is active", STEP, || self.is_up(site)).await?;
+        for host in self.world.plan.all_of(site).into_iter().filter(|host| *host != survivor) {
             self.start_host(host);
             sleep(Duration::from_millis(200)).await;
-            join(&self.0, host, survivor).await?;
+            join(&self.world, host, survivor).await?;
         }
         Ok(())
     }
 
     async fn offer_initial_key(&self, site: usize) -> Option<Response> {
         let host = self.standby(site)?;
-        self.0.restart_host(host, CrashLoss::Process, Duration::from_millis(50)).await;
+        self.world.restart_host(host, CrashLoss::Process, Duration::from_millis(50)).await;
         sleep(Duration::from_millis(100)).await;
-        let body = json!({ "key": self.0.initial_shares(site)[0] });
+        let body = json!({ "key": self.world.initial_shares(site)[0] });
         self.send_to(host, Request { method: "PUT".to_owned(), path: "sys/unseal".to_owned(), body, ..Request::default() }).await
     }
 }

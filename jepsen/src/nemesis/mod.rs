@@ -26,4 +26,4 @@ pub mod site;
 pub mod storage;
 pub mod target;
 
-pub(crate) use rewind::erase_contents;
+pub(crate) use rewind::{copy_disks, erase_contents, restore_disks};

@@ -19,22 +19,33 @@ use super::role::ends;
 pub fn roll_back(context: &Context) -> Result<Installed, String> {
     let (primary, _) = ends(context)?;
     let since = context.elapsed();
-    // A snapshot shows one point in time: no node may write during the copy.
-    primary.nodes.iter().for_each(Node::pause);
-    let copied = primary.nodes.iter().try_for_each(|node| copy_contents(&node.data, &snapshot_of(node)));
-    primary.nodes.iter().for_each(Node::resume);
-    copied.map_err(|error| format!("copy the disks of {}: {error}", primary.name))?;
+    copy_disks(primary)?;
     Ok(Installed::new(primary.name.clone(), move |context| {
         let (primary, secondary) = ends(context)?;
         context.destroy(primary, secondary, since)?;
-        for node in &primary.nodes {
-            let restored = erase_contents(&node.data).and_then(|()| copy_contents(&snapshot_of(node), &node.data));
-            restored.map_err(|error| format!("{}: restore the disk: {error}", node.name))?;
-            // A leftover copy wastes space, but does no harm.
-            let _ = fs::remove_dir_all(snapshot_of(node));
-        }
+        restore_disks(primary)?;
         return_with_less(context, primary, secondary)
     }))
+}
+
+/// Takes a snapshot of the disks of a running cluster.
+pub(crate) fn copy_disks(cluster: &Cluster) -> Result<(), String> {
+    // A snapshot shows one point in time: no node may write during the copy.
+    cluster.nodes.iter().for_each(Node::pause);
+    let copied = cluster.nodes.iter().try_for_each(|node| copy_contents(&node.data, &snapshot_of(node)));
+    cluster.nodes.iter().for_each(Node::resume);
+    copied.map_err(|error| format!("copy the disks of {}: {error}", cluster.name))
+}
+
+/// Replaces the disks of a stopped cluster with their snapshot.
+pub(crate) fn restore_disks(cluster: &Cluster) -> Result<(), String> {
+    for node in &cluster.nodes {
+        let restored = erase_contents(&node.data).and_then(|()| copy_contents(&snapshot_of(node), &node.data));
+        restored
+            .and_then(|()| fs::remove_dir_all(snapshot_of(node)))
+            .map_err(|error| format!("{}: restore the disk: {error}", node.name))?;
+    }
+    Ok(())
 }
 
 /// Starts the nodes of a primary that lacks writes, and waits until `secondary` follows it again.

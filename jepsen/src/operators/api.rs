@@ -96,7 +96,7 @@ impl Sites {
         String::new()
     }
 
-    async fn generate_token(&self, site: usize, path: &str, shares: &[String]) -> Option<String> {
+    pub async fn generate_token(&self, site: usize, path: &str, shares: &[String]) -> Option<String> {
         let send = async |method, step, body| self.testbed.send(site, Request::new(method, &format!("{path}/{step}"), "", body)).await.body;
         let earlier = send("GET", "attempt", Value::Null).await;
         send("DELETE", "attempt", json!({ "nonce": earlier.get("nonce")? })).await;

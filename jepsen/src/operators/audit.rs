@@ -35,6 +35,7 @@ impl Sites {
             // No report excuses a loss.
             self.check_secrets(primary, &Reports::default(), false).await;
             self.check_ciphertexts(primary).await;
+            self.check_key_shares(primary).await;
             self.check_revocations(primary, &Reports::default()).await;
         }
         self.check_secrets(primary, &reports, true).await;
@@ -131,6 +132,22 @@ impl Sites {
                 self.violate("2: each ciphertext can be decrypted", format!("{ciphertext}: {}", response.body));
             }
         }
+    }
+
+    /// Promise 2. The other sites have the primary's rows.
+    async fn check_key_shares(&self, primary: usize) {
+        let key_shares = self.ledger().key_shares.clone();
+        // The migration of a seal has shares of its own.
+        if key_shares.is_empty() || !self.ledger().seals.is_empty() {
+            return;
+        }
+        let _one_attempt = self.generating[primary].lock().await;
+        for share in key_shares {
+            if self.generate_token(primary, "sys/generate-root", &[share]).await.is_some() {
+                return;
+            }
+        }
+        self.violate("2: the last acknowledged unseal keys are valid", format!("site {primary} rejects them"));
     }
 
     /// Promise 4.

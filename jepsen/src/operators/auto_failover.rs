@@ -3,17 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::api::{DR, PERFORMANCE};
 use super::durability::CONFIG;
+use super::testbed::Request;
 use super::{STEP_TIMEOUT, Sites};
 use crate::core::Rng;
 
 const TIMEOUT_SECS: u64 = 2;
 /// Time limit from the loss of the primary to the next acknowledged write, on a simulated clock.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(TIMEOUT_SECS + 5);
+const MAX_STALENESS: Duration = Duration::from_secs(10);
 
 impl Sites {
     fn initial_durability(&self) -> &'static str {
@@ -24,13 +26,23 @@ impl Sites {
         }
     }
 
+    fn initial_max_staleness(&self) -> Option<Duration> {
+        (self.script.is_unattended() && self.script.seed.is_multiple_of(3)).then_some(MAX_STALENESS)
+    }
+
     /// # Errors
     /// If the primary refuses the settings.
     pub async fn enable_auto_failover(&self) -> Result<(), String> {
         self.ledger().has_settings = true;
         self.mount_register().await?;
         let durability = self.initial_durability();
-        let body = json!({ "durability": durability, "auto_failover": true, "failover_timeout": TIMEOUT_SECS, "failover_cooldown": 0 });
+        let body = json!({
+            "durability": durability,
+            "auto_failover": true,
+            "failover_timeout": TIMEOUT_SECS,
+            "failover_cooldown": 0,
+            "max_staleness": self.initial_max_staleness().unwrap_or_default().as_secs(),
+        });
         self.require(0, CONFIG, body).await.map(drop)
     }
 
@@ -56,14 +68,20 @@ impl Sites {
         Err(self.statuses().await)
     }
 
-    pub async fn lose_primary(self: &Arc<Self>, rng: &mut Rng) -> Option<()> {
+    /// Ends all faults, so that the next one is the only one. Returns the primary.
+    async fn heal(&self) -> Option<usize> {
         self.end_faults().await.ok()?;
-        let old = self.wait_until_healed().await.map_err(|statuses| self.violate("9: the set heals by itself", statuses)).ok()?;
+        self.wait_until_healed().await.map_err(|statuses| self.violate("9: the set heals by itself", statuses)).ok()
+    }
+
+    pub async fn lose_primary(self: &Arc<Self>, rng: &mut Rng) -> Option<()> {
+        let old = self.heal().await?;
         let limit = if self.can_inspect_rows { TAKEOVER_TIMEOUT } else { STEP_TIMEOUT / 3 };
-        match rng.below(3) {
+        match rng.below(5) {
             0 => self.stop(old).await,
-            1 => self.set_isolated(old, true),
-            _ => self.pause(old, limit),
+            1 | 2 => self.set_isolated(old, true),
+            3 => self.pause(old, limit),
+            _ => self.impair_disks(old, *rng.choose(self.testbed.disk_faults()), limit),
         }
         // At `sync-strict`, the successor needs another secondary of its type.
         let has_spare = self.script.sites[1] == self.script.sites[2] || self.initial_durability() == "sync";
@@ -80,5 +98,49 @@ impl Sites {
         }
         self.violate("9: a site takes over in time", format!("from site {old}: {}", self.statuses().await));
         None
+    }
+
+    pub async fn roll_back_site(&self, rng: &mut Rng) -> Option<()> {
+        let primary = self.heal().await?;
+        let site = if rng.chance(0.7) { primary } else { self.pick(rng, |_| true)? };
+        self.testbed.copy_disks(site).ok()?;
+        for _ in 0..3 {
+            self.write_to(primary, 0).await;
+        }
+        sleep(Duration::from_millis(rng.between(0, 2000))).await;
+        self.stop(site).await;
+        // Leases are local, so only a DR secondary would have the last ones.
+        self.ledger().credentials.clear();
+        let rolled_back = self.testbed.roll_back_disks(site);
+        self.restart(site).await;
+        // The site has lost confirmed writes, so the loss of another one would be a second failure.
+        sleep(TAKEOVER_TIMEOUT).await;
+        self.heal().await?;
+        rolled_back.ok()
+    }
+
+    /// Promise 7 for a primary that was replaced, and may not know it. Runs until the task is aborted.
+    pub async fn watch_staleness(self: Arc<Self>) {
+        let Some(limit) = self.initial_max_staleness() else { return };
+        let mut replaced_since = vec![None; self.script.sites.len()];
+        loop {
+            sleep(Duration::from_millis(500)).await;
+            for site in self.all() {
+                let is_replaced = || self.accepts_shared_writes(site) && self.primary() != Some(site);
+                // The clocks of a paused site stand still.
+                if !is_replaced() || !self.is_intact(site) {
+                    replaced_since[site] = None;
+                    continue;
+                }
+                let age = self.now() - *replaced_since[site].get_or_insert_with(|| self.now());
+                if age <= limit {
+                    continue;
+                }
+                let ready = self.testbed.send(site, Request::new("GET", "sys/ready", "", Value::Null)).await;
+                if ready.is_ok() && is_replaced() {
+                    self.violate("7: a node that is ready is within max_staleness", format!("site {site} was replaced {age:?} ago"));
+                }
+            }
+        }
     }
 }

@@ -1,16 +1,21 @@
 //! An external system: the management API of a message broker, for which a `rabbitmq` mount creates users.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::json;
+use tokio::time::sleep;
 
 use super::Sites;
 use super::api::text;
 use super::ledger::Credential;
+use super::testbed::Response;
 use crate::core::Rng;
 
 pub const MOUNT: &str = "broker/";
 pub const CREDENTIALS: &str = "broker/creds/app";
+/// Leases last for 20 seconds.
+const RENEWAL_DELAY: Duration = Duration::from_secs(17);
 
 impl Sites {
     /// Starts the broker, and configures its mount at the primary.
@@ -36,19 +41,42 @@ impl Sites {
     }
 
     pub async fn issue_credential(&self, rng: &mut Rng) -> Option<()> {
-        let site = self.pick_for_client(rng)?;
-        let response = self.get(site, CREDENTIALS).await;
-        let (lease_id, username) = (text(&response.body["lease_id"]), text(&response.body["data"]["username"]));
-        let credential = Credential { lease_id, username, lineage: self.lineage(site), renewal: None, is_revoked: false };
-        response.is_ok().then(|| self.ledger().credentials.push(credential))
+        self.issue_at(self.pick_for_client(rng)?).await.map(drop)
     }
 
-    /// Picks one of the latest credentials, and the site that has replaced all others of its lineage.
-    fn pick_credential(&self, rng: &mut Rng) -> Option<(usize, Credential)> {
+    async fn issue_at(&self, site: usize) -> Option<Credential> {
+        let response = Some(self.get(site, CREDENTIALS).await).filter(Response::is_ok)?;
+        let (lease_id, username) = (text(&response.body["lease_id"]), text(&response.body["data"]["username"]));
+        let credential = Credential { lease_id, username, lineage: self.lineage(site), renewal: None, is_revoked: false };
+        self.ledger().credentials.push(credential.clone());
+        Some(credential)
+    }
+
+    /// Requests credentials, and renews each shortly before it expires, as an agent does. Runs until the task is aborted.
+    pub async fn use_credentials_continuously(self: Arc<Self>) {
+        let mut rng = Rng::new(self.script.seed).fork("credentials");
+        loop {
+            sleep(Duration::from_millis(rng.between(2000, 8000))).await;
+            let Some(site) = self.pick_for_client(&mut rng) else { continue };
+            let sites = self.clone();
+            tokio::spawn(async move {
+                let credential = sites.issue_at(site).await?;
+                sleep(RENEWAL_DELAY).await;
+                sites.renew(&credential).await
+            });
+        }
+    }
+
+    /// Picks one of the latest credentials.
+    fn pick_credential(&self, rng: &mut Rng) -> Option<Credential> {
         let latest: Vec<Credential> = self.ledger().credentials.iter().rev().take(2).cloned().collect();
-        let credential = latest.get(rng.index(2)).or(latest.first())?.clone();
+        latest.get(rng.index(2)).or(latest.first()).cloned()
+    }
+
+    /// Returns the site that has replaced all others of the credential's lineage.
+    fn owner_of(&self, credential: &Credential) -> Option<usize> {
         let sites = self.all().filter(|site| self.lineage(*site) == credential.lineage && self.is_in_service(*site));
-        Some((sites.max_by_key(|site| self.dr_role(*site).generation)?, credential))
+        sites.max_by_key(|site| self.dr_role(*site).generation)
     }
 
     fn update_credential(&self, lease_id: &str, update: impl FnOnce(&mut Credential)) -> Option<()> {
@@ -56,14 +84,20 @@ impl Sites {
     }
 
     pub async fn renew_credential(&self, rng: &mut Rng) -> Option<()> {
-        let (site, Credential { lease_id, .. }) = self.pick_credential(rng)?;
-        self.post(site, "sys/leases/renew", json!({ "lease_id": lease_id, "increment": "1h" })).await.is_ok().then_some(())?;
-        self.update_credential(&lease_id, |credential| credential.renewal = Some((site, self.now())))
+        self.renew(&self.pick_credential(rng)?).await
+    }
+
+    async fn renew(&self, credential: &Credential) -> Option<()> {
+        let site = self.owner_of(credential)?;
+        let body = json!({ "lease_id": credential.lease_id, "increment": "1h" });
+        self.post(site, "sys/leases/renew", body).await.is_ok().then_some(())?;
+        self.update_credential(&credential.lease_id, |credential| credential.renewal = Some((site, self.now())))
     }
 
     pub async fn revoke_credential(&self, rng: &mut Rng) -> Option<()> {
-        let (site, Credential { lease_id, .. }) = self.pick_credential(rng)?;
-        self.update_credential(&lease_id, |credential| credential.is_revoked = true)?;
-        self.post(site, "sys/leases/revoke", json!({ "lease_id": lease_id })).await.is_ok().then_some(())
+        let credential = self.pick_credential(rng)?;
+        let site = self.owner_of(&credential)?;
+        self.update_credential(&credential.lease_id, |credential| credential.is_revoked = true)?;
+        self.post(site, "sys/leases/revoke", json!({ "lease_id": credential.lease_id })).await.is_ok().then_some(())
     }
 }

@@ -8,7 +8,7 @@ use futures::future::join;
 use tokio::time::sleep;
 
 use super::Sites;
-use super::testbed::Scope;
+use super::testbed::{DiskFault, Scope};
 use crate::core::Rng;
 
 impl Sites {
@@ -114,6 +114,16 @@ impl Sites {
         tokio::spawn(async move {
             sleep(duration).await;
             sites.testbed.set_paused(site, false);
+            sites.set_intact(site, true);
+        });
+    }
+
+    pub fn impair_disks(self: &Arc<Self>, site: usize, fault: DiskFault, duration: Duration) {
+        let sites = self.clone();
+        self.testbed.trace(format_args!("the disks of site {site} are {fault:?}"));
+        self.set_intact(site, false);
+        tokio::spawn(async move {
+            sites.testbed.impair_disks(site, fault, duration).await;
             sites.set_intact(site, true);
         });
     }

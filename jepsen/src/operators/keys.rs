@@ -31,6 +31,7 @@ impl Sites {
                 self.testbed.add_unseal_keys(vec![share.clone()]);
                 let response =
                     self.post(site, "sys/rekey/verify", json!({ "key": share, "nonce": created.body["verification_nonce"] })).await;
+                self.record_rekey(share, &response);
                 if let Some(id) = absent.filter(|id| response.is_ok() && !response.mentions(id)) {
                     self.violate(
                         "9: a rekey names each site that lacks the new keys",
@@ -41,6 +42,15 @@ impl Sites {
             }
         }
         None
+    }
+
+    fn record_rekey(&self, share: String, response: &Response) {
+        let key_shares = &mut self.ledger().key_shares;
+        if response.is_ok() {
+            *key_shares = vec![share];
+        } else if response.may_be_done() && !key_shares.is_empty() {
+            key_shares.push(share);
+        }
     }
 
     /// Restarts a site with the other kind of seal.

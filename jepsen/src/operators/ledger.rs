@@ -95,6 +95,8 @@ pub struct Ledger {
     pub secrets: Vec<Secret>,
     /// Ciphertexts of the transit key, with their plaintexts.
     pub ciphertexts: Vec<(String, String)>,
+    /// The key share of the last rekey that was acknowledged, and those of later ones with an unknown outcome.
+    pub key_shares: Vec<String>,
     pub credentials: Vec<Credential>,
     /// Users that exist in the message broker.
     pub broker_users: BTreeSet<String>,

@@ -30,6 +30,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::task::JoinSet;
+
 use crate::core::{History, Rng};
 use ledger::Ledger;
 use script::{Action, Script};
@@ -85,7 +87,12 @@ pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, S
     sites.set_up().await?;
     let writer = tokio::spawn(sites.clone().write_continuously());
     let reader = sites.script.is_strict.then(|| tokio::spawn(sites.clone().read_continuously()));
-    let register = sites.script.is_unattended().then(|| tokio::spawn(sites.clone().use_register_continuously()));
+    let mut unattended = JoinSet::new();
+    if sites.script.is_unattended() {
+        unattended.spawn(sites.clone().use_register_continuously());
+        unattended.spawn(sites.clone().use_credentials_continuously());
+        unattended.spawn(sites.clone().watch_staleness());
+    }
     let (watcher, mut actions) = (tokio::spawn(sites.clone().watch_primaries()), Vec::new());
     for step in &sites.script.steps {
         tokio::time::sleep(step.delay).await;
@@ -98,7 +105,7 @@ pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, S
         }
     }
     writer.abort();
-    register.inspect(|register| register.abort());
+    unattended.abort_all();
     testbed.trace(format_args!("repairing all faults"));
     let recovered = sites.recover().await;
     reader.inspect(|reader| reader.abort());
@@ -174,6 +181,7 @@ impl Sites {
             Action::CutOneWay => self.cut_one_way(rng),
             Action::FlapLinks => self.flap_links(rng).await,
             Action::LosePrimary => self.lose_primary(rng).await,
+            Action::RollBackSite => self.roll_back_site(rng).await,
             Action::Wait => {
                 tokio::time::sleep(Duration::from_secs(rng.between(5, 25))).await;
                 Some(())

@@ -73,13 +73,13 @@ impl Sites {
         if renewer == site || ledger.may_lack_broker_mount || self.dr_role(renewer).generation <= self.dr_role(site).generation {
             return;
         }
-        // A site that is cut off can't know that it was replaced. One that returns can ask.
+        // Without a failover group, a site that is cut off can't know that it was replaced. One that returns can ask.
         let started = ledger.started[site];
         let could_ask = started > renewed_at
             && !ledger.cut_links.contains(&(site, renewer))
             && ledger.reachable_since[renewer].is_some_and(|since| since < started);
         drop(ledger);
-        if could_ask || !self.is_in_service(site) {
+        if self.script.is_unattended() || could_ask || !self.is_in_service(site) {
             let example = format!("site {site} deleted {username}, whose lease site {renewer} has renewed");
             self.violate("5: no credential is revoked while its lease is valid", example);
         }

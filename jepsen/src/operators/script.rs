@@ -93,8 +93,10 @@ actions! {
     PauseSite,
     CutOneWay,
     FlapLinks,
-    /// The primary of a healthy set fails, and another site must take over in time.
+    /// The primary of a healthy set stops, pauses or is cut off, or its disks are full or hang. Another site must take over in time.
     LosePrimary,
+    /// A site of a healthy set restarts at once, with disks from some seconds ago.
+    RollBackSite,
 }
 
 /// Actions that most seeds enable: few promises are at risk without an outage and a promotion.
@@ -220,9 +222,8 @@ impl Script {
         }
         if has_auto_failover && is_strict {
             actions.retain(|action| !MANUAL_FAILOVERS.contains(action));
-            actions.extend(
-                [Action::UNATTENDED, &[Action::LosePrimary, Action::Reconnect, Action::ReturnSite]].concat().repeat(actions.len() / 20 + 1),
-            );
+            let frequent = [Action::LosePrimary, Action::Reconnect, Action::ReturnSite, Action::Rekey, Action::Wait];
+            actions.extend([Action::UNATTENDED, &frequent].concat().repeat(actions.len() / 20 + 1));
         }
         let with_standbys = (rng.chance(0.2) || focus.contains(&Action::RecoverQuorum)).then(|| rng.index(2));
         let mut draw = |number| {

@@ -102,6 +102,15 @@ pub enum SealConfig {
     StaticDisabled,
 }
 
+/// A lasting fault of a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskFault {
+    /// No bytes can be added.
+    Full,
+    /// Syncs don't return.
+    Hanging,
+}
+
 /// A request to the API.
 #[derive(Clone, Debug, Default)]
 pub struct Request {
@@ -195,6 +204,20 @@ pub trait Testbed: Send + Sync + 'static {
     fn set_paused(&self, site: usize, is_paused: bool);
     /// Injects a fault into nodes of a site that loses no acknowledged write. Returns when it has ended.
     async fn node_fault(&self, site: usize, seed: u64);
+    /// The faults that [`Self::impair_disks`] supports.
+    fn disk_faults(&self) -> &'static [DiskFault];
+    /// Injects `fault` into all disks of a site. Returns when it has ended.
+    async fn impair_disks(&self, site: usize, fault: DiskFault, duration: Duration);
+    /// Copies all disks of a site at one point in time.
+    ///
+    /// # Errors
+    /// If a disk can't be copied.
+    fn copy_disks(&self, site: usize) -> Result<(), String>;
+    /// Replaces the disks of a stopped site with their last copies.
+    ///
+    /// # Errors
+    /// If a disk can't be replaced.
+    fn roll_back_disks(&self, site: usize) -> Result<(), String>;
     /// Stops a standby, and after `lag` destroys the other nodes. Returns the standby; `None` if the site lacks a node or has only one.
     async fn lose_quorum(&self, site: usize, lag: Duration) -> Option<usize>;
     /// Recovers the site from `survivor`, and lets new nodes join it.

@@ -17,19 +17,21 @@ use tokio::time::sleep;
 
 use crate::client::http::{self, Connection};
 use crate::core::Rng;
-use crate::nemesis::erase_contents;
 use crate::nemesis::network::Network;
+use crate::nemesis::{copy_disks, erase_contents, restore_disks};
 use crate::operators::script::Script;
-use crate::operators::testbed::{BrokerHandler, Request, Response, RowObserver, Scope, SealConfig, SiteState, Testbed};
+use crate::operators::testbed::{BrokerHandler, DiskFault, Request, Response, RowObserver, Scope, SealConfig, SiteState, Testbed};
 use crate::world::cluster::{Cluster, LONG};
 use crate::world::node::Node;
 use crate::world::replicate::until;
 use crate::world::rule::Rule;
 use crate::world::topo::{Part, Topology};
-use crate::world::{Options, World, process};
+use crate::world::{Options, World, disk, process};
 use status::StatusCache;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// Size of the disks that can be filled.
+const DISK_MIB: u64 = 256;
 
 /// Operators generate a token with the unseal keys after a cluster has become a secondary.
 const STANZAS: &str = "enable_unauthenticated_access = [\"generate-root\"]\n";
@@ -72,7 +74,7 @@ impl RealSites {
         let options = Options {
             program: program.to_owned(),
             topology: Topology { clusters },
-            disk_mib: None,
+            disk_mib: script.is_unattended().then_some(DISK_MIB),
             has_bad_disks: false,
             has_stoppable_clocks: true,
             storage: String::new(),
@@ -216,6 +218,28 @@ impl Testbed for RealSites {
         sleep(Duration::from_millis(rng.between(500, 5000))).await;
         node.resume();
         self.start_node(node);
+    }
+
+    fn disk_faults(&self) -> &'static [DiskFault] {
+        &[DiskFault::Full]
+    }
+
+    async fn impair_disks(&self, site: usize, fault: DiskFault, duration: Duration) {
+        assert_eq!(fault, DiskFault::Full);
+        let nodes = &self.cluster(site).nodes;
+        if let Err(why) = self.change(|| nodes.iter().try_for_each(|node| disk::fill(&node.data))) {
+            self.trace(format_args!("{why}"));
+        }
+        sleep(duration).await;
+        nodes.iter().for_each(|node| disk::empty(&node.data));
+    }
+
+    fn copy_disks(&self, site: usize) -> Result<(), String> {
+        self.change(|| copy_disks(self.cluster(site)))
+    }
+
+    fn roll_back_disks(&self, site: usize) -> Result<(), String> {
+        self.change(|| restore_disks(self.cluster(site)))
     }
 
     async fn lose_quorum(&self, site: usize, lag: Duration) -> Option<usize> {
