@@ -89,7 +89,12 @@ impl SecondaryStream {
         };
         tracing::info!(secondary, "secondary connected");
         let now = shared.parts.clock.now();
-        shared.status.of_secondary(&secondary, |peer| (peer.is_connected, peer.listened) = (true, now));
+        shared.status.of_secondary(&secondary, |peer| {
+            peer.is_connected = true;
+            peer.listened = now;
+            // It follows this primary only once its greeting was accepted.
+            peer.word = "idle";
+        });
         Some(Self { shared, secondary, number, why: "the secondary closed the link".to_owned() })
     }
 }
