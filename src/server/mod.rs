@@ -147,11 +147,13 @@ fn serve(args: &Args, prepared: ServerSetup, env: &dyn Fn(&str) -> Option<String
     hardening::apply();
     coffer_raft::install_panic_abort();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start the runtime")?;
-    let ended = runtime.block_on(run(args, prepared, env));
+    let ended = runtime.block_on(run(args, &prepared, env));
     match ended {
         Ok(ShutdownKind::AtOnce) => runtime.shutdown_background(),
         _ => runtime.shutdown_timeout(Duration::from_secs(2)),
     }
+    // Only now: a task that still created a file would keep a temporary folder from being removed.
+    drop((prepared.dev, prepared.memory));
     ended.map(|_| ())
 }
 
@@ -162,15 +164,15 @@ enum ShutdownKind {
     AtOnce,
 }
 
-async fn run(args: &Args, prepared: ServerSetup, env: &dyn Fn(&str) -> Option<String>) -> anyhow::Result<ShutdownKind> {
-    let ServerSetup { config, logs, dev, memory } = prepared;
+async fn run(args: &Args, prepared: &ServerSetup, env: &dyn Fn(&str) -> Option<String>) -> anyhow::Result<ShutdownKind> {
+    let ServerSetup { config, logs, dev, .. } = prepared;
     if config.has_metrics {
         telemetry::install_metrics();
         telemetry::register_server_metrics();
     }
     let mut signals = Signals::listen().context("listen for signals")?;
     let mut node = tokio::select! {
-        node = start(args, &config, dev.as_ref()) => node?,
+        node = start(args, config, dev.as_ref()) => node?,
         // The server has not accepted any write, and the data on disk is consistent after a crash at any time.
         () = signals.wait_for_shutdown() => {
             console::print_line("==> Vault shutdown triggered");
@@ -190,12 +192,12 @@ async fn run(args: &Args, prepared: ServerSetup, env: &dyn Fn(&str) -> Option<St
             asked = signals.next() => match asked {
                 SignalAction::Reload => {
                     console::print_line("==> Vault reload triggered");
-                    node.reload(reload_config(args, &logs, env).as_ref()).await;
+                    node.reload(reload_config(args, logs, env).as_ref()).await;
                 }
                 SignalAction::End => break,
             },
             Ok(()) = node_state.changed() => {}
-            () = &mut chosen_as_founder => if let Err(error) = self_init::run_as_founder(&mut node, &config).await {
+            () = &mut chosen_as_founder => if let Err(error) = self_init::run_as_founder(&mut node, config).await {
                 node.stop().await;
                 return Err(error);
             },
@@ -211,7 +213,7 @@ async fn run(args: &Args, prepared: ServerSetup, env: &dyn Fn(&str) -> Option<St
             ShutdownKind::AtOnce
         }
     };
-    drop((pid_file, dev, memory));
+    drop(pid_file);
     Ok(ended)
 }
 
