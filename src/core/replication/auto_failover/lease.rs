@@ -100,7 +100,7 @@ impl SyncGate {
         self.withdrawal().map_or(NO_LEASE, Withdrawal::reason)
     }
 
-    /// Returns [`Self::lease_error`] if this is the active node of a primary without a lease. A standby doesn't know.
+    /// Returns the reason if this is the active node of a primary without a lease. A standby doesn't know.
     pub fn lease_warning(&self) -> Option<&'static str> {
         if !self.lacks_lease(Scope::Shared) {
             return None;
