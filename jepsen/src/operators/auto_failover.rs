@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::api::{DR, PERFORMANCE};
 use super::durability::CONFIG;
+use super::script::SiteKind;
 use super::testbed::Request;
 use super::{STEP_TIMEOUT, Sites};
 use crate::core::Rng;
@@ -76,6 +77,10 @@ impl Sites {
 
     pub async fn lose_primary(self: &Arc<Self>, rng: &mut Rng) -> Option<()> {
         let old = self.heal().await?;
+        let has_witness = self.script.sites[2] == SiteKind::FilteredSecondary;
+        if has_witness && self.initial_durability() == "sync" && rng.chance(0.4) {
+            return self.lose_lone_primary(old).await;
+        }
         let limit = if self.can_inspect_rows { TAKEOVER_TIMEOUT } else { STEP_TIMEOUT / 3 };
         match rng.below(5) {
             0 => self.stop(old).await,
@@ -98,6 +103,19 @@ impl Sites {
         }
         self.violate("9: a site takes over in time", format!("from site {old}: {}", self.statuses().await));
         None
+    }
+
+    /// The primary continues without its only candidate, and is lost. No site may take over.
+    async fn lose_lone_primary(&self, primary: usize) -> Option<()> {
+        let candidate = self.all().find(|site| *site != primary && self.is_complete(*site))?;
+        self.set_isolated(candidate, true);
+        sleep(TAKEOVER_TIMEOUT).await;
+        self.write_to(primary, 0).await;
+        self.stop(primary).await;
+        self.set_isolated(candidate, false);
+        sleep(TAKEOVER_TIMEOUT).await;
+        self.restart(primary).await;
+        Some(())
     }
 
     pub async fn roll_back_site(&self, rng: &mut Rng) -> Option<()> {
