@@ -290,6 +290,24 @@ fn records_are_retained_only_with_replication(store: &dyn StateStore) {
     }
 }
 
+fn dr_records_are_not_shipped_with_shared_records_of_another_history(store: &dyn StateStore) {
+    let mut driven = LoggedStore::primary(store);
+    driven.run(Command::Dr(DrCommand::SetRole { role: primary(), performance: None, batch: Batch::default() }));
+    let start = store.positions();
+    driven.put(RowKey::shared("a"), "abandoned");
+    assert_eq!(store.records(WalLog::Dr, start.dr.wal, usize::MAX).unwrap().unwrap().len(), 1);
+
+    let successor = MemStore::new();
+    LoggedStore::primary(&successor).put(RowKey::shared("a"), "kept");
+    let records = successor.records(WalLog::Performance, start.performance.wal, usize::MAX).unwrap().unwrap();
+    let generation = Generation(2);
+    driven.run(Command::SetRole { role: secondary(false), batch: Batch::default() });
+    driven.run(Command::Repair { ops: Vec::new(), done: Some(start.performance), at: Timestamp(7), set: SetId::new("set"), generation });
+    driven.run(Command::Ship { generation, after: start.performance, records });
+    assert_eq!(store.positions().performance, successor.positions().performance);
+    assert_eq!(store.records(WalLog::Dr, start.dr.wal, usize::MAX).unwrap(), None);
+}
+
 fn records_follow_each_other_until_they_are_trimmed(store: &dyn StateStore) {
     let mut driven = LoggedStore::primary(store);
     assert_eq!(store.position_at(WalLog::Performance, WalIndex(0)).unwrap(), Some(Position::default()));
@@ -447,6 +465,7 @@ macro_rules! contract {
             contract!(@each $make, rows_are_kept_with_their_revision, listings_are_in_order_and_paged, a_read_view_does_not_change,
                 rows_are_read_in_pages, a_restore_replaces_all_but_node_rows,
                 wiping_leaves_the_nodes_own_rows, records_are_retained_only_with_replication,
+                dr_records_are_not_shipped_with_shared_records_of_another_history,
                 records_follow_each_other_until_they_are_trimmed, uses_of_keys_are_counted, a_rejected_entry_changes_nothing);
 
             proptest! {

@@ -139,7 +139,7 @@ impl StateStore for MemStore {
             return Ok(None);
         }
         let state = self.state();
-        let shared = |wal| Ok(state.now.shared_records.records.get(&wal).map(|(record, _)| record.clone()));
+        let shared = |wal| Ok(state.now.shared_records.records.get(&wal).map(|(record, position)| (position.history, record.clone())));
         let mut records: Vec<Bytes> = Vec::new();
         let mut bytes = 0;
         for (record, _) in state.now.records(log).records.range(after.next()..).map(|(_, kept)| kept) {

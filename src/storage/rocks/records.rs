@@ -8,7 +8,7 @@ use super::version::StateVersion;
 use crate::dr_log::with_shared_records;
 use crate::{StorageError, WalRetention};
 use coffer_state_machine::WalLog;
-use coffer_types::{Position, WalIndex};
+use coffer_types::{HistoryHash, Position, WalIndex};
 
 const READ: &str = "read the retained records";
 
@@ -95,7 +95,7 @@ pub(super) fn read(now: &StateVersion, log: WalLog, after: WalIndex, bytes_max: 
 }
 
 /// Returns a record of the shared log. Consecutive records need no search.
-fn shared_record(rows: &mut DBRawIterator<'_>, wal: WalIndex) -> Result<Option<Bytes>, StorageError> {
+fn shared_record(rows: &mut DBRawIterator<'_>, wal: WalIndex) -> Result<Option<(HistoryHash, Bytes)>, StorageError> {
     let key = wal_key(WalLog::Performance, wal);
     if rows.valid() {
         rows.next();
@@ -104,7 +104,7 @@ fn shared_record(rows: &mut DBRawIterator<'_>, wal: WalIndex) -> Result<Option<B
         rows.seek(&key);
     }
     rows.status().map_err(StorageError::rocks(READ))?;
-    rows.item().filter(|(found, _)| *found == key.as_ref()).map(|(_, row)| Ok(decode_record(row.to_vec())?.1)).transpose()
+    rows.item().filter(|(found, _)| *found == key.as_ref()).map(|(_, row)| decode_record(row.to_vec())).transpose()
 }
 
 /// Returns the position of a record.
