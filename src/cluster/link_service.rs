@@ -26,7 +26,7 @@ use super::wire::replication::{
 };
 use super::{ReplicationServices, Services, link_wire, metrics};
 use coffer_core::PeerNodeService;
-use coffer_core::replication::failover::fence::FenceError;
+use coffer_core::replication::FenceError;
 use coffer_crypto::cert::PeerId;
 use coffer_raft::RaftStatus;
 use coffer_replication::link::{Duplex, LinkError};

@@ -13,9 +13,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
 use super::{Dialer, Handle, Options, ReplicationServices, Services, start};
-use coffer_core::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
-use coffer_core::replication::failover::history::HistoryResponse;
-use coffer_core::replication::membership::discovery::SiteState;
+use coffer_core::replication::{FenceError, HistoryResponse, PromotionAck, PromotionNotice, SiteState};
 use coffer_core::{
     AuditTrialResult, BootstrapPackage, NodeState, PeerNodeService, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse,
     RequestServer, SecondaryService,

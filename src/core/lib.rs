@@ -32,7 +32,7 @@ pub use mounts::Cors;
 pub use node_service::NodeService;
 pub use observer::CoreObserver;
 pub use pipeline::{Arrival, CHROOT_HEADER, OVERLOADED, RateLimitDecision};
-pub use replication::plugin_files::FileReport;
+pub use replication::FileReport;
 pub use replication::{
     BootstrapPackage, FORWARDED_HEADER, ForwardError, PeerNodeService, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,
     RawRequest, RawResponse, RequestServer, SecondaryService, Upstream,
@@ -63,10 +63,7 @@ use node::lifecycle::Lifecycle;
 use node::seal::join::JoinHandler;
 use node::seal::{InitRows, Seal};
 use pipeline::Pipeline;
-use replication::Replication;
-use replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
-use replication::failover::history::HistoryResponse;
-use replication::membership::discovery::SiteState;
+use replication::{FenceError, HistoryResponse, PromotionAck, PromotionNotice, Replication, SiteState};
 use snapshots::Snapshots;
 
 /// Services of one node, for the layers above.
@@ -282,36 +279,34 @@ impl SecondaryService for Core {
         self.replication.admits(secondary_id, certificate)
     }
     async fn note_use(&self, secondary_id: &str) -> Result<(), String> {
-        self.replication.note_use(secondary_id).await.map_err(|error| error.to_string())
+        self.replication.note_use(secondary_id).await
     }
     async fn serve_call(&self, secondary_id: &str, call: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
         self.pipeline.serve_secondary(secondary_id, call).await
     }
     async fn bootstrap(&self, secondary_id: &str) -> Result<BootstrapPackage, String> {
-        self.context.raft.read_barrier().await.map_err(|error| error.to_string())?;
-        self.replication.note_use(secondary_id).await.map_err(|error| error.to_string())?;
-        self.replication.bootstrap(secondary_id)
+        self.replication.bootstrap(secondary_id).await
     }
     fn is_in_service(&self) -> bool {
         self.replication.is_in_service()
     }
     fn is_secondary(&self) -> bool {
-        self.replication.role().is_secondary()
+        self.replication.is_secondary()
     }
     fn configured_cluster_addrs(&self) -> Option<Vec<String>> {
         self.replication.configured_cluster_addrs()
     }
     async fn fence(&self, secondary_id: &str, certificate: &str, notice: PromotionNotice) -> Result<PromotionAck, FenceError> {
-        self.replication.handle_promotion_notice(secondary_id, certificate, notice).await
+        self.replication.fence(secondary_id, certificate, notice).await
     }
     fn knows_certificate(&self, id: &str, certificate: &str) -> bool {
         self.replication.knows_certificate(id, certificate)
     }
     async fn discover(&self, id: &str, certificate: &str, state: SiteState) -> Result<SiteState, FenceError> {
-        self.replication.handle_discovery(id, certificate, state).await
+        self.replication.discover(id, certificate, state).await
     }
     fn history(&self, wals: &[WalIndex]) -> Result<HistoryResponse, String> {
-        self.replication.history(wals).map_err(|error| error.to_string())
+        self.replication.history(wals)
     }
 }
 

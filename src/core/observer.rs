@@ -91,7 +91,7 @@ mod tests {
     use crate::base::{CacheRegistry, NamespaceRow, identity_keys, keys};
     use crate::mounts::{Cors, MountConfig, MountEntry};
     use crate::node::seal::rotate::rotate;
-    use crate::replication::failover::promotions::PromotionRecord;
+    use crate::replication::promotions::PromotionRecord;
     use crate::testing::TestCore;
     use coffer_barrier::Txn;
     use coffer_sdk::{Endpoint, Engine, EngineKind, FieldData, MountClass, Operation, open};

@@ -15,11 +15,9 @@ use crate::base::{NodeContext, NodeState, RequestError, Response, RootKey, Unsea
 use crate::node::identity::NodeIdentity;
 use crate::node::seal::join::{JoinClient, JoinTarget};
 use crate::node::seal::{InitRequest, UnsealRequest, UnsealerSet};
-use crate::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
-use crate::replication::failover::history::HistoryResponse;
-use crate::replication::membership::discovery::SiteState;
 use crate::replication::{
-    ForwardError, PortCheckError, PrimaryClient, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse, Upstream,
+    FenceError, ForwardError, HistoryResponse, PortCheckError, PrimaryClient, PrimaryWriteRequest, PrimaryWriteResponse, PromotionAck,
+    PromotionNotice, RawRequest, RawResponse, SiteState, Upstream,
 };
 use crate::snapshots::auto::{Bucket, ObjectStorage, SnapshotFile};
 use crate::{Core, CoreDeps};

@@ -151,7 +151,7 @@ impl Node {
                 node,
                 performance: cluster::ReplicationServices { secondaries: core.clone(), links: Arc::new(streams) },
                 dr: cluster::ReplicationServices { secondaries: core.dr_replication().clone(), links: Arc::new(dr_streams) },
-                voter: core.replication().clone(),
+                voter: core.replication().voter(),
             },
         )?;
 

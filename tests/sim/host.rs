@@ -12,7 +12,6 @@ use coffer::core::snapshots::SafetySnapshotConfig;
 use coffer::core::snapshots::auto::{Bucket, ObjectStorage, SnapshotFile};
 use coffer::core::{NodeState, PeerNodeService, RawRequest, RequestServer, SecondaryService, Upstream};
 use coffer::crypto::entropy::SeededEntropy;
-use coffer::failover::VoterService;
 use coffer::raft::transport::{IncomingAppends, Receiver};
 use coffer::raft::{Consensus, Member};
 use coffer::replication::RetentionPolicy;
@@ -236,7 +235,7 @@ impl Services {
             Request::Fence(proof, incoming) => {
                 Reply::Heard(self.secondaries(proof.log()).fence(&proof.id, &proof.certificate, incoming).await)
             }
-            Request::Voter(proof, envelope) => Reply::Voter(self.core.replication().handle(&proof.certificate, envelope).await),
+            Request::Voter(proof, envelope) => Reply::Voter(self.core.replication().voter().handle(&proof.certificate, envelope).await),
             Request::Discover(proof, state) => {
                 Reply::Discovered(self.secondaries(proof.log()).discover(&proof.id, &proof.certificate, state).await)
             }

@@ -1,9 +1,7 @@
 //! Messages between hosts: the product's own types or encoded bytes. Not here: their delivery (`net`).
 
 use bytes::Bytes;
-use coffer::core::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
-use coffer::core::replication::failover::history::HistoryResponse;
-use coffer::core::replication::membership::discovery::SiteState;
+use coffer::core::replication::{FenceError, HistoryResponse, PromotionAck, PromotionNotice, SiteState};
 use coffer::core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse};
 use coffer::failover::{Envelope, Response};
 use coffer::raft::transport::RaftRpc;

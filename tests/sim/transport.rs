@@ -10,10 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use coffer::core::node::seal::join::{JoinClient, JoinTarget};
-use coffer::core::replication::failover::fence::{FenceError, PromotionAck, PromotionNotice};
-use coffer::core::replication::failover::history::HistoryResponse;
-use coffer::core::replication::membership::discovery::SiteState;
-use coffer::core::replication::{PortCheckError, PrimaryClient};
+use coffer::core::replication::{FenceError, HistoryResponse, PortCheckError, PrimaryClient, PromotionAck, PromotionNotice, SiteState};
 use coffer::core::{
     BootstrapPackage, FORWARDED_HEADER, ForwardError, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse,
     Upstream,
@@ -220,7 +217,7 @@ impl Link for ToPrimary {
 #[async_trait]
 impl PrimaryClient for ToPrimary {
     async fn unwrap(&self, target: &JoinTarget, token: &Secret<String>, claim: &Secret<String>) -> Result<Value, String> {
-        let body = serde_json::json!({ (coffer::core::replication::activation::claim::CLAIM): claim.expose() });
+        let body = serde_json::json!({ (coffer::core::replication::claim::CLAIM): claim.expose() });
         self.wire.post(&target.leader_api_addr, "sys/wrapping/unwrap", Some(token.expose()), &body).await
     }
 

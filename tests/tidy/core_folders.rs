@@ -19,6 +19,10 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("pipeline", &["base", "access", "mounts", "node", "snapshots", "replication", "audit", "api"]),
 ];
 
+/// Modules of `core/replication`. Each may import only those before it.
+const REPLICATION_LAYERS: &[&str] =
+    &["dry_run", "record", "protocol", "site", "peers", "gate", "dr", "filter", "divergence", "activation", "controller", "auto_failover"];
+
 /// Resolves a path in `file` that begins with `super::`, relative to `core`.
 fn named_in_core(file: &Path, path: &str) -> Option<String> {
     if let Some(path) = path.strip_prefix("crate::") {
@@ -70,6 +74,24 @@ fn folders_of_core_import_in_one_direction() {
             }
         }
     }
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[test]
+fn folders_of_replication_import_in_one_direction() {
+    let mut violations = Vec::new();
+    let mut checked = BTreeSet::new();
+    for file in sources("src/core/replication") {
+        let Some(layer) = REPLICATION_LAYERS.iter().position(|name| *name == below_core(&file)[1]) else { continue };
+        checked.insert(layer);
+        for (number, import) in names(&file) {
+            let Some(module) = import.strip_prefix("replication::").and_then(|path| path.split("::").next()) else { continue };
+            if !REPLICATION_LAYERS[..=layer].contains(&module) {
+                violations.push(format!("{}:{number}: `{}` may not use `{module}`", file.name(), REPLICATION_LAYERS[layer]));
+            }
+        }
+    }
+    assert_eq!(checked.len(), REPLICATION_LAYERS.len());
     assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 

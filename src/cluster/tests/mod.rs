@@ -20,8 +20,7 @@ use super::wire::replication::WhoIsActiveRequest;
 use super::{
     Forwarder, RaftTransport, ReplicationLink, announce_generation, bootstrap, primary, probe, request_history, send_promotion_notice,
 };
-use coffer_core::replication::PortCheckError;
-use coffer_core::replication::failover::fence::{FenceError, PromotionNotice, SuccessorCluster};
+use coffer_core::replication::{FenceError, PortCheckError, PromotionNotice, SuccessorCluster};
 use coffer_core::{AuditTrialResult, FORWARDED_HEADER, ForwardError, PrimaryContact, PrimaryWriteRequest, RawRequest, Upstream};
 use coffer_crypto::cert::{PeerCredentials, PeerId};
 use coffer_raft::Member;

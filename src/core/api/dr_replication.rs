@@ -197,7 +197,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "replication/dr/secondary/generate-public-key",
         &[Update],
         "Generates a key pair and returns the public key, for secondary-token on the DR primary.",
-        SyncHandler(|api, _, txn| api.replication.generate_public_key(txn)),
+        SyncHandler(|api, _, txn| api.replication.activation.generate_public_key(txn)),
     )
     .writes(WriteScope::Local)
     .fields(Fields::Typed(&[TOKEN])),
@@ -212,7 +212,7 @@ impl SystemApi for DrReplicationApi {
 impl DrReplicationApi {
     /// Authorizes a call on a DR secondary.
     fn authorize(&self, call: &Call<'_>) -> Result<(), EngineError> {
-        match self.replication.role() {
+        match self.replication.site.role() {
             ReplicationRole::Secondary { .. } => {}
             ReplicationRole::Primary { .. } => {
                 return Err(EngineError::invalid(

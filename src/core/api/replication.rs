@@ -276,7 +276,7 @@ static ENDPOINTS: &[Endpoint] = &[
     local(
         "replication/performance/secondary/generate-public-key",
         "Generates a key pair and returns the public key, for secondary-token on the primary.",
-        SyncHandler(|api, _, txn| api.replication.generate_public_key(txn)),
+        SyncHandler(|api, _, txn| api.replication.activation.generate_public_key(txn)),
     )
     .fields(Fields::Any),
     local("replication/performance/reindex", "Verifies the Merkle trees of all rows.", REINDEX).access(Access::Sudo),

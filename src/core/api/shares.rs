@@ -276,7 +276,7 @@ impl KeyShareApi {
         let is_valid = data.get("complete") == Some(&json!(true)) && data.get("verification_required") != Some(&json!(true));
         let has_shares = data.get("keys") != Some(&json!([]));
         if is_valid && has_shares {
-            let behind = futures::future::join_all(self.replication.iter().map(|replication| replication.secondaries_behind())).await;
+            let behind = futures::future::join_all(self.replication.iter().map(|replication| replication.site.secondaries_behind())).await;
             let keys_created = self.seal.status().ok().and_then(|status| status.keys_created).unwrap_or_default();
             let warnings: Vec<String> = behind.iter().flatten().map(|id| secondary_warning(id, &keys_created)).collect();
             if !warnings.is_empty() {

@@ -13,7 +13,7 @@ use crate::access::token::jwt;
 use crate::access::wrapping::{NOT_VALID, ResponseWrapper, WrappedResponse, WrappingToken};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
-use crate::replication::activation::claim;
+use crate::replication::claim;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{Read, Update};
 use coffer_sdk::{Access, Body, Call, EngineError, Field, FieldType, Fields, Operation, RawBody, Reply, WriteScope};

@@ -21,8 +21,8 @@ impl Services {
     /// Returns the services that run on the active node only, in the order in which they start.
     pub(super) fn active_services(&self, pipeline: &Arc<Pipeline>) -> Vec<Arc<dyn ActiveNodeService>> {
         vec![
-            Arc::new(OutageReturnService::new(self.replication.clone(), self.lifecycle.clone(), self.options.after_outage)),
-            Arc::new(OutageReturnService::new(self.dr_replication.clone(), self.lifecycle.clone(), self.options.after_outage)),
+            Arc::new(OutageReturnService::new(self.replication.controller.clone(), self.lifecycle.clone(), self.options.after_outage)),
+            Arc::new(OutageReturnService::new(self.dr_replication.controller.clone(), self.lifecycle.clone(), self.options.after_outage)),
             Arc::new(ClusterCaService(self.seal.clone())),
             Arc::new(MountTableService {
                 context: self.context.clone(),
@@ -48,7 +48,7 @@ impl Services {
             Arc::new(AutoSnapshotsPart(self.auto_snapshots.clone())),
             Arc::new(ReplicationService::new(self.replication.clone(), Arc::new(self.audit_trials.clone()))),
             Arc::new(ReplicationService::new(self.dr_replication.clone(), Arc::new(self.audit_trials.clone()))),
-            Arc::new(AutoFailoverService::new(self.replication.clone())),
+            Arc::new(AutoFailoverService::new(self.replication.supervisor.clone())),
             Arc::new(ClusterReportService::new(pipeline.clone())),
             Arc::new(FreshnessService::new(pipeline.clone())),
         ]

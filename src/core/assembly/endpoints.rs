@@ -8,7 +8,7 @@ use crate::api;
 use crate::api::CoreEndpoints;
 use crate::api::identity::oidc::OidcApi;
 use crate::base::SystemBackend;
-use crate::replication::divergence::DivergenceApi;
+use crate::replication::DivergenceApi;
 use coffer_audit::AuditDeviceKind;
 use coffer_sdk::{MountClass, Route};
 

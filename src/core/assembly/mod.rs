@@ -27,10 +27,10 @@ use super::node::lifecycle::Lifecycle;
 use super::node::seal::join::{JoinClient, JoinHandler};
 use super::node::seal::{InitRows, Seal, SealParts};
 use super::pipeline::{AdmissionController, Pipeline, PrimaryForwarder, ReadIndexRounds};
-use super::replication::divergence::Divergence;
 use super::replication::dr::operation_token::OperationTokens;
-use super::replication::sync::SyncGate;
-use super::replication::{PrimaryCircuitBreaker, PrimaryClient, PrimaryContact, Replication, ReplicationDeps, Upstream};
+use super::replication::{
+    Divergence, PrimaryCircuitBreaker, PrimaryClient, PrimaryContact, Replication, ReplicationDeps, SyncGate, Upstream,
+};
 use super::snapshots::auto::{AutoSnapshots, ObjectStorage};
 use super::snapshots::{LoadedSnapshots, Snapshots};
 use super::{Core, FirstRowsOfCore};
@@ -39,7 +39,6 @@ use coffer_failover::VoterClient;
 use coffer_raft::Member;
 use coffer_replication::ReplicationHandle;
 use coffer_sdk::{EngineKind, Route};
-use coffer_state_machine::WalLog;
 use coffer_types::WalIndex;
 
 /// Dependencies of the core.
@@ -167,29 +166,23 @@ impl Services {
         let divergence =
             Arc::new(Divergence::new(context.clone(), mounts.clone(), tokens.clone(), upstream.clone(), primary_client.clone()));
         let gate = SyncGate::new(context.clone(), [streams.clone(), dr_streams.clone()]);
-        let replication_of = |log, streams, contact, performance| {
-            Replication::new(ReplicationDeps {
-                log,
-                context: context.clone(),
-                streams,
-                dr_streams: dr_streams.clone(),
-                performance,
-                primary_client: primary_client.clone(),
-                voter_client: deps.voter_client.clone(),
-                contact,
-                first_rows: first_rows.clone(),
-                divergence: divergence.clone(),
-                api_addr: options.api_addr.clone(),
-                own_cluster_addr: deps.me.cluster_addr.clone(),
-                snapshots: snapshots.clone(),
-                mounts: mounts.clone(),
-                leases: leases.clone(),
-                upstream: upstream.clone(),
-                gate: gate.clone(),
-            })
+        let replication_deps = ReplicationDeps {
+            context: context.clone(),
+            streams: [streams, dr_streams],
+            primary_client: primary_client.clone(),
+            voter_client: deps.voter_client.clone(),
+            contacts: [deps.primary_contact, dr_contact],
+            first_rows: first_rows.clone(),
+            divergence: divergence.clone(),
+            api_addr: options.api_addr.clone(),
+            own_cluster_addr: deps.me.cluster_addr.clone(),
+            snapshots: snapshots.clone(),
+            mounts: mounts.clone(),
+            leases: leases.clone(),
+            upstream: upstream.clone(),
+            gate: gate.clone(),
         };
-        let replication = replication_of(WalLog::Performance, streams, deps.primary_contact, None);
-        let dr_replication = replication_of(WalLog::Dr, dr_streams.clone(), dr_contact, Some(replication.clone()));
+        let [replication, dr_replication] = replication_deps.assemble();
         let seal = Seal::new(SealParts {
             context: context.clone(),
             me: deps.me,

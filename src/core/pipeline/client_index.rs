@@ -14,7 +14,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::Pipeline;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{RequestError, Response, VersionedValue};
-use crate::replication::failover::promotions::{self, PromotionRecord};
+use crate::replication::promotions::{self, PromotionRecord};
 use coffer_sdk::{EngineError, Request};
 use coffer_state_machine::SyncState;
 use coffer_state_machine::WalPositions;

@@ -77,8 +77,8 @@ use super::audit::AuditTable;
 use super::base::{NodeContext, RequestError, Response, RowValue};
 use super::mounts::{MountConfig, MountTable, RuntimeSettings};
 use super::node::lifecycle::Lifecycle;
+use super::replication::SyncGate;
 use super::replication::dr::operation_token::OperationTokens;
-use super::replication::sync::SyncGate;
 use super::snapshots::LoadedSnapshots;
 use coffer_sdk::{Access, Request};
 use coffer_types::Timestamp;
@@ -129,7 +129,7 @@ pub struct Pipeline {
     /// Duration of requests from clients of this cluster, in milliseconds, failed ones included.
     pub durations: Histogram,
     /// The promotions in this cluster's shared history.
-    pub promotions: RowValue<Vec<crate::replication::failover::promotions::PromotionRecord>>,
+    pub promotions: RowValue<Vec<crate::replication::promotions::PromotionRecord>>,
     /// Id of this cluster.
     pub cluster_id: RowValue<String>,
     /// Sends shared writes of a secondary to its primary.

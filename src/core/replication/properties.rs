@@ -1,6 +1,7 @@
 //! Properties of activation tokens and bundles that hold for any input: see `types::properties`.
 
-use super::activation::bundle::{ActivationBundle, ActivationToken};
+use super::activation::ActivationBundle;
+use super::activation::bundle::ActivationToken;
 
 /// The primary receives a token unchanged.
 pub fn token(bytes: &[u8]) {

@@ -8,17 +8,16 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Map, Value, json};
 
-use super::activation::claim;
-use super::failover::fence::{FenceError, PromotionAck, PromotionNotice};
-use super::failover::history::HistoryResponse;
-use super::{BootstrapPackage, PortCheckError, PrimaryClient, SecondaryService};
-use crate::Core;
+use super::protocol::{
+    BootstrapPackage, FenceError, HistoryResponse, PortCheckError, PrimaryClient, PromotionAck, PromotionNotice, SecondaryService,
+    SiteState,
+};
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{NodeState, RequestError, Response, keys};
 use crate::node::seal::join::JoinTarget;
-use crate::replication::membership::discovery::SiteState;
+use crate::replication::activation::claim;
 use crate::testing::{NoPrimary, TestCore};
-use crate::{ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
+use crate::{Core, ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_raft::{Member, Peer};
 use coffer_replication::ControlPlane;
@@ -345,8 +344,8 @@ async fn a_cluster_that_was_demoted_admits_its_secondaries_until_it_follows_anot
     let shown = known().unwrap().fingerprint;
     post(&primary, "primary/demote", json!({})).await.unwrap();
     active(&primary).await;
-    assert_eq!(primary.core.replication().admits("eu", &shown), Ok(()));
-    assert!(primary.core.replication().admits("eu", "of another").unwrap_err().contains("not a performance primary"));
+    assert_eq!(primary.core.replication().site.admits("eu", &shown), Ok(()));
+    assert!(primary.core.replication().site.admits("eu", "of another").unwrap_err().contains("not a performance primary"));
     assert_eq!(primary.core.replication().status()["known_secondaries"], json!(["eu"]));
     let refusal = SecondaryService::bootstrap(primary.core.as_ref(), "eu").await.unwrap_err();
     assert!(refusal.contains("no performance primary"), "a new one is not filled from here: {refusal}");
@@ -359,9 +358,9 @@ async fn a_cluster_that_was_demoted_admits_its_secondaries_until_it_follows_anot
         identity: authority.issue(&peer, now, coffer_types::Ttl(3600)).unwrap(),
         cluster_addrs: vec!["https://new:8201".to_owned()],
     };
-    primary.core.replication().follow(&other).await.unwrap();
+    primary.core.replication().controller.follow(&other).await.unwrap();
     assert!(known().is_none());
-    assert!(primary.core.replication().admits("eu", &shown).is_err());
+    assert!(primary.core.replication().site.admits("eu", &shown).is_err());
 
     // The other cluster may have been promoted without a key that this cluster has.
     let held = primary.node.context.keys().unwrap();

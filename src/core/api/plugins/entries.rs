@@ -9,7 +9,7 @@ use super::{PluginsApi, requested_version, type_and_name};
 use crate::api::mount_view::builtin_version;
 use crate::base::keys;
 use crate::mounts::catalog;
-use crate::replication::plugin_files::warn_of_missing;
+use crate::replication::warn_of_missing;
 use coffer_barrier::Txn;
 use coffer_plugin::{PluginEntry, PluginFile, PluginType};
 use coffer_raft::PLUGINS;

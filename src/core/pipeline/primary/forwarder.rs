@@ -10,8 +10,7 @@ use tokio::time::Instant;
 
 use crate::base::{NodeContext, NodeState, RequestError};
 use crate::node::lifecycle::Lifecycle;
-use crate::replication::sync::SyncGate;
-use crate::replication::{ForwardError, PrimaryCircuitBreaker, PrimaryWriteRequest, PrimaryWriteResponse, Upstream};
+use crate::replication::{ForwardError, PrimaryCircuitBreaker, PrimaryWriteRequest, PrimaryWriteResponse, SyncGate, Upstream};
 use coffer_state_machine::WalLog;
 use coffer_types::limits::{FAILOVER_POLL_INTERVAL, FAILOVER_WAIT_MAX};
 use coffer_types::{Position, WalIndex};

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::Activation;
 use crate::base::{RootKey, UnsealedKeys, keys};
 use crate::node::seal::{auto_seal_for, root_key_handover_row};
+use crate::replication::protocol::BootstrapPackage;
 use crate::replication::record::RoleRecord;
-use crate::replication::{BootstrapPackage, Replication};
 use coffer_barrier::{BarrierError, Keyring, Txn, decrypt_value, encrypt_value};
 use coffer_crypto::aead::KEY_BYTES;
 use coffer_crypto::entropy::random_secret;
@@ -20,7 +21,7 @@ use coffer_storage::{MemStore, StateStore as _};
 use coffer_types::{KeyPrefix, RowKey, Scope, Secret};
 
 /// Keys of the raw rows that open the primary's data, with their names in the bootstrap package.
-pub(in crate::replication) fn raw_rows() -> [(&'static str, RowKey); 3] {
+pub fn raw_rows() -> [(&'static str, RowKey); 3] {
     [("seal-config", keys::seal_config()), ("root-key", keys::root_key()), ("keyring", keys::keyring())]
 }
 
@@ -51,9 +52,9 @@ fn is_deleted(log: WalLog, key: &RowKey) -> bool {
     is_of_other_type || is_void || is_of_secondaries
 }
 
-impl Replication {
+impl Activation {
     /// Deletes this cluster's rows and stores those of `package`.
-    pub(in crate::replication) async fn adopt(&self, package: BootstrapPackage, record: &RoleRecord) -> Result<(), EngineError> {
+    pub async fn adopt(&self, package: BootstrapPackage, record: &RoleRecord) -> Result<(), EngineError> {
         let old = self.ctx.keys().map_err(|error| EngineError::Unavailable(error.to_string()))?;
         let broken = |what: &str| EngineError::Invalid(format!("the primary's bootstrap package is not usable: {what}"));
         let rows: BTreeMap<&str, &bytes::Bytes> = package.raw_rows.iter().map(|(name, row)| (name.as_str(), row)).collect();
@@ -72,7 +73,7 @@ impl Replication {
         let role_key = keys::replication_role(self.log);
         ops.push(Op::Put { value: encrypt(&role_key, record.row().expose()), key: role_key });
         ops.extend(self.divergence.reencrypt(&old.keyring, &keyring)?);
-        if !self.is_dr() {
+        if !self.site.is_dr() {
             ops.extend(self.first_local_rows(&old, &keyring, package.dev_root_token.as_ref())?);
         }
         let values = ops[raw..].iter().filter(|op| op.value().is_some()).count() as u64;

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::replication::failover::promotions::PromotionRecord;
+use crate::replication::record::PromotionRecord;
 use coffer_crypto::cert::PeerCredentials;
 use coffer_state_machine::WalLog;
 use coffer_types::Secret;

@@ -6,9 +6,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Activation;
 use super::bundle::ActivationBundle;
 use crate::base::{Footprint, SealedError, WriteError, keys};
-use crate::replication::Replication;
 use crate::replication::record::SecondaryRecord;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::kdf;
@@ -18,7 +18,6 @@ use coffer_types::{Secret, Timestamp};
 
 /// The field of `sys/wrapping/unwrap` with the claim.
 pub const CLAIM: &str = "activation_claim";
-
 /// Length of a claim: 32 bytes in hexadecimal.
 const CLAIM_LEN: usize = 64;
 
@@ -101,9 +100,9 @@ pub fn replay_activation(
     }))
 }
 
-impl Replication {
+impl Activation {
     /// Computes this cluster's claim for `token`. It is equal on all nodes of this cluster and on no other.
-    pub(in crate::replication) fn claim(&self, token: &Secret<String>) -> Result<Secret<String>, SealedError> {
+    pub(super) fn claim(&self, token: &Secret<String>) -> Result<Secret<String>, SealedError> {
         let barrier_keys = self.ctx.keys()?;
         let key = kdf::derive(barrier_keys.root.secret.expose(), "activation claim");
         Ok(Secret::new(MacKey::new(key.expose()).sign_hex(token.expose().as_bytes())))

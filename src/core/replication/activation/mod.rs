@@ -1,7 +1,35 @@
 //! Activation: how a cluster becomes a secondary, from the primary's token to the adoption of its keys.
 
-pub(super) mod adopt;
-pub(super) mod bundle;
+mod adopt;
+mod bootstrap;
+pub mod bundle;
 pub mod claim;
+mod follow_keys;
 mod preflight;
-pub(super) mod public_key;
+pub mod public_key;
+mod unwrap;
+
+use std::sync::{Arc, OnceLock};
+
+pub use bundle::ActivationBundle;
+
+use crate::base::NodeContext;
+use crate::node::seal::InitRows;
+use crate::replication::divergence::Divergence;
+use crate::replication::protocol::PrimaryClient;
+use crate::replication::site::LocalSite;
+use crate::snapshots::Snapshots;
+use coffer_state_machine::WalLog;
+use coffer_types::Secret;
+
+/// Both sides of an activation, in one type of replication.
+pub struct Activation {
+    pub log: WalLog,
+    pub ctx: Arc<NodeContext>,
+    pub site: Arc<LocalSite>,
+    pub divergence: Arc<Divergence>,
+    pub snapshots: Arc<Snapshots>,
+    pub primary_client: Arc<dyn PrimaryClient>,
+    pub first_rows: Arc<dyn InitRows>,
+    pub dev_root_token: OnceLock<Secret<String>>,
+}

@@ -7,10 +7,11 @@
 use futures::future::join_all;
 use serde_json::{Map, Value, json};
 
+use super::Activation;
 use super::bundle::{ActivationBundle, ActivationToken};
 use crate::base::keys;
 use crate::node::seal::join::JoinTarget;
-use crate::replication::{PortCheckError, Replication};
+use crate::replication::protocol::PortCheckError;
 use coffer_barrier::BarrierError;
 use coffer_sdk::{Call, EngineError, MountClass, Reply};
 use coffer_state_machine::{ReplicationRole, SyncState};
@@ -80,10 +81,10 @@ impl Checks {
     }
 }
 
-impl Replication {
+impl Activation {
     /// The response to a dry run of `secondary/enable`, or of `secondary/update-primary` if this cluster belongs to the set `ours`. The
     /// latter deletes rows only if the primary belongs to another set.
-    pub(in crate::replication) async fn preflight(&self, call: &Call<'_>, ours: Option<&SetId>) -> Result<Reply, EngineError> {
+    pub async fn preflight(&self, call: &Call<'_>, ours: Option<&SetId>) -> Result<Reply, EngineError> {
         let held = self.held()?;
         let invalid = |why: EngineError| Checks::only(CheckResult::Wrong(why.to_string()), "the token is invalid");
         let checks = match self.decrypt_activation(&call.data().text("token")?.unwrap_or_default(), call.now) {
@@ -118,8 +119,8 @@ impl Replication {
     }
 
     /// Reports whether to save a snapshot before all rows are deleted: there is data, and the operator did not decline.
-    pub(in crate::replication) fn keeps_own(&self, call: &Call<'_>) -> Result<bool, EngineError> {
-        let is_filling = matches!(self.role(), ReplicationRole::Secondary { sync: SyncState::Initial, .. });
+    pub fn keeps_own(&self, call: &Call<'_>) -> Result<bool, EngineError> {
+        let is_filling = matches!(self.site.role(), ReplicationRole::Secondary { sync: SyncState::Initial, .. });
         let is_unwanted = call.data().flag("skip_snapshot")? == Some(true);
         let held = self.held()?;
         let has_any = held["has_data"] == true || held["secrets_engines"] != 0 || held["auth_methods"] != 0;
@@ -127,7 +128,7 @@ impl Replication {
     }
 
     /// The response to a dry run with new addresses.
-    pub(in crate::replication) async fn look_at_ports(&self, addrs: &[String]) -> Reply {
+    pub async fn look_at_ports(&self, addrs: &[String]) -> Reply {
         let (port, tls) = self.ports(addrs).await;
         let data = [("check_cluster_port", port), ("check_tls", tls)].map(|(name, result)| (name.to_owned(), Value::from(result.text())));
         Reply::data(data.into_iter().chain([("dry_run".to_owned(), true.into())]).collect())
@@ -135,7 +136,7 @@ impl Replication {
     }
 
     /// Returns the data that would be deleted. Ignores mounts that every cluster has.
-    fn held(&self) -> Result<Map<String, Value>, EngineError> {
+    pub fn held(&self) -> Result<Map<String, Value>, EngineError> {
         let reader = self.ctx.store.reader();
         let mut has_data = false;
         let (mut engines, mut methods) = (0, 0);
@@ -175,21 +176,23 @@ impl Replication {
                 return Checks { api: CheckResult::Wrong(format!("{why} (primary_api_addr names another node of the primary)")), ..checks };
             }
         };
-        let status = client.look(target, &format!("{}/status", self.api_path()), None).await.unwrap_or_default();
+        let status = client.look(target, &format!("{}/status", self.site.api_path()), None).await.unwrap_or_default();
         let status = &status["data"];
         let api = match status["mode"].as_str() {
             Some("primary") if status["fenced_by_generation"].is_null() => {
-                CheckResult::Fine(format!("{api_addr} is a {} primary", self.name()))
+                CheckResult::Fine(format!("{api_addr} is a {} primary", self.site.name()))
             }
             Some("primary") => {
                 CheckResult::Wrong(format!("{api_addr} was replaced as primary by another cluster: take a token of that one"))
             }
-            mode => {
-                CheckResult::Wrong(format!("{api_addr} is no {} primary; its replication is {:?}", self.name(), mode.unwrap_or("unknown")))
-            }
+            mode => CheckResult::Wrong(format!(
+                "{api_addr} is no {} primary; its replication is {:?}",
+                self.site.name(),
+                mode.unwrap_or("unknown")
+            )),
         };
         let token = match client.look(target, "sys/wrapping/lookup", Some(&activation.whole)).await {
-            Ok(origin) => judge_token(&origin["data"], self.is_dr(), self.ctx.now()),
+            Ok(origin) => judge_token(&origin["data"], self.site.is_dr(), self.ctx.now()),
             Err(why) => {
                 CheckResult::Wrong(format!("{why}: it was used, has expired or was cut short; primary/secondary-token makes a new one"))
             }

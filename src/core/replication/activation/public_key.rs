@@ -6,9 +6,10 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::Activation;
 use super::bundle::ActivationBundle;
 use crate::base::keys;
-use crate::replication::{Replication, cannot};
+use crate::replication::site::cannot;
 use coffer_barrier::Txn;
 use coffer_crypto::hpke;
 use coffer_sdk::{EngineError, Reply};
@@ -35,7 +36,7 @@ struct KeyActivation {
 }
 
 /// Encrypts `bundle` to the public key of a new secondary.
-pub(in crate::replication) fn encrypt(public_key: &str, bundle: ActivationBundle, expires_ms: u64) -> Result<String, EngineError> {
+pub fn encrypt(public_key: &str, bundle: ActivationBundle, expires_ms: u64) -> Result<String, EngineError> {
     let invalid = || cannot("secondary_public_key is invalid: use the output of secondary/generate-public-key on the new secondary");
     let public_key = STANDARD.decode(public_key.trim()).map_err(|_| invalid())?;
     let text = serde_json::to_vec(&KeyActivation { bundle, expires_ms }).map_err(|error| EngineError::Internal(error.to_string()))?;
@@ -43,11 +44,11 @@ pub(in crate::replication) fn encrypt(public_key: &str, bundle: ActivationBundle
     Ok(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(encrypted)))
 }
 
-impl Replication {
+impl Activation {
     /// `secondary/generate-public-key`: generates a key pair for activation tokens. An earlier pair is replaced.
-    pub(crate) fn generate_public_key(&self, txn: &mut Txn) -> Result<Reply, EngineError> {
-        if let ReplicationRole::Primary { .. } = self.role() {
-            return Err(self.wrong_role("this cluster is a performance primary: call its new secondary, or use primary/demote first"));
+    pub fn generate_public_key(&self, txn: &mut Txn) -> Result<Reply, EngineError> {
+        if let ReplicationRole::Primary { .. } = self.site.role() {
+            return Err(self.site.wrong_role("this cluster is a performance primary: call its new secondary, or use primary/demote first"));
         }
         let (public_key, private_key) = hpke::generate_key_pair().map_err(|error| EngineError::Internal(error.to_string()))?;
         txn.put_json(keys::activation_key(self.log), &ActivationKey { private_key: STANDARD.encode(private_key.expose()) });
@@ -59,10 +60,10 @@ impl Replication {
     ///
     /// # Errors
     /// If the token has expired, or belongs to another key.
-    pub(in crate::replication) fn decrypt_activation(&self, text: &str, now: Timestamp) -> Result<Option<ActivationBundle>, EngineError> {
+    pub(super) fn decrypt_activation(&self, text: &str, now: Timestamp) -> Result<Option<ActivationBundle>, EngineError> {
         let Some(encrypted) = text.trim().strip_prefix(PREFIX) else { return Ok(None) };
         let other_key = || {
-            self.wrong_role(
+            self.site.wrong_role(
                 "the token is damaged, or for another public key: pass the latest output of secondary/generate-public-key to \
                  primary/secondary-token on the primary",
             )
@@ -76,7 +77,7 @@ impl Replication {
         let activation: KeyActivation = serde_json::from_slice(text.expose())
             .map_err(|_| cannot("the token was made by another version of this program: upgrade all nodes of both clusters first"))?;
         if activation.expires_ms <= now.0 {
-            return Err(self.wrong_role("the token has expired: get a new one from primary/secondary-token on the primary"));
+            return Err(self.site.wrong_role("the token has expired: get a new one from primary/secondary-token on the primary"));
         }
         Ok(Some(activation.bundle))
     }

@@ -10,32 +10,28 @@
 //! One group spans both types of replication. Its methods belong to the instance of performance replication, unless they name a type.
 //! The reasons are in docs/adr.
 
-mod api;
 mod candidate;
-mod lease;
+mod commit_probe;
 mod primary;
-mod rejoin;
 mod service;
-mod settings;
 mod status;
 mod voters;
-mod withdrawal;
 
-pub(super) use lease::Supervision;
+use std::sync::Arc;
+
 pub use service::AutoFailoverService;
-pub use settings::FailoverSettings;
-pub(super) use withdrawal::LastRecord;
+pub use voters::VOTERS_MIN;
 
-use super::Replication;
-use coffer_failover::SecondaryKind;
+use crate::base::NodeContext;
+use crate::replication::controller::Controller;
+use crate::replication::gate::SyncGate;
+use coffer_failover::VoterClient;
 
-impl Replication {
-    pub(super) fn has_auto_failover(&self) -> bool {
-        self.gate.policy().config.failover.group.is_some()
-    }
-
-    /// The kind of this type's secondaries.
-    fn kind(&self) -> SecondaryKind {
-        if self.is_dr() { SecondaryKind::Dr } else { SecondaryKind::Performance }
-    }
+/// Runs the voter of this cluster, and acts on the decisions of the group.
+pub struct Supervisor {
+    pub ctx: Arc<NodeContext>,
+    pub gate: Arc<SyncGate>,
+    pub performance: Arc<Controller>,
+    pub dr: Arc<Controller>,
+    pub voter_client: Arc<dyn VoterClient>,
 }

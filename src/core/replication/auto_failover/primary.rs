@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::time::Instant;
 
-use crate::base::{Durability, LogMark, keys};
-use crate::replication::Replication;
-use crate::replication::membership::members;
-use crate::replication::sync::SyncPolicy;
-use coffer_barrier::Txn;
+use super::Supervisor;
+use crate::base::{Durability, LogMark};
+use crate::replication::controller::Controller;
+use crate::replication::gate::SyncPolicy;
+use crate::replication::record::members;
 use coffer_failover::{Candidates, Election, Group, GroupState, Rank, VoterId};
 use coffer_sdk::EngineError;
 use coffer_types::{Scope, WalIndex};
@@ -24,7 +25,7 @@ pub(super) struct CandidateTracker {
     barriers: [Option<LogMark>; 2],
 }
 
-impl Replication {
+impl Supervisor {
     pub(super) async fn lead(
         self: &Arc<Self>,
         group: &Group,
@@ -41,7 +42,7 @@ impl Replication {
             return Ok(());
         }
         if policy.is_promoted_manually {
-            return Ok(self.ctx.write(|txn| self.record_manual_promotion(txn, false)).await?);
+            return Ok(self.ctx.write(|txn| self.performance.record_manual_promotion(txn, false)).await?);
         }
         self.list_candidates(group, &state, rank, policy, tracker).await
     }
@@ -56,10 +57,10 @@ impl Replication {
     ) -> Result<(), EngineError> {
         let (level, voters) = (policy.config.durability, group.voters());
         let (mut candidates, mut released) = (Candidates::new(), Vec::new());
-        for of_type in self.types() {
-            let (log, mut secondaries) = (of_type.log, of_type.confirming_secondaries(policy)?);
+        for controller in self.controllers() {
+            let (log, mut secondaries) = (controller.log, confirming_secondaries(controller, policy)?);
             // After an outage, a secondary that has not connected yet may have records that this primary has lost.
-            let is_returning = self.ctx.are_writes_paused(if of_type.is_dr() { Scope::Local } else { Scope::Shared });
+            let is_returning = self.ctx.are_writes_paused(if controller.site.is_dr() { Scope::Local } else { Scope::Shared });
             let is_alone = level == Durability::Sync && !is_returning && {
                 let progress = self.gate.progress(log);
                 !progress.is_in_sync() && (progress.is_stalled() || group.has_quorum() && !secondaries.keys().any(|id| group.reaches(id)))
@@ -71,16 +72,16 @@ impl Replication {
             }
             if level == Durability::Async || is_alone || secondaries.is_empty() {
                 tracker.barriers[log as usize] = None;
-                secondaries.retain(|id, name| !is_alone && of_type.keeps_up(tracker, state, id, name, policy.config.failover.max_lag));
-            } else if of_type.has_confirmed_all(tracker, state) {
+                secondaries.retain(|id, name| !is_alone && keeps_up(controller, tracker, state, id, name, policy.config.failover.max_lag));
+            } else if has_confirmed_all(controller, tracker, state) {
                 // A promoted DR secondary of a member may lack what that member has confirmed.
                 secondaries.retain(|id, name| {
-                    state.candidates.contains_key(id) || of_type.keeps_up(tracker, state, id, name, policy.config.failover.timeout)
+                    state.candidates.contains_key(id) || keeps_up(controller, tracker, state, id, name, policy.config.failover.timeout)
                 });
             } else {
                 secondaries.clear();
             }
-            candidates.extend(secondaries.into_keys().filter(|id| voters.contains_key(id)).map(|id| (id, of_type.kind())));
+            candidates.extend(secondaries.into_keys().filter(|id| voters.contains_key(id)).map(|id| (id, controller.site.kind())));
         }
         // A release needs a commit of its own: that also voids a listing which an earlier active node has in flight.
         let is_synchronous = level > Durability::Async;
@@ -98,12 +99,12 @@ impl Replication {
     async fn register_primary(self: &Arc<Self>, group: &Group, policy: &SyncPolicy, rank: Rank) -> Result<(), EngineError> {
         self.gate.supervision.revoke_permissions();
         let state = group.state();
-        for of_type in self.types() {
+        for controller in self.controllers() {
             // A handoff has overtaken this cluster's own election.
-            let generation = of_type.role().generation();
-            let is_ahead = |election: &Election| election.kind == of_type.kind() && election.generation > generation.0;
+            let generation = controller.site.role().generation();
+            let is_ahead = |election: &Election| election.kind == controller.site.kind() && election.generation > generation.0;
             if state.election.as_ref().is_some_and(|election| election.successor == *group.id() && is_ahead(election)) {
-                return of_type.raise_generation(generation).await;
+                return controller.raise_generation(generation).await;
             }
         }
         // At `sync-strict`, the in-sync list keeps a successor that has vanished from losing a write.
@@ -116,39 +117,45 @@ impl Replication {
         Ok(())
     }
 
-    /// Stores whether an operator has promoted this cluster, and the failover group has not recorded it.
-    pub(in crate::replication) fn record_manual_promotion(&self, txn: &mut Txn, is_manual: bool) -> Result<(), EngineError> {
-        if is_manual && self.has_auto_failover() {
-            txn.put_json(keys::manual_promotion(), &true);
-        } else if txn.exists(&keys::manual_promotion())? {
-            txn.delete(keys::manual_promotion());
+    /// Notifies all members of this primary, before their streams to the former one time out.
+    fn announce_to_members(self: &Arc<Self>) {
+        for controller in self.controllers() {
+            let members = controller.site.begin().and_then(|mut txn| members(&mut txn, controller.log)).unwrap_or_default();
+            let controller = controller.clone();
+            tokio::spawn(async move { join_all(members.into_iter().map(|(id, member)| controller.exchange_states(id, member))).await });
         }
-        Ok(())
     }
+}
 
-    /// The member ids of this type's secondaries that confirm writes.
-    fn confirming_secondaries(&self, policy: &SyncPolicy) -> Result<BTreeMap<VoterId, String>, EngineError> {
-        let members = members(&mut self.begin()?, self.log)?.into_iter();
-        Ok(members.filter(|(id, _)| policy.log(self.log).voters.contains(id)).map(|(id, member)| (member.site.cluster_id, id)).collect())
-    }
+/// The member ids of this type's secondaries that confirm writes.
+fn confirming_secondaries(controller: &Controller, policy: &SyncPolicy) -> Result<BTreeMap<VoterId, String>, EngineError> {
+    let members = members(&mut controller.site.begin()?, controller.log)?.into_iter();
+    Ok(members.filter(|(id, _)| policy.log(controller.log).voters.contains(id)).map(|(id, member)| (member.site.cluster_id, id)).collect())
+}
 
-    /// Reports whether this type's secondaries have confirmed every acknowledged write.
-    fn has_confirmed_all(&self, tracker: &mut CandidateTracker, state: &GroupState) -> bool {
-        let barrier = &mut tracker.barriers[self.log as usize];
-        *barrier = barrier.or_else(|| LogMark::end_of(&*self.ctx.store.reader(), self.log));
-        let progress = self.gate.progress(self.log);
-        state.is_synchronous && state.lists(self.kind()) || progress.is_in_sync() && barrier.is_some_and(|end| progress.has(end))
-    }
+/// Reports whether this type's secondaries have confirmed every acknowledged write.
+fn has_confirmed_all(controller: &Controller, tracker: &mut CandidateTracker, state: &GroupState) -> bool {
+    let barrier = &mut tracker.barriers[controller.log as usize];
+    *barrier = barrier.or_else(|| LogMark::end_of(&*controller.ctx.store.reader(), controller.log));
+    let progress = controller.gate.progress(controller.log);
+    state.is_synchronous && state.lists(controller.site.kind()) || progress.is_in_sync() && barrier.is_some_and(|end| progress.has(end))
+}
 
-    /// Reports whether the secondary `name` of this type lags less than `max_lag`.
-    fn keeps_up(&self, tracker: &mut CandidateTracker, state: &GroupState, id: &VoterId, name: &str, max_lag: Duration) -> bool {
-        let now = (Instant::now(), self.ctx.store.positions().of(self.log).wal);
-        let sample = tracker.samples.entry(id.clone()).or_insert(now);
-        let is_recent = sample.0.elapsed() < max_lag;
-        let has_sample = self.streams.acknowledgement(name).is_some_and(|ack| ack.is_streaming && ack.wal >= sample.1);
-        if has_sample {
-            *sample = now;
-        }
-        is_recent && (has_sample || state.candidates.contains_key(id))
+/// Reports whether the secondary `name` of this type lags less than `max_lag`.
+fn keeps_up(
+    controller: &Controller,
+    tracker: &mut CandidateTracker,
+    state: &GroupState,
+    id: &VoterId,
+    name: &str,
+    max_lag: Duration,
+) -> bool {
+    let now = (Instant::now(), controller.ctx.store.positions().of(controller.log).wal);
+    let sample = tracker.samples.entry(id.clone()).or_insert(now);
+    let is_recent = sample.0.elapsed() < max_lag;
+    let has_sample = controller.streams.acknowledgement(name).is_some_and(|ack| ack.is_streaming && ack.wal >= sample.1);
+    if has_sample {
+        *sample = now;
     }
+    is_recent && (has_sample || state.candidates.contains_key(id))
 }

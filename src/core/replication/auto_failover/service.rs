@@ -6,10 +6,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::time::timeout;
 
+use super::Supervisor;
 use super::primary::CandidateTracker;
 use crate::base::{ActiveNodeService, BackgroundTask, StartError, keys};
-use crate::replication::Replication;
-use crate::replication::membership::own_identity;
+use crate::replication::controller::Controller;
+use crate::replication::record::own_identity;
 use coffer_failover::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGroup, VoterService};
 use coffer_sdk::EngineError;
 
@@ -18,14 +19,14 @@ const IDLE_TICK: Duration = Duration::from_millis(500);
 
 /// Automatic failover as a service of the active node.
 pub struct AutoFailoverService {
-    replication: Arc<Replication>,
+    supervisor: Arc<Supervisor>,
     task: BackgroundTask,
 }
 
 impl AutoFailoverService {
     /// Creates the service. It does nothing until it is started.
-    pub fn new(replication: Arc<Replication>) -> Self {
-        Self { replication, task: BackgroundTask::default() }
+    pub(crate) fn new(supervisor: Arc<Supervisor>) -> Self {
+        Self { supervisor, task: BackgroundTask::default() }
     }
 }
 
@@ -40,25 +41,24 @@ impl ActiveNodeService for AutoFailoverService {
     }
 
     async fn start(&self) -> Result<(), StartError> {
-        let replication = self.replication.clone();
+        let supervisor = self.supervisor.clone();
         self.task.start(async move {
-            tokio::join!(replication.supervise(), replication.maintain_voters(), replication.probe_commits());
+            tokio::join!(supervisor.supervise(), supervisor.maintain_voters(), supervisor.probe_commits());
         });
         Ok(())
     }
 
     async fn stop(&self) {
         self.task.stop().await;
-        self.replication.gate.supervision.stop().await;
-        self.replication.gate.supervision.health.reset();
-        self.replication.measure_failover();
+        self.supervisor.gate.supervision.stop().await;
+        self.supervisor.gate.supervision.health.reset();
+        self.supervisor.measure_failover();
     }
 }
 
-impl Replication {
-    /// Both types of replication.
-    pub(super) fn types(self: &Arc<Self>) -> Vec<Arc<Self>> {
-        [self.clone()].into_iter().chain(self.dr()).collect()
+impl Supervisor {
+    pub fn controllers(&self) -> [&Arc<Controller>; 2] {
+        [&self.performance, &self.dr]
     }
 
     async fn supervise(self: &Arc<Self>) {
@@ -99,7 +99,7 @@ impl Replication {
             return Ok(group);
         }
         self.gate.supervision.stop().await;
-        let mut txn = self.begin()?;
+        let mut txn = self.performance.site.begin()?;
         let (id, stored) = (own_identity(&mut txn)?.cluster_id, txn.get_json(&keys::failover_voter())?.unwrap_or_default());
         let group = Group::start(id, config.clone(), identity, stored, Arc::new(SiteHost(self.clone())), self.voter_client.clone());
         let group = group.await.map_err(EngineError::Unavailable)?;
@@ -108,7 +108,7 @@ impl Replication {
     }
 }
 
-struct SiteHost(Arc<Replication>);
+struct SiteHost(Arc<Supervisor>);
 
 #[async_trait]
 impl Host for SiteHost {
@@ -128,12 +128,12 @@ impl Host for SiteHost {
         if self.0.ctx.store.capabilities().shared_writes {
             return SiteReport::Primary;
         }
-        self.0.types().iter().rev().find_map(|of_type| of_type.report_role().ok()?).unwrap_or(SiteReport::Ineligible)
+        self.0.controllers().iter().rev().find_map(|controller| controller.report_role().ok()?).unwrap_or(SiteReport::Ineligible)
     }
 }
 
 #[async_trait]
-impl VoterService for Replication {
+impl VoterService for Supervisor {
     fn knows_certificate(&self, fingerprint: &str) -> bool {
         self.gate.policy().config.failover.group.as_ref().is_some_and(|config| config.knows_certificate(fingerprint))
             || self.gate.group().is_some_and(|group| group.knows_certificate(fingerprint))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::replication::Replication;
+use super::Supervisor;
 use coffer_failover::Group;
 
 const READY: &str = "coffer_replication_auto_failover_ready";
@@ -23,9 +23,9 @@ fn obstacle(group: &Group) -> Option<&'static str> {
     obstacles.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
 }
 
-impl Replication {
+impl Supervisor {
     /// The state of the failover group; `Null` if automatic failover is off, or this cluster doesn't vote.
-    pub(crate) fn failover_status(&self) -> Value {
+    pub fn failover_status(&self) -> Value {
         let Some(group) = self.voting_group() else { return Value::Null };
         let (state, voters, obstacle, policy) = (group.state(), group.voters(), obstacle(&group), self.gate.policy());
         let name = |id: &String| voters.get(id).map(|voter| &voter.name);

@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::FailoverSettings;
-use crate::replication::Replication;
-use crate::replication::membership::requests::{MemberRequest, MemberResponse};
-use crate::replication::membership::{Member, MemberCredentials, members};
-use crate::replication::sync::{ReplicationConfig, complete_members};
+use super::Supervisor;
+use crate::replication::protocol::{MemberRequest, MemberResponse};
+use crate::replication::record::{FailoverSettings, Member, MemberCredentials, ReplicationConfig, complete_members, members};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_failover::{GroupConfig, Voter, Voters, configure_witness};
 use coffer_sdk::EngineError;
@@ -16,7 +14,7 @@ use coffer_state_machine::WalLog;
 use coffer_types::limits::SECONDARIES_MAX;
 
 /// With fewer voters, the loss of one leaves no majority.
-pub(super) const VOTERS_MIN: usize = 3;
+pub const VOTERS_MIN: usize = 3;
 const INTERVAL: Duration = Duration::from_secs(3);
 
 /// Adds the cluster of `entry`. One that is a member of both types keeps its first name.
@@ -27,13 +25,14 @@ fn add_voter(voters: &mut Voters, member: &str, (name, entry): (String, Member))
     voter.fingerprints.insert(entry.fingerprint);
 }
 
-impl Replication {
+impl Supervisor {
     /// This cluster as a member of each type, and its DR secondaries.
-    pub(in crate::replication) fn own_clusters(&self) -> Result<Vec<(String, Member)>, EngineError> {
-        let (mut txn, dr, mut clusters) = (self.begin()?, self.dr(), Vec::new());
-        for of_type in [self].into_iter().chain(dr.as_deref()).filter(|of_type| of_type.role().set().is_some()) {
-            if let Some(credentials) = MemberCredentials::read(&mut txn, of_type.log)? {
-                clusters.push((credentials.id.clone(), of_type.own_member(&mut txn, &credentials)?));
+    pub fn own_clusters(&self) -> Result<Vec<(String, Member)>, EngineError> {
+        let mut txn = self.performance.site.begin()?;
+        let mut clusters = Vec::new();
+        for controller in self.controllers().into_iter().filter(|controller| controller.site.role().set().is_some()) {
+            if let Some(credentials) = MemberCredentials::read(&mut txn, controller.log)? {
+                clusters.push((credentials.id.clone(), controller.site.own_member(&mut txn, &credentials)?));
             }
         }
         clusters.extend(members(&mut txn, WalLog::Dr)?);
@@ -41,15 +40,16 @@ impl Replication {
     }
 
     /// Queries all members. One that doesn't respond keeps its voters. Filtered sites are often small, so they vote only if they are needed.
-    pub(super) async fn collect_voters(&self, settings: &FailoverSettings) -> Result<Voters, EngineError> {
-        let mut txn = self.begin()?;
-        let (own_id, complete) = (self.own_id(&mut txn)?, complete_members(&mut txn, self.log)?);
+    pub async fn collect_voters(&self, settings: &FailoverSettings) -> Result<Voters, EngineError> {
+        let mut txn = self.performance.site.begin()?;
+        let (own_id, complete) = (self.performance.site.own_id(&mut txn)?, complete_members(&mut txn, self.performance.log)?);
         let mut voters = Voters::from_iter(settings.witness.clone());
         self.own_clusters()?.into_iter().for_each(|cluster| add_voter(&mut voters, &own_id, cluster));
-        let mut members = Vec::from_iter(members(&mut txn, self.log)?);
+        let mut members = Vec::from_iter(members(&mut txn, self.performance.log)?);
         members.sort_by_key(|(id, _)| !complete.contains(id));
         members.truncate(complete.len().max(VOTERS_MIN.saturating_sub(voters.len())));
-        let responses = join_all(members.iter().map(|(_, member)| self.call_member(member, MemberRequest::Clusters))).await;
+        let responses =
+            join_all(members.iter().map(|(_, member)| self.performance.peers.call_member(member, MemberRequest::Clusters))).await;
         for ((id, _), response) in members.iter().zip(responses) {
             let mut theirs = Voters::new();
             if let Ok(MemberResponse::Clusters(clusters)) = response {
@@ -66,7 +66,7 @@ impl Replication {
 
     /// The certificate with which this cluster calls other voters. A promoted DR secondary keeps that of DR replication.
     pub(super) fn voter_credentials(&self, config: &GroupConfig) -> Result<PeerCredentials, EngineError> {
-        let mut txn = self.begin()?;
+        let mut txn = self.performance.site.begin()?;
         let all = [MemberCredentials::read(&mut txn, WalLog::Performance)?, MemberCredentials::read(&mut txn, WalLog::Dr)?];
         let is_pinned = |identity: &PeerCredentials| identity.describe().is_ok_and(|own| config.knows_certificate(&own.fingerprint));
         let best =
@@ -75,12 +75,12 @@ impl Replication {
     }
 
     /// The replication set that a group of this primary belongs to.
-    pub(super) fn widest_set(&self) -> String {
-        self.role().set().or(self.ctx.store.dr_role().set()).map(ToString::to_string).unwrap_or_default()
+    pub fn widest_set(&self) -> String {
+        self.performance.site.role().set().or(self.ctx.store.dr_role().set()).map(ToString::to_string).unwrap_or_default()
     }
 
     /// Sends the group's configuration to the witness, if there is one.
-    pub(super) async fn update_witness(&self, settings: &FailoverSettings, join_secret: &str, is_dry_run: bool) -> Result<(), String> {
+    pub async fn update_witness(&self, settings: &FailoverSettings, join_secret: &str, is_dry_run: bool) -> Result<(), String> {
         let (Some(config), Some((id, _))) = (&settings.group, &settings.witness) else { return Ok(()) };
         let identity = self.voter_credentials(config).map_err(|error| error.to_string())?;
         configure_witness(self.voter_client.clone(), identity, config, id, join_secret, is_dry_run).await

@@ -5,8 +5,7 @@ use std::collections::HashSet;
 
 use super::take_over::HandOverRequest;
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::replication::failover::promotions::{self, PromotionRecord};
-use crate::replication::record::RoleRecord;
+use crate::replication::record::{PromotionRecord, RoleRecord, promotions};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_state_machine::{CodecError, Op, WalLog, decode_dr_record, decode_record, decode_shipped_dr_record};
 use coffer_storage::{StateStore, StorageError};

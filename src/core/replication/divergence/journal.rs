@@ -6,9 +6,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::history::LastCommonRecord;
 use super::{AbandonedHistory, Divergence, OwnWrites, WriteSource};
 use crate::base::{WriteError, keys};
-use crate::replication::failover::history::LastCommonRecord;
 use coffer_sdk::EngineError;
 use coffer_state_machine::Command;
 use coffer_types::{HistoryHash, Position, WalIndex};

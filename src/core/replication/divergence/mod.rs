@@ -16,9 +16,12 @@ mod api;
 mod carry;
 mod changes;
 mod hand_over;
+mod history;
 mod items;
 mod journal;
 mod names;
+pub mod own_writes;
+mod reconciler;
 mod replaced;
 mod row_checks;
 mod set_aside;
@@ -32,18 +35,18 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use api::DivergenceApi;
+pub use reconciler::Reconciler;
 
-use super::PrimaryClient;
-use super::Upstream;
-use super::failover::history::LastCommonRecord;
-use super::failover::promotions::{self, PromotionRecord};
 use crate::access::token::TokenStore;
 use crate::base::{NodeContext, keys};
 use crate::mounts::MountTable;
+use crate::replication::protocol::{PrimaryClient, Upstream};
+use crate::replication::record::{PromotionRecord, promotions};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
 use coffer_state_machine::WalLog;
 use coffer_types::{Position, WalIndex};
+use history::LastCommonRecord;
 
 /// Sets aside diverged writes, and serves the endpoints that deal with them.
 pub struct Divergence {
@@ -62,7 +65,7 @@ impl fmt::Debug for Divergence {
 
 /// Number of writes that only this cluster has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct OwnWrites {
+pub struct OwnWrites {
     /// All of them.
     pub total: u64,
     /// Number of writes whose records have expired.
@@ -71,7 +74,7 @@ pub(super) struct OwnWrites {
 
 /// A history that this cluster abandons: the writes after the last common record are its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct AbandonedHistory {
+pub struct AbandonedHistory {
     /// The last record that the primary has too.
     common: LastCommonRecord,
     /// The end of the history.

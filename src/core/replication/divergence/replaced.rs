@@ -3,7 +3,7 @@
 use super::set_aside::diverged_row;
 use super::{Divergence, LeftRow};
 use crate::base::keys;
-use crate::replication::failover::promotions::PromotionRecord;
+use crate::replication::record::PromotionRecord;
 use coffer_barrier::{Txn, encrypt_value};
 use coffer_sdk::EngineError;
 use coffer_state_machine::Op;

@@ -17,7 +17,7 @@ use crate::access::stored_lease::StoredLease;
 use crate::access::token::TokenEntry;
 use crate::base::keys;
 use crate::mounts::{MountedEngine, Router};
-use crate::replication::failover::promotions::PromotionRecord;
+use crate::replication::record::PromotionRecord;
 use coffer_barrier::Txn;
 use coffer_sdk::{EngineError, EngineKind, MountClass};
 use coffer_types::{RowKey, Scope, Secret};

@@ -5,17 +5,11 @@
 //!
 //! Not here: the copied rows and what a DR secondary may write (`state_machine::dr`), operation tokens (`node::seal`).
 
-mod follow_keys;
 pub mod operation_token;
-pub(super) mod own_writes;
-mod service;
-mod take_over;
 pub mod token_expiry;
 
-use super::record::RoleRecord;
-use super::{Replication, cannot};
+use crate::replication::site::cannot;
 use coffer_sdk::{EngineError, Operation};
-use coffer_state_machine::{PrimaryState, ReplicationRole, WalLog};
 use coffer_types::Generation;
 
 const PATH_DISABLED: &str = "path disabled in replication DR secondary mode";
@@ -53,51 +47,6 @@ pub fn is_served_when_replaced(path: &str) -> bool {
 fn is_raft_operation(operation: Operation, path: &str) -> bool {
     let is_of_nodes = matches!(path, "configuration" | "remove-peer" | "autopilot/state" | "autopilot/configuration");
     is_of_nodes || path.starts_with("bootstrap/") || (operation, path) == (Operation::Read, "snapshot")
-}
-
-impl Replication {
-    /// Reports whether secondaries may follow this cluster. In performance replication, not if it is a DR secondary or was replaced by one.
-    pub fn is_in_service(&self) -> bool {
-        let dr = self.ctx.store.dr_role();
-        self.is_dr() || dr == ReplicationRole::Alone || dr.is_active_primary()
-    }
-
-    /// Of a cluster that is not in service: addresses of the one that performance secondaries must follow instead.
-    pub(super) fn dr_successor_addrs(&self) -> Option<Vec<String>> {
-        if self.is_in_service() {
-            return None;
-        }
-        let record = self.ctx.begin().ok().and_then(|mut txn| RoleRecord::read(&mut txn, WalLog::Dr).ok())?;
-        let successor = || record.successor.map(|successor| successor.cluster_addrs);
-        Some(record.primary.map(|primary| primary.cluster_addrs).or_else(successor).unwrap_or_default())
-    }
-
-    /// Of a performance primary: addresses of its DR secondaries, which its performance secondaries must know before one is promoted.
-    pub(super) fn dr_secondary_addrs(&self) -> Vec<String> {
-        if self.is_dr() || !self.ctx.store.dr_role().is_primary() {
-            return Vec::new();
-        }
-        self.dr_streams.secondaries().into_iter().flat_map(|secondary| secondary.cluster_addrs).filter(|addr| !addr.is_empty()).collect()
-    }
-
-    /// Checks whether the other type of replication allows that this cluster's rows are replaced by those of a primary.
-    pub(super) fn check_other_type(&self) -> Result<(), EngineError> {
-        let other = if self.is_dr() { WalLog::Performance } else { WalLog::Dr };
-        match (self.ctx.store.role_in(other), self.log) {
-            (ReplicationRole::Alone, _) => Ok(()),
-            // Its DR secondaries follow: see `follow_keys`.
-            (ReplicationRole::Primary { state: PrimaryState::Active, .. }, WalLog::Performance) => Ok(()),
-            (_, WalLog::Performance) => {
-                Err(cannot("this cluster was replaced by its DR secondary: use sys/replication/dr/primary/demote first"))
-            }
-            (ReplicationRole::Primary { .. }, WalLog::Dr) => {
-                Err(cannot("this cluster is a performance primary: use sys/replication/performance/primary/disable first"))
-            }
-            (ReplicationRole::Secondary { .. }, WalLog::Dr) => {
-                Err(cannot("this cluster is a performance secondary: use sys/replication/performance/secondary/disable first"))
-            }
-        }
-    }
 }
 
 #[cfg(test)]

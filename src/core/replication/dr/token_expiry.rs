@@ -3,7 +3,7 @@
 use crate::access::policy::PolicyStore;
 use crate::access::token::TokenEntry;
 use crate::base::keys;
-use crate::replication::Replication;
+use crate::replication::site::LocalSite;
 use coffer_barrier::Txn;
 use coffer_sdk::{EngineError, FieldData, Operation};
 use coffer_types::Ttl;
@@ -29,12 +29,10 @@ pub fn note_token(txn: &mut Txn, policies: &PolicyStore, token: &TokenEntry) -> 
     Ok(())
 }
 
-impl Replication {
-    /// Sets the gauge, on the active node of a DR primary or secondary.
-    pub(in crate::replication) fn measure_token_expiry(&self, is_active: bool) {
-        let read = || self.begin().ok()?.get_json::<u64>(&keys::dr_token_expiry()).ok()?;
-        let expires_ms = (is_active && self.role().set().is_some()).then(read).flatten();
-        let left = expires_ms.map(|at| std::time::Duration::from_millis(at.saturating_sub(self.ctx.now().0)));
-        metrics::gauge!(EXPIRY).set(left.map_or(f64::NAN, |left| left.as_secs_f64()));
-    }
+/// Sets the gauge, on the active node of a DR primary or secondary.
+pub(crate) fn measure_token_expiry(site: &LocalSite, is_active: bool) {
+    let read = || site.begin().ok()?.get_json::<u64>(&keys::dr_token_expiry()).ok()?;
+    let expires_ms = (is_active && site.role().set().is_some()).then(read).flatten();
+    let left = expires_ms.map(|at| std::time::Duration::from_millis(at.saturating_sub(site.ctx.now().0)));
+    metrics::gauge!(EXPIRY).set(left.map_or(f64::NAN, |left| left.as_secs_f64()));
 }

@@ -5,21 +5,15 @@
 //!
 //! Not here: how records are reduced (`replication::filter`).
 
-mod api;
-mod rules;
-mod stored;
-
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 
-pub use rules::{FilterMode, PathsFilter};
-pub use stored::{FilterVersion, StoredFilter};
-
-use super::Replication;
 use crate::base::{NodeContext, identity_keys, keys};
 use crate::mounts::{MountTable, MountTombstone, full_path};
+use crate::replication::record::{FilterVersion, PathsFilter, StoredFilter};
+use crate::replication::site::LocalSite;
 use coffer_replication::RowFilter;
 use coffer_sdk::EngineError;
 use coffer_state_machine::Op;
@@ -65,7 +59,7 @@ impl<'p> RowOwner<'p> {
 
 /// The filter of one secondary while it is connected.
 pub struct SecondaryFilter {
-    filter: PathsFilter,
+    pub filter: PathsFilter,
     version: FilterVersion,
     context: Arc<NodeContext>,
     mounts: Arc<MountTable>,
@@ -153,7 +147,14 @@ impl SecondaryFilter {
     }
 }
 
-impl Replication {
+/// The paths filters of this cluster and of its secondaries.
+pub struct Filters {
+    pub ctx: Arc<NodeContext>,
+    pub site: Arc<LocalSite>,
+    pub mounts: Arc<MountTable>,
+}
+
+impl Filters {
     /// Returns the filter of the secondary `id`; `None` if it gets all shared rows.
     ///
     /// # Errors
@@ -162,7 +163,7 @@ impl Replication {
         let mut txn = self.ctx.begin().map_err(|sealed| sealed.to_string())?;
         let filter = txn.get_json(&keys::paths_filter(id)).map_err(|error| error.to_string())?.and_then(StoredFilter::in_force);
         let (context, mounts) = (self.ctx.clone(), self.mounts.clone());
-        Ok(filter.filter(|_| !self.is_dr()).map(|StoredFilter { rules, version, .. }| SecondaryFilter {
+        Ok(filter.filter(|_| !self.site.is_dr()).map(|StoredFilter { rules, version, .. }| SecondaryFilter {
             filter: rules,
             version,
             context,
@@ -172,10 +173,10 @@ impl Replication {
     }
 
     /// Returns the filters of all secondaries, by id.
-    pub(super) fn filters(&self) -> Result<BTreeMap<String, PathsFilter>, EngineError> {
+    pub fn filters(&self) -> Result<BTreeMap<String, PathsFilter>, EngineError> {
         let mut txn = self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
         let mut filters = BTreeMap::new();
-        for id in if self.is_dr() { Vec::new() } else { txn.children(&keys::paths_filters(), None, PAGE_NAMES_MAX)? } {
+        for id in if self.site.is_dr() { Vec::new() } else { txn.children(&keys::paths_filters(), None, PAGE_NAMES_MAX)? } {
             if let Some(filter) = txn.get_json(&keys::paths_filter(&id))?.and_then(StoredFilter::in_force) {
                 filters.insert(id, filter.rules);
             }
@@ -189,10 +190,10 @@ impl Replication {
             tracing::warn!("the primary's version has sent an unknown paths filter");
             return;
         };
-        if self.is_dr() || self.role_record().is_ok_and(|record| record.filter == filter) {
+        if self.site.is_dr() || self.site.role_record().is_ok_and(|record| record.filter == filter) {
             return;
         }
-        let changed = self.change_record(|_, record| {
+        let changed = self.site.change_record(|_, record| {
             record.replace_filter(filter.clone(), self.ctx.store.positions().performance);
             Ok(())
         });

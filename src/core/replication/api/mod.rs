@@ -1,0 +1,21 @@
+//! Operators' calls and their texts.
+
+mod audit;
+mod auto_failover;
+mod check;
+mod config;
+mod filters;
+mod forget;
+mod lag_probe;
+mod merkle_root;
+mod plugin_files;
+mod primary;
+mod promote;
+mod secondaries;
+mod secondary;
+mod status;
+mod switchover;
+mod topology;
+
+pub use merkle_root::MerkleRootCache;
+pub use plugin_files::warn_of_missing;

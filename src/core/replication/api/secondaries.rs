@@ -1,0 +1,120 @@
+//! The secondaries that a primary admits: activation tokens, revocation, and the keys for a new secondary.
+
+use serde_json::json;
+
+use crate::base::keys;
+use crate::replication::activation::{ActivationBundle, public_key};
+use crate::replication::record::{RoleRecord, SecondaryRecord, members, promotions};
+use crate::replication::site::cannot;
+use crate::replication::{Replication, dry_run};
+use coffer_barrier::Txn;
+use coffer_crypto::cert::{ClusterCa, SECONDARY_LIFE};
+use coffer_sdk::{Body, Call, EngineError, Reply};
+use coffer_state_machine::{PrimaryState, ReplicationRole};
+use coffer_types::limits::SECONDARIES_MAX;
+use coffer_types::{Ttl, explain_json_error};
+
+const NO_ADDRESS: &str = "No redirect address set in Vault so none could be encoded in the token. You may need to supply Vault's API \
+                          address when unwrapping the token.";
+/// Default lifetime of an activation token.
+const TOKEN_TTL: Ttl = Ttl(30 * 60);
+const ID_BYTES_MAX: usize = 128;
+
+impl Replication {
+    /// Creates an activation token. The request's transaction also admits the secondary, so both happen or neither.
+    pub(crate) fn secondary_token(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+        let set = match txn.reader().role_in(self.log) {
+            ReplicationRole::Primary { set, state: PrimaryState::Active, .. } => set,
+            ReplicationRole::Primary { state: PrimaryState::Fenced(by), .. } => {
+                return Err(cannot(&format!("this primary was replaced: generation {by} took over. Get the token from its successor")));
+            }
+            ReplicationRole::Primary { state: PrimaryState::Demoting, .. } => {
+                return Err(cannot("this primary is being demoted. Get the token from the next primary"));
+            }
+            ReplicationRole::Alone | ReplicationRole::Secondary { .. } => return Err(self.site.no_primary()),
+        };
+        let id = call.data().required_text("id")?;
+        if id.len() > ID_BYTES_MAX || id.contains('/') || id.chars().any(char::is_control) {
+            return Err(cannot("id must be at most 128 bytes without slashes and control characters"));
+        }
+        let public_key = call.data().text("secondary_public_key")?.filter(|key| !key.is_empty());
+        let ttl = call.data().ttl("ttl")?.filter(|ttl| ttl.0 > 0).unwrap_or(TOKEN_TTL);
+        let known = SecondaryRecord::read(txn, self.log, &id)?;
+        if known.as_ref().is_some_and(|known| !known.is_void(call.now) && !known.is_inherited) {
+            return Err(cannot(&format!("a secondary with the id {id:?} is known already: revoke it first, or choose another id")));
+        }
+        if known.is_none() && txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX)?.len() >= SECONDARIES_MAX {
+            return Err(cannot(&format!("a primary serves at most {SECONDARIES_MAX} secondaries: revoke one first")));
+        }
+        let authority = txn.get(&keys::cluster_ca())?.ok_or_else(|| EngineError::Internal("this cluster has no authority".to_owned()))?;
+        let authority: ClusterCa =
+            serde_json::from_slice(authority.expose()).map_err(|error| EngineError::Internal(explain_json_error(&error)))?;
+        let internal = |error: coffer_crypto::cert::CertError| EngineError::Internal(error.to_string());
+        let peer = self.site.peer_id(&id);
+        let identity = authority.issue(&peer, call.now, SECONDARY_LIFE).map_err(internal)?;
+        let fingerprint = identity.describe().map_err(internal)?.fingerprint;
+        let expires_ms = call.now.0.saturating_add(ttl.0.saturating_mul(1000));
+        txn.put(
+            keys::secondary(self.log, &id),
+            SecondaryRecord {
+                fingerprint,
+                created_ms: call.now.0,
+                expires_ms,
+                is_used: false,
+                member: known.and_then(|known| known.member),
+                is_inherited: false,
+                is_absent: false,
+            }
+            .row(),
+        );
+        let promotions = Some(if self.site.is_dr() { RoleRecord::read(txn, self.log)?.promotions } else { promotions::all(txn)? });
+        let (set, cluster_addrs, is_dr) = (set.to_string(), self.site.cluster_addrs(), self.site.is_dr());
+        let bundle = ActivationBundle { secondary_id: id, set, identity, cluster_addrs, promotions, is_dr };
+        if let Some(public_key) = public_key {
+            return Ok(Reply::json(json!({ "token": public_key::encrypt(&public_key, bundle, expires_ms)? })));
+        }
+        let reply: Reply = Body::Wrap { data: bundle.into_data(), ttl, jwt: true }.into();
+        Ok(if self.site.api_addr.is_empty() { reply.warn(NO_ADDRESS) } else { reply })
+    }
+
+    /// Revokes a secondary, and keeps its paths filter. Deleting its row closes its stream: see [`Replication::on_applied`].
+    pub(crate) fn revoke_secondary(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+        if !txn.reader().role_in(self.log).is_primary() {
+            return Err(self.site.no_primary());
+        }
+        self.site.check_no_switchover(txn)?;
+        let id = call.data().required_text("id")?;
+        let Some(record) = SecondaryRecord::read(txn, self.log, &id)? else {
+            let known = txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX)?;
+            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+            return Err(cannot(&format!("no secondary has the id {id:?}; those that are known: {known}")));
+        };
+        if dry_run::is_requested(call)? {
+            return Ok(dry_run::instead_of(Reply::empty().warn(format!(
+                "The secondary {id:?} receives no more updates, and keeps its current data. Connecting it again needs a new activation token."
+            ))));
+        }
+        txn.delete(keys::secondary(self.log, &id));
+        if let Some(member) = record.member.filter(|_| !self.site.is_dr()) {
+            txn.put_json(keys::revoked_member(&id), &member.fingerprint);
+        }
+        Ok(Reply::empty())
+    }
+
+    /// Checks that every secondary supports `feature`.
+    ///
+    /// # Errors
+    /// With a text for the operator that names one that has not reported it.
+    pub(crate) fn require_feature_of_secondaries(&self, feature: &str) -> Result<(), EngineError> {
+        // Versions that report their site support all features so far.
+        let members = members(&mut self.site.begin()?, self.log)?;
+        let lacks_feature =
+            |id: &&String| self.site.role().is_primary() && !members.contains_key(*id) && !self.streams.has_feature(id, feature);
+        match self.site.known_secondaries().iter().find(lacks_feature) {
+            Some(id) => Err(EngineError::Unavailable(format!(
+                "the secondary {id:?} is not connected, or runs an earlier version without support for this ({feature}): connect or upgrade it first"
+            ))),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The topology: the status of all members, which any member collects from the others.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::{Value, json};
+
+use crate::base::keys;
+use crate::replication::Replication;
+use crate::replication::protocol::{MemberState, MemberStatus};
+use crate::replication::record::members;
+use coffer_sdk::EngineError;
+use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState, WalLog};
+use coffer_types::limits::SECONDARIES_MAX;
+
+/// Returns the complete secondary with the most recent data.
+fn best_candidate<'s>(statuses: impl Iterator<Item = (&'s str, &'s MemberStatus)>) -> Option<&'s str> {
+    let candidates = statuses.filter(|(_, status)| status.is_consistent_secondary() && !status.is_filtered);
+    candidates.max_by_key(|(_, status)| (status.generation, status.last_wal, status.state == MemberState::Streaming)).map(|(id, _)| id)
+}
+
+impl Replication {
+    /// Queries all members. Returns `Null` if this type of replication is disabled.
+    pub(crate) async fn topology(&self) -> Result<Value, EngineError> {
+        let mut txn = self.site.begin()?;
+        if txn.reader().role_in(self.log).set().is_none() {
+            return Ok(Value::Null);
+        }
+        let (own_id, members) = (self.site.own_id(&mut txn)?, members(&mut txn, self.log)?);
+        let responses = join_all(members.values().map(|member| self.peers.member_status(member))).await;
+        let mut statuses: BTreeMap<&str, Result<MemberStatus, String>> = members.keys().map(String::as_str).zip(responses).collect();
+        let known = self.site.known_secondaries();
+        for id in &known {
+            statuses.entry(id).or_insert_with(|| Err("it has never connected, or runs an earlier version".to_owned()));
+        }
+        statuses.insert(&own_id, Ok(self.own_status()?));
+
+        let reached = || statuses.iter().filter_map(|(id, status)| Some((*id, status.as_ref().ok()?)));
+        let primary = reached().filter(|(_, status)| status.state == MemberState::Active).max_by_key(|(_, status)| status.generation);
+        let describe = |(id, status): (&&str, &Result<MemberStatus, String>)| match status {
+            Ok(status) => json!({
+                "id": id,
+                "role": status.role(),
+                "state": status.state,
+                "generation": status.generation,
+                "last_wal": status.last_wal,
+                "lag_records": primary.and_then(|(_, primary)| status.lag_records(primary)),
+                "lag_seconds": status.lag_ms.map(|ms| Duration::from_millis(ms).as_secs_f64()),
+                "in_sync": primary.filter(|(primary, _)| primary != id).map(|(_, primary)| primary.in_sync.contains(*id)),
+                "filtered": status.is_filtered,
+                "version": status.version,
+                "api_address": status.api_addr,
+                "dr_secondaries": status.dr_secondaries,
+            }),
+            Err(reason) => {
+                let api_addr = members.get(*id).map(|member| &member.site.api_addr);
+                json!({ "id": id, "role": "unknown", "state": "unknown", "api_address": api_addr, "error": reason })
+            }
+        };
+        Ok(json!({
+            "self": own_id,
+            "primary": primary.map(|(id, _)| id),
+            "durability": self.gate.policy().config.durability,
+            "auto_failover": self.supervisor.failover_status(),
+            "best_candidate": best_candidate(reached()),
+            "members": statuses.iter().map(describe).collect::<Value>(),
+        }))
+    }
+
+    pub(in crate::replication) fn own_status(&self) -> Result<MemberStatus, EngineError> {
+        let (txn, sync) = (self.site.begin()?, self.streams.sync_status());
+        let role = txn.reader().role_in(self.log);
+        let state = match role {
+            ReplicationRole::Alone => MemberState::Unknown,
+            ReplicationRole::Primary { state: PrimaryState::Demoting, .. } => MemberState::Demoting,
+            ReplicationRole::Primary { .. } if self.site.is_writable_primary(&txn) => MemberState::Active,
+            ReplicationRole::Primary { .. } => MemberState::Fenced,
+            ReplicationRole::Secondary { sync: state, .. } if state != SyncState::Streaming || sync.is_comparing => MemberState::Syncing,
+            ReplicationRole::Secondary { .. } if self.site.has_active_primary() => MemberState::Streaming,
+            ReplicationRole::Secondary { .. } => MemberState::Disconnected,
+        };
+        let dr_secondaries =
+            if self.site.is_dr() { Vec::new() } else { txn.children(&keys::secondaries(WalLog::Dr), None, SECONDARIES_MAX)? };
+        Ok(MemberStatus {
+            state,
+            generation: role.generation().0,
+            last_wal: txn.reader().positions().of(self.log).wal.0,
+            lag_ms: sync.behind_ms.filter(|_| role.is_secondary()),
+            is_filtered: role.is_secondary() && sync.is_filtered,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            api_addr: self.site.api_addr.clone(),
+            dr_secondaries,
+            in_sync: self.in_sync.in_sync_secondaries(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use MemberState::{Active, Disconnected, Streaming, Syncing};
+
+    fn status(state: MemberState, generation: u64, last_wal: u64) -> MemberStatus {
+        let (version, api_addr) = (String::new(), String::new());
+        MemberStatus {
+            in_sync: [].into(),
+            state,
+            generation,
+            last_wal,
+            lag_ms: None,
+            is_filtered: false,
+            version,
+            api_addr,
+            dr_secondaries: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn the_best_candidate_is_complete_and_has_the_latest_data() {
+        let statuses = [
+            ("primary", status(Active, 2, 90)),
+            ("filtered", MemberStatus { is_filtered: true, ..status(Streaming, 2, 90) }),
+            ("syncing", status(Syncing, 2, 90)),
+            ("diverged", status(Disconnected, 1, 95)),
+            ("best", status(Disconnected, 2, 80)),
+            ("behind", status(Streaming, 2, 70)),
+        ];
+        let best_of = |count| best_candidate(statuses.iter().take(count).map(|(id, status)| (*id, status)));
+        assert_eq!((best_of(3), best_of(6)), (None, Some("best")));
+    }
+}

@@ -1,0 +1,273 @@
+//! Notifies replaced primaries of a promotion, to prevent split brain.
+//!
+//! The first notice is sent before the promotion, so that the old primary acknowledges nothing that the new one will lack. After that, the
+//! active node repeats the notice until the old primary follows another one. That primary may return from an outage, be restored from a
+//! backup, or be promoted again; its response contains later promotions too. A secondary that was pointed to another primary notifies its
+//! former one in the same way.
+//!
+//! Not here: handling a notice (`fence`).
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
+
+use super::Controller;
+use crate::base::cluster_identity::ClusterIdentity;
+use crate::replication::protocol::{FenceError, PromotionAck, PromotionNotice};
+use crate::replication::record::{KnownPrimary, LastCommonWal, RoleRecord, SuccessorCluster};
+use coffer_replication::RoleEvent;
+use coffer_sdk::EngineError;
+use coffer_state_machine::{PrimaryState, ReplicationRole, WalLog};
+use coffer_types::{Generation, Position};
+
+/// Time limits for notifying the primary before a promotion. The limit is shorter without a link, because the primary has probably failed.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
+const ANNOUNCE_UNLINKED_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit for receiving the records that the primary acknowledged before the notice.
+const DRAIN_MAX: Duration = Duration::from_secs(5);
+const DRAIN_EVERY: Duration = Duration::from_millis(10);
+/// Delay after a cluster was not reached. A cluster that returns is notified within this time, plus the time to connect.
+const UNREACHED_PAUSE: Duration = Duration::from_secs(2);
+/// Delay after a cluster has acknowledged the notice.
+const ACKNOWLEDGED_PAUSE: Duration = Duration::from_secs(10);
+/// Delay after a cluster has rejected the notice, or does not support it.
+const REJECTED_PAUSE: Duration = Duration::from_secs(60);
+/// Maximum number of attempts to begin a later generation than other clusters that are promoted at the same time.
+const RAISES_MAX: u32 = 3;
+/// On the active node: number of replaced primaries that have not acknowledged the promotion.
+const UNTOLD: &str = "coffer_replication_untold_primaries";
+
+/// The latest responses of replaced primaries since this node became active, by their certificate authority.
+pub type NotifiedPrimaries = Mutex<HashMap<String, NotifyResult>>;
+
+/// Result of the latest notice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NotifyResult {
+    /// The cluster has acknowledged the notice and accepts no shared writes.
+    Acknowledged,
+    /// The cluster was not reached, or has rejected the notice.
+    Failed(String),
+}
+
+/// Result of notifying the primary before a promotion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PromotionAnnouncement {
+    /// The generation that the promotion begins.
+    pub generation: Generation,
+    /// Whether there is a primary that has not acknowledged the notice.
+    pub may_be_running: bool,
+    /// Whether the primary of the previous generation has stopped writing, and this cluster has its last record.
+    pub has_all_records: bool,
+}
+
+impl Controller {
+    /// Notifies the primary that this cluster is about to begin `generation`, and waits for the records that it acknowledged before. If the
+    /// primary cannot be reached, it is notified after the promotion.
+    pub async fn announce_promotion(&self, generation: Generation, is_linked: bool) -> PromotionAnnouncement {
+        let mut announcement = PromotionAnnouncement { generation, may_be_running: false, has_all_records: false };
+        let (Some(set), Some(primary)) = (self.site.role().set().cloned(), self.site.role_record().ok().and_then(|record| record.primary))
+        else {
+            return announcement;
+        };
+        if primary.cluster_addrs.is_empty() {
+            return announcement;
+        }
+        let previous = self.site.role().generation();
+        let exchange = async {
+            for _ in 0..RAISES_MAX {
+                // The primary may commit more records until the promotion is committed.
+                let notice = PromotionNotice {
+                    set: set.clone(),
+                    generation: announcement.generation,
+                    successor: self.as_successor(),
+                    last_common_wal: None,
+                };
+                match self.peers.primary_client.fence(&primary.cluster_addrs, &primary.identity, &notice).await? {
+                    PromotionAck { is_yours: true, position, .. } => return Ok(position),
+                    PromotionAck { latest, .. } => announcement.generation = Generation(latest.0.max(announcement.generation.0) + 1),
+                }
+            }
+            Err(FenceError::Unreachable("other clusters are being promoted at the same time".to_owned()))
+        };
+        let notified = timeout(if is_linked { ANNOUNCE_TIMEOUT } else { ANNOUNCE_UNLINKED_TIMEOUT }, exchange).await;
+        match notified.unwrap_or_else(|_| Err(FenceError::Unreachable("no response in time".to_owned()))) {
+            Ok(end) => {
+                self.wait_for_tail(end).await;
+                announcement.has_all_records =
+                    announcement.generation.0 - 1 == previous.0 && self.ctx.store.positions().of(self.log) == end;
+            }
+            Err(error) => {
+                announcement.may_be_running = true;
+                tracing::warn!(%error, "failed to notify the primary before the promotion");
+            }
+        }
+        announcement
+    }
+
+    async fn wait_for_tail(&self, end: Position) {
+        let arrived = async {
+            while self.ctx.store.positions().of(self.log).wal < end.wal {
+                sleep(DRAIN_EVERY).await;
+            }
+        };
+        if timeout(DRAIN_MAX, arrived).await.is_err() {
+            tracing::warn!(end = %end.wal, "promoting without all records that the primary has acknowledged");
+        }
+    }
+
+    /// This cluster's description in notices.
+    fn as_successor(&self) -> SuccessorCluster {
+        let cluster_id = ClusterIdentity::of(&self.ctx).map(|identity| identity.id).unwrap_or_default();
+        SuccessorCluster { cluster_id, cluster_addrs: self.site.cluster_addrs(), api_addr: self.site.api_addr.clone() }
+    }
+
+    fn notify_results(&self) -> MutexGuard<'_, HashMap<String, NotifyResult>> {
+        self.responses.replaced_primaries.lock().expect("no holder of this lock panics")
+    }
+
+    /// Clears the responses when this node is no longer active.
+    pub fn reset_notifications(&self) {
+        self.notify_results().clear();
+        metrics::gauge!(UNTOLD).set(f64::NAN);
+    }
+
+    /// Addresses of replaced primaries that have not acknowledged the promotion since this node became active.
+    pub(super) fn unheard_replaced(&self) -> Vec<String> {
+        let record = self.site.role_record().unwrap_or_default();
+        let notified = self.notify_results();
+        let unheard = record.replaced.iter().filter(|former| notified.get(&former.identity.ca_pem) != Some(&NotifyResult::Acknowledged));
+        unheard.filter_map(|former| former.cluster_addrs.first().cloned()).collect()
+    }
+
+    /// The replaced primaries, for the status.
+    pub fn replaced_shown(&self, record: &RoleRecord) -> Value {
+        let notified = self.notify_results();
+        let shown = |former: &KnownPrimary| {
+            let result = notified.get(&former.identity.ca_pem);
+            let why = match result {
+                Some(NotifyResult::Failed(why)) => Some(why.as_str()),
+                _ => None,
+            };
+            json!({ "cluster_addrs": former.cluster_addrs, "knows": result == Some(&NotifyResult::Acknowledged), "last_error": why })
+        };
+        record.replaced.iter().map(shown).collect()
+    }
+
+    /// Notifies all replaced primaries repeatedly, each until it follows another primary. Runs on the active node until it is dropped.
+    pub async fn notify_replaced_primaries(self: Arc<Self>) {
+        loop {
+            if let Err(error) = self.retain_promotions().await {
+                tracing::warn!(%error, "failed to store the promotions of this history, retrying");
+            }
+            let record = self.site.role_record().unwrap_or_default();
+            let pauses = join_all(record.replaced.iter().map(|former| self.notify_one(&record, former))).await;
+            metrics::gauge!(UNTOLD).set(f64::from(u32::try_from(self.unheard_replaced().len()).unwrap_or(u32::MAX)));
+            let next = pauses.into_iter().flatten().min();
+            tokio::select! {
+                () = self.site.record_changed.notified() => {}
+                () = sleep(next.unwrap_or_default()), if next.is_some() => {}
+            }
+        }
+    }
+
+    /// Notifies one replaced primary. Returns the delay before the next notice.
+    pub async fn notify_one(&self, record: &RoleRecord, former: &KnownPrimary) -> Option<Duration> {
+        let (result, pause) = match self.send_notice(record, former).await {
+            Ok(None) => return None,
+            Ok(Some(result)) => (result, ACKNOWLEDGED_PAUSE),
+            Err((pause, why)) => (NotifyResult::Failed(why), pause),
+        };
+        let addrs = &former.cluster_addrs;
+        let before = self.notify_results().insert(former.identity.ca_pem.clone(), result.clone());
+        // Log only when the result changes: the error may differ between addresses.
+        if before.is_none_or(|before| (before == NotifyResult::Acknowledged) != (result == NotifyResult::Acknowledged)) {
+            match result {
+                NotifyResult::Acknowledged => tracing::info!(?addrs, "a replaced primary acknowledged the promotion"),
+                NotifyResult::Failed(why) => tracing::warn!(why, ?addrs, "failed to notify a replaced primary, retrying"),
+            }
+        }
+        Some(pause)
+    }
+
+    /// Sends the notice. Returns `None` if the cluster needs no more notices.
+    async fn send_notice(&self, record: &RoleRecord, former: &KnownPrimary) -> Result<Option<NotifyResult>, (Duration, String)> {
+        let role = self.site.role();
+        let Some(set) = role.set().cloned() else { return Ok(None) };
+        let generation = role.latest();
+        let successor = match (&role, &record.primary) {
+            (ReplicationRole::Primary { state: PrimaryState::Active, .. }, _) => self.as_successor(),
+            (_, Some(primary)) => SuccessorCluster { cluster_addrs: primary.cluster_addrs.clone(), ..SuccessorCluster::default() },
+            _ => SuccessorCluster::default(),
+        };
+        let is_latest = matches!(role, ReplicationRole::Primary { state: PrimaryState::Active, .. });
+        let promotion =
+            record.promotion.as_ref().filter(|promotion| is_latest && promotion.generation == generation.0 && promotion.revision.is_some());
+        let notice = PromotionNotice { set, generation, successor, last_common_wal: promotion.map(|promotion| promotion.wal) };
+        let later = |error: EngineError| (UNREACHED_PAUSE, error.to_string());
+        match self.peers.primary_client.fence(&former.cluster_addrs, &former.identity, &notice).await {
+            Ok(ack) => {
+                if !ack.is_yours && ack.latest >= generation {
+                    self.fence_self(ack.latest).await.map_err(later)?;
+                }
+                if let Some(wal) = ack.last_common_wal {
+                    self.compare_with_successor(ack.latest, wal).await.map_err(later)?;
+                }
+                if ack.is_settled {
+                    self.forget_replaced(former).await.map_err(later)?;
+                    return Ok(None);
+                }
+                if ack.is_yours {
+                    return Ok(Some(NotifyResult::Acknowledged));
+                }
+                Err((UNREACHED_PAUSE, format!("its latest generation is {}", ack.latest)))
+            }
+            Err(FenceError::Older) => {
+                let greeted = self.peers.primary_client.greet(&former.cluster_addrs, &former.identity, generation).await;
+                Err((REJECTED_PAUSE, greeted.err().unwrap_or_else(|| "its version does not acknowledge notices".to_owned())))
+            }
+            Err(FenceError::Refused(why)) => Err((REJECTED_PAUSE, why)),
+            Err(FenceError::Unreachable(why)) => Err((UNREACHED_PAUSE, why)),
+        }
+    }
+
+    async fn forget_replaced(&self, former: &KnownPrimary) -> Result<(), EngineError> {
+        self.site
+            .change_record(|_, record| {
+                record.replaced.retain(|known| !known.is_of(former));
+                Ok(())
+            })
+            .await
+    }
+
+    /// Handles the last record that the successor has in common with the former primary, `wal`. This cluster has the same records up to its
+    /// own promotion. So the earlier one of both is the last record that this cluster and its successor have in common.
+    async fn compare_with_successor(&self, by: Generation, wal: u64) -> Result<(), EngineError> {
+        let ReplicationRole::Primary { generation, state: PrimaryState::Fenced(latest), .. } = self.site.role() else { return Ok(()) };
+        let promotion = self.site.role_record()?.promotion.filter(|promotion| promotion.generation == generation.0);
+        match promotion {
+            Some(promotion) if latest == by => {
+                self.learn_last_common(LastCommonWal { generation: by.0, wal: wal.min(promotion.wal) }).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Fences this primary after the generation `by` has begun elsewhere. It may be the same generation, if the other cluster was the first
+    /// to notify.
+    async fn fence_self(&self, by: Generation) -> Result<(), EngineError> {
+        // A DR promotion without loss continues the generation under another cluster id, which looks like a tie. Discovery decides a real one.
+        let dr_promotion = RoleRecord::read(&mut self.site.begin()?, WalLog::Dr)?.promotion;
+        if by == self.site.role().generation() && !self.site.is_dr() && dr_promotion.is_some_and(|promotion| promotion.is_lossless) {
+            return Ok(());
+        }
+        let event = if by == self.site.role().generation() { RoleEvent::LoseTie } else { RoleEvent::PromotedElsewhere(by) };
+        if self.site.role().is_primary() && self.try_change_role(&event, |_| Ok(())).await?.is_ok() {
+            tracing::error!(%by, "another cluster was promoted, this primary rejects shared writes");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,109 @@
+//! Everything stored that the gate depends on, read from one view and cached on each node.
+
+use std::collections::BTreeSet;
+
+use crate::base::{LogMark, RowSet, keys};
+use crate::replication::record::{
+    HighWatermark, InSyncList, ReplicationConfig, RoleRecord, SecondaryRecord, complete_members, is_replicated, promotions, read_all,
+};
+use coffer_barrier::Txn;
+use coffer_sdk::EngineError;
+use coffer_state_machine::WalLog;
+use coffer_storage::ReadView;
+use coffer_types::{Scope, Timestamp};
+
+/// The settings, and the state of both logs.
+#[derive(Debug, Default)]
+pub struct SyncPolicy {
+    /// The settings; the defaults in a cluster without replication.
+    pub config: ReplicationConfig,
+    /// See [`keys::fresh_at`].
+    pub fresh_at: Timestamp,
+    /// See [`keys::manual_promotion`].
+    pub is_promoted_manually: bool,
+    /// Whether the cluster has a role in any type of replication.
+    pub(super) is_replicated: bool,
+    /// False until the rows could be read.
+    pub(super) is_loaded: bool,
+    logs: [LogPolicy; 2],
+}
+
+#[derive(Debug, Default)]
+pub struct LogPolicy {
+    pub is_primary: bool,
+    /// Of a primary: the secondaries whose acknowledgements confirm a write.
+    pub voters: BTreeSet<String>,
+    /// See [`SecondaryRecord::is_absent`].
+    pub(super) absent_voters: BTreeSet<String>,
+    /// Whether the log names the primary's generation. Before that, a later promotion could not rank what is confirmed.
+    pub has_begun: bool,
+    /// Of a primary, the watermark of its generation; else that of its last time as one.
+    pub(super) watermark: HighWatermark,
+}
+
+impl SyncPolicy {
+    pub(super) fn rows() -> impl Iterator<Item = RowSet> {
+        let of_log = |log| {
+            [
+                keys::replication_role(log).into(),
+                keys::high_watermark(log).into(),
+                keys::secondaries(log).into(),
+                keys::set_directories(log).into(),
+            ]
+        };
+        let configs = [Scope::Shared, Scope::Node].map(|scope| keys::replication_config(scope).into());
+        let others = [keys::paths_filters().into(), keys::promotions().into(), keys::fresh_at().into(), keys::manual_promotion().into()];
+        WalLog::ALL.into_iter().flat_map(of_log).chain(configs).chain(others)
+    }
+
+    pub(super) fn read(txn: &mut Txn) -> Result<Self, EngineError> {
+        let is_replicated = is_replicated(&**txn.reader());
+        let config = ReplicationConfig::read(txn)?.filter(|_| is_replicated).unwrap_or_default();
+        let logs = [LogPolicy::read(txn, WalLog::Performance, &config)?, LogPolicy::read(txn, WalLog::Dr, &config)?];
+        let fresh_at = Timestamp(txn.get_json(&keys::fresh_at())?.unwrap_or_default());
+        let is_promoted_manually = txn.exists(&keys::manual_promotion())?;
+        Ok(Self { config, fresh_at, is_promoted_manually, is_replicated, is_loaded: true, logs })
+    }
+
+    pub(in crate::replication) fn log(&self, log: WalLog) -> &LogPolicy {
+        &self.logs[log as usize]
+    }
+
+    /// Reports whether any secondary could confirm a write of `scope`.
+    pub(in crate::replication) fn has_voters(&self, scope: Scope) -> bool {
+        WalLog::of_scope(scope).iter().any(|log| !self.log(*log).voters.is_empty())
+    }
+}
+
+impl LogPolicy {
+    fn read(txn: &mut Txn, log: WalLog, config: &ReplicationConfig) -> Result<Self, EngineError> {
+        let (role, stored) = (txn.reader().role_in(log), HighWatermark::read(txn, log)?);
+        let Some(set) = role.set().filter(|_| role.is_primary()) else {
+            return Ok(Self { watermark: stored.unwrap_or_default(), ..Self::default() });
+        };
+        let mut voters = complete_members(txn, log)?;
+        if let Some(list) = txn.get_json::<InSyncList>(&keys::in_sync_list(log, set))?.filter(|_| config.has_in_sync_list()) {
+            voters.retain(|id| list.members.contains(id));
+        }
+        let generation = role.generation().0;
+        let promotion = RoleRecord::read(txn, log)?.promotion.filter(|promotion| promotion.generation == generation);
+        let has_begun = log == WalLog::Dr || promotion.is_none() || promotions::all(txn)?.iter().any(|one| one.generation == generation);
+        // A promotion confirms what the cluster has. In the DR log, it is a record itself.
+        let inherited = promotion.map(|promotion| promotion.wal + u64::from(log == WalLog::Dr));
+        let wal = stored.filter(|stored| stored.generation == generation).map(|stored| stored.wal).max(inherited).unwrap_or_default();
+        let records = read_all::<SecondaryRecord>(txn, &keys::secondaries(log))?;
+        let absent_voters = voters.iter().filter(|id| records.get(*id).is_some_and(|record| record.is_absent)).cloned().collect();
+        let watermark = HighWatermark { set: set.to_string(), generation, wal, tail: None };
+        Ok(Self { is_primary: true, voters, absent_voters, has_begun, watermark })
+    }
+
+    /// Reports whether the log has no secondary that a promotion could rely on, so that nothing waits for it.
+    pub fn is_unprotected(&self) -> bool {
+        self.is_primary && self.voters.is_empty()
+    }
+
+    /// The end of this cluster's own writes in `view`; `None` if the log is a copy.
+    pub fn own_end(&self, view: &dyn ReadView, log: WalLog) -> Option<LogMark> {
+        LogMark::end_of(view, log).or_else(|| self.watermark.tail_in(view, log))
+    }
+}

@@ -1,0 +1,103 @@
+//! A site that can't do its work stops its voter. The others then treat it as lost: it has no lease, is no candidate, and is replaced if
+//! it is the primary.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use arc_swap::ArcSwapOption;
+
+use super::SyncGate;
+use super::in_sync::InSyncTracker;
+use crate::replication::protocol::LastRecord;
+use coffer_barrier::BarrierError;
+use coffer_failover::Rank;
+use coffer_sdk::EngineError;
+
+/// The reason why a site has stopped its voter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Withdrawal {
+    /// A full or hanging disk prevents commits.
+    CannotCommit,
+    /// A secondary has records of this primary that the primary has lost.
+    RolledBack,
+}
+
+impl Withdrawal {
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::CannotCommit => {
+                "this site can't commit writes, so it has left the failover group. Use another site, and check whether the data disks of \
+                 this one are full or slow"
+            }
+            Self::RolledBack => {
+                "this primary has lost writes that a secondary has, as after a rollback of its disks, so it has left the failover group. \
+                 Use another site. If none takes over, promote one, or set auto_failover=false at sys/replication/config, after which \
+                 secondaries set those writes aside"
+            }
+        }
+    }
+}
+
+/// Faults of this site that its active node has detected.
+#[derive(Default)]
+pub struct SiteHealth {
+    pub cannot_commit: AtomicBool,
+    /// The rank with which this primary has lost records.
+    rolled_back: ArcSwapOption<Rank>,
+}
+
+impl SiteHealth {
+    pub fn reset(&self) {
+        self.cannot_commit.store(false, Ordering::SeqCst);
+        self.rolled_back.store(None);
+    }
+}
+
+impl SyncGate {
+    pub(in crate::replication) fn withdrawal(&self) -> Option<Withdrawal> {
+        let health = &self.supervision.health;
+        if health.cannot_commit.load(Ordering::SeqCst) {
+            return Some(Withdrawal::CannotCommit);
+        }
+        let has_lost_records = health.rolled_back.load().as_deref().is_some_and(|rank| *rank == self.rank());
+        (has_lost_records && self.needs_lease()).then_some(Withdrawal::RolledBack)
+    }
+}
+
+impl InSyncTracker {
+    /// Checks the last record of the secondary `id`, before a stream could make the secondary drop it.
+    ///
+    /// # Errors
+    /// If this primary has lost that record, and another site can take over.
+    pub fn check_rollback(&self, id: &str, theirs: &LastRecord) -> Result<(), EngineError> {
+        if !self.gate.needs_lease() {
+            return Ok(());
+        }
+        if self.gate.withdrawal().is_none() && self.has_lost(theirs)? {
+            // Without a quorum, the state may be as old as the disks.
+            let group = self.gate.group().filter(|group| group.has_quorum());
+            let state = group.ok_or_else(|| EngineError::Unavailable(self.gate.lease_error().to_owned()))?.state();
+            if !state.candidates.is_empty() {
+                tracing::error!(secondary = id, "this primary has lost records that a secondary has, leaving the failover group");
+                self.gate.supervision.health.rolled_back.store(Some(self.gate.rank().into()));
+                self.gate.supervision.wake.notify_one();
+            }
+        }
+        match self.gate.withdrawal() {
+            Some(withdrawal) => Err(EngineError::Unavailable(withdrawal.reason().to_owned())),
+            None => Ok(()),
+        }
+    }
+
+    /// Reports whether this primary has written `theirs`, and no longer has it.
+    fn has_lost(&self, theirs: &LastRecord) -> Result<bool, BarrierError> {
+        if theirs.tip.generation != self.site.role().generation().0 {
+            return Ok(false);
+        }
+        let position = theirs.position();
+        Ok(match self.ctx.store.position_at(self.log, position.wal)? {
+            Some(ours) => ours != position,
+            // Earlier records are no longer retained, or a restore has replaced them.
+            None => position.wal > self.ctx.store.positions().of(self.log).wal,
+        })
+    }
+}

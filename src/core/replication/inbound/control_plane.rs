@@ -1,0 +1,91 @@
+//! Serves the streams with the stored configuration.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+
+use crate::base::keys;
+use crate::mounts::all_paths;
+use crate::replication::Replication;
+use crate::replication::site::merge_addrs;
+use coffer_replication::{ControlPlane, RowFilter, Shipment};
+use coffer_state_machine::Command;
+use coffer_types::{Position, RowKey, Scope, WalIndex};
+
+#[async_trait]
+impl ControlPlane for Replication {
+    fn primary_addrs(&self) -> Vec<String> {
+        self.site.contact.borrow().as_ref().map(|contact| contact.cluster_addrs.clone()).unwrap_or_default()
+    }
+
+    async fn store_primary_addrs(&self, addrs: Vec<String>) {
+        let stored = self.site.change_record(|_, record| {
+            record.primary.iter_mut().for_each(|primary| primary.cluster_addrs = merge_addrs(&addrs, &primary.cluster_addrs));
+            Ok(())
+        });
+        if let Err(error) = stored.await {
+            tracing::warn!(%error, "failed to store the primary's addresses");
+        }
+    }
+
+    fn configured_addrs(&self) -> Option<Vec<String>> {
+        self.site.configured_cluster_addrs()
+    }
+
+    fn site_report(&self) -> Result<Bytes, String> {
+        self.peers.encode_site_report().map_err(|error| error.to_string())
+    }
+
+    async fn register(&self, id: &str, report: Bytes) -> Result<(), String> {
+        let last_record = self.peers.store_site_report(id, &report).await.map_err(|error| error.to_string())?;
+        let Some(last_record) = last_record else { return Ok(()) };
+        self.in_sync.check_rollback(id, &last_record).map_err(|error| error.to_string())
+    }
+
+    fn filter(&self, id: &str) -> Result<Option<Arc<dyn RowFilter>>, String> {
+        Ok(self.filters.filter_of(id)?.map(|filter| Arc::new(filter) as Arc<dyn RowFilter>))
+    }
+
+    async fn until_shippable(&self, id: &str, shipment: Shipment) {
+        self.gate.until_shippable(self.log, id, shipment).await;
+    }
+
+    async fn store_own_filter(&self, encoded: Bytes) {
+        self.filters.store_filter(&encoded).await;
+    }
+
+    fn encoded_promotions(&self) -> Bytes {
+        self.reconciler.encode_promotions()
+    }
+
+    async fn prepare_resync(&self, promotions: Bytes, history_start: WalIndex) -> Result<(), String> {
+        self.reconciler.preserve_diverged_writes(&promotions, history_start).await.map_err(|error| error.to_string())?;
+        if self.site.is_dr() {
+            self.activation.follow_keys().await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// The keys that decrypt all other rows, then the mounts, so that their leases are revoked before their configuration is deleted.
+    fn priority_rows(&self) -> Vec<RowKey> {
+        let mounts = self.site.begin().ok().and_then(|txn| all_paths(&txn, &keys::all_mounts(Scope::Shared)).ok());
+        [keys::keyring(), keys::root_key(), keys::seal_config(), keys::join_key()].into_iter().chain(mounts.unwrap_or_default()).collect()
+    }
+
+    async fn prepare_apply(&self, command: &Command) {
+        if let Err(error) = self.revoke_leases_of_removed_mounts(command).await {
+            tracing::warn!(%error, "failed to revoke the leases of a mount that the primary removes");
+        }
+    }
+
+    async fn journal(&self, after: Position, command: &Command) {
+        if let Err(error) = self.divergence.journal(after, command).await {
+            tracing::debug!(%error, "failed to write the journal of a filtered secondary");
+        }
+    }
+
+    fn diverged_writes(&self) -> u64 {
+        self.reconciler.count_diverged_writes()
+    }
+}

@@ -1,0 +1,52 @@
+//! Handles the calls of other members.
+
+use crate::replication::Replication;
+use crate::replication::controller::Direction;
+use crate::replication::protocol::{FenceError, MemberRequest, MemberResponse, SiteState};
+use coffer_sdk::EngineError;
+
+impl Replication {
+    /// Handles the state of another member, and returns this cluster's. Must run on the active node.
+    ///
+    /// # Errors
+    /// `Refused` if the caller is no member; `Unreachable` if its state could not be stored.
+    pub async fn handle_discovery(&self, id: &str, fingerprint: &str, theirs: SiteState) -> Result<SiteState, FenceError> {
+        let exchange = async {
+            if !self.site.is_in_service() || !self.peers.is_member(&mut self.site.begin()?, id, fingerprint)? {
+                return Ok(None);
+            }
+            self.controller.learn(&theirs, Direction::Request).await?;
+            let candidacy_response = match &theirs.candidacy {
+                Some(candidacy) => Some(self.peers.answer_candidacy(id, candidacy).await?),
+                None => None,
+            };
+            let response = match theirs.request.clone().filter(|_| self.site.role().set().is_some_and(|set| set.as_str() == theirs.set)) {
+                Some(request) => Some(Box::new(self.handle_request(id, *request).await)),
+                None => None,
+            };
+            Ok(Some(SiteState { candidacy_response, response, ..self.site.site_state()? }))
+        };
+        let ours: Result<_, EngineError> = exchange.await;
+        ours.map_err(|error| FenceError::Unreachable(error.to_string()))?
+            .ok_or_else(|| FenceError::Refused("this cluster is not a member of that replication set".to_owned()))
+    }
+
+    async fn handle_request(&self, sender: &str, request: MemberRequest) -> MemberResponse {
+        let response = match request {
+            MemberRequest::Status => self.own_status().map(MemberResponse::Status),
+            MemberRequest::Switchover(request) => {
+                tracing::info!(member = sender, ?request, "a member requests a switchover");
+                self.controller.switch_to(request).await.map(MemberResponse::Switchover)
+            }
+            MemberRequest::Tip { fence } => self.controller.handle_tip_request(fence).await.map(MemberResponse::Tip),
+            MemberRequest::Clusters => self.supervisor.own_clusters().map(MemberResponse::Clusters),
+            MemberRequest::CheckPlugins(files) => Ok(MemberResponse::Plugins(self.check_nodes(&files).await)),
+            MemberRequest::CheckSupport => self.check_support().await.map(|()| MemberResponse::Accepted),
+            MemberRequest::Handoff(handoff) => self.controller.accept_handoff(sender, &handoff).await.map(|()| MemberResponse::Accepted),
+        };
+        response.unwrap_or_else(|error| match error {
+            EngineError::Invalid(reason) => MemberResponse::Invalid(reason),
+            error => MemberResponse::Unavailable(error.to_string()),
+        })
+    }
+}

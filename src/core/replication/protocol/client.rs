@@ -1,0 +1,76 @@
+//! Calls to other clusters. `server` implements them with HTTP and gRPC.
+
+use async_trait::async_trait;
+use serde_json::Value;
+
+use super::notice::{FenceError, HistoryResponse, PromotionAck, PromotionNotice};
+use super::state::SiteState;
+use super::upstream::{BootstrapPackage, ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
+use crate::node::seal::join::JoinTarget;
+use coffer_crypto::cert::PeerCredentials;
+use coffer_types::{Generation, Secret, WalIndex};
+
+/// An error of a check of a cluster port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PortCheckError {
+    /// No process listens there.
+    Unreachable(String),
+    /// The server is not a node, or a proxy terminates TLS.
+    NoNode(String),
+}
+
+/// Calls of a secondary to its primary.
+#[async_trait]
+pub trait PrimaryClient: Send + Sync + 'static {
+    /// Unwraps `token` at the primary's API and returns the envelope. Idempotent with the same claim.
+    ///
+    /// # Errors
+    /// With a text for the operator.
+    async fn unwrap(&self, target: &JoinTarget, token: &Secret<String>, claim: &Secret<String>) -> Result<Value, String>;
+    /// Requests what a new secondary needs from the primary's active node, over mutual TLS.
+    ///
+    /// # Errors
+    /// With a text for the operator.
+    async fn bootstrap(&self, addrs: &[String], identity: &PeerCredentials) -> Result<BootstrapPackage, String>;
+    /// Reads `path` of the primary's API, which needs no authentication. `token` is only looked up. Changes nothing.
+    ///
+    /// # Errors
+    /// With a text for the operator.
+    async fn look(&self, target: &JoinTarget, path: &str, token: Option<&Secret<String>>) -> Result<Value, String>;
+    /// Checks whether a node listens on the cluster port `addr`, as far as that is possible without a certificate.
+    ///
+    /// # Errors
+    /// See [`PortCheckError`].
+    async fn probe(&self, addr: &str) -> Result<(), PortCheckError>;
+    /// Notifies the cluster at `addrs` that a generation has begun. `identity` names this cluster as its secondary.
+    ///
+    /// # Errors
+    /// See [`FenceError`].
+    async fn fence(&self, addrs: &[String], identity: &PeerCredentials, notice: &PromotionNotice) -> Result<PromotionAck, FenceError>;
+    /// Requests positions of the history of the cluster at `addrs`, whose secondary `identity` names: those of the records `wals`.
+    ///
+    /// # Errors
+    /// See [`FenceError`]; [`FenceError::Older`] if its version does not return them.
+    async fn history(&self, addrs: &[String], identity: &PeerCredentials, wals: &[WalIndex]) -> Result<HistoryResponse, FenceError>;
+    /// Sends a request to the active node of the primary at `addrs`, on a connection of its own.
+    ///
+    /// # Errors
+    /// See [`ForwardError`].
+    async fn call(
+        &self,
+        addrs: &[String],
+        identity: &PeerCredentials,
+        request: PrimaryWriteRequest,
+    ) -> Result<PrimaryWriteResponse, ForwardError>;
+    /// Exchanges states with the member at `addrs`.
+    ///
+    /// # Errors
+    /// See [`FenceError`].
+    async fn discover(&self, addrs: &[String], identity: &PeerCredentials, state: &SiteState) -> Result<SiteState, FenceError>;
+    /// Notifies a version that does not support [`Self::fence`]: a greeting with the later `generation` fences the primary. Its effect is
+    /// unknown.
+    ///
+    /// # Errors
+    /// With a text for the log.
+    async fn greet(&self, addrs: &[String], identity: &PeerCredentials, generation: Generation) -> Result<(), String>;
+}

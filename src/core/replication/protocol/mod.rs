@@ -1,0 +1,22 @@
+//! Messages between nodes and sites, and the interfaces of their transport. The names of their fields are part of the wire format.
+
+mod client;
+mod notice;
+mod plugin_files;
+mod requests;
+mod state;
+mod status;
+mod switchover;
+mod upstream;
+
+pub use client::{PortCheckError, PrimaryClient};
+pub use notice::{FenceError, HistoryResponse, PromotionAck, PromotionNotice};
+pub use plugin_files::{FileReport, FileReports};
+pub use requests::{MemberRequest, MemberResponse};
+pub use state::{Candidacy, CandidacyResponse, LastRecord, PrimaryClaim, SiteState};
+pub use status::{MemberState, MemberStatus};
+pub use switchover::{Handoff, SwitchoverReport, SwitchoverRequest};
+pub use upstream::{
+    BootstrapPackage, FORWARDED_HEADER, ForwardError, PeerNodeService, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,
+    RawRequest, RawResponse, RequestServer, SecondaryService, Upstream,
+};

@@ -1,0 +1,66 @@
+//! Requests between members. They travel with the exchange of states (`discovery`); an earlier version ignores them, and sends no response.
+
+use serde::{Deserialize, Serialize};
+
+use super::plugin_files::FileReports;
+use super::state::SiteState;
+use super::status::MemberStatus;
+use super::switchover::{Handoff, SwitchoverReport, SwitchoverRequest};
+use crate::replication::record::{LogTip, Member};
+use coffer_plugin::PluginFile;
+
+/// A request of another member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MemberRequest {
+    /// Requests the member's status.
+    Status,
+    /// Passes an operator's call on to the primary.
+    Switchover(SwitchoverRequest),
+    /// Makes the target of a switchover the primary.
+    Handoff(Handoff),
+    /// Requests the end of the member's log, before a promotion.
+    Tip {
+        /// A generation that the member must accept first.
+        fence: Option<u64>,
+    },
+    /// Checks that the member would enforce `sys/replication/config`.
+    CheckSupport,
+    /// Requests the member and its DR secondaries, as voters of the failover group.
+    Clusters,
+    /// Requests which of the member's nodes have these binaries.
+    CheckPlugins(Vec<PluginFile>),
+}
+
+/// The response to a [`MemberRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MemberResponse {
+    /// The member's status.
+    Status(MemberStatus),
+    /// The result of the switchover.
+    Switchover(SwitchoverReport),
+    /// The end of the member's log.
+    Tip(LogTip),
+    /// The member and its DR secondaries, with their ids.
+    Clusters(Vec<(String, Member)>),
+    /// The binaries of the member's nodes.
+    Plugins(FileReports),
+    /// The request has succeeded.
+    Accepted,
+    /// The request is invalid, with the reason.
+    Invalid(String),
+    /// The request has failed, with the reason.
+    Unavailable(String),
+}
+
+impl SiteState {
+    /// The reason why the member has not carried out a request.
+    pub(crate) fn rejection(&self) -> String {
+        match self.response.as_deref() {
+            Some(MemberResponse::Invalid(reason) | MemberResponse::Unavailable(reason)) => reason.clone(),
+            Some(_) => "its role has changed since".to_owned(),
+            None => "its active node runs an earlier version".to_owned(),
+        }
+    }
+}
