@@ -8,6 +8,7 @@
 //! | [`crypto`], [`state_machine`], [`telemetry`] | cryptography; effects of log entries; logs and metrics |
 //! | [`template`] | the engine for `{{ }}` templates |
 //! | [`snapshot`], [`migrate`], [`config_file`] | snapshot files; backups of Vault and OpenBao; configuration files |
+//! | [`sites`] | the rules between sites: roles, promotions, confirmations |
 //! | [`storage`] | rows: scopes, read views, atomic commit |
 //! | [`barrier`] | encryption of all stored values |
 //! | [`sdk`], [`raft`], [`failover`] | the interface of engines; consensus among nodes; consensus among sites |
@@ -36,6 +37,7 @@ pub use coffer_pool as pool;
 pub use coffer_raft as raft;
 pub use coffer_replication as replication;
 pub use coffer_sdk as sdk;
+pub use coffer_sites as sites;
 pub use coffer_snapshot as snapshot;
 pub use coffer_state_machine as state_machine;
 pub use coffer_storage as storage;

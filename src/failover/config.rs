@@ -7,11 +7,10 @@ use std::time::Duration;
 use openraft::SnapshotPolicy;
 use serde::{Deserialize, Serialize};
 
+use coffer_sites::VoterId;
+
 /// Number of entries between two snapshots, and of those retained behind one.
 pub(crate) const LOG_ENTRIES: u64 = 16;
-
-/// The id of a cluster or a witness.
-pub type VoterId = String;
 
 /// Voters by their ids.
 pub type Voters = BTreeMap<VoterId, Voter>;

@@ -1,7 +1,7 @@
 //! The failover group: a second Raft group, whose voters are clusters and witnesses. It replicates one small value, [`GroupState`], which
 //! names the primary and the candidates that may succeed it.
 //!
-//! `state` has the rules, `detector` the timing, and `group` runs a voter. Safety depends on `state` alone. Not here: promotions
+//! `detector` has the timing, and `group` runs a voter. Safety depends only on the rules of `coffer_sites`. Not here: promotions
 //! (`core::replication::auto_failover`), gRPC (`cluster`).
 
 mod config;
@@ -9,21 +9,21 @@ mod detector;
 mod group;
 mod message;
 mod network;
-mod state;
 mod store;
 #[cfg(test)]
 mod tests;
 mod witness;
 
-pub use config::{GroupConfig, Voter, VoterId, Voters};
+pub use config::{GroupConfig, Voter, Voters};
 pub use detector::{Preference, SiteReport};
 pub use group::{Group, Host};
 pub use message::{Envelope, Response, VoterClient, VoterService};
-pub use state::{Candidates, Election, GroupState, Rank, SecondaryKind};
 pub use store::StoredGroup;
 pub use witness::{JoinToken, Witness, WitnessDisk, WitnessRecord, configure_witness};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use coffer_sites::{GroupState, Rank, SecondaryKind, VoterId};
 
 openraft::declare_raft_types!(
     /// An entry is a compare-and-swap of the state. The response reports whether it was applied.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::audit::AuditProbe;
 use crate::{RowFilter, Shipment};
 use coffer_state_machine::Command;
-use coffer_types::{Position, RowKey, WalIndex};
+use coffer_types::{Generation, Position, RowKey, WalIndex};
 
 /// The stored configuration of one type of replication.
 #[async_trait]
@@ -29,6 +29,8 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// # Errors
     /// With a text for the log.
     async fn register(&self, id: &str, report: Bytes) -> Result<(), String>;
+    /// Of a primary: a secondary has accepted the later `generation`. After a failure, its next greeting repeats the call.
+    async fn observe_generation(&self, generation: Generation);
     /// Of a primary: selects the rows of the secondary `id`; `None` if it gets all shared rows.
     ///
     /// # Errors

@@ -39,7 +39,6 @@ mod primary;
 mod rows;
 mod secondary;
 mod status;
-mod transition;
 
 #[cfg(test)]
 mod model;
@@ -64,11 +63,11 @@ pub use primary::filter::RowFilter;
 pub use primary::hold::Shipment;
 pub use primary::retention::RetentionPolicy;
 pub use status::{Acknowledgement, SecondaryLink};
-pub use transition::{RoleEvent, RoleRejection, RoleWarning, SyncStatus, Transition, transition};
 
 use audit::AuditTrialBroadcast;
 use coffer_pool::run_blocking;
 use coffer_raft as raft;
+use coffer_sites::SyncStatus;
 use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, SyncState, WalLog};
 use coffer_storage::StateStore;
 use coffer_types::url_of;

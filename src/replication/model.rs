@@ -19,7 +19,7 @@ use line::ModelLink;
 use super::link::{FromPrimary, FromSecondary};
 use super::primary::shipper::{ShipEvent, Shipper};
 use super::secondary::applier::{Applier, ApplyEvent, Phase};
-use crate::{RoleEvent, SyncStatus, transition};
+use coffer_sites::{RoleEvent, transition};
 use coffer_state_machine::{
     ApplyOutcome, Batch, Command, DrCommand, Op, PageId, PageSum, PrimaryState, ReplicationRole, StateOverlay, SyncState, WalLog,
 };
@@ -239,8 +239,8 @@ impl World {
 
     /// Changes the role as the product would, if it would.
     fn change_role(&mut self, at: usize, event: &RoleEvent) {
-        if let Ok(next) = transition(&self.sides[at].role(), &SyncStatus::default(), event) {
-            self.set_role(at, next.role);
+        if let Ok(next) = transition(&self.sides[at].role(), event) {
+            self.set_role(at, next);
         }
     }
 
@@ -360,7 +360,7 @@ impl World {
                 self.left.promotions -= 1;
                 self.sides[at].replaced = self.sides[at].follows && self.fences();
                 (self.sides[at].follows, self.sides[at].admits) = (false, false);
-                self.change_role(at, &RoleEvent::RequestPromotion { force: true });
+                self.change_role(at, &RoleEvent::BeginGeneration(Generation(0)));
             }
             ModelEvent::Follow(at) => {
                 self.sides.iter_mut().for_each(ModelCluster::cut);

@@ -13,7 +13,7 @@ use super::audit::AuditReport;
 use super::freshness::LagTracker;
 use super::primary::session::HEARTBEAT;
 use super::secondary::applier::Phase;
-use crate::SyncStatus;
+use coffer_sites::SyncStatus;
 use coffer_types::{Generation, Position, Timestamp, WalIndex};
 
 /// Silence after which a heartbeat is missing, so the copy may lack newer writes. Half a second longer than the interval, to tolerate
@@ -258,9 +258,7 @@ impl Status {
             is_connected: primary.is_heard_within(QUIET_MS, now),
             is_primary_inactive: primary.is_demoted,
             is_comparing: *connection == ChannelState::Ready && matches!(phase, Phase::Comparing | Phase::Fetching(_)),
-            is_cut_off: false,
             is_filtered: false,
-            is_lossless: false,
             records_behind: primary.freshness.records_behind(),
             behind_ms: primary.lag_ms(now),
             generation: primary.generation,

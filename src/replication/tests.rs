@@ -90,6 +90,7 @@ struct TestRecord {
     learned_filter: Mutex<Bytes>,
     /// Number of comparisons with the primary.
     comparisons: AtomicUsize,
+    observed_generation: tokio::sync::watch::Sender<Generation>,
 }
 
 #[async_trait]
@@ -109,6 +110,9 @@ impl ControlPlane for TestRecord {
     async fn register(&self, _: &str, report: Bytes) -> Result<(), String> {
         assert_eq!(report, b"report"[..]);
         Ok(())
+    }
+    async fn observe_generation(&self, generation: Generation) {
+        self.observed_generation.send_replace(generation);
     }
     fn filter(&self, _: &str) -> Result<Option<Arc<dyn RowFilter>>, String> {
         Ok(self.filter.lock().unwrap().map(filtered::filter_without))
@@ -357,19 +361,15 @@ async fn a_demoted_cluster_ships_remaining_records_until_it_follows_another_one(
 }
 
 #[tokio::test]
-async fn a_primary_is_fenced_by_a_later_generation() {
+async fn a_primary_reports_the_later_generation_of_a_greeting() {
     let (stale, newer) = pair();
     newer.becomes(&stale).await;
     newer.handle.stop().await;
     newer.set_role(secondary_role(5, false));
     newer.start();
-    let mut roles = stale.feed.roles();
-    let fenced =
-        roles.wait_for(|_| matches!(stale.store.role(), ReplicationRole::Primary { state: PrimaryState::Fenced(Generation(5)), .. }));
-    tokio::time::timeout(Duration::from_secs(10), fenced).await.unwrap().unwrap();
-    let op = Op::Put { key: RowKey::shared("m"), value: Vec::new().into() };
-    let refused = stale.propose(&Command::Write(Batch { ops: vec![op], ..Batch::default() }));
-    assert_eq!(refused, ApplyOutcome::Refused(coffer_state_machine::RejectReason::Fenced(Generation(5))));
+    let mut observed = stale.record.observed_generation.subscribe();
+    let reported = observed.wait_for(|generation| *generation == Generation(5));
+    tokio::time::timeout(Duration::from_secs(10), reported).await.unwrap().unwrap();
 }
 
 #[tokio::test]

@@ -1,11 +1,11 @@
-//! The role of this cluster in one type of replication. `replication::transition` changes it, and [`Capabilities`] tells what it allows.
+//! The role of this cluster in one type of replication. `sites::transition` changes it, and [`Capabilities`] tells what it allows.
 //!
 //! [`Capabilities`]: super::Capabilities
 
 use coffer_types::{Generation, Scope, SetId};
 
 /// Role in performance or DR replication. Replicated state, changed only by a log entry.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub enum ReplicationRole {
     /// Replication is disabled.
     #[default]
@@ -31,7 +31,7 @@ pub enum ReplicationRole {
 }
 
 /// State of a primary.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum PrimaryState {
     /// Accepts writes.
     Active,
@@ -42,7 +42,7 @@ pub enum PrimaryState {
 }
 
 /// State of a secondary's copy.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum SyncState {
     /// The initial sync has not finished.
     Initial,

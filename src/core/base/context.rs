@@ -1,6 +1,7 @@
 //! Node context, shared by all parts of the core: store, log, clock, entropy, row locks, and the keys while unsealed.
 
 mod commit;
+mod permits;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,6 +24,7 @@ use coffer_raft as raft;
 use coffer_raft::CommitError;
 use coffer_sdk::EngineError;
 use coffer_sdk::external::Connector;
+use coffer_sites::Refusal;
 use coffer_state_machine::{RejectReason, WalLog};
 use coffer_storage::StateStore;
 use coffer_types::limits::FAILOVER_WAIT_MAX;
@@ -30,11 +32,6 @@ use coffer_types::{Clock, Scope, Secret, Timestamp};
 
 /// Longest rest of a pause that a write waits for. Clients time out after a minute.
 const PAUSE_WAIT_MAX: Duration = Duration::from_secs(30);
-
-const NOT_YET: &str = "this primary has returned from an outage and is checking whether another cluster was promoted. Try again in a \
-                       moment. sys/replication/status names the clusters that have not responded";
-
-const REPLACED: &str = "this cluster was replaced or demoted, so it changes nothing in external systems";
 
 /// This node is sealed: it has no keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -256,39 +253,8 @@ impl NodeContext {
         let go_on = paused.wait_for(|paused| !must_wait(*paused));
         match tokio::time::timeout(limit, go_on).await {
             Ok(_) => Ok(()),
-            Err(_) => Err(EngineError::Unavailable(NOT_YET.to_owned())),
+            Err(_) => Err(EngineError::Unavailable(Refusal::Returning.to_string())),
         }
-    }
-
-    /// Reports whether this cluster may revoke its leases now, without waiting.
-    pub fn may_revoke_leases(&self) -> bool {
-        let may_be_replaced = self.gate().is_some_and(|gate| gate.may_be_replaced(Scope::Local));
-        self.store.capabilities().external_changes && !self.paused.borrow().has(Scope::Local) && !may_be_replaced
-    }
-
-    /// Checks that this cluster may change an external system for rows of `scope`. After an outage, waits until it knows that it was not
-    /// replaced.
-    ///
-    /// # Errors
-    /// If another cluster may be responsible for that system.
-    pub async fn permit_external_change(&self, scope: Scope) -> Result<(), EngineError> {
-        self.until_resumed(|paused| paused.has(scope)).await?;
-        if self.may_change_externally(scope) { Ok(()) } else { Err(EngineError::Unavailable(REPLACED.to_owned())) }
-    }
-
-    /// Checks that this cluster may revoke or renew the external credential of a lease, which a successor may have renewed.
-    ///
-    /// # Errors
-    /// If another cluster may own the lease.
-    pub async fn permit_lease_change(&self) -> Result<(), EngineError> {
-        self.permit_external_change(Scope::Local).await?;
-        let Some(gate) = self.gate() else { return Ok(()) };
-        gate.confirm_ownership(Scope::Local).await
-    }
-
-    pub(crate) fn may_change_externally(&self, scope: Scope) -> bool {
-        let may = self.store.capabilities();
-        if scope == Scope::Shared { may.shared_external_changes } else { may.external_changes }
     }
 
     /// Connects the gate of synchronous replication, once.
@@ -298,11 +264,6 @@ impl NodeContext {
 
     pub(crate) fn gate(&self) -> Option<Arc<dyn DurabilityGate>> {
         self.gate.get()?.upgrade()
-    }
-
-    /// Reports whether background writes of `scope` should be postponed: no secondary would confirm them, so their rows could not be read.
-    pub fn lacks_in_sync_secondary(&self, scope: Scope) -> bool {
-        self.gate().is_some_and(|gate| gate.is_refusing(scope))
     }
 
     /// Waits until secondaries have a stored external task.

@@ -1,41 +1,12 @@
-//! Durability across sites: the levels, and the gate that writes pass. Not here: the implementation (`replication::sync`).
-
-use std::fmt;
-use std::str::FromStr;
+//! Durability across sites: the gate that writes pass. Not here: the implementation (`replication::gate`).
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use serde::{Deserialize, Serialize};
+
+pub use coffer_sites::Durability;
 
 use coffer_sdk::EngineError;
 use coffer_types::{MountId, Scope};
-
-/// Durability level of a write, ordered from weakest to strongest.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Durability {
-    /// Once this cluster has committed it.
-    #[default]
-    Async,
-    /// Once a secondary has committed it too. Without a secondary in sync, with a warning.
-    Sync,
-    /// Once a secondary has committed it too. Without a secondary in sync, the write is refused.
-    SyncStrict,
-}
-
-impl fmt::Display for Durability {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
-    }
-}
-
-impl FromStr for Durability {
-    type Err = EngineError;
-
-    fn from_str(text: &str) -> Result<Self, EngineError> {
-        serde_json::from_value(text.into()).map_err(|_| EngineError::invalid("durability must be async, sync or sync-strict"))
-    }
-}
 
 /// Decides whether writes and external tasks may proceed, from the acknowledgements of secondaries.
 #[async_trait]
@@ -59,7 +30,7 @@ pub trait DurabilityGate: Send + Sync + 'static {
     async fn confirm_ownership(&self, scope: Scope) -> Result<(), EngineError>;
 
     /// Reports whether an automatic failover may have done so, because this primary has no lease.
-    fn may_be_replaced(&self, scope: Scope) -> bool;
+    fn lacks_lease(&self, scope: Scope) -> bool;
 
     /// Waits briefly until a secondary has all committed rows of `scope`, at any level. True if none has followed this primary.
     async fn is_replicated(&self, scope: Scope) -> bool;
@@ -70,6 +41,6 @@ pub trait DurabilityGate: Send + Sync + 'static {
     /// Those of `write`, and at [`Durability::SyncStrict`] if no secondary has confirmed it.
     async fn write_confirmed(&self, mount: &MountId, write: BoxFuture<'_, Result<(), EngineError>>) -> Result<(), EngineError>;
 
-    /// Reports whether the set's level refuses writes of `scope` now.
-    fn is_refusing(&self, scope: Scope) -> bool;
+    /// Reports whether the set's level is `sync-strict`, and no secondary would confirm a write of `scope`.
+    fn lacks_confirmation(&self, scope: Scope) -> bool;
 }

@@ -13,6 +13,7 @@ use super::{MountTable, MountedEngine};
 use crate::access::lease::LeaseManager;
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, WriteError};
 use coffer_sdk::{MountClass, PeriodicContext};
+use coffer_sites::Action;
 use coffer_types::{MountId, Scope};
 
 /// Interval of the scheduler: no engine has a shorter one.
@@ -101,7 +102,8 @@ async fn work(context: &NodeContext, leases: &LeaseManager, mounted: &MountedEng
     let (mount, now) = (&mounted.mount, context.now());
     loop {
         let is_copy = mount.scope == Scope::Shared && !context.store.capabilities().may_write(Scope::Shared);
-        if is_copy && kind.local.is_empty() || context.lacks_in_sync_secondary(mount.scope) {
+        let has_own_rows = !is_copy || !kind.local.is_empty();
+        if !has_own_rows || context.permits(Action::RunPeriodic, mount.scope).is_err() {
             return Ok(());
         }
         let due = PeriodicContext { mount, now, is_copy };

@@ -16,6 +16,7 @@ use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, Wr
 use coffer_barrier::Txn;
 use coffer_sdk::root_rotation::{Progress, advance, due_paths, record_failure};
 use coffer_sdk::{EngineError, Storage};
+use coffer_sites::Action;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 use coffer_types::{Scope, Timestamp};
 
@@ -58,11 +59,11 @@ impl ActiveNodeService for RootRotationScheduler {
 }
 
 fn is_responsible(context: &NodeContext, scope: Scope) -> bool {
-    context.may_change_externally(scope) && context.store.capabilities().may_write(scope)
+    !context.permits(Action::Rotate, scope).is_err_and(|refusal| refusal.is_of_role())
 }
 
 fn may_rotate(context: &NodeContext, scope: Scope) -> bool {
-    is_responsible(context, scope) && !context.is_held().unwrap_or(true) && !context.lacks_in_sync_secondary(scope)
+    context.permits(Action::Rotate, scope).is_ok()
 }
 
 fn storage_of<'t>(mounted: &'t MountedEngine, txn: &'t mut Txn) -> Storage<'t> {

@@ -117,6 +117,12 @@ impl Group {
         lock(&self.detector).response_of(id).is_some()
     }
 
+    /// Reports whether `id` is a voter, and has not responded recently.
+    pub fn misses(&self, id: &str) -> bool {
+        let detector = lock(&self.detector);
+        detector.voters.contains(id) && detector.response_of(id).is_none()
+    }
+
     /// Reports whether a majority has responded recently.
     pub fn has_quorum(&self) -> bool {
         lock(&self.detector).has_quorum()

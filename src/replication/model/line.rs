@@ -7,13 +7,13 @@ use bytes::Bytes;
 
 use super::filters::{self, filtered};
 use super::{ModelCluster, World};
-use crate::RoleEvent;
 use crate::link::{FromPrimary, FromSecondary};
 use crate::primary::filter::{self, RowFilter};
 use crate::primary::records;
 use crate::primary::shipper::{ShipAction, ShipEvent, Shipper};
 use crate::rows::{copied_rows, rows_to_copy, state_of};
 use crate::secondary::applier::{Applier, ApplyAction, ApplyEvent};
+use coffer_sites::RoleEvent;
 use coffer_state_machine::{Command, WalLog};
 use coffer_storage::{MemStore, ReadView, StateStore};
 use coffer_types::{Scope, Timestamp};

@@ -4,7 +4,7 @@
 //! point.
 
 use super::{ModelBudget, ModelEvent, Play, World, explore};
-use crate::RoleEvent;
+use coffer_sites::RoleEvent;
 use coffer_state_machine::WalLog;
 use coffer_types::Generation;
 

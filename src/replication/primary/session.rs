@@ -22,10 +22,10 @@ use crate::audit::{AuditReport, AuditTrial, AuditTrialRequest, PendingAuditTrial
 use crate::link::{Duplex, FilteredRecords, FromPrimary, FromSecondary};
 use crate::metrics;
 use crate::page_hashes::{Differences, PageHashes};
-use crate::{Acknowledgement, ActiveServices, RoleEvent, Shared, StreamDeps, SyncStatus, rows, transition};
+use crate::{Acknowledgement, ActiveServices, Shared, StreamDeps, rows};
 use coffer_chaos::failpoint;
 use coffer_pool::run_blocking;
-use coffer_state_machine::{Batch, Command, DrCommand, PageId, PageSum, Precondition, ReplicationRole, WalLog};
+use coffer_state_machine::{PageId, PageSum, WalLog};
 use coffer_storage::{ReadView, StorageError};
 use coffer_types::limits::FRAME_BYTES_MAX;
 use coffer_types::{Generation, Position, Scope, Timestamp, WalIndex};
@@ -115,7 +115,7 @@ impl<'s> Session<'s> {
         let (id, mut last_message_at) = (self.id.clone(), Instant::now());
         loop {
             if let Some(by) = self.fence.take() {
-                self.be_fenced(by).await;
+                self.services.control.observe_generation(by).await;
             }
             if let Some(why) = self.closing.take() {
                 // Send the remaining messages if the link accepts them immediately.
@@ -483,25 +483,6 @@ impl<'s> Session<'s> {
         if last >= self.shared.feed.position().borrow().wal {
             let now = self.parts().clock.now();
             self.shared.status.of_secondary(&self.id, |peer| peer.freshness.mark(now, last));
-        }
-    }
-
-    /// Fences this primary: another cluster was promoted, so this one accepts no more shared writes.
-    async fn be_fenced(&self, by: Generation) {
-        let reader = self.parts().store.reader();
-        let role = reader.role_in(self.parts().log);
-        let next = transition(&role, &SyncStatus::default(), &RoleEvent::PromotedElsewhere(by));
-        let Some(replaced) = next.ok().map(|next| next.role).filter(ReplicationRole::is_primary) else { return };
-        tracing::error!(generation = %role.generation(), %by, "another cluster was promoted, this primary rejects shared writes");
-        let key = self.parts().role_key.clone();
-        let Ok(since) = reader.get(&key).map(|stored| stored.map(|stored| stored.revision)) else { return };
-        let batch = Batch { preconditions: vec![Precondition::Unchanged { key, since }], at: self.parts().clock.now(), ..Batch::default() };
-        let fence = match self.parts().log {
-            WalLog::Performance => Command::SetRole { role: replaced, batch },
-            WalLog::Dr => Command::Dr(DrCommand::SetRole { role: replaced, performance: None, batch }),
-        };
-        if let Err(error) = self.parts().raft.propose(&fence).await {
-            tracing::warn!(%error, "failed to fence this primary, retrying with the next greeting");
         }
     }
 }

@@ -16,6 +16,7 @@ use crate::access::lockout;
 use crate::base::{ActiveNodeService, StartError, keys};
 use coffer_barrier::BarrierError;
 use coffer_sdk::EngineError;
+use coffer_sites::Action;
 use coffer_types::{Scope, Timestamp};
 
 /// Number of queue entries that are read at once.
@@ -115,7 +116,7 @@ impl LeaseManager {
     /// # Errors
     /// If this node can't read or write now.
     pub(crate) async fn run_once(self: &Arc<Self>) -> Result<Duration, EngineError> {
-        if !self.ctx.may_revoke_leases() {
+        if self.ctx.permits(Action::ExpireLeases, Scope::Local).is_err() {
             return Ok(PAUSE_MAX);
         }
         let now = self.ctx.now();

@@ -16,6 +16,7 @@ use coffer_barrier::Txn;
 use coffer_plugin::wire::pb;
 use coffer_plugin::{Epoch, MountServices, MountSetup, READ_ONLY};
 use coffer_sdk::{EngineError, Mount, MountClass, Page};
+use coffer_sites::Action;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 use coffer_types::{KeyPrefix, MountId, NamespaceId, RowKey, Scope, Secret, Term};
 
@@ -120,10 +121,7 @@ impl MountServices for CoreServices {
 
     async fn may_run_periodic(&self) -> bool {
         let scope = self.mount().scope;
-        self.context.permit_external_change(scope).await.is_ok()
-            && self.context.is_held().is_ok_and(|is_held| !is_held)
-            && !self.context.lacks_in_sync_secondary(scope)
-            && self.context.raft.read_barrier().await.is_ok()
+        self.context.permits(Action::RunPluginPeriodic, scope).is_ok() && self.context.raft.read_barrier().await.is_ok()
     }
 
     fn get(&self, scope: Scope, key: &str) -> Result<Option<Secret<Vec<u8>>>, EngineError> {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
-use crate::base::Durability;
 use crate::replication::auto_failover::VOTERS_MIN;
 use crate::replication::record::{FailoverSettings, ReplicationConfig, complete_members, members, own_identity};
 use crate::replication::site::cannot;
@@ -14,6 +13,7 @@ use crate::replication::{Replication, dry_run};
 use coffer_crypto::entropy::random_uuid;
 use coffer_failover::{Group, GroupConfig, JoinToken};
 use coffer_sdk::{Call, EngineError};
+use coffer_sites::Durability;
 use coffer_types::{go_duration, object};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);

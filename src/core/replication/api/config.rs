@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use crate::base::{Durability, keys};
+use crate::base::{DurabilityGate, keys};
 use crate::mounts::Router;
 use crate::replication::record::{ReplicationConfig, is_replicated};
 use crate::replication::site::cannot;
@@ -12,6 +12,7 @@ use crate::replication::{Replication, dry_run};
 use coffer_barrier::Txn;
 use coffer_raft::REPLICATION_CONFIG;
 use coffer_sdk::{Call, EngineError, Reply, reject_unknown_fields};
+use coffer_sites::Durability;
 use coffer_state_machine::WalLog;
 use coffer_types::{Scope, object};
 
@@ -74,13 +75,13 @@ impl Replication {
 
     fn updated_config(&self, call: &Call<'_>, mut config: ReplicationConfig) -> Result<ReplicationConfig, EngineError> {
         if let Some(level) = call.data().text("durability")? {
-            config.durability = level.parse()?;
+            config.durability = level.parse().map_err(cannot)?;
         }
         if let Some(levels) = call.data().text_map("mount_durability")? {
             if levels.len() > MOUNTS_MAX {
                 return Err(cannot(&format!("mount_durability names {} mounts, the limit is {MOUNTS_MAX}", levels.len())));
             }
-            let parse = |(path, level): (&String, &String)| Ok((self.mount_id(path)?, level.parse()?));
+            let parse = |(path, level): (&String, &String)| Ok((self.mount_id(path)?, level.parse().map_err(cannot)?));
             config.mount_durability = levels.iter().map(parse).collect::<Result<_, EngineError>>()?;
         }
         if let Some(limit) = call.data().ttl("max_staleness")? {
@@ -125,15 +126,15 @@ impl Replication {
     /// Checks that secondaries confirm writes now. Returns warnings.
     fn check_secondaries(&self, config: &ReplicationConfig) -> Result<Vec<String>, EngineError> {
         let policy = self.gate.policy();
-        if !policy.has_voters(Scope::Shared) {
+        if !policy.can_confirm(Scope::Shared) {
             return Err(cannot(NO_SECONDARY));
         }
-        let mut warnings = Vec::from_iter((!policy.has_voters(Scope::Local)).then(|| NO_DR.to_owned()));
-        for log in WalLog::ALL.into_iter().filter(|log| !policy.log(*log).voters.is_empty()) {
+        let mut warnings = Vec::from_iter((!policy.can_confirm(Scope::Local)).then(|| NO_DR.to_owned()));
+        for log in WalLog::ALL.into_iter().filter(|log| !policy.log(*log).in_sync_members.is_empty()) {
             if !self.gate.progress(log).is_in_sync() {
                 return Err(EngineError::Unavailable(format!("no {} secondary is in sync: wait until one streams", log.name())));
             }
-            if config.is_strict() && policy.log(log).voters.len() == 1 {
+            if config.is_strict() && policy.log(log).in_sync_members.len() == 1 {
                 warnings.push(format!("Only one {} {SINGLE_SECONDARY}", log.name()));
                 warnings.extend(config.failover.group.as_ref().map(|_| PREFER_SYNC.to_owned()));
             }

@@ -1,13 +1,12 @@
 //! Operators' calls that change the role of a primary: enable, demote, disable.
 
-use crate::base::Durability;
 use crate::replication::divergence::{OwnWrites, own_writes};
 use crate::replication::site::configured_addrs;
 use crate::replication::{Replication, dry_run};
 use coffer_crypto::entropy::random_uuid;
 use coffer_raft::DR_REPLICATION;
-use coffer_replication::{RoleEvent, SyncStatus};
 use coffer_sdk::{Call, EngineError, Reply};
+use coffer_sites::{Durability, RoleEvent};
 use coffer_types::SetId;
 
 const ENABLED: &str = "This cluster is being enabled as a primary for replication. Vault will be unavailable for a brief period and \
@@ -24,7 +23,7 @@ const SERVES_NO_CLIENTS: &str = "This cluster serves no clients until it is prom
 impl Replication {
     pub(crate) async fn enable_primary(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         let set = SetId::new(random_uuid(self.ctx.entropy.as_ref()));
-        self.controller.plan(&RoleEvent::EnablePrimary(set.clone()), &SyncStatus::default())?;
+        self.controller.check_event(&RoleEvent::EnablePrimary(set.clone()))?;
         let primary_cluster_addr = configured_addrs(call)?;
         let reply = self.site.warn_of_single_address(Reply::empty().warn(ENABLED), &primary_cluster_addr);
         if dry_run::is_requested(call)? {
@@ -38,7 +37,7 @@ impl Replication {
     }
 
     pub(crate) async fn demote(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        self.controller.plan(&RoleEvent::BeginDemotion, &SyncStatus::default())?;
+        self.controller.check_event(&RoleEvent::BeginDemotion)?;
         let own_writes = self.reconciler.writes_only_here();
         if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(self.demotion_reply(own_writes)));
@@ -68,7 +67,7 @@ impl Replication {
     }
 
     pub(crate) async fn disable_primary(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        self.controller.plan(&RoleEvent::DisablePrimary, &SyncStatus::default())?;
+        self.controller.check_event(&RoleEvent::DisablePrimary)?;
         self.check_auto_failover_is_off()?;
         let mut reply = Reply::empty().warn(DISABLED);
         if self.gate.policy().config.durability > Durability::Async {

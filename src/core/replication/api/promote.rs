@@ -1,17 +1,15 @@
 //! `secondary/promote`, and its warnings.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::replication::controller::INTERRUPTED_REPAIR;
-use crate::replication::peers::Survey;
+use crate::replication::controller::{Cause, INTERRUPTED_REPAIR, PromotionOutcome};
+use crate::replication::peers::Backlog;
 use crate::replication::record::members;
 use crate::replication::site::configured_addrs;
 use crate::replication::{Replication, dry_run};
-use coffer_barrier::Txn;
-use coffer_replication::{RoleEvent, RoleWarning, SyncStatus};
 use coffer_sdk::{Call, EngineError, Reply};
-use coffer_types::{Generation, go_duration};
+use coffer_sites::{PromotionWarning, SyncStatus};
+use coffer_types::go_duration;
 
 const PROMOTED: &str = "This cluster is being promoted to a replication primary. Vault will be unavailable for a brief period and \
                         will resume service shortly.";
@@ -23,77 +21,38 @@ const NOT_NOTIFIED: &str = "Could not notify the old primary. If it is running, 
                             This cluster keeps trying: see replaced_primaries in the status.";
 
 impl Replication {
-    /// Makes this secondary the primary. A DR secondary also takes over the role in performance replication.
     pub(crate) async fn promote(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         let own_addrs = configured_addrs(call)?;
-        let force = call.data().flag("force")?.unwrap_or(false);
-        if self.gate.policy().config.is_strict() && !force {
-            return self.promote_without_loss(&own_addrs, dry_run::is_requested(call)?).await;
-        }
-        let request = RoleEvent::RequestPromotion { force };
-        self.controller.plan(&request, &self.streams.sync_status())?;
-        let survey = self.peers.survey().await?;
-        let status = SyncStatus { is_cut_off: survey.witness.is_some(), ..self.streams.sync_status() };
-        let planned = self.controller.plan(&request, &status)?;
+        let cause = Cause::Operator { force: call.data().flag("force")?.unwrap_or(false) };
+        // The promotion deletes the stored filter.
+        let filter_warning = self.site.filter_warning();
         if dry_run::is_requested(call)? {
-            return self
-                .warn_of_missing_resources(dry_run::instead_of(self.promotion_reply(&planned.warnings, &status, &survey, &own_addrs)))
-                .await;
-        }
-
-        self.controller.catch_up(&survey).await?;
-        let status = self.streams.sync_status();
-        let generation = self.controller.plan(&request, &status)?.role.generation().max(Generation(survey.generation.0.saturating_add(1)));
-        let announcement = self.controller.announce_promotion(generation, status.is_connected).await;
-        // The old primary may be fenced now, so the promotion must not be rejected any more.
-        let status = self.streams.sync_status();
-        let mut warnings = self.controller.plan(&RoleEvent::RequestPromotion { force: true }, &status)?.warnings;
-        warnings.retain(|warning| *warning != RoleWarning::MayLoseWrites || !announcement.has_all_records);
-        let reply = self.promotion_reply(&warnings, &status, &survey, &own_addrs);
-
-        self.controller
-            .become_primary(&RoleEvent::BeginGeneration(announcement.generation), &status, &own_addrs, |txn| {
-                self.controller.record_manual_promotion(txn, true)
-            })
-            .await?;
-        Ok(if announcement.may_be_running { reply.warn(NOT_NOTIFIED) } else { reply })
-    }
-
-    /// The promotion at `sync-strict`. The in-sync list decides instead of the replication lag: see `sync::promotion`.
-    async fn promote_without_loss(&self, own_addrs: &str, is_dry_run: bool) -> Result<Reply, EngineError> {
-        let status = SyncStatus { is_lossless: true, ..self.streams.sync_status() };
-        self.controller.plan(&RoleEvent::RequestPromotion { force: false }, &status)?;
-        let quorum = self.controller.survey_quorum(is_dry_run, &BTreeSet::new()).await?;
-        let reply = self.promotion_reply(&[], &status, &Survey::default(), own_addrs).warn(LOSSLESS);
-        if is_dry_run {
+            let outcome = self.controller.preview_promotion(cause).await?;
+            let reply = self.promotion_reply(&outcome, &own_addrs, &filter_warning);
             return self.warn_of_missing_resources(dry_run::instead_of(reply)).await;
         }
-        let quorum = self.controller.fence_quorum(quorum).await?;
-        let check = |txn: &mut Txn| {
-            self.controller.check_fenced_quorum(txn, &quorum).and_then(|()| self.controller.record_manual_promotion(txn, true))
-        };
-        self.controller.become_primary(&RoleEvent::AcceptHandoff(quorum.generation), &status, own_addrs, check).await?;
-        Ok(reply)
+        let outcome = self.controller.promote(cause, &own_addrs).await?;
+        Ok(self.promotion_reply(&outcome, &own_addrs, &filter_warning))
     }
 
-    fn promotion_reply(&self, warnings: &[RoleWarning], status: &SyncStatus, survey: &Survey, own_addrs: &str) -> Reply {
-        let mut reply = self.site.warn_of_single_address(Reply::empty().warn(PROMOTED).warn(self.followers_warning(status)), own_addrs);
-        if let Some(addr) = survey.other_primary_addr() {
-            reply = reply.warn(format!("Another cluster is the primary already: {addr}. This promotion replaces it."));
+    fn promotion_reply(&self, outcome: &PromotionOutcome, own_addrs: &str, filter_warning: &str) -> Reply {
+        let reply = Reply::empty().warn(PROMOTED).warn(self.followers_warning(&outcome.status));
+        let mut reply = self.site.warn_of_single_address(reply, own_addrs);
+        if outcome.mandate.is_lossless() {
+            return reply.warn(LOSSLESS);
         }
-        if let Some(source) = &survey.most_advanced {
-            let (id, records) = (&source.id, source.records_ahead);
-            reply =
-                reply.warn(format!("The member {id:?} has records that this cluster lacks ({records}). The promotion fetches them first."));
-        }
-        if let Some(id) = &survey.witness {
+        reply.warnings.extend(outcome.surveyed.backlogs.iter().filter_map(backlog_warning));
+        if let Some(id) = &outcome.surveyed.survey.reached_by {
             reply = reply.warn(format!("The old primary is running: the member {id:?} reaches it."));
         }
-        warnings.iter().fold(reply, |reply, warning| match warning {
-            RoleWarning::InterruptedRepair => reply.warn(INTERRUPTED_REPAIR),
-            RoleWarning::Filtered => reply.warn(self.site.filter_warning()),
-            RoleWarning::MayLoseWrites => reply.warn(self.loss_warning(status)),
-        })
+        for warning in &outcome.warnings {
+            reply = match warning {
+                PromotionWarning::InterruptedRepair => reply.warn(INTERRUPTED_REPAIR),
+                PromotionWarning::Filtered => reply.warn(filter_warning),
+                PromotionWarning::MayLoseWrites => reply.warn(self.loss_warning(&outcome.status)),
+            };
+        }
+        if outcome.may_split_brain { reply.warn(NOT_NOTIFIED) } else { reply }
     }
 
     fn followers_warning(&self, status: &SyncStatus) -> String {
@@ -127,5 +86,17 @@ impl Replication {
             "{cause}{records} {age} Later writes are missing here, unless the primary was demoted first.{effect} The old primary sets \
              these writes aside when it follows this cluster. Hand them over then."
         )
+    }
+}
+
+fn backlog_warning(backlog: &Backlog) -> Option<String> {
+    match backlog {
+        Backlog::OtherPrimary(state) => {
+            Some(format!("Another cluster is the primary already: {}. This promotion replaces it.", state.claim.as_ref()?.site.api_addr))
+        }
+        Backlog::Member { id, records, .. } => {
+            Some(format!("The member {id:?} has records that this cluster lacks ({records}). The promotion fetches them first."))
+        }
+        Backlog::Stream(_) => None,
     }
 }

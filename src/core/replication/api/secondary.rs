@@ -8,9 +8,9 @@ use crate::replication::controller::INTERRUPTED_REPAIR;
 use crate::replication::record::{KnownPrimary, RoleRecord};
 use crate::replication::site::{cannot, cluster_addr};
 use crate::replication::{Replication, dry_run};
-use coffer_replication::{RoleEvent, RoleWarning, SyncStatus};
 use coffer_sdk::{Call, EngineError, Reply};
-use coffer_state_machine::{PrimaryState, ReplicationRole, WalLog};
+use coffer_sites::RoleEvent;
+use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState, WalLog};
 use coffer_types::SetId;
 
 const FOUND: &str = "Vault has successfully found secondary information; it may take a while to perform setup tasks. Vault will be \
@@ -58,9 +58,9 @@ impl Replication {
     }
 
     pub(crate) async fn disable_secondary(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        let planned = self.controller.plan(&RoleEvent::DisableSecondary, &SyncStatus::default())?;
+        self.controller.check_event(&RoleEvent::DisableSecondary)?;
         let reply = Reply::empty().warn(DISABLED).warn(KEEPS_A_COPY);
-        let reply = if planned.warnings.contains(&RoleWarning::InterruptedRepair) { reply.warn(INTERRUPTED_REPAIR) } else { reply };
+        let reply = if self.site.role().sync() == Some(SyncState::Repairing) { reply.warn(INTERRUPTED_REPAIR) } else { reply };
         if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(reply));
         }

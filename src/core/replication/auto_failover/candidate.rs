@@ -1,26 +1,70 @@
-//! A candidate's side of a failover: check that a promotion is possible, win the election, then begin exactly the elected generation.
+//! A candidate's side of a failover: it reports its role to the other voters, and is promoted once they miss the primary.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::sleep;
+
 use super::Supervisor;
-use coffer_failover::Group;
+use crate::replication::controller::{Cause, Controller};
+use crate::replication::record::RoleRecord;
+use crate::replication::site::LocalSite;
+use coffer_failover::{Group, Preference, SiteReport};
 use coffer_sdk::EngineError;
 
+const FAILOVERS: &str = "coffer_replication_auto_failovers_total";
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 impl Supervisor {
-    pub(super) async fn run_for_election(self: &Arc<Self>, group: &Arc<Group>, cooldown: Duration) -> Result<(), EngineError> {
+    pub(super) async fn run_for_election(&self, group: &Arc<Group>, cooldown: Duration) -> Result<(), EngineError> {
         let Some(state) = group.vacancy(cooldown) else { return Ok(()) };
-        let controller =
-            self.controllers().into_iter().find(|controller| state.candidates.get(group.id()) == Some(&controller.site.kind()));
-        let (Some(controller), group) = (controller.cloned(), group.clone()) else { return Ok(()) };
+        let Some(kind) = state.candidates.get(group.id()) else { return Ok(()) };
+        let controller = self.controller(*kind).clone();
+        let group = group.clone();
         // A task of its own: a DR promotion restarts the services of the active node, this one too.
-        let promoted = tokio::spawn(async move { controller.fail_over(&group, &state).await }).await;
-        let promoted = promoted.map_err(|error| EngineError::Internal(error.to_string()))?;
-        if promoted.is_err() {
-            tokio::time::sleep(RETRY_DELAY).await;
+        let promotion = tokio::spawn(async move {
+            let no_configured_addrs = "";
+            controller.promote(Cause::Election { group: &group, state: &state }, no_configured_addrs).await?;
+            metrics::counter!(FAILOVERS).increment(1);
+            Ok(())
+        });
+        let result = promotion.await.map_err(|error| EngineError::Internal(error.to_string()))?;
+        if result.is_err() {
+            sleep(RETRY_DELAY).await;
         }
-        promoted
+        result
+    }
+
+    /// This cluster's role, for the probes of the voters.
+    pub(super) fn report(&self) -> SiteReport {
+        if self.ctx.store.capabilities().shared_writes {
+            return SiteReport::Primary;
+        }
+        let report_of = |controller: &Controller| self.report_role(&controller.site).ok().flatten();
+        report_of(&self.dr).or_else(|| report_of(&self.performance)).unwrap_or(SiteReport::Ineligible)
+    }
+
+    /// Returns `None` if this type of replication is of no use to the group.
+    fn report_role(&self, site: &LocalSite) -> Result<Option<SiteReport>, EngineError> {
+        let mut txn = site.begin()?;
+        let role = txn.reader().role_in(site.log);
+        let record = RoleRecord::read(&mut txn, site.log)?;
+        if role.is_demoting() {
+            let may_resume = record.switchover.is_none_or(|pending| !pending.is_committed);
+            return Ok(may_resume.then_some(SiteReport::Demoted));
+        }
+        if !role.is_secondary() || !site.is_in_service() {
+            return Ok(None);
+        }
+        let Some(primary) = record.primary else { return Ok(Some(SiteReport::Demoted)) };
+        let has_complete_copy = site.log_tip(&mut txn).is_ok();
+        let positions = txn.reader().positions();
+        let preference = Preference {
+            kind: site.kind(),
+            dr_wal: if site.is_dr() { positions.dr.wal.0 } else { 0 },
+            priority: self.gate.policy().config.failover.priority_of(&primary.secondary_id),
+            wal: positions.performance.wal.0,
+        };
+        Ok(has_complete_copy.then_some(SiteReport::Secondary(preference)))
     }
 }

@@ -26,6 +26,7 @@ use crate::base::NodeContext;
 use crate::replication::controller::Controller;
 use crate::replication::gate::SyncGate;
 use coffer_failover::VoterClient;
+use coffer_sites::SecondaryKind;
 
 /// Runs the voter of this cluster, and acts on the decisions of the group.
 pub struct Supervisor {
@@ -34,4 +35,17 @@ pub struct Supervisor {
     pub performance: Arc<Controller>,
     pub dr: Arc<Controller>,
     pub voter_client: Arc<dyn VoterClient>,
+}
+
+impl Supervisor {
+    pub fn controllers(&self) -> [&Arc<Controller>; 2] {
+        [&self.performance, &self.dr]
+    }
+
+    pub fn controller(&self, kind: SecondaryKind) -> &Arc<Controller> {
+        match kind {
+            SecondaryKind::Performance => &self.performance,
+            SecondaryKind::Dr => &self.dr,
+        }
+    }
 }

@@ -8,12 +8,13 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use super::Supervisor;
-use crate::base::{Durability, LogMark};
+use crate::base::LogMark;
 use crate::replication::controller::Controller;
 use crate::replication::gate::SyncPolicy;
 use crate::replication::record::members;
-use coffer_failover::{Candidates, Election, Group, GroupState, Rank, VoterId};
+use coffer_failover::Group;
 use coffer_sdk::EngineError;
+use coffer_sites::{Candidates, Durability, Election, GroupState, Rank, VoterId};
 use coffer_types::{Scope, WalIndex};
 
 /// Log positions that secondaries must acknowledge to be candidates.
@@ -66,8 +67,8 @@ impl Supervisor {
                 !progress.is_in_sync() && (progress.is_stalled() || group.has_quorum() && !secondaries.keys().any(|id| group.reaches(id)))
             };
             if !is_alone {
-                self.gate.supervision.set_alone(log, false);
-            } else if !secondaries.is_empty() && !self.gate.supervision.is_alone(log) {
+                self.gate.supervision.set_released(log, false);
+            } else if !secondaries.is_empty() && !self.gate.supervision.is_released(log) {
                 released.push(log);
             }
             if level == Durability::Async || is_alone || secondaries.is_empty() {
@@ -92,7 +93,7 @@ impl Supervisor {
         let names = Vec::from_iter(next.candidates.keys().filter_map(|id| Some(&voters.get(id)?.name)));
         group.propose(next).await.map_err(EngineError::Unavailable)?;
         tracing::info!(candidates = ?names, "listed the candidates of automatic failover");
-        released.into_iter().for_each(|log| self.gate.supervision.set_alone(log, true));
+        released.into_iter().for_each(|log| self.gate.supervision.set_released(log, true));
         Ok(())
     }
 
@@ -130,7 +131,10 @@ impl Supervisor {
 /// The member ids of this type's secondaries that confirm writes.
 fn confirming_secondaries(controller: &Controller, policy: &SyncPolicy) -> Result<BTreeMap<VoterId, String>, EngineError> {
     let members = members(&mut controller.site.begin()?, controller.log)?.into_iter();
-    Ok(members.filter(|(id, _)| policy.log(controller.log).voters.contains(id)).map(|(id, member)| (member.site.cluster_id, id)).collect())
+    Ok(members
+        .filter(|(id, _)| policy.log(controller.log).in_sync_members.contains(id))
+        .map(|(id, member)| (member.site.cluster_id, id))
+        .collect())
 }
 
 /// Reports whether this type's secondaries have confirmed every acknowledged write.

@@ -9,7 +9,6 @@ use tokio::time::timeout;
 use super::Supervisor;
 use super::primary::CandidateTracker;
 use crate::base::{ActiveNodeService, BackgroundTask, StartError, keys};
-use crate::replication::controller::Controller;
 use crate::replication::record::own_identity;
 use coffer_failover::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGroup, VoterService};
 use coffer_sdk::EngineError;
@@ -57,10 +56,6 @@ impl ActiveNodeService for AutoFailoverService {
 }
 
 impl Supervisor {
-    pub fn controllers(&self) -> [&Arc<Controller>; 2] {
-        [&self.performance, &self.dr]
-    }
-
     async fn supervise(self: &Arc<Self>) {
         let (mut tracker, mut last_error) = (CandidateTracker::default(), None);
         loop {
@@ -125,10 +120,7 @@ impl Host for SiteHost {
     }
 
     fn report(&self) -> SiteReport {
-        if self.0.ctx.store.capabilities().shared_writes {
-            return SiteReport::Primary;
-        }
-        self.0.controllers().iter().rev().find_map(|controller| controller.report_role().ok()?).unwrap_or(SiteReport::Ineligible)
+        self.0.report()
     }
 }
 

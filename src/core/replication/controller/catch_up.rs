@@ -1,41 +1,69 @@
-//! Fetches the records that a candidate lacks.
+//! Receives the records that a candidate lacks.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
 use super::Controller;
-use super::observe::Direction;
-use crate::replication::peers::Survey;
+use crate::replication::peers::Backlog;
 use coffer_sdk::EngineError;
+use coffer_sites::Mandate;
 
-/// Time limit for receiving the records of another member.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Delay after a member has returned no records.
+const FETCH_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 impl Controller {
-    /// Fetches the records that `survey` has found, from another primary or from a secondary. Gives up after a time limit.
-    pub async fn catch_up(&self, survey: &Survey) -> Result<(), EngineError> {
-        if let Some(primary) = &survey.other_primary {
-            self.learn(primary, Direction::Response).await?;
-            self.wait_for_primary(primary.generation).await?;
-        } else if let Some(source) = &survey.most_advanced {
-            let deadline = Instant::now() + CATCH_UP_TIMEOUT;
-            while self.peers.fetch_records(&source.member, None, deadline).await.is_some() {}
+    /// Returns once all `backlogs` are applied, or after a time limit. The next plan decides whether the records suffice.
+    pub(super) async fn catch_up(&self, backlogs: &[Backlog], mandate: Mandate) -> Result<(), EngineError> {
+        for backlog in backlogs {
+            if let Backlog::OtherPrimary(state) = backlog {
+                self.observe_response(state).await?;
+            }
+        }
+        let deadline = Instant::now() + time_limit(mandate);
+        while backlogs.iter().any(|backlog| self.lacks(backlog)) && Instant::now() < deadline {
+            for backlog in backlogs {
+                self.fetch(backlog, deadline).await;
+            }
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    async fn wait_for_primary(&self, generation: u64) -> Result<(), EngineError> {
-        let is_following = self.site.role_record()?.primary.is_some() && self.site.role().generation().0 >= generation;
-        let has_caught_up = || {
-            let status = self.streams.sync_status();
-            self.site.has_active_primary() && !status.is_comparing && status.behind_ms == Some(0)
-        };
-        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
-        while is_following && !has_caught_up() && Instant::now() < deadline {
-            sleep(POLL_INTERVAL).await;
+    fn lacks(&self, backlog: &Backlog) -> bool {
+        match backlog {
+            Backlog::Member { tip, .. } => {
+                self.site.begin().and_then(|mut txn| self.site.log_tip(&mut txn)).is_ok_and(|own| !own.covers(tip))
+            }
+            Backlog::Stream(end) => self.ctx.store.positions().of(self.log).wal < *end,
+            Backlog::OtherPrimary(state) => {
+                let has_primary = self.site.role_record().is_ok_and(|record| record.primary.is_some());
+                let is_following = has_primary && self.site.role().generation().0 >= state.generation;
+                let status = self.streams.sync_status();
+                let has_caught_up = self.site.has_active_primary() && !status.is_comparing && status.behind_ms == Some(0);
+                is_following && !has_caught_up
+            }
         }
-        Ok(())
+    }
+
+    /// Only performance secondaries return records on request. All other records arrive on the stream.
+    async fn fetch(&self, backlog: &Backlog, deadline: Instant) {
+        let Backlog::Member { member, .. } = backlog else { return };
+        while !self.site.is_dr() && self.lacks(backlog) {
+            if self.peers.fetch_records(member, deadline).await.is_none() {
+                sleep(FETCH_RETRY_DELAY).await;
+                return;
+            }
+        }
+    }
+}
+
+/// The sender of a handoff and the next candidate of an election have time limits of their own.
+fn time_limit(mandate: Mandate) -> Duration {
+    match mandate {
+        Mandate::Handoff { .. } => Duration::from_secs(1),
+        Mandate::Election { .. } => Duration::from_secs(3),
+        Mandate::Operator { .. } | Mandate::Forced => Duration::from_secs(5),
     }
 }

@@ -7,14 +7,14 @@ use crate::base::keys;
 use crate::replication::record::{Promotion, PromotionRecord, RoleRecord, forget_secondaries};
 use coffer_barrier::Txn;
 use coffer_crypto::cert::ClusterCa;
-use coffer_replication::{RoleEvent, SyncStatus, transition};
 use coffer_sdk::EngineError;
+use coffer_sites::{RoleEvent, transition};
 use coffer_state_machine::{ReplicationRole, WalLog, copied_role, encode_role};
 use coffer_types::{RowKey, Scope};
 
 /// Reports whether a promoted cluster takes over the row: the membership in performance replication, diverged writes, and schedules
 /// of snapshots. All others describe the copied cluster itself.
-fn is_taken_over(key: &RowKey) -> bool {
+fn is_inherited(key: &RowKey) -> bool {
     let rows = [
         keys::secondaries(WalLog::Performance),
         keys::paths_filters(),
@@ -42,13 +42,13 @@ impl Controller {
         let (role, performance_record) = self.performance_role(record)?;
         *performance_role = Some(role);
         txn.put(keys::replication_role(WalLog::Performance), performance_record.row());
-        self.take_over_authority(txn)?;
+        self.inherit_authority(txn)?;
         let copied = self.site.copied_rows()?;
         if !copied.is_empty() {
             // Those of an earlier time as the primary: the copied rows are newer.
             forget_secondaries(txn, WalLog::Performance)?;
         }
-        for (key, value) in copied.into_iter().filter(|(key, _)| is_taken_over(key)) {
+        for (key, value) in copied.into_iter().filter(|(key, _)| is_inherited(key)) {
             // Diverged writes are records, which contain encrypted values.
             if keys::diverged().contains(&key) {
                 txn.put_raw(key, value);
@@ -88,7 +88,7 @@ impl Controller {
         };
         // The copy may lack the end of a switchover. It replaces the copied cluster, so it resumes unless the handoff is committed.
         let role = match performance.switchover.take_if(|pending| !pending.is_committed) {
-            Some(_) => transition(&role, &SyncStatus::default(), &RoleEvent::CancelDemotion).map_or(role, |resumed| resumed.role),
+            Some(_) => transition(&role, &RoleEvent::CancelDemotion).unwrap_or(role),
             None => role,
         };
         // The replaced cluster has shipped nothing that this one lacks, and can ship no more. A later generation would displace a
@@ -98,18 +98,18 @@ impl Controller {
             performance.promotion.iter_mut().for_each(|promotion| promotion.revision = None);
             return Ok((role, performance));
         }
-        let Ok(raised) = transition(&role, &SyncStatus::default(), &RoleEvent::RaiseGeneration) else { return Ok((role, performance)) };
-        let generation = raised.role.generation();
+        let Ok(raised) = transition(&role, &RoleEvent::RaiseGeneration) else { return Ok((role, performance)) };
+        let generation = raised.generation();
         let wal = self.ctx.store.positions().performance.wal.0;
         let is_filtered = performance.promotion.as_ref().is_some_and(|promotion| promotion.is_filtered);
         performance.promotion =
             record.promotion.clone().map(|dr| Promotion { generation: generation.0, wal, revision: None, is_filtered, ..dr });
         performance.primary_cluster_addr.clone_from(&record.primary_cluster_addr);
-        Ok((raised.role, performance))
+        Ok((raised, performance))
     }
 
     /// Takes over the copied certificate authority, which performance secondaries trust. Nodes trust the former one too.
-    fn take_over_authority(&self, txn: &mut Txn) -> Result<(), EngineError> {
+    fn inherit_authority(&self, txn: &mut Txn) -> Result<(), EngineError> {
         let key = keys::cluster_ca();
         let Some(copied) = self.site.copied::<ClusterCa>(&key)? else { return Ok(()) };
         let own: Option<ClusterCa> = txn.get_json(&key)?;

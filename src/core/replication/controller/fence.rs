@@ -1,18 +1,15 @@
-//! Prevents split brain: a primary that is notified of a later promotion accepts no more shared writes.
+//! Responds to the notice of a promoted cluster. Of two clusters that announce one generation, only the first is accepted.
 //!
-//! A promoted cluster notifies the primary that it replaces, again and again (`notify`). The fence is part of the role, so it
-//! survives restarts and failovers. The latest promotion wins. If two clusters were promoted at the same time, their generations are equal,
-//! and the first one to notify the old primary wins.
-//!
-//! Not here: what a fenced primary rejects (`state_machine`), how notices are sent (`cluster`).
+//! Not here: the effect on the role (`observe`), sending notices (`notify`).
 
 use super::Controller;
+use super::observe::Observation;
 use crate::replication::protocol::{FenceError, PromotionAck, PromotionNotice};
 use crate::replication::record::{LastCommonWal, LatestPrimary, RoleRecord, SuccessorCluster};
-use coffer_replication::RoleEvent;
 use coffer_sdk::EngineError;
+use coffer_sites::Reaction;
 use coffer_state_machine::ReplicationRole;
-use coffer_types::{Generation, Position};
+use coffer_types::Position;
 
 impl LatestPrimary {
     /// Reports whether another cluster has begun the same generation.
@@ -55,9 +52,11 @@ impl Controller {
         let unavailable = |error: EngineError| FenceError::Unreachable(error.to_string());
         // A cluster that follows another primary is notified by that one.
         let is_settled = role.is_secondary() && self.site.role_record().map_err(unavailable)?.primary.is_some();
-        if !is_settled && notice.generation > role.latest() {
+        let observation = Observation::of_notice(&notice);
+        let reaction = self.site.begin().and_then(|mut txn| self.reaction(&mut txn, &observation)).map_err(unavailable)?;
+        if reaction != Reaction::Ignore {
             admitted.map_err(|why| FenceError::Refused(why.to_owned()))?;
-            self.accept_successor(notice.generation, &notice.successor, notice.last_common_wal).await.map_err(unavailable)?;
+            self.observe(&observation).await.map_err(unavailable)?;
         }
         let is_yours = is_latest(&self.site.role(), &self.site.role_record().map_err(unavailable)?, &notice);
         if is_yours && let Some(wal) = notice.last_common_wal {
@@ -70,31 +69,6 @@ impl Controller {
         let last_common = self.site.role_record().ok().and_then(|record| record.last_common);
         let last_common_wal = last_common.filter(|common| common.generation == latest.0).map(|common| common.wal);
         Ok(PromotionAck { latest, is_yours, is_settled, position, last_common_wal })
-    }
-
-    /// Stores that `successor` has begun `generation`, which fences a primary. Does nothing if this cluster knows that generation.
-    pub(super) async fn accept_successor(
-        &self,
-        generation: Generation,
-        successor: &SuccessorCluster,
-        last_common_wal: Option<u64>,
-    ) -> Result<(), EngineError> {
-        if self.complete_switchover(generation, &successor.clone().bounded()).await? {
-            return Ok(());
-        }
-        let changed = self
-            .try_change_role(&RoleEvent::PromotedElsewhere(generation), |change| {
-                let successor = successor.clone().bounded();
-                change.record.latest_primary = Some(LatestPrimary { generation: generation.0, cluster_id: successor.cluster_id.clone() });
-                change.record.successor = Some(successor);
-                change.record.last_common = last_common_wal.map(|wal| LastCommonWal { generation: generation.0, wal });
-                Ok(())
-            })
-            .await?;
-        if changed.is_ok() {
-            tracing::warn!(by = %generation, successor = successor.api_addr, "another cluster is promoted, this one rejects shared writes");
-        }
-        Ok(())
     }
 
     /// Stores the last record that this replaced primary has in common with its successor.

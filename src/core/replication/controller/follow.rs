@@ -6,9 +6,8 @@ use crate::base::keys;
 use crate::replication::record::{KnownPrimary, LatestPrimary, MemberCredentials, RoleRecord, Site, forget_secondaries};
 use crate::replication::site::merge_addrs;
 use coffer_barrier::Txn;
-use coffer_replication::RoleEvent;
 use coffer_sdk::EngineError;
-use coffer_state_machine::ReplicationRole;
+use coffer_sites::RoleEvent;
 use coffer_types::Generation;
 
 impl Controller {
@@ -58,41 +57,30 @@ impl Controller {
         forget_secondaries(txn, self.log)
     }
 
-    /// Follows `site`, the primary of `generation`, with the credentials that this cluster has.
-    pub(super) async fn follow_claim(&self, generation: Generation, site: &Site) -> Result<(), EngineError> {
-        let mut txn = self.site.begin()?;
-        let (role, record) = (txn.reader().role_in(self.log), RoleRecord::read(&mut txn, self.log)?);
-        let Some(credentials) = MemberCredentials::read(&mut txn, self.log)?.filter(|_| self.may_follow(&role, &record)) else {
-            return Ok(());
+    /// Follows `site`, the primary of `generation`. `txn` has read the rows of that decision, so an operator's call since then prevails.
+    pub(super) async fn follow_claim(&self, mut txn: Txn, generation: Generation, site: &Site) -> Result<(), EngineError> {
+        let role = txn.reader().role_in(self.log);
+        debug_assert!(role.is_secondary(), "only a secondary changes its primary");
+        let record = RoleRecord::read(&mut txn, self.log)?;
+        let Some(credentials) = MemberCredentials::read(&mut txn, self.log)? else { return Ok(()) };
+        let stored_addrs = match &record.primary {
+            Some(primary) if primary.is_at(self.log, site) => primary.cluster_addrs.as_slice(),
+            _ => &[],
         };
-        let same = record.primary.as_ref().filter(|primary| primary.is_at(self.log, site));
-        let known_addrs = same.map(|primary| primary.cluster_addrs.as_slice()).unwrap_or_default();
-        let cluster_addrs = merge_addrs(&site.cluster_addrs, known_addrs);
-        if cluster_addrs.is_empty() || cluster_addrs == known_addrs && generation <= role.generation() {
+        let cluster_addrs = merge_addrs(&site.cluster_addrs, stored_addrs);
+        let is_unchanged = cluster_addrs == stored_addrs && generation <= role.generation();
+        if cluster_addrs.is_empty() || is_unchanged {
             return Ok(());
         }
         tracing::warn!(%generation, primary = site.api_addr, "following the current primary of the replication set");
         let primary = KnownPrimary { identity: credentials.for_site(site), secondary_id: credentials.id, cluster_addrs };
-        // The record is a precondition: an operator's call since it was read prevails.
         self.store_primary(&mut txn, record, &primary)?;
         if self.ctx.commit(txn, self.ctx.now()).await?.is_some() {
+            // A rejection means that the cluster has accepted this generation before.
             let _ = self.try_change_role(&RoleEvent::PromotedElsewhere(generation), |_| Ok(())).await?;
             self.site.reconnect();
         }
         Ok(())
-    }
-
-    /// Reports whether this cluster may change its primary without an operator.
-    fn may_follow(&self, role: &ReplicationRole, record: &RoleRecord) -> bool {
-        let may_follow = match &record.primary {
-            // An operator has disconnected a secondary without addresses.
-            Some(primary) => !primary.cluster_addrs.is_empty(),
-            None => {
-                record.last_common.is_some_and(|common| common.generation == role.latest().0)
-                    && self.reconciler.writes_only_here().total == 0
-            }
-        };
-        role.is_secondary() && may_follow
     }
 
     /// Demotes this fenced primary in this type of replication, and follows `site`. Writes that `site` lacks are set aside as usual.

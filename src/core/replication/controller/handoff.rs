@@ -7,11 +7,11 @@ use tokio::time::{sleep, timeout};
 
 use super::Controller;
 use crate::replication::protocol::{Handoff, MemberRequest};
-use crate::replication::record::{PendingSwitchover, RoleRecord, Site, SuccessorCluster, members};
+use crate::replication::record::{PendingSwitchover, RoleRecord, Site, members};
 use crate::replication::site::merge_addrs;
 use coffer_barrier::Txn;
-use coffer_replication::RoleEvent;
 use coffer_sdk::EngineError;
+use coffer_sites::RoleEvent;
 use coffer_types::{Generation, Scope};
 
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -102,25 +102,19 @@ impl Controller {
         let failed = |reason: String| EngineError::Unavailable(format!("{:?} has not taken over: {reason}", pending.to));
         let response = timeout(DELIVERY_TIMEOUT, self.peers.request_member(&pending.site, request)).await;
         let theirs = response.map_err(|_| failed("no response in time".to_owned()))?.map_err(|error| failed(error.to_string()))?;
-        self.learn_from_response(&theirs).await?;
+        self.observe_response(&theirs).await?;
         if self.site.role().is_demoting() { Err(failed(theirs.rejection())) } else { Ok(()) }
     }
 
-    /// Handles the news that `successor` has begun `generation`. Returns true if a committed switchover explains it: then this primary is
-    /// not fenced, which would fail the writes that it holds.
-    pub(super) async fn complete_switchover(&self, generation: Generation, successor: &SuccessorCluster) -> Result<bool, EngineError> {
-        let is_awaited = |pending: &PendingSwitchover| pending.is_committed && pending.generation == generation.0;
-        let Some(pending) = self.site.role_record()?.switchover.filter(is_awaited) else { return Ok(false) };
-        if successor.cluster_id != pending.site.cluster_id {
-            // Other members report the generation without its primary.
-            return Ok(successor.cluster_id.is_empty());
-        }
-        let site = Site { cluster_addrs: merge_addrs(&successor.cluster_addrs, &pending.site.cluster_addrs), ..pending.site };
+    /// Follows the target, which has begun `generation` and has reported `cluster_addrs`.
+    pub(super) async fn complete_handoff(&self, generation: Generation, cluster_addrs: &[String]) -> Result<(), EngineError> {
+        let Some(pending) = self.site.role_record()?.switchover else { return Ok(()) };
+        let site = Site { cluster_addrs: merge_addrs(cluster_addrs, &pending.site.cluster_addrs), ..pending.site };
         let event = RoleEvent::FollowSuccessor(generation);
         let followed = self.try_change_role(&event, |change| self.follow_successor(change, &site));
         if followed.await?.is_ok() {
             tracing::warn!(%generation, primary = pending.to, "completed the switchover, this cluster follows the new primary");
         }
-        Ok(true)
+        Ok(())
     }
 }

@@ -1,21 +1,13 @@
 //! The target's side of a switchover: it begins the next generation once it has the primary's last record.
 
-use std::time::Duration;
-
-use tokio::time::{Instant, sleep};
-
 use super::Controller;
-use super::catch_up::POLL_INTERVAL;
+use super::promotion::Cause;
 use crate::replication::protocol::Handoff;
 use crate::replication::record::{RoleRecord, members};
 use crate::replication::site::{cannot, parse_addrs};
 use coffer_barrier::Txn;
-use coffer_replication::{RoleEvent, SyncStatus};
 use coffer_sdk::EngineError;
 use coffer_types::Generation;
-
-/// Time limit for records that are on their way. The commit of a handoff is itself a record of the DR log.
-const TAIL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Controller {
     /// Handles the handoff of the member `sender`.
@@ -25,17 +17,10 @@ impl Controller {
             return Ok(());
         }
         let own_addrs = parse_addrs(handoff.primary_cluster_addr.split(',').filter(|addr| !addr.is_empty()))?;
-        let deadline = Instant::now() + TAIL_TIMEOUT;
-        while self.ctx.store.positions().of(self.log).wal.0 < handoff.wal && Instant::now() < deadline {
-            sleep(POLL_INTERVAL).await;
-        }
-        let is_lossless = self.gate.policy().config.is_strict();
-        let status = SyncStatus { is_connected: true, is_lossless, behind_ms: Some(0), ..SyncStatus::default() };
-        let check = |txn: &mut Txn| self.check_handoff(txn, sender, handoff);
-        self.become_primary(&RoleEvent::AcceptHandoff(generation), &status, &own_addrs, check).await
+        self.promote(Cause::Handoff { sender, handoff }, &own_addrs).await.map(drop)
     }
 
-    fn check_handoff(&self, txn: &mut Txn, sender: &str, handoff: &Handoff) -> Result<(), EngineError> {
+    pub(super) fn check_handoff(&self, txn: &mut Txn, sender: &str, handoff: &Handoff) -> Result<(), EngineError> {
         let (primary, sender) = (RoleRecord::read(txn, self.log)?.primary, members(txn, self.log)?.remove(sender));
         if !primary.zip(sender).is_some_and(|(primary, sender)| primary.secondary_id == handoff.to && primary.is_at(self.log, &sender.site))
         {

@@ -11,7 +11,6 @@
 
 mod catch_up;
 mod dr_promotion;
-mod election;
 mod fence;
 mod follow;
 mod handoff;
@@ -22,7 +21,7 @@ mod operator;
 mod outage_return;
 mod promotion;
 mod promotion_log;
-mod quorum;
+mod refusals;
 mod role_change;
 mod switchover;
 #[cfg(test)]
@@ -34,9 +33,10 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
-pub use observe::Direction;
+pub use observe::Observation;
 pub use outage_return::{OutageReturnConfig, OutageReturnService};
-pub use role_change::INTERRUPTED_REPAIR;
+pub use promotion::{Cause, PromotionOutcome};
+pub use refusals::INTERRUPTED_REPAIR;
 
 use crate::base::NodeContext;
 use crate::replication::divergence::Reconciler;

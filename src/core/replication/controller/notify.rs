@@ -16,20 +16,20 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::Controller;
+use super::observe::Observation;
+use super::promotion::Fence;
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::replication::protocol::{FenceError, PromotionAck, PromotionNotice};
+use crate::replication::peers::Backlog;
+use crate::replication::protocol::{FenceError, PromotionNotice};
 use crate::replication::record::{KnownPrimary, LastCommonWal, RoleRecord, SuccessorCluster};
-use coffer_replication::RoleEvent;
 use coffer_sdk::EngineError;
-use coffer_state_machine::{PrimaryState, ReplicationRole, WalLog};
+use coffer_sites::Evidence;
+use coffer_state_machine::{PrimaryState, ReplicationRole};
 use coffer_types::{Generation, Position};
 
 /// Time limits for notifying the primary before a promotion. The limit is shorter without a link, because the primary has probably failed.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 const ANNOUNCE_UNLINKED_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time limit for receiving the records that the primary acknowledged before the notice.
-const DRAIN_MAX: Duration = Duration::from_secs(5);
-const DRAIN_EVERY: Duration = Duration::from_millis(10);
 /// Delay after a cluster was not reached. A cluster that returns is notified within this time, plus the time to connect.
 const UNREACHED_PAUSE: Duration = Duration::from_secs(2);
 /// Delay after a cluster has acknowledged the notice.
@@ -53,70 +53,42 @@ pub enum NotifyResult {
     Failed(String),
 }
 
-/// Result of notifying the primary before a promotion.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PromotionAnnouncement {
-    /// The generation that the promotion begins.
-    pub generation: Generation,
-    /// Whether there is a primary that has not acknowledged the notice.
-    pub may_be_running: bool,
-    /// Whether the primary of the previous generation has stopped writing, and this cluster has its last record.
-    pub has_all_records: bool,
-}
-
 impl Controller {
-    /// Notifies the primary that this cluster is about to begin `generation`, and waits for the records that it acknowledged before. If the
-    /// primary cannot be reached, it is notified after the promotion.
-    pub async fn announce_promotion(&self, generation: Generation, is_linked: bool) -> PromotionAnnouncement {
-        let mut announcement = PromotionAnnouncement { generation, may_be_running: false, has_all_records: false };
-        let (Some(set), Some(primary)) = (self.site.role().set().cloned(), self.site.role_record().ok().and_then(|record| record.primary))
-        else {
-            return announcement;
-        };
-        if primary.cluster_addrs.is_empty() {
-            return announcement;
-        }
-        let previous = self.site.role().generation();
-        let exchange = async {
-            for _ in 0..RAISES_MAX {
-                // The primary may commit more records until the promotion is committed.
-                let notice = PromotionNotice {
-                    set: set.clone(),
-                    generation: announcement.generation,
-                    successor: self.as_successor(),
-                    last_common_wal: None,
-                };
-                match self.peers.primary_client.fence(&primary.cluster_addrs, &primary.identity, &notice).await? {
-                    PromotionAck { is_yours: true, position, .. } => return Ok(position),
-                    PromotionAck { latest, .. } => announcement.generation = Generation(latest.0.max(announcement.generation.0) + 1),
-                }
-            }
-            Err(FenceError::Unreachable("other clusters are being promoted at the same time".to_owned()))
-        };
-        let notified = timeout(if is_linked { ANNOUNCE_TIMEOUT } else { ANNOUNCE_UNLINKED_TIMEOUT }, exchange).await;
-        match notified.unwrap_or_else(|_| Err(FenceError::Unreachable("no response in time".to_owned()))) {
+    /// Notifies the primary that this cluster is about to begin `generation`. A primary that can't be reached is notified after the
+    /// promotion.
+    pub(super) async fn announce_promotion(&self, generation: Generation) -> Result<Fence, EngineError> {
+        let role = self.site.role();
+        let mut fence = Fence { generation, ..Fence::default() };
+        let Some(set) = role.set().cloned() else { return Ok(fence) };
+        let Some(primary) = self.site.role_record()?.primary.filter(|primary| !primary.cluster_addrs.is_empty()) else { return Ok(fence) };
+        let mut notice = PromotionNotice { set, generation, successor: self.as_successor(), last_common_wal: None };
+        let limit = if self.streams.sync_status().is_connected { ANNOUNCE_TIMEOUT } else { ANNOUNCE_UNLINKED_TIMEOUT };
+        let result = timeout(limit, self.claim_generation(&primary, &mut notice)).await;
+        fence.generation = notice.generation;
+        match result.unwrap_or_else(|_| Err(FenceError::Unreachable("no response in time".to_owned()))) {
             Ok(end) => {
-                self.wait_for_tail(end).await;
-                announcement.has_all_records =
-                    announcement.generation.0 - 1 == previous.0 && self.ctx.store.positions().of(self.log) == end;
+                let is_direct_successor = fence.generation.0 - 1 == role.generation().0;
+                fence.last_position = is_direct_successor.then_some(end);
+                fence.surveyed.backlogs.push(Backlog::Stream(end.wal));
             }
             Err(error) => {
-                announcement.may_be_running = true;
+                fence.may_split_brain = true;
                 tracing::warn!(%error, "failed to notify the primary before the promotion");
             }
         }
-        announcement
+        Ok(fence)
     }
 
-    async fn wait_for_tail(&self, end: Position) {
-        let arrived = async {
-            while self.ctx.store.positions().of(self.log).wal < end.wal {
-                sleep(DRAIN_EVERY).await;
+    /// Raises the generation of `notice` until `primary` accepts it. Returns the end of that primary's log.
+    async fn claim_generation(&self, primary: &KnownPrimary, notice: &mut PromotionNotice) -> Result<Position, FenceError> {
+        for _ in 0..RAISES_MAX {
+            let ack = self.peers.primary_client.fence(&primary.cluster_addrs, &primary.identity, notice).await?;
+            if ack.is_yours {
+                return Ok(ack.position);
             }
-        };
-        if timeout(DRAIN_MAX, arrived).await.is_err() {
-            tracing::warn!(end = %end.wal, "promoting without all records that the primary has acknowledged");
+            notice.generation = Generation(ack.latest.max(notice.generation).0.saturating_add(1));
         }
+        Err(FenceError::Unreachable("other clusters are being promoted at the same time".to_owned()))
     }
 
     /// This cluster's description in notices.
@@ -211,7 +183,7 @@ impl Controller {
         match self.peers.primary_client.fence(&former.cluster_addrs, &former.identity, &notice).await {
             Ok(ack) => {
                 if !ack.is_yours && ack.latest >= generation {
-                    self.fence_self(ack.latest).await.map_err(later)?;
+                    self.observe(&Observation::new(ack.latest, Evidence::RejectedNotice)).await.map_err(later)?;
                 }
                 if let Some(wal) = ack.last_common_wal {
                     self.compare_with_successor(ack.latest, wal).await.map_err(later)?;
@@ -254,20 +226,5 @@ impl Controller {
             }
             _ => Ok(()),
         }
-    }
-
-    /// Fences this primary after the generation `by` has begun elsewhere. It may be the same generation, if the other cluster was the first
-    /// to notify.
-    async fn fence_self(&self, by: Generation) -> Result<(), EngineError> {
-        // A DR promotion without loss continues the generation under another cluster id, which looks like a tie. Discovery decides a real one.
-        let dr_promotion = RoleRecord::read(&mut self.site.begin()?, WalLog::Dr)?.promotion;
-        if by == self.site.role().generation() && !self.site.is_dr() && dr_promotion.is_some_and(|promotion| promotion.is_lossless) {
-            return Ok(());
-        }
-        let event = if by == self.site.role().generation() { RoleEvent::LoseTie } else { RoleEvent::PromotedElsewhere(by) };
-        if self.site.role().is_primary() && self.try_change_role(&event, |_| Ok(())).await?.is_ok() {
-            tracing::error!(%by, "another cluster was promoted, this primary rejects shared writes");
-        }
-        Ok(())
     }
 }

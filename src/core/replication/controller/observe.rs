@@ -1,77 +1,169 @@
-//! Discovery: two members exchange what they know about the primary of their set. Both sides handle the other's [`SiteState`] alike.
-//!
-//! | this cluster | learns | and then |
-//! | --- | --- | --- |
-//! | primary | a later generation | is fenced |
-//! | primary | another primary of its generation | the one that was promoted last begins the next generation |
-//! | fenced or demoted | the current primary | stores its address; if demoted and without writes of its own, follows it |
-//! | fenced, with automatic failover | the current primary | follows it |
-//! | secondary | a later primary | follows it, unless that one lacks data because of a filter |
-//!
-//! Not here: when a member is called (`watch`, `survey`).
+//! Passes each report of another site to [`coffer_sites::observe()`], and stores the reaction. Not here: when a site is called (`watch`,
+//! `notify`).
 
 use super::Controller;
-use crate::replication::protocol::SiteState;
-use crate::replication::record::{LatestPrimary, PromotionRecord, Site, SuccessorCluster};
-use coffer_replication::RoleEvent;
+use super::role_change::concurrent_change;
+use crate::replication::protocol::{PromotionNotice, SiteState};
+use crate::replication::record::{LastCommonWal, LatestPrimary, PromotionRecord, RoleRecord, Site, SuccessorCluster};
+use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
+use coffer_sites::{Claim, Evidence, Link, LogTip, Observer, PeerReport, PendingHandoff, Reaction, RoleEvent};
+use coffer_state_machine::{ReplicationRole, WalLog};
 use coffer_types::Generation;
 
-/// The kind of message that carried a state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
-    /// The other member has called this one, which may be unable to call back.
-    Request,
-    Response,
+/// One report can fence a primary, name its successor, and make it follow.
+const REACTIONS_MAX: usize = 3;
+
+/// A report, with the details that a reaction stores.
+pub struct Observation {
+    report: PeerReport,
+    /// The reported primary, as far as it is known.
+    primary: Site,
+    last_common_wal: Option<u64>,
+}
+
+impl Observation {
+    pub fn new(generation: Generation, evidence: Evidence) -> Self {
+        Self { report: PeerReport { generation, evidence }, primary: Site::default(), last_common_wal: None }
+    }
+
+    pub(super) fn of_notice(notice: &PromotionNotice) -> Self {
+        let SuccessorCluster { cluster_id, cluster_addrs, api_addr } = notice.successor.clone().bounded();
+        let evidence = if cluster_id.is_empty() { Evidence::Unnamed } else { Evidence::Notice(cluster_id.clone()) };
+        let primary = Site { cluster_id, cluster_addrs, api_addr, ..Site::default() };
+        Self { primary, last_common_wal: notice.last_common_wal, ..Self::new(notice.generation, evidence) }
+    }
+
+    fn name_successor_in(&self, record: &mut RoleRecord) {
+        let Site { cluster_id, cluster_addrs, api_addr, .. } = self.primary.clone();
+        record.latest_primary = Some(LatestPrimary { generation: self.report.generation.0, cluster_id: cluster_id.clone() });
+        record.successor = Some(SuccessorCluster { cluster_id, cluster_addrs, api_addr });
+    }
 }
 
 impl Controller {
-    /// Acts on the state of another member.
-    pub async fn learn(&self, theirs: &SiteState, direction: Direction) -> Result<(), EngineError> {
-        let (role, generation) = (self.site.role(), Generation(theirs.generation));
-        if role.set().is_none_or(|set| set.as_str() != theirs.set) || generation < role.latest() {
+    pub async fn observe(&self, observation: &Observation) -> Result<(), EngineError> {
+        let generation = observation.report.generation;
+        for _ in 0..REACTIONS_MAX {
+            let mut txn = self.site.begin()?;
+            match self.reaction(&mut txn, observation)? {
+                Reaction::Ignore => break,
+                Reaction::AcceptGeneration => self.accept_generation(observation).await?,
+                Reaction::StoreSuccessor => self.store_successor(observation).await?,
+                Reaction::Follow => return self.follow_claim(txn, generation, &observation.primary).await,
+                Reaction::Rejoin => return self.rejoin(generation, &observation.primary).await,
+                Reaction::CompleteHandoff => return self.complete_handoff(generation, &observation.primary.cluster_addrs).await,
+                Reaction::WinTie => return self.raise_generation(generation).await,
+                Reaction::LoseTie => return self.lose_tie(generation).await,
+            }
+        }
+        Ok(())
+    }
+
+    /// Observes the state with which a member has called this cluster.
+    pub async fn observe_request(&self, theirs: &SiteState) -> Result<(), EngineError> {
+        self.observe_state(theirs, Evidence::Request).await
+    }
+
+    /// Observes the state that a member has returned.
+    pub(super) async fn observe_response(&self, theirs: &SiteState) -> Result<(), EngineError> {
+        self.observe_state(theirs, Evidence::Response).await
+    }
+
+    async fn observe_state(&self, theirs: &SiteState, evidence: fn(Claim) -> Evidence) -> Result<(), EngineError> {
+        if !self.site.belongs_to(&theirs.set) {
             return Ok(());
         }
-        let claim = theirs.claim.as_ref().filter(|claim| claim.site.is_within_limits());
-        if self.site.role_record()?.primary.is_none() {
-            self.note_successor(generation, claim.map(|claim| &claim.site)).await?;
+        let mut observation = Observation::new(Generation(theirs.generation), Evidence::Unnamed);
+        if let Some(claim) = theirs.claim.as_ref().filter(|claim| claim.site.is_within_limits()) {
+            observation.report.evidence = evidence(claim.rank());
+            observation.primary = claim.site.clone();
         }
-        match (claim, self.site.site_state()?.claim) {
-            (Some(theirs), Some(ours)) if ours.rank() > theirs.rank() => self.raise_generation(generation).await,
-            (Some(claim), None) if role.is_secondary() && !claim.is_filtered => {
-                // Within one generation, only a secondary without a primary changes to addresses that it has just reached.
-                // A promotion at `sync-strict` has announced its generation before, so the stream's one decides.
-                let is_announced = (Generation(1)..generation).contains(&self.streams.sync_status().generation);
-                let is_better = generation > role.generation()
-                    || is_announced
-                    || self.gate.is_elected(&claim.site)
-                    || direction == Direction::Response && !self.site.has_active_primary();
-                if is_better { self.follow_claim(generation, &claim.site).await } else { Ok(()) }
-            }
-            (Some(claim), None) if self.site.role().fenced_by().is_some() && !claim.is_filtered && self.gate.has_auto_failover() => {
-                self.rejoin(generation, &claim.site).await
-            }
-            _ => Ok(()),
+        self.observe(&observation).await
+    }
+
+    /// Returns the end of the log to a candidate. With `reservation`, accepts that generation first.
+    pub async fn handle_tip_request(&self, reservation: Option<u64>) -> Result<LogTip, EngineError> {
+        if let Some(generation) = reservation.map(Generation) {
+            let observation = Observation::new(generation, Evidence::Reservation);
+            let taken = || EngineError::Unavailable("another promotion is in progress".to_owned());
+            let event = RoleEvent::PromotedElsewhere(generation);
+            // Decided within the transaction: two candidates may request the same generation.
+            let reserved = self.try_change_role(&event, |change| match self.reaction(change.txn, &observation)? {
+                Reaction::AcceptGeneration => self.site.log_tip(change.txn).map(drop),
+                _ => Err(taken()),
+            });
+            reserved.await?.map_err(|_| taken())?;
+        }
+        self.site.log_tip(&mut self.site.begin()?)
+    }
+
+    pub(super) fn reaction(&self, txn: &mut Txn, observation: &Observation) -> Result<Reaction, EngineError> {
+        let role = txn.reader().role_in(self.log);
+        let record = RoleRecord::read(txn, self.log)?;
+        let dr_promotion = RoleRecord::read(txn, WalLog::Dr)?.promotion;
+        let observer = Observer {
+            claim: self.site.own_claim(txn)?.map(|claim| claim.rank()),
+            link: self.link(&role, &record),
+            role,
+            handoff: record.switchover.map(|pending| PendingHandoff {
+                generation: Generation(pending.generation),
+                target: pending.site.cluster_id,
+                is_committed: pending.is_committed,
+            }),
+            successor: record.successor.map(|successor| successor.cluster_id),
+            has_inherited_generation: !self.site.is_dr() && dr_promotion.is_some_and(|promotion| promotion.is_lossless),
+            has_auto_failover: self.gate.has_auto_failover(),
+            elected: self.gate.elected(),
+        };
+        Ok(coffer_sites::observe(&observer, &observation.report))
+    }
+
+    fn link(&self, role: &ReplicationRole, record: &RoleRecord) -> Link {
+        let can_count_writes = record.last_common.is_some_and(|common| common.generation == role.latest().0);
+        match &record.primary {
+            Some(primary) if primary.cluster_addrs.is_empty() => Link::Disabled,
+            Some(_) if self.site.has_active_primary() => Link::Streaming,
+            Some(_) => Link::Broken(self.streams.sync_status().generation),
+            None if role.is_secondary() && can_count_writes && self.reconciler.writes_only_here().total == 0 => Link::Drained,
+            None => Link::None,
         }
     }
 
-    /// Of a cluster that follows no primary: stores the latest generation, and its primary if that is known.
-    async fn note_successor(&self, generation: Generation, site: Option<&Site>) -> Result<(), EngineError> {
-        let successor =
-            site.cloned().map(|Site { cluster_id, cluster_addrs, api_addr, .. }| SuccessorCluster { cluster_id, cluster_addrs, api_addr });
-        self.accept_successor(generation, &successor.clone().unwrap_or_default(), None).await?;
-        let (role, known) = (self.site.role(), self.site.role_record()?.successor);
-        let is_new = |successor: &SuccessorCluster| known.as_ref().is_none_or(|known| known.cluster_id != successor.cluster_id);
-        let Some(successor) = successor.filter(|successor| is_new(successor) && !role.is_active_primary()) else { return Ok(()) };
-        self.site
-            .change_record(|txn, record| {
-                if txn.reader().role_in(self.log) == role && role.latest() == generation {
-                    record.latest_primary = Some(LatestPrimary { generation: generation.0, cluster_id: successor.cluster_id.clone() });
-                    record.successor = Some(successor.clone());
-                }
-                Ok(())
-            })
-            .await
+    async fn accept_generation(&self, observation: &Observation) -> Result<(), EngineError> {
+        let by = observation.report.generation;
+        let event = RoleEvent::PromotedElsewhere(by);
+        let accepted = self.try_change_role(&event, |change| {
+            observation.name_successor_in(&mut change.record);
+            change.record.last_common = observation.last_common_wal.map(|wal| LastCommonWal { generation: by.0, wal });
+            Ok(())
+        });
+        if accepted.await?.is_ok() {
+            tracing::warn!(%by, successor = observation.primary.api_addr, "another cluster is promoted, this one rejects shared writes");
+        }
+        Ok(())
+    }
+
+    async fn store_successor(&self, observation: &Observation) -> Result<(), EngineError> {
+        let stored = self.site.change_record(|txn, record| {
+            // A later report may have arrived since the decision.
+            if self.reaction(txn, observation)? == Reaction::StoreSuccessor {
+                observation.name_successor_in(record);
+            }
+            Ok(())
+        });
+        stored.await
+    }
+
+    async fn lose_tie(&self, tied: Generation) -> Result<(), EngineError> {
+        let lost = self.try_change_role(&RoleEvent::LoseTie, |change| {
+            // This primary may have won the tie since the decision.
+            if change.role.generation() == tied { Ok(()) } else { Err(concurrent_change()) }
+        });
+        if lost.await?.is_ok() {
+            tracing::error!(by = %tied, "another cluster was promoted, this primary rejects shared writes");
+        }
+        Ok(())
     }
 
     /// Begins the next generation, which fences any other primary of the generation `tied` and its secondaries.
@@ -97,10 +189,5 @@ impl Controller {
             self.streams.secondaries().iter().for_each(|secondary| self.streams.cut(&secondary.id));
         }
         Ok(())
-    }
-
-    /// Acts on the state that a member has returned.
-    pub(super) async fn learn_from_response(&self, theirs: &SiteState) -> Result<(), EngineError> {
-        self.learn(theirs, Direction::Response).await
     }
 }

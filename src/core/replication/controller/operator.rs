@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::Controller;
 use crate::replication::record::{RoleRecord, forget_secondaries};
-use coffer_replication::RoleEvent;
 use coffer_sdk::EngineError;
+use coffer_sites::RoleEvent;
 use coffer_state_machine::ReplicationRole;
 use coffer_types::SetId;
 

@@ -122,7 +122,7 @@ impl Controller {
         if self.gate.has_auto_failover() {
             // Only its stream shows whether a secondary has records that this primary has lost.
             let policy = self.gate.policy();
-            responded.retain(|id| !policy.log(self.log).voters.contains(id));
+            responded.retain(|id| !policy.log(self.log).in_sync_members.contains(id));
         }
         linked.extend(responded);
         let mut names = txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX).unwrap_or_default();

@@ -6,17 +6,12 @@ use crate::replication::record::RoleRecord;
 use crate::replication::site::cannot;
 use coffer_barrier::Txn;
 use coffer_chaos::failpoint;
-use coffer_replication::{RoleEvent, RoleRejection, SyncStatus, Transition, transition};
 use coffer_sdk::EngineError;
+use coffer_sites::{RoleEvent, RoleRejection, transition};
 use coffer_state_machine::{ApplyOutcome, Command, DrCommand, RejectReason, ReplicationRole, WalLog, WalPositions};
 
 /// Maximum number of attempts if other role changes conflict.
 const ATTEMPTS_MAX: u32 = 8;
-/// Vault's text, which clients match.
-const BEHIND: &str = "replication is still catching up, try again later or provide the \"force\" argument";
-const CUT_OFF: &str = "The primary is running: another member reaches it, but this cluster does not. A promotion would create a second \
-                       primary, which lacks the latest writes of the first. Demote or stop the primary, or provide the \"force\" argument.";
-pub const INTERRUPTED_REPAIR: &str = "A comparison with the primary was interrupted. The data of this cluster is from two points in time.";
 
 /// A role change before it is proposed.
 pub(super) struct RoleChange<'t> {
@@ -38,12 +33,9 @@ pub(super) struct RoleChanged {
 }
 
 impl Controller {
-    /// Returns the effects that an operator's `event` would have now.
-    ///
-    /// # Errors
-    /// With a text for the operator, if the event is rejected.
-    pub fn plan(&self, event: &RoleEvent, status: &SyncStatus) -> Result<Transition, EngineError> {
-        transition(&self.site.role(), status, event).map_err(|rejection| self.explain(rejection, event))
+    /// Checks whether an operator's `event` applies to the present role.
+    pub fn check_event(&self, event: &RoleEvent) -> Result<(), EngineError> {
+        transition(&self.site.role(), event).map(drop).map_err(|rejection| self.explain(rejection, event))
     }
 
     /// Handles an operator's `event`. `prepare` completes the entry.
@@ -66,8 +58,8 @@ impl Controller {
     ) -> Result<Result<RoleChanged, RoleRejection>, EngineError> {
         for _ in 0..ATTEMPTS_MAX {
             let mut txn = self.site.begin()?;
-            let role = match transition(&txn.reader().role_in(self.log), &SyncStatus::default(), event) {
-                Ok(next) => next.role,
+            let role = match transition(&txn.reader().role_in(self.log), event) {
+                Ok(role) => role,
                 Err(rejection) => return Ok(Err(rejection)),
             };
             // Reading the row makes it a precondition. Writing it makes concurrent role changes conflict.
@@ -99,20 +91,14 @@ impl Controller {
         Err(concurrent_change())
     }
 
-    fn explain(&self, rejection: RoleRejection, event: &RoleEvent) -> EngineError {
+    pub(super) fn explain(&self, rejection: RoleRejection, event: &RoleEvent) -> EngineError {
         match rejection {
-            RoleRejection::WrongRole if matches!(event, RoleEvent::AcceptHandoff(_)) => concurrent_change(),
+            RoleRejection::WrongRole if matches!(event, RoleEvent::BeginReservedGeneration(_)) => concurrent_change(),
             RoleRejection::WrongRole => self.site.wrong_role(advice(&self.site.role(), event)),
             RoleRejection::InitialSync if *event == RoleEvent::DisableSecondary => {
                 cannot("initial sync is in progress, so this cluster has only a part of the data. Wait, or use update-primary")
             }
             RoleRejection::InitialSync => EngineError::Unavailable("initial sync is in progress, try again later".to_owned()),
-            RoleRejection::Filtered => {
-                cannot(&format!("{} Promote a complete secondary instead, or provide the \"force\" argument.", self.site.filter_warning()))
-            }
-            RoleRejection::InterruptedRepair => EngineError::Unavailable(format!("{INTERRUPTED_REPAIR} {BEHIND}")),
-            RoleRejection::CutOff => EngineError::Unavailable(CUT_OFF.to_owned()),
-            RoleRejection::Behind => EngineError::Unavailable(BEHIND.to_owned()),
         }
     }
 }
@@ -135,6 +121,6 @@ fn advice(role: &ReplicationRole, event: &RoleEvent) -> &'static str {
     }
 }
 
-fn concurrent_change() -> EngineError {
+pub(super) fn concurrent_change() -> EngineError {
     EngineError::Unavailable("the replication role changed concurrently, try again".to_owned())
 }

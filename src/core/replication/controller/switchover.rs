@@ -23,8 +23,8 @@ use crate::replication::record::{PendingSwitchover, RoleRecord, Site, StoredFilt
 use crate::replication::site::cannot;
 use coffer_barrier::Txn;
 use coffer_raft::SWITCHOVER;
-use coffer_replication::RoleEvent;
 use coffer_sdk::EngineError;
+use coffer_sites::{Action, RoleEvent};
 use coffer_types::Generation;
 
 /// Time limit for the target to acknowledge the primary's last record: once before writes are held, and once while they are.
@@ -42,7 +42,7 @@ impl Controller {
             return Err(self.site.no_primary());
         }
         self.site.check_no_switchover(&mut txn)?;
-        if !self.site.is_writable_primary(&txn) || self.ctx.are_writes_paused(keys::set_directories(self.log).scope) {
+        if !self.site.is_writable_primary(&txn) || self.ctx.permits(Action::WriteAtOnce, keys::set_directories(self.log).scope).is_err() {
             let text = "The primary accepts no writes now: see its status. Nothing was changed.";
             return Err(EngineError::Unavailable(text.to_owned()));
         }

@@ -19,6 +19,7 @@ use crate::replication::tests::{Direct, active, post, token_for};
 use crate::testing::{NoPrimary, TestCore};
 use crate::{ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::cert::PeerCredentials;
+use coffer_replication::ControlPlane;
 use coffer_sdk::Operation;
 use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::{Generation, Secret, SetId, WalIndex};
@@ -138,6 +139,15 @@ async fn a_promotion_writes_one_record_even_if_it_is_stored_twice() {
     promote(&next).await;
     next.core.replication().controller.publish_promotion(Some(before)).await.unwrap();
     assert_eq!(wal(), before.next());
+}
+
+#[tokio::test]
+async fn a_primary_is_fenced_by_a_later_generation() {
+    let primary = primary().await;
+    ControlPlane::observe_generation(primary.core.replication().as_ref(), Generation(5)).await;
+    active(&primary).await;
+    assert_eq!(status(&primary)["fenced_by_generation"], 5);
+    assert!(write(&primary, "after").await.unwrap_err().contains("generation 5 took over"));
 }
 
 #[tokio::test]

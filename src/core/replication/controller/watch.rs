@@ -9,7 +9,6 @@ use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::Controller;
-use super::observe::Direction;
 use crate::replication::record::{Member, members};
 use coffer_sdk::EngineError;
 
@@ -56,7 +55,7 @@ impl Controller {
 
     pub async fn exchange_states(&self, id: String, member: Member) -> String {
         if let Some(theirs) = self.peers.query(&member, None).await {
-            match self.learn(&theirs, Direction::Response).await {
+            match self.observe_response(&theirs).await {
                 Ok(()) => self.responded_members().extend([id.clone()]),
                 Err(error) => tracing::warn!(%error, member = id, "failed to store what a member has reported, retrying"),
             }

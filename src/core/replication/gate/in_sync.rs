@@ -7,12 +7,13 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use super::SyncGate;
-use crate::base::{Durability, LogMark, NodeContext, keys};
-use crate::replication::record::{HighWatermark, InSyncList, ReplicationConfig, SecondaryRecord, complete_members, is_replicated};
+use crate::base::{LogMark, NodeContext, keys};
+use crate::replication::record::{HighWatermark, ReplicationConfig, SecondaryRecord, complete_members, is_replicated};
 use crate::replication::site::LocalSite;
 use coffer_barrier::Txn;
 use coffer_replication::ReplicationHandle;
 use coffer_sdk::EngineError;
+use coffer_sites::{Action, Durability, InSyncList};
 use coffer_state_machine::WalLog;
 use coffer_types::{Scope, object};
 
@@ -50,7 +51,7 @@ impl InSyncTracker {
 
     /// Repairs the rows of the settings after a restore or a promotion, and deletes them once replication is disabled.
     pub async fn publish_config(&self) -> Result<(), EngineError> {
-        if self.site.is_dr() || self.ctx.are_writes_paused(Scope::Shared) {
+        if self.site.is_dr() || self.ctx.permits(Action::WriteAtOnce, Scope::Shared).is_err() {
             return Ok(());
         }
         let published = self.ctx.write(|txn| {
@@ -91,11 +92,11 @@ impl InSyncTracker {
     }
 
     async fn clear_absences(&self) -> Result<(), EngineError> {
-        for id in self.streaming(&self.gate.policy().log(self.log).absent_voters) {
+        for id in self.streaming(&self.gate.policy().log(self.log).absent_members) {
             let (mut txn, key) = (self.site.begin()?, keys::secondary(self.log, &id));
             if let Some(record) = txn.get_json::<SecondaryRecord>(&key)?
                 && self.site.is_writable_primary(&txn)
-                && !self.ctx.are_writes_paused(key.scope)
+                && self.ctx.permits(Action::WriteAtOnce, key.scope).is_ok()
             {
                 txn.put(key, SecondaryRecord { is_absent: false, ..record }.row());
                 self.ctx.commit(txn, self.ctx.now()).await?;
@@ -136,14 +137,14 @@ impl InSyncTracker {
     /// Of a primary: the secondaries that confirm its writes now.
     pub fn in_sync_secondaries(&self) -> BTreeSet<String> {
         let is_in_sync = self.gate.progress(self.log).is_in_sync();
-        if is_in_sync { self.streaming(&self.gate.policy().log(self.log).voters) } else { BTreeSet::new() }
+        if is_in_sync { self.streaming(&self.gate.policy().log(self.log).in_sync_members) } else { BTreeSet::new() }
     }
 
     /// Reports whether a secondary confirms writes; `None` if none has to.
     pub fn is_in_sync(&self) -> Option<bool> {
         let policy = self.gate.policy();
-        let is_alone = !policy.has_voters(Scope::Shared) && self.ctx.store.capabilities().shared_writes;
-        let is_needed = self.site.role().is_active_primary() && (is_alone || !policy.log(self.log).voters.is_empty());
+        let is_alone = !policy.can_confirm(Scope::Shared) && self.ctx.store.capabilities().shared_writes;
+        let is_needed = self.site.role().is_active_primary() && (is_alone || !policy.log(self.log).in_sync_members.is_empty());
         (is_needed && policy.config.is_more_durable_than(&ReplicationConfig::default())).then(|| self.gate.progress(self.log).is_in_sync())
     }
 
@@ -163,7 +164,7 @@ impl InSyncTracker {
         }));
         if !is_in_sync {
             let effect = if policy.config.is_strict() { "writes are refused" } else { "the loss of this site would lose writes" };
-            let advice = match Vec::from_iter(policy.log(self.log).voters.iter().cloned()).join(" or ") {
+            let advice = match Vec::from_iter(policy.log(self.log).in_sync_members.iter().cloned()).join(" or ") {
                 ids if ids.is_empty() => "Activate a secondary without a paths filter".to_owned(),
                 ids => format!("Bring back {ids}, revoke a site that is lost and activate another"),
             };

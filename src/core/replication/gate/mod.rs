@@ -6,44 +6,38 @@
 //! | Exit | Waits in |
 //! | --- | --- |
 //! | the response to the write, and to each read of its rows | [`SyncGate::confirm`] |
-//! | an external task | [`DurabilityGate::confirm_task`](crate::base::DurabilityGate::confirm_task) |
+//! | an external task | [`DurabilityGate::confirm_task`] |
 //! | log shipping to a secondary that could not confirm it | [`SyncGate::until_shippable`] |
 //!
 //! The reasons are in docs/adr.
 
-#[cfg(test)]
-mod election_model;
 mod in_sync;
 mod lease;
-#[cfg(test)]
-mod model;
 mod policy;
 mod responses;
 mod staleness;
 mod unconfirmed;
 mod withdrawal;
+mod writes;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::Guard;
-use async_trait::async_trait;
-use futures::future::BoxFuture;
 use tokio::time::timeout;
 
 pub use in_sync::InSyncTracker;
 pub use policy::SyncPolicy;
 
-use crate::base::{Durability, DurabilityGate, Footprint, LogMark, NodeContext, RowValue, VersionedValue};
+use crate::base::{DurabilityGate, LogMark, NodeContext, RowValue, VersionedValue};
 use coffer_replication::{ReplicationHandle, Shipment};
-use coffer_sdk::EngineError;
+use coffer_sites::{Confirmation, Durability, LogState};
 use coffer_state_machine::WalLog;
-use coffer_types::{MountId, Scope, WalIndex};
+use coffer_types::WalIndex;
 use lease::Supervision;
-use responses::UNCONFIRMED;
 use unconfirmed::UnconfirmedRows;
 
-/// Time limit for a confirmation, after which the cluster continues alone.
+/// Time limit for a confirmation, after which the confirmation is waived.
 const LENIENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time limit at `sync-strict`, after which the request fails. Covers a failover within the secondary.
 const STRICT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -81,6 +75,16 @@ impl LogProgress {
     pub fn is_in_sync(&self) -> bool {
         self.is_streaming && !self.is_stalled()
     }
+
+    /// The time to wait for a confirmation at `level`; `None` if none is expected.
+    fn time_limit(&self, level: Durability) -> Option<Duration> {
+        match level {
+            _ if self.is_stalled() => None,
+            Durability::Async if !self.is_streaming => None,
+            Durability::Async | Durability::Sync => Some(LENIENT_TIMEOUT),
+            Durability::SyncStrict => Some(STRICT_TIMEOUT),
+        }
+    }
 }
 
 impl SyncGate {
@@ -101,19 +105,35 @@ impl SyncGate {
     /// Returns the progress of `log`, with all acknowledgements so far.
     pub(in crate::replication) fn progress(&self, log: WalLog) -> MutexGuard<'_, LogProgress> {
         let (streams, progress) = &self.logs[log as usize];
-        let (mut progress, policy) = (progress.lock().unwrap_or_else(PoisonError::into_inner), self.policy());
-        let (policy, stored) = (policy.log(log), policy.log(log).watermark.mark());
+        let mut progress = progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let policy = self.policy();
+        let policy = policy.log(log);
+        let stored = policy.watermark.mark();
         if progress.set != policy.watermark.set || progress.confirmed.generation != stored.generation {
             *progress = LogProgress { set: policy.watermark.set.clone(), confirmed: stored, ..LogProgress::default() };
         }
-        (progress.confirmed, progress.is_streaming) = (progress.confirmed.max(stored), false);
-        let acks = policy.voters.iter().filter_map(|id| streams.acknowledgement(id));
-        for ack in acks.filter(|ack| ack.is_complete && ack.generation == stored.generation && policy.has_begun) {
+        progress.confirmed = progress.confirmed.max(stored);
+        progress.is_streaming = false;
+        if !policy.has_begun {
+            return progress;
+        }
+        let acks = policy.in_sync_members.iter().filter_map(|id| streams.acknowledgement(id));
+        for ack in acks.filter(|ack| ack.is_complete && ack.generation == stored.generation) {
             progress.confirmed.wal = progress.confirmed.wal.max(ack.wal);
-            progress.is_streaming |= ack.is_streaming;
-            progress.stalled_at.take_if(|at| ack.is_streaming && ack.wal >= *at);
+            if ack.is_streaming {
+                progress.is_streaming = true;
+                progress.stalled_at.take_if(|stalled_at| ack.wal >= *stalled_at);
+            }
         }
         progress
+    }
+
+    /// Returns the records of `log` that may leave this cluster at `level`.
+    fn confirmation(&self, log: WalLog, level: Durability) -> Confirmation {
+        let is_unprotected = self.policy().log(log).is_unprotected();
+        let reliance = self.reliance(log);
+        let progress = self.progress(log);
+        LogState { is_unprotected, confirmed: progress.confirmed.wal, is_stalled: progress.is_stalled(), reliance }.confirmation(level)
     }
 
     /// Waits until `outcome` returns a value.
@@ -128,47 +148,37 @@ impl SyncGate {
         }
     }
 
-    /// Waits until `holds`. Returns false if no secondary is in sync.
-    async fn wait(&self, log: WalLog, level: Durability, holds: impl Fn() -> bool + Send + Sync) -> bool {
-        let is_done = || self.policy().log(log).is_unprotected() || holds();
+    /// Waits until `is_confirmed`. Returns false if no secondary is in sync.
+    async fn wait(&self, log: WalLog, level: Durability, is_confirmed: impl Fn() -> bool + Send + Sync) -> bool {
+        let is_done = || self.policy().log(log).is_unprotected() || is_confirmed();
         if is_done() {
             return true;
         }
-        let is_released = || level == Durability::Sync && self.supervision.is_alone(log);
-        let is_settled = || (is_done() || is_released()).then_some(());
-        let is_hopeless = if level == Durability::Async { !self.progress(log).is_in_sync() } else { self.progress(log).is_stalled() };
-        let limit = if level == Durability::SyncStrict { STRICT_TIMEOUT } else { LENIENT_TIMEOUT };
-        if !is_hopeless && timeout(limit, self.until(log, is_settled)).await.is_err() {
+        let is_waived = || level == Durability::Sync && self.confirmation(log, level) == Confirmation::Waived;
+        let settled = || self.until(log, || (is_done() || is_waived()).then_some(()));
+        let time_limit = self.progress(log).time_limit(level);
+        if let Some(limit) = time_limit
+            && timeout(limit, settled()).await.is_err()
+        {
             self.progress(log).stalled_at.get_or_insert(self.ctx.store.positions().of(log).wal);
         }
-        if level == Durability::Sync && self.is_relied_on(log) {
-            // The failover group must remove the candidates first.
-            let _ = timeout(STRICT_TIMEOUT, self.until(log, is_settled)).await;
+        if level == Durability::Sync && self.confirmation(log, level).is_required() {
+            // The failover group waives the confirmation once it has removed the candidates. The caller handles a timeout.
+            let _ = timeout(STRICT_TIMEOUT, settled()).await;
         }
         is_done()
     }
 
-    /// Reports whether a request at `level` fails without a confirmation in `log`.
-    fn needs_confirmation(&self, log: WalLog, level: Durability) -> bool {
-        level == Durability::SyncStrict || self.is_relied_on(log)
+    /// Reports whether a request at `level` fails if `mark` is not confirmed.
+    fn must_confirm(&self, log: WalLog, level: Durability, mark: Option<LogMark>) -> bool {
+        self.confirmation(log, level).is_required() || self.is_superseded(log, mark)
     }
 
-    /// Reports whether this cluster has become the primary again since `mark`, which a failover may have lost. A permission to continue
-    /// alone covers only the present generation.
+    /// Reports whether this cluster has become the primary again since `mark`, which a failover may have lost. A waiver
+    /// covers only the present generation.
     fn is_superseded(&self, log: WalLog, mark: Option<LogMark>) -> bool {
         let policy = self.policy();
         policy.config.has_in_sync_list() && mark.is_some_and(|mark| mark.generation.0 != policy.log(log).watermark.generation)
-    }
-
-    /// Reports whether the set's level lets unconfirmed rows of `log` leave the cluster now.
-    fn continues_alone(&self, log: WalLog, progress: &LogProgress) -> bool {
-        (progress.is_stalled() || self.supervision.is_alone(log)) && !self.needs_confirmation(log, self.policy().config.durability)
-    }
-
-    /// Waits briefly for the lease, which a new primary or active node gets within a few round trips.
-    async fn check_lease(&self, scope: Scope) -> Result<(), EngineError> {
-        let leased = timeout(LENIENT_TIMEOUT, self.until(WalLog::Performance, || (!self.lacks_lease(scope)).then_some(())));
-        leased.await.map_err(|_| EngineError::Unavailable(format!("the write was refused: {}", self.lease_error())))
     }
 
     /// Waits until `mark` is confirmed. Returns false if no secondary is in sync.
@@ -178,101 +188,29 @@ impl SyncGate {
 
     /// Waits until the secondary `id` may receive `shipment` of `log`.
     pub async fn until_shippable(&self, log: WalLog, id: &str, shipment: Shipment) {
-        let may_leave = |log, wal, receiver: Option<&str>| {
-            let policy = self.policy();
-            let (level, of_log) = (policy.config.durability, policy.log(log));
-            if level == Durability::Async || of_log.is_unprotected() || receiver.is_some_and(|id| of_log.voters.contains(id)) {
-                return policy.is_loaded;
-            }
-            let (is_own, progress) = (of_log.own_end(&*self.ctx.store.reader(), log).is_some(), self.progress(log));
-            !is_own
-                || progress.confirmed.wal >= wal
-                || self.continues_alone(log, &progress)
-                || !of_log.is_primary && !self.needs_confirmation(log, level)
-        };
         // A promoted DR secondary must have everything that clients of performance secondaries have read.
         if log == WalLog::Performance {
-            self.until(WalLog::Dr, || may_leave(WalLog::Dr, shipment.dr_wal, None).then_some(())).await;
+            self.until(WalLog::Dr, || self.may_ship(WalLog::Dr, shipment.dr_wal).then_some(())).await;
         }
-        self.until(log, || may_leave(log, shipment.wal, Some(id)).then_some(())).await;
-    }
-}
-
-#[async_trait]
-impl DurabilityGate for SyncGate {
-    async fn admit(&self, scope: Scope, is_strict: bool) -> Result<(), EngineError> {
-        self.check_lease(scope).await?;
-        if !is_strict {
-            return Ok(());
-        }
-        // The state machine rejects such a write with the better reason, or holds it during a switchover.
-        let is_rejected = || !self.ctx.store.capabilities().may_write(scope);
-        if scope == Scope::Shared && !self.policy().has_voters(scope) && !is_rejected() {
-            return Err(refusal(Durability::SyncStrict, "unfiltered"));
-        }
-        for &log in WalLog::of_scope(scope) {
-            let is_primary = self.policy().log(log).is_primary;
-            if is_primary && !self.wait(log, Durability::SyncStrict, || self.progress(log).is_in_sync() || is_rejected()).await {
-                return Err(refusal(Durability::SyncStrict, log.name()));
-            }
-        }
-        Ok(())
+        // A member of the in-sync list confirms a record by committing it.
+        let confirms = || self.policy().log(log).in_sync_members.contains(id);
+        self.until(log, || (confirms() || self.may_ship(log, shipment.wal)).then_some(())).await;
     }
 
-    async fn confirm_task(&self, scope: Scope, is_critical: bool) -> Result<(), EngineError> {
-        self.check_lease(scope).await?;
-        if is_critical {
-            self.confirm_ownership(scope).await?;
-        }
-        let requested = Footprint::current().map(|footprint| footprint.state().level);
-        let level = self.policy().config.durability.max(requested.unwrap_or_default());
-        for &log in WalLog::of_scope(scope).iter().filter(|_| is_critical || level > Durability::Async) {
-            let Some(end) = LogMark::end_of(&*self.ctx.store.reader(), log) else { continue };
-            if !self.wait_for(log, level, end).await && (self.needs_confirmation(log, level) || self.is_superseded(log, Some(end))) {
-                return Err(refusal(level, log.name()));
-            }
-        }
-        Ok(())
-    }
-
-    async fn confirm_ownership(&self, scope: Scope) -> Result<(), EngineError> {
-        self.ask_group_for_ownership(scope).await
-    }
-
-    fn may_be_replaced(&self, scope: Scope) -> bool {
-        self.lacks_lease(scope)
-    }
-
-    async fn is_replicated(&self, scope: Scope) -> bool {
-        for &log in WalLog::of_scope(scope) {
-            let Some(end) = LogMark::end_of(&*self.ctx.store.reader(), log) else { continue };
-            let policy = self.policy();
-            let is_sole_survivor = policy.log(log).voters == policy.log(log).absent_voters;
-            if !self.wait_for(log, Durability::Async, end).await && !is_sole_survivor {
-                return false;
-            }
-        }
-        true
-    }
-
-    async fn write_confirmed(&self, mount: &MountId, write: BoxFuture<'_, Result<(), EngineError>>) -> Result<(), EngineError> {
-        let Some(footprint) = self.footprint(Durability::Async)? else { return write.await };
-        footprint.raise(self.policy().config.durability_of(mount.as_str()));
-        Footprint::scope(Some(footprint.clone()), write).await?;
-        self.confirm(&footprint).await.map(drop).map_err(|error| EngineError::Unavailable(error.to_string()))
-    }
-
-    fn is_refusing(&self, scope: Scope) -> bool {
+    /// Reports whether the record `wal` may be shipped to a secondary that doesn't confirm it.
+    fn may_ship(&self, log: WalLog, wal: WalIndex) -> bool {
         let policy = self.policy();
-        let is_behind = |log: &WalLog| !policy.log(*log).voters.is_empty() && !self.progress(*log).is_in_sync();
-        policy.config.is_strict() && WalLog::of_scope(scope).iter().any(is_behind) || self.lacks_lease(scope)
+        if !policy.is_loaded {
+            return false;
+        }
+        let level = policy.config.durability;
+        if level == Durability::Async || policy.log(log).own_end(&*self.ctx.store.reader(), log).is_none() {
+            return true;
+        }
+        match self.confirmation(log, level) {
+            // A demoted primary gets no more confirmations, and no timeout would end the wait.
+            Confirmation::Awaited(_) if !policy.log(log).is_primary => true,
+            confirmation => confirmation.releases(wal),
+        }
     }
-}
-
-fn refusal(level: Durability, kind: &str) -> EngineError {
-    metrics::counter!(UNCONFIRMED, "outcome" => "refused").increment(1);
-    EngineError::Unavailable(format!(
-        "the write was refused: durability is {level}, and no {kind} secondary is in sync. Bring one back, or lower the durability at \
-         sys/replication/config"
-    ))
 }

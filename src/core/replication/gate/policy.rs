@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use crate::base::{LogMark, RowSet, keys};
 use crate::replication::record::{
-    HighWatermark, InSyncList, ReplicationConfig, RoleRecord, SecondaryRecord, complete_members, is_replicated, promotions, read_all,
+    HighWatermark, ReplicationConfig, RoleRecord, SecondaryRecord, complete_members, is_replicated, promotions, read_all,
 };
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
+use coffer_sites::InSyncList;
 use coffer_state_machine::WalLog;
 use coffer_storage::ReadView;
 use coffer_types::{Scope, Timestamp};
@@ -32,9 +33,9 @@ pub struct SyncPolicy {
 pub struct LogPolicy {
     pub is_primary: bool,
     /// Of a primary: the secondaries whose acknowledgements confirm a write.
-    pub voters: BTreeSet<String>,
+    pub in_sync_members: BTreeSet<String>,
     /// See [`SecondaryRecord::is_absent`].
-    pub(super) absent_voters: BTreeSet<String>,
+    pub(super) absent_members: BTreeSet<String>,
     /// Whether the log names the primary's generation. Before that, a later promotion could not rank what is confirmed.
     pub has_begun: bool,
     /// Of a primary, the watermark of its generation; else that of its last time as one.
@@ -70,8 +71,8 @@ impl SyncPolicy {
     }
 
     /// Reports whether any secondary could confirm a write of `scope`.
-    pub(in crate::replication) fn has_voters(&self, scope: Scope) -> bool {
-        WalLog::of_scope(scope).iter().any(|log| !self.log(*log).voters.is_empty())
+    pub(in crate::replication) fn can_confirm(&self, scope: Scope) -> bool {
+        WalLog::of_scope(scope).iter().any(|log| !self.log(*log).in_sync_members.is_empty())
     }
 }
 
@@ -81,9 +82,9 @@ impl LogPolicy {
         let Some(set) = role.set().filter(|_| role.is_primary()) else {
             return Ok(Self { watermark: stored.unwrap_or_default(), ..Self::default() });
         };
-        let mut voters = complete_members(txn, log)?;
+        let mut in_sync_members = complete_members(txn, log)?;
         if let Some(list) = txn.get_json::<InSyncList>(&keys::in_sync_list(log, set))?.filter(|_| config.has_in_sync_list()) {
-            voters.retain(|id| list.members.contains(id));
+            in_sync_members.retain(|id| list.members.contains(id));
         }
         let generation = role.generation().0;
         let promotion = RoleRecord::read(txn, log)?.promotion.filter(|promotion| promotion.generation == generation);
@@ -92,14 +93,14 @@ impl LogPolicy {
         let inherited = promotion.map(|promotion| promotion.wal + u64::from(log == WalLog::Dr));
         let wal = stored.filter(|stored| stored.generation == generation).map(|stored| stored.wal).max(inherited).unwrap_or_default();
         let records = read_all::<SecondaryRecord>(txn, &keys::secondaries(log))?;
-        let absent_voters = voters.iter().filter(|id| records.get(*id).is_some_and(|record| record.is_absent)).cloned().collect();
+        let absent_members = in_sync_members.iter().filter(|id| records.get(*id).is_some_and(|record| record.is_absent)).cloned().collect();
         let watermark = HighWatermark { set: set.to_string(), generation, wal, tail: None };
-        Ok(Self { is_primary: true, voters, absent_voters, has_begun, watermark })
+        Ok(Self { is_primary: true, in_sync_members, absent_members, has_begun, watermark })
     }
 
     /// Reports whether the log has no secondary that a promotion could rely on, so that nothing waits for it.
     pub fn is_unprotected(&self) -> bool {
-        self.is_primary && self.voters.is_empty()
+        self.is_primary && self.in_sync_members.is_empty()
     }
 
     /// The end of this cluster's own writes in `view`; `None` if the log is a copy.

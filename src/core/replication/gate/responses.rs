@@ -3,8 +3,9 @@
 use tokio::time::Instant;
 
 use super::SyncGate;
-use crate::base::{Durability, Footprint, FootprintState, LogMark, ReadSet, RequestError};
+use crate::base::{Footprint, FootprintState, LogMark, ReadSet, RequestError};
 use coffer_sdk::EngineError;
+use coffer_sites::{Confirmation, Durability};
 use coffer_state_machine::WalLog;
 use coffer_types::Scope;
 
@@ -25,19 +26,23 @@ impl SyncGate {
         if !policy.is_loaded {
             return Err(EngineError::Unavailable(UNREADABLE.to_owned()));
         }
-        let footprint = (policy.is_replicated || requested > Durability::Async).then(|| Footprint::new(policy.config.durability));
-        Ok(footprint.inspect(|footprint| {
-            footprint.raise(requested);
-            footprint.state().views = WalLog::ALL.map(|log| self.unconfirmed_tail(log));
-        }))
+        if !policy.is_replicated && requested == Durability::Async {
+            return Ok(None);
+        }
+        let footprint = Footprint::new(policy.config.durability);
+        footprint.raise(requested);
+        footprint.state().views = WalLog::ALL.map(|log| self.unconfirmed_tail(log));
+        Ok(Some(footprint))
     }
 
     /// Of a former primary: the end of its unconfirmed writes. Indexes them now, because its successor's rows may replace them while the
     /// request runs.
     fn unconfirmed_tail(&self, log: WalLog) -> Option<LogMark> {
         let policy = self.policy();
-        let watermark = Some(&policy.log(log).watermark)
-            .filter(|watermark| watermark.tail.is_some() && policy.config.durability > Durability::Async)?;
+        let watermark = &policy.log(log).watermark;
+        if watermark.tail.is_none() || policy.config.durability == Durability::Async {
+            return None;
+        }
         let tail = watermark.tail_in(&*self.ctx.store.reader(), log)?;
         let progress = &mut *self.progress(log);
         progress.unconfirmed.dependency(&*self.ctx.store, log, progress.confirmed.wal, tail.wal, &ReadSet::default());
@@ -47,33 +52,44 @@ impl SyncGate {
     /// Waits until the response may leave this cluster. Returns a warning if it leaves without a confirmation.
     ///
     /// # Errors
-    /// At `sync-strict`, instead of that warning.
+    /// If a confirmation is required, and none arrives.
     pub async fn confirm(&self, footprint: &Footprint) -> Result<Option<String>, RequestError> {
         let state = std::mem::take(&mut *footprint.state());
-        if state.is_exempt || state.level == Durability::Async && !state.is_critical {
+        let waits = state.level > Durability::Async || state.is_critical;
+        if state.is_exempt || !waits {
             return Ok(None);
         }
-        let (began, mut warning) = (Instant::now(), self.warn_of_unmet_level(&state));
+        let began = Instant::now();
+        let mut warning = self.warn_of_unmet_level(&state);
         for log in [WalLog::Dr, WalLog::Performance] {
-            let written = state.written[log as usize];
-            if self.wait(log, state.level, || self.is_confirmed(log, &state)).await {
-                continue;
+            if !self.wait(log, state.level, || self.is_confirmed(log, &state)).await {
+                warning = self.handle_unconfirmed(log, &state)?.or(warning);
             }
-            let is_needed = self.needs_confirmation(log, state.level) || self.is_superseded(log, written.or(state.views[log as usize]));
-            let (outcome, error) = match state.scope {
-                _ if !is_needed && written.is_none() => continue,
-                _ if !is_needed => ("warned", None),
-                Some(_) => ("unknown", Some(RequestError::Unconfirmed(log))),
-                None => ("refused", Some(unconfirmed_read(log).into())),
-            };
-            metrics::counter!(UNCONFIRMED, "outcome" => outcome).increment(1);
-            error.map_or(Ok(()), Err)?;
-            warning = Some(format!("No {} secondary has confirmed this write. A failover would lose it until one catches up.", log.name()));
         }
-        if state.written != [None; 2] {
+        if state.written.iter().any(Option::is_some) {
             metrics::histogram!(WAIT).record(coffer_telemetry::millis(began.elapsed()));
         }
         Ok(warning)
+    }
+
+    /// Fails a request that no secondary of `log` has confirmed, or returns its warning.
+    fn handle_unconfirmed(&self, log: WalLog, state: &FootprintState) -> Result<Option<String>, RequestError> {
+        let count = |outcome: &'static str| metrics::counter!(UNCONFIRMED, "outcome" => outcome).increment(1);
+        let written = state.written[log as usize];
+        if self.must_confirm(log, state.level, written.or(state.views[log as usize])) {
+            let has_committed = state.scope.is_some();
+            if has_committed {
+                count("unknown");
+                return Err(RequestError::Unconfirmed(log));
+            }
+            count("refused");
+            return Err(unconfirmed_read(log).into());
+        }
+        if written.is_none() {
+            return Ok(None);
+        }
+        count("warned");
+        Ok(Some(format!("No {} secondary has confirmed this write. A failover would lose it until one catches up.", log.name())))
     }
 
     /// Reports whether all reads of `footprint` are confirmed, without waiting.
@@ -89,28 +105,31 @@ impl SyncGate {
 
     /// Returns the last record of `log` that the reads depend on.
     fn read_dependency(&self, log: WalLog, state: &FootprintState) -> Option<LogMark> {
-        let (reads, policy) = (state.reads.as_ref()?, self.policy());
+        let reads = state.reads.as_ref()?;
+        let policy = self.policy();
         let own_end = policy.log(log).own_end(&*self.ctx.store.reader(), log);
-        let view = state.views[log as usize].or(own_end).filter(|_| !policy.log(log).is_unprotected())?;
-        if self.is_superseded(log, Some(view)) {
-            return Some(view);
+        let view = state.views[log as usize].or(own_end)?;
+        match self.confirmation(log, policy.config.durability) {
+            Confirmation::NotNeeded => return None,
+            _ if self.is_superseded(log, Some(view)) => return Some(view),
+            Confirmation::Waived => return None,
+            Confirmation::Awaited(_) | Confirmation::Required(_) => {}
         }
         let mut progress = self.progress(log);
-        let (confirmed, is_alone) = (progress.confirmed, self.continues_alone(log, &progress));
-        if is_alone {
-            return None;
-        }
-        if own_end.is_none() && !progress.unconfirmed.covers(view.wal) || confirmed.generation != view.generation {
-            // The records of that view may be gone.
+        let confirmed = progress.confirmed;
+        let has_records = own_end.is_some() || progress.unconfirmed.covers(view.wal);
+        if !has_records || confirmed.generation != view.generation {
+            // Without the records of that view, any row may be unconfirmed.
             return Some(view);
         }
-        Some(LogMark { wal: progress.unconfirmed.dependency(&*self.ctx.store, log, confirmed.wal, view.wal, reads), ..view })
+        let wal = progress.unconfirmed.dependency(&*self.ctx.store, log, confirmed.wal, view.wal, reads);
+        Some(LogMark { wal, ..view })
     }
 
     fn warn_of_unmet_level(&self, state: &FootprintState) -> Option<String> {
         let policy = self.policy();
         match state.scope.filter(|scope| self.ctx.store.capabilities().may_write(*scope))? {
-            scope if policy.has_voters(scope) => {
+            scope if policy.can_confirm(scope) => {
                 (state.level == Durability::SyncStrict && policy.config.has_lossy_failover()).then(|| LOSSY_FAILOVER.to_owned())
             }
             Scope::Shared => (state.level > Durability::Async).then(|| NO_SECONDARY.to_owned()),

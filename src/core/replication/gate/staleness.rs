@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::SyncGate;
+use crate::base::DurabilityGate;
 use coffer_types::{Scope, go_duration};
 
 impl SyncGate {

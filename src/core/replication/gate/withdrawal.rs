@@ -9,8 +9,8 @@ use super::SyncGate;
 use super::in_sync::InSyncTracker;
 use crate::replication::protocol::LastRecord;
 use coffer_barrier::BarrierError;
-use coffer_failover::Rank;
 use coffer_sdk::EngineError;
+use coffer_sites::Rank;
 
 /// The reason why a site has stopped its voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

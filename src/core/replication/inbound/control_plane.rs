@@ -8,10 +8,12 @@ use bytes::Bytes;
 use crate::base::keys;
 use crate::mounts::all_paths;
 use crate::replication::Replication;
+use crate::replication::controller::Observation;
 use crate::replication::site::merge_addrs;
 use coffer_replication::{ControlPlane, RowFilter, Shipment};
+use coffer_sites::Evidence;
 use coffer_state_machine::Command;
-use coffer_types::{Position, RowKey, Scope, WalIndex};
+use coffer_types::{Generation, Position, RowKey, Scope, WalIndex};
 
 #[async_trait]
 impl ControlPlane for Replication {
@@ -41,6 +43,12 @@ impl ControlPlane for Replication {
         let last_record = self.peers.store_site_report(id, &report).await.map_err(|error| error.to_string())?;
         let Some(last_record) = last_record else { return Ok(()) };
         self.in_sync.check_rollback(id, &last_record).map_err(|error| error.to_string())
+    }
+
+    async fn observe_generation(&self, generation: Generation) {
+        if let Err(error) = self.controller.observe(&Observation::new(generation, Evidence::Unnamed)).await {
+            tracing::warn!(%error, "failed to fence this primary, retrying with the next greeting");
+        }
     }
 
     fn filter(&self, id: &str) -> Result<Option<Arc<dyn RowFilter>>, String> {

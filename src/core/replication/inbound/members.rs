@@ -1,7 +1,6 @@
 //! Handles the calls of other members.
 
 use crate::replication::Replication;
-use crate::replication::controller::Direction;
 use crate::replication::protocol::{FenceError, MemberRequest, MemberResponse, SiteState};
 use coffer_sdk::EngineError;
 
@@ -15,9 +14,9 @@ impl Replication {
             if !self.site.is_in_service() || !self.peers.is_member(&mut self.site.begin()?, id, fingerprint)? {
                 return Ok(None);
             }
-            self.controller.learn(&theirs, Direction::Request).await?;
+            self.controller.observe_request(&theirs).await?;
             let candidacy_response = match &theirs.candidacy {
-                Some(candidacy) => Some(self.peers.answer_candidacy(id, candidacy).await?),
+                Some(candidacy) => Some(self.peers.handle_candidacy(id, candidacy).await?),
                 None => None,
             };
             let response = match theirs.request.clone().filter(|_| self.site.role().set().is_some_and(|set| set.as_str() == theirs.set)) {
@@ -42,7 +41,10 @@ impl Replication {
             MemberRequest::Clusters => self.supervisor.own_clusters().map(MemberResponse::Clusters),
             MemberRequest::CheckPlugins(files) => Ok(MemberResponse::Plugins(self.check_nodes(&files).await)),
             MemberRequest::CheckSupport => self.check_support().await.map(|()| MemberResponse::Accepted),
-            MemberRequest::Handoff(handoff) => self.controller.accept_handoff(sender, &handoff).await.map(|()| MemberResponse::Accepted),
+            // Boxed: the compiler limits the depth of nested futures.
+            MemberRequest::Handoff(handoff) => {
+                Box::pin(self.controller.accept_handoff(sender, &handoff)).await.map(|()| MemberResponse::Accepted)
+            }
         };
         response.unwrap_or_else(|error| match error {
             EngineError::Invalid(reason) => MemberResponse::Invalid(reason),

@@ -10,6 +10,7 @@ use crate::replication::record::{
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::cert::SECONDARY_LIFE;
 use coffer_sdk::EngineError;
+use coffer_sites::Action;
 use coffer_state_machine::WalLog;
 use coffer_types::{KeyPrefix, RowKey, SetId, Timestamp};
 
@@ -49,7 +50,7 @@ impl Peers {
     /// # Errors
     /// See [`WriteError`].
     pub async fn publish_directory(&self) -> Result<(), WriteError> {
-        if self.ctx.are_writes_paused(keys::set_directories(self.log).scope) {
+        if self.ctx.permits(Action::WriteAtOnce, keys::set_directories(self.log).scope).is_err() {
             return Ok(());
         }
         self.ctx.write(|txn| if self.site.is_writable_primary(txn) { self.write_directory(txn) } else { Ok(()) }).await

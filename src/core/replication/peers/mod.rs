@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 pub use circuit_breaker::PrimaryCircuitBreaker;
 pub use directory::inherit;
-pub use survey::Survey;
+pub use survey::{Backlog, SurveyResult};
 
 use crate::base::{NodeContext, keys};
 use crate::replication::protocol::PrimaryClient;

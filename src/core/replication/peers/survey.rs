@@ -1,6 +1,7 @@
 //! Survey of the other members before a promotion: whether another primary exists, whether the old primary still runs, and
 //! whether they have records that the candidate lacks.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -10,11 +11,12 @@ use tokio::time::{Instant, timeout};
 
 use super::Peers;
 use crate::base::keys;
-use crate::replication::protocol::{Candidacy, CandidacyResponse, SiteState};
-use crate::replication::record::{Member, StoredFilter, members};
+use crate::replication::protocol::{Candidacy, CandidacyResponse, MemberRequest, MemberResponse, SiteState};
+use crate::replication::record::{Member, StoredFilter};
 use coffer_barrier::BarrierError;
 use coffer_pool::run_blocking;
 use coffer_sdk::EngineError;
+use coffer_sites::{LogTip, Survey};
 use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::limits::FRAME_BYTES_MAX;
 use coffer_types::{Generation, WalIndex};
@@ -26,73 +28,96 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The responses of the other members.
 #[derive(Debug, Default)]
-pub struct Survey {
-    /// The latest generation that any of them knows.
-    pub generation: Generation,
-    /// A member that reaches the primary, which this cluster doesn't reach.
-    pub witness: Option<String>,
-    /// The member with the most records that this cluster lacks.
-    pub most_advanced: Option<AdvancedMember>,
-    /// The latest primary besides the one that this cluster follows.
-    pub other_primary: Option<SiteState>,
+pub struct SurveyResult {
+    pub survey: Survey,
+    pub backlogs: Vec<Backlog>,
 }
 
+/// Records that a candidate lacks.
 #[derive(Debug)]
-pub struct AdvancedMember {
-    pub id: String,
-    pub records_ahead: u64,
-    pub member: Member,
-}
-
-impl Survey {
-    /// API address of a cluster that was promoted since this one lost its primary.
-    pub fn other_primary_addr(&self) -> Option<&str> {
-        Some(&self.other_primary.as_ref()?.claim.as_ref()?.site.api_addr)
-    }
+pub enum Backlog {
+    /// Those of a member, whose log ends at `tip`.
+    Member { id: String, member: Member, tip: LogTip, records: u64 },
+    /// Those of the primary up to this one, which arrive on its stream.
+    Stream(WalIndex),
+    /// All of a cluster that was promoted since this one lost its primary.
+    OtherPrimary(Box<SiteState>),
 }
 
 impl Peers {
-    /// Queries all members but this secondary's primary, which the promotion notifies. Changes nothing here.
-    pub async fn survey(&self) -> Result<Survey, EngineError> {
-        let (mut members, primary) = (members(&mut self.site.begin()?, self.log)?, self.site.role_record()?.primary);
-        members.retain(|_, member| !primary.as_ref().is_some_and(|primary| primary.is_at(self.log, &member.site)));
+    /// Requests the end of each member's log. With `reservation`, the member accepts that generation first.
+    pub async fn request_tips(&self, members: BTreeMap<String, Member>, reservation: Option<Generation>) -> SurveyResult {
+        let request = MemberRequest::Tip { fence: reservation.map(|generation| generation.0) };
+        let responses = join_all(members.values().map(|member| self.call_member(member, request.clone()))).await;
+        let own_wal = self.ctx.store.positions().of(self.log).wal.0;
+        let mut result = SurveyResult::default();
+        for ((id, member), response) in members.into_iter().zip(responses) {
+            let tip = response.and_then(|response| match response {
+                MemberResponse::Tip(tip) => Ok(tip),
+                _ => Err("its response is unexpected".to_owned()),
+            });
+            if let Ok(tip) = tip {
+                result.survey.latest = result.survey.latest.max(Generation(tip.latest));
+                result.backlogs.push(Backlog::Member { id: id.clone(), member, tip, records: tip.wal.saturating_sub(own_wal) });
+            }
+            result.survey.tips.insert(id, tip);
+        }
+        result
+    }
+
+    /// Queries `members` for another primary, for the old one, and for records that this cluster lacks.
+    pub async fn send_candidacy(&self, members: BTreeMap<String, Member>) -> Result<SurveyResult, EngineError> {
+        let own_tip = self.site.log_tip(&mut self.site.begin()?).unwrap_or_default();
         let candidacy = Candidacy::at(self.ctx.store.positions().of(self.log), false);
-        let ask = async |(id, member)| {
+        let query = async |(id, member)| {
             let state = timeout(SURVEY_TIMEOUT, self.query(&member, Some(candidacy.clone()))).await.ok()??;
             Some((id, member, state))
         };
-        let (own_generation, mut survey) = (self.site.role().generation().0, Survey::default());
-        for (id, member, mut state) in join_all(members.into_iter().map(ask)).await.into_iter().flatten() {
-            survey.generation = survey.generation.max(Generation(state.generation));
-            let response = state.candidacy_response.take().filter(|_| state.generation >= own_generation).unwrap_or_default();
+        let mut responses: Vec<(String, Member, SiteState)> =
+            join_all(members.into_iter().map(query)).await.into_iter().flatten().collect();
+        responses.retain(|(.., state)| state.generation >= self.site.role().generation().0);
+
+        let states = || responses.iter().map(|(.., state)| state);
+        let mut result = SurveyResult::default();
+        result.survey.latest = Generation(states().map(|state| state.generation).max().unwrap_or_default());
+        if let Some(primary) = states().filter(|state| state.claim.is_some()).max_by_key(|state| state.generation) {
+            result.backlogs.push(Backlog::OtherPrimary(Box::new(primary.clone())));
+            return Ok(result);
+        }
+        let mut records = 0;
+        for (id, member, state) in responses {
+            let response = state.candidacy_response.unwrap_or_default();
             if response.reaches_primary {
-                survey.witness = Some(id.clone());
+                result.survey.reached_by = Some(id.clone());
             }
-            if response.records_ahead > survey.most_advanced.as_ref().map_or(0, |other| other.records_ahead) {
-                survey.most_advanced = Some(AdvancedMember { id, records_ahead: response.records_ahead, member });
-            }
-            let latest = survey.other_primary.as_ref().map_or(own_generation, |other| other.generation);
-            if state.claim.is_some() && state.generation >= latest {
-                survey.other_primary = Some(state);
+            if response.records_ahead > records {
+                records = response.records_ahead;
+                let tip = LogTip { wal: own_tip.wal.saturating_add(records), ..own_tip };
+                result.backlogs = vec![Backlog::Member { id, member, tip, records }];
             }
         }
-        let may_be_linked = survey.witness.is_some() || survey.most_advanced.is_some() && self.site.has_active_primary();
-        let has_source = survey.other_primary.is_some() || may_be_linked && self.reaches_primary(SURVEY_TIMEOUT).await;
-        Ok(if has_source { Survey { witness: None, most_advanced: None, ..survey } } else { survey })
+        // A candidate that reaches its primary is not cut off, and gets the records from there.
+        let may_stream_records = records > 0 && self.site.has_active_primary();
+        let needs_probe = result.survey.reached_by.is_some() || may_stream_records;
+        if needs_probe && self.reaches_primary(SURVEY_TIMEOUT).await {
+            result.survey.reached_by = None;
+            result.backlogs.clear();
+        }
+        Ok(result)
     }
 
-    /// Applies the next records of `source`, in `generation` or else in the source's. Returns `None` if there are none, or they were not applied.
-    pub async fn fetch_records(&self, source: &Member, generation: Option<Generation>, deadline: Instant) -> Option<()> {
+    /// Applies the next records of `source`. Returns `None` if there are none, or they were not applied.
+    pub async fn fetch_records(&self, source: &Member, deadline: Instant) -> Option<()> {
         let after = self.ctx.store.positions().performance;
         let state = tokio::time::timeout_at(deadline, self.query(source, Some(Candidacy::at(after, true)))).await.ok()??;
         let records = state.candidacy_response?.records.into_iter().map(|record| STANDARD.decode(record).map(Into::into));
         let records = records.collect::<Result<Vec<_>, _>>().ok().filter(|records| !records.is_empty())?;
         tracing::info!(records = records.len(), source = source.site.api_addr, "applying records of another member before the promotion");
-        self.streams.apply_fetched(generation.unwrap_or(Generation(state.generation)), after, records).await.then_some(())
+        self.streams.apply_fetched(self.site.role().generation(), after, records).await.then_some(())
     }
 
     /// Responds to the member `id`, which is about to be promoted.
-    pub async fn answer_candidacy(&self, id: &str, candidacy: &Candidacy) -> Result<CandidacyResponse, EngineError> {
+    pub async fn handle_candidacy(&self, id: &str, candidacy: &Candidacy) -> Result<CandidacyResponse, EngineError> {
         let mut response = CandidacyResponse { records_ahead: self.records_ahead_of(id, candidacy)?, ..CandidacyResponse::default() };
         if !candidacy.wants_records {
             response.reaches_primary = self.site.has_active_primary() && self.reaches_primary(PROBE_TIMEOUT).await;

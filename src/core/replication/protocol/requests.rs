@@ -6,8 +6,9 @@ use super::plugin_files::FileReports;
 use super::state::SiteState;
 use super::status::MemberStatus;
 use super::switchover::{Handoff, SwitchoverReport, SwitchoverRequest};
-use crate::replication::record::{LogTip, Member};
+use crate::replication::record::Member;
 use coffer_plugin::PluginFile;
+use coffer_sites::LogTip;
 
 /// A request of another member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

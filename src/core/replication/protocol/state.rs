@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::requests::{MemberRequest, MemberResponse};
-use crate::replication::record::{LogTip, Site};
+use crate::replication::record::Site;
+use coffer_sites::{Claim, LogTip};
 use coffer_types::{HistoryHash, Position, WalIndex};
 
 /// A member's view of the primary of its set.
@@ -39,9 +40,8 @@ pub struct PrimaryClaim {
 }
 
 impl PrimaryClaim {
-    /// Of two primaries of one generation, the greater one prevails.
-    pub(crate) fn rank(&self) -> (bool, u64, &str) {
-        (!self.is_filtered, self.promoted_at_ms, &self.site.cluster_id)
+    pub(crate) fn rank(&self) -> Claim {
+        Claim { is_complete: !self.is_filtered, promoted_at_ms: self.promoted_at_ms, cluster_id: self.site.cluster_id.clone() }
     }
 }
 

@@ -14,13 +14,13 @@ use super::notice::{FenceError, HistoryResponse, PromotionAck, PromotionNotice};
 use super::plugin_files::FileReport;
 use super::state::SiteState;
 use crate::access::control_group::Approval;
-use crate::base::Durability;
 use crate::mounts::managed_keys::KeyTest;
 use coffer_crypto::cert::PeerCredentials;
 use coffer_plugin::PluginFile;
 use coffer_raft::Member;
 use coffer_replication::AuditTrialResult;
 use coffer_sdk::{ByteStream, Caller, Operation, Request, StreamedBody};
+use coffer_sites::Durability;
 use coffer_types::{Position, Ttl, WalIndex};
 
 /// Marks a forwarded request, which is never forwarded again. A client that sends the header affects only its own request.

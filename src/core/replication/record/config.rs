@@ -6,8 +6,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::failover_settings::FailoverSettings;
-use crate::base::{Durability, keys};
+use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
+use coffer_sites::Durability;
 use coffer_state_machine::WalLog;
 use coffer_storage::ReadView;
 use coffer_types::Scope;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use coffer_failover::{GroupConfig, Voter, VoterId};
+use coffer_failover::{GroupConfig, Voter};
+use coffer_sites::VoterId;
 use coffer_state_machine::WalLog;
 use coffer_storage::ReadView;
 
@@ -39,6 +40,11 @@ impl FailoverSettings {
     /// The age of the oldest write that a failover at `async` can lose.
     pub(crate) fn max_async_loss(&self) -> Duration {
         self.max_lag + self.timeout
+    }
+
+    /// Greater for a preferred candidate; zero if `id` has no priority.
+    pub(crate) fn priority_of(&self, id: &str) -> usize {
+        self.priority.iter().rev().position(|preferred| preferred == id).map_or(0, |position| position + 1)
     }
 
     /// Drops the group of another set. Its row stays in a secondary that has left, and arrives with a backup.

@@ -6,7 +6,6 @@ mod filter;
 mod filter_rules;
 mod members;
 pub mod promotions;
-mod quorum;
 mod role;
 mod switchover;
 mod watermark;
@@ -25,7 +24,6 @@ pub use members::{
     members, own_authority, own_identity,
 };
 pub use promotions::{PromotionRecord, all_of_history, divergence_point};
-pub use quorum::{InSyncList, LogTip};
 pub use role::{KnownPrimary, LastCommonWal, LatestPrimary, Promotion, RoleRecord, SavedWrites, SuccessorCluster};
 pub use switchover::PendingSwitchover;
 pub use watermark::HighWatermark;

@@ -4,11 +4,12 @@ use super::LocalSite;
 use crate::base::keys;
 use crate::replication::protocol::{LastRecord, PrimaryClaim, SiteState};
 use crate::replication::record::{
-    ADDRS_MAX, HighWatermark, InSyncList, KnownPrimary, LogTip, Member, MemberCredentials, NO_CREDENTIALS, RoleRecord, Site,
-    complete_members, generated_id, own_authority, own_identity, promotions,
+    ADDRS_MAX, HighWatermark, KnownPrimary, Member, MemberCredentials, NO_CREDENTIALS, RoleRecord, Site, complete_members, generated_id,
+    own_authority, own_identity, promotions,
 };
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
+use coffer_sites::{Candidate, InSyncList, LogTip};
 use coffer_state_machine::SyncState;
 
 impl LocalSite {
@@ -42,21 +43,42 @@ impl LocalSite {
         let mut txn = self.begin()?;
         let role = txn.reader().role_in(self.log);
         let set = role.set().map(ToString::to_string).unwrap_or_default();
-        let mut state = SiteState { set, generation: role.latest().0, ..SiteState::default() };
-        if self.is_writable_primary(&txn) {
-            let promotion = RoleRecord::read(&mut txn, self.log)?.promotion;
-            let (promoted_at_ms, is_filtered) = promotion.map_or((0, false), |promotion| (promotion.at_ms, promotion.is_filtered));
-            state.claim = Some(PrimaryClaim { promoted_at_ms, is_filtered, site: self.own_site(&mut txn)? });
-        }
-        Ok(state)
+        Ok(SiteState { set, generation: role.latest().0, claim: self.own_claim(&mut txn)?, ..SiteState::default() })
     }
 
-    pub fn in_sync_list(&self, txn: &mut Txn) -> Result<InSyncList, EngineError> {
-        let key = txn.reader().role_in(self.log).set().map(|set| keys::in_sync_list(self.log, set)).ok_or_else(|| self.no_primary())?;
-        match txn.get_json(&key)? {
-            Some(list) => Ok(list),
-            None => Ok(InSyncList::of(&self.own_id(txn)?, &complete_members(txn, self.log)?)),
+    /// Returns `None` unless this cluster is a primary that accepts writes.
+    pub fn own_claim(&self, txn: &mut Txn) -> Result<Option<PrimaryClaim>, EngineError> {
+        if !self.is_writable_primary(txn) {
+            return Ok(None);
         }
+        let mut claim = PrimaryClaim { site: self.own_site(txn)?, ..PrimaryClaim::default() };
+        if let Some(promotion) = RoleRecord::read(txn, self.log)?.promotion {
+            claim.promoted_at_ms = promotion.at_ms;
+            claim.is_filtered = promotion.is_filtered;
+        }
+        Ok(Some(claim))
+    }
+
+    /// The stored list. Until the primary has stored one, all complete members count.
+    pub fn in_sync_list(&self, txn: &mut Txn) -> Result<InSyncList, EngineError> {
+        if let Some(set) = txn.reader().role_in(self.log).set()
+            && let Some(list) = txn.get_json(&keys::in_sync_list(self.log, set))?
+        {
+            return Ok(list);
+        }
+        Ok(InSyncList::of(&self.own_id(txn)?, &complete_members(txn, self.log)?))
+    }
+
+    /// This cluster as the input of `plan_promotion`.
+    pub fn as_candidate(&self, txn: &mut Txn) -> Result<Candidate, EngineError> {
+        Ok(Candidate {
+            id: self.own_id(txn)?,
+            role: txn.reader().role_in(self.log),
+            status: self.streams.sync_status(),
+            // Without a tip, the cluster covers no other member.
+            tip: self.log_tip(txn).unwrap_or_default(),
+            in_sync: self.in_sync_list(txn)?,
+        })
     }
 
     pub fn log_tip(&self, txn: &mut Txn) -> Result<LogTip, EngineError> {

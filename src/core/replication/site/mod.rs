@@ -18,9 +18,9 @@ use crate::replication::protocol::PrimaryContact;
 use crate::replication::record::RoleRecord;
 use coffer_barrier::Txn;
 use coffer_crypto::cert::PeerId;
-use coffer_failover::SecondaryKind;
 use coffer_replication::ReplicationHandle;
 use coffer_sdk::EngineError;
+use coffer_sites::SecondaryKind;
 use coffer_state_machine::{ReplicationRole, WalLog};
 
 /// This cluster in one type of replication.
@@ -46,6 +46,10 @@ impl LocalSite {
     /// The role of this cluster in this type of replication.
     pub fn role(&self) -> ReplicationRole {
         self.ctx.store.role_in(self.log)
+    }
+
+    pub fn belongs_to(&self, set: &str) -> bool {
+        self.role().set().is_some_and(|own| own.as_str() == set)
     }
 
     /// Name of the type in texts.

@@ -1,4 +1,4 @@
-//! The rules of the in-sync list. Pure: the product and the model checker share them.
+//! The in-sync list: the members that confirm writes, and that a promotion consults.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct InSyncList {
+    /// The primary, and the secondaries that confirm writes.
     pub members: BTreeSet<String>,
     /// Promotions consult these too. They confirm writes only after the list that names them is confirmed.
     pub joining: BTreeSet<String>,
@@ -38,10 +39,9 @@ impl InSyncList {
         self.members.union(&self.joining)
     }
 
-    /// Reports whether `candidate` has every confirmed write. `is_covered`: whether a member rejects earlier generations, and has nothing
-    /// that the candidate lacks. A confirmed write is on two members, so one may be missing.
-    pub fn allows_promotion(&self, candidate: &str, is_covered: impl Fn(&str) -> bool) -> bool {
-        self.all().any(|id| id == candidate) && self.all().filter(|id| *id != candidate && !is_covered(id)).count() <= 1
+    /// Reports whether `id` may have confirmed a write.
+    pub fn contains(&self, id: &str) -> bool {
+        self.members.contains(id) || self.joining.contains(id)
     }
 }
 
@@ -49,15 +49,16 @@ impl InSyncList {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogTip {
     /// The generation of the primary that wrote the last record.
-    pub(crate) generation: u64,
-    pub(crate) wal: u64,
+    pub generation: u64,
+    /// The number of the last record.
+    pub wal: u64,
     /// The latest generation that the member has accepted.
-    pub(crate) latest: u64,
+    pub latest: u64,
 }
 
 impl LogTip {
     /// Reports whether this log has all confirmed writes of `other`. A later generation began with all that earlier ones had confirmed.
-    pub(crate) fn covers(&self, other: &Self) -> bool {
+    pub fn covers(&self, other: &Self) -> bool {
         (self.generation, self.wal) >= (other.generation, other.wal)
     }
 }

@@ -1,4 +1,4 @@
-//! The replicated value, and the rules that change it. Pure: the product and the model checker share them.
+//! The value that the failover group replicates, and the rules that change it.
 //!
 //! Each rule returns the next version, which the group applies only on top of the version that it was derived from.
 
@@ -7,7 +7,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::VoterId;
+/// The id of a cluster or a witness.
+pub type VoterId = String;
 
 /// Replication type of a candidate. A DR secondary is preferred, because it has the tokens and leases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -1,0 +1,47 @@
+//! Collects the state of this site for [`coffer_sites::permits()`].
+
+use super::NodeContext;
+use coffer_sdk::EngineError;
+use coffer_sites::{Action, Refusal, Standing};
+use coffer_types::Scope;
+
+impl NodeContext {
+    /// Decides whether this cluster may take `action` for rows of `scope` now.
+    ///
+    /// # Errors
+    /// With the reason against it.
+    pub fn permits(&self, action: Action, scope: Scope) -> Result<(), Refusal> {
+        let gate = self.gate();
+        let standing = Standing {
+            scope,
+            capabilities: self.store.capabilities(),
+            is_returning: self.are_writes_paused(scope),
+            lacks_lease: gate.as_ref().is_some_and(|gate| gate.lacks_lease(scope)),
+            lacks_confirmation: gate.as_ref().is_some_and(|gate| gate.lacks_confirmation(scope)),
+            is_held: self.is_held().unwrap_or(true),
+        };
+        coffer_sites::permits(&standing, action)
+    }
+
+    /// Checks that this cluster may change an external system for rows of `scope`. After an outage, waits until it knows that it was not
+    /// replaced.
+    ///
+    /// # Errors
+    /// If another cluster may be responsible for that system.
+    pub async fn permit_external_change(&self, scope: Scope) -> Result<(), EngineError> {
+        self.until_resumed(|paused| paused.has(scope)).await?;
+        self.permits(Action::CallExternal, scope).map_err(|refusal| EngineError::Unavailable(refusal.to_string()))
+    }
+
+    /// Checks that this cluster may revoke or renew the external credential of a lease, which a successor may have renewed.
+    ///
+    /// # Errors
+    /// If another cluster may own the lease.
+    pub async fn permit_lease_change(&self) -> Result<(), EngineError> {
+        self.permit_external_change(Scope::Local).await?;
+        let Some(gate) = self.gate() else { return Ok(()) };
+        gate.confirm_ownership(Scope::Local).await?;
+        // A primary that was fenced during that call no longer queries the group.
+        self.permit_external_change(Scope::Local).await
+    }
+}

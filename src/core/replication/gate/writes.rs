@@ -1,0 +1,121 @@
+//! Admits writes and external tasks.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::future::BoxFuture;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::responses::UNCONFIRMED;
+use super::{LENIENT_TIMEOUT, SyncGate};
+use crate::base::{DurabilityGate, Footprint, LogMark};
+use coffer_sdk::EngineError;
+use coffer_sites::Durability;
+use coffer_state_machine::WalLog;
+use coffer_types::{MountId, Scope};
+
+/// Time for which a check of ownership is retried, because the group may be electing its leader.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+impl SyncGate {
+    /// Waits briefly for the lease, which a new primary or active node gets within a few round trips.
+    async fn check_lease(&self, scope: Scope) -> Result<(), EngineError> {
+        let leased = timeout(LENIENT_TIMEOUT, self.until(WalLog::Performance, || (!self.lacks_lease(scope)).then_some(())));
+        leased.await.map_err(|_| EngineError::Unavailable(format!("the write was refused: {}", self.lease_error())))
+    }
+}
+
+#[async_trait]
+impl DurabilityGate for SyncGate {
+    async fn admit(&self, scope: Scope, is_strict: bool) -> Result<(), EngineError> {
+        self.check_lease(scope).await?;
+        if !is_strict {
+            return Ok(());
+        }
+        // The state machine rejects such a write with the better reason, or holds it during a switchover.
+        let is_rejected = || !self.ctx.store.capabilities().may_write(scope);
+        if scope == Scope::Shared && !self.policy().can_confirm(scope) && !is_rejected() {
+            return Err(refusal(Durability::SyncStrict, "unfiltered"));
+        }
+        for &log in WalLog::of_scope(scope) {
+            let is_primary = self.policy().log(log).is_primary;
+            if is_primary && !self.wait(log, Durability::SyncStrict, || self.progress(log).is_in_sync() || is_rejected()).await {
+                return Err(refusal(Durability::SyncStrict, log.name()));
+            }
+        }
+        Ok(())
+    }
+
+    async fn confirm_task(&self, scope: Scope, is_critical: bool) -> Result<(), EngineError> {
+        self.check_lease(scope).await?;
+        if is_critical {
+            self.confirm_ownership(scope).await?;
+        }
+        let requested = Footprint::current().map(|footprint| footprint.state().level);
+        let level = self.policy().config.durability.max(requested.unwrap_or_default());
+        if level == Durability::Async && !is_critical {
+            return Ok(());
+        }
+        for &log in WalLog::of_scope(scope) {
+            let Some(end) = LogMark::end_of(&*self.ctx.store.reader(), log) else { continue };
+            if !self.wait_for(log, level, end).await && self.must_confirm(log, level, Some(end)) {
+                return Err(refusal(level, log.name()));
+            }
+        }
+        Ok(())
+    }
+
+    async fn confirm_ownership(&self, scope: Scope) -> Result<(), EngineError> {
+        let deadline = Instant::now() + RETRY_TIMEOUT;
+        while self.may_lose_ownership(scope) {
+            match self.confirm_primacy().await {
+                Ok(()) => break,
+                Err(_) if Instant::now() < deadline => sleep(RETRY_DELAY).await,
+                Err(_) => return Err(EngineError::Unavailable(self.lease_error().to_owned())),
+            }
+        }
+        Ok(())
+    }
+
+    fn lacks_lease(&self, scope: Scope) -> bool {
+        if !self.may_lose_ownership(scope) {
+            return false;
+        }
+        let has_lease = self.group().is_some_and(|group| group.has_lease(self.rank()));
+        !has_lease || self.withdrawal().is_some()
+    }
+
+    async fn is_replicated(&self, scope: Scope) -> bool {
+        for &log in WalLog::of_scope(scope) {
+            let Some(end) = LogMark::end_of(&*self.ctx.store.reader(), log) else { continue };
+            let policy = self.policy();
+            let is_sole_survivor = policy.log(log).in_sync_members == policy.log(log).absent_members;
+            if !self.wait_for(log, Durability::Async, end).await && !is_sole_survivor {
+                return false;
+            }
+        }
+        true
+    }
+
+    async fn write_confirmed(&self, mount: &MountId, write: BoxFuture<'_, Result<(), EngineError>>) -> Result<(), EngineError> {
+        let Some(footprint) = self.footprint(Durability::Async)? else { return write.await };
+        footprint.raise(self.policy().config.durability_of(mount.as_str()));
+        Footprint::scope(Some(footprint.clone()), write).await?;
+        self.confirm(&footprint).await.map(drop).map_err(|error| EngineError::Unavailable(error.to_string()))
+    }
+
+    fn lacks_confirmation(&self, scope: Scope) -> bool {
+        let policy = self.policy();
+        let is_behind = |log: &WalLog| !policy.log(*log).in_sync_members.is_empty() && !self.progress(*log).is_in_sync();
+        policy.config.is_strict() && WalLog::of_scope(scope).iter().any(is_behind)
+    }
+}
+
+fn refusal(level: Durability, kind: &str) -> EngineError {
+    metrics::counter!(UNCONFIRMED, "outcome" => "refused").increment(1);
+    EngineError::Unavailable(format!(
+        "the write was refused: durability is {level}, and no {kind} secondary is in sync. Bring one back, or lower the durability at \
+         sys/replication/config"
+    ))
+}

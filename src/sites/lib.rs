@@ -1,0 +1,32 @@
+//! The rules between sites, as pure functions: no clock, storage or network. The server, its status and dry runs, and the model checker
+//! all call them.
+//!
+//! | Question | Rule |
+//! | --- | --- |
+//! | Which role follows an event? | [`transition`] |
+//! | May this secondary be promoted, and how? | [`plan_promotion`] |
+//! | How does a site react to another site's report? | [`observe()`] |
+//! | May this site do that now? | [`permits()`] |
+//! | Which records may leave the primary? | [`LogState::confirmation`] |
+//! | Which secondaries confirm writes? | [`InSyncList`] |
+//! | Which site may the failover group elect? | [`GroupState`] |
+//!
+//! Not here: input and output (`core::replication`), running the failover group (`coffer_failover`).
+
+mod confirmation;
+mod election;
+mod in_sync;
+#[cfg(test)]
+mod model;
+mod observe;
+mod permits;
+mod promotion;
+mod role;
+
+pub use confirmation::{Confirmation, Durability, LogState, Reliance};
+pub use election::{Candidates, Election, GroupState, Rank, SecondaryKind, VoterId};
+pub use in_sync::{InSyncList, LogTip};
+pub use observe::{Claim, Evidence, Link, Observer, PeerReport, PendingHandoff, Reaction, observe};
+pub use permits::{Action, Refusal, Standing, permits};
+pub use promotion::{Candidate, Fencing, Mandate, PromotionError, PromotionPlan, PromotionWarning, Survey, SyncStatus, plan_promotion};
+pub use role::{RoleEvent, RoleRejection, transition};

@@ -1,0 +1,129 @@
+//! Whether a site may act now. Its roles are not enough: it may have been replaced without its knowledge.
+
+use coffer_state_machine::Capabilities;
+use coffer_types::Scope;
+
+/// An act for the rows of one scope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// A write that should be postponed instead of waiting, such as that of the set's directory.
+    WriteAtOnce,
+    /// A call to an external system.
+    CallExternal,
+    /// The revocation of expired leases.
+    ExpireLeases,
+    /// The periodic function of a built-in engine. Its external tasks need a permit of their own.
+    RunPeriodic,
+    /// The periodic function of a plugin, which calls external systems by itself.
+    RunPluginPeriodic,
+    /// The scheduled rotation of a root credential.
+    Rotate,
+}
+
+/// The state of a site, for the rows of one scope.
+#[derive(Clone, Copy, Debug)]
+pub struct Standing {
+    /// The scope.
+    pub scope: Scope,
+    /// The permissions of the stored roles.
+    pub capabilities: Capabilities,
+    /// Whether the site has returned from an outage, and waits for the reports of other sites.
+    pub is_returning: bool,
+    /// Whether the failover group may have given these rows to another site.
+    pub lacks_lease: bool,
+    /// Whether the level is `sync-strict`, and no secondary would confirm a write.
+    pub lacks_confirmation: bool,
+    /// Whether the cluster is held after a move, so that its source still owns the external systems.
+    pub is_held: bool,
+}
+
+/// The reason why a site may not act.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum Refusal {
+    #[error("the role of this cluster allows no such write")]
+    ReadOnly,
+    #[error("this cluster was replaced or demoted, so it changes nothing in external systems")]
+    Replaced,
+    #[error(
+        "this primary has returned from an outage and is checking whether another cluster was promoted. Try again in a moment. \
+         sys/replication/status names the clusters that have not responded"
+    )]
+    Returning,
+    #[error("this primary has no lease from the failover group")]
+    NoLease,
+    #[error("no secondary is in sync")]
+    NoConfirmation,
+    #[error("this cluster is held after a move")]
+    Held,
+}
+
+impl Refusal {
+    /// Reports whether the act is another site's duty, and not just delayed.
+    pub fn is_of_role(self) -> bool {
+        matches!(self, Self::ReadOnly | Self::Replaced)
+    }
+
+    fn applies_to(self, standing: &Standing) -> bool {
+        match self {
+            Self::ReadOnly => !standing.capabilities.may_write(standing.scope),
+            Self::Replaced if standing.scope == Scope::Shared => !standing.capabilities.shared_external_changes,
+            Self::Replaced => !standing.capabilities.external_changes,
+            Self::Returning => standing.is_returning,
+            Self::NoLease => standing.lacks_lease,
+            Self::NoConfirmation => standing.lacks_confirmation,
+            Self::Held => standing.is_held,
+        }
+    }
+}
+
+/// Decides whether a site may take `action` now.
+///
+/// # Errors
+/// With the first reason against it. Those of the role come first.
+pub fn permits(standing: &Standing, action: Action) -> Result<(), Refusal> {
+    use Refusal::{Held, NoConfirmation, NoLease, ReadOnly, Replaced, Returning};
+    let obstacles: &[Refusal] = match action {
+        Action::WriteAtOnce => &[ReadOnly, Returning],
+        Action::CallExternal => &[Replaced, Returning],
+        Action::ExpireLeases => &[Replaced, Returning, NoLease],
+        Action::RunPeriodic => &[NoLease, NoConfirmation],
+        Action::RunPluginPeriodic => &[Replaced, Returning, NoLease, NoConfirmation, Held],
+        Action::Rotate => &[ReadOnly, Replaced, Returning, NoLease, NoConfirmation, Held],
+    };
+    match obstacles.iter().find(|refusal| refusal.applies_to(standing)) {
+        Some(refusal) => Err(*refusal),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::role::tests::{primary, secondary};
+    use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState};
+    use coffer_types::Generation;
+
+    fn standing(role: &ReplicationRole, scope: Scope) -> Standing {
+        let capabilities = Capabilities::of(role, &ReplicationRole::Alone);
+        Standing { scope, capabilities, is_returning: false, lacks_lease: false, lacks_confirmation: false, is_held: false }
+    }
+
+    #[test]
+    fn a_primary_that_may_be_replaced_destroys_nothing() {
+        let active = standing(&primary(1, PrimaryState::Active), Scope::Shared);
+        for action in [Action::ExpireLeases, Action::RunPluginPeriodic, Action::Rotate] {
+            assert_eq!(permits(&active, action), Ok(()));
+            assert_eq!(permits(&Standing { lacks_lease: true, ..active }, action), Err(Refusal::NoLease));
+            assert_eq!(permits(&Standing { is_returning: true, ..active }, action), Err(Refusal::Returning));
+        }
+    }
+
+    #[test]
+    fn other_clusters_rotate_only_the_credentials_of_local_mounts() {
+        for role in [secondary(1, SyncState::Streaming), primary(1, PrimaryState::Fenced(Generation(2)))] {
+            assert_eq!(permits(&standing(&role, Scope::Local), Action::Rotate), Ok(()));
+            assert!(permits(&Standing { is_held: true, ..standing(&role, Scope::Shared) }, Action::Rotate).unwrap_err().is_of_role());
+        }
+    }
+}
