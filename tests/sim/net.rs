@@ -24,6 +24,9 @@ pub struct HostId(pub usize);
 /// Time limit for opening a connection.
 pub const CONNECT: Duration = Duration::from_secs(2);
 
+/// Messages on connections that their receiver has opened.
+const SERVER_MESSAGES: [&str; 4] = ["response", "appended", "link down", "reset"];
+
 /// Sleeps until `at`, in simulated time.
 pub async fn until(at: Duration) {
     let wait = at.saturating_sub(now());
@@ -84,6 +87,8 @@ pub enum MessageFate {
 #[derive(Default)]
 struct Link {
     is_cut: bool,
+    /// Whether the receiver rejects the connections that the sender opens.
+    is_firewalled: bool,
     /// Whether a connection exists: a message has arrived since the link was last cut.
     is_open: bool,
     messages: u64,
@@ -161,6 +166,11 @@ impl Net {
         link.is_cut = is_cut;
     }
 
+    /// Rejects the connections that one host opens to another, or accepts them again.
+    pub fn set_firewalled(&self, from: HostId, to: HostId, is_firewalled: bool) {
+        self.inner().links.entry((from, to)).or_default().is_firewalled = is_firewalled;
+    }
+
     /// Restores all links.
     pub fn heal(&self) {
         let mut inner = self.inner();
@@ -194,9 +204,10 @@ impl Net {
         link.messages += 1;
         let delay = conditions.delay(rng, from, to);
         let at = now() + delay;
+        let is_rejected = link.is_firewalled && !SERVER_MESSAGES.contains(&what);
         let fate = if !can_send || link.is_cut {
             MessageFate::Lost
-        } else if !listens {
+        } else if !listens || is_rejected {
             link.is_open = false;
             MessageFate::Refused(at)
         } else if rng.permille(conditions.loss_permille) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -32,6 +32,8 @@ use crate::transport::raw;
 use crate::world::{DiskSnapshot, HostCommand, Simulation};
 use crate::{seal, talk, trace};
 
+const BROKER_HOST: &str = "broker";
+const BROKER_PORT: u16 = 15672;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Faults of `nemesis` that lose no acknowledged write.
@@ -43,6 +45,7 @@ const SCOPES: [(Scope, types::Scope); 3] =
 
 struct SimulatedSites {
     world: Arc<Simulation>,
+    broker: OnceLock<BrokerHandler>,
     disk_copies: Mutex<BTreeMap<HostId, DiskSnapshot>>,
 }
 
@@ -51,7 +54,7 @@ struct SimulatedSites {
 /// # Errors
 /// If the sites can't be set up.
 pub async fn run(world: &Arc<Simulation>, script: Script) -> Result<(), String> {
-    let sites = SimulatedSites { world: world.clone(), disk_copies: Mutex::default() };
+    let sites = SimulatedSites { world: world.clone(), broker: OnceLock::new(), disk_copies: Mutex::default() };
     let outcome = jepsen::operators::run(Arc::new(sites), script).await?;
     *world.actions.lock().expect("no holder of this lock panics") = outcome.actions;
     outcome.violations.into_iter().for_each(|violation| world.fail(violation));
@@ -126,12 +129,24 @@ impl Testbed for SimulatedSites {
     }
 
     fn serve_broker(&self, handler: BrokerHandler) -> Result<String, String> {
+        self.broker.get_or_init(|| handler);
+        self.set_broker_silent(false);
+        Ok(format!("http://{BROKER_HOST}:{BROKER_PORT}"))
+    }
+
+    fn set_broker_silent(&self, is_silent: bool) {
+        if is_silent {
+            return self.world.connector.listen(BROKER_HOST, BROKER_PORT, |mut stream| async move {
+                // Ends when the client closes the connection, with or without an error.
+                let _ = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await;
+            });
+        }
         let world = self.world.clone();
-        web::serve(&self.world.connector, "broker", 15672, move |request| {
+        let handler = self.broker.get().expect("the broker was started").clone();
+        web::serve(&self.world.connector, BROKER_HOST, BROKER_PORT, move |request| {
             handler(trace::host().map(|host| world.slot(host).cluster), &request.method, &request.path);
             (200, json!({}))
         });
-        Ok("http://broker:15672".to_owned())
     }
 
     fn unseal_keys(&self) -> Vec<Vec<String>> {
@@ -209,6 +224,18 @@ impl Testbed for SimulatedSites {
                 self.world.net.cut(host, peer, is_cut);
             }
         }
+    }
+
+    async fn close_firewall(&self, site: usize, duration: Duration) {
+        let plan = &self.world.plan;
+        let set_firewalled = |is_firewalled| {
+            for from in (0..plan.sizes.len()).filter(|other| *other != site).flat_map(|other| plan.all_of(other)) {
+                plan.all_of(site).into_iter().for_each(|to| self.world.net.set_firewalled(from, to, is_firewalled));
+            }
+        };
+        set_firewalled(true);
+        sleep(duration).await;
+        set_firewalled(false);
     }
 
     fn set_paused(&self, site: usize, is_paused: bool) {

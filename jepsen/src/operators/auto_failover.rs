@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::api::{DR, PERFORMANCE};
+use super::api::{DR, PERFORMANCE, text};
 use super::durability::CONFIG;
 use super::script::SiteKind;
 use super::testbed::Request;
@@ -29,6 +29,16 @@ impl Sites {
 
     fn initial_max_staleness(&self) -> Option<Duration> {
         (self.script.is_unattended() && self.script.seed.is_multiple_of(3)).then_some(MAX_STALENESS)
+    }
+
+    /// At `sync-strict`, a successor accepts writes only with another secondary of its type.
+    fn can_be_ready(&self) -> bool {
+        self.script.sites[1] == self.script.sites[2] || self.initial_durability() == "sync"
+    }
+
+    /// The status of the failover group, as `site` reports it.
+    pub async fn group_status(&self, site: usize) -> Value {
+        self.status(site, if self.is_in_service(site) { PERFORMANCE } else { DR }).await["auto_failover"].take()
     }
 
     /// # Errors
@@ -58,7 +68,10 @@ impl Sites {
                 let mut is_ready = true;
                 for site in self.all() {
                     let status = self.status(site, if self.is_in_service(site) { PERFORMANCE } else { DR }).await;
-                    is_ready &= status["auto_failover"]["ready"] != false && (site == primary || status["state"] == "stream-wals");
+                    let group = &status["auto_failover"];
+                    let lacks_spare = !self.can_be_ready() && text(&group["reason"]).contains("two secondaries of each type");
+                    is_ready &= group["ready"] != false || lacks_spare;
+                    is_ready &= site == primary || status["state"] == "stream-wals";
                 }
                 if is_ready && self.primary() == Some(primary) {
                     return Ok(primary);
@@ -70,7 +83,7 @@ impl Sites {
     }
 
     /// Ends all faults, so that the next one is the only one. Returns the primary.
-    async fn heal(&self) -> Option<usize> {
+    pub async fn heal(&self) -> Option<usize> {
         self.end_faults().await.ok()?;
         self.wait_until_healed().await.map_err(|statuses| self.violate("9: the set heals by itself", statuses)).ok()
     }
@@ -81,27 +94,44 @@ impl Sites {
         if has_witness && self.initial_durability() == "sync" && rng.chance(0.4) {
             return self.lose_lone_primary(old).await;
         }
-        let limit = if self.can_inspect_rows { TAKEOVER_TIMEOUT } else { STEP_TIMEOUT / 3 };
-        match rng.below(5) {
+
+        if self.script.sites.len() == 5 && rng.chance(0.6) {
+            // Five voters survive two losses.
+            self.stop(self.pick(rng, |site| site != old)?).await;
+            sleep(TAKEOVER_TIMEOUT).await;
+        }
+        if self.group_status(old).await["ready"] == true && !self.can_be_ready() {
+            self.violate("7: a set that is ready survives the loss of its primary", "no secondary could confirm writes".to_owned());
+        }
+        let limit = self.takeover_timeout();
+        match rng.below(6) {
             0 => self.stop(old).await,
             1 | 2 => self.set_isolated(old, true),
             3 => self.pause(old, limit),
+            4 => self.close_firewall(old, limit),
             _ => self.impair_disks(old, *rng.choose(self.testbed.disk_faults()), limit),
         }
-        // At `sync-strict`, the successor needs another secondary of its type.
-        let has_spare = self.script.sites[1] == self.script.sites[2] || self.initial_durability() == "sync";
+        self.check_takeover(old, "9: a site takes over in time").await
+    }
+
+    fn takeover_timeout(&self) -> Duration {
+        if self.can_inspect_rows { TAKEOVER_TIMEOUT } else { STEP_TIMEOUT / 3 }
+    }
+
+    /// Waits until another site than `lost` accepts writes.
+    pub async fn check_takeover(&self, lost: usize, promise: &'static str) -> Option<()> {
         let began = self.now();
-        while self.now() < began + limit {
-            let successor = self.all().find(|site| *site != old && self.accepts_shared_writes(*site));
+        while self.now() < began + self.takeover_timeout() {
+            let successor = self.all().find(|site| *site != lost && self.accepts_shared_writes(*site));
             if let Some(site) = successor
-                && (!has_spare || self.write_to(site, 0).await.is_some())
+                && (!self.can_be_ready() || self.write_to(site, 0).await.is_some())
             {
                 self.testbed.trace(format_args!("site {site} took over after {:?}", self.now() - began));
                 return Some(());
             }
             sleep(Duration::from_millis(100)).await;
         }
-        self.violate("9: a site takes over in time", format!("from site {old}: {}", self.statuses().await));
+        self.violate(promise, format!("from site {lost}: {}", self.statuses().await));
         None
     }
 
@@ -127,8 +157,12 @@ impl Sites {
         }
         sleep(Duration::from_millis(rng.between(0, 2000))).await;
         self.stop(site).await;
-        // Leases are local, so only a DR secondary would have the last ones.
-        self.ledger().credentials.clear();
+        // Leases are local. They survive only on the primary's DR secondary, which takes over.
+        let lineage = self.lineage(site);
+        let has_successor = site == primary && !self.dr_peers(site).is_empty();
+        if self.is_in_service(site) && !has_successor {
+            self.ledger().credentials.retain(|credential| credential.lineage != lineage);
+        }
         let rolled_back = self.testbed.roll_back_disks(site);
         self.restart(site).await;
         // The site has lost confirmed writes, so the loss of another one would be a second failure.

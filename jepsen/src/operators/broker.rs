@@ -40,6 +40,17 @@ impl Sites {
         }
     }
 
+    pub fn silence_broker(&self, rng: &mut Rng) -> Option<()> {
+        let duration = Duration::from_secs(rng.between(5, 40));
+        let testbed = self.testbed.clone();
+        testbed.set_broker_silent(true);
+        tokio::spawn(async move {
+            sleep(duration).await;
+            testbed.set_broker_silent(false);
+        });
+        Some(())
+    }
+
     pub async fn issue_credential(&self, rng: &mut Rng) -> Option<()> {
         self.issue_at(self.pick_for_client(rng)?).await.map(drop)
     }

@@ -128,6 +128,27 @@ impl Sites {
         });
     }
 
+    pub fn close_firewall(self: &Arc<Self>, site: usize, duration: Duration) {
+        let sites = self.clone();
+        self.testbed.trace(format_args!("site {site} accepts no connections"));
+        self.set_intact(site, false);
+        tokio::spawn(async move {
+            sites.testbed.close_firewall(site, duration).await;
+            sites.set_intact(site, true);
+        });
+    }
+
+    pub fn impair_site(self: &Arc<Self>, rng: &mut Rng) -> Option<()> {
+        let site = self.pick_victim(rng)?;
+        let duration = Duration::from_millis(rng.between(500, 10_000));
+        if rng.chance(0.5) {
+            self.close_firewall(site, duration);
+        } else {
+            self.impair_disks(site, *rng.choose(self.testbed.disk_faults()), duration);
+        }
+        Some(())
+    }
+
     pub fn reconnect(&self) -> Option<()> {
         let links = self.ledger().cut_links.clone();
         links.iter().for_each(|(one, other)| self.set_link(*one, *other, false));

@@ -111,6 +111,8 @@ pub struct Ledger {
     pub has_discarded: bool,
     /// An operator may have changed `sys/replication/config`.
     pub has_settings: bool,
+    /// Whether all faults have ended, and an operator follows the runbooks.
+    pub is_recovering: bool,
     /// An operator has promoted a filtered secondary by force: the set loses what that one lacks.
     pub has_promoted_filtered: bool,
     /// Lineages that other sites may not know as members: they were revoked, or activated again.

@@ -180,6 +180,9 @@ impl Sites {
             Action::PauseSite => self.pause_site(rng),
             Action::CutOneWay => self.cut_one_way(rng),
             Action::FlapLinks => self.flap_links(rng).await,
+            Action::ImpairSite => self.impair_site(rng),
+            Action::SilenceBroker => self.silence_broker(rng),
+            Action::LoseTarget => self.lose_target(rng).await,
             Action::LosePrimary => self.lose_primary(rng).await,
             Action::RollBackSite => self.roll_back_site(rng).await,
             Action::Wait => {

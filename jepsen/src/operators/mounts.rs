@@ -125,7 +125,7 @@ impl Sites {
         let keeps_mode = self.get(primary, &endpoint).await.body["data"]["mode"] == "deny" && rng.chance(0.3);
         let is_deny = keeps_mode || rng.chance(0.7);
         paths.extend(FIXED_MOUNTS.iter().filter(|_| !is_deny).map(|path| (*path).to_owned()));
-        let mut body = json!({ "paths": paths });
+        let mut body = json!({ "paths": paths, "force": rng.chance(0.7) });
         if !keeps_mode {
             body["mode"] = json!(if is_deny { "deny" } else { "allow" });
         }

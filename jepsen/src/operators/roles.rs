@@ -25,10 +25,9 @@ impl Sites {
     pub async fn activation_token(&self, primary: usize, api: &str, id: &str) -> Option<Value> {
         let request = async || self.post(primary, &format!("{api}/primary/secondary-token"), json!({ "id": id })).await;
         let mut response = request().await;
-        // A site that is revoked while it is cut off may be promoted without the later writes: see docs/durability.md.
-        let may_revoke = !self.script.is_strict || !self.ledger().cut_links.iter().any(|(one, other)| [*one, *other].contains(&primary));
-        if response.status == 400 && may_revoke {
-            self.post(primary, &format!("{api}/primary/revoke-secondary"), json!({ "id": id })).await;
+        if response.status == 400 {
+            let force = !self.script.is_strict || self.ledger().is_recovering;
+            self.post(primary, &format!("{api}/primary/revoke-secondary"), json!({ "id": id, "force": force })).await;
             response = request().await;
         }
         response.is_ok().then(|| response.body["wrap_info"]["token"].take())
@@ -83,7 +82,7 @@ impl Sites {
     pub async fn revoke(&self, rng: &mut Rng) -> Option<()> {
         let (primary, site) = (self.pick_primary(rng)?, self.pick(rng, |site| self.role(site).is_secondary())?);
         self.ledger().strangers.insert(self.lineage(site));
-        let body = json!({ "id": self.secondary_id(site).await });
+        let body = json!({ "id": self.secondary_id(site).await, "force": rng.chance(0.7) });
         self.change_role(rng, primary, &format!("{PERFORMANCE}/primary/revoke-secondary"), body).await
     }
 

@@ -23,7 +23,9 @@ impl Sites {
     /// # Errors
     /// If the set is not healthy in the end.
     pub async fn recover(&self) -> Result<usize, String> {
+        self.testbed.set_broker_silent(false);
         self.end_faults().await?;
+        self.ledger().is_recovering = true;
         if self.script.is_unattended() {
             // An election may be under way since before the faults ended.
             self.wait_until_healed().await?;

@@ -93,7 +93,13 @@ actions! {
     PauseSite,
     CutOneWay,
     FlapLinks,
-    /// The primary of a healthy set stops, pauses or is cut off, or its disks are full or hang. Another site must take over in time.
+    /// The disks of a site are full or hang, or its firewall rejects the other sites.
+    ImpairSite,
+    SilenceBroker,
+    /// The target of a switchover in a healthy set stops. A site must take over in time.
+    LoseTarget,
+    /// The primary of a healthy set stops, pauses, is cut off or impaired, perhaps after another site. A set that has reported
+    /// `ready` must accept writes again in time.
     LosePrimary,
     /// A site of a healthy set restarts at once, with disks from some seconds ago.
     RollBackSite,
@@ -224,6 +230,8 @@ impl Script {
             actions.retain(|action| !MANUAL_FAILOVERS.contains(action));
             let frequent = [Action::LosePrimary, Action::Reconnect, Action::ReturnSite, Action::Rekey, Action::Wait];
             actions.extend([Action::UNATTENDED, &frequent].concat().repeat(actions.len() / 20 + 1));
+        } else if has_auto_failover {
+            actions.extend([Action::PauseSite, Action::CutOneWay, Action::FlapLinks, Action::ImpairSite, Action::SilenceBroker]);
         }
         let with_standbys = (rng.chance(0.2) || focus.contains(&Action::RecoverQuorum)).then(|| rng.index(2));
         let mut draw = |number| {
@@ -273,12 +281,13 @@ fn draw_sites(rng: &mut Rng, focus: [Action; 2]) -> Vec<SiteKind> {
 /// Draws sites that have a candidate and three voters. A filtered third site votes as a witness does.
 fn draw_voting_sites(rng: &mut Rng) -> Vec<SiteKind> {
     use SiteKind::{DrSecondaryOf, FilteredSecondary, Primary, Secondary};
-    let others: [&[SiteKind]; 6] = [
+    let others: [&[SiteKind]; 7] = [
         &[Secondary, Secondary],
         &[Secondary, FilteredSecondary],
         &[Secondary, DrSecondaryOf(0)],
         &[DrSecondaryOf(0), DrSecondaryOf(0)],
         &[Secondary, Secondary, FilteredSecondary],
+        &[Secondary; 4],
         &[Secondary, DrSecondaryOf(0), DrSecondaryOf(1)],
     ];
     [&[Primary], *rng.choose(&others)].concat()

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::Sites;
@@ -43,6 +43,40 @@ impl Sites {
         self.run_switchover(rng, Switch { api: DR, old: self.dr_primary_of(new)?, new }).await
     }
 
+    pub async fn lose_target(&self, rng: &mut Rng) -> Option<()> {
+        let old = self.heal().await?;
+        let is_copy = |site| self.lineage(site) == self.lineage(old);
+        let is_complete_secondary = |site| self.is_in_service(site) && self.is_complete(site);
+        let new = self.pick(rng, |site| site != old && (is_copy(site) || is_complete_secondary(site)))?;
+        let switch = Switch { api: if is_copy(new) { DR } else { PERFORMANCE }, old, new };
+        let body = json!({ "to": self.status(new, switch.api).await["secondary_id"] });
+        let delay = Duration::from_millis(rng.choose(&FAULT_DELAYS_MS) * rng.between(1, 6));
+        let takeover = async {
+            self.inject(switch, Fault::Stop(new), delay).await;
+            self.check_takeover(new, "9: a site takes over from the target of a switchover").await
+        };
+        join(self.post(old, &format!("{}/switchover", switch.api), body), takeover).await.1
+    }
+
+    /// The site that holds the target's name now: a promoted DR secondary inherits it.
+    fn holder_of_name(&self, switch: Switch) -> usize {
+        match self.dr_primary_of(switch.new) {
+            Some(peer) if switch.api == PERFORMANCE && self.dr_role(peer).generation > self.dr_role(switch.new).generation => peer,
+            _ => switch.new,
+        }
+    }
+
+    /// Reports whether the failover group has elected a site since it had completed `failovers`.
+    async fn has_elected_since(&self, switch: Switch, failovers: &Value) -> bool {
+        for site in [switch.old, switch.new] {
+            let group = self.group_status(site).await;
+            if !group["elected"].is_null() || group["failovers"].as_u64() > failovers.as_u64() {
+                return true;
+            }
+        }
+        false
+    }
+
     fn role_in(&self, switch: Switch, site: usize) -> Role {
         if switch.api == DR { self.dr_role(site) } else { self.role(site) }
     }
@@ -50,6 +84,7 @@ impl Sites {
     async fn run_switchover(&self, rng: &mut Rng, switch: Switch) -> Option<()> {
         let Switch { api, old, new } = switch;
         let to = text(&self.status(new, api).await["secondary_id"]);
+        let failovers = self.group_status(old).await["failovers"].take();
         let path = format!("{api}/switchover");
         let caller = *rng.choose(&[old, new]);
         let victim = *rng.choose(&[old, new]);
@@ -64,17 +99,17 @@ impl Sites {
         };
         let (old_role, new_role) = (self.role_in(switch, old), self.role_in(switch, new));
         let example = || format!("{switch:?} with {fault:?}: {old_role:?}, {new_role:?}, {response:?}");
-        // An election may have replaced `old` without its knowledge.
-        if self.is_up(old) && self.is_up(new) && !self.script.has_auto_failover {
+        let holder_role = self.role_in(switch, self.holder_of_name(switch));
+        let are_up = self.is_up(old) && self.is_up(new);
+        // The roles are not the switchover's result if an election has overlapped it.
+        if are_up && !self.has_elected_since(switch, &failovers).await {
             let has_moved = response.is_ok() && response.body["data"]["from"] != to;
-            // After a DR promotion behind a partition, two sites have the target's name.
-            let has_namesake = api == PERFORMANCE && self.dr_peers(new).into_iter().any(|peer| self.accepts_shared_writes(peer));
+            let names_wrong_primary =
+                if has_moved { !holder_role.is_primary() } else { response.mentions("is still the primary") && new_role.is_primary() };
             // With another generation, the target has succeeded a second primary behind a partition.
             if old_role.is_active_primary() && new_role.is_active_primary() && new_role.generation == generation + 1 {
                 self.violate("6: a switchover never leaves two primaries", example());
-            } else if has_moved && !new_role.is_primary() && !has_namesake
-                || response.mentions("is still the primary") && new_role.is_primary()
-            {
+            } else if names_wrong_primary {
                 self.violate("7: a switchover names the primary", example());
             }
         }
@@ -83,9 +118,10 @@ impl Sites {
             self.check_outcome(switch).await;
         }
         let has_taken_over = self.role_in(switch, new).is_primary() && self.role_in(switch, new).generation == generation + 1;
-        let inherited =
-            self.stored_secrets(new, &[Scope::Shared]).filter(|_| has_taken_over && self.is_up(new) && !self.script.has_auto_failover);
-        if secrets.zip(inherited).is_some_and(|(secrets, inherited)| !secrets.is_subset(&inherited)) {
+        let inherited = self.stored_secrets(new, &[Scope::Shared]).filter(|_| has_taken_over && self.is_up(new));
+        if secrets.zip(inherited).is_some_and(|(secrets, inherited)| !secrets.is_subset(&inherited))
+            && !self.has_elected_since(switch, &failovers).await
+        {
             self.violate("1: a switchover loses no write", example());
         }
         has_taken_over.then_some(())

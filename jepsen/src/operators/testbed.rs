@@ -176,6 +176,8 @@ pub trait Testbed: Send + Sync + 'static {
     /// # Errors
     /// If it cannot listen.
     fn serve_broker(&self, handler: BrokerHandler) -> Result<String, String>;
+    /// While it is silent, the broker accepts connections, and neither runs requests nor responds.
+    fn set_broker_silent(&self, is_silent: bool);
     /// The key shares of each seal that may be in force, the newest first.
     fn unseal_keys(&self) -> Vec<Vec<String>>;
     /// Adds key shares that may unseal nodes from now on.
@@ -200,6 +202,8 @@ pub trait Testbed: Send + Sync + 'static {
     async fn start(&self, site: usize, seals: SealConfig);
     /// Cuts or restores one direction of the connections between two sites.
     fn set_link(&self, from: usize, to: usize, is_cut: bool);
+    /// Blocks the connections of other sites to this one, but not those that it opens. Returns when the fault has ended.
+    async fn close_firewall(&self, site: usize, duration: Duration);
     /// Pauses or resumes all nodes of a site, with their clocks.
     fn set_paused(&self, site: usize, is_paused: bool);
     /// Injects a fault into nodes of a site that loses no acknowledged write. Returns when it has ended.

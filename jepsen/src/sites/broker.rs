@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -13,12 +14,16 @@ const PORT: u16 = 15672;
 const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
 
 /// Serves until the process ends. Returns the URL.
-pub fn serve(world: &Arc<World>, handler: BrokerHandler) -> Result<String, String> {
+pub fn serve(world: &Arc<World>, handler: BrokerHandler, is_silent: Arc<AtomicBool>) -> Result<String, String> {
     let listener =
         world.clients.run(|| TcpListener::bind((CLIENTS_ADDRESS, PORT))).map_err(|error| format!("start the broker: {error}"))?;
     let world = world.clone();
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
+            if is_silent.load(Ordering::Relaxed) {
+                thread::spawn(move || io::copy(&mut &stream, &mut io::sink()));
+                continue;
+            }
             let (world, handler) = (world.clone(), handler.clone());
             // The node may be killed during its request.
             thread::spawn(move || drop(respond(&stream, &world, &handler)));

@@ -7,6 +7,7 @@ mod status;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -22,7 +23,7 @@ use crate::nemesis::{copy_disks, erase_contents, restore_disks};
 use crate::operators::script::Script;
 use crate::operators::testbed::{BrokerHandler, DiskFault, Request, Response, RowObserver, Scope, SealConfig, SiteState, Testbed};
 use crate::world::cluster::{Cluster, LONG};
-use crate::world::node::Node;
+use crate::world::node::{Node, PORT};
 use crate::world::replicate::until;
 use crate::world::rule::Rule;
 use crate::world::topo::{Part, Topology};
@@ -42,6 +43,7 @@ pub struct RealSites {
     network: Network,
     began: Instant,
     status: StatusCache,
+    is_broker_silent: Arc<AtomicBool>,
     /// The key shares of each seal, the newest first.
     unseal_keys: Arc<Mutex<Vec<Vec<String>>>>,
     /// The network rules of cut links, by pair of sites.
@@ -83,7 +85,15 @@ impl RealSites {
         };
         let world = Arc::new(World::new(folder, &options, &Rng::new(script.seed).fork("network"))?);
         let (network, status) = (Network::new(world.clone()), StatusCache::new(script.sites.len()));
-        Ok(Self { world, network, began: Instant::now(), status, unseal_keys: Arc::default(), cuts: Mutex::default() })
+        Ok(Self {
+            world,
+            network,
+            began: Instant::now(),
+            status,
+            is_broker_silent: Arc::default(),
+            unseal_keys: Arc::default(),
+            cuts: Mutex::default(),
+        })
     }
 
     /// Ends all processes, and starts no more. Returns those that had ended by themselves.
@@ -139,7 +149,11 @@ impl Testbed for RealSites {
     }
 
     fn serve_broker(&self, handler: BrokerHandler) -> Result<String, String> {
-        broker::serve(&self.world, handler)
+        broker::serve(&self.world, handler, self.is_broker_silent.clone())
+    }
+
+    fn set_broker_silent(&self, is_silent: bool) {
+        self.is_broker_silent.store(is_silent, Ordering::Relaxed);
     }
 
     fn unseal_keys(&self) -> Vec<Vec<String>> {
@@ -205,6 +219,18 @@ impl Testbed for RealSites {
         } else if let Some(rules) = cuts.remove(&sites) {
             self.network.remove(rules);
         }
+    }
+
+    async fn close_firewall(&self, site: usize, duration: Duration) {
+        let inside: Vec<_> = self.cluster(site).nodes.iter().map(|node| node.link).collect();
+        let cluster_port = PORT + 1;
+        let mut rules = Vec::new();
+        for from in self.world.nodes().filter(|node| !inside.contains(&node.link)) {
+            rules.extend(inside.iter().map(|to| ((from.link, *to), Rule { blocked_port: Some(cluster_port), ..Rule::default() })));
+        }
+        let installed = self.network.install(rules);
+        sleep(duration).await;
+        self.network.remove(installed);
     }
 
     fn set_paused(&self, site: usize, is_paused: bool) {

@@ -13,6 +13,13 @@ pub fn ends(packet: &[u8]) -> Option<(Ipv4Addr, Ipv4Addr)> {
     Some((at(12), at(16)))
 }
 
+/// Destination port of a TCP packet.
+pub fn destination_port(packet: &[u8]) -> Option<u16> {
+    let header = usize::from(packet.first()? & 15) * 4;
+    let port = packet.get(header + 2..)?.first_chunk()?;
+    (packet.get(9) == Some(&TCP)).then_some(u16::from_be_bytes(*port))
+}
+
 /// Position and length of a TCP packet's payload; `None` if it is empty.
 fn payload(packet: &[u8]) -> Option<(usize, usize)> {
     let header = usize::from(packet[0] & 15) * 4;

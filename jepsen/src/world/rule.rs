@@ -27,6 +27,9 @@ pub enum Damage {
 pub struct Rule {
     /// All packets are lost.
     pub drop: bool,
+    /// Packets to this TCP port are lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked_port: Option<u16>,
     /// Minimum delay, in microseconds.
     pub delay_us: u64,
     /// Additional random delay, in microseconds. The order of packets changes only with `reorder`.
@@ -87,7 +90,8 @@ impl Direction {
 
     /// Applies the rule to a packet that is sent at `now`. Returns zero, one or two deliveries.
     pub fn pass(&mut self, now: Duration, packet: &[u8]) -> Vec<PacketInFlight> {
-        if self.rule.drop || self.happens(self.rule.loss) {
+        let is_blocked = self.rule.blocked_port.is_some_and(|port| packet::destination_port(packet) == Some(port));
+        if self.rule.drop || is_blocked || self.happens(self.rule.loss) {
             return Vec::new();
         }
         let mut packet = packet.to_vec();
