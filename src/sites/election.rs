@@ -78,22 +78,42 @@ impl GroupState {
 
     /// Registers the primary `id`. While another site is elected, that needs `overrides_election`: the other may be promoted already.
     pub fn register(&self, id: &str, rank: Rank, overrides_election: bool) -> Option<Self> {
-        let has_begun = |election: &Election| election.successor == id && rank.of(election.kind) >= election.generation;
-        let is_elected = self.election.as_ref().is_some_and(has_begun);
-        // An elected DR secondary completes the switchover that its primary had committed.
-        let is_target = self.lists(SecondaryKind::Dr)
-            && self.candidates.get(id) != Some(&SecondaryKind::Dr)
-            && rank.performance > self.rank.performance;
-        let is_allowed =
-            (self.primary == id || rank > self.rank) && (self.election.is_none() || is_elected || is_target || overrides_election);
-        // A promotion without loss keeps the in-sync list of its type valid. All others must confirm the new primary's log first.
-        let mut candidates = Candidates::new();
-        if let Some(election) = self.election.as_ref().filter(|_| is_elected && self.is_synchronous) {
-            candidates.clone_from(&self.candidates);
-            candidates.retain(|other, kind| other != id && *kind == election.kind);
+        if self.primary != id && rank <= self.rank {
+            return None;
         }
-        let failovers = self.failovers.saturating_add(is_elected.into());
-        is_allowed.then_some(Self { primary: id.to_owned(), rank, candidates, election: None, failovers, ..self.next()? })
+        let mut next = Self { primary: id.to_owned(), rank, candidates: Candidates::new(), election: None, ..self.next()? };
+        // A promotion without loss keeps the in-sync list of its type valid. All others must confirm the new primary's log first.
+        match &self.election {
+            Some(election) if election.successor == id && rank.of(election.kind) >= election.generation => {
+                next.failovers = self.failovers.saturating_add(1);
+                if self.is_synchronous {
+                    next.candidates = self.candidates_of(election.kind);
+                }
+            }
+            _ if overrides_election => {}
+            Some(_) if self.may_have_handoff_of_copy(id, rank) => {}
+            Some(_) => return None,
+            // Only a handoff promotes a candidate without an election or an operator. The former primary has every write too.
+            None if let Some(kind) = self.candidates.get(id) => next.candidates = self.successors_of(*kind),
+            None => {}
+        }
+        next.candidates.remove(id);
+        Some(next)
+    }
+
+    /// An elected DR secondary completes the switchover that its primary had committed.
+    fn may_have_handoff_of_copy(&self, id: &str, rank: Rank) -> bool {
+        let is_copy = self.candidates.get(id) == Some(&SecondaryKind::Dr);
+        self.lists(SecondaryKind::Dr) && !is_copy && rank.performance > self.rank.performance
+    }
+
+    /// Makes the primary `id` a candidate, after the target of its handoff has failed to register. Candidates of the other kind are
+    /// removed: their promotion would leave that handoff unfinished.
+    pub fn step_down(&self, id: &str, kind: SecondaryKind) -> Option<Self> {
+        if self.primary != id || self.election.is_some() || self.candidates.contains_key(id) {
+            return None;
+        }
+        Some(Self { candidates: self.successors_of(kind), ..self.next()? })
     }
 
     /// Replaces the candidates of the primary `id`. It may acknowledge writes without a kind of secondary only after it has removed them.
@@ -119,6 +139,17 @@ impl GroupState {
     /// Ends automatic failover, also for voters that don't receive the settings of the primary `id`.
     pub fn close(&self, id: &str, rank: Rank) -> Option<Self> {
         Some(Self { is_closed: true, ..self.list(id, rank, Candidates::new(), false)? })
+    }
+
+    fn candidates_of(&self, kind: SecondaryKind) -> Candidates {
+        self.candidates.clone().into_iter().filter(|(_, listed)| *listed == kind).collect()
+    }
+
+    /// The candidates after the primary has handed its role to a secondary of `kind`.
+    fn successors_of(&self, kind: SecondaryKind) -> Candidates {
+        let mut candidates = self.candidates_of(kind);
+        candidates.insert(self.primary.clone(), kind);
+        candidates
     }
 
     fn next(&self) -> Option<Self> {
@@ -159,6 +190,16 @@ mod tests {
         assert_eq!(state.elect("copy", 3), None);
         let state = state.register("b", Rank { performance: 3, dr: 0 }, false).unwrap();
         assert_eq!(state.register("copy", Rank { performance: 2, dr: 2 }, true), None);
+    }
+
+    #[test]
+    fn the_former_primary_can_replace_the_target_of_its_handoff() {
+        let second = Rank { performance: 2, dr: 0 };
+        assert!(mixed_set().register("b", second, false).unwrap().elect("a", 3).is_some());
+        assert_eq!(mixed_set().register("b", second, true).unwrap().elect("a", 3), None);
+        let unregistered = mixed_set().step_down("a", SecondaryKind::Performance).unwrap();
+        assert_eq!(unregistered.elect("copy", 2), None);
+        assert_eq!(unregistered.elect("a", 3).unwrap().register("b", second, false), None);
     }
 
     #[test]

@@ -256,7 +256,16 @@ impl Model {
         let generation = state.sites[at].offered?;
         let mut next = state.clone();
         next.sites[at].offered = None;
-        Some(self.commit_promotion(next, at, &Survey::default(), Mandate::Handoff { generation, is_strict: !self.has_group }, generation))
+        Some(self.commit_promotion(next, at, &Survey::default(), Mandate::Handoff { generation, has_in_sync_list: true }, generation))
+    }
+
+    /// A former primary becomes a candidate, and abandons its handoff.
+    fn step_down(state: &State, at: usize) -> Option<State> {
+        let mut next = state.commit(state.group.step_down(IDS[at], SecondaryKind::Performance), at, Lease::None)?;
+        if let Some(handoff) = &state.sites[at].handoff {
+            next.sites[at].change_role(&RoleEvent::FollowSuccessor(handoff.generation));
+        }
+        Some(next)
     }
 
     fn elect(state: &State, at: usize) -> Option<State> {
@@ -359,6 +368,9 @@ impl Model {
             }
             let mut steps = Vec::new();
             for (at, site) in state.sites.iter().enumerate() {
+                if self.has_handoffs && !site.role.is_active_primary() {
+                    steps.extend(Self::step_down(&state, at));
+                }
                 if site.role.is_active_primary() {
                     self.steps_of_primary(&state, at, &mut steps);
                 } else if site.role.is_secondary() {

@@ -26,8 +26,8 @@ pub enum Mandate {
     Handoff {
         /// The generation that the primary has reserved.
         generation: Generation,
-        /// Whether the set's level is `sync-strict`.
-        is_strict: bool,
+        /// Whether the set keeps an in-sync list.
+        has_in_sync_list: bool,
     },
 }
 
@@ -141,7 +141,7 @@ impl Mandate {
 
     /// Reports whether the promoted cluster has every write that has left its primary.
     pub fn is_lossless(self) -> bool {
-        self.fencing() == Fencing::InSyncMembers || matches!(self, Self::Handoff { is_strict: true, .. })
+        self.fencing() == Fencing::InSyncMembers || matches!(self, Self::Handoff { has_in_sync_list: true, .. })
     }
 
     /// The mandate of the second plan. Once the old primary is fenced, a refusal for replication lag would leave the set without one.

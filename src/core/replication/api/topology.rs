@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
+use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::keys;
 use crate::replication::Replication;
 use crate::replication::protocol::{MemberState, MemberStatus};
@@ -83,6 +84,7 @@ impl Replication {
         let dr_secondaries =
             if self.site.is_dr() { Vec::new() } else { txn.children(&keys::secondaries(WalLog::Dr), None, SECONDARIES_MAX)? };
         Ok(MemberStatus {
+            cluster_id: ClusterIdentity::of(&self.ctx).map(|identity| identity.id),
             state,
             generation: role.generation().0,
             last_wal: txn.reader().positions().of(self.log).wal.0,
@@ -104,6 +106,7 @@ mod tests {
     fn status(state: MemberState, generation: u64, last_wal: u64) -> MemberStatus {
         let (version, api_addr) = (String::new(), String::new());
         MemberStatus {
+            cluster_id: None,
             in_sync: [].into(),
             state,
             generation,

@@ -35,6 +35,35 @@ impl Supervisor {
         result
     }
 
+    /// Of the registered primary, after its handoff: becomes a candidate if the target is lost before it has registered. This precedes
+    /// any election, because a voter is missed sooner than a primary is suspected.
+    pub(super) async fn recover_handoff(&self, group: &Group) -> Result<(), EngineError> {
+        if group.state().primary != *group.id() || !group.has_quorum() {
+            return Ok(());
+        }
+        for controller in self.controllers() {
+            let record = controller.site.role_record()?;
+            let pending = record.switchover.filter(|pending| pending.is_committed);
+            let target = match (&pending, record.latest_primary) {
+                (Some(pending), _) => pending.site.cluster_id.clone(),
+                (None, Some(successor)) if record.primary.is_some() => successor.cluster_id,
+                (None, _) => continue,
+            };
+            let kind = controller.site.kind();
+            if group.misses(&target)
+                && let Some(next) = group.state().step_down(group.id(), kind)
+            {
+                group.propose(next).await.map_err(EngineError::Unavailable)?;
+            }
+            if let Some(pending) = pending
+                && group.state().candidates.get(group.id()) == Some(&kind)
+            {
+                controller.abandon_handoff(&pending).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// This cluster's role, for the probes of the voters.
     pub(super) fn report(&self) -> SiteReport {
         if self.ctx.store.capabilities().shared_writes {

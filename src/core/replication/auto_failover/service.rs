@@ -84,6 +84,7 @@ impl Supervisor {
             self.lead(&group, &policy, tracker).await
         } else {
             self.gate.supervision.revoke_permissions();
+            self.recover_handoff(&group).await?;
             self.run_for_election(&group, policy.config.failover.cooldown).await
         }
     }

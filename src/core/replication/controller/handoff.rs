@@ -117,4 +117,19 @@ impl Controller {
         }
         Ok(())
     }
+
+    /// Follows the target without its confirmation, so that the failover group can elect this cluster.
+    pub async fn abandon_handoff(&self, pending: &PendingSwitchover) -> Result<(), EngineError> {
+        debug_assert!(pending.is_committed, "an uncommitted switchover is cancelled instead");
+        let event = RoleEvent::FollowSuccessor(Generation(pending.generation));
+        let abandoned = self.try_change_role(&event, |change| {
+            self.follow_successor(change, &pending.site)?;
+            change.record.latest_primary = None;
+            Ok(())
+        });
+        if abandoned.await?.is_ok() {
+            tracing::warn!(to = pending.to, "the target of the switchover does not respond, the failover group elects a primary");
+        }
+        Ok(())
+    }
 }

@@ -1,15 +1,39 @@
 //! The target's side of a switchover: it begins the next generation once it has the primary's last record.
 
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use tokio::time::timeout;
+
 use super::Controller;
 use super::promotion::Cause;
 use crate::replication::protocol::Handoff;
-use crate::replication::record::{RoleRecord, members};
+use crate::replication::record::{Member, RoleRecord, members};
 use crate::replication::site::{cannot, parse_addrs};
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
 use coffer_types::Generation;
 
+/// Shorter than the time for which the primary waits for this cluster.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
 impl Controller {
+    /// Of DR replication: checks that no DR secondary was promoted. The clusters that this one has replaced need not respond.
+    pub async fn check_not_replaced(&self) -> Result<(), EngineError> {
+        let replaced = self.site.role_record()?.replaced;
+        let mut secondaries = members(&mut self.site.begin()?, self.log)?;
+        secondaries.retain(|_, member| !replaced.iter().any(|former| former.is_at(self.log, &member.site)));
+        let check = async |(id, member): (String, Member)| {
+            let reason = match timeout(QUERY_TIMEOUT, self.peers.query(&member, None)).await {
+                Ok(Some(state)) if state.generation <= self.site.role().generation().0 && state.claim.is_none() => return Ok(()),
+                Ok(Some(_)) => "reports another DR promotion",
+                Ok(None) | Err(_) => "does not respond, and may have replaced it. Start or revoke that DR secondary",
+            };
+            Err(EngineError::Unavailable(format!("its DR secondary {id:?} {reason}")))
+        };
+        try_join_all(secondaries.into_iter().map(check)).await.map(drop)
+    }
+
     /// Handles the handoff of the member `sender`.
     pub async fn accept_handoff(&self, sender: &str, handoff: &Handoff) -> Result<(), EngineError> {
         let generation = Generation(handoff.generation);

@@ -104,12 +104,14 @@ impl Controller {
     }
 
     fn mandate(&self, cause: Cause<'_>) -> Mandate {
-        let is_strict = self.gate.policy().config.is_strict();
+        let config = &self.gate.policy().config;
         match cause {
             Cause::Operator { force: true } => Mandate::Forced,
-            Cause::Operator { force: false } => Mandate::Operator { is_strict },
+            Cause::Operator { force: false } => Mandate::Operator { is_strict: config.is_strict() },
             Cause::Election { state, .. } => Mandate::Election { is_synchronous: state.is_synchronous },
-            Cause::Handoff { handoff, .. } => Mandate::Handoff { generation: Generation(handoff.generation), is_strict },
+            Cause::Handoff { handoff, .. } => {
+                Mandate::Handoff { generation: Generation(handoff.generation), has_in_sync_list: config.has_in_sync_list() }
+            }
         }
     }
 

@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Controller;
 use crate::base::keys;
-use crate::replication::protocol::{SwitchoverReport, SwitchoverRequest};
-use crate::replication::record::{PendingSwitchover, RoleRecord, Site, StoredFilter, members};
+use crate::replication::protocol::{MemberRequest, MemberStatus, SwitchoverReport, SwitchoverRequest};
+use crate::replication::record::{Member, PendingSwitchover, RoleRecord, Site, StoredFilter, members};
 use crate::replication::site::cannot;
 use coffer_barrier::Txn;
 use coffer_raft::SWITCHOVER;
@@ -81,12 +81,25 @@ impl Controller {
         if let Some(obstacle) = status.switchover_obstacle(self.site.role().generation()) {
             return Err(unavailable(obstacle));
         }
+        self.check_holder_of_name(&member, &status).await.map_err(|reason| unavailable(&reason))?;
         let supported = self.ctx.raft.require_feature(SWITCHOVER).await;
         supported.map_err(|reason| EngineError::Unavailable(format!("The primary cannot switch over: {reason}.")))?;
         if !self.wait_until_acknowledged(to).await {
             return Err(unavailable(&format!("it lags by more than {} seconds", CATCH_UP_TIMEOUT.as_secs())));
         }
         Ok(member.site)
+    }
+
+    /// A promoted DR secondary inherits the name of a member, which may not know that yet.
+    async fn check_holder_of_name(&self, member: &Member, status: &MemberStatus) -> Result<(), String> {
+        let Some(cluster_id) = &status.cluster_id else { return Ok(()) };
+        if *cluster_id != member.site.cluster_id {
+            return Err("two clusters have its name, because a DR secondary has replaced it".to_owned());
+        }
+        if !status.dr_secondaries.is_empty() {
+            self.peers.call_member(member, MemberRequest::CheckNotReplaced).await?;
+        }
+        Ok(())
     }
 
     pub(super) fn check_unfiltered(&self, txn: &mut Txn, id: &str) -> Result<(), EngineError> {
@@ -134,7 +147,8 @@ impl Controller {
         let (outcome, result) = loop {
             let mut txn = self.site.begin()?;
             let (role, record) = (txn.reader().role_in(self.log), RoleRecord::read(&mut txn, self.log)?);
-            let follows_target = record.primary.is_some_and(|primary| primary.is_at(self.log, &pending.site));
+            let is_confirmed = record.latest_primary.is_some();
+            let follows_target = is_confirmed && record.primary.is_some_and(|primary| primary.is_at(self.log, &pending.site));
             match record.switchover {
                 Some(_) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
                 Some(stored) => break ("unconfirmed", Err(stored.state_reason())),

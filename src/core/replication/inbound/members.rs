@@ -42,6 +42,7 @@ impl Replication {
             MemberRequest::CheckPlugins(files) => Ok(MemberResponse::Plugins(self.check_nodes(&files).await)),
             MemberRequest::CheckSupport => self.check_support().await.map(|()| MemberResponse::Accepted),
             // Boxed: the compiler limits the depth of nested futures.
+            MemberRequest::CheckNotReplaced => self.supervisor.dr.check_not_replaced().await.map(|()| MemberResponse::Accepted),
             MemberRequest::Handoff(handoff) => {
                 Box::pin(self.controller.accept_handoff(sender, &handoff)).await.map(|()| MemberResponse::Accepted)
             }

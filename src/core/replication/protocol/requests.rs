@@ -27,6 +27,8 @@ pub enum MemberRequest {
     },
     /// Checks that the member would enforce `sys/replication/config`.
     CheckSupport,
+    /// Checks that no DR secondary has replaced the member.
+    CheckNotReplaced,
     /// Requests the member and its DR secondaries, as voters of the failover group.
     Clusters,
     /// Requests which of the member's nodes have these binaries.

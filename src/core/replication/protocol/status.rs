@@ -9,6 +9,8 @@ use coffer_types::Generation;
 /// A member's description of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberStatus {
+    /// `None` from a version without [`MemberRequest::CheckNotReplaced`](super::MemberRequest::CheckNotReplaced).
+    pub(crate) cluster_id: Option<String>,
     pub(crate) state: MemberState,
     pub(crate) generation: u64,
     pub(crate) last_wal: u64,
