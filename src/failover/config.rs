@@ -70,7 +70,7 @@ impl GroupConfig {
             enable_pre_vote: Some(true),
             // A leader whose disks were rolled back would assign used log ids to other entries, which followers take for duplicates.
             enable_leader_restore: Some(false),
-            // The recovery of a lost majority can roll a site back.
+            // Otherwise a leader panics when a rolled-back voter returns. `guard` keeps that voter from undoing a commit.
             allow_log_reversion: Some(true),
             snapshot_policy: SnapshotPolicy::LogsSinceLast(LOG_ENTRIES),
             max_in_snapshot_log_to_keep: LOG_ENTRIES,

@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use openraft::alias::LogIdOf;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::{GroupState, SecondaryKind, VoterId};
+use crate::{GroupState, SecondaryKind, Types, VoterId};
 
 /// After a pause of this process, the probe in flight fails although the primary may work.
 const MISSES_MIN: u32 = 2;
@@ -51,6 +52,8 @@ pub(crate) struct VoterStatus {
     pub suspects_primary: bool,
     /// Time since the last failover of `state`.
     pub failover_age: Option<Duration>,
+    /// The last entry that the voter has applied.
+    pub committed: Option<LogIdOf<Types>>,
 }
 
 pub(crate) struct Detector {
@@ -113,10 +116,10 @@ impl Detector {
         self.failed_over_at = self.failed_over_at.into_iter().chain(age.and_then(|age| Instant::now().checked_sub(age))).min();
     }
 
-    pub fn status(&self, report: SiteReport) -> VoterStatus {
+    pub fn status(&self, report: SiteReport, committed: Option<LogIdOf<Types>>) -> VoterStatus {
         let suspects_primary = self.misses >= MISSES_MIN && self.primary_seen_at.elapsed() >= self.timeout;
         let failover_age = self.failed_over_at.map(|at| at.elapsed());
-        VoterStatus { state: self.state.clone(), report, has_quorum: self.has_quorum(), suspects_primary, failover_age }
+        VoterStatus { state: self.state.clone(), report, has_quorum: self.has_quorum(), suspects_primary, failover_age, committed }
     }
 
     /// A response expires before the others suspect this voter, so a primary that is cut off stops before it is replaced.
@@ -134,19 +137,35 @@ impl Detector {
 
     /// Reports whether the candidate `id` should run now. Each better candidate gets some time first.
     pub fn should_run(&mut self, id: &str, cooldown: Duration) -> bool {
-        let has_failed = self.is_majority(|status| status.suspects_primary && status.state.version == self.state.version)
-            && self.failed_over_at.is_none_or(|at| at.elapsed() >= cooldown);
-        let successor = self.state.election.as_ref().map(|election| election.successor.as_str());
-        let is_vacant = has_failed || successor.is_some() && self.has_quorum();
-        self.vacant_since = is_vacant.then(|| self.vacant_since.unwrap_or_else(Instant::now));
-        let preference = |id: &str| match self.response_of(id)?.report {
+        if !self.is_vacant(cooldown) {
+            self.vacant_since = None;
+            return false;
+        }
+        let vacant_for = self.vacant_since.get_or_insert_with(Instant::now).elapsed();
+        let Some(own) = self.preference(id) else { return false };
+        let elected = self.state.election.as_ref().map(|election| election.successor.as_str());
+        if elected == Some(id) {
+            return true;
+        }
+        let precedes = |other: &&VoterId| elected == Some(other) || (self.preference(other), other.as_str()) > (Some(own), id);
+        let delay: Duration = self.state.candidates.keys().filter(precedes).map(|_| self.timeout.max(PROMOTION_TIME_MIN)).sum();
+        vacant_for >= delay
+    }
+
+    fn is_vacant(&self, cooldown: Duration) -> bool {
+        if self.state.election.is_some() {
+            return self.has_quorum();
+        }
+        let has_cooled_down = self.failed_over_at.is_none_or(|at| at.elapsed() >= cooldown);
+        has_cooled_down && self.is_majority(|status| status.suspects_primary && status.state.version == self.state.version)
+    }
+
+    /// Returns `None` unless `id` is a candidate that responds, and has the role for which it is listed.
+    fn preference(&self, id: &str) -> Option<Preference> {
+        match self.response_of(id)?.report {
             SiteReport::Secondary(preference) if self.state.candidates.get(id) == Some(&preference.kind) => Some(preference),
             _ => None,
-        };
-        let (Some(since), Some(own)) = (self.vacant_since, preference(id)) else { return false };
-        let is_better = |other: &&VoterId| successor == Some(other) || (preference(other), other.as_str()) > (Some(own), id);
-        let delay: Duration = self.state.candidates.keys().filter(is_better).map(|_| self.timeout.max(PROMOTION_TIME_MIN)).sum();
-        successor == Some(id) || since.elapsed() >= delay
+        }
     }
 }
 
@@ -165,7 +184,13 @@ mod tests {
         let mut detector = Detector::new(HOUR, GroupState::default());
         detector.voters = ["a", "b", "c"].map(VoterId::from).into();
         for (id, age) in [("c", HOUR), ("b", Duration::ZERO)] {
-            let status = VoterStatus { state: state.clone(), report, has_quorum: true, suspects_primary: true, failover_age: Some(age) };
+            let status = VoterStatus {
+                state: state.clone(),
+                has_quorum: true,
+                suspects_primary: true,
+                failover_age: Some(age),
+                ..detector.status(report, None)
+            };
             detector.record(id, Instant::now(), Some(status));
         }
         assert!(!detector.should_run("b", HOUR * 2));

@@ -7,6 +7,7 @@
 mod config;
 mod detector;
 mod group;
+mod guard;
 mod message;
 mod network;
 mod store;

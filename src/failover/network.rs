@@ -11,6 +11,7 @@ use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
 use tokio::time::{sleep, timeout};
 
+use crate::guard::ElectionGuard;
 use crate::message::{Reply, Request};
 use crate::store::AppliedState;
 use crate::{Envelope, GroupConfig, GroupState, Types, Voter, VoterClient, VoterId, Voters, lock};
@@ -37,12 +38,14 @@ impl Directory {
 pub(crate) struct Network {
     client: Arc<dyn VoterClient>,
     pub directory: Arc<Mutex<Directory>>,
+    pub guard: Arc<Mutex<ElectionGuard>>,
 }
 
 impl Network {
     pub fn new(client: Arc<dyn VoterClient>, config: GroupConfig, identity: PeerCredentials) -> Self {
+        let guard = Arc::new(Mutex::new(ElectionGuard::new(config.timeout)));
         let directory = Directory { config, identity, members: Voters::new(), active_addrs: BTreeMap::new() };
-        Self { client, directory: Arc::new(Mutex::new(directory)) }
+        Self { client, directory: Arc::new(Mutex::new(directory)), guard }
     }
 
     pub async fn send(&self, to: &VoterId, request: Request, limit: Duration) -> Result<Reply, String> {
@@ -87,8 +90,17 @@ fn unreachable(result: Result<Reply, String>) -> Unreachable<Types> {
 }
 
 impl Peer {
+    async fn send(&self, request: Request, limit: Duration) -> Result<Reply, String> {
+        let Self(network, target) = self;
+        lock(&network.guard).check_leadership()?;
+        if let Request::PreVote(vote) | Request::Vote(vote) = &request {
+            lock(&network.guard).check_vote(vote.last_log_id)?;
+        }
+        network.send(target, request, limit).await
+    }
+
     async fn request_vote(&self, request: Request, option: &RPCOption) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        match self.0.send(&self.1, request, option.hard_ttl()).await {
+        match self.send(request, option.hard_ttl()).await {
             Ok(Reply::Vote(response)) => Ok(response),
             other => Err(unreachable(other).into()),
         }
@@ -104,7 +116,7 @@ impl RaftNetworkV2<Types> for Peer {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         // The limit is that of a heartbeat, but entries are also committed within the receiving cluster.
-        match self.0.send(&self.1, Request::Append(rpc), option.hard_ttl() * 4).await {
+        match self.send(Request::Append(rpc), option.hard_ttl() * 4).await {
             Ok(Reply::Append(response)) => Ok(response),
             other => Err(unreachable(other).into()),
         }
@@ -126,7 +138,7 @@ impl RaftNetworkV2<Types> for Peer {
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let applied = AppliedState { meta: snapshot.meta, state: snapshot.snapshot };
-        match self.0.send(&self.1, Request::Snapshot(vote, applied), option.hard_ttl()).await {
+        match self.send(Request::Snapshot(vote, applied), option.hard_ttl()).await {
             Ok(Reply::Snapshot(response)) => Ok(response),
             other => Err(unreachable(other).into()),
         }

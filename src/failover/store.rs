@@ -22,7 +22,8 @@ type Snapshot = SnapshotOf<Types, GroupState>;
 pub struct StoredGroup {
     /// Number of saves, across groups. A host whose storage has several writers makes it a precondition.
     pub revision: u64,
-    group: String,
+    /// The id of the last group in which the host has voted.
+    pub group: String,
     vote: Option<VoteOf<Types>>,
     purged: Option<LogId>,
     entries: Vec<EntryOf<Types>>,
@@ -70,6 +71,10 @@ impl Store {
 
     pub fn state(&self) -> GroupState {
         lock(&self.durable).applied.state.clone()
+    }
+
+    pub fn last_applied(&self) -> Option<LogId> {
+        lock(&self.durable).applied.meta.last_log_id
     }
 
     pub fn contains(&self, id: Option<LogId>) -> bool {

@@ -19,6 +19,7 @@ struct Net {
     witnesses: Mutex<BTreeMap<String, Arc<Witness>>>,
     disks: Mutex<BTreeMap<String, String>>,
     cut: Mutex<BTreeSet<[&'static str; 2]>>,
+    firewalled: Mutex<BTreeSet<&'static str>>,
 }
 
 struct Port(Arc<Net>, &'static str);
@@ -31,7 +32,11 @@ fn through_json<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T) ->
 impl VoterClient for Port {
     async fn send(&self, addr: &str, identity: &PeerCredentials, envelope: &Envelope) -> Result<Response, String> {
         let is_cut = lock(&self.0.cut).iter().any(|link| link.contains(&self.1) && link.contains(&addr));
-        let witness = lock(&self.0.witnesses).get(addr).filter(|_| !is_cut).cloned().ok_or("unreachable")?;
+        let witness = lock(&self.0.witnesses)
+            .get(addr)
+            .filter(|_| !is_cut && !lock(&self.0.firewalled).contains(addr))
+            .cloned()
+            .ok_or("unreachable")?;
         Ok(through_json(&witness.handle(&identity.describe().unwrap().fingerprint, through_json(envelope)).await?))
     }
 }
@@ -136,6 +141,45 @@ async fn a_leader_whose_disk_was_rolled_back_overwrites_no_committed_state() {
     register(&b, 4).await;
     register(&a, 5).await;
     assert_eq!(a.state().version, 5);
+}
+
+#[tokio::test]
+async fn a_voter_whose_disk_was_rolled_back_elects_no_leader_that_lacks_a_commit() {
+    let (net, [a, b, c]) = Net::of_three().await;
+    register(&a, 1).await;
+    register(&c, 2).await;
+    let copy = lock(&net.disks)["a"].clone();
+    lock(&net.cut).extend([["a", "c"], ["b", "c"]]);
+    register(&b, 3).await;
+    while serde_json::from_str::<serde_json::Value>(&lock(&net.disks)["b"]).unwrap()["stored"]["applied"]["state"]["version"] != 3 {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    a.shutdown().await;
+    // The only voter with the last commit still responds to probes, but takes no part in elections.
+    b.shutdown().await;
+    net.add("a", serde_json::from_str(&copy).unwrap());
+    let _rolled_back = net.group("a").await;
+    lock(&net.cut).clear();
+    for _ in 0..30 {
+        assert!(c.read().await.is_err());
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+
+    let record = serde_json::from_str(&lock(&net.disks)["b"]).unwrap();
+    net.add("b", record);
+    let _restarted = net.group("b").await;
+    register(&c, 4).await;
+    assert_eq!(c.state().version, 4);
+}
+
+#[tokio::test]
+async fn a_leader_that_no_voter_reaches_is_replaced() {
+    let (net, [a, b, c]) = Net::of_three().await;
+    register(&a, 1).await;
+    for (generation, (firewalled, proposer)) in (2..).zip([("a", &b), ("b", &c), ("c", &a)]) {
+        *lock(&net.firewalled) = [firewalled].into();
+        register(proposer, generation).await;
+    }
 }
 
 /// A host whose saves never return.

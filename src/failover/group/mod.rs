@@ -128,14 +128,25 @@ impl Group {
         lock(&self.detector).has_quorum()
     }
 
+    /// Reports whether another voter has just reached this one.
+    pub fn is_reachable(&self) -> bool {
+        lock(&self.network.guard).is_reachable()
+    }
+
     /// Reports whether this site may accept writes as the primary with `rank`. A group that is forming or closed elects no other.
     pub fn has_lease(&self, rank: Rank) -> bool {
         let detector = lock(&self.detector);
-        detector.state.version == 0 || detector.state.is_closed || detector.state.is_led_by(&self.id, rank) && detector.has_quorum()
+        if detector.state.version == 0 || detector.state.is_closed {
+            return true;
+        }
+        detector.state.is_led_by(&self.id, rank) && detector.has_quorum()
     }
 
     /// Returns the state in which this site should run for election now, if the last failover was at least `cooldown` ago.
     pub fn vacancy(&self, cooldown: Duration) -> Option<GroupState> {
+        if !self.is_reachable() {
+            return None;
+        }
         let mut detector = self.detector();
         detector.should_run(&self.id, cooldown).then(|| detector.state.clone())
     }
@@ -162,14 +173,27 @@ impl Group {
     }
 
     async fn probe_voters(&self, interval: Duration) {
-        let (mut probes, mut in_flight, mut tick) = (FuturesUnordered::new(), BTreeSet::new(), tokio::time::interval(interval));
+        let mut probes = FuturesUnordered::new();
+        let mut in_flight = BTreeSet::new();
+        let mut unprobed = BTreeSet::from_iter(self.follow_membership());
+        let mut tick = tokio::time::interval(interval);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 biased;
-                Some(id) = probes.next() => drop(in_flight.take(&id)),
+                Some(id) = probes.next() => {
+                    in_flight.remove(&id);
+                    unprobed.retain(|other| in_flight.contains(other));
+                    if unprobed.is_empty() {
+                        lock(&self.network.guard).record_first_probes();
+                    }
+                }
                 _ = tick.tick() => {
-                    probes.extend(self.follow_membership().into_iter().filter(|id| in_flight.insert(id.clone())).map(|id| self.probe(id)));
+                    for id in self.follow_membership() {
+                        if in_flight.insert(id.clone()) {
+                            probes.push(self.probe(id));
+                        }
+                    }
                 }
             }
         }
@@ -188,12 +212,14 @@ impl Group {
         let sent = Instant::now();
         let reply = if id == self.id { Ok(self.status()) } else { self.network.send(&id, Request::Probe, self.timeout * 2 / 5).await };
         let reply = reply.inspect_err(|error| tracing::debug!(error, voter = id, "failed to probe a voter"));
-        self.detector().record(&id, sent, if let Ok(Reply::Status(status)) = reply { Some(status) } else { None });
+        let status = if let Ok(Reply::Status(status)) = reply { Some(status) } else { None };
+        lock(&self.network.guard).record_commit(status.as_ref().and_then(|status| status.committed));
+        self.detector().record(&id, sent, status);
         id
     }
 
     fn status(&self) -> Reply {
         let report = self.host.report();
-        Reply::Status(self.detector().status(report))
+        Reply::Status(self.detector().status(report, self.store.last_applied()))
     }
 }

@@ -97,10 +97,14 @@ impl Group {
         if envelope.to != self.id || envelope.group != lock(&self.network.directory).config.id {
             return Err("the message is for another voter or failover group".to_owned());
         }
+        lock(&self.network.guard).record_request();
         self.dispatch(*envelope.request).await.map(|reply| Response(Box::new(reply))).map_err(|error| error.to_string())
     }
 
     async fn dispatch(&self, request: Request) -> HandlerResult {
+        if let Request::PreVote(vote) | Request::Vote(vote) = &request {
+            lock(&self.network.guard).check_vote(vote.last_log_id)?;
+        }
         match request {
             Request::Probe => Ok(self.status()),
             Request::PreVote(request) => Ok(Reply::Vote(self.raft.pre_vote(request).await?)),

@@ -15,6 +15,7 @@ mod commit_probe;
 mod primary;
 mod service;
 mod status;
+mod tracker;
 mod voters;
 
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use tokio::time::timeout;
 
 use super::Supervisor;
-use super::primary::CandidateTracker;
+use super::tracker::CandidateTracker;
 use crate::base::{ActiveNodeService, BackgroundTask, StartError, keys};
 use crate::replication::record::own_identity;
 use coffer_failover::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGroup, VoterService};

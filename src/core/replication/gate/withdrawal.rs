@@ -7,10 +7,15 @@ use arc_swap::ArcSwapOption;
 
 use super::SyncGate;
 use super::in_sync::InSyncTracker;
+use crate::base::keys;
 use crate::replication::protocol::LastRecord;
 use coffer_barrier::BarrierError;
+use coffer_failover::StoredGroup;
 use coffer_sdk::EngineError;
 use coffer_sites::Rank;
+
+const PREDATES_GROUP: &str = "this primary has lost writes that a secondary has, and the settings of automatic failover, as after a rollback \
+                              of its disks. If no other site takes over, promote one";
 
 /// The reason why a site has stopped its voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +74,9 @@ impl InSyncTracker {
     /// # Errors
     /// If this primary has lost that record, and another site can take over.
     pub fn check_rollback(&self, id: &str, theirs: &LastRecord) -> Result<(), EngineError> {
+        if self.predates_group(theirs)? && self.has_lost(theirs)? {
+            return Err(EngineError::Unavailable(PREDATES_GROUP.to_owned()));
+        }
         if !self.gate.needs_lease() {
             return Ok(());
         }
@@ -86,6 +94,13 @@ impl InSyncTracker {
             Some(withdrawal) => Err(EngineError::Unavailable(withdrawal.reason().to_owned())),
             None => Ok(()),
         }
+    }
+
+    /// Reports whether this primary has never voted in the secondary's group, which then treats it as lost.
+    fn predates_group(&self, theirs: &LastRecord) -> Result<bool, EngineError> {
+        let Some(group) = &theirs.group else { return Ok(false) };
+        let voter: StoredGroup = self.site.begin()?.get_json(&keys::failover_voter())?.unwrap_or_default();
+        Ok(voter.group != *group && self.ctx.store.capabilities().shared_writes)
     }
 
     /// Reports whether this primary has written `theirs`, and no longer has it.

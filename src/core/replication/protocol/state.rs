@@ -76,10 +76,12 @@ impl Candidacy {
 }
 
 /// The last record of a complete secondary, which it reports when it opens its stream.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LastRecord {
     pub(crate) tip: LogTip,
     pub(crate) history: [u8; 32],
+    /// The id of the failover group in the secondary's settings.
+    pub(crate) group: Option<String>,
 }
 
 impl LastRecord {

@@ -4,8 +4,8 @@ use super::LocalSite;
 use crate::base::keys;
 use crate::replication::protocol::{LastRecord, PrimaryClaim, SiteState};
 use crate::replication::record::{
-    ADDRS_MAX, HighWatermark, KnownPrimary, Member, MemberCredentials, NO_CREDENTIALS, RoleRecord, Site, complete_members, generated_id,
-    own_authority, own_identity, promotions,
+    ADDRS_MAX, HighWatermark, KnownPrimary, Member, MemberCredentials, NO_CREDENTIALS, ReplicationConfig, RoleRecord, Site,
+    complete_members, generated_id, own_authority, own_identity, promotions,
 };
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
@@ -103,6 +103,7 @@ impl LocalSite {
     /// Of a secondary: its last record; `None` if its copy is filtered or is being repaired.
     pub fn last_record(&self, txn: &mut Txn) -> Option<LastRecord> {
         let history = txn.reader().positions().of(self.log).history.0;
-        Some(LastRecord { tip: self.log_tip(txn).ok()?, history })
+        let group = ReplicationConfig::read(txn).ok()?.and_then(|config| config.failover.group).map(|group| group.id);
+        Some(LastRecord { tip: self.log_tip(txn).ok()?, history, group })
     }
 }
