@@ -54,6 +54,8 @@ pub(crate) struct VoterStatus {
     pub failover_age: Option<Duration>,
     /// The last entry that the voter has applied.
     pub committed: Option<LogIdOf<Types>>,
+    /// The reason why the voter could not be promoted without the primary.
+    pub obstacle: Option<String>,
 }
 
 pub(crate) struct Detector {
@@ -65,6 +67,8 @@ pub(crate) struct Detector {
     responses: BTreeMap<VoterId, (Instant, VoterStatus)>,
     primary_seen_at: Instant,
     misses: u32,
+    /// See [`VoterStatus::obstacle`].
+    pub obstacle: Option<String>,
     vacant_since: Option<Instant>,
     failed_over_at: Option<Instant>,
 }
@@ -72,7 +76,17 @@ pub(crate) struct Detector {
 impl Detector {
     pub fn new(timeout: Duration, state: GroupState) -> Self {
         let (voters, responses) = Default::default();
-        Self { timeout, state, voters, responses, primary_seen_at: Instant::now(), misses: 0, vacant_since: None, failed_over_at: None }
+        Self {
+            timeout,
+            state,
+            voters,
+            responses,
+            primary_seen_at: Instant::now(),
+            misses: 0,
+            obstacle: None,
+            vacant_since: None,
+            failed_over_at: None,
+        }
     }
 
     /// Adopts a committed `state`, unless it is outdated.
@@ -119,7 +133,15 @@ impl Detector {
     pub fn status(&self, report: SiteReport, committed: Option<LogIdOf<Types>>) -> VoterStatus {
         let suspects_primary = self.misses >= MISSES_MIN && self.primary_seen_at.elapsed() >= self.timeout;
         let failover_age = self.failed_over_at.map(|at| at.elapsed());
-        VoterStatus { state: self.state.clone(), report, has_quorum: self.has_quorum(), suspects_primary, failover_age, committed }
+        VoterStatus {
+            state: self.state.clone(),
+            report,
+            has_quorum: self.has_quorum(),
+            suspects_primary,
+            failover_age,
+            committed,
+            obstacle: self.obstacle.clone(),
+        }
     }
 
     /// A response expires before the others suspect this voter, so a primary that is cut off stops before it is replaced.

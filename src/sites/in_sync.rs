@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+/// An evicted member still plans its promotion with the longer list. With three members left, its quorum overlaps each of theirs.
+const MEMBERS_MIN: usize = 3;
+
 /// The members whose acknowledgements confirm a write at `sync-strict`, with the primary. A replicated row.
-///
-/// A member stays while it is away. If the primary could remove it, the member could not know that it must not be promoted alone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct InSyncList {
@@ -32,6 +33,14 @@ impl InSyncList {
             members.extend(announced.iter().cloned());
         }
         Self { joining: &(&announced | streaming) - &members, ..Self::of(own_id, &members) }
+    }
+
+    /// Removes a member that is away, so that the next promotion doesn't need it. Does nothing if too few would be left.
+    pub fn evict(&mut self, id: &str) {
+        if self.members.iter().filter(|member| *member != id).count() >= MEMBERS_MIN {
+            self.members.remove(id);
+            self.joining.remove(id);
+        }
     }
 
     /// All members that may have confirmed a write.

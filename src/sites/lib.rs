@@ -10,6 +10,7 @@
 //! | Which records may leave the primary? | [`LogState::confirmation`] |
 //! | Which secondaries confirm writes? | [`InSyncList`] |
 //! | Which site may the failover group elect? | [`GroupState`] |
+//! | Would the set survive the loss of its primary? | [`check_readiness`] |
 //!
 //! Not here: input and output (`core::replication`), running the failover group (`coffer_failover`).
 
@@ -21,6 +22,7 @@ mod model;
 mod observe;
 mod permits;
 mod promotion;
+mod readiness;
 mod role;
 
 pub use confirmation::{Confirmation, Durability, LogState, Reliance};
@@ -29,4 +31,5 @@ pub use in_sync::{InSyncList, LogTip};
 pub use observe::{Claim, Evidence, Link, Observer, PeerReport, PendingHandoff, Reaction, observe};
 pub use permits::{Action, Refusal, Standing, permits};
 pub use promotion::{Candidate, Fencing, Mandate, PromotionError, PromotionPlan, PromotionWarning, Survey, SyncStatus, plan_promotion};
+pub use readiness::{NotReady, Probe, check_readiness};
 pub use role::{RoleEvent, RoleRejection, transition};

@@ -26,6 +26,7 @@ enum Bug {
     ResumesAfterElection,
     PicksOwnGeneration,
     HandsOffEarly,
+    EvictsFromThree,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -207,6 +208,23 @@ impl Model {
         Some(next)
     }
 
+    /// The primary appends a record with a list that lacks the last site.
+    fn evict(self, state: &State, at: usize) -> Option<State> {
+        let site = &state.sites[at];
+        let away = self.sites - 1;
+        let mut in_sync = site.last().in_sync.clone();
+        in_sync.evict(IDS[away]);
+        if self.has(Bug::EvictsFromThree) {
+            in_sync.members.remove(IDS[away]);
+        }
+        if at == away || site.log.len() >= self.records_max || in_sync == site.last().in_sync {
+            return None;
+        }
+        let mut next = state.clone();
+        next.sites[at].append(at, in_sync);
+        Some(next)
+    }
+
     /// The primary's wait for a confirmation times out.
     fn time_out(self, state: &State, at: usize) -> Option<State> {
         let level = if self.has_group { Durability::Sync } else { Durability::SyncStrict };
@@ -319,6 +337,7 @@ impl Model {
         }
         if self.has_lease(&state.sites[at]) {
             steps.extend(self.write(state, at));
+            steps.extend(self.evict(state, at));
             steps.extend(self.time_out(state, at));
             steps.extend(self.others(at).filter_map(|to| self.commit_handoff(state, at, to)));
         }
@@ -417,11 +436,17 @@ fn no_order_of_handoffs_loses_an_acknowledged_write() {
 }
 
 #[test]
+fn no_eviction_loses_a_confirmed_write() {
+    check(Model { records_max: 3, ..Model::manual(4) });
+}
+
+#[test]
 fn each_rule_is_needed() {
     for (bug, model) in [
         (Bug::NoFence, Model::manual(3)),
         (Bug::NoComparison, Model::manual(3)),
         (Bug::RanksByLength, Model::manual(3)),
+        (Bug::EvictsFromThree, Model::manual(3)),
         (Bug::JoinsAtOnce, JOINING),
         (Bug::WaivesAtOnce, Model::automatic(2)),
         (Bug::ListsBeforeConfirmation, Model::automatic(2)),

@@ -2,7 +2,7 @@
 
 mod requests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use crate::network::Network;
 use crate::store::Store;
 use crate::{GroupConfig, GroupState, Rank, SiteReport, StoredGroup, Types, VoterClient, VoterId, Voters, lock};
 use coffer_crypto::cert::PeerCredentials;
+use coffer_sites::Probe;
 
 /// Time for a save in flight at a shutdown. It would conflict with the first save of the next voter.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
@@ -121,6 +122,21 @@ impl Group {
     pub fn misses(&self, id: &str) -> bool {
         let detector = lock(&self.detector);
         detector.voters.contains(id) && detector.response_of(id).is_none()
+    }
+
+    /// The latest probe of each voter.
+    pub fn probes(&self) -> BTreeMap<VoterId, Probe> {
+        let detector = lock(&self.detector);
+        let probe = |id| match detector.response_of(id) {
+            Some(status) => status.obstacle.clone().map_or(Probe::Responds, Probe::Unpromotable),
+            None => Probe::Missed,
+        };
+        detector.voters.iter().map(|id| (id.clone(), probe(id))).collect()
+    }
+
+    /// Reports to all voters why this site could not be promoted without the primary.
+    pub fn set_obstacle(&self, obstacle: Option<String>) {
+        lock(&self.detector).obstacle = obstacle;
     }
 
     /// Reports whether a majority has responded recently.

@@ -42,7 +42,12 @@ impl ActiveNodeService for AutoFailoverService {
     async fn start(&self) -> Result<(), StartError> {
         let supervisor = self.supervisor.clone();
         self.task.start(async move {
-            tokio::join!(supervisor.supervise(), supervisor.maintain_voters(), supervisor.probe_commits());
+            tokio::join!(
+                supervisor.supervise(),
+                supervisor.maintain_voters(),
+                supervisor.probe_commits(),
+                supervisor.rehearse_promotions()
+            );
         });
         Ok(())
     }

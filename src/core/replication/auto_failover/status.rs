@@ -1,33 +1,25 @@
 //! Status and metrics of automatic failover, as this cluster's voter sees it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use super::Supervisor;
+use crate::replication::record::members;
 use coffer_failover::Group;
+use coffer_sdk::EngineError;
+use coffer_sites::{Mandate, Survey, check_readiness, plan_promotion};
 
+const REHEARSAL_INTERVAL: Duration = Duration::from_millis(500);
 const READY: &str = "coffer_replication_auto_failover_ready";
-
-/// Returns the reason why the loss of the primary's site would not be repaired now.
-fn obstacle(group: &Group) -> Option<&'static str> {
-    let (state, voters) = (group.state(), group.voters());
-    let others = voters.keys().filter(|id| **id != state.primary && group.reaches(id)).count();
-    let obstacles = [
-        (!group.has_quorum(), "this site reaches no majority of the voters"),
-        (state.election.is_some(), "a failover is in progress"),
-        (state.candidates.is_empty(), "no secondary is a candidate: each is filtered, or lacks acknowledged writes"),
-        (others * 2 <= voters.len(), "without the primary, too few voters respond for a majority"),
-        (!state.candidates.keys().any(|id| group.reaches(id)), "no candidate responds"),
-    ];
-    obstacles.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
-}
 
 impl Supervisor {
     /// The state of the failover group; `Null` if automatic failover is off, or this cluster doesn't vote.
     pub fn failover_status(&self) -> Value {
         let Some(group) = self.voting_group() else { return Value::Null };
-        let (state, voters, obstacle, policy) = (group.state(), group.voters(), obstacle(&group), self.gate.policy());
+        let (state, voters, obstacle, policy) = (group.state(), group.voters(), self.obstacle(&group), self.gate.policy());
         let name = |id: &String| voters.get(id).map(|voter| &voter.name);
         let describe =
             |id: &String| json!({ "id": name(id), "reachable": group.reaches(id), "candidate": state.candidates.contains_key(id) });
@@ -45,7 +37,34 @@ impl Supervisor {
     }
 
     pub(super) fn measure_failover(&self) {
-        metrics::gauge!(READY).set(self.voting_group().map_or(f64::NAN, |group| obstacle(&group).is_none().into()));
+        metrics::gauge!(READY).set(self.voting_group().map_or(f64::NAN, |group| self.obstacle(&group).is_none().into()));
+    }
+
+    /// Returns the reason why the loss of the primary's site would not be repaired now.
+    fn obstacle(&self, group: &Group) -> Option<String> {
+        let readiness = check_readiness(&group.state(), &group.probes(), self.gate.policy().config.durability);
+        readiness.err().map(|reason| reason.to_string())
+    }
+
+    /// Plans this cluster's promotion as if the primary were lost, for the status of all sites. Runs until it is dropped.
+    pub(super) async fn rehearse_promotions(&self) {
+        loop {
+            if let Some(group) = self.gate.group() {
+                group.set_obstacle(self.rehearse_promotion(&group).err().map(|error| error.to_string()));
+            }
+            sleep(REHEARSAL_INTERVAL).await;
+        }
+    }
+
+    fn rehearse_promotion(&self, group: &Group) -> Result<(), EngineError> {
+        let site = if self.dr.site.role().is_secondary() { &self.dr.site } else { &self.performance.site };
+        let state = group.state();
+        let mut txn = site.begin()?;
+        let mut survivors = members(&mut txn, site.log)?;
+        survivors.retain(|_, member| member.site.cluster_id != state.primary && !group.misses(&member.site.cluster_id));
+        let mandate = Mandate::Election { is_synchronous: state.is_synchronous };
+        let plan = plan_promotion(&site.as_candidate(&mut txn)?, &Survey::caught_up_with(survivors.keys()), mandate);
+        plan.map(drop).map_err(|error| EngineError::Unavailable(error.to_string()))
     }
 
     fn voting_group(&self) -> Option<Arc<Group>> {

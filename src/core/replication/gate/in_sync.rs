@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::SyncGate;
 use crate::base::{LogMark, NodeContext, keys};
-use crate::replication::record::{HighWatermark, ReplicationConfig, SecondaryRecord, complete_members, is_replicated};
+use crate::replication::record::{HighWatermark, ReplicationConfig, SecondaryRecord, complete_members, is_replicated, members};
 use crate::replication::site::LocalSite;
 use coffer_barrier::Txn;
 use coffer_replication::ReplicationHandle;
@@ -105,12 +105,24 @@ impl InSyncTracker {
         Ok(())
     }
 
+    /// `is_confirmed`: whether a secondary has `stored`.
     fn next_list(&self, txn: &mut Txn, stored: Option<&InSyncList>, is_confirmed: bool) -> Result<InSyncList, EngineError> {
-        let (own_id, complete) = (self.site.own_id(txn)?, complete_members(txn, self.log)?);
-        Ok(match stored {
-            Some(stored) => stored.next(&own_id, &complete, &self.streaming(&complete), is_confirmed),
-            None => InSyncList::of(&own_id, &complete),
-        })
+        let own_id = self.site.own_id(txn)?;
+        let complete = complete_members(txn, self.log)?;
+        let Some(stored) = stored else { return Ok(InSyncList::of(&own_id, &complete)) };
+        let streaming = self.streaming(&complete);
+        let mut next = stored.next(&own_id, &complete, &streaming, is_confirmed);
+        if let Some(group) = self.gate.group().filter(|group| group.has_quorum())
+            && is_confirmed
+        {
+            for (id, member) in members(txn, self.log)? {
+                if !streaming.contains(&id) && group.misses(&member.site.cluster_id) {
+                    next.evict(&id);
+                }
+            }
+        }
+        debug_assert!(next.members.contains(&own_id), "the primary is in its list");
+        Ok(next)
     }
 
     fn streaming(&self, ids: &BTreeSet<String>) -> BTreeSet<String> {
