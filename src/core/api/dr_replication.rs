@@ -84,7 +84,7 @@ static ENDPOINTS: &[Endpoint] = &[
     primary(
         "replication/dr/primary/revoke-secondary",
         "Revokes a DR secondary.",
-        SyncHandler(|api, call, txn| api.replication.revoke_secondary(call, txn)),
+        AsyncHandler(|api, call, txn| Box::pin(api.replication.revoke_secondary(call, txn))),
         REVOKE,
     )
     .failpoint(CommitFailpoint::RevokeWrite),

@@ -70,7 +70,13 @@ pub(super) const SECONDARY_TOKEN: Fields = Fields::Typed(&[&[
         "Public key of the new secondary, which its generate-public-key returns. The token is encrypted to it instead of wrapped.",
     ),
 ]]);
-pub(super) const REVOKE: Fields = Fields::Typed(&[&[ID, DRY_RUN]]);
+const FORCE_REMOVAL: Field = Field::new(
+    "force",
+    FieldType::Flag,
+    "Whether to proceed although synchronous replication relies on the secondary: it is the last of its type, or does not respond.",
+)
+.with_default("false");
+pub(super) const REVOKE: Fields = Fields::Typed(&[&[ID, DRY_RUN, FORCE_REMOVAL]]);
 const ENABLE_SECONDARY: Fields = Fields::Typed(&[TO_PRIMARY]);
 const PROMOTE: Fields = Fields::Typed(&[&[
     DRY_RUN,
@@ -128,6 +134,7 @@ const FILTER: Fields = Fields::Typed(&[&[
         "allow replicates only the paths, deny replicates everything else. Default: the current mode, or allow.",
     ),
     DRY_RUN,
+    FORCE_REMOVAL,
     Field::new(
         "paths",
         FieldType::List,
@@ -139,7 +146,7 @@ const PRIMARY_ENABLE: Handler = AsyncHandler(|api, call, _| Box::pin(api.replica
 const PRIMARY_DEMOTE: Handler = AsyncHandler(|api, call, _| Box::pin(api.replication.demote(call)));
 const PRIMARY_DISABLE: Handler = AsyncHandler(|api, call, _| Box::pin(api.replication.disable_primary(call)));
 const PRIMARY_TOKEN: Handler = SyncHandler(|api, call, txn| api.replication.secondary_token(call, txn));
-const PRIMARY_REVOKE: Handler = SyncHandler(|api, call, txn| api.replication.revoke_secondary(call, txn));
+const PRIMARY_REVOKE: Handler = AsyncHandler(|api, call, txn| Box::pin(api.replication.revoke_secondary(call, txn)));
 const SECONDARY_ENABLE: Handler = AsyncHandler(|api, call, _| Box::pin(api.replication.enable_secondary(call)));
 const SECONDARY_DISABLE: Handler = AsyncHandler(|api, call, _| Box::pin(api.replication.disable_secondary(call)));
 const SECONDARY_PROMOTE: Handler = AsyncHandler(|api, call, _| Box::pin(api.replication.promote(call)));
@@ -217,7 +224,7 @@ static ENDPOINTS: &[Endpoint] = &[
     local(
         PATHS_FILTER,
         "Sets the paths filter of a secondary: which mounts and namespaces it gets. Shared data that it no longer gets is removed there.",
-        SyncHandler(|api, call, txn| api.replication.write_filter(call, txn)),
+        AsyncHandler(|api, call, txn| Box::pin(api.replication.write_filter(call, txn))),
     )
     .fields(FILTER),
     Endpoint::new(

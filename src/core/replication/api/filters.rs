@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
+use super::removal::Removal;
 use crate::base::keys;
 use crate::replication::filter::SecondaryFilter;
 use crate::replication::protocol::PrimaryWriteRequest;
@@ -20,7 +21,7 @@ const PATHS_MAX: usize = 10_000;
 
 impl Replication {
     /// Sets the paths filter of a secondary, which may be activated later.
-    pub(crate) fn write_filter(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    pub(crate) async fn write_filter(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let id = self.filtered_id(call, txn)?;
         self.site.check_no_switchover(txn)?;
         let stored: Option<StoredFilter> = txn.get_json(&keys::paths_filter(id))?;
@@ -33,6 +34,7 @@ impl Replication {
             )));
         }
         let mut reply = Reply::empty();
+        reply.warnings.extend(self.check_removal(call, id, Removal::Filter).await?);
         for path in &rules.paths {
             match self.state_of(path)? {
                 PathState::Exists => {}

@@ -11,6 +11,7 @@ mod merkle_root;
 mod plugin_files;
 mod primary;
 mod promote;
+mod removal;
 mod secondaries;
 mod secondary;
 mod status;

@@ -15,8 +15,8 @@ const PROMOTED: &str = "This cluster is being promoted to a replication primary.
                         will resume service shortly.";
 const OTHERS_NEED_TOKENS: &str =
     "Other secondaries of this type need an activation token of this cluster. Pass it to their secondary/update-primary.";
-const LOSSLESS: &str = "Durability is sync-strict: this cluster has every acknowledged write, unless an operator lowered the durability, or \
-                        revoked or filtered this cluster, while it was cut off. It accepts writes once a secondary is in sync.";
+const LOSSLESS: &str = "Durability is sync-strict: this cluster has every acknowledged write, unless an operator lowered the durability while \
+                        it was cut off, or revoked or filtered it by force. It accepts writes once a secondary is in sync.";
 const NOT_NOTIFIED: &str = "Could not notify the old primary. If it is running, it still accepts writes (split brain). Stop or demote it. \
                             This cluster keeps trying: see replaced_primaries in the status.";
 

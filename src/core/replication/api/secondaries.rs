@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::removal::Removal;
 use crate::base::keys;
 use crate::replication::activation::{ActivationBundle, public_key};
 use crate::replication::record::{RoleRecord, SecondaryRecord, members, promotions};
@@ -78,7 +79,7 @@ impl Replication {
     }
 
     /// Revokes a secondary, and keeps its paths filter. Deleting its row closes its stream: see [`Replication::on_applied`].
-    pub(crate) fn revoke_secondary(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    pub(crate) async fn revoke_secondary(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         if !txn.reader().role_in(self.log).is_primary() {
             return Err(self.site.no_primary());
         }
@@ -89,16 +90,23 @@ impl Replication {
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             return Err(cannot(&format!("no secondary has the id {id:?}; those that are known: {known}")));
         };
+        let mut reply = Reply::empty();
+        reply.warnings.extend(self.check_removal(call, &id, Removal::Revocation).await?);
+        if let Some(member) = &record.member {
+            reply.warnings.extend(self.voters_warning(txn, &id, member)?);
+        }
         if dry_run::is_requested(call)? {
-            return Ok(dry_run::instead_of(Reply::empty().warn(format!(
+            return Ok(dry_run::instead_of(reply.warn(format!(
                 "The secondary {id:?} receives no more updates, and keeps its current data. Connecting it again needs a new activation token."
             ))));
         }
         txn.delete(keys::secondary(self.log, &id));
-        if let Some(member) = record.member.filter(|_| !self.site.is_dr()) {
+        if let Some(member) = record.member
+            && !self.site.is_dr()
+        {
             txn.put_json(keys::revoked_member(&id), &member.fingerprint);
         }
-        Ok(Reply::empty())
+        Ok(reply)
     }
 
     /// Checks that every secondary supports `feature`.
