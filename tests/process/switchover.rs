@@ -28,16 +28,15 @@ pub(super) fn wait_until_healthy(node: &Node, token: &str, kind: &str, count: us
     set["primary"].as_str().unwrap().to_owned()
 }
 
-/// On a busy machine, the target may be too slow: the primary keeps its role, or the call returns before the target has confirmed its
-/// takeover. The command is idempotent, so it is repeated until it succeeds.
+/// On a busy machine, the target may be too slow: then the primary keeps its role, and the command is repeated.
 pub(super) fn switch_over(node: &Node, token: &str, flags: &[&str]) -> String {
     let mut output = String::new();
     wait_until("the switchover succeeds", TIMEOUT, || {
         let code;
         (code, output) = replication(node, token, &[&["switchover"], flags].concat());
         let is_unchanged = output.contains("is still the primary") || output.contains("Nothing was changed");
-        let is_pending = output.contains("committed, but not confirmed");
-        assert!(code == 0 || is_unchanged || is_pending, "{output}");
+        let is_cancelled = output.contains("has not taken over");
+        assert!(code == 0 || is_unchanged || is_cancelled, "{output}");
         code == 0
     });
     output
