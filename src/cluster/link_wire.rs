@@ -416,14 +416,14 @@ pub(super) fn read_succession(request: wire::FenceRequest) -> PromotionNotice {
 }
 
 pub(super) fn encode_promotion_ack(ack: PromotionAck) -> wire::FenceReply {
-    let PromotionAck { latest, is_yours, is_settled, position: end, last_common_wal } = ack;
-    wire::FenceReply { generation: latest.0, is_yours, is_settled, position: position(end), parted_wal: last_common_wal }
+    let PromotionAck { latest, is_accepted, is_settled, position: end, last_common_wal } = ack;
+    wire::FenceReply { generation: latest.0, is_yours: is_accepted, is_settled, position: position(end), parted_wal: last_common_wal }
 }
 
 pub(super) fn read_heard(reply: wire::FenceReply) -> Result<PromotionAck, WireError> {
     let position = read_position(reply.position)?;
-    let wire::FenceReply { generation, is_yours, is_settled, parted_wal: last_common_wal, .. } = reply;
-    Ok(PromotionAck { latest: Generation(generation), is_yours, is_settled, position, last_common_wal })
+    let wire::FenceReply { generation, is_yours: is_accepted, is_settled, parted_wal: last_common_wal, .. } = reply;
+    Ok(PromotionAck { latest: Generation(generation), is_accepted, is_settled, position, last_common_wal })
 }
 
 pub(super) fn history_response(response: HistoryResponse) -> wire::HistoryReply {

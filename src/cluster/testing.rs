@@ -253,7 +253,7 @@ impl SecondaryService for Fakes {
         self.admits(secondary_id, certificate).map_err(|why| FenceError::Refused(why.to_owned()))?;
         Ok(PromotionAck {
             latest: said.generation,
-            is_yours: true,
+            is_accepted: true,
             is_settled: false,
             position: Position { wal: WalIndex(7), ..Position::default() },
             last_common_wal: Some(5),

@@ -99,7 +99,8 @@ impl Detector {
             self.vacant_since = None;
         }
         if state.election.is_none() && !self.state.is_led_by(&state.primary, state.rank) {
-            (self.primary_seen_at, self.misses) = (Instant::now(), 0);
+            self.primary_seen_at = Instant::now();
+            self.misses = 0;
         }
         if state.failovers > self.state.failovers {
             self.failed_over_at = Some(Instant::now());
@@ -116,7 +117,8 @@ impl Detector {
         if id == self.state.primary {
             let works = |status: &VoterStatus| status.has_quorum && matches!(status.report, SiteReport::Primary | SiteReport::Demoted);
             if status.as_ref().is_some_and(works) {
-                (self.primary_seen_at, self.misses) = (Instant::now(), 0);
+                self.primary_seen_at = Instant::now();
+                self.misses = 0;
             } else {
                 self.misses = self.misses.saturating_add(1);
             }

@@ -59,7 +59,9 @@ impl Network {
             let envelope = Envelope { group: directory.config.id.clone(), to: to.clone(), request: Box::new(request) };
             (addrs, directory.active_addrs.get(to).cloned(), identity, envelope)
         };
-        let (mut attempts, identity, envelope) = (Vec::new(), &identity, &envelope);
+        let mut attempts = Vec::new();
+        let identity = &identity;
+        let envelope = &envelope;
         for addr in addrs {
             let is_hedge = active.as_ref().is_some_and(|active| *active != addr);
             attempts.push(Box::pin(async move {

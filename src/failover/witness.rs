@@ -76,7 +76,8 @@ impl WitnessRecord {
     /// # Errors
     /// If a certificate can't be created.
     pub fn generate(entropy: &dyn Entropy, now: Timestamp) -> Result<Self, CertError> {
-        let (id, join_secret) = (random_uuid(entropy), random_uuid(entropy));
+        let id = random_uuid(entropy);
+        let join_secret = random_uuid(entropy);
         let authority = ClusterCa::create(&id, now)?;
         let [server, client] = [PeerId::Node, PeerId::Witness].map(|class| authority.issue(&class(id.clone()), now, AUTHORITY_LIFE));
         Ok(Self { id, join_secret, server: server?, client: client?, config: None, stored: StoredGroup::default() })
@@ -87,7 +88,8 @@ impl WitnessRecord {
     /// # Errors
     /// If the record is damaged.
     pub fn join_token(&self, addr: &str) -> Result<String, CertError> {
-        let (addrs, fingerprints) = ([addr.to_owned()].into(), [self.client.describe()?.fingerprint].into());
+        let addrs = [addr.to_owned()].into();
+        let fingerprints = [self.client.describe()?.fingerprint].into();
         let voter = Voter { name: NAME.to_owned(), member: String::new(), addrs, ca_pem: self.server.ca_pem.clone(), fingerprints };
         let token = JoinToken { id: self.id.clone(), voter, secret: self.join_secret.clone() };
         Ok(URL_SAFE_NO_PAD.encode(serde_json::to_vec(&token).expect("texts are JSON")))

@@ -1,4 +1,4 @@
-//! Which records may leave the cluster that wrote them: in a response, an external task or a shipment.
+//! Decides which records may leave the cluster that wrote them: in a response, an external task or a shipment.
 
 use std::fmt;
 use std::str::FromStr;
@@ -66,9 +66,9 @@ pub enum Confirmation {
     NotNeeded,
     /// All: the secondaries are away, the level allows that, and the failover group can't elect one.
     Waived,
-    /// Those up to this one. Later ones wait, and a timeout waives their confirmation.
+    /// Records up to this one. Later ones wait, and a timeout waives their confirmation.
     Awaited(WalIndex),
-    /// Those up to this one. Later ones wait, and fail after a timeout: a promotion would report no loss without them.
+    /// Records up to this one. Later ones wait, and fail after a timeout: a promotion would report no loss without them.
     Required(WalIndex),
 }
 

@@ -123,7 +123,8 @@ impl GroupState {
 
     /// Elects the candidate `id`, for `generation` or a later one.
     pub fn elect(&self, id: &str, generation: u64) -> Option<Self> {
-        let (kind, mut next) = (*self.candidates.get(id)?, self.next()?);
+        let kind = *self.candidates.get(id)?;
+        let mut next = self.next()?;
         let taken = match &self.election {
             Some(earlier) if earlier.kind == kind => earlier.generation,
             // The elected DR secondary may have begun the next performance generation.

@@ -26,7 +26,8 @@ impl InSyncList {
     /// Returns the list that the primary `own_id` stores next. `complete` are its secondaries without a paths filter, of which `streaming`
     /// have their data. `is_confirmed`: whether this list is.
     pub fn next(&self, own_id: &str, complete: &BTreeSet<String>, streaming: &BTreeSet<String>, is_confirmed: bool) -> Self {
-        let (mut members, announced) = (&self.members & complete, &self.joining & complete);
+        let mut members = &self.members & complete;
+        let announced = &self.joining & complete;
         if members.is_empty() {
             members.clone_from(streaming);
         } else if is_confirmed {

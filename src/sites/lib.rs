@@ -29,7 +29,7 @@ pub use confirmation::{Confirmation, Durability, LogState, Reliance};
 pub use election::{Candidates, Election, GroupState, Rank, SecondaryKind, VoterId};
 pub use in_sync::{InSyncList, LogTip};
 pub use observe::{Claim, Evidence, Link, Observer, PeerReport, PendingHandoff, Reaction, observe};
-pub use permits::{Action, Refusal, Standing, permits};
+pub use permits::{Action, PermitError, SiteConditions, permits};
 pub use promotion::{Candidate, Fencing, Mandate, PromotionError, PromotionPlan, PromotionWarning, Survey, SyncStatus, plan_promotion};
 pub use readiness::{NotReady, Probe, check_readiness};
 pub use role::{RoleEvent, RoleRejection, transition};

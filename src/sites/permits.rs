@@ -1,4 +1,4 @@
-//! Whether a site may act now. Its roles are not enough: it may have been replaced without its knowledge.
+//! Decides whether a site may act now. Its roles are not enough: it may have been replaced without its knowledge.
 
 use coffer_state_machine::Capabilities;
 use coffer_types::Scope;
@@ -22,7 +22,7 @@ pub enum Action {
 
 /// The state of a site, for the rows of one scope.
 #[derive(Clone, Copy, Debug)]
-pub struct Standing {
+pub struct SiteConditions {
     /// The scope.
     pub scope: Scope,
     /// The permissions of the stored roles.
@@ -40,7 +40,7 @@ pub struct Standing {
 /// The reason why a site may not act.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
-pub enum Refusal {
+pub enum PermitError {
     #[error("the role of this cluster allows no such write")]
     ReadOnly,
     #[error("this cluster was replaced or demoted, so it changes nothing in external systems")]
@@ -58,21 +58,21 @@ pub enum Refusal {
     Held,
 }
 
-impl Refusal {
+impl PermitError {
     /// Reports whether the act is another site's duty, and not just delayed.
     pub fn is_of_role(self) -> bool {
         matches!(self, Self::ReadOnly | Self::Replaced)
     }
 
-    fn applies_to(self, standing: &Standing) -> bool {
+    fn applies_to(self, conditions: &SiteConditions) -> bool {
         match self {
-            Self::ReadOnly => !standing.capabilities.may_write(standing.scope),
-            Self::Replaced if standing.scope == Scope::Shared => !standing.capabilities.shared_external_changes,
-            Self::Replaced => !standing.capabilities.external_changes,
-            Self::Returning => standing.is_returning,
-            Self::NoLease => standing.lacks_lease,
-            Self::NoConfirmation => standing.lacks_confirmation,
-            Self::Held => standing.is_held,
+            Self::ReadOnly => !conditions.capabilities.may_write(conditions.scope),
+            Self::Replaced if conditions.scope == Scope::Shared => !conditions.capabilities.shared_external_changes,
+            Self::Replaced => !conditions.capabilities.external_changes,
+            Self::Returning => conditions.is_returning,
+            Self::NoLease => conditions.lacks_lease,
+            Self::NoConfirmation => conditions.lacks_confirmation,
+            Self::Held => conditions.is_held,
         }
     }
 }
@@ -81,9 +81,9 @@ impl Refusal {
 ///
 /// # Errors
 /// With the first reason against it. Those of the role come first.
-pub fn permits(standing: &Standing, action: Action) -> Result<(), Refusal> {
-    use Refusal::{Held, NoConfirmation, NoLease, ReadOnly, Replaced, Returning};
-    let obstacles: &[Refusal] = match action {
+pub fn permits(conditions: &SiteConditions, action: Action) -> Result<(), PermitError> {
+    use PermitError::{Held, NoConfirmation, NoLease, ReadOnly, Replaced, Returning};
+    let obstacles: &[PermitError] = match action {
         Action::WriteAtOnce => &[ReadOnly, Returning],
         Action::CallExternal => &[Replaced, Returning],
         Action::ExpireLeases => &[Replaced, Returning, NoLease],
@@ -91,7 +91,7 @@ pub fn permits(standing: &Standing, action: Action) -> Result<(), Refusal> {
         Action::RunPluginPeriodic => &[Replaced, Returning, NoLease, NoConfirmation, Held],
         Action::Rotate => &[ReadOnly, Replaced, Returning, NoLease, NoConfirmation, Held],
     };
-    match obstacles.iter().find(|refusal| refusal.applies_to(standing)) {
+    match obstacles.iter().find(|refusal| refusal.applies_to(conditions)) {
         Some(refusal) => Err(*refusal),
         None => Ok(()),
     }
@@ -104,26 +104,28 @@ mod tests {
     use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState};
     use coffer_types::Generation;
 
-    fn standing(role: &ReplicationRole, scope: Scope) -> Standing {
+    fn conditions(role: &ReplicationRole, scope: Scope) -> SiteConditions {
         let capabilities = Capabilities::of(role, &ReplicationRole::Alone);
-        Standing { scope, capabilities, is_returning: false, lacks_lease: false, lacks_confirmation: false, is_held: false }
+        SiteConditions { scope, capabilities, is_returning: false, lacks_lease: false, lacks_confirmation: false, is_held: false }
     }
 
     #[test]
     fn a_primary_that_may_be_replaced_destroys_nothing() {
-        let active = standing(&primary(1, PrimaryState::Active), Scope::Shared);
+        let active = conditions(&primary(1, PrimaryState::Active), Scope::Shared);
         for action in [Action::ExpireLeases, Action::RunPluginPeriodic, Action::Rotate] {
             assert_eq!(permits(&active, action), Ok(()));
-            assert_eq!(permits(&Standing { lacks_lease: true, ..active }, action), Err(Refusal::NoLease));
-            assert_eq!(permits(&Standing { is_returning: true, ..active }, action), Err(Refusal::Returning));
+            assert_eq!(permits(&SiteConditions { lacks_lease: true, ..active }, action), Err(PermitError::NoLease));
+            assert_eq!(permits(&SiteConditions { is_returning: true, ..active }, action), Err(PermitError::Returning));
         }
     }
 
     #[test]
     fn other_clusters_rotate_only_the_credentials_of_local_mounts() {
         for role in [secondary(1, SyncState::Streaming), primary(1, PrimaryState::Fenced(Generation(2)))] {
-            assert_eq!(permits(&standing(&role, Scope::Local), Action::Rotate), Ok(()));
-            assert!(permits(&Standing { is_held: true, ..standing(&role, Scope::Shared) }, Action::Rotate).unwrap_err().is_of_role());
+            assert_eq!(permits(&conditions(&role, Scope::Local), Action::Rotate), Ok(()));
+            assert!(
+                permits(&SiteConditions { is_held: true, ..conditions(&role, Scope::Shared) }, Action::Rotate).unwrap_err().is_of_role()
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Whether writes would resume without an operator if the primary's site were lost now.
+//! Decides whether writes would resume without an operator if the primary's site were lost now.
 
 use std::collections::BTreeMap;
 

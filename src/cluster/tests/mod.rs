@@ -538,7 +538,7 @@ async fn a_replaced_primary_is_notified_and_an_older_version_gets_a_greeting() {
     let successor = SuccessorCluster { cluster_id: "c".to_owned(), cluster_addrs: vec!["s:1".to_owned()], api_addr: "http://s".to_owned() };
     let said = PromotionNotice { set: SetId::new("set"), generation: Generation(4), successor, last_common_wal: Some(7) };
     let heard = send_promotion_notice(&addrs, &identity, &said).await.unwrap();
-    assert_eq!((heard.latest, heard.is_yours, heard.position.wal), (Generation(4), true, WalIndex(7)));
+    assert_eq!((heard.latest, heard.is_accepted, heard.position.wal), (Generation(4), true, WalIndex(7)));
     assert_eq!(*rig.fakes.heard.lock().unwrap(), [format!("emea tells of {:?}", said.successor)]);
 
     let telling = tokio::spawn({

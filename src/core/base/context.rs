@@ -24,7 +24,7 @@ use coffer_raft as raft;
 use coffer_raft::CommitError;
 use coffer_sdk::EngineError;
 use coffer_sdk::external::Connector;
-use coffer_sites::Refusal;
+use coffer_sites::PermitError;
 use coffer_state_machine::{RejectReason, WalLog};
 use coffer_storage::StateStore;
 use coffer_types::limits::FAILOVER_WAIT_MAX;
@@ -250,10 +250,10 @@ impl NodeContext {
         let mut paused = self.paused.subscribe();
         let rest = paused.borrow().ends.map(|ends| ends.saturating_duration_since(Instant::now()));
         let limit = rest.filter(|rest| *rest <= PAUSE_WAIT_MAX).unwrap_or_default() + FAILOVER_WAIT_MAX;
-        let go_on = paused.wait_for(|paused| !must_wait(*paused));
-        match tokio::time::timeout(limit, go_on).await {
+        let resumed = paused.wait_for(|paused| !must_wait(*paused));
+        match tokio::time::timeout(limit, resumed).await {
             Ok(_) => Ok(()),
-            Err(_) => Err(EngineError::Unavailable(Refusal::Returning.to_string())),
+            Err(_) => Err(EngineError::Unavailable(PermitError::Returning.to_string())),
         }
     }
 

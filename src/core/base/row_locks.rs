@@ -73,6 +73,11 @@ impl RowLockGuard {
         !self.rows.is_empty()
     }
 
+    /// Releases all locks.
+    pub fn release(&mut self) {
+        *self = Self::default();
+    }
+
     /// Returns the locked rows.
     pub fn keys(&self) -> impl Iterator<Item = &RowKey> {
         self.rows.iter().map(|row| &row.key)

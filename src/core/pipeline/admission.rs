@@ -75,7 +75,8 @@ impl AdmissionController {
     }
 
     async fn queue(&self, class: RequestClass, tenant: Tenant) -> Result<Permit<'_>, RequestError> {
-        let (waiter, began) = (self.slots[class as usize].enqueue(tenant), Instant::now());
+        let waiter = self.slots[class as usize].enqueue(tenant);
+        let began = Instant::now();
         let wait_max = if waiter.backlog < BURST_LEN_MAX { BURST_WAIT_MAX } else { FLOOD_WAIT_MAX };
         let Ok(Some(permit)) = timeout(wait_max, waiter.acquire()).await else {
             metrics::counter!(REJECTED, "class" => class.name()).increment(1);

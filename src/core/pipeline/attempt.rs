@@ -20,6 +20,13 @@ const COMBINING_ATTEMPTS_MAX: u32 = 6;
 const INITIAL_SYNC: &str = "this cluster is becoming a secondary and is receiving its data, try again later";
 const REPLACED: &str = "Another cluster has replaced this primary. Secrets, users and policies here may be outdated.";
 
+/// The result of one attempt.
+pub(super) enum Attempt<T> {
+    Done(T),
+    /// Data that the request read has changed. Nothing was committed, and the request runs again.
+    Conflict,
+}
+
 impl Pipeline {
     /// Serves a request and writes its audit records.
     pub(super) async fn serve_audited(&self, ctx: RequestContext<'_>) -> Result<Response, RequestError> {
@@ -27,12 +34,13 @@ impl Pipeline {
         if self.lifecycle.node_state() != NodeState::Active {
             return Err(if self.context.is_sealed() { RequestError::Sealed } else { RequestError::NoActive });
         }
-        let may = self.context.store.capabilities();
-        if !may.serves_clients {
+        let capabilities = self.context.store.capabilities();
+        if !capabilities.serves_clients {
             self.reject_unless_operational(ctx)?;
         }
         self.check_freshness(ctx.request).await?;
-        let (footprint, mut trail) = (self.footprint(ctx.request)?, AuditTrail::open(self, ctx)?);
+        let footprint = self.footprint(ctx.request)?;
+        let mut trail = AuditTrail::open(self, ctx)?;
         let mut outcome = Footprint::scope(footprint.clone(), self.try_until_committed(ctx, &mut trail)).await;
         if let Some(footprint) = &footprint {
             self.confirm(footprint, &mut outcome).await;
@@ -41,8 +49,10 @@ impl Pipeline {
             Ok(response) => response,
             Err(error) => return Err(trail.record_rejection(error).await),
         };
-        let has_content = response.data.is_some() && !response.is_bare && !response.is_missing || response.auth.is_some();
-        if may.serves_clients && !may.is_ready && has_content && !ctx.request.path.as_str().starts_with("sys/replication/") {
+        let has_data = response.data.is_some() && !response.is_bare && !response.is_missing;
+        let has_content = has_data || response.auth.is_some();
+        let is_fenced = capabilities.serves_clients && !capabilities.is_ready;
+        if is_fenced && has_content && !ctx.request.path.as_str().starts_with("sys/replication/") {
             response.warnings.push(REPLACED.to_owned());
         }
         trail.record_response(&response).await?;
@@ -56,8 +66,8 @@ impl Pipeline {
                 self.pause(attempt).await;
             }
             match self.try_once(ctx, trail, &mut row_lock, attempt < COMBINING_ATTEMPTS_MAX).await {
-                Ok(None) => {}
-                Ok(Some(response)) => return Ok(response),
+                Ok(Attempt::Conflict) => {}
+                Ok(Attempt::Done(response)) => return Ok(response),
                 Err(error) => {
                     drop(row_lock);
                     let consumed = if consumes_token_use(&error) { Box::pin(self.consume_token_use(ctx, trail)).await } else { Ok(()) };
@@ -70,23 +80,26 @@ impl Pipeline {
 
     /// Rejects requests that a cluster which serves no clients doesn't need for its own operation.
     fn reject_unless_operational(&self, ctx: RequestContext<'_>) -> Result<(), RequestError> {
-        let (dr_role, path) = (self.context.store.dr_role(), ctx.request.path.as_str());
+        let dr_role = self.context.store.dr_role();
+        let path = ctx.request.path.as_str();
         let error = match dr_role.fenced_by() {
             _ if dr_role.is_secondary() => (!dr::is_served(ctx.request.operation, path)).then(|| dr::path_disabled(path)),
             Some(by) => (!dr::is_served_when_replaced(path)).then(|| dr::replaced(by)),
             None => (!path.starts_with("sys/replication/")).then(|| EngineError::Unavailable(INITIAL_SYNC.to_owned())),
         };
-        error.map_or(Ok(()), |error| Err(error.into()))
+        match error {
+            Some(error) => Err(error.into()),
+            None => Ok(()),
+        }
     }
 
-    /// Returns `Ok(None)` on a conflict: data that the request read has changed, and the caller retries.
     async fn try_once(
         &self,
         ctx: RequestContext<'_>,
         trail: &mut AuditTrail<'_>,
         row_lock: &mut RowLockGuard,
         may_combine: bool,
-    ) -> Result<Option<Response>, RequestError> {
+    ) -> Result<Attempt<Response>, RequestError> {
         let (routed, leadership) = self.route_as_leader(ctx, may_combine.then_some(&*row_lock)).await?;
         if let Some(plugin) = routed.plugin() {
             // Boxed: the future would make every request larger.
@@ -98,9 +111,9 @@ impl Pipeline {
             Err(RequestError::Write(WriteError::Commit(_))) => {}
             _ if let Some(view) = leadership.uncommitted_view() => {
                 view.flush().await;
-                return Ok(None);
+                return Ok(Attempt::Conflict);
             }
-            Ok(None) => {}
+            Ok(Attempt::Conflict) => {}
             _ => leadership.confirm(&*self.context.raft).await?,
         }
         outcome
@@ -113,7 +126,7 @@ impl Pipeline {
         leadership: &Leadership,
         trail: &mut AuditTrail<'_>,
         row_lock: &mut RowLockGuard,
-    ) -> Result<Option<Response>, RequestError> {
+    ) -> Result<Attempt<Response>, RequestError> {
         trail.set_mount(&routed);
         self.record_route(ctx, &routed);
         let mut txn = self.context.begin_with(&leadership.combining).map_err(|_| RequestError::Sealed)?;
@@ -129,31 +142,33 @@ impl Pipeline {
             Authorization::Granted(permit) => permit,
             Authorization::NeedsApproval(factors) => {
                 leadership.confirm(&*self.context.raft).await?;
-                *row_lock = RowLockGuard::default();
-                return Box::pin(self.defer(ctx, (&routed, operation), &identity.caller, factors, trail)).await.map(Some);
+                row_lock.release();
+                return Box::pin(self.defer(ctx, (&routed, operation), &identity.caller, factors, trail)).await.map(Attempt::Done);
             }
         };
         trail.set_permitted(&permit);
         if operation == Operation::Help {
             let response = self.help(ctx.request, &routed)?;
             trail.record_request(&permit).await?;
-            return Ok(Some(response));
+            return Ok(Attempt::Done(response));
         }
         let target = routed.into_target()?;
         trail.record_request(&permit).await?;
         target.check_fields(ctx.request)?;
         let mut request = permit.into_request(ctx, target, identity, operation, leadership);
         if let Some(resumed) = self.find_deferred(&request)? {
-            return self.resume(ctx, &resumed).await.map(Some);
+            return self.resume(ctx, &resumed).await.map(Attempt::Done);
         }
         // No transaction undoes an operation on the cluster.
-        if let Some(resumed) = ctx.approvals.resumed().filter(|_| request.target.route.writes == WriteScope::Cluster) {
+        if let Some(resumed) = ctx.approvals.resumed()
+            && request.target.route.writes == WriteScope::Cluster
+        {
             Box::pin(resumed.commit_spend(&self.context, ctx.now)).await?;
         }
         if self.must_run_on_primary(&request) {
             // The token's use is counted in a transaction of its own: release the locks first, to avoid a deadlock.
-            *row_lock = RowLockGuard::default();
-            return Box::pin(self.run_on_primary(&request)).await.map(Some);
+            row_lock.release();
+            return Box::pin(self.run_on_primary(&request)).await.map(Attempt::Done);
         }
         self.run_stages(&mut request, txn, row_lock).await
     }

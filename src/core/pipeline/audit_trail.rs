@@ -53,7 +53,8 @@ pub(super) struct AuditTrail<'r> {
 impl<'r> AuditTrail<'r> {
     pub(super) fn open(pipeline: &'r Pipeline, ctx: RequestContext<'r>) -> Result<Self, RequestError> {
         let devices = pipeline.audit.devices().map_err(no_devices)?;
-        let (operation, initial_devices) = (ctx.request.operation, devices.broker.devices());
+        let operation = ctx.request.operation;
+        let initial_devices = devices.broker.devices();
         Ok(Self {
             pipeline,
             ctx,

@@ -82,8 +82,10 @@ impl FromStr for ClientIndex {
         let parse = || {
             let text = String::from_utf8(STANDARD.decode(text.trim()).ok()?).ok()?;
             let mut parts = text.splitn(5, ':');
-            let (version, cluster) = (parts.next()?, parts.next()?);
-            let (local, replicated) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+            let version = parts.next()?;
+            let cluster = parts.next()?;
+            let local = parts.next()?.parse().ok()?;
+            let replicated = parts.next()?.parse().ok()?;
             let writer = parts.next()?.split_at_checked(16).filter(|(_, cluster)| cluster.len() <= CLUSTER_ID_CHARS);
             let writer = writer.and_then(|(generation, cluster)| {
                 Some(Writer { generation: u64::from_str_radix(generation, 16).ok()?, cluster: cluster.to_owned() })
@@ -119,7 +121,8 @@ impl Pipeline {
     pub(super) fn has_client_writes(&self, request: &Request) -> bool {
         let Ok(sent) = sent_with(request) else { return false };
         sent.is_empty() || {
-            let (cluster, applied) = (self.cluster_id(), self.context.store.positions());
+            let cluster = self.cluster_id();
+            let applied = self.context.store.positions();
             sent.iter().all(|index| index.is_reached(&cluster, &applied)) && self.check_generations(&sent).is_ok()
         }
     }
@@ -135,7 +138,8 @@ impl Pipeline {
 
     /// The number of a record means another write in another history.
     fn check_generations(&self, sent: &[ClientIndex]) -> Result<(), RequestError> {
-        let (role, promotions) = (self.context.store.role(), self.promotions());
+        let role = self.context.store.role();
+        let promotions = self.promotions();
         if role.set().is_none() || sent.iter().all(|index| index.writer.is_none()) {
             Ok(())
         } else if sent.iter().any(|index| index.is_lost(&promotions)) {

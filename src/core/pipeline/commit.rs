@@ -1,6 +1,7 @@
 //! Commit stage: commits all writes of a request as one log entry.
 
 use super::Pipeline;
+use super::attempt::Attempt;
 use super::permit::AuthorizedRequest;
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{RequestError, Response, WriteError};
@@ -15,14 +16,13 @@ use coffer_types::Scope;
 const STILL_DEMOTING: &str = "this primary is being demoted and rejects shared writes. If that lasts, see sys/replication/status";
 
 impl Pipeline {
-    /// Returns false on a conflict: data that the request read has changed, and the request runs again.
     pub(super) async fn commit(
         &self,
         request: &AuthorizedRequest<'_>,
         response: &mut Response,
         mut txn: Txn,
         row_lock: &mut RowLockGuard,
-    ) -> Result<bool, RequestError> {
+    ) -> Result<Attempt<()>, RequestError> {
         let _reservation = self.reserve_leases(request, response, &mut txn)?;
         let writes = !txn.is_read_only();
         response.generation = txn.writes(Scope::Shared).then(|| txn.reader().role().generation()).filter(|generation| generation.0 > 0);
@@ -32,10 +32,10 @@ impl Pipeline {
         failpoint!("revoke-write.before", if request.target.route.failpoint == Some(CommitFailpoint::RevokeWrite));
         let positions =
             match self.context.commit_in(request.leadership.term(), &request.leadership.combining, txn, request.ctx.now, row_lock).await {
-                Err(WriteError::Refused(reason)) => return self.retry_if_role_changed(reason).map(|()| false),
+                Err(WriteError::Refused(reason)) => return self.retry_if_role_changed(reason).map(|()| Attempt::Conflict),
                 committed => committed?,
             };
-        let Some(positions) = positions else { return Ok(false) };
+        let Some(positions) = positions else { return Ok(Attempt::Conflict) };
         if writes {
             request.leadership.committed();
         }
@@ -44,7 +44,7 @@ impl Pipeline {
         failpoint!("keyring-write.after", if request.target.route.failpoint == Some(CommitFailpoint::KeyringWrite));
         failpoint!("revoke-write.after", if request.target.route.failpoint == Some(CommitFailpoint::RevokeWrite));
         response.written = writes.then_some(positions);
-        Ok(true)
+        Ok(Attempt::Done(()))
     }
 
     /// Handles a rejection by the state machine. Returns `Ok` if this cluster is no longer the primary: the write runs again and is

@@ -1,6 +1,6 @@
 //! The pipeline's side of synchronous replication: which level a request has, and when its response may leave.
 //!
-//! Not here: what a confirmation is (`replication::sync`).
+//! Not here: what a confirmation is (`replication::gate`).
 
 use super::route::RoutedRequest;
 use super::{Pipeline, RequestContext};
@@ -22,7 +22,8 @@ pub(super) fn is_operational(path: &str) -> bool {
     let is_needed =
         ["sys/generate-root", "sys/rekey", "sys/rotate/recovery", "sys/wrapping/lookup"].iter().any(|prefix| path.starts_with(prefix));
     // The sender of diverged writes deletes them after the response.
-    is_needed || dr::is_served_when_replaced(path) && !path.ends_with("/divergence/take-over")
+    let is_management = dr::is_served_when_replaced(path) && !path.ends_with("/divergence/take-over");
+    is_needed || is_management
 }
 
 pub(super) fn requested_durability(request: &Request) -> Result<Durability, EngineError> {

@@ -59,7 +59,7 @@ impl Pipeline {
             return Ok(());
         }
         // The task writes to the same rows in transactions of its own: release the locks first, to avoid a deadlock.
-        *row_lock = RowLockGuard::default();
+        row_lock.release();
         let result = self.leases.run_task(&task.id).await.map_err(RequestError::External)?;
         if task.completes_response() {
             response.data.get_or_insert_default().extend(result);

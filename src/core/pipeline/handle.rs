@@ -25,7 +25,8 @@ impl Pipeline {
         {
             return Ok(reply);
         }
-        let (mount, began) = (&target.mounted.mount, Instant::now());
+        let mount = &target.mounted.mount;
+        let began = Instant::now();
         let reply = match &target.handler {
             TargetHandler::Engine(kind, engine) => engine.handle(&call, &mut txn.storage(&mount.id, mount.scope, kind.local)).await,
             TargetHandler::System(api) => api.handle(&call, txn).await,

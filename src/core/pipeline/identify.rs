@@ -87,12 +87,16 @@ impl Pipeline {
 
     /// Consumes a use of the request's token in a transaction of its own. Returns the token afterwards; `None` if its uses are unlimited.
     pub(super) async fn commit_token_use(&self, request: &AuthorizedRequest<'_>) -> Result<Option<ValidToken>, RequestError> {
-        let (ctx, is_limited) = (request.ctx, request.identity.token.as_ref().is_some_and(|token| token.entry.is_limited));
+        let ctx = request.ctx;
+        let is_limited = request.identity.token.as_ref().is_some_and(|token| token.entry.is_limited);
         if let Some(resumed) = ctx.approvals.resumed() {
             resumed.commit_spend(&self.context, ctx.now).await?;
             return Ok(None);
         }
-        let Some(token) = ctx.request.token.as_ref().filter(|_| is_limited) else { return Ok(None) };
+        if !is_limited {
+            return Ok(None);
+        }
+        let Some(token) = ctx.request.token.as_ref() else { return Ok(None) };
         let consumed = self.context.write(|txn| {
             let mut token = self.tokens.identify(txn, token, &ctx.request.connection, ctx.now)?;
             self.tokens.consume_use(txn, &mut token, ctx.now)?;
@@ -107,7 +111,10 @@ impl Pipeline {
     /// If the use could not be stored, or another request has taken the last one. The client doesn't learn the reason of the rejection
     /// then.
     pub(super) async fn consume_token_use(&self, ctx: RequestContext<'_>, trail: &AuditTrail<'_>) -> Result<(), RequestError> {
-        let Some(token) = ctx.request.token.as_ref().filter(|_| trail.has_limited_token()) else { return Ok(()) };
+        if !trail.has_limited_token() {
+            return Ok(());
+        }
+        let Some(token) = ctx.request.token.as_ref() else { return Ok(()) };
         let is_consumed = self
             .context
             .write(|txn| match self.tokens.identify(txn, token, &ctx.request.connection, ctx.now) {

@@ -19,7 +19,8 @@ impl Pipeline {
         login: Option<LoginToken>,
         txn: &mut Txn,
     ) -> Result<(Response, Option<PendingTask>), EngineError> {
-        let (task, mode) = (reply.intent.take(), TaskMode::of(&reply));
+        let task = reply.intent.take();
+        let mode = TaskMode::of(&reply);
         if reply.needs_identity_key {
             self.mounts.prepare_identity_key(txn, &request.target.mounted, &request.ctx.request.data)?;
         }
@@ -82,7 +83,8 @@ impl Pipeline {
             Body::Leased(data, spec) => {
                 let token = request.identity.token.as_ref();
                 let token = token.ok_or_else(|| EngineError::Internal("a lease needs the token of its request".to_owned()))?;
-                let (path, mount) = (request.ctx.request.path.as_str(), &request.target.mounted.mount);
+                let path = request.ctx.request.path.as_str();
+                let mount = &request.target.mounted.mount;
                 let lease = self.leases.register(txn, NewLease { path, mount, spec: &spec, token }, request.ctx.now)?;
                 response.data = Some(data);
                 response.lease_id = mount.namespace.relative(&lease.id).to_owned();

@@ -191,10 +191,10 @@ impl Pipeline {
         self.wait_for_client_writes(&request).await?;
         self.replace_nulls(&mut request);
         let now = self.context.now();
-        let mut served = match request.snapshot.as_ref().filter(|_| request.operation.is_write()) {
+        let mut served = match request.snapshot.as_ref() {
             // Boxed: the future would make every request larger.
-            Some(from) => Box::pin(self.recover(&request, from, now)).await,
-            None => self.serve_audited(RequestContext::of_client(&request, now)).await,
+            Some(from) if request.operation.is_write() => Box::pin(self.recover(&request, from, now)).await,
+            _ => self.serve_audited(RequestContext::of_client(&request, now)).await,
         };
         if let Ok(response) = &mut served {
             self.add_client_index(response);

@@ -24,7 +24,8 @@ static LOGINS: LazyLock<Histogram> = LazyLock::new(|| metrics::histogram!("vault
 
 /// Records how long the handler of `target` ran.
 pub(super) fn record_handler(target: &RouteTarget<'_>, operation: Operation, duration: Duration) {
-    let (path, millis) = (target.mounted.mount.path.as_str(), coffer_telemetry::millis(duration));
+    let path = target.mounted.mount.path.as_str();
+    let millis = coffer_telemetry::millis(duration);
     if target.mounted.class == MountClass::Auth && target.route.access == Access::Unauthenticated {
         LOGINS.record(millis);
     }
@@ -56,7 +57,8 @@ pub(super) struct NewToken {
 impl NewToken {
     /// Returns the token in `response`, unless it is a renewed one.
     pub(super) fn of(request: &AuthorizedRequest<'_>, response: &Response) -> Option<Self> {
-        let (mounted, auth) = (&request.target.mounted, response.auth.as_ref()?);
+        let mounted = &request.target.mounted;
+        let auth = response.auth.as_ref()?;
         let is_new = mounted.class == MountClass::Auth && !request.target.route.pattern.starts_with("renew");
         is_new.then(|| Self {
             namespace: namespace_label(&mounted.mount.namespace).to_owned(),

@@ -39,9 +39,11 @@ pub(super) fn check_lock(namespaces: &Namespaces, namespace: &Namespace, path: &
 /// themselves.
 pub(super) fn check_chroot(request: &Request, namespace: &Namespace) -> Result<(), RequestError> {
     let Some(chroot) = request.headers.get(CHROOT_HEADER).and_then(|values| values.last()) else { return Ok(()) };
-    let (chroot, path) = (format!("{chroot}/"), request.path.as_str());
+    let chroot = format!("{chroot}/");
+    let path = request.path.as_str();
     let is_about_own_token = namespace.relative(path).strip_prefix("auth/token/").is_some_and(|action| action.ends_with("-self"));
-    if path.starts_with(&chroot) || is_about_own_token && chroot.starts_with(&namespace.path) { Ok(()) } else { Err(RequestError::Denied) }
+    let is_own_token_above = is_about_own_token && chroot.starts_with(&namespace.path);
+    if path.starts_with(&chroot) || is_own_token_above { Ok(()) } else { Err(RequestError::Denied) }
 }
 
 impl Pipeline {

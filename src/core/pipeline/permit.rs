@@ -74,7 +74,8 @@ impl AuthorizedRequest<'_> {
 
     /// Returns a response without contents.
     pub(super) fn empty_response(&self) -> Response {
-        let (request_id, mount_type) = (self.ctx.request.id.as_str().to_owned(), self.target.mounted.row.kind.clone());
+        let request_id = self.ctx.request.id.as_str().to_owned();
+        let mount_type = self.target.mounted.row.kind.clone();
         Response { request_id, mount_type, ..Response::default() }
     }
 }

@@ -41,10 +41,10 @@ impl Pipeline {
             if rules.config.exempts(path) {
                 return RateLimitDecision::default();
             }
-            let role = match request.filter(|_| rules.rate_limits.tell_roles(path)) {
+            let role = match request {
                 // Boxed: the future would make every request larger.
-                Some(request) => Box::pin(self.role_of(request)).await,
-                None => None,
+                Some(request) if rules.rate_limits.tell_roles(path) => Box::pin(self.role_of(request)).await,
+                _ => None,
             };
             let Some(limit) = rules.rate_limits.find(&self.namespace_of(path), path, role.as_deref()) else {
                 return RateLimitDecision::default();
@@ -59,7 +59,9 @@ impl Pipeline {
         };
         metrics::asked_too_often(&name);
         let mut rejection = RequestError::TooMany(format!("request path {path:?}: rate limit quota exceeded"));
-        if let Some(request) = request.filter(|_| is_audited) {
+        if let Some(request) = request
+            && is_audited
+        {
             let ctx = RequestContext::of_client(request, self.context.now());
             if let Ok(mut trail) = AuditTrail::open(self, ctx) {
                 // Boxed: the future would make every request larger.
@@ -109,7 +111,10 @@ impl Pipeline {
         if let Some(role) = quota.map(|quota| &quota.rule.place.role).filter(|role| !role.is_empty()) {
             leases.extend(count_for_role(txn, &leases, &format!("{}{role}", target.mounted.mount.path))?);
         }
-        let Some(quota) = quota.filter(|_| !identity.token.as_ref().is_some_and(|token| token.entry.is_root())) else { return Ok(None) };
+        if identity.token.as_ref().is_some_and(|token| token.entry.is_root()) {
+            return Ok(None);
+        }
+        let Some(quota) = quota else { return Ok(None) };
         if let Some(reservation) = self.quotas.leases.reserve(quota, leases).map_err(BarrierError::from)? {
             return Ok(Some(reservation));
         }
@@ -122,7 +127,10 @@ impl Pipeline {
 fn login_role(request: &Request, target: &RouteTarget<'_>, txn: &mut Txn) -> Result<Option<String>, EngineError> {
     let TargetHandler::Engine(kind, _) = &target.handler else { return Ok(None) };
     let is_login = target.route.access == Access::Unauthenticated && target.route.pattern.starts_with("login");
-    let Some(role) = kind.login_role.filter(|_| is_login) else { return Ok(None) };
+    if !is_login {
+        return Ok(None);
+    }
+    let Some(role) = kind.login_role else { return Ok(None) };
     let mount = &target.mounted.mount;
     role(&request.data, &mut txn.storage(&mount.id, mount.scope, kind.local))
 }

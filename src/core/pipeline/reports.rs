@@ -95,7 +95,8 @@ impl Pipeline {
     /// If the rest of the report must wait.
     pub(super) async fn publish_report(&self, mounted: &MountedEngine) -> Result<(), RequestError> {
         let Some((kind, engine)) = mounted.engine() else { return Ok(()) };
-        let (mount, mut before) = (&mounted.mount, None);
+        let mount = &mounted.mount;
+        let mut before = None;
         loop {
             let role = self.context.store.role();
             let is_replica = mount.scope == Scope::Shared && role.is_secondary();
@@ -127,7 +128,7 @@ impl Pipeline {
     /// Sends a report to the primary. Returns whether its write is replicated: before that, the engine would repeat the report.
     async fn send_report(&self, message: &ClusterReport) -> Result<bool, RequestError> {
         let id = random_uuid(self.context.entropy.as_ref());
-        let response = self.primary.send(PrimaryWriteRequest::of_cluster(id, REPORT, object(json!(message))), false).await?;
+        let response = self.primary.send(PrimaryWriteRequest::of_cluster(id, REPORT, object(json!(message)))).await?;
         if response.status >= 400 {
             return Err(RequestError::Upstream { status: response.status, errors: response.errors });
         }

@@ -192,7 +192,8 @@ impl Pipeline {
             MountTableError::NotActive => RequestError::NoActive,
             MountTableError::Barrier(error) => RequestError::from(EngineError::Barrier(error)),
         })?;
-        let (namespaces, path) = (self.context.namespaces()?, request.path.as_str());
+        let namespaces = self.context.namespaces()?;
+        let path = request.path.as_str();
         let namespace = namespaces.of_path(path).clone();
         check_chroot(request, &namespace)?;
         check_lock(&namespaces, &namespace, path)?;

@@ -2,6 +2,7 @@
 //!
 //! Futures of rare stages are boxed: they would make the future of every request larger.
 
+use super::attempt::Attempt;
 use super::events::event_of;
 use super::mount_metrics::NewToken;
 use super::permit::AuthorizedRequest;
@@ -15,13 +16,12 @@ use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::Scope;
 
 impl Pipeline {
-    /// Returns `Ok(None)` on a conflict: data that the request read has changed, and the caller retries.
     pub(super) async fn run_stages(
         &self,
         request: &mut AuthorizedRequest<'_>,
         mut txn: Txn,
         row_lock: &mut RowLockGuard,
-    ) -> Result<Option<Response>, RequestError> {
+    ) -> Result<Attempt<Response>, RequestError> {
         self.consume_use(request, &mut txn)?;
         let request = &*request;
         let lockout = self.check_lockout(request, &mut txn)?;
@@ -32,20 +32,20 @@ impl Pipeline {
                 drop(txn);
                 // A failed login is counted in a transaction of its own, perhaps in the same row: release the locks first, to avoid a
                 // deadlock.
-                *row_lock = RowLockGuard::default();
+                row_lock.release();
                 return Err(Box::pin(self.record_failed_login(request, error)).await);
             }
         };
         if txn.reader().role().is_secondary() && txn.writes(Scope::Shared) {
             // What the primary returns is stored in transactions of their own: release the locks first, to avoid a deadlock.
-            *row_lock = RowLockGuard::default();
+            row_lock.release();
             return Box::pin(self.repeat_on_primary(request, &reply, &mut txn)).await;
         }
         if matches!(request.ctx.origin, RequestOrigin::Secondary { .. }) && txn.writes(Scope::Local) {
             return Err(RequestError::Denied);
         }
         if self.has_replaced_state(request, &txn) {
-            return Ok(Some(self.build_response(request, reply, None, &mut txn)?));
+            return Ok(Attempt::Done(self.build_response(request, reply, None, &mut txn)?));
         }
         let wrapping = WrapRequest::of(request, &reply);
         let login = match reply.body {
@@ -57,20 +57,22 @@ impl Pipeline {
         if !task.as_ref().is_some_and(|task| task.completes_response()) {
             self.wrap(request, wrapping, &mut response, &mut txn)?;
         }
-        if !self.commit(request, &mut response, txn, row_lock).await? {
-            return Ok(None);
+        if let Attempt::Conflict = self.commit(request, &mut response, txn, row_lock).await? {
+            return Ok(Attempt::Conflict);
         }
         new_token.into_iter().for_each(NewToken::record);
         if let Some(task) = task {
             Box::pin(self.run_external_task(request, task, wrapping, &mut response, row_lock)).await?;
         }
-        if let Some(footprint) = Footprint::current().filter(|_| self.events.has_clients()) {
+        if let Some(footprint) = Footprint::current()
+            && self.events.has_clients()
+        {
             // An event discloses the write. Other writers of its rows need not wait.
-            *row_lock = RowLockGuard::default();
+            row_lock.release();
             response.warnings.extend(Box::pin(self.gate.confirm(&footprint)).await?);
         }
         self.events.publish(|| event_of(request, &response));
-        Ok(Some(response))
+        Ok(Attempt::Done(response))
     }
 
     /// Reports whether the request replaced the state of the cluster, by the state of a primary or of a snapshot. Rows that the request
@@ -79,7 +81,8 @@ impl Pipeline {
         if request.target.route.writes != WriteScope::Cluster {
             return false;
         }
-        let (before, store) = (txn.reader(), &self.context.store);
+        let before = txn.reader();
+        let store = &self.context.store;
         let is_filling = |before, now| before != now && matches!(now, ReplicationRole::Secondary { sync: SyncState::Initial, .. });
         request.ctx.request.upload.is_some() || is_filling(before.role(), store.role()) || is_filling(before.dr_role(), store.dr_role())
     }

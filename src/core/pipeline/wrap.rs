@@ -51,10 +51,14 @@ impl Pipeline {
         txn: &mut Txn,
     ) -> Result<(), EngineError> {
         let has_contents = response.data.is_some() || response.auth.is_some() || !response.warnings.is_empty();
-        let wrapping = wrapping.filter(|_| has_contents && response.wrap_info.is_none());
+        if !has_contents || response.wrap_info.is_some() {
+            return Ok(());
+        }
         let Some(WrapRequest { ttl, is_jwt, accessor_field }) = wrapping else { return Ok(()) };
-        let (path, now) = ((&*request.target.mounted.mount.namespace, request.ctx.request.path.as_str()), request.ctx.now);
-        let (request_id, mount_type) = (response.request_id.clone(), response.mount_type.clone());
+        let path = (&*request.target.mounted.mount.namespace, request.ctx.request.path.as_str());
+        let now = request.ctx.now;
+        let request_id = response.request_id.clone();
+        let mount_type = response.mount_type.clone();
         let wrap = self.wrapping.wrap(txn, std::mem::take(response), accessor_field, path, ttl, is_jwt, now)?;
         *response = Response { wrap_info: Some(wrap), request_id, mount_type, ..Response::default() };
         Ok(())

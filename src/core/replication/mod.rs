@@ -138,7 +138,8 @@ impl Replication {
             self.controller.role_changed.notify_one();
             self.gate.supervision.wake.notify_one();
         }
-        let (secondaries, filters) = (keys::secondaries(self.log), keys::paths_filters());
+        let secondaries = keys::secondaries(self.log);
+        let filters = keys::paths_filters();
         for row in &applied.rows {
             if secondaries.contains(&row.key) || filters.contains(&row.key) {
                 self.directory_changed.notify_one();

@@ -66,10 +66,10 @@ impl PrimaryClient for Direct {
     async fn probe(&self, addr: &str) -> Result<(), PortCheckError> {
         if addr == "https://primary:8201" { Ok(()) } else { Err(PortCheckError::Unreachable("connection refused".to_owned())) }
     }
-    async fn fence(&self, _: &[String], identity: &PeerCredentials, said: &PromotionNotice) -> Result<PromotionAck, FenceError> {
+    async fn fence(&self, _: &[String], identity: &PeerCredentials, notice: &PromotionNotice) -> Result<PromotionAck, FenceError> {
         let shown = identity.describe().map_err(|error| FenceError::Refused(error.to_string()))?;
         let coffer_crypto::cert::PeerId::Secondary(id) = shown.peer else { return Err(FenceError::Refused("no secondary".to_owned())) };
-        self.0.fence(&id, &shown.fingerprint, said.clone()).await
+        self.0.fence(&id, &shown.fingerprint, notice.clone()).await
     }
     async fn history(&self, _: &[String], _: &PeerCredentials, _: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
         Err(FenceError::Older)
@@ -222,10 +222,10 @@ async fn an_activation_token_that_was_cut_or_changed_is_refused_and_stays_good()
     let token = token_for(&primary, "eu").await;
     let enable =
         async |token: &str| post(&other, "secondary/enable", json!({ "token": token, "primary_api_addr": "http://primary" })).await;
-    let (said, signature) = token.rsplit_once('.').unwrap();
+    let (notice, signature) = token.rsplit_once('.').unwrap();
     refused(enable(&token[..token.len() - 20]).await, "wrapping token is not valid");
-    refused(enable(&format!("{said}.")).await, "wrapping token is not valid");
-    let claims = said.split('.').nth(1).unwrap();
+    refused(enable(&format!("{notice}.")).await, "wrapping token is not valid");
+    let claims = notice.split('.').nth(1).unwrap();
     let read = URL_SAFE_NO_PAD.decode(claims).unwrap();
     let changed = String::from_utf8(read).unwrap().replace("wrapping", "Wrapping");
     let forged = format!("eyJhbGciOiJFUzUxMiIsInR5cCI6IkpXVCJ9.{}.{signature}", URL_SAFE_NO_PAD.encode(changed));
@@ -459,12 +459,12 @@ async fn a_dry_run_of_an_activation_names_what_would_be_wiped_and_leaves_the_tok
         assert_eq!(other.node.store.role(), ReplicationRole::Alone);
         (Value::Object(answer.data.unwrap()), answer.warnings.join("\n"))
     };
-    let (told, said) = dry(json!({ "token": token })).await;
+    let (told, notice) = dry(json!({ "token": token })).await;
     assert_eq!(told["ready"], true, "{told:#}");
     assert_eq!((&told["secrets_engines"], &told["auth_methods"], &told["has_data"]), (&json!(0), &json!(0), &json!(false)));
     assert_eq!((&told["check_cluster_port"], &told["check_clock"]), (&json!("ok: https://primary:8201"), &json!("ok: 0 s apart")));
     assert!(told["check_token"].as_str().unwrap().starts_with("ok: good until 2026-01-01T00:30:00"), "{told:#}");
-    assert!(said.contains("wipes all that this cluster holds: 0 secrets engines"), "{said}");
+    assert!(notice.contains("wipes all that this cluster holds: 0 secrets engines"), "{notice}");
 
     // A wrong set, a wrong clock and an invalid token have their own error texts.
     other.node.clock.advance(7200);

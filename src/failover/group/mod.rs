@@ -62,10 +62,12 @@ impl Group {
         host: Arc<dyn Host>,
         client: Arc<dyn VoterClient>,
     ) -> Result<Arc<Self>, String> {
-        let (store, network) = (Store::new(host.clone(), &config.id, stored), Network::new(client, config.clone(), identity));
+        let store = Store::new(host.clone(), &config.id, stored);
+        let network = Network::new(client, config.clone(), identity);
         let raft = openraft::Raft::new(id.clone(), Arc::new(config.raft()), network.clone(), store.clone(), store.clone());
         let raft = raft.await.map_err(|error| error.to_string())?;
-        let (detector, install_gate) = (Mutex::new(Detector::new(config.timeout, store.state())), Default::default());
+        let detector = Mutex::new(Detector::new(config.timeout, store.state()));
+        let install_gate = Default::default();
         let group = Arc::new(Self { id, timeout: config.timeout, host, raft, store, network, detector, install_gate });
         tokio::spawn(group.store.stop.clone().run_until_cancelled_owned(group.clone().run(config)));
         Ok(group)
@@ -77,7 +79,8 @@ impl Group {
         let is_running = self.raft.metrics().borrow_watched().running_state.is_ok();
         let can_apply = is_running && directory.config.id == config.id && self.timeout == config.timeout;
         if can_apply {
-            (directory.config, directory.identity) = (config.clone(), identity.clone());
+            directory.config = config.clone();
+            directory.identity = identity.clone();
         }
         can_apply
     }

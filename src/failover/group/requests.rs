@@ -39,10 +39,12 @@ impl Group {
     /// # Errors
     /// Without a quorum of the former and of the new voters.
     pub async fn update_membership(&self) -> Result<(), String> {
-        let (members, mut intended) = (self.voters(), lock(&self.network.directory).config.voters.clone());
+        let members = self.voters();
+        let mut intended = lock(&self.network.directory).config.voters.clone();
         intended.retain(|id, _| members.contains_key(id) || self.reaches(id));
         let is_joint = self.raft.metrics().borrow_watched().membership_config.get_joint_config().len() > 1;
-        if members.is_empty() || intended == members && !is_joint {
+        let is_current = intended == members && !is_joint;
+        if members.is_empty() || is_current {
             return Ok(());
         }
         self.submit(Operation::SetVoters(intended)).await
@@ -114,7 +116,9 @@ impl Group {
             Request::Relay(operation) => self.send_to_leader(operation).await,
             request => {
                 // A task, so that the gate stays closed if the sender disconnects.
-                let (guard, raft, store) = (self.install_gate.clone().lock_owned().await, self.raft.clone(), self.store.clone());
+                let guard = self.install_gate.clone().lock_owned().await;
+                let raft = self.raft.clone();
+                let store = self.store.clone();
                 tokio::spawn(async move { (replicate(&raft, &store, request).await, guard).0 }).await?
             }
         }

@@ -46,7 +46,7 @@ impl Api {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             if matches!(self.core.node_state(), NodeState::Active) {
-                self.ui.remember(self.core.context().now(), self.core.replication().links_shown());
+                self.ui.remember(self.core.context().now(), self.core.replication().link_status());
             }
         }
     }

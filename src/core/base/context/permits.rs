@@ -2,7 +2,7 @@
 
 use super::NodeContext;
 use coffer_sdk::EngineError;
-use coffer_sites::{Action, Refusal, Standing};
+use coffer_sites::{Action, PermitError, SiteConditions};
 use coffer_types::Scope;
 
 impl NodeContext {
@@ -10,9 +10,9 @@ impl NodeContext {
     ///
     /// # Errors
     /// With the reason against it.
-    pub fn permits(&self, action: Action, scope: Scope) -> Result<(), Refusal> {
+    pub fn permits(&self, action: Action, scope: Scope) -> Result<(), PermitError> {
         let gate = self.gate();
-        let standing = Standing {
+        let conditions = SiteConditions {
             scope,
             capabilities: self.store.capabilities(),
             is_returning: self.are_writes_paused(scope),
@@ -20,7 +20,7 @@ impl NodeContext {
             lacks_confirmation: gate.as_ref().is_some_and(|gate| gate.lacks_confirmation(scope)),
             is_held: self.is_held().unwrap_or(true),
         };
-        coffer_sites::permits(&standing, action)
+        coffer_sites::permits(&conditions, action)
     }
 
     /// Checks that this cluster may change an external system for rows of `scope`. After an outage, waits until it knows that it was not

@@ -20,7 +20,8 @@ use coffer_types::control_group::{NEEDS_APPROVAL, NO_DEFER_HEADER, REASON_HEADER
 
 /// Streams can't be stored. A standby also takes status 200 of the active node as the permission to serve its own snapshot, log and metrics.
 fn is_deferrable(ctx: RequestContext<'_>, namespace: &Namespace) -> bool {
-    let (request, path) = (ctx.request, namespace.relative(ctx.request.path.as_str()).trim_end_matches('/'));
+    let request = ctx.request;
+    let path = namespace.relative(ctx.request.path.as_str()).trim_end_matches('/');
     let is_stream = takes_snapshot(path) || matches!(path, "sys/metrics" | "sys/monitor") || path.starts_with("sys/events/subscribe");
     matches!(ctx.approvals, ApprovalSource::Deferral)
         && !is_stream
@@ -54,7 +55,8 @@ impl Pipeline {
     ) -> Result<Response, RequestError> {
         trail.set_denied();
         check_deferrable(ctx, &routed.namespace, caller, &factors)?;
-        let (request, mounted) = (ctx.request, &routed.target()?.mounted);
+        let request = ctx.request;
+        let mounted = &routed.target()?.mounted;
         let reason = check_reason(request.headers.get(REASON_HEADER).map(|values| values.join(" ")).unwrap_or_default())?;
         trail.record_deferral(json!({ "deferred": true, "reason": reason })).await?;
         let mut deferred = DeferredRequest {

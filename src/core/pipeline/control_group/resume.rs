@@ -67,7 +67,8 @@ impl Pipeline {
         }
         // Not committed: the requester's token has spent its use with the first request.
         let mut txn = self.context.begin().map_err(|_| RequestError::Sealed)?;
-        let (caller, permissions) = (&identity.caller, self.permissions(identity));
+        let caller = &identity.caller;
+        let permissions = self.permissions(identity);
         let call = target.call(*ctx, caller, &permissions, *operation);
         let api = WrappingApi::new(self.wrapping.clone(), self.policies.clone());
         let Ok(token) = api.wrapping_token(&call, &mut txn, false) else { return Ok(None) };

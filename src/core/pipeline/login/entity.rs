@@ -71,7 +71,10 @@ impl Pipeline {
         } else {
             self.identities.admit(txn, &login, ctx.now).map_err(EngineError::from)?.into()
         };
-        if let Some(created) = entity.resolved.as_ref().filter(|_| entity.is_new && login.spelling.is_some()) {
+        if let Some(created) = entity.resolved.as_ref()
+            && entity.is_new
+            && login.spelling.is_some()
+        {
             log_alias_case(&created.entity.id, &login.accessor);
         }
         let is_disabled = entity.resolved.as_ref().is_some_and(|entity| entity.is_disabled);
@@ -89,7 +92,7 @@ impl Pipeline {
             return Ok(existing.into());
         }
         let no_entity = Ok(LoginEntity { resolved: None, is_new: false, warning: Some(NO_ENTITY) });
-        let response = match self.primary.send(entity_request(ctx, login), false).await {
+        let response = match self.primary.send(entity_request(ctx, login)).await {
             Ok(response) => response,
             // The entity exists here, though its metadata may be outdated.
             Err(_) if !existing.is_new => return Ok(existing.into()),
@@ -125,9 +128,11 @@ impl Pipeline {
         let entity = resolve(txn, id).map_err(EngineError::from)?;
         let alias = entity.as_ref().and_then(|resolved| resolved.entity.aliases.first());
         let alias = alias.ok_or_else(|| EngineError::Internal("creating a token wrote shared rows other than an entity".to_owned()))?;
-        let (namespace, accessor) = (NamespaceId::in_suffix(&alias.id), alias.mount_accessor.clone());
+        let namespace = NamespaceId::in_suffix(&alias.id);
+        let accessor = alias.mount_accessor.clone();
         let login = Login { namespace, accessor, ..Login::of_user(alias.name.clone()) };
-        let response = self.primary.send(entity_request(ctx, &login), true).await?;
+        let may_restart = true;
+        let response = self.primary.forward(entity_request(ctx, &login), may_restart).await?;
         if response.status >= 400 {
             return Err(RequestError::Upstream { status: response.status, errors: response.errors });
         }

@@ -89,7 +89,10 @@ impl Pipeline {
     /// counts the logins of its clients itself.
     fn login_name(&self, request: &AuthorizedRequest<'_>) -> Option<LoginName> {
         let AuthorizedRequest { ctx, target, .. } = request;
-        let login = target.login().filter(|_| matches!(ctx.origin, RequestOrigin::Client))?;
+        if !matches!(ctx.origin, RequestOrigin::Client) {
+            return None;
+        }
+        let login = target.login()?;
         let row = &target.mounted.row;
         let settings = self.lockouts.settings(&row.kind, &row.config.user_lockout);
         if settings.is_disabled {

@@ -82,7 +82,8 @@ impl Pipeline {
             return Ok(Some(LoginToken { auth, is_pending: true }));
         }
         let entity = entity.map(|resolved| resolved.entity.as_ref());
-        let (path, entity_id) = (request.ctx.request.path.as_str(), entity.map_or("", |entity| &entity.id));
+        let path = request.ctx.request.path.as_str();
+        let entity_id = entity.map_or("", |entity| &entity.id);
         let mut token = self.tokens.login(txn, &mounted.mount, path, grant, entity_id, request.ctx.now)?;
         reply.warnings.append(&mut token.warnings);
         Ok(Some(LoginToken { auth: token.auth(entity, request.ctx.now), is_pending: false }))

@@ -39,7 +39,7 @@ impl Pipeline {
         }
         let request_id = ctx.request.id.to_string();
         let data = object(json!(PasscodeUse { request_id: request_id.clone(), passcodes }));
-        match self.primary.send(PrimaryWriteRequest::of_cluster(request_id, USE_PASSCODES, data), false).await {
+        match self.primary.send(PrimaryWriteRequest::of_cluster(request_id, USE_PASSCODES, data)).await {
             Ok(response) => match response.data.as_ref().and_then(|data| data.get("used_before")).and_then(Value::as_bool) {
                 Some(true) => Err(EngineError::Forbidden("code already used in another cluster; wait for the next code".to_owned()).into()),
                 Some(false) => Ok(()),

@@ -36,7 +36,8 @@ impl Pipeline {
         request: &'a AuthorizedRequest<'_>,
         entity: Option<&'a ResolvedEntity>,
     ) -> Result<Option<SecondFactor<'a>>, EngineError> {
-        let (ctx, mount) = (request.ctx, &request.target.mounted.mount);
+        let ctx = request.ctx;
+        let mount = &request.target.mounted.mount;
         // The secondary issues the token, and checks the second factor.
         if matches!(ctx.origin, RequestOrigin::Secondary { .. }) {
             return Ok(None);
@@ -64,7 +65,8 @@ impl Pipeline {
         grant: &Grant,
         SecondFactor { login, verdicts }: &SecondFactor<'_>,
     ) -> Result<Option<AuthInfo>, EngineError> {
-        let (ctx, mount) = (request.ctx, &request.target.mounted.mount);
+        let ctx = request.ctx;
+        let mount = &request.target.mounted.mount;
         if !login.submitted.is_empty() {
             return match self.mfa.check(txn, login, verdicts, ctx.now) {
                 Err(EngineError::Forbidden(reason)) => {

@@ -5,6 +5,7 @@ use crate::base::row_locks::RowLockGuard;
 use crate::base::{RequestError, Response, WriteError};
 use crate::mounts::{MountEntry, MountedPlugin};
 use crate::pipeline::Pipeline;
+use crate::pipeline::attempt::Attempt;
 use crate::pipeline::mount_metrics::NewToken;
 use crate::pipeline::permit::AuthorizedRequest;
 use crate::pipeline::wrap::WrapRequest;
@@ -38,25 +39,29 @@ impl Pipeline {
 
     async fn commit_reply(&self, request: &AuthorizedRequest<'_>, reply: &PluginReply) -> Result<Response, RequestError> {
         let AuthorizedRequest { ctx, target, identity, operation, .. } = request;
-        let (permissions, mounted) = (self.permissions(identity), &target.mounted);
+        let permissions = self.permissions(identity);
+        let mounted = &target.mounted;
         let call = target.call(*ctx, &identity.caller, &permissions, *operation);
         let PluginResponse { reply, login_data, headers, wrapping } =
             reply.to_response(&call, mounted.class, mounted.row.config.list("allowed_response_headers"))?;
         let reply = without_kv_lease(&mounted.row, reply);
         let demanded = wrapping.map(|(ttl, jwt)| Reply::from(Body::Wrap { data: Default::default(), ttl, jwt }));
-        let (wrapping, mut row_lock) = (WrapRequest::of(request, demanded.as_ref().unwrap_or(&reply)), RowLockGuard::default());
+        let wrapping = WrapRequest::of(request, demanded.as_ref().unwrap_or(&reply));
+        let mut row_lock = RowLockGuard::default();
         for _ in 0..CONFLICT_RETRIES_MAX {
-            let (mut txn, mut reply) = (self.context.begin().map_err(|_| RequestError::Sealed)?, reply.clone());
+            let mut txn = self.context.begin().map_err(|_| RequestError::Sealed)?;
+            let mut reply = reply.clone();
             if matches!(reply.body, Body::Leased(..) | Body::Login(_)) {
                 self.require_owners(request, &mut txn)?;
             }
             let login = self.log_in(request, &mut reply, &mut txn).await?;
             let data = login_data.clone().filter(|_| login.as_ref().is_some_and(|login| !login.is_pending));
             let mut response = self.build_response(request, reply, login, &mut txn)?;
-            (response.data, response.plugin_headers) = (response.data.or(data), headers.clone());
+            response.data = response.data.or(data);
+            response.plugin_headers = headers.clone();
             let new_token = NewToken::of(request, &response);
             self.wrap(request, wrapping, &mut response, &mut txn)?;
-            if self.commit(request, &mut response, txn, &mut row_lock).await? {
+            if let Attempt::Done(()) = self.commit(request, &mut response, txn, &mut row_lock).await? {
                 new_token.into_iter().for_each(NewToken::record);
                 return Ok(response);
             }
@@ -66,13 +71,16 @@ impl Pipeline {
 
     /// Makes the mount and the token preconditions: a lease would outlive one that was removed while the handler ran.
     fn require_owners(&self, request: &AuthorizedRequest<'_>, txn: &mut Txn) -> Result<(), EngineError> {
-        let (ctx, mounted) = (request.ctx, &request.target.mounted);
+        let ctx = request.ctx;
+        let mounted = &request.target.mounted;
         if txn.get_json::<MountEntry>(&mounted.row_key())?.is_none_or(|row| row.uuid != mounted.row.uuid) {
             return Err(EngineError::Unavailable("the mount was disabled or moved during the request".to_owned()));
         }
         // After the token's last use, the lease stage has a better error.
         let was_valid = request.identity.token.as_ref().is_some_and(|token| !token.entry.is_revoked);
-        if let Some(token) = ctx.request.token.as_ref().filter(|_| was_valid) {
+        if let Some(token) = ctx.request.token.as_ref()
+            && was_valid
+        {
             self.tokens.authenticate(txn, token, &ctx.request.connection, self.context.now())?;
         }
         Ok(())

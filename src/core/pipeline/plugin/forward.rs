@@ -39,7 +39,10 @@ impl Pipeline {
 
     /// On the primary. `None` if another node must respond.
     pub(in crate::pipeline) async fn run_lease_operation_of_secondary(&self, data: Map<String, Value>) -> Option<PrimaryWriteResponse> {
-        let router = self.mounts.router().ok().filter(|_| self.is_active_primary())?;
+        if !self.is_active_primary() {
+            return None;
+        }
+        let router = self.mounts.router().ok()?;
         let text = |field: &str| data.get(field).and_then(Value::as_str).unwrap_or_default();
         let result = async {
             let plugin = router.by_id(text("mount")).filter(|mounted| !mounted.is_local()).and_then(|mounted| mounted.plugin.as_ref());
@@ -58,7 +61,7 @@ impl LeaseForwarder for Pipeline {
         let data = object(json!({ "mount": mount.as_str(), "request": request.encode() }));
         let message = PrimaryWriteRequest::of_cluster(random_uuid(self.context.entropy.as_ref()), LEASE_OPERATION, data);
         // The lease waits for the primary, as for a plugin of this cluster.
-        let response = self.primary.send(message, false).await.map_err(|error| EngineError::PluginDown(error.to_string()))?;
+        let response = self.primary.send(message).await.map_err(|error| EngineError::PluginDown(error.to_string()))?;
         let failure = if response.status == 503 { EngineError::PluginDown } else { EngineError::AsFailure };
         let reply = reply_in(response.data).ok_or_else(|| failure(response.errors.join("; ")))?;
         self.primary.wait_until_replicated(response.position).await;

@@ -16,18 +16,19 @@ use super::route::{RouteTarget, RoutedRequest};
 use super::{Pipeline, RequestContext, RequestOrigin};
 use crate::base::{CommitError, Footprint, RequestError, Response, WriteError};
 use crate::mounts::MountedPlugin;
+use crate::pipeline::attempt::Attempt;
 use coffer_plugin::{CallGuard, PluginReply, PluginRequest};
 use coffer_sdk::{Access, EngineError, MountClass, Operation, Request};
 use coffer_types::{KeyPrefix, Scope};
 
 impl Pipeline {
-    /// Returns `Ok(None)` if the mount was replaced before the plugin received the request.
+    /// Returns a conflict if the mount was replaced before the plugin received the request.
     pub(super) async fn serve_plugin(
         &self,
         ctx: RequestContext<'_>,
         plugin: &MountedPlugin,
         trail: &mut AuditTrail<'_>,
-    ) -> Result<Option<Response>, RequestError> {
+    ) -> Result<Attempt<Response>, RequestError> {
         // Only a running instance knows which paths need no token.
         let instance = plugin.supervisor.enter().await;
         if instance.is_err() && self.context.raft.leading_term().is_none() {
@@ -35,7 +36,7 @@ impl Pipeline {
         }
         let routed = self.route(ctx.request)?;
         if !routed.plugin().is_some_and(|current| std::ptr::eq(&**current, plugin)) {
-            return Ok(None);
+            return Ok(Attempt::Conflict);
         }
         trail.set_mount(&routed);
         self.record_route(ctx, &routed);
@@ -59,7 +60,7 @@ impl Pipeline {
         let permit = match self.authorize(ctx, &routed, &identity, operation).inspect_err(|_| trail.set_denied())? {
             Authorization::Granted(permit) => permit,
             Authorization::NeedsApproval(factors) => {
-                return Box::pin(self.defer(ctx, (&routed, operation), &identity.caller, factors, trail)).await.map(Some);
+                return Box::pin(self.defer(ctx, (&routed, operation), &identity.caller, factors, trail)).await.map(Attempt::Done);
             }
         };
         trail.set_permitted(&permit);
@@ -81,7 +82,7 @@ impl Pipeline {
         match self.run_plugin(&request, plugin, instance, message).await {
             // Another node would run the handler again.
             Err(error) if self.must_run_elsewhere(&error) => Err(WriteError::Commit(CommitError::Unknown).into()),
-            outcome => outcome.map(Some),
+            outcome => outcome.map(Attempt::Done),
         }
     }
 
@@ -102,7 +103,8 @@ impl Pipeline {
     }
 
     fn plugin_request(&self, ctx: RequestContext<'_>, target: &RouteTarget<'_>, identity: &RequestIdentity) -> PluginRequest {
-        let (permissions, row) = (self.permissions(identity), &target.mounted.row);
+        let permissions = self.permissions(identity);
+        let row = &target.mounted.row;
         let call = target.call(ctx, &identity.caller, &permissions, ctx.request.operation);
         PluginRequest::of_call(&call, &row.kind, row.config.list("passthrough_request_headers"))
     }
@@ -110,7 +112,10 @@ impl Pipeline {
     /// Returns the role of a login at a plugin, for quotas.
     pub(super) async fn plugin_role(&self, request: &Request, target: &RouteTarget<'_>) -> Option<String> {
         let is_login = target.mounted.class == MountClass::Auth && target.route.access == Access::Unauthenticated;
-        let plugin = target.mounted.plugin.as_ref().filter(|_| is_login)?;
+        if !is_login {
+            return None;
+        }
+        let plugin = target.mounted.plugin.as_ref()?;
         let ctx = RequestContext::of_client(request, self.context.now());
         let message = self.plugin_request(ctx, target, &RequestIdentity::default()).with_operation("resolve-role");
         let reply = plugin.supervisor.enter().await.ok()?.handle(message).await.ok()?;
@@ -125,7 +130,9 @@ impl Pipeline {
         instance: CallGuard,
         message: Result<PluginRequest, PluginReply>,
     ) -> Result<Response, RequestError> {
-        let (mount, counts, began) = (&request.target.mounted.mount, plugin.write_counts(), std::time::Instant::now());
+        let mount = &request.target.mounted.mount;
+        let counts = plugin.write_counts();
+        let began = std::time::Instant::now();
         let reply = match message {
             Ok(message) => instance.handle(message).await?,
             Err(rejection) => rejection,
@@ -134,7 +141,8 @@ impl Pipeline {
         super::mount_metrics::record_handler(&request.target, request.operation, began.elapsed());
         // Storage calls name no request, so this one depends on all rows of the mount, and on all writes while it ran.
         let changed = plugin.write_counts().into_iter().find(|count| !counts.contains(count));
-        let (written, view) = (changed.map(|(scope, _)| scope), self.context.store.reader());
+        let written = changed.map(|(scope, _)| scope);
+        let view = self.context.store.reader();
         if let Some(footprint) = Footprint::current() {
             let rows = [Scope::Shared, Scope::Local].map(|scope| KeyPrefix::new(scope, format!("{}/", mount.id)));
             footprint.record_untracked(view.clone(), rows, written.filter(|_| request.operation.is_write()));

@@ -40,10 +40,16 @@ impl fmt::Debug for PrimaryForwarder {
 }
 
 impl PrimaryForwarder {
+    /// Sends a message of this cluster itself, which no other node can repeat.
+    pub(in crate::pipeline) async fn send(&self, message: PrimaryWriteRequest) -> Result<PrimaryWriteResponse, RequestError> {
+        let may_restart = false;
+        self.forward(message, may_restart).await
+    }
+
     /// Returns the response of the primary. Waits during a failover of the primary, unless the primary has been unreachable for longer or
     /// rejects this cluster. If another node or this cluster must run the request by now, the request starts again, if it `may_restart`:
     /// not after a use of its token was consumed.
-    pub(in crate::pipeline) async fn send(
+    pub(in crate::pipeline) async fn forward(
         &self,
         message: PrimaryWriteRequest,
         may_restart: bool,

@@ -62,9 +62,9 @@ impl Pipeline {
                 })
             }
             Some(_) => Err(EngineError::invalid("invalid X-Coffer-Consistency header: its only value is primary")),
-            None => match self.gate.staleness().filter(|_| !is_operational(request.path.as_str())) {
-                Some(reason) => Err(EngineError::Unavailable(reason)),
-                None => Ok(()),
+            None => match self.gate.staleness() {
+                Some(reason) if !is_operational(request.path.as_str()) => Err(EngineError::Unavailable(reason)),
+                _ => Ok(()),
             },
         }
     }
@@ -82,13 +82,14 @@ impl Pipeline {
         }
         let round = timeout(FAILOVER_WAIT_MAX, self.read_index_rounds.next(self.request_read_index()));
         let (generation, position) = round.await.map_err(|_| "it does not respond")??;
-        let (is_applied, role) = (self.primary.wait_until_replicated(position).await, self.context.store.role());
+        let is_applied = self.primary.wait_until_replicated(position).await;
+        let role = self.context.store.role();
         let is_current = is_applied && role.sync() == Some(SyncState::Streaming) && role.generation().0 == generation;
         if is_current { Ok(()) } else { Err("this cluster is still catching up".to_owned()) }
     }
 
     async fn request_read_index(&self) -> ReadIndex {
-        let response = self.primary.send(PrimaryWriteRequest::of_cluster(String::new(), READ_INDEX, Map::new()), false).await;
+        let response = self.primary.send(PrimaryWriteRequest::of_cluster(String::new(), READ_INDEX, Map::new())).await;
         let response = response.map_err(|_| "it is unreachable")?;
         let generation = response.data.and_then(|data| data.get("generation")?.as_u64());
         Ok((generation.ok_or("it runs an earlier version")?, response.position))
@@ -107,7 +108,9 @@ impl Pipeline {
     /// Stores that the shared data is current, if the last confirmation is getting old. A primary does so too, for the loss of its
     /// lease or role.
     async fn refresh(&self) -> Result<(), String> {
-        let (limit, fresh_at, now) = (self.gate.policy().config.max_staleness(), self.gate.policy().fresh_at, self.context.now());
+        let limit = self.gate.policy().config.max_staleness();
+        let fresh_at = self.gate.policy().fresh_at;
+        let now = self.context.now();
         if limit.is_none_or(|limit| Duration::from_millis(now.0.abs_diff(fresh_at.0)) < limit / REFRESHES) {
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! Requests that a secondary forwards: the primary runs shared writes, and this cluster creates the tokens of its clients.
 
 use crate::base::{RequestError, Response, WriteError};
+use crate::pipeline::attempt::Attempt;
 use crate::pipeline::durability::requested_durability;
 use crate::pipeline::permit::AuthorizedRequest;
 use crate::pipeline::wrap::WrapRequest;
@@ -39,18 +40,18 @@ impl Pipeline {
         Ok(response)
     }
 
-    /// Repeats a request on the primary whose handler has written shared rows here. Returns `Ok(None)` if the request must run here again.
+    /// Repeats a request on the primary whose handler has written shared rows here. Returns a conflict if the request must run here again.
     pub(in crate::pipeline) async fn repeat_on_primary(
         &self,
         request: &AuthorizedRequest<'_>,
         reply: &Reply,
         txn: &mut Txn,
-    ) -> Result<Option<Response>, RequestError> {
+    ) -> Result<Attempt<Response>, RequestError> {
         match &reply.body {
-            Body::Login(_) => self.log_in_by_primary(request, reply).await.map(Some),
+            Body::Login(_) => self.log_in_by_primary(request, reply).await.map(Attempt::Done),
             // This cluster creates the tokens of its clients.
-            Body::Auth(auth) => Box::pin(self.create_entity_on_primary(request.ctx, auth, txn)).await.map(|()| None),
-            _ => self.run_on_primary(request).await.map(Some),
+            Body::Auth(auth) => Box::pin(self.create_entity_on_primary(request.ctx, auth, txn)).await.map(|()| Attempt::Conflict),
+            _ => self.run_on_primary(request).await.map(Attempt::Done),
         }
     }
 
@@ -73,7 +74,8 @@ impl Pipeline {
             return Err(EngineError::Unavailable("this cluster is a secondary itself".to_owned()).into());
         }
         let message = PrimaryWriteRequest::of(ctx.request, &identity.caller).with_durability(requested_durability(ctx.request)?);
-        let reply = self.primary.send(PrimaryWriteRequest { approval: ctx.approvals.approval().cloned(), ..message }, may_restart).await?;
+        let reply =
+            self.primary.forward(PrimaryWriteRequest { approval: ctx.approvals.approval().cloned(), ..message }, may_restart).await?;
         if reply.status >= 400 && reply.data.is_none() {
             return Err(RequestError::Upstream { status: reply.status, errors: reply.errors });
         }

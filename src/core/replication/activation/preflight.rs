@@ -139,7 +139,8 @@ impl Activation {
     pub fn held(&self) -> Result<Map<String, Value>, EngineError> {
         let reader = self.ctx.store.reader();
         let mut has_data = false;
-        let (mut engines, mut methods) = (0, 0);
+        let mut engines = 0;
+        let mut methods = 0;
         for scope in [Scope::Shared, Scope::Local] {
             for (class, count, own) in
                 [(MountClass::Secret, &mut engines, &["sys", "identity", "cubbyhole"][..]), (MountClass::Auth, &mut methods, &["token"])]
@@ -210,7 +211,8 @@ impl Activation {
         }
         let (port, tls) = self.ports(&addrs).await;
         let set = status["cluster_id"].as_str().map(str::to_owned);
-        let (clock, version) = (judge_clock(&health, self.ctx.now()), judge_version(&health));
+        let clock = judge_clock(&health, self.ctx.now());
+        let version = judge_version(&health);
         Checks { token, api, port, tls, clock, version, set }
     }
 
@@ -226,7 +228,10 @@ impl Activation {
 }
 
 fn judge_ports(results: &[(&String, Result<(), PortCheckError>)]) -> (CheckResult, CheckResult) {
-    let (mut reached, mut unreachable, mut nodes, mut others) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut reached = Vec::new();
+    let mut unreachable = Vec::new();
+    let mut nodes = Vec::new();
+    let mut others = Vec::new();
     for (addr, result) in results {
         match result {
             Ok(()) => {

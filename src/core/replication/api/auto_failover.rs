@@ -42,7 +42,8 @@ impl FailoverSettings {
 
 fn update_duration(call: &Call<'_>, name: &str, range: RangeInclusive<Duration>, value: &mut Duration) -> Result<(), EngineError> {
     *value = call.data().ttl(name)?.map_or(*value, |ttl| Duration::from_secs(ttl.0));
-    let (min, max) = (go_duration(*range.start()), go_duration(*range.end()));
+    let min = go_duration(*range.start());
+    let max = go_duration(*range.end());
     if range.contains(value) { Ok(()) } else { Err(cannot(&format!("{name} must be between {min} and {max}"))) }
 }
 
@@ -57,20 +58,23 @@ impl Replication {
             settings.priority = ids;
         }
         let is_on = call.data().flag("auto_failover")?.unwrap_or(settings.group.is_some());
-        let (witness_before, mut join_secret) = (settings.witness.clone(), String::new());
+        let witness_before = settings.witness.clone();
+        let mut join_secret = String::new();
         match call.data().text("witness")?.filter(|text| text != settings.witness_addr()).as_deref() {
             None => {}
             Some("") => settings.witness = None,
             Some(_) if !is_on => return Err(cannot("a witness needs auto_failover=true")),
             Some(text) => {
                 let token = JoinToken::parse(text).ok_or_else(|| cannot(NOT_A_TOKEN))?;
-                (settings.witness, join_secret) = (Some((token.id, token.voter)), token.secret);
+                settings.witness = Some((token.id, token.voter));
+                join_secret = token.secret;
             }
         }
         if !is_on {
             settings.group = None;
         } else if settings.group.is_none() || settings.witness != witness_before {
-            (settings.group, settings.set) = (Some(self.plan_group(settings).await?), self.supervisor.widest_set());
+            settings.group = Some(self.plan_group(settings).await?);
+            settings.set = self.supervisor.widest_set();
         }
         settings.group.iter_mut().for_each(|group| group.timeout = settings.timeout);
         Ok(join_secret)
@@ -78,7 +82,8 @@ impl Replication {
 
     fn check_priority(&self, ids: &[String]) -> Result<(), EngineError> {
         let mut txn = self.site.begin()?;
-        let (mut known, complete) = (members(&mut txn, self.log)?, complete_members(&mut txn, self.log)?);
+        let mut known = members(&mut txn, self.log)?;
+        let complete = complete_members(&mut txn, self.log)?;
         if let Some(id) = ids.iter().find(|id| known.contains_key(*id) && !complete.contains(*id)) {
             return Err(cannot(&format!("failover_priority: {id:?} has a paths filter, so it can't replace the primary")));
         }
@@ -117,7 +122,8 @@ impl Replication {
         config: &ReplicationConfig,
         join_secret: &str,
     ) -> Result<Option<String>, EngineError> {
-        let (settings, is_dry_run) = (&config.failover, dry_run::is_requested(call)?);
+        let settings = &config.failover;
+        let is_dry_run = dry_run::is_requested(call)?;
         if settings.group.is_none() {
             return Ok((before.failover.group.is_some() && !self.close_group(is_dry_run).await).then(|| NOT_CLOSED.to_owned()));
         }
@@ -153,7 +159,8 @@ impl Replication {
 
     /// Refuses to disable this type of replication if its secondaries would elect another primary.
     pub(super) fn check_auto_failover_is_off(&self) -> Result<(), EngineError> {
-        let (policy, role) = (self.gate.policy(), self.site.role());
+        let policy = self.gate.policy();
+        let role = self.site.role();
         let is_on = policy.config.failover.group.is_some() && role.set().is_some_and(|set| set.as_str() == policy.config.failover.set);
         if is_on && role.is_active_primary() {
             return Err(cannot("the secondaries would elect another primary: set auto_failover=false at sys/replication/config first"));

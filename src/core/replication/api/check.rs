@@ -103,7 +103,8 @@ impl Replication {
 
     /// Compares the Merkle trees with their rows.
     pub(in crate::replication) async fn check(&self) -> Result<Map<String, Value>, EngineError> {
-        let (reader, now) = (self.ctx.store.reader(), self.ctx.now());
+        let reader = self.ctx.store.reader();
+        let now = self.ctx.now();
         let checked = run_blocking(move || report(reader.as_ref(), now)).await;
         let checked = checked.map_err(|error| EngineError::Internal(error.to_string()))?;
         let (report, is_corrupted) = checked.map_err(coffer_barrier::BarrierError::from)?;

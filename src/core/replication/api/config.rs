@@ -50,7 +50,8 @@ impl Replication {
         if config.is_more_durable_than(&before) || is_new_group {
             reply.warnings = self.check_secondaries(&config)?;
         }
-        if config.is_more_durable_than(&before) || config.max_staleness().is_some() && before.max_staleness().is_none() {
+        let is_new_limit = config.max_staleness().is_some() && before.max_staleness().is_none();
+        if config.is_more_durable_than(&before) || is_new_limit {
             self.check_support_of_set().await?;
         }
         reply.warnings.extend(self.prepare_group(call, &before, &config, &join_secret).await?);
@@ -99,7 +100,8 @@ impl Replication {
     }
 
     fn mount_id(&self, path: &str) -> Result<String, EngineError> {
-        let (path, namespaces) = (format!("{}/", path.trim_matches('/')), self.ctx.namespaces()?);
+        let path = format!("{}/", path.trim_matches('/'));
+        let namespaces = self.ctx.namespaces()?;
         let namespace = namespaces.of_path(&path);
         let mounted = self.with_router(|router| router.at(&namespace.id, namespace.relative(&path)).cloned())?;
         let shared = mounted.filter(|mounted| mounted.mount.scope == Scope::Shared);

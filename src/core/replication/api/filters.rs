@@ -85,8 +85,10 @@ impl Replication {
             let (mounts, namespaces) = filter.map(|filter| self.denied_by(filter)).transpose()?.unwrap_or_default();
             Ok(&mounts | &namespaces)
         };
-        let (before, after) = (denied(before)?, denied(after)?);
-        let (removed, added) = (Vec::from_iter(&after - &before), Vec::from_iter(&before - &after));
+        let before = denied(before)?;
+        let after = denied(after)?;
+        let removed = Vec::from_iter(&after - &before);
+        let added = Vec::from_iter(&before - &after);
         if !removed.is_empty() {
             reply = reply.warn(format!(
                 "The secondary {id:?} loses its copy of {}. It revokes its leases and tokens there, and keeps its local data.",

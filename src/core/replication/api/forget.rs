@@ -7,7 +7,7 @@ use crate::replication::{Replication, dry_run};
 use coffer_sdk::{Call, EngineError, Reply};
 use coffer_types::host_and_port;
 
-const UNTOLD: &str = "That cluster is no longer notified that it was replaced. If it returns, it may accept shared writes (split brain). Erase its \
+const NO_LONGER_NOTIFIED: &str = "That cluster is no longer notified that it was replaced. If it returns, it may accept shared writes (split brain). Erase its \
                       data first.";
 
 impl Replication {
@@ -21,7 +21,7 @@ impl Replication {
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             return Err(cannot(&format!("no replaced primary has the address {addr:?}. Known addresses: {known}")));
         }
-        let reply = Reply::empty().warn(UNTOLD);
+        let reply = Reply::empty().warn(NO_LONGER_NOTIFIED);
         if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(reply));
         }

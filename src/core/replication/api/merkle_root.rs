@@ -17,7 +17,8 @@ impl MerkleRootCache {
     /// Returns the root in hexadecimal.
     pub(super) fn get(&self, view: &Arc<dyn ReadView>, log: WalLog) -> String {
         run_blocking_in_place(|| {
-            let (mut cached, key) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Arc::downgrade(view));
+            let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let key = Arc::downgrade(view);
             cached.take_if(|(cached_view, _)| !cached_view.ptr_eq(&key));
             cached.get_or_insert_with(|| (key, compute(view.as_ref(), log))).1.clone()
         })

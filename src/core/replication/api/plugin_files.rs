@@ -43,7 +43,9 @@ impl Replication {
 
     /// Queries the nodes of this cluster, of the other members of its set, and of its DR secondaries.
     pub(crate) async fn check_plugin_files(&self, entries: &[PluginEntry]) -> Result<FileReports, EngineError> {
-        let (files, dr, mut sites) = (&files_of(entries), self.dr(), Vec::new());
+        let files = &files_of(entries);
+        let dr = self.dr();
+        let mut sites = Vec::new();
         for (controller, kind) in [(&self.controller, "site")].into_iter().chain(dr.map(|dr| (dr, "DR site"))) {
             for (id, member) in members(&mut self.site.begin()?, controller.log)? {
                 sites.push(async move {

@@ -60,8 +60,8 @@ impl Replication {
         if status.is_filtered || members.is_empty() {
             return OTHERS_NEED_TOKENS.to_owned();
         }
-        let (ids, filters) =
-            (Vec::from_iter(members.into_keys()).join(", "), if self.site.is_dr() { "" } else { ", with their paths filters" });
+        let ids = Vec::from_iter(members.into_keys()).join(", ");
+        let filters = if self.site.is_dr() { "" } else { ", with their paths filters" };
         format!("This cluster admits the members of the set: {ids}. Secondaries among them follow it by themselves{filters}.")
     }
 

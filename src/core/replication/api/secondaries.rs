@@ -1,4 +1,4 @@
-//! The secondaries that a primary admits: activation tokens, revocation, and the keys for a new secondary.
+//! Operators' calls about the secondaries of a primary: activation tokens and revocation.
 
 use serde_json::json;
 
@@ -69,7 +69,9 @@ impl Replication {
             .row(),
         );
         let promotions = Some(if self.site.is_dr() { RoleRecord::read(txn, self.log)?.promotions } else { promotions::all(txn)? });
-        let (set, cluster_addrs, is_dr) = (set.to_string(), self.site.cluster_addrs(), self.site.is_dr());
+        let set = set.to_string();
+        let cluster_addrs = self.site.cluster_addrs();
+        let is_dr = self.site.is_dr();
         let bundle = ActivationBundle { secondary_id: id, set, identity, cluster_addrs, promotions, is_dr };
         if let Some(public_key) = public_key {
             return Ok(Reply::json(json!({ "token": public_key::encrypt(&public_key, bundle, expires_ms)? })));

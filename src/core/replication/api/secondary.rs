@@ -1,6 +1,4 @@
 //! Operators' calls on a secondary, or on a cluster that becomes one: enable, update-primary, disable.
-//!
-//! Not here: the promotion (`failover::promote`).
 
 use super::primary::DISABLED;
 use crate::replication::activation::ActivationBundle;

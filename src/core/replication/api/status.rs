@@ -21,7 +21,8 @@ impl Replication {
     /// The response of `performance/status` or `dr/status`.
     pub fn status(&self) -> Map<String, Value> {
         let reader = self.ctx.store.reader();
-        let (role, positions) = (reader.role_in(self.log), reader.positions());
+        let role = reader.role_in(self.log);
+        let positions = reader.positions();
         let Some(set) = role.set() else { return object(json!({ "mode": "disabled" })) };
         let record = self.ctx.begin().ok().and_then(|mut txn| RoleRecord::read(&mut txn, self.log).ok()).unwrap_or_default();
         let checked = self.checked_at.load(Ordering::Relaxed);
@@ -74,14 +75,14 @@ impl Replication {
                     status.insert("paths_filters".to_owned(), json!(modes));
                 }
                 if let Some(promotion) = &record.promotion {
-                    status.insert("promotion".to_owned(), promotion_shown(promotion));
+                    status.insert("promotion".to_owned(), promotion_status(promotion));
                 }
-                if let Some((state, reason)) = self.controller.returning_shown() {
+                if let Some((state, reason)) = self.controller.outage_status() {
                     status.insert("state".to_owned(), json!(state));
                     status.insert("state_reason".to_owned(), json!(reason));
                 }
                 if !record.replaced.is_empty() {
-                    status.insert("replaced_primaries".to_owned(), self.controller.replaced_shown(&record));
+                    status.insert("replaced_primaries".to_owned(), self.controller.replaced_status(&record));
                 }
                 if *state != PrimaryState::Active {
                     let by = role.latest();
@@ -117,19 +118,25 @@ impl Replication {
                     status.insert("known_secondaries".to_owned(), json!(self.site.known_secondaries()));
                     let latest = record.latest_primary.as_ref().map(|latest| latest.generation);
                     // Ignore the successor of an earlier switch.
-                    if let Some(successor) = record.successor.as_ref().filter(|_| latest >= Some(role.generation().0)) {
+                    if let Some(successor) = record.successor.as_ref()
+                        && latest >= Some(role.generation().0)
+                    {
                         status.insert("successor_api_addr".to_owned(), json!(successor.api_addr));
                     }
                 }
             }
         }
-        if let Some(by) = reader.role_in(WalLog::Dr).fenced_by().filter(|_| !self.site.is_dr()) {
+        if let Some(by) = reader.role_in(WalLog::Dr).fenced_by()
+            && !self.site.is_dr()
+        {
             let reason = format!(
                 "A DR secondary has replaced this cluster in generation {by}. It serves no clients. See sys/replication/dr/status."
             );
             status.extend([("state".to_owned(), json!("idle")), ("state_reason".to_owned(), json!(reason))]);
         }
-        if let Some(reason) = self.gate.staleness().filter(|_| !self.site.is_dr()) {
+        if let Some(reason) = self.gate.staleness()
+            && !self.site.is_dr()
+        {
             status.extend([("stale".to_owned(), json!(true)), ("stale_reason".to_owned(), json!(reason))]);
         }
         status.extend(Some(("auto_failover".to_owned(), self.supervisor.failover_status())).filter(|(_, group)| !group.is_null()));
@@ -149,7 +156,7 @@ impl Replication {
     }
 
     /// The part of the status about links. It is requested often, so it must not count or hash anything.
-    pub fn links_shown(&self) -> Map<String, Value> {
+    pub fn link_status(&self) -> Map<String, Value> {
         let role = self.ctx.store.reader().role();
         let mut status = object(json!({ "mode": role.mode() }));
         if role.set().is_some() {
@@ -165,7 +172,8 @@ impl Replication {
     /// Complete paths of local mounts that conflict with a shared mount at, above or below them, or that a namespace hides. The longer path
     /// is served, and of equal ones the local mount.
     fn clashes(&self) -> Result<Vec<String>, EngineError> {
-        let (mut txn, namespaces) = (self.site.begin()?, self.ctx.namespaces()?);
+        let mut txn = self.site.begin()?;
+        let namespaces = self.ctx.namespaces()?;
         let mut clashes = Vec::new();
         for row in txn.stored_paths(&keys::all_mounts(Scope::Local), None, PAGE_NAMES_MAX)? {
             let Some((id, class, path)) = keys::split_mount(&row) else { continue };
@@ -186,7 +194,7 @@ impl Replication {
 
 /// The secondary's synchronization state at its promotion.
 #[expect(clippy::cast_precision_loss, reason = "a lag of more than 2^52 milliseconds may be rounded")]
-fn promotion_shown(promotion: &Promotion) -> Value {
+fn promotion_status(promotion: &Promotion) -> Value {
     json!({
         "generation": promotion.generation,
         "at": Timestamp(promotion.at_ms).rfc3339(),

@@ -10,7 +10,8 @@ use coffer_sdk::{Call, EngineError, Reply};
 impl Replication {
     /// Makes the member `to` the primary. Runs on any member.
     pub(crate) async fn switchover(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        let (to, is_dry_run) = (call.data().required_text("to")?, dry_run::is_requested(call)?);
+        let to = call.data().required_text("to")?;
+        let is_dry_run = dry_run::is_requested(call)?;
         let request = SwitchoverRequest { to: to.clone(), primary_cluster_addr: configured_addrs(call)?, is_dry_run };
         let report = if self.site.role().is_secondary() {
             self.switchover_at_primary(request).await?
@@ -24,7 +25,8 @@ impl Replication {
     }
 
     async fn switchover_at_primary(&self, request: SwitchoverRequest) -> Result<SwitchoverReport, EngineError> {
-        let primary = self.site.role_record()?.primary.filter(|_| self.site.has_active_primary()).ok_or_else(|| {
+        let primary = if self.site.has_active_primary() { self.site.role_record()?.primary } else { None };
+        let primary = primary.ok_or_else(|| {
             EngineError::Unavailable(
                 "This secondary has no link to a primary that accepts writes. Nothing was changed. If the primary is lost, promote a \
                  secondary instead."

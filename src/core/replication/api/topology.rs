@@ -28,7 +28,8 @@ impl Replication {
         if txn.reader().role_in(self.log).set().is_none() {
             return Ok(Value::Null);
         }
-        let (own_id, members) = (self.site.own_id(&mut txn)?, members(&mut txn, self.log)?);
+        let own_id = self.site.own_id(&mut txn)?;
+        let members = members(&mut txn, self.log)?;
         let responses = join_all(members.values().map(|member| self.peers.member_status(member))).await;
         let mut statuses: BTreeMap<&str, Result<MemberStatus, String>> = members.keys().map(String::as_str).zip(responses).collect();
         let known = self.site.known_secondaries();
@@ -70,7 +71,8 @@ impl Replication {
     }
 
     pub(in crate::replication) fn own_status(&self) -> Result<MemberStatus, EngineError> {
-        let (txn, sync) = (self.site.begin()?, self.streams.sync_status());
+        let txn = self.site.begin()?;
+        let sync = self.streams.sync_status();
         let role = txn.reader().role_in(self.log);
         let state = match role {
             ReplicationRole::Alone => MemberState::Unknown,
@@ -88,7 +90,7 @@ impl Replication {
             state,
             generation: role.generation().0,
             last_wal: txn.reader().positions().of(self.log).wal.0,
-            lag_ms: sync.behind_ms.filter(|_| role.is_secondary()),
+            lag_ms: if role.is_secondary() { sync.behind_ms } else { None },
             is_filtered: role.is_secondary() && sync.is_filtered,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             api_addr: self.site.api_addr.clone(),

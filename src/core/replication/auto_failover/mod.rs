@@ -1,13 +1,14 @@
-//! Automatic failover: this cluster's part in the failover group (`coffer_failover`).
+//! Automatic failover: this cluster's part in the failover group (`coffer_failover`). One group spans both types of replication.
 //!
-//! | Role | Task of the active node |
+//! | Step of a failover | Code |
 //! | --- | --- |
-//! | any | runs the cluster's voter (`service`), unless the site can't do its work (`withdrawal`) |
-//! | primary | registers, and lists the candidates (`primary`); keeps the voters current (`voters`); writes only under its `lease` |
-//! | candidate | runs for election, and is promoted (`candidate`) |
-//! | replaced primary | follows its successor (`rejoin`) |
+//! | each site runs its voter, unless it can't commit | `service`, `commit_probe` |
+//! | the primary keeps voters and candidates current | `voters`, `primary`, `tracker` |
+//! | a majority misses the primary, which has lost its lease by then | `coffer_failover`'s detector, `gate::lease` |
+//! | the best candidate is elected and promoted | `candidate`, `controller::promotion` |
+//! | the successor registers, and calls all members | `primary` |
+//! | the members and the former primary follow it | `controller::observe` |
 //!
-//! One group spans both types of replication. Its methods belong to the instance of performance replication, unless they name a type.
 //! The reasons are in docs/adr.
 
 mod candidate;

@@ -62,7 +62,8 @@ impl ActiveNodeService for AutoFailoverService {
 
 impl Supervisor {
     async fn supervise(self: &Arc<Self>) {
-        let (mut tracker, mut last_error) = (CandidateTracker::default(), None);
+        let mut tracker = CandidateTracker::default();
+        let mut last_error = None;
         loop {
             let error = self.supervise_once(&mut tracker).await.err().map(|error| error.to_string());
             if error.is_some() && error != last_error {
@@ -101,7 +102,8 @@ impl Supervisor {
         }
         self.gate.supervision.stop().await;
         let mut txn = self.performance.site.begin()?;
-        let (id, stored) = (own_identity(&mut txn)?.cluster_id, txn.get_json(&keys::failover_voter())?.unwrap_or_default());
+        let id = own_identity(&mut txn)?.cluster_id;
+        let stored = txn.get_json(&keys::failover_voter())?.unwrap_or_default();
         let group = Group::start(id, config.clone(), identity, stored, Arc::new(SiteHost(self.clone())), self.voter_client.clone());
         let group = group.await.map_err(EngineError::Unavailable)?;
         self.gate.supervision.group.store(Some(group.clone()));

@@ -19,7 +19,10 @@ impl Supervisor {
     /// The state of the failover group; `Null` if automatic failover is off, or this cluster doesn't vote.
     pub fn failover_status(&self) -> Value {
         let Some(group) = self.voting_group() else { return Value::Null };
-        let (state, voters, obstacle, policy) = (group.state(), group.voters(), self.obstacle(&group), self.gate.policy());
+        let state = group.state();
+        let voters = group.voters();
+        let obstacle = self.obstacle(&group);
+        let policy = self.gate.policy();
         let name = |id: &String| voters.get(id).map(|voter| &voter.name);
         let describe =
             |id: &String| json!({ "id": name(id), "reachable": group.reaches(id), "candidate": state.candidates.contains_key(id) });

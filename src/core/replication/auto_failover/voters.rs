@@ -42,7 +42,8 @@ impl Supervisor {
     /// Queries all members. One that doesn't respond keeps its voters. Filtered sites are often small, so they vote only if they are needed.
     pub async fn collect_voters(&self, settings: &FailoverSettings) -> Result<Voters, EngineError> {
         let mut txn = self.performance.site.begin()?;
-        let (own_id, complete) = (self.performance.site.own_id(&mut txn)?, complete_members(&mut txn, self.performance.log)?);
+        let own_id = self.performance.site.own_id(&mut txn)?;
+        let complete = complete_members(&mut txn, self.performance.log)?;
         let mut voters = Voters::from_iter(settings.witness.clone());
         self.own_clusters()?.into_iter().for_each(|cluster| add_voter(&mut voters, &own_id, cluster));
         let mut members = Vec::from_iter(members(&mut txn, self.performance.log)?);
@@ -104,7 +105,7 @@ impl Supervisor {
         let before = self.gate.policy().config.failover.clone();
         let voters = self.collect_voters(&before).await?;
         // A closed group is left by a call that turned automatic failover off, and was interrupted.
-        let config = before.group.clone().filter(|_| !group.state().is_closed).map(|config| GroupConfig { voters, ..config });
+        let config = if group.state().is_closed { None } else { before.group.clone().map(|config| GroupConfig { voters, ..config }) };
         let next = FailoverSettings { group: config, set: self.widest_set(), ..before.clone() };
         let stored = self.ctx.write(|txn| match ReplicationConfig::read(txn)?.filter(|stored| stored.failover == before) {
             Some(stored) => Ok(ReplicationConfig::store(txn, Some(&ReplicationConfig { failover: next.clone(), ..stored }))?),

@@ -68,7 +68,8 @@ impl Controller {
         let stored = self.site.change_record(|_, record| {
             record.promotions.push(entry.clone());
             if let Some(promotion) = &mut record.promotion {
-                (promotion.wal, promotion.revision) = (wal, Some(0));
+                promotion.wal = wal;
+                promotion.revision = Some(0);
             }
             Ok(())
         });

@@ -14,7 +14,8 @@ use coffer_types::Position;
 impl LatestPrimary {
     /// Reports whether another cluster has begun the same generation.
     fn conflicts_with(&self, notice: &PromotionNotice) -> bool {
-        let (ours, theirs) = (self.cluster_id.as_str(), notice.successor.cluster_id.as_str());
+        let ours = self.cluster_id.as_str();
+        let theirs = notice.successor.cluster_id.as_str();
         self.generation == notice.generation.0 && !ours.is_empty() && !theirs.is_empty() && ours != theirs
     }
 }
@@ -46,7 +47,7 @@ impl Controller {
         let role = self.site.role();
         if role.set() != Some(&notice.set) {
             let position = Position::default();
-            return Ok(PromotionAck { latest: notice.generation, is_yours: true, is_settled: true, position, last_common_wal: None });
+            return Ok(PromotionAck { latest: notice.generation, is_accepted: true, is_settled: true, position, last_common_wal: None });
         }
         let admitted = self.site.admits(secondary_id, certificate);
         let unavailable = |error: EngineError| FenceError::Unreachable(error.to_string());
@@ -58,8 +59,8 @@ impl Controller {
             admitted.map_err(|why| FenceError::Refused(why.to_owned()))?;
             self.observe(&observation).await.map_err(unavailable)?;
         }
-        let is_yours = is_latest(&self.site.role(), &self.site.role_record().map_err(unavailable)?, &notice);
-        if is_yours && let Some(wal) = notice.last_common_wal {
+        let is_accepted = is_latest(&self.site.role(), &self.site.role_record().map_err(unavailable)?, &notice);
+        if is_accepted && let Some(wal) = notice.last_common_wal {
             let stored = self.learn_last_common(LastCommonWal { generation: notice.generation.0, wal });
             stored.await.map_err(|error| FenceError::Unreachable(error.to_string()))?;
         }
@@ -68,7 +69,7 @@ impl Controller {
         let latest = reader.role_in(self.log).latest();
         let last_common = self.site.role_record().ok().and_then(|record| record.last_common);
         let last_common_wal = last_common.filter(|common| common.generation == latest.0).map(|common| common.wal);
-        Ok(PromotionAck { latest, is_yours, is_settled, position, last_common_wal })
+        Ok(PromotionAck { latest, is_accepted, is_settled, position, last_common_wal })
     }
 
     /// Stores the last record that this replaced primary has in common with its successor.

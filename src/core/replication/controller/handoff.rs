@@ -43,7 +43,10 @@ impl Controller {
     async fn advance_switchover(&self) -> Result<bool, EngineError> {
         let mut txn = self.site.begin()?;
         let role = txn.reader().role_in(self.log);
-        let Some(pending) = RoleRecord::read(&mut txn, self.log)?.switchover.filter(|_| role.is_primary()) else { return Ok(false) };
+        if !role.is_primary() {
+            return Ok(false);
+        }
+        let Some(pending) = RoleRecord::read(&mut txn, self.log)?.switchover else { return Ok(false) };
         if !role.is_demoting() {
             // Another promotion has fenced this primary.
             self.site

@@ -45,7 +45,8 @@ impl Controller {
     }
 
     pub(super) fn check_handoff(&self, txn: &mut Txn, sender: &str, handoff: &Handoff) -> Result<(), EngineError> {
-        let (primary, sender) = (RoleRecord::read(txn, self.log)?.primary, members(txn, self.log)?.remove(sender));
+        let primary = RoleRecord::read(txn, self.log)?.primary;
+        let sender = members(txn, self.log)?.remove(sender);
         if !primary.zip(sender).is_some_and(|(primary, sender)| primary.secondary_id == handoff.to && primary.is_at(self.log, &sender.site))
         {
             return Err(cannot("this cluster no longer follows the sender of the handoff"));

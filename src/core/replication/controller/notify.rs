@@ -39,7 +39,7 @@ const REJECTED_PAUSE: Duration = Duration::from_secs(60);
 /// Maximum number of attempts to begin a later generation than other clusters that are promoted at the same time.
 const RAISES_MAX: u32 = 3;
 /// On the active node: number of replaced primaries that have not acknowledged the promotion.
-const UNTOLD: &str = "coffer_replication_untold_primaries";
+const UNACKNOWLEDGED: &str = "coffer_replication_untold_primaries";
 
 /// The latest responses of replaced primaries since this node became active, by their certificate authority.
 pub type NotifiedPrimaries = Mutex<HashMap<String, NotifyResult>>;
@@ -83,7 +83,7 @@ impl Controller {
     async fn claim_generation(&self, primary: &KnownPrimary, notice: &mut PromotionNotice) -> Result<Position, FenceError> {
         for _ in 0..RAISES_MAX {
             let ack = self.peers.primary_client.fence(&primary.cluster_addrs, &primary.identity, notice).await?;
-            if ack.is_yours {
+            if ack.is_accepted {
                 return Ok(ack.position);
             }
             notice.generation = Generation(ack.latest.max(notice.generation).0.saturating_add(1));
@@ -104,21 +104,21 @@ impl Controller {
     /// Clears the responses when this node is no longer active.
     pub fn reset_notifications(&self) {
         self.notify_results().clear();
-        metrics::gauge!(UNTOLD).set(f64::NAN);
+        metrics::gauge!(UNACKNOWLEDGED).set(f64::NAN);
     }
 
     /// Addresses of replaced primaries that have not acknowledged the promotion since this node became active.
-    pub(super) fn unheard_replaced(&self) -> Vec<String> {
+    pub(super) fn unacknowledged_primaries(&self) -> Vec<String> {
         let record = self.site.role_record().unwrap_or_default();
         let notified = self.notify_results();
-        let unheard = record.replaced.iter().filter(|former| notified.get(&former.identity.ca_pem) != Some(&NotifyResult::Acknowledged));
-        unheard.filter_map(|former| former.cluster_addrs.first().cloned()).collect()
+        let pending = record.replaced.iter().filter(|former| notified.get(&former.identity.ca_pem) != Some(&NotifyResult::Acknowledged));
+        pending.filter_map(|former| former.cluster_addrs.first().cloned()).collect()
     }
 
     /// The replaced primaries, for the status.
-    pub fn replaced_shown(&self, record: &RoleRecord) -> Value {
+    pub fn replaced_status(&self, record: &RoleRecord) -> Value {
         let notified = self.notify_results();
-        let shown = |former: &KnownPrimary| {
+        let describe = |former: &KnownPrimary| {
             let result = notified.get(&former.identity.ca_pem);
             let why = match result {
                 Some(NotifyResult::Failed(why)) => Some(why.as_str()),
@@ -126,7 +126,7 @@ impl Controller {
             };
             json!({ "cluster_addrs": former.cluster_addrs, "knows": result == Some(&NotifyResult::Acknowledged), "last_error": why })
         };
-        record.replaced.iter().map(shown).collect()
+        record.replaced.iter().map(describe).collect()
     }
 
     /// Notifies all replaced primaries repeatedly, each until it follows another primary. Runs on the active node until it is dropped.
@@ -137,7 +137,7 @@ impl Controller {
             }
             let record = self.site.role_record().unwrap_or_default();
             let pauses = join_all(record.replaced.iter().map(|former| self.notify_one(&record, former))).await;
-            metrics::gauge!(UNTOLD).set(f64::from(u32::try_from(self.unheard_replaced().len()).unwrap_or(u32::MAX)));
+            metrics::gauge!(UNACKNOWLEDGED).set(f64::from(u32::try_from(self.unacknowledged_primaries().len()).unwrap_or(u32::MAX)));
             let next = pauses.into_iter().flatten().min();
             tokio::select! {
                 () = self.site.record_changed.notified() => {}
@@ -182,7 +182,7 @@ impl Controller {
         let later = |error: EngineError| (UNREACHED_PAUSE, error.to_string());
         match self.peers.primary_client.fence(&former.cluster_addrs, &former.identity, &notice).await {
             Ok(ack) => {
-                if !ack.is_yours && ack.latest >= generation {
+                if !ack.is_accepted && ack.latest >= generation {
                     self.observe(&Observation::new(ack.latest, Evidence::RejectedNotice)).await.map_err(later)?;
                 }
                 if let Some(wal) = ack.last_common_wal {
@@ -192,7 +192,7 @@ impl Controller {
                     self.forget_replaced(former).await.map_err(later)?;
                     return Ok(None);
                 }
-                if ack.is_yours {
+                if ack.is_accepted {
                     return Ok(Some(NotifyResult::Acknowledged));
                 }
                 Err((UNREACHED_PAUSE, format!("its latest generation is {}", ack.latest)))

@@ -174,7 +174,8 @@ impl Controller {
                 return Err(EngineError::Unavailable("the generation has changed since the tie".to_owned()));
             }
             change.record.promotion.iter_mut().for_each(|promotion| promotion.generation = generation);
-            let (cluster_id, wal) = (self.site.own_site(change.txn)?.cluster_id, change.txn.reader().positions().of(self.log).wal.0);
+            let cluster_id = self.site.own_site(change.txn)?.cluster_id;
+            let wal = change.txn.reader().positions().of(self.log).wal.0;
             let promotion = PromotionRecord { generation, cluster_id, wal };
             if self.site.is_dr() {
                 change.record.promotions.push(promotion);

@@ -25,8 +25,8 @@ use coffer_types::limits::SECONDARIES_MAX;
 /// A cluster that had an active node within this time had no outage: no operator promotes another cluster that fast.
 const OUTAGE_MIN: Duration = Duration::from_secs(30);
 /// Interval of checks while shared writes wait, and afterwards.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-const LOOK_LATER: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `replication`: behavior of a primary after an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,17 +55,17 @@ pub struct OutageReturnService {
     controller: Arc<Controller>,
     lifecycle: Arc<Lifecycle>,
     options: OutageReturnConfig,
-    asking: Mutex<Option<JoinHandle<()>>>,
+    task: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl OutageReturnService {
     /// Creates the service. It does nothing until it is started.
     pub(crate) fn new(controller: Arc<Controller>, lifecycle: Arc<Lifecycle>, options: OutageReturnConfig) -> Self {
-        Self { controller, lifecycle, options, asking: Mutex::default() }
+        Self { controller, lifecycle, options, task: Mutex::default() }
     }
 
-    fn asking(&self) -> MutexGuard<'_, Option<JoinHandle<()>>> {
-        self.asking.lock().expect("no holder of this lock panics")
+    fn task(&self) -> MutexGuard<'_, Option<JoinHandle<()>>> {
+        self.task.lock().expect("no holder of this lock panics")
     }
 }
 
@@ -78,16 +78,16 @@ impl ActiveNodeService for OutageReturnService {
     async fn start(&self) -> Result<(), StartError> {
         let was_away = self.lifecycle.active_seen_ago().is_none_or(|ago| ago >= OUTAGE_MIN);
         if was_away && !self.options.wait.is_zero() {
-            *self.asking() = self.controller.check_for_promotions(self.options);
+            *self.task() = self.controller.check_for_promotions(self.options);
         }
         Ok(())
     }
 
     async fn stop(&self) {
-        let asking = self.asking().take();
-        if let Some(asking) = asking {
-            asking.abort();
-            let _ = asking.await;
+        let task = self.task().take();
+        if let Some(task) = task {
+            task.abort();
+            let _ = task.await;
         }
         self.controller.ctx.pause_writes(self.controller.log, false);
         *self.controller.returning() = None;
@@ -97,14 +97,14 @@ impl ActiveNodeService for OutageReturnService {
 impl Controller {
     /// Blocks shared writes and starts the check, if there are clusters that could have replaced this one.
     pub(super) fn check_for_promotions(self: &Arc<Self>, options: OutageReturnConfig) -> Option<JoinHandle<()>> {
-        let names = self.unheard();
+        let names = self.pending_clusters();
         if names.is_empty() {
             return None;
         }
         tracing::warn!(?names, "returned from an outage, shared writes wait until these clusters report whether one was promoted");
         self.ctx.pause_writes_for(self.log, options.wait);
         *self.returning() = Some(PendingClusters { names, is_waiting: true });
-        Some(tokio::spawn(self.clone().ask(options)))
+        Some(tokio::spawn(self.clone().await_responses(options)))
     }
 
     fn returning(&self) -> MutexGuard<'_, Option<PendingClusters>> {
@@ -112,7 +112,7 @@ impl Controller {
     }
 
     /// Clusters that could know of a promotion and have not responded since this node became active.
-    fn unheard(&self) -> Vec<String> {
+    fn pending_clusters(&self) -> Vec<String> {
         if !matches!(self.site.role(), ReplicationRole::Primary { state: PrimaryState::Active, .. }) {
             return Vec::new();
         }
@@ -129,7 +129,7 @@ impl Controller {
         names.retain(|id| {
             !linked.contains(id) && matches!(SecondaryRecord::read(&mut txn, self.log, id), Ok(Some(record)) if record.was_activated())
         });
-        names.extend(self.unheard_replaced());
+        names.extend(self.unacknowledged_primaries());
         names
     }
 
@@ -139,13 +139,17 @@ impl Controller {
     }
 
     /// Unblocks shared writes once all clusters have responded, or the time limit has passed.
-    async fn ask(self: Arc<Self>, options: OutageReturnConfig) {
-        let (began, all) = (Instant::now(), self.unheard().len());
+    async fn await_responses(self: Arc<Self>, options: OutageReturnConfig) {
+        let began = Instant::now();
+        let expected = self.pending_clusters().len();
         let mut is_waiting = true;
         loop {
-            let names = self.unheard();
+            let names = self.pending_clusters();
             let is_over = began.elapsed() >= options.wait;
-            if is_waiting && (names.is_empty() || is_over && (options.writes_unheard || names.len() < all)) {
+            let may_time_out = options.writes_unheard || names.len() < expected;
+            let has_timed_out = is_over && may_time_out;
+            let may_resume = names.is_empty() || has_timed_out;
+            if is_waiting && may_resume {
                 is_waiting = false;
                 if names.is_empty() {
                     tracing::info!("all known clusters have responded after the outage");
@@ -159,12 +163,12 @@ impl Controller {
             if is_done {
                 return;
             }
-            sleep(if is_over { LOOK_LATER } else { LOOK_EVERY }).await;
+            sleep(if is_over { IDLE_POLL_INTERVAL } else { POLL_INTERVAL }).await;
         }
     }
 
     /// State and reason for the status.
-    pub fn returning_shown(&self) -> Option<(&'static str, String)> {
+    pub fn outage_status(&self) -> Option<(&'static str, String)> {
         let PendingClusters { names, is_waiting } = self.returning().clone()?;
         let names = names.join(", ");
         Some(if is_waiting {

@@ -13,7 +13,8 @@ impl Controller {
     /// secondaries would mistake writes that the restore discarded for writes that this primary never had.
     pub(super) async fn retain_promotions(&self) -> Result<(), WriteError> {
         let is_retained = |txn: &mut Txn| -> Result<bool, BarrierError> {
-            let (shared, own) = (promotions::all(txn)?, RoleRecord::read(txn, self.log)?.promotions);
+            let shared = promotions::all(txn)?;
+            let own = RoleRecord::read(txn, self.log)?.promotions;
             Ok(shared.len() == own.len() && shared.iter().all(|one| own.iter().any(|other| one == other)))
         };
         if self.site.is_dr() {
@@ -27,7 +28,8 @@ impl Controller {
             if !is_primary(txn) {
                 return Ok(());
             }
-            let (shared, history) = (promotions::all(txn)?, all_of_history(txn)?);
+            let shared = promotions::all(txn)?;
+            let history = all_of_history(txn)?;
             for promotion in history.iter().filter(|one| !shared.iter().any(|other| one.is(other))) {
                 promotion.store(txn);
             }

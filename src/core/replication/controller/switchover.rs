@@ -46,14 +46,16 @@ impl Controller {
             let text = "The primary accepts no writes now: see its status. Nothing was changed.";
             return Err(EngineError::Unavailable(text.to_owned()));
         }
-        let (from, generation) = (self.site.own_id(&mut txn)?, self.site.role().generation().0);
+        let from = self.site.own_id(&mut txn)?;
+        let generation = self.site.role().generation().0;
         let mut report = SwitchoverReport { from, api_addr: self.site.api_addr.clone(), generation, pause_ms: None, warnings: Vec::new() };
         if request.to == report.from {
             report.warnings.push(format!("{:?} is the primary already.", request.to));
             return Ok(report);
         }
         let site = self.check_target(&mut txn, &request.to).await.map_err(|error| unchanged(error, &report.from))?;
-        (report.generation, report.warnings) = (generation + 1, self.switchover_warnings(&mut txn, &report.from, &site)?);
+        report.generation = generation + 1;
+        report.warnings = self.switchover_warnings(&mut txn, &report.from, &site)?;
         report.api_addr.clone_from(&site.api_addr);
         if request.is_dry_run {
             return Ok(report);
@@ -143,10 +145,12 @@ impl Controller {
     }
 
     async fn wait_for_outcome(&self, pending: &PendingSwitchover, from: &str) -> Result<(), EngineError> {
-        let (deadline, to) = (Instant::now() + OUTCOME_TIMEOUT, &pending.to);
+        let deadline = Instant::now() + OUTCOME_TIMEOUT;
+        let to = &pending.to;
         let (outcome, result) = loop {
             let mut txn = self.site.begin()?;
-            let (role, record) = (txn.reader().role_in(self.log), RoleRecord::read(&mut txn, self.log)?);
+            let role = txn.reader().role_in(self.log);
+            let record = RoleRecord::read(&mut txn, self.log)?;
             let is_confirmed = record.latest_primary.is_some();
             let follows_target = is_confirmed && record.primary.is_some_and(|primary| primary.is_at(self.log, &pending.site));
             match record.switchover {

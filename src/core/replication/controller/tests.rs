@@ -44,11 +44,11 @@ impl PrimaryClient for FlakyPrimaryClient {
     async fn probe(&self, addr: &str) -> Result<(), PortCheckError> {
         self.direct.probe(addr).await
     }
-    async fn fence(&self, addrs: &[String], identity: &PeerCredentials, said: &PromotionNotice) -> Result<PromotionAck, FenceError> {
+    async fn fence(&self, addrs: &[String], identity: &PeerCredentials, notice: &PromotionNotice) -> Result<PromotionAck, FenceError> {
         if self.is_down.load(Ordering::Relaxed) {
             return Err(FenceError::Unreachable("no route".to_owned()));
         }
-        self.direct.fence(addrs, identity, said).await
+        self.direct.fence(addrs, identity, notice).await
     }
     async fn history(&self, _: &[String], _: &PeerCredentials, _: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
         Err(if self.is_down.load(Ordering::Relaxed) { FenceError::Unreachable("no route".to_owned()) } else { FenceError::Older })

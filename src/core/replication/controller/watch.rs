@@ -43,7 +43,8 @@ impl Controller {
     /// A working stream proves that both ends agree on the primary, so a healthy set makes no queries.
     fn members_to_query(&self) -> Result<BTreeMap<String, Member>, EngineError> {
         let role = self.site.role();
-        if role.set().is_none() || !self.site.is_in_service() || role.is_secondary() && self.site.has_active_primary() {
+        let is_following = role.is_secondary() && self.site.has_active_primary();
+        if role.set().is_none() || !self.site.is_in_service() || is_following {
             return Ok(BTreeMap::new());
         }
         let mut members = members(&mut self.site.begin()?, self.log)?;

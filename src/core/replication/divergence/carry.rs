@@ -20,7 +20,8 @@ impl Divergence {
     /// If there are too many rows, or one cannot be read.
     pub fn reencrypt(&self, old: &Keyring, new: &Keyring) -> Result<Vec<Op>, EngineError> {
         let reader = self.ctx.store.reader();
-        let (mut ops, mut bytes) = (Vec::new(), 0);
+        let mut ops = Vec::new();
+        let mut bytes = 0;
         for name in reader.list(&keys::diverged(), None, usize::MAX).map_err(BarrierError::from)? {
             let key = RowKey::node(name);
             let Some(stored) = reader.get(&key).map_err(BarrierError::from)? else { continue };

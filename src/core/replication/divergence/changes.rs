@@ -68,7 +68,8 @@ fn has_position(store: &dyn StateStore, log: WalLog, point: &PromotionRecord, hi
 
 /// All rows in the records after `after`. `None` if these have expired, or are larger than [`RECORD_BYTES_MAX`].
 fn written_since(store: &dyn StateStore, log: WalLog, mut after: WalIndex) -> Result<Option<HashSet<RowKey>>, BarrierError> {
-    let (mut rows, mut bytes) = (HashSet::new(), 0);
+    let mut rows = HashSet::new();
+    let mut bytes = 0;
     loop {
         let Some(records) = store.records(log, after, FRAME_BYTES_MAX)? else { return Ok(None) };
         if records.is_empty() {

@@ -76,16 +76,19 @@ impl Divergence {
     /// Hands writes over to the primary, and deletes here what it accepts.
     pub(super) async fn hand_over(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         let mut which = which(call)?;
-        let (force, is_dry_run) = (call.data().flag("force")?.unwrap_or(false), dry_run::is_requested(call)?);
+        let force = call.data().flag("force")?.unwrap_or(false);
+        let is_dry_run = dry_run::is_requested(call)?;
         let began = Instant::now();
-        let (mut taken, mut refused) = (0, Map::new());
+        let mut taken = 0;
+        let mut refused = Map::new();
         let mut is_whole = true;
         for prefix in PHASES {
             let mut after = prefix.strip_suffix('/').map(str::to_owned);
             loop {
                 let items = self.next(&which, &mut after)?;
                 let Some(last) = items.last() else { break };
-                let is_last = matches!(which, PathSelection::One(_)) || last.path.as_str() > prefix && !last.path.starts_with(prefix);
+                let is_past_prefix = last.path.as_str() > prefix && !last.path.starts_with(prefix);
+                let is_last = matches!(which, PathSelection::One(_)) || is_past_prefix;
                 if began.elapsed() > TIME_MAX {
                     is_whole = false;
                     break;
@@ -125,11 +128,15 @@ impl Divergence {
 
     /// Deletes diverged writes permanently.
     pub(super) async fn discard(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        let (which, is_dry_run) = (which(call)?, dry_run::is_requested(call)?);
-        let (mut discarded, mut after) = (0, None);
+        let which = which(call)?;
+        let is_dry_run = dry_run::is_requested(call)?;
+        let mut discarded = 0;
+        let mut after = None;
         loop {
             let items = self.next(&which, &mut after)?;
-            self.drop_items(items.iter().filter(|_| !is_dry_run)).await?;
+            if !is_dry_run {
+                self.drop_items(items.iter()).await?;
+            }
             discarded += items.len();
             if items.is_empty() || matches!(which, PathSelection::One(_)) {
                 break;
@@ -147,7 +154,8 @@ impl Divergence {
     }
 
     fn next(&self, which: &PathSelection, after: &mut Option<String>) -> Result<Vec<DivergedPath>, EngineError> {
-        let (reader, held) = (self.ctx.store.reader(), self.held()?);
+        let reader = self.ctx.store.reader();
+        let held = self.held()?;
         match which {
             PathSelection::Done => Ok(Vec::new()),
             PathSelection::One(path) => {

@@ -104,7 +104,8 @@ fn open(reader: &dyn ReadView, keyring: &Keyring, kept_at: RowKey) -> Result<Div
     let stored = reader.get(&kept_at)?.ok_or_else(damaged)?;
     let record = decode_record(&stored.value).map_err(|_| damaged())?;
     let op = record.ops.first().ok_or_else(damaged)?;
-    let (key, value) = (op.key().clone(), op.value().map(|value| decrypt_value(keyring, op.key(), value)).transpose()?);
+    let key = op.key().clone();
+    let value = op.value().map(|value| decrypt_value(keyring, op.key(), value)).transpose()?;
     Ok(DivergedRow { kept_at, key, at: record.at, value })
 }
 

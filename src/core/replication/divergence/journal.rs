@@ -57,7 +57,8 @@ impl Divergence {
     fn chain(&self) -> Result<(Position, Vec<JournalEntry>), EngineError> {
         let mut txn = self.begin()?;
         let end = txn.reader().positions().performance;
-        let (mut position, mut entries) = (Some(end), Vec::new());
+        let mut position = Some(end);
+        let mut entries = Vec::new();
         while let Some(Position { wal, history }) = position {
             let entry: Option<JournalEntry> = txn.get_json(&keys::journal_slot(wal.0 % SLOTS))?;
             let entry = entry.filter(|entry| entry.history == hex::encode(history.0) && entry.after_wal < wal.0);

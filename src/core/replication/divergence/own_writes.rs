@@ -24,7 +24,8 @@ fn has_writes(record: &bytes::Bytes) -> bool {
 /// Counts the entries with writes after the DR record `wal`. Expired records count as writes.
 pub fn writes_after(store: &dyn StateStore, wal: WalIndex) -> Result<OwnWrites, StorageError> {
     let end = store.positions().dr.wal;
-    let (mut after, mut total) = (wal, 0);
+    let mut after = wal;
+    let mut total = 0;
     while after < end {
         let records = store.records(WalLog::Dr, after, FRAME_BYTES_MAX)?.unwrap_or_default();
         if records.is_empty() {
@@ -69,8 +70,10 @@ pub fn text(writes: u64, saves: bool) -> String {
 impl Reconciler {
     /// The history that this DR secondary abandons for a primary that has it up to `common`. `None` if it has no later writes.
     pub(super) fn abandoned_in_dr_log(&self, common: LastCommonRecord) -> Result<Option<AbandonedHistory>, EngineError> {
-        let (store, after) = (self.ctx.store.as_ref(), WalIndex(common.at.wal));
-        let (end, writes) = (store.positions().dr, writes_after(store, after).map_err(BarrierError::from)?);
+        let store = self.ctx.store.as_ref();
+        let after = WalIndex(common.at.wal);
+        let end = store.positions().dr;
+        let writes = writes_after(store, after).map_err(BarrierError::from)?;
         let is_secondary = self.site.copied_performance_role()?.is_secondary();
         let shared_upto = if is_secondary { last_as_primary(store, after).map_err(BarrierError::from)? } else { end.wal };
         Ok((writes.total > 0).then(|| AbandonedHistory::of_dr(common, end, writes, shared_upto)))

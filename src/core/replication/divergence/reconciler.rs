@@ -35,7 +35,8 @@ impl Reconciler {
                 WalLog::Dr => own_writes::writes_after(self.ctx.store.as_ref(), WalIndex(wal)).map_err(BarrierError::from),
             };
             let mut txn = self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
-            let (role, record) = (txn.reader().role_in(self.log), RoleRecord::read(&mut txn, self.log)?);
+            let role = txn.reader().role_in(self.log);
+            let record = RoleRecord::read(&mut txn, self.log)?;
             let common = record.last_common.filter(|common| common.generation == role.latest().0 && record.primary.is_none());
             Ok(common.map(|common| count(&mut txn, common.wal)).transpose()?)
         };
@@ -82,7 +83,7 @@ impl Reconciler {
         let theirs = theirs.ok_or_else(|| EngineError::Unavailable("the primary cannot read its promotions".to_owned()))?;
         // Without a record that both retain, a search finds nothing, and is not worth a connection.
         let can_search = self.ctx.store.positions().of(self.log).wal >= history_start;
-        let primary = self.site.role_record()?.primary.filter(|_| can_search);
+        let primary = if can_search { self.site.role_record()?.primary } else { None };
         let abandoned = self.abandoned_for(primary.as_ref(), &theirs).await?;
         if self.site.is_dr() {
             return self.save_own_writes(abandoned, theirs).await;

@@ -18,7 +18,9 @@ impl Divergence {
         if writes.is_empty() {
             return Ok(());
         }
-        let (keyring, now, positions) = (self.held()?, self.ctx.now(), txn.reader().positions());
+        let keyring = self.held()?;
+        let now = self.ctx.now();
+        let positions = txn.reader().positions();
         let history = format!("hand-over-{}-{}", now.0, hex::encode(coffer_crypto::entropy::random::<4>(self.ctx.entropy.as_ref())));
         txn.put_json(keys::abandoned_history(&history), &LeftRow { writes: writes.len() as u64, at_ms: now.0, ..summary });
         for (path, key, value) in writes {

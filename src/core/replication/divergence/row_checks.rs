@@ -50,7 +50,8 @@ impl HandedRow<'_> {
         namespaces: &Namespaces,
         is_contested: bool,
     ) -> Result<Option<&'static str>, BarrierError> {
-        let (path, mount) = (&self.key.path, keys::split_mount(&self.key.path));
+        let path = &self.key.path;
+        let mount = keys::split_mount(&self.key.path);
         let namespace = mount.clone().map(|(namespace, ..)| namespace).or(keys::split_namespace(path).map(|(namespace, _)| namespace));
         if namespace.is_some_and(|namespace| !namespace.is_root() && namespaces.by_id(&namespace).is_none()) {
             return Ok(Some(NO_NAMESPACE));

@@ -80,7 +80,8 @@ impl Divergence {
     async fn copy_records(&self, left: &AbandonedHistory, history: &str, mounts: &Router) -> Result<usize, EngineError> {
         let log = left.log();
         let oldest = self.ctx.store.history_range(log).map_err(BarrierError::from)?.first.wal;
-        let (mut after, mut rows) = (oldest.max(WalIndex(left.common.at.wal)), 0);
+        let mut after = oldest.max(WalIndex(left.common.at.wal));
+        let mut rows = 0;
         while after < left.end.wal {
             let store = Arc::clone(&self.ctx.store);
             let read = run_blocking(move || store.records(log, after, FRAME_BYTES_MAX)).await;
@@ -127,7 +128,9 @@ impl Divergence {
 
     async fn store_records(&self, records: Vec<WalRecord>, history: &str, mounts: &Router) -> Result<usize, EngineError> {
         let keyring = self.held()?;
-        let (mut batch, mut bytes, mut rows) = (Vec::new(), 0, 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        let mut rows = 0;
         for WalRecord { wal, at, ops } in records {
             for (path, op) in name_writes(ops, mounts, &keyring) {
                 let (key, value) = diverged_row(&path, history, wal, at, op);
@@ -136,7 +139,8 @@ impl Divergence {
                     self.write(std::mem::take(&mut batch)).await?;
                     bytes = 0;
                 }
-                (bytes, rows) = (bytes + size, rows + 1);
+                bytes += size;
+                rows += 1;
                 batch.push(Op::Put { key, value });
             }
         }

@@ -142,7 +142,8 @@ impl Divergence {
         }
         let mounts = self.mounts.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
         let changes = ChangeTracker::new(txn, self.ctx.store.as_ref(), request)?;
-        let (mut result, mut replaced) = (HandOverResult::default(), Writes::new());
+        let mut result = HandOverResult::default();
+        let mut replaced = Writes::new();
         for item in &request.items {
             match self.take_item(txn, &mounts, item, &changes, request)? {
                 Ok(values) => {
@@ -160,7 +161,9 @@ impl Divergence {
         if let Some(request) = request.of_trial() {
             return self.take_over_from_dr(&mut self.begin()?, &request);
         }
-        let (mut request, mut deferred, mut paths) = (request.clone(), Writes::new(), Vec::new());
+        let mut request = request.clone();
+        let mut deferred = Writes::new();
+        let mut paths = Vec::new();
         let mut refused = Vec::new();
         if !txn.reader().capabilities().shared_writes {
             for item in request.items.extract_if(.., |item| !item.rows.is_empty()) {
@@ -189,13 +192,17 @@ impl Divergence {
         changes: &ChangeTracker,
         request: &HandOverRequest,
     ) -> Result<Result<Writes, &'static str>, EngineError> {
-        let (namespaces, mut rows, mut has_changes) = (self.ctx.namespaces()?, item.decode()?, false);
+        let namespaces = self.ctx.namespaces()?;
+        let mut rows = item.decode()?;
+        let mut has_changes = false;
         if let [(key, theirs)] = rows.as_slice()
             && self.take_credential(txn, key, bytes_of(theirs.as_ref()))?
         {
             return Ok(Ok(Writes::new()));
         }
-        let (mut conflicts, mut merged, mut unmerged) = (Writes::new(), Vec::new(), None);
+        let mut conflicts = Writes::new();
+        let mut merged = Vec::new();
+        let mut unmerged = None;
         for (at, (key, theirs)) in rows.iter().enumerate() {
             let ours = txn.get(key)?;
             let row = HandedRow { key, ours: bytes_of(ours.as_ref()), theirs: bytes_of(theirs.as_ref()) };

@@ -160,10 +160,14 @@ impl Filters {
     /// # Errors
     /// If this node is sealed, or the row cannot be read.
     pub fn filter_of(&self, id: &str) -> Result<Option<SecondaryFilter>, String> {
+        if self.site.is_dr() {
+            return Ok(None);
+        }
         let mut txn = self.ctx.begin().map_err(|sealed| sealed.to_string())?;
         let filter = txn.get_json(&keys::paths_filter(id)).map_err(|error| error.to_string())?.and_then(StoredFilter::in_force);
-        let (context, mounts) = (self.ctx.clone(), self.mounts.clone());
-        Ok(filter.filter(|_| !self.site.is_dr()).map(|StoredFilter { rules, version, .. }| SecondaryFilter {
+        let context = self.ctx.clone();
+        let mounts = self.mounts.clone();
+        Ok(filter.map(|StoredFilter { rules, version, .. }| SecondaryFilter {
             filter: rules,
             version,
             context,

@@ -56,7 +56,7 @@ impl InSyncTracker {
         }
         let published = self.ctx.write(|txn| {
             if txn.reader().capabilities().shared_writes {
-                let config = ReplicationConfig::read(txn)?.filter(|_| is_replicated(&**txn.reader()));
+                let config = if is_replicated(&**txn.reader()) { ReplicationConfig::read(txn)? } else { None };
                 ReplicationConfig::store(txn, config.as_ref())?;
             }
             Ok(())
@@ -66,23 +66,19 @@ impl InSyncTracker {
 
     /// Waits until the present end of the log is confirmed, which also detects an outage without requests. Then stores what follows.
     async fn advance_watermark(&self) -> Result<(), EngineError> {
-        let (mut txn, level) = (self.site.begin()?, self.gate.policy().config.durability);
-        let (role, end) = (txn.reader().role_in(self.log), LogMark::end_of(&**txn.reader(), self.log));
-        let Some((set, end)) = role.set().zip(end).filter(|_| self.site.is_writable_primary(&txn)) else { return Ok(()) };
-        let is_confirmed = level > Durability::Async && self.gate.wait_for(self.log, level, end).await;
-
-        let key = keys::in_sync_list(self.log, set);
-        let stored: Option<InSyncList> = txn.get_json(&key)?;
-        let next =
-            self.gate.policy().config.has_in_sync_list().then(|| self.next_list(&mut txn, stored.as_ref(), is_confirmed)).transpose()?;
-        match next {
-            _ if next == stored || self.ctx.are_writes_paused(key.scope) => {}
-            Some(next) => txn.put_json(key, &next),
-            None => txn.delete(key),
+        let mut txn = self.site.begin()?;
+        if !self.site.is_writable_primary(&txn) {
+            return Ok(());
         }
+        let Some(end) = LogMark::end_of(&**txn.reader(), self.log) else { return Ok(()) };
+        let level = self.gate.policy().config.durability;
+        let is_confirmed = level > Durability::Async && self.gate.wait_for(self.log, level, end).await;
+        self.update_list(&mut txn, is_confirmed)?;
+
         // The watermark is itself a record of the DR log.
-        let (before, watermark) = (self.gate.policy().log(self.log).watermark.wal + u64::from(self.site.is_dr()), self.watermark(self.log));
-        if level > Durability::Async && watermark.wal > before {
+        let stored = self.gate.policy().log(self.log).watermark.wal + u64::from(self.site.is_dr());
+        let watermark = self.watermark(self.log);
+        if level > Durability::Async && watermark.wal > stored {
             txn.put_json(keys::high_watermark(self.log), &watermark);
         }
         // A role change since the view is a conflict.
@@ -91,9 +87,27 @@ impl InSyncTracker {
         Ok(())
     }
 
+    fn update_list(&self, txn: &mut Txn, is_confirmed: bool) -> Result<(), EngineError> {
+        let Some(key) = txn.reader().role_in(self.log).set().map(|set| keys::in_sync_list(self.log, set)) else { return Ok(()) };
+        if self.ctx.permits(Action::WriteAtOnce, key.scope).is_err() {
+            return Ok(());
+        }
+        let stored: Option<InSyncList> = txn.get_json(&key)?;
+        if self.gate.policy().config.has_in_sync_list() {
+            let next = self.next_list(txn, stored.as_ref(), is_confirmed)?;
+            if stored.as_ref() != Some(&next) {
+                txn.put_json(key, &next);
+            }
+        } else if stored.is_some() {
+            txn.delete(key);
+        }
+        Ok(())
+    }
+
     async fn clear_absences(&self) -> Result<(), EngineError> {
         for id in self.streaming(&self.gate.policy().log(self.log).absent_members) {
-            let (mut txn, key) = (self.site.begin()?, keys::secondary(self.log, &id));
+            let mut txn = self.site.begin()?;
+            let key = keys::secondary(self.log, &id);
             if let Some(record) = txn.get_json::<SecondaryRecord>(&key)?
                 && self.site.is_writable_primary(&txn)
                 && self.ctx.permits(Action::WriteAtOnce, key.scope).is_ok()
@@ -130,7 +144,8 @@ impl InSyncTracker {
     }
 
     fn watermark(&self, log: WalLog) -> HighWatermark {
-        let (policy, confirmed) = (self.gate.policy(), self.gate.progress(log).confirmed);
+        let policy = self.gate.policy();
+        let confirmed = self.gate.progress(log).confirmed;
         let wal = if policy.log(log).is_unprotected() { self.ctx.store.positions().of(log).wal } else { confirmed.wal };
         HighWatermark { generation: confirmed.generation.0, wal: wal.0, ..policy.log(log).watermark.clone() }
     }
@@ -155,8 +170,8 @@ impl InSyncTracker {
     /// Reports whether a secondary confirms writes; `None` if none has to.
     pub fn is_in_sync(&self) -> Option<bool> {
         let policy = self.gate.policy();
-        let is_alone = !policy.can_confirm(Scope::Shared) && self.ctx.store.capabilities().shared_writes;
-        let is_needed = self.site.role().is_active_primary() && (is_alone || !policy.log(self.log).in_sync_members.is_empty());
+        let has_no_secondary = !policy.can_confirm(Scope::Shared) && self.ctx.store.capabilities().shared_writes;
+        let is_needed = self.site.role().is_active_primary() && (has_no_secondary || !policy.log(self.log).in_sync_members.is_empty());
         (is_needed && policy.config.is_more_durable_than(&ReplicationConfig::default())).then(|| self.gate.progress(self.log).is_in_sync())
     }
 
@@ -168,7 +183,8 @@ impl InSyncTracker {
     /// The part of a primary's status about synchronous replication.
     pub fn durability_status(&self) -> Map<String, Value> {
         let Some(is_in_sync) = self.is_in_sync() else { return Map::new() };
-        let (policy, confirmed) = (self.gate.policy(), self.gate.progress(self.log).confirmed.wal);
+        let policy = self.gate.policy();
+        let confirmed = self.gate.progress(self.log).confirmed.wal;
         let mut status = object(json!({
             "durability": policy.config.durability,
             "in_sync_secondaries": self.in_sync_secondaries(),

@@ -9,7 +9,7 @@ use crate::replication::record::{
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
 use coffer_sites::InSyncList;
-use coffer_state_machine::WalLog;
+use coffer_state_machine::{ReplicationRole, WalLog};
 use coffer_storage::ReadView;
 use coffer_types::{Scope, Timestamp};
 
@@ -59,7 +59,7 @@ impl SyncPolicy {
 
     pub(super) fn read(txn: &mut Txn) -> Result<Self, EngineError> {
         let is_replicated = is_replicated(&**txn.reader());
-        let config = ReplicationConfig::read(txn)?.filter(|_| is_replicated).unwrap_or_default();
+        let config = if is_replicated { ReplicationConfig::read(txn)?.unwrap_or_default() } else { ReplicationConfig::default() };
         let logs = [LogPolicy::read(txn, WalLog::Performance, &config)?, LogPolicy::read(txn, WalLog::Dr, &config)?];
         let fresh_at = Timestamp(txn.get_json(&keys::fresh_at())?.unwrap_or_default());
         let is_promoted_manually = txn.exists(&keys::manual_promotion())?;
@@ -78,12 +78,15 @@ impl SyncPolicy {
 
 impl LogPolicy {
     fn read(txn: &mut Txn, log: WalLog, config: &ReplicationConfig) -> Result<Self, EngineError> {
-        let (role, stored) = (txn.reader().role_in(log), HighWatermark::read(txn, log)?);
-        let Some(set) = role.set().filter(|_| role.is_primary()) else {
+        let role = txn.reader().role_in(log);
+        let stored = HighWatermark::read(txn, log)?;
+        let ReplicationRole::Primary { set, .. } = &role else {
             return Ok(Self { watermark: stored.unwrap_or_default(), ..Self::default() });
         };
         let mut in_sync_members = complete_members(txn, log)?;
-        if let Some(list) = txn.get_json::<InSyncList>(&keys::in_sync_list(log, set))?.filter(|_| config.has_in_sync_list()) {
+        if let Some(list) = txn.get_json::<InSyncList>(&keys::in_sync_list(log, set))?
+            && config.has_in_sync_list()
+        {
             in_sync_members.retain(|id| list.members.contains(id));
         }
         let generation = role.generation().0;

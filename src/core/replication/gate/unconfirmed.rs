@@ -45,7 +45,8 @@ impl UnconfirmedRows {
     fn extend(&mut self, store: &dyn StateStore, log: WalLog, confirmed: WalIndex, view: WalIndex) -> Option<()> {
         if confirmed > self.start {
             self.rows.retain(|_, wal| *wal > confirmed);
-            (self.start, self.end) = (confirmed, self.end.max(confirmed));
+            self.start = confirmed;
+            self.end = self.end.max(confirmed);
         }
         if view.0 - confirmed.0 > RECORDS_MAX {
             return None;
@@ -53,9 +54,14 @@ impl UnconfirmedRows {
         while self.end < view {
             // A performance secondary has received its shared rows, so its DR secondary need not confirm them.
             let owns_shared = log == WalLog::Performance || !store.role().is_secondary();
-            let is_own = |key: &&RowKey| key.scope == Scope::Local || key.scope == Scope::Shared && owns_shared;
+            let is_own = |key: &&RowKey| match key.scope {
+                Scope::Local => true,
+                Scope::Shared => owns_shared,
+                Scope::Node => false,
+            };
             for record in store.records(log, self.end, FRAME_BYTES_MAX).ok()?.filter(|records| !records.is_empty())? {
-                let (ops, wal) = (writes_of(log, &record)?, self.end.next());
+                let ops = writes_of(log, &record)?;
+                let wal = self.end.next();
                 let written = ops.iter().map(Op::key).filter(is_own).filter(|key| !key.path.starts_with(keys::REPLICATION));
                 self.rows.extend(written.map(|key| (key.clone(), wal)));
                 self.end = wal;

@@ -19,9 +19,9 @@ impl Replication {
                 Some(candidacy) => Some(self.peers.handle_candidacy(id, candidacy).await?),
                 None => None,
             };
-            let response = match theirs.request.clone().filter(|_| self.site.role().set().is_some_and(|set| set.as_str() == theirs.set)) {
-                Some(request) => Some(Box::new(self.handle_request(id, *request).await)),
-                None => None,
+            let response = match theirs.request.clone() {
+                Some(request) if self.site.belongs_to(&theirs.set) => Some(Box::new(self.handle_request(id, *request).await)),
+                _ => None,
             };
             Ok(Some(SiteState { candidacy_response, response, ..self.site.site_state()? }))
         };

@@ -35,7 +35,8 @@ struct State {
 
 impl State {
     fn forget(&mut self) {
-        (self.lost, self.given_up) = (None, None);
+        self.lost = None;
+        self.given_up = None;
     }
 }
 

@@ -20,7 +20,8 @@ fn row(prefix: &KeyPrefix, id: &str) -> RowKey {
 
 /// Completes a promotion: admits all members of the set, with their filters. Must be called before the role's record is replaced.
 pub fn inherit(txn: &mut Txn, log: WalLog, set: &SetId, now: Timestamp) -> Result<(), EngineError> {
-    let (members, credentials) = (members(txn, log)?, MemberCredentials::read(txn, log)?);
+    let members = members(txn, log)?;
+    let credentials = MemberCredentials::read(txn, log)?;
     let filters = if log == WalLog::Performance { known_filters(txn, set, credentials.as_ref())? } else { Vec::new() };
     forget_secondaries(txn, log)?;
     for (id, member) in members {
@@ -64,7 +65,8 @@ impl Peers {
     }
 
     fn write_directory(&self, txn: &mut Txn) -> Result<(), EngineError> {
-        let (role, directories) = (txn.reader().role_in(self.log), keys::set_directories(self.log));
+        let role = txn.reader().role_in(self.log);
+        let directories = keys::set_directories(self.log);
         let Some(set) = role.set() else { return Ok(()) };
         let own_rows = format!("{}{set}/", directories.path);
         for foreign in all_paths(txn, &directories)?.into_iter().filter(|key| !key.path.starts_with(&own_rows)) {
@@ -96,7 +98,8 @@ impl Peers {
 
     /// Issues credentials to this primary if it has none, or if an operator has given its id to a secondary.
     fn own_credentials(&self, txn: &mut Txn) -> Result<MemberCredentials, EngineError> {
-        let (stored, id) = (MemberCredentials::read(txn, self.log)?, generated_id(txn)?);
+        let stored = MemberCredentials::read(txn, self.log)?;
+        let id = generated_id(txn)?;
         if let Some(stored) = stored
             && (stored.id == id || !txn.exists(&keys::secondary(self.log, &stored.id))?)
         {

@@ -37,7 +37,8 @@ impl Peers {
         let is_known = || -> Result<bool, EngineError> {
             let mut txn = self.site.begin()?;
             let revoked: Option<String> = txn.get_json(&keys::revoked_member(id))?;
-            Ok(!self.site.is_dr() && revoked.is_some_and(|revoked| revoked == fingerprint) || self.is_member(&mut txn, id, fingerprint)?)
+            let is_revoked = !self.site.is_dr() && revoked.as_deref() == Some(fingerprint);
+            Ok(is_revoked || self.is_member(&mut txn, id, fingerprint)?)
         };
         is_known().unwrap_or(false)
     }

@@ -56,7 +56,10 @@ impl Peers {
                     txn.delete(keys::secondary(self.log, &former_id));
                 }
             }
-            Ok(filters.iter().filter(|_| !self.site.is_dr()).try_for_each(|filter| narrow_filter(txn, id, filter))?)
+            if !self.site.is_dr() {
+                filters.iter().try_for_each(|filter| narrow_filter(txn, id, filter))?;
+            }
+            Ok(())
         });
         stored.await?;
         Ok(last_record)

@@ -36,9 +36,9 @@ pub struct SurveyResult {
 /// Records that a candidate lacks.
 #[derive(Debug)]
 pub enum Backlog {
-    /// Those of a member, whose log ends at `tip`.
+    /// Records of a member, whose log ends at `tip`.
     Member { id: String, member: Member, tip: LogTip, records: u64 },
-    /// Those of the primary up to this one, which arrive on its stream.
+    /// Records of the primary up to this one, which arrive on its stream.
     Stream(WalIndex),
     /// All of a cluster that was promoted since this one lost its primary.
     OtherPrimary(Box<SiteState>),
@@ -122,7 +122,9 @@ impl Peers {
         if !candidacy.wants_records {
             response.reaches_primary = self.site.has_active_primary() && self.reaches_primary(PROBE_TIMEOUT).await;
         } else if response.records_ahead > 0 {
-            let (store, log, after) = (self.ctx.store.clone(), self.log, WalIndex(candidacy.wal));
+            let store = self.ctx.store.clone();
+            let log = self.log;
+            let after = WalIndex(candidacy.wal);
             let records = run_blocking(move || store.records(log, after, FRAME_BYTES_MAX)).await;
             let records = records.map_err(|error| EngineError::Internal(error.to_string()))?.map_err(BarrierError::from)?;
             response.records = records.unwrap_or_default().iter().map(|record| STANDARD.encode(record)).collect();

@@ -23,7 +23,7 @@ pub struct PromotionAck {
     /// The latest generation that the cluster knows.
     pub latest: Generation,
     /// Whether that is the announced generation.
-    pub is_yours: bool,
+    pub is_accepted: bool,
     /// Whether the cluster follows another primary or has left the set. Then it needs no more notices.
     pub is_settled: bool,
     /// The end of its shared log, which no longer grows. Zero if the sender does not continue that log.

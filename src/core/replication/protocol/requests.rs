@@ -1,4 +1,4 @@
-//! Requests between members. They travel with the exchange of states (`discovery`); an earlier version ignores them, and sends no response.
+//! Requests between members. They travel in a [`SiteState`]; an earlier version ignores them, and sends no response.
 
 use serde::{Deserialize, Serialize};
 

@@ -125,7 +125,8 @@ impl PrimaryWriteRequest {
         let Some((level, path)) = self.path.strip_prefix(DURABILITY_PREFIX).and_then(|rest| rest.split_once('/')) else {
             return (self, None);
         };
-        let (level, path) = (level.to_owned(), path.to_owned());
+        let level = level.to_owned();
+        let path = path.to_owned();
         (Self { path, ..self }, Some(level))
     }
 
@@ -209,12 +210,14 @@ pub trait Upstream: Send + Sync + 'static {
     /// # Errors
     /// See [`ForwardError`].
     async fn to_node(&self, node: &Member, request: RawRequest) -> Result<RawResponse, ForwardError> {
-        let (_, _) = (node, request);
+        let _ = node;
+        let _ = request;
         Err(ForwardError::Unreachable("nodes cannot be asked".to_owned()))
     }
     /// Checks that another node of this cluster has the binaries of plugins.
     async fn check_plugins(&self, node: &Member, files: &[PluginFile]) -> FileReport {
-        let (_, _) = (node, files);
+        let _ = node;
+        let _ = files;
         FileReport::Unknown("nodes cannot be asked".to_owned())
     }
     /// Lets another node of this cluster test a managed key. Returns its fingerprint there.
@@ -223,7 +226,9 @@ pub trait Upstream: Send + Sync + 'static {
     }
     /// Lets another node of this cluster test an audit device.
     async fn try_audit(&self, node: &Member, kind: &str, options: &BTreeMap<String, String>) -> AuditTrialResult {
-        let (_, _, _) = (node, kind, options);
+        let _ = node;
+        let _ = kind;
+        let _ = options;
         AuditTrialResult::Unknown("nodes cannot be asked".to_owned())
     }
 }
@@ -284,7 +289,7 @@ pub trait SecondaryService: Send + Sync + 'static {
     ///
     /// # Errors
     /// See [`FenceError`].
-    async fn fence(&self, secondary_id: &str, certificate: &str, said: PromotionNotice) -> Result<PromotionAck, FenceError>;
+    async fn fence(&self, secondary_id: &str, certificate: &str, notice: PromotionNotice) -> Result<PromotionAck, FenceError>;
     /// Reports whether a certificate of another cluster's authority belongs to a current or revoked member of this cluster's set.
     fn knows_certificate(&self, id: &str, certificate: &str) -> bool;
     /// Exchanges states with another member. Must run on the active node. This method also checks admission.

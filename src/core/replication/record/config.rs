@@ -56,7 +56,11 @@ impl ReplicationConfig {
 
     /// Reports whether promotions rely on an in-sync list.
     pub(crate) fn has_in_sync_list(&self) -> bool {
-        self.is_strict() || self.durability == Durability::Sync && self.failover.group.is_some()
+        match self.durability {
+            Durability::Async => false,
+            Durability::Sync => self.failover.group.is_some(),
+            Durability::SyncStrict => true,
+        }
     }
 
     /// Reports whether a site can be elected that lacks confirmed writes.

@@ -51,7 +51,8 @@ impl FailoverSettings {
     pub(crate) fn drop_foreign_group(&mut self, view: &dyn ReadView) {
         let is_member = |log| view.role_in(log).set().is_some_and(|set| set.as_str() == self.set);
         if !self.set.is_empty() && !view.dr_role().is_secondary() && !WalLog::ALL.into_iter().any(is_member) {
-            (self.group, self.witness) = (None, None);
+            self.group = None;
+            self.witness = None;
         }
     }
 }

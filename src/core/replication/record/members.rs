@@ -19,7 +19,7 @@ use crate::mounts::all_paths;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::cert::{ClusterCa, PeerCredentials};
 use coffer_sdk::EngineError;
-use coffer_state_machine::WalLog;
+use coffer_state_machine::{ReplicationRole, WalLog};
 use coffer_types::{Scope, Secret, Timestamp};
 
 /// Maximum lengths of texts that are stored of another cluster, in bytes.
@@ -100,7 +100,8 @@ impl Member {
 
     /// Reports whether this entry leads to the same nodes as `newer`. Another active node is no reason to write the directory again.
     pub(crate) fn covers(&self, newer: &Self) -> bool {
-        let (ours, theirs) = (&self.site, &newer.site);
+        let ours = &self.site;
+        let theirs = &newer.site;
         (&self.fingerprint, &ours.cluster_id, &ours.ca_pem) == (&newer.fingerprint, &theirs.cluster_id, &theirs.ca_pem)
             && theirs.cluster_addrs.iter().all(|addr| ours.cluster_addrs.contains(addr))
     }
@@ -216,16 +217,21 @@ pub fn members(txn: &mut Txn, log: WalLog) -> Result<BTreeMap<String, Member>, E
         let records = read_all::<SecondaryRecord>(txn, &keys::secondaries(log))?;
         return Ok(records.into_iter().filter_map(|(id, record)| Some((id, record.member?))).collect());
     };
-    let (mut members, own) = (read_all::<Member>(txn, &keys::set_members(log, &set))?, own_identity(txn)?);
+    let mut members = read_all::<Member>(txn, &keys::set_members(log, &set))?;
+    let own = own_identity(txn)?;
     members.retain(|id, member| *id != primary.secondary_id && !member.site.is(log, &own));
     Ok(members)
 }
 
 /// The ids of the other members that have no paths filter.
 pub fn complete_members(txn: &mut Txn, log: WalLog) -> Result<BTreeSet<String>, EngineError> {
-    let (role, mut complete) = (txn.reader().role_in(log), BTreeSet::new());
+    let role = txn.reader().role_in(log);
+    let mut complete = BTreeSet::new();
     for id in members(txn, log)?.into_keys() {
-        let key = role.set().filter(|_| role.is_secondary()).map_or_else(|| keys::paths_filter(&id), |set| keys::set_filter(set, &id));
+        let key = match &role {
+            ReplicationRole::Secondary { set, .. } => keys::set_filter(set, &id),
+            _ => keys::paths_filter(&id),
+        };
         if log == WalLog::Dr || txn.get_json(&key)?.and_then(StoredFilter::in_force).is_none() {
             complete.insert(id);
         }

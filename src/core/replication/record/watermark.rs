@@ -22,7 +22,8 @@ pub struct HighWatermark {
 impl HighWatermark {
     /// Reads the row, unless the cluster has joined another set since.
     pub fn read(txn: &mut Txn, log: WalLog) -> Result<Option<Self>, BarrierError> {
-        let (stored, role) = (txn.get_json::<Self>(&keys::high_watermark(log))?, txn.reader().role_in(log));
+        let stored = txn.get_json::<Self>(&keys::high_watermark(log))?;
+        let role = txn.reader().role_in(log);
         Ok(stored.filter(|stored| role.set().is_none_or(|set| set.as_str() == stored.set)))
     }
 

@@ -25,7 +25,8 @@ impl LocalSite {
         };
         let mut named: Vec<String> = record.primary_cluster_addr.split(',').filter(|addr| !addr.is_empty()).map(str::to_owned).collect();
         let dr_secondaries = self.dr_secondary_addrs();
-        if self.is_any_a_nodes_own(&named) || named.is_empty() && !dr_secondaries.is_empty() {
+        let has_only_dr_addrs = named.is_empty() && !dr_secondaries.is_empty();
+        if self.is_any_a_nodes_own(&named) || has_only_dr_addrs {
             named.extend(self.node_addrs());
             let mut seen = HashSet::new();
             named.retain(|addr| seen.insert(host_and_port(addr).to_owned()));

@@ -40,7 +40,10 @@ impl LocalSite {
 
     /// Rejects a call during a switchover. A change of the members or their filters would not reach the next primary.
     pub fn check_no_switchover(&self, txn: &mut Txn) -> Result<(), EngineError> {
-        RoleRecord::read(txn, self.log)?.switchover.map_or(Ok(()), |pending| Err(EngineError::Unavailable(pending.state_reason())))
+        match RoleRecord::read(txn, self.log)?.switchover {
+            Some(pending) => Err(EngineError::Unavailable(pending.state_reason())),
+            None => Ok(()),
+        }
     }
 }
 

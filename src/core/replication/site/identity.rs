@@ -82,7 +82,8 @@ impl LocalSite {
     }
 
     pub fn log_tip(&self, txn: &mut Txn) -> Result<LogTip, EngineError> {
-        let (role, end) = (txn.reader().role_in(self.log), txn.reader().positions().of(self.log));
+        let role = txn.reader().role_in(self.log);
+        let end = txn.reader().positions().of(self.log);
         if role.sync().is_some_and(|sync| sync != SyncState::Streaming || end.is_filtered()) {
             return Err(EngineError::Unavailable("its copy is filtered, or is being repaired".to_owned()));
         }

@@ -109,7 +109,7 @@ impl LocalSite {
         self.record_changed.notify_one();
         let record = self.ctx.begin().ok().and_then(|mut txn| RoleRecord::read(&mut txn, self.log).ok());
         let is_secondary = self.role().is_secondary();
-        let primary = record.and_then(|record| record.primary).filter(|_| is_secondary);
+        let primary = if is_secondary { record.and_then(|record| record.primary) } else { None };
         let contact = primary.map(|primary| PrimaryContact { cluster_addrs: primary.cluster_addrs, identity: primary.identity });
         self.contact.send_if_modified(|known| {
             let is_new = *known != contact;
