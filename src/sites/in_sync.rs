@@ -13,7 +13,7 @@ const MEMBERS_MIN: usize = 3;
 pub struct InSyncList {
     /// The primary, and the secondaries that confirm writes.
     pub members: BTreeSet<String>,
-    /// Promotions consult these too. They confirm writes only after the list that names them is confirmed.
+    /// Promotions consult these too. They neither confirm writes nor are promoted.
     pub joining: BTreeSet<String>,
 }
 
@@ -24,7 +24,7 @@ impl InSyncList {
     }
 
     /// Returns the list that the primary `own_id` stores next. `complete` are its secondaries without a paths filter, of which `streaming`
-    /// have their data. `is_confirmed`: whether this list is.
+    /// have their data. `is_confirmed`: whether this list is. Only then do its joining members become members.
     pub fn next(&self, own_id: &str, complete: &BTreeSet<String>, streaming: &BTreeSet<String>, is_confirmed: bool) -> Self {
         let mut members = &self.members & complete;
         let announced = &self.joining & complete;
@@ -36,10 +36,18 @@ impl InSyncList {
         Self { joining: &(&announced | streaming) - &members, ..Self::of(own_id, &members) }
     }
 
-    /// Removes a member that is away, so that the next promotion doesn't need it. Does nothing if too few would be left.
-    pub fn evict(&mut self, id: &str) {
-        if self.members.iter().filter(|member| *member != id).count() >= MEMBERS_MIN {
-            self.members.remove(id);
+    /// Takes the next step in removing a member that is away, so that promotions no longer need it. `confirmed` is the previous list, which
+    /// a secondary has confirmed. Does nothing if too few members would be left.
+    ///
+    /// The first step makes the member a joining one. Only once that is confirmed is it certain that the member will never be promoted.
+    pub fn evict(&mut self, id: &str, confirmed: &Self) {
+        if self.members.iter().filter(|member| *member != id).count() < MEMBERS_MIN {
+            return;
+        }
+        self.members.remove(id);
+        if confirmed.members.contains(id) {
+            self.joining.insert(id.to_owned());
+        } else {
             self.joining.remove(id);
         }
     }

@@ -12,7 +12,6 @@ use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState};
 use coffer_types::{Generation, WalIndex};
 
 const IDS: [&str; 4] = ["a", "b", "c", "d"];
-const GENERATION_MAX: Generation = Generation(3);
 
 /// A rule that the model breaks on purpose.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -27,6 +26,7 @@ enum Bug {
     PicksOwnGeneration,
     HandsOffEarly,
     EvictsFromThree,
+    EvictsAtOnce,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +35,7 @@ struct Model {
     /// The number of sites in the first in-sync list.
     in_sync: usize,
     records_max: usize,
+    generation_max: Generation,
     /// With a failover group, the level is `sync`. Without one, operators promote at `sync-strict`.
     has_group: bool,
     has_handoffs: bool,
@@ -162,7 +163,7 @@ impl State {
 
 impl Model {
     const fn manual(sites: usize) -> Self {
-        Self { sites, in_sync: sites, records_max: 4, has_group: false, has_handoffs: false, bug: None }
+        Self { sites, in_sync: sites, records_max: 4, generation_max: Generation(3), has_group: false, has_handoffs: false, bug: None }
     }
 
     const fn automatic(sites: usize) -> Self {
@@ -213,7 +214,9 @@ impl Model {
         let site = &state.sites[at];
         let away = self.sites - 1;
         let mut in_sync = site.last().in_sync.clone();
-        in_sync.evict(IDS[away]);
+        if state.acknowledged.starts_with(&site.log) || self.has(Bug::EvictsAtOnce) {
+            in_sync.evict(IDS[away], &site.last().in_sync);
+        }
         if self.has(Bug::EvictsFromThree) {
             in_sync.members.remove(IDS[away]);
         }
@@ -378,7 +381,7 @@ impl Model {
     /// Returns the number of states, or one in which an acknowledged write is lost.
     fn explore(self) -> Result<usize, String> {
         let is_within_bounds =
-            |site: &Site| site.elected_for.max(site.offered).unwrap_or_default().max(site.role.latest()) <= GENERATION_MAX;
+            |site: &Site| site.elected_for.max(site.offered).unwrap_or_default().max(site.role.latest()) <= self.generation_max;
         let mut queue = vec![self.initial_state()];
         let mut seen = HashSet::new();
         while let Some(state) = queue.pop() {
@@ -403,6 +406,7 @@ impl Model {
     }
 }
 
+const EVICTING: Model = Model { records_max: 3, ..Model::manual(4) };
 const JOINING: Model = Model { in_sync: 2, ..Model::manual(3) };
 
 const fn with_handoffs(model: Model) -> Model {
@@ -437,7 +441,7 @@ fn no_order_of_handoffs_loses_an_acknowledged_write() {
 
 #[test]
 fn no_eviction_loses_a_confirmed_write() {
-    check(Model { records_max: 3, ..Model::manual(4) });
+    check(EVICTING);
 }
 
 #[test]
@@ -447,11 +451,12 @@ fn each_rule_is_needed() {
         (Bug::NoComparison, Model::manual(3)),
         (Bug::RanksByLength, Model::manual(3)),
         (Bug::EvictsFromThree, Model::manual(3)),
+        (Bug::EvictsAtOnce, EVICTING),
         (Bug::JoinsAtOnce, JOINING),
         (Bug::WaivesAtOnce, Model::automatic(2)),
         (Bug::ListsBeforeConfirmation, Model::automatic(2)),
         (Bug::ResumesAfterElection, Model::automatic(2)),
-        (Bug::PicksOwnGeneration, Model::automatic(3)),
+        (Bug::PicksOwnGeneration, Model { records_max: 3, generation_max: Generation(4), ..Model::automatic(3) }),
         (Bug::HandsOffEarly, with_handoffs(Model::manual(3))),
     ] {
         assert!(Model { bug: Some(bug), ..model }.explore().is_err(), "{bug:?} was not found");

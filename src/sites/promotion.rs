@@ -218,7 +218,7 @@ fn check_lag(status: &SyncStatus, survey: &Survey, mandate: Mandate) -> Result<O
 
 /// Checks that the candidate has every confirmed write. Such a write is on two members, so one member may be missing.
 fn check_quorum(candidate: &Candidate, survey: &Survey) -> Result<(), PromotionError> {
-    if !candidate.in_sync.contains(&candidate.id) {
+    if !candidate.in_sync.members.contains(&candidate.id) {
         return Err(PromotionError::NotInSync);
     }
     let mut missing = Vec::new();

@@ -131,7 +131,7 @@ impl InSyncTracker {
         {
             for (id, member) in members(txn, self.log)? {
                 if !streaming.contains(&id) && group.misses(&member.site.cluster_id) {
-                    next.evict(&id);
+                    next.evict(&id, stored);
                 }
             }
         }
