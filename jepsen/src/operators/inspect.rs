@@ -72,9 +72,11 @@ impl Sites {
         self.testbed.state(site).is_filtered
     }
 
-    /// Returns the site that accepts shared writes in the latest generation.
+    /// Returns the site that accepts shared writes in the latest generation. A promoted DR secondary may continue that generation.
     pub fn primary(&self) -> Option<usize> {
-        self.all().filter(|site| self.accepts_shared_writes(*site)).max_by_key(|site| self.role(*site).generation)
+        self.all()
+            .filter(|site| self.accepts_shared_writes(*site))
+            .max_by_key(|site| (self.role(*site).generation, self.dr_role(*site).generation))
     }
 
     /// Returns the first site of a DR set. All its sites have the same tokens, local mounts and filter.
