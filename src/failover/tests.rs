@@ -12,6 +12,7 @@ use crate::message::{Operation, Request};
 use crate::*;
 use coffer_crypto::cert::PeerCredentials;
 use coffer_crypto::entropy::OsEntropy;
+use coffer_sites::Registrant;
 use coffer_types::Timestamp;
 
 #[derive(Default)]
@@ -82,7 +83,7 @@ impl Net {
 async fn register(group: &Group, generation: u64) {
     let rank = Rank { performance: generation, dr: 0 };
     let registered = async {
-        while group.propose(group.state().register(group.id(), rank, false).unwrap()).await.is_err() {
+        while group.propose(group.state().register(group.id(), rank, Registrant::Incumbent).unwrap()).await.is_err() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
@@ -94,7 +95,7 @@ async fn a_voter_that_is_cut_off_from_the_leader_commits_through_another_and_a_m
     let (net, [a, b, _]) = Net::of_three().await;
     register(&a, 1).await;
     register(&b, 2).await;
-    let outdated = b.state().register(a.id(), Rank { performance: 9, dr: 0 }, false).unwrap();
+    let outdated = b.state().register(a.id(), Rank { performance: 9, dr: 0 }, Registrant::Incumbent).unwrap();
     lock(&net.cut).insert(["a", "b"]);
     register(&b, 3).await;
     assert!(a.propose(outdated).await.is_err());

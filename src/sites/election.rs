@@ -43,6 +43,17 @@ pub struct Election {
     pub generation: u64,
 }
 
+/// How a primary that registers has come to its role, apart from an election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Registrant {
+    /// It knows of no predecessor.
+    Incumbent,
+    /// The registered primary is now its secondary of this kind.
+    Successor(SecondaryKind),
+    /// Its promotion overrides an election.
+    Overriding,
+}
+
 /// The replicated state of the failover group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
@@ -76,8 +87,8 @@ impl GroupState {
         self.candidates.values().any(|listed| *listed == kind)
     }
 
-    /// Registers the primary `id`. While another site is elected, that needs `overrides_election`: the other may be promoted already.
-    pub fn register(&self, id: &str, rank: Rank, overrides_election: bool) -> Option<Self> {
+    /// Registers the primary `id`. While another site is elected, that needs [`Registrant::Overriding`]: the other may be promoted already.
+    pub fn register(&self, id: &str, rank: Rank, registrant: Registrant) -> Option<Self> {
         if self.primary != id && rank <= self.rank {
             return None;
         }
@@ -90,11 +101,11 @@ impl GroupState {
                     next.candidates = self.candidates_of(election.kind);
                 }
             }
-            _ if overrides_election => {}
+            _ if registrant == Registrant::Overriding => {}
             Some(_) if self.may_have_handoff_of_copy(id, rank) => {}
             Some(_) => return None,
-            // Only a handoff promotes a candidate without an election or an operator. The former primary has every write too.
-            None if let Some(kind) = self.candidates.get(id) => next.candidates = self.successors_of(*kind),
+            // Only a handoff promotes a secondary without an election or an operator. The former primary has every write too.
+            None if let Registrant::Successor(kind) = registrant => next.candidates = self.successors_of(kind),
             None => {}
         }
         next.candidates.remove(id);
@@ -159,7 +170,8 @@ impl GroupState {
 }
 
 impl Rank {
-    fn of(self, kind: SecondaryKind) -> u64 {
+    /// The generation in one type of replication.
+    pub fn of(self, kind: SecondaryKind) -> u64 {
         match kind {
             SecondaryKind::Performance => self.performance,
             SecondaryKind::Dr => self.dr,
@@ -181,7 +193,7 @@ mod tests {
 
     fn mixed_set() -> GroupState {
         let candidates = [("b".to_owned(), SecondaryKind::Performance), ("copy".to_owned(), SecondaryKind::Dr)];
-        GroupState::default().register("a", FIRST, false).unwrap().list("a", FIRST, candidates.into(), true).unwrap()
+        GroupState::default().register("a", FIRST, Registrant::Incumbent).unwrap().list("a", FIRST, candidates.into(), true).unwrap()
     }
 
     #[test]
@@ -189,18 +201,21 @@ mod tests {
         let state = mixed_set().elect("copy", 2).unwrap().elect("b", 2).unwrap();
         assert_eq!(state.election.as_ref().unwrap().generation, 3);
         assert_eq!(state.elect("copy", 3), None);
-        let state = state.register("b", Rank { performance: 3, dr: 0 }, false).unwrap();
-        assert_eq!(state.register("copy", Rank { performance: 2, dr: 2 }, true), None);
+        let state = state.register("b", Rank { performance: 3, dr: 0 }, Registrant::Incumbent).unwrap();
+        assert_eq!(state.register("copy", Rank { performance: 2, dr: 2 }, Registrant::Overriding), None);
     }
 
     #[test]
     fn the_former_primary_can_replace_the_target_of_its_handoff() {
         let second = Rank { performance: 2, dr: 0 };
-        assert!(mixed_set().register("b", second, false).unwrap().elect("a", 3).is_some());
-        assert_eq!(mixed_set().register("b", second, true).unwrap().elect("a", 3), None);
+        for target in ["b", "unlisted"] {
+            let registered = mixed_set().register(target, second, Registrant::Successor(SecondaryKind::Performance)).unwrap();
+            assert!(registered.elect("a", 3).is_some());
+        }
+        assert_eq!(mixed_set().register("b", second, Registrant::Overriding).unwrap().elect("a", 3), None);
         let unregistered = mixed_set().step_down("a", SecondaryKind::Performance).unwrap();
         assert_eq!(unregistered.elect("copy", 2), None);
-        assert_eq!(unregistered.elect("a", 3).unwrap().register("b", second, false), None);
+        assert_eq!(unregistered.elect("a", 3).unwrap().register("b", second, Registrant::Incumbent), None);
     }
 
     #[test]

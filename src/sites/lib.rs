@@ -26,7 +26,7 @@ mod readiness;
 mod role;
 
 pub use confirmation::{Confirmation, Durability, LogState, Reliance};
-pub use election::{Candidates, Election, GroupState, Rank, SecondaryKind, VoterId};
+pub use election::{Candidates, Election, GroupState, Rank, Registrant, SecondaryKind, VoterId};
 pub use in_sync::{InSyncList, LogTip};
 pub use observe::{Claim, Evidence, Link, Observer, PeerReport, PendingHandoff, Reaction, observe};
 pub use permits::{Action, PermitError, SiteConditions, permits};

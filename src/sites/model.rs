@@ -348,7 +348,14 @@ impl Model {
 
     fn steps_in_group(self, state: &State, at: usize, steps: &mut Vec<State>) {
         let site = &state.sites[at];
-        let registered = state.group.register(IDS[at], site.rank(), self.has(Bug::ResumesAfterElection));
+        let registrant = if self.has(Bug::ResumesAfterElection) {
+            Registrant::Overriding
+        } else if self.others(at).any(|other| state.group.primary == IDS[other]) {
+            Registrant::Successor(SecondaryKind::Performance)
+        } else {
+            Registrant::Incumbent
+        };
+        let registered = state.group.register(IDS[at], site.rank(), registrant);
         steps.extend(state.commit(registered, at, Lease::Registered));
         let list = |candidates| state.group.list(IDS[at], site.rank(), candidates, true);
         steps.extend(state.commit(list(Candidates::new()), at, Lease::Released));

@@ -104,6 +104,11 @@ impl Sites {
             let is_following = || self.dr_role(copy).is_secondary() && self.dr_position(copy) == self.dr_position(primary);
             let timeout = if self.are_dr_members(copy, primary) { FOLLOW_TIMEOUT_MAX } else { FOLLOW_TIMEOUT };
             if self.wait("the DR secondary follows", if has_primary { timeout } else { Duration::ZERO }, is_following).await.is_err() {
+                let is_replaced = |successor: usize| self.dr_role(successor).is_active_primary() && !self.is_in_service(primary);
+                if self.dr_peers(primary).into_iter().any(is_replaced) {
+                    // An election was in progress when the faults ended. All sites must follow its winner.
+                    return Box::pin(self.repair_dr_set(lineage)).await;
+                }
                 if has_primary && self.are_dr_members(copy, primary) {
                     let example = format!("site {copy}, primary {primary}: {}", self.status(copy, DR).await);
                     self.violate("9: DR secondaries follow a promoted cluster by themselves", example);

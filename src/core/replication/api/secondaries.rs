@@ -80,7 +80,7 @@ impl Replication {
         Ok(if self.site.api_addr.is_empty() { reply.warn(NO_ADDRESS) } else { reply })
     }
 
-    /// Revokes a secondary, and keeps its paths filter. Deleting its row closes its stream: see [`Replication::on_applied`].
+    /// Revokes a secondary, and keeps its paths filter. Deleting its row closes its stream: see `Replication::on_applied`.
     pub(crate) async fn revoke_secondary(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         if !txn.reader().role_in(self.log).is_primary() {
             return Err(self.site.no_primary());

@@ -35,10 +35,10 @@ impl Supervisor {
         result
     }
 
-    /// Of the registered primary, after its handoff: becomes a candidate if the target is lost before it has registered. This precedes
-    /// any election, because a voter is missed sooner than a primary is suspected.
+    /// Of a former primary: becomes a candidate if the target of its handoff is lost. This precedes any election, because a voter is
+    /// missed sooner than a primary is suspected.
     pub(super) async fn recover_handoff(&self, group: &Group) -> Result<(), EngineError> {
-        if group.state().primary != *group.id() || !group.has_quorum() {
+        if !group.has_quorum() {
             return Ok(());
         }
         for controller in self.controllers() {
@@ -55,9 +55,12 @@ impl Supervisor {
             {
                 group.propose(next).await.map_err(EngineError::Unavailable)?;
             }
-            if let Some(pending) = pending
-                && group.state().candidates.get(group.id()) == Some(&kind)
-            {
+            let Some(pending) = pending else { continue };
+            let state = group.state();
+            let has_target_registered = state.primary == target && state.rank.of(kind) >= pending.generation;
+            let is_successor_lost = has_target_registered && group.misses(&target);
+            let has_stepped_down = state.primary == *group.id() && state.candidates.get(group.id()) == Some(&kind);
+            if is_successor_lost || has_stepped_down {
                 controller.abandon_handoff(&pending).await?;
             }
         }

@@ -8,7 +8,7 @@ use crate::replication::gate::SyncPolicy;
 use crate::replication::record::members;
 use coffer_failover::Group;
 use coffer_sdk::EngineError;
-use coffer_sites::{Candidates, Durability, Election, GroupState, Rank};
+use coffer_sites::{Candidates, Durability, Election, GroupState, Rank, Registrant};
 use coffer_state_machine::WalLog;
 use coffer_types::Scope;
 
@@ -99,18 +99,34 @@ impl Supervisor {
                 return controller.raise_generation(generation).await;
             }
         }
-        // At `sync-strict`, the in-sync list keeps a successor that has vanished from losing a write.
-        let has_vanished = state.election.as_ref().is_some_and(|election| !group.reaches(&election.successor));
-        let may_ignore_election = policy.config.is_strict() && has_vanished;
-        let overrides_election = policy.is_promoted_manually || may_ignore_election;
         if !group.has_quorum() {
             return Ok(());
         }
-        let Some(next) = state.register(group.id(), rank, overrides_election) else { return Ok(()) };
+        let registrant = self.registrant(group, &state, policy)?;
+        let Some(next) = state.register(group.id(), rank, registrant) else { return Ok(()) };
         group.propose(next).await.map_err(EngineError::Unavailable)?;
         tracing::info!(?rank, "registered as the primary in the failover group");
         self.announce_to_members();
         Ok(())
+    }
+
+    fn registrant(&self, group: &Group, state: &GroupState, policy: &SyncPolicy) -> Result<Registrant, EngineError> {
+        // At `sync-strict`, the in-sync list keeps a successor that has vanished from losing a write.
+        let has_vanished = state.election.as_ref().is_some_and(|election| !group.reaches(&election.successor));
+        let may_ignore_election = policy.config.is_strict() && has_vanished;
+        if policy.is_promoted_manually || may_ignore_election {
+            return Ok(Registrant::Overriding);
+        }
+        if state.primary.is_empty() {
+            return Ok(Registrant::Incumbent);
+        }
+        for controller in [&self.dr, &self.performance] {
+            let members = members(&mut controller.site.begin()?, controller.log)?;
+            if members.values().any(|member| member.site.cluster_id == state.primary) {
+                return Ok(Registrant::Successor(controller.site.kind()));
+            }
+        }
+        Ok(Registrant::Incumbent)
     }
 
     /// Notifies all members of this primary, before their streams to the former one time out.

@@ -9,7 +9,7 @@ use coffer_types::Position;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwitchoverRequest {
     pub(crate) to: String,
-    /// The target's addresses for its secondaries, as in [`RoleRecord::primary_cluster_addr`].
+    /// The target's addresses for its secondaries, as in `RoleRecord::primary_cluster_addr`.
     pub(crate) primary_cluster_addr: String,
     pub(crate) is_dry_run: bool,
 }
