@@ -73,7 +73,12 @@ pub fn find(id: &str) -> Option<ActionForm> {
             ["Revoke a {kind} secondary", "The {kind} secondary {id} is revoked."],
             "primary/revoke-secondary",
             "Revoke",
-            vec![Input::new("id", "Secondary ID", Line).required()],
+            vec![
+                Input::new("id", "Secondary ID", Line).required(),
+                Input::new("force", "Force", Flag)
+                    .rare()
+                    .help("At sync-strict, required for the last secondary, and for one that does not respond."),
+            ],
         )
         .about("Disconnects the secondary immediately. The secondary keeps its data but receives no updates.")
         .danger(),
