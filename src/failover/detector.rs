@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::{GroupState, SecondaryKind, Types, VoterId};
+use coffer_sites::Rehearsal;
 
 /// After a pause of this process, the probe in flight fails although the primary may work.
 const MISSES_MIN: u32 = 2;
@@ -54,8 +55,8 @@ pub(crate) struct VoterStatus {
     pub failover_age: Option<Duration>,
     /// The last entry that the voter has applied.
     pub committed: Option<LogIdOf<Types>>,
-    /// The reason why the voter could not be promoted without the primary.
-    pub obstacle: Option<String>,
+    #[serde(default)]
+    pub rehearsal: Rehearsal,
 }
 
 pub(crate) struct Detector {
@@ -67,8 +68,7 @@ pub(crate) struct Detector {
     responses: BTreeMap<VoterId, (Instant, VoterStatus)>,
     primary_seen_at: Instant,
     misses: u32,
-    /// See [`VoterStatus::obstacle`].
-    pub obstacle: Option<String>,
+    pub rehearsal: Rehearsal,
     vacant_since: Option<Instant>,
     failed_over_at: Option<Instant>,
 }
@@ -83,7 +83,7 @@ impl Detector {
             responses,
             primary_seen_at: Instant::now(),
             misses: 0,
-            obstacle: None,
+            rehearsal: Rehearsal::default(),
             vacant_since: None,
             failed_over_at: None,
         }
@@ -142,7 +142,7 @@ impl Detector {
             suspects_primary,
             failover_age,
             committed,
-            obstacle: self.obstacle.clone(),
+            rehearsal: self.rehearsal.clone(),
         }
     }
 

@@ -1,6 +1,8 @@
 //! Decides whether writes would resume without an operator if the primary's site were lost now.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
 
 use crate::{Durability, GroupState, VoterId};
 
@@ -13,6 +15,26 @@ pub enum Probe {
     Responds,
     /// The voter responds, and [`plan_promotion`](crate::plan_promotion) would refuse it for this reason.
     Unpromotable(String),
+}
+
+/// The result of planning a voter's promotion as if the primary were lost.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Rehearsal {
+    /// The reason why the promotion would be refused.
+    pub obstacle: Option<String>,
+    /// The voters without which it would be refused.
+    pub needs: BTreeSet<VoterId>,
+}
+
+impl Rehearsal {
+    /// Evaluates the rehearsal now: a voter that it needs may have been lost since.
+    pub fn probe(&self, responds: impl Fn(&VoterId) -> bool) -> Probe {
+        match &self.obstacle {
+            Some(reason) => Probe::Unpromotable(reason.clone()),
+            None if self.needs.iter().all(responds) => Probe::Responds,
+            None => Probe::Unpromotable("it needs an in-sync site that does not respond".to_owned()),
+        }
+    }
 }
 
 /// The reason why the loss of the primary would not be repaired.

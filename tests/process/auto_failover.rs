@@ -14,7 +14,7 @@ use super::switchover::{replication, wait_until_healthy};
 use super::sync_replication::{CONFIG, check, put_eventually};
 use coffer_testkit::cluster::dr::DR;
 use coffer_testkit::cluster::performance::{API, activate, start_primary, status, wait_for_streaming};
-use coffer_testkit::cluster::{Client, Cluster, Node, dr};
+use coffer_testkit::cluster::{Client, Cluster, Node, Set, dr};
 use coffer_testkit::{free_ports, wait_until};
 
 /// Returns a witness and its join token.
@@ -132,4 +132,44 @@ fn a_site_without_a_quorum_waits_for_its_operator() {
     put_eventually(b, &at_b, &format!("{API}/secondary/promote"), &json!({}));
     put_eventually(b, &at_b, "shared/accepted", &secret);
     check(b.put(CONFIG, &at_b, &json!({"auto_failover": false})), 200, "has not confirmed this");
+}
+
+#[test]
+fn five_voters_survive_two_losses() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut sites: [Cluster; 4] = Set::new(folder.path()).secondary("second").secondary("third").secondary("fourth").start();
+    let (_witness, join_token) = start_witness(folder.path());
+    let settings = json!({"auto_failover": true, "durability": "sync-strict", "witness": join_token});
+    wait_until_healthy(&sites[0].nodes[0], &sites[0].token, "performance", 4);
+    put_eventually(&sites[0].nodes[0], &sites[0].token, CONFIG, &settings);
+    sites.iter().for_each(|site| wait_until_ready(&site.nodes[0], status));
+
+    sites[3].nodes[0].kill();
+    let is_lost = |voter: &Value| voter["id"] == "fourth" && voter["reachable"] == false && voter["candidate"] == false;
+    wait_until("the set is ready without the fourth site", TIMEOUT, || {
+        let group = &status(&sites[1].nodes[0])["auto_failover"];
+        group["ready"] == true && group["voters"].as_array().unwrap().iter().any(is_lost)
+    });
+    put_eventually(&sites[0].nodes[0], &sites[0].token, "shared/before", &json!({"v": "acknowledged"}));
+    sites[0].nodes[0].kill();
+    put_eventually(&sites[1].nodes[0], &sites[1].token, "shared/after", &json!({"v": "two losses"}));
+    check(sites[1].nodes[0].get("shared/before", &sites[1].token), 200, "acknowledged");
+}
+
+#[test]
+fn a_set_reports_that_it_has_too_few_sites() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, second, _copy] = Set::new(folder.path()).secondary("second").dr_secondary("copy").start();
+    let primary = &first.nodes[0];
+    put_eventually(primary, &first.root, CONFIG, &json!({"auto_failover": true, "durability": "sync-strict", "failover_timeout": "20s"}));
+    for site in [&first, &second] {
+        let reason = || status(&site.nodes[0])["auto_failover"]["reason"].to_string();
+        wait_until("the status has the reason", TIMEOUT, || reason().contains("two secondaries of each type"));
+    }
+    put_eventually(primary, &first.root, CONFIG, &json!({"durability": "async"}));
+    wait_until_ready(primary, status);
+    for dry_run in [true, false] {
+        let revocation = json!({"id": "second", "dry_run": dry_run});
+        check(primary.put(&format!("{API}/primary/revoke-secondary"), &first.root, &revocation), 200, "this set has 2 left");
+    }
 }

@@ -18,7 +18,7 @@ use crate::network::Network;
 use crate::store::Store;
 use crate::{GroupConfig, GroupState, Rank, SiteReport, StoredGroup, Types, VoterClient, VoterId, Voters, lock};
 use coffer_crypto::cert::PeerCredentials;
-use coffer_sites::Probe;
+use coffer_sites::{Probe, Rehearsal};
 
 /// Time for a save in flight at a shutdown. It would conflict with the first save of the next voter.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
@@ -131,15 +131,15 @@ impl Group {
     pub fn probes(&self) -> BTreeMap<VoterId, Probe> {
         let detector = lock(&self.detector);
         let probe = |id| match detector.response_of(id) {
-            Some(status) => status.obstacle.clone().map_or(Probe::Responds, Probe::Unpromotable),
+            Some(status) => status.rehearsal.probe(|needed| detector.response_of(needed).is_some()),
             None => Probe::Missed,
         };
         detector.voters.iter().map(|id| (id.clone(), probe(id))).collect()
     }
 
-    /// Reports to all voters why this site could not be promoted without the primary.
-    pub fn set_obstacle(&self, obstacle: Option<String>) {
-        lock(&self.detector).obstacle = obstacle;
+    /// Reports to all voters whether this site could be promoted without the primary.
+    pub fn set_rehearsal(&self, rehearsal: Rehearsal) {
+        lock(&self.detector).rehearsal = rehearsal;
     }
 
     /// Reports whether a majority has responded recently.

@@ -10,7 +10,7 @@ use super::Supervisor;
 use crate::replication::record::members;
 use coffer_failover::Group;
 use coffer_sdk::EngineError;
-use coffer_sites::{Mandate, Survey, check_readiness, plan_promotion};
+use coffer_sites::{Mandate, Rehearsal, Survey, check_readiness, plan_promotion};
 
 const REHEARSAL_INTERVAL: Duration = Duration::from_millis(500);
 const READY: &str = "coffer_replication_auto_failover_ready";
@@ -53,21 +53,33 @@ impl Supervisor {
     pub(super) async fn rehearse_promotions(&self) {
         loop {
             if let Some(group) = self.gate.group() {
-                group.set_obstacle(self.rehearse_promotion(&group).err().map(|error| error.to_string()));
+                let refused = |error: EngineError| Rehearsal { obstacle: Some(error.to_string()), ..Rehearsal::default() };
+                group.set_rehearsal(self.rehearse_promotion(&group).unwrap_or_else(refused));
             }
             sleep(REHEARSAL_INTERVAL).await;
         }
     }
 
-    fn rehearse_promotion(&self, group: &Group) -> Result<(), EngineError> {
+    fn rehearse_promotion(&self, group: &Group) -> Result<Rehearsal, EngineError> {
         let site = if self.dr.site.role().is_secondary() { &self.dr.site } else { &self.performance.site };
         let state = group.state();
         let mut txn = site.begin()?;
         let mut survivors = members(&mut txn, site.log)?;
         survivors.retain(|_, member| member.site.cluster_id != state.primary && !group.misses(&member.site.cluster_id));
         let mandate = Mandate::Election { is_synchronous: state.is_synchronous };
-        let plan = plan_promotion(&site.as_candidate(&mut txn)?, &Survey::caught_up_with(survivors.keys()), mandate);
-        plan.map(drop).map_err(|error| EngineError::Unavailable(error.to_string()))
+        let candidate = site.as_candidate(&mut txn)?;
+        let plan = plan_promotion(&candidate, &Survey::caught_up_with(survivors.keys()), mandate);
+        plan.map_err(|error| EngineError::Unavailable(error.to_string()))?;
+
+        let mut rehearsal = Rehearsal::default();
+        let voters = group.voters();
+        for (id, member) in survivors.iter().filter(|(_, member)| voters.contains_key(&member.site.cluster_id)) {
+            let others = Survey::caught_up_with(survivors.keys().filter(|other| *other != id));
+            if plan_promotion(&candidate, &others, mandate).is_err() {
+                rehearsal.needs.insert(member.site.cluster_id.clone());
+            }
+        }
+        Ok(rehearsal)
     }
 
     fn voting_group(&self) -> Option<Arc<Group>> {
