@@ -4,6 +4,7 @@
 
 #[path = "../tidy/fault_injection.rs"]
 mod fault_injection;
+mod switchover;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

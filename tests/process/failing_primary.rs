@@ -19,11 +19,15 @@ use coffer_testkit::wait_until;
 /// Starts three sites at `sync-strict`. The first one is the primary, unless a busy machine has caused a failover.
 fn start_sites(folder: &Path) -> [Cluster; 3] {
     let sites: [Cluster; 3] = Set::new(folder).secondary("second").secondary("third").start();
+    enable_auto_failover(&sites);
+    sites
+}
+
+fn enable_auto_failover(sites: &[Cluster; 3]) {
     let (primary, root) = (&sites[0].nodes[0], &sites[0].root);
     wait_until_healthy(primary, root, "performance", 3);
     put_eventually(primary, root, CONFIG, &json!({"auto_failover": true, "durability": "sync-strict", "failover_cooldown": 0}));
     sites.iter().for_each(|site| wait_until_ready(&site.nodes[0], status));
-    sites
 }
 
 fn is_primary(site: &Cluster) -> bool {
@@ -40,10 +44,30 @@ fn copy_data(node: &Node, to: &Path) {
 #[test]
 fn a_primary_whose_disk_is_rolled_back_is_replaced_without_a_loss() {
     let folder = tempfile::tempdir().unwrap();
-    let mut sites = start_sites(folder.path());
-    let first = &mut sites[0];
+    let sites = start_sites(folder.path());
     let copy = folder.path().join("copy");
-    copy_data(&first.nodes[0], &copy);
+    copy_data(&sites[0].nodes[0], &copy);
+    roll_back(sites, &copy).iter().for_each(check_secrets);
+}
+
+#[test]
+fn a_primary_that_is_rolled_back_to_before_the_group_is_replaced_without_a_loss() {
+    let folder = tempfile::tempdir().unwrap();
+    let sites: [Cluster; 3] = Set::new(folder.path()).secondary("second").secondary("third").start();
+    wait_until_healthy(&sites[0].nodes[0], &sites[0].root, "performance", 3);
+    put_eventually(&sites[0].nodes[0], &sites[0].root, CONFIG, &json!({"durability": "sync-strict"}));
+    let copy = folder.path().join("copy");
+    copy_data(&sites[0].nodes[0], &copy);
+    enable_auto_failover(&sites);
+    let [first, second, third] = roll_back(sites, &copy);
+    check_secrets(&second);
+    check_secrets(&third);
+    wait_until("the former primary is fenced", TIMEOUT, || status(&first.nodes[0])["fenced_by_generation"].is_u64());
+}
+
+/// Writes secrets, and restarts the first site from `copy`.
+fn roll_back(mut sites: [Cluster; 3], copy: &Path) -> [Cluster; 3] {
+    let first = &mut sites[0];
     for n in 0..10 {
         put_eventually(&first.nodes[0], &first.root, &format!("shared/n{n}"), &json!({"v": "acknowledged"}));
     }
@@ -52,12 +76,13 @@ fn a_primary_whose_disk_is_rolled_back_is_replaced_without_a_loss() {
     fs::remove_dir_all(first.nodes[0].folder()).unwrap();
     fs::rename(copy, first.nodes[0].folder()).unwrap();
     first.restart(0, &first.keys.clone());
+    sites
+}
 
-    for site in &sites {
-        put_eventually(&site.nodes[0], &site.token, "shared/later", &json!({"v": "later"}));
-        for n in 0..10 {
-            check(site.nodes[0].get(&format!("shared/n{n}"), &site.token), 200, "acknowledged");
-        }
+fn check_secrets(site: &Cluster) {
+    put_eventually(&site.nodes[0], &site.token, "shared/later", &json!({"v": "later"}));
+    for n in 0..10 {
+        check(site.nodes[0].get(&format!("shared/n{n}"), &site.token), 200, "acknowledged");
     }
 }
 

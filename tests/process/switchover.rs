@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::load::{Load, check_all};
 use super::roles::{TIMEOUT, put, read};
 use coffer_testkit::cluster::performance::{status, wait_until_equal};
-use coffer_testkit::cluster::{Node, Set, dr};
+use coffer_testkit::cluster::{Cluster, Node, Set, dr};
 use coffer_testkit::wait_until;
 
 pub(super) fn replication(node: &Node, token: &str, args: &[&str]) -> (i32, String) {
@@ -124,4 +124,25 @@ fn a_dr_switchover_keeps_tokens_and_performance_secondaries() {
     assert_eq!(read(a, root, "copy").as_deref(), Some("with the same token"));
     dr::wait_until_equal(a, b);
     assert_eq!((b.health(), dr::status(b).get("diverged_writes")), (472, None));
+}
+
+#[test]
+fn a_target_that_its_dr_secondary_may_have_replaced_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, second] = Set::new(folder.path()).secondary("second").start();
+    let mut copy = Cluster::start(folder.path(), "copy", 1);
+    coffer_testkit::cluster::dr::add_dr_secondary(&second.nodes[0], &second.token, &copy, "copy");
+    let primary = &first.nodes[0];
+    wait_until_healthy(primary, &first.root, "performance", 2);
+
+    copy.nodes[0].kill();
+    wait_until("the refusal names the DR secondary", TIMEOUT, || {
+        let (code, output) = replication(primary, &first.root, &["switchover", "-to=second"]);
+        assert!(code == 2 && output.contains("is still the primary"), "{code}: {output}");
+        output.contains("its DR secondary \"copy\" does not respond")
+    });
+    copy.nodes[0].start();
+    copy.nodes[0].unseal(&first.keys);
+    switch_over(primary, &first.root, &["-to=second"]);
+    assert_eq!(wait_until_healthy(primary, &first.root, "performance", 2), "second");
 }

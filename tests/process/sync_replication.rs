@@ -128,7 +128,7 @@ fn tokens_and_revocations_survive_the_loss_of_their_site() {
     put_eventually(b, "", &format!("{DR}/secondary/promote"), &json!({ "dr_operation_token": root }));
     wait_for_role(b, "primary");
     check(b.get("auth/token/lookup-self", &valid), 200, "accessor");
-    b.put_ok(&format!("{DR}/primary/revoke-secondary"), &root, &json!({ "id": main_id }));
+    b.put_ok(&format!("{DR}/primary/revoke-secondary"), &root, &json!({"id": main_id, "force": true}));
     check(b.get("auth/token/lookup-self", &revoked), 403, "permission denied");
     put_eventually(c, &at_c, "shared/after", &json!({"v": "the promotion"}));
 }
@@ -189,4 +189,30 @@ fn sync_survives_a_restore_and_continues_alone() {
     assert_eq!(read(a, root, "x").as_deref(), Some("alone"));
     second.restart(0, &first.keys);
     wait_until("writes are confirmed again", TIMEOUT, is_confirmed);
+}
+
+#[test]
+fn removing_a_secondary_that_durability_relies_on_needs_force() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, _second, mut third] = Set::new(folder.path()).secondary("second").secondary("third").start();
+    let primary = &first.nodes[0];
+    let call = |path: &str, body: Value| primary.put(&format!("{API}/primary/{path}"), &first.root, &body);
+    wait_until_healthy(primary, &first.root, "performance", 3);
+    set_durability(primary, &first.root, "sync-strict");
+
+    third.nodes[0].kill();
+    for dry_run in [true, false] {
+        check(call("revoke-secondary", json!({"id": "third", "dry_run": dry_run})), 503, "may have been promoted");
+        check(call("paths-filter/third", json!({"paths": "shared/", "dry_run": dry_run})), 503, "may have been promoted");
+    }
+    check(call("revoke-secondary", json!({"id": "third", "force": "perhaps"})), 400, "force");
+    check(call("revoke-secondary", json!({"id": "third", "force": true})), 200, "may have been promoted");
+
+    for dry_run in [true, false] {
+        check(call("revoke-secondary", json!({"id": "second", "dry_run": dry_run})), 400, "the only secondary");
+        check(call("paths-filter/second", json!({"paths": "shared/", "dry_run": dry_run})), 400, "the only secondary");
+    }
+    put_eventually(primary, &first.root, "shared/confirmed", &json!({"v": "1"}));
+    check(call("paths-filter/second", json!({"paths": "shared/", "force": true})), 200, "the only secondary");
+    check(primary.put("shared/refused", &first.root, &json!({"v": "1"})), 503, "no unfiltered secondary");
 }
