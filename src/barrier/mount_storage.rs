@@ -28,11 +28,18 @@ pub struct Storage<'t> {
     mount: &'t MountId,
     scope: Scope,
     local: &'static [&'static str],
+    copy_prefix: Option<&'static str>,
 }
 
 impl<'t> Storage<'t> {
     pub(super) fn new(txn: &'t mut Txn, mount: &'t MountId, scope: Scope, local: &'static [&'static str]) -> Self {
-        Self { txn, mount, scope, local }
+        Self { txn, mount, scope, local, copy_prefix: None }
+    }
+
+    /// Replaces the shared rows of the mount by their local copies, whose paths begin with `prefix`.
+    #[must_use]
+    pub fn with_local_copies(self, prefix: Option<&'static str>) -> Self {
+        Self { copy_prefix: prefix, ..self }
     }
 
     fn scope_of(&self, name: &str) -> Scope {
@@ -40,7 +47,10 @@ impl<'t> Storage<'t> {
     }
 
     fn key(&self, name: &str) -> RowKey {
-        RowKey::of_parts(self.scope_of(name), &[self.mount.as_str(), "/", name])
+        match (self.scope_of(name), self.copy_prefix) {
+            (Scope::Shared, Some(prefix)) => RowKey::of_parts(Scope::Local, &[prefix, self.mount.as_str(), "/", name]),
+            (scope, _) => RowKey::of_parts(scope, &[self.mount.as_str(), "/", name]),
+        }
     }
 
     /// Returns the value called `name`.
@@ -108,7 +118,8 @@ impl<'t> Storage<'t> {
     /// # Errors
     /// If the store cannot be read.
     pub fn list(&mut self, under: &str, page: &Page) -> Result<Vec<String>, BarrierError> {
-        let prefix = KeyPrefix::new(self.scope_of(under), [self.mount.as_str(), "/", under].concat());
+        let folder = self.key(under);
+        let prefix = KeyPrefix::new(folder.scope, &*folder.path);
         self.txn.children(&prefix, page.after.as_deref(), page.limit)
     }
 

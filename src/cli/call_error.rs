@@ -39,10 +39,20 @@ impl CallError {
     pub fn status(&self) -> Option<u16> {
         if let Self::Refused { status, .. } = self { Some(*status) } else { None }
     }
+    /// Returns the id of the job that continues the call.
+    pub fn job_id(&self) -> Option<String> {
+        if let Self::Refused { status: 500, body, .. } = self { job_id_in(body) } else { None }
+    }
     /// Converts the error to a failure, with a prefix that describes the operation.
     pub fn during(self, operation: &str) -> Failure {
         Failure::from(self).during(operation)
     }
+}
+
+/// Returns the id of the job that an error response names.
+pub fn job_id_in(body: &[u8]) -> Option<String> {
+    let (_, rest) = std::str::from_utf8(body).ok()?.split_once("status is at sys/jobs/")?;
+    Some(rest.chars().take_while(char::is_ascii_hexdigit).collect())
 }
 
 impl From<CallError> for Failure {

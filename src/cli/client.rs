@@ -131,6 +131,7 @@ impl Client {
             let tried = self.attempt(call, &url);
             let limit = match &tried {
                 Ok(response) if response.status == 412 => self.connection.retries.max(STALE_RETRIES),
+                Ok(response) if response.status == 500 && super::call_error::job_id_in(&response.body).is_some() => 0,
                 Ok(response) if response.status >= 500 && response.status != 501 => self.connection.retries,
                 Err(CallError::Unreachable(_)) => self.connection.retries,
                 _ => 0,

@@ -26,6 +26,7 @@ mod invocation;
 mod manual;
 mod migrate;
 mod output;
+mod progress;
 mod prompt;
 mod recover;
 #[allow(clippy::unwrap_used, reason = "tests")]

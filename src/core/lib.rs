@@ -10,6 +10,8 @@ pub mod api;
 mod assembly;
 pub mod audit;
 pub mod base;
+pub mod jobs;
+mod maintenance;
 pub mod migrate;
 pub mod mounts;
 pub mod node;

@@ -212,8 +212,12 @@ mod tests {
             case(
                 "expiration queue",
                 |txn, n| txn.put_json(keys::expiration(u64::from(9 - n), "token/x"), &true),
-                || core.pipeline.leases.head.earliest_ms(ctx).unwrap(),
+                accumulated(|| core.pipeline.leases.queue.read_due(ctx).unwrap().rows),
             ),
+            case("jobs", |txn, n| txn.put_json(keys::job(&n.to_string()), &true), {
+                let jobs = crate::jobs::JobStore::new(ctx.clone(), std::time::Duration::ZERO);
+                accumulated(move || Vec::from_iter(jobs.take_changed_ids().unwrap()))
+            }),
             case(
                 "quotas",
                 |txn, n| txn.put_json(keys::quota_config(), &QuotaConfig { exempt_paths: vec![n.to_string()], ..QuotaConfig::default() }),
@@ -256,6 +260,15 @@ mod tests {
                 move || core.tokens.hash_token(&mut begin(), &Secret::new("t".to_owned())).unwrap(),
             ),
         ]
+    }
+
+    /// Returns all items that an incremental reader has reported.
+    fn accumulated<T: Ord + Clone>(read: impl Fn() -> Vec<T>) -> impl Fn() -> BTreeSet<T> {
+        let items = std::cell::RefCell::new(BTreeSet::new());
+        move || {
+            items.borrow_mut().extend(read());
+            items.borrow().clone()
+        }
     }
 
     /// Applies a change as another node's entry from the log.

@@ -422,3 +422,17 @@ impl TestCore {
         self.core.serve(Request { token: Some(token.clone()), ..self.request(operation, path, data) }).await
     }
 }
+
+/// Lets background tasks run until `condition` holds.
+///
+/// # Panics
+/// If it doesn't within five minutes.
+pub async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
+    for _ in 0..30_000 {
+        if condition() {
+            return;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
+    panic!("timed out waiting until {what}");
+}

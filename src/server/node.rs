@@ -284,6 +284,12 @@ fn core_options(config: &Config, addresses: &AdvertisedAddresses, dev_kv: Option
             _ => core::StandbyReads::Linearizable,
         },
         last_resort: config.storage.as_ref().map(|storage| storage.path.join(LAST_RESORT)),
+        max_request_duration: config
+            .listeners
+            .iter()
+            .map(|listener| config.request_duration(listener))
+            .max()
+            .unwrap_or(config.default_max_request_duration),
         plugins: coffer_plugin::HostConfig { call_timeout: config.default_max_request_duration, ..config.plugins.clone() },
         api_version: if config.report_enterprise { coffer_types::ENTERPRISE_API_VERSION } else { coffer_types::API_VERSION },
         host_access: core::base::HostAccess { identity: Some(Arc::new(super::config::ProcessIdentity)), ..config.host_access.clone() },

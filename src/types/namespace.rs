@@ -94,7 +94,7 @@ impl Namespace {
 }
 
 /// Paths below `sys/` that namespaces other than root have. Everything else is about the cluster.
-const SYSTEM_PATHS: [&str; 27] = [
+const SYSTEM_PATHS: [&str; 28] = [
     "auth",
     "capabilities",
     "capabilities-accessor",
@@ -105,6 +105,7 @@ const SYSTEM_PATHS: [&str; 27] = [
     "internal/counters/activity",
     "internal/specs",
     "internal/ui",
+    "jobs",
     "leases",
     "locked-users",
     "managed-keys",

@@ -18,6 +18,8 @@ const PATHS: &[&str] = &[
     "sys/hold",
     "sys/hold/update",
     "sys/internal/counters/activity/export",
+    "sys/jobs/+/cancel",
+    "sys/jobs/+/retry",
     "sys/leases",
     "sys/leases/lookup/*",
     "sys/leases/revoke-force/*",

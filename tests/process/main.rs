@@ -47,6 +47,7 @@ mod hsm;
 mod identity;
 mod injector;
 mod install;
+mod jobs;
 mod load;
 mod local_rows;
 mod long_list;

@@ -8,15 +8,17 @@ use super::{Source, sources};
 /// Folders of `core`, each with the folders that it may import. None of them may use `Core`, which the files above them assemble.
 const FOLDERS: &[(&str, &[&str])] = &[
     ("base", &[]),
-    ("access", &["base"]),
-    ("mounts", &["base", "access"]),
+    ("jobs", &["base"]),
+    ("access", &["base", "jobs"]),
+    ("mounts", &["base", "jobs", "access"]),
+    ("maintenance", &["base", "jobs", "access", "mounts"]),
     ("node", &["base"]),
     ("snapshots", &["base", "node"]),
-    ("migrate", &["base", "access", "audit", "mounts", "node", "snapshots"]),
-    ("replication", &["base", "access", "mounts", "node", "snapshots"]),
+    ("migrate", &["base", "jobs", "access", "audit", "mounts", "node", "snapshots"]),
+    ("replication", &["base", "jobs", "access", "mounts", "node", "snapshots"]),
     ("audit", &["base", "mounts", "replication"]),
-    ("api", &["base", "access", "mounts", "node", "snapshots", "migrate", "replication", "audit"]),
-    ("pipeline", &["base", "access", "mounts", "node", "snapshots", "replication", "audit", "api"]),
+    ("api", &["base", "jobs", "access", "mounts", "node", "snapshots", "migrate", "replication", "audit"]),
+    ("pipeline", &["base", "jobs", "access", "mounts", "node", "snapshots", "replication", "audit", "api"]),
 ];
 
 /// Modules of `core/replication`. Each may import only those before it.

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 
+use super::jobs::call_with_job;
 use super::mount_flags as flags;
 use super::mounts::{entries, move_mount, print_detailed, print_entries, text};
 use crate::args::Flag;
@@ -124,7 +125,8 @@ fn enable(run: &mut Invocation) -> Outcome {
 fn disable(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let path = mount_path(run.arg(0));
-    run.run_call(&ApiCall::delete(format!("sys/auth/{}", clean_path(&path))), &format!("Error disabling auth method at {path}"))?;
+    let call = ApiCall::delete(format!("sys/auth/{}", clean_path(&path)));
+    call_with_job(&run.client()?, &call, &format!("auth/{path}"), &format!("Error disabling auth method at {path}"))?;
     run.print_message(&format!("Success! Disabled the auth method (if it existed) at: {path}"));
     Ok(0)
 }

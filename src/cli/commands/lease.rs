@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
+use super::jobs::call_with_job;
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
@@ -88,7 +89,7 @@ fn revoke(run: &mut Invocation) -> Outcome {
         let call = ApiCall::put("sys/leases/revoke", json!({ "lease_id": id, "sync": sync }));
         (call, format!("Error revoking lease {id}"), format!("Success! Revoked lease: {id}"))
     };
-    run.run_call(&call, &operation)?;
+    call_with_job(&run.client()?, &call, &prefix, &operation)?;
     run.print_message(if sync || run.is("force") { &done } else { "All revocation operations queued successfully!" });
     Ok(0)
 }

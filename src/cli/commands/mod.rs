@@ -9,6 +9,7 @@ mod data;
 mod debug;
 mod events;
 mod generate_config;
+mod jobs;
 mod kv;
 mod lease;
 mod local;
@@ -47,6 +48,7 @@ pub const TABLES: &[&[Command]] = &[
     debug::COMMANDS,
     events::COMMANDS,
     generate_config::COMMANDS,
+    jobs::COMMANDS,
     kv::COMMANDS,
     kv::metadata::COMMANDS,
     kv::history::COMMANDS,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
+use super::jobs::call_with_job;
 use crate::call::ApiCall;
 use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
@@ -132,7 +133,7 @@ pub fn print_detailed(
 pub fn move_mount(run: &mut Invocation, kind: &str, source: &str, target: &str, from: &str, to: &str) -> Outcome {
     let client = run.client()?;
     let call = ApiCall::post("sys/remount", json!({ "from": from, "to": to }));
-    let response = client.envelope(&call).map_err(|error| error.during(&format!("Error moving {kind} {source} to {target}")))?;
+    let response = call_with_job(&client, &call, from, &format!("Error moving {kind} {source} to {target}"))?;
     let members = members_of(&response.unwrap_or_default());
     let id = text(&members, "migration_id");
     if id.is_empty() {

@@ -19,4 +19,4 @@ pub mod ttl;
 pub mod wrapping;
 
 pub use mount_directory::{MountDirectory, MountInfo, Renewed};
-pub use stored_lease::{Lease, StoredLease};
+pub use stored_lease::{Lease, Origin, StoredLease};

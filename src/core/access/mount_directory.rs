@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::{Map, Value};
-use tokio::sync::Semaphore;
 
-use super::stored_lease::Lease;
+use super::stored_lease::{Lease, Origin};
 use super::ttl::TtlLimits;
 use coffer_barrier::Txn;
 use coffer_plugin::TokenRenewal;
@@ -39,7 +38,7 @@ pub struct Renewed {
 /// Interface to the mounts that leases and tokens use. The mount table implements it.
 #[async_trait]
 pub trait MountDirectory: Send + Sync + 'static {
-    /// Revokes `lease` through the engine that issued it. The engine writes in `txn`. Succeeds if the mount no longer exists.
+    /// Revokes `lease` through the engine that issued it. The engine writes in `txn`.
     ///
     /// # Errors
     /// If the revocation failed and must be retried.
@@ -68,11 +67,6 @@ pub trait MountDirectory: Send + Sync + 'static {
         let (_, _) = (mount_id, renewal);
         Ok(None)
     }
-    /// Returns the permits for revocations of a mount that may hang. They run beside the expiration queue.
-    fn revocation_permits(&self, mount_id: &str) -> Option<Arc<Semaphore>> {
-        let _ = mount_id;
-        None
-    }
     /// Runs an external task through the engine of the mount `mount_id`: see [`coffer_sdk::Engine::run_external_task`]. Succeeds if the
     /// mount no longer exists.
     ///
@@ -95,6 +89,15 @@ pub trait MountDirectory: Send + Sync + 'static {
     }
     /// Reports whether the mount with this id no longer exists. `false` on nodes that aren't active, which don't know their mounts.
     fn is_gone(&self, mount_id: &str) -> bool;
+    /// Reports whether the mount is gone, and its engine is not open for revocations either.
+    fn is_closed(&self, mount_id: &str) -> bool {
+        self.is_gone(mount_id)
+    }
+    /// Reports whether the mount has left its path since `origin`, so that a job revokes what it had issued there.
+    fn is_retired(&self, origin: Origin<'_>) -> bool {
+        let _ = origin;
+        false
+    }
     /// Checks whether a token from this mount may be renewed: see [`coffer_sdk::Engine::check_renewal`].
     ///
     /// # Errors

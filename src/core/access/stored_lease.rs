@@ -56,6 +56,17 @@ pub struct Lease {
     pub is_irrevocable: bool,
 }
 
+/// Where and when a token or a lease was issued.
+#[derive(Clone, Copy, Debug)]
+pub struct Origin<'a> {
+    /// Id of the mount.
+    pub mount_id: &'a str,
+    /// Complete path of the request.
+    pub path: &'a str,
+    /// Time in milliseconds since the epoch.
+    pub issued_ms: u64,
+}
+
 /// Maximum length of a stored error.
 pub(super) const ERROR_CHARS_MAX: usize = 240;
 
@@ -68,6 +79,11 @@ impl Lease {
             renewable: self.renewable,
             internal: self.internal.clone(),
         }
+    }
+
+    /// Returns where and when the lease was issued.
+    pub fn origin(&self) -> Origin<'_> {
+        Origin { mount_id: &self.mount_id, path: &self.path, issued_ms: self.issued_ms }
     }
 
     /// Returns the remaining TTL at `now`.

@@ -7,11 +7,11 @@ use serde_json::json;
 
 use super::token_roles::all_names;
 use crate::access::Lease;
-use crate::access::lease::OnFailure;
 use crate::access::lease::lookup::{LeaseRecord, find, to_response_data};
 use crate::access::lease::{LeaseManager, TIDY_STARTED};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, keys};
+use crate::jobs::{JobKind, JobSpec, JobStore};
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{List, Read, Update};
 use coffer_sdk::{Access, Body, Call, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, WriteScope};
@@ -106,12 +106,13 @@ const LISTED_DEFAULT: usize = 10_000;
 #[derive(Debug)]
 pub struct LeasesApi {
     leases: Arc<LeaseManager>,
+    jobs: Arc<JobStore>,
 }
 
 impl LeasesApi {
     /// Creates the API.
-    pub fn new(leases: Arc<LeaseManager>) -> Self {
-        Self { leases }
+    pub fn new(leases: Arc<LeaseManager>, jobs: Arc<JobStore>) -> Self {
+        Self { leases, jobs }
     }
 
     /// Returns the complete id of the lease in the path or the fields.
@@ -150,17 +151,19 @@ impl LeasesApi {
     }
 
     async fn revoke_prefix(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        if let Some(prefix) = self.prefix(call)? {
-            self.leases.revoke_prefix(&prefix, OnFailure::Stop).await?;
-        }
+        self.run_job(call, |prefix| JobKind::RevokePrefix { prefix }).await?;
         revoked(call)
     }
 
     async fn revoke_force(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        if let Some(prefix) = self.prefix(call)? {
-            self.leases.revoke_prefix(&prefix, OnFailure::Forget).await?;
-        }
+        self.run_job(call, |prefix| JobKind::RevokeForce { prefix }).await?;
         Ok(Reply::empty())
+    }
+
+    async fn run_job(&self, call: &Call<'_>, kind: fn(String) -> JobKind) -> Result<(), EngineError> {
+        let Some(path) = self.prefix(call)? else { return Ok(()) };
+        let spec = JobSpec { kind: kind(path.clone()), namespace: call.mount.namespace.id.clone(), path };
+        self.leases.run_job(&self.jobs, &spec).await
     }
 }
 

@@ -9,17 +9,17 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::{mount_config, mount_plugin, mount_view, tune};
-use crate::access::lease::{LeaseManager, OnFailure};
-use crate::access::quota;
+use crate::access::lease::LeaseManager;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
+use crate::jobs::{JobKind, JobSpec, JobStore};
 use crate::mounts;
-use crate::mounts::{MountEntry, MountTable, MountTombstone, MountedEngine};
+use crate::mounts::{MountEntry, MountPath, MountTable, MountedEngine, change_epoch};
 use coffer_barrier::Txn;
 use coffer_plugin::PluginEntry;
 use coffer_sdk::Operation::{Delete, Read, Update};
 use coffer_sdk::{Access, Call, EngineError, Fields, MountClass, Reply, WriteScope};
-use coffer_types::{NamespaceId, Scope};
+use coffer_types::Scope;
 
 /// `sys/mounts`, or `sys/auth`.
 #[derive(Clone)]
@@ -28,6 +28,7 @@ pub struct MountsApi {
     pub(super) context: Arc<NodeContext>,
     pub(super) mounts: Arc<MountTable>,
     pub(super) leases: Arc<LeaseManager>,
+    jobs: Arc<JobStore>,
 }
 
 type Endpoint = SystemEndpoint<MountsApi>;
@@ -127,8 +128,14 @@ fn path_of<'a>(call: &Call<'a>) -> Result<&'a str, EngineError> {
 
 impl MountsApi {
     /// Creates the API for mounts of `class`.
-    pub fn new(class: MountClass, context: Arc<NodeContext>, mounts: Arc<MountTable>, leases: Arc<LeaseManager>) -> Self {
-        Self { class, context, mounts, leases }
+    pub fn new(
+        class: MountClass,
+        context: Arc<NodeContext>,
+        mounts: Arc<MountTable>,
+        leases: Arc<LeaseManager>,
+        jobs: Arc<JobStore>,
+    ) -> Self {
+        Self { class, context, mounts, leases, jobs }
     }
 }
 
@@ -281,45 +288,23 @@ impl MountsApi {
         if self.class == MountClass::Secret && is_protected(path) {
             return Err(EngineError::invalid(format!("cannot unmount \"{path}/\"")));
         }
-        let namespace = &call.mount.namespace;
-        let Some((scope, row)) = find_row(txn, &namespace.id, self.class, path)? else { return Ok(Reply::empty()) };
-        let full = [namespace.path.as_str(), &mounts::full_path(self.class, path)].concat();
-        // A secondary revokes its own leases when the change is replicated. If the caller's token belongs to this mount, revoking it now would
-        // interrupt the request: then the sweeper revokes all of them.
-        let is_own_token = self.leases.is_revoked_with_mount(txn, call.caller, &row.uuid)?;
-        if self.context.store.capabilities().may_write(scope) && !is_own_token {
-            self.leases.revoke_prefix(&full, OnFailure::Stop).await?;
+        let at = MountPath { namespace: &call.mount.namespace, class: self.class, path };
+        let Some((scope, row)) = at.find_row(txn)? else { return Ok(Reply::empty()) };
+        // Revoking the caller's token now would interrupt the request. The cleanup then revokes all tokens of the mount.
+        if !self.leases.is_revoked_with_mount(txn, call.caller, &row.uuid)? {
+            self.revoke_leases(&at, scope, JobKind::DisableMount { mount_id: row.uuid.clone() }).await?;
         }
-        change_epoch(txn, scope, &namespace.id)?;
-        txn.delete(keys::mount(scope, &namespace.id, self.class, path));
-        quota::mount_moved(txn, &full, None)?;
-        txn.put_json(keys::mount_tombstone(scope, &row.uuid), &MountTombstone { namespace: namespace.id.clone(), path: full, row });
+        at.disable(txn, scope, row)?;
         Ok(Reply::empty())
     }
-}
 
-/// Returns the row and the scope of the mount at `path`: the local one if there are two.
-pub(super) fn find_row(
-    txn: &mut Txn,
-    namespace: &NamespaceId,
-    class: MountClass,
-    path: &str,
-) -> Result<Option<(Scope, MountEntry)>, EngineError> {
-    for scope in [Scope::Local, Scope::Shared] {
-        if let Some(row) = txn.get_json(&keys::mount(scope, namespace, class, path))? {
-            return Ok(Some((scope, row)));
+    /// Revokes the leases of the mount `at` in a job. A secondary revokes those of a shared mount when the change is replicated.
+    pub(super) async fn revoke_leases(&self, at: &MountPath<'_>, scope: Scope, kind: JobKind) -> Result<(), EngineError> {
+        if !self.context.store.capabilities().may_write(scope) {
+            return Ok(());
         }
+        self.leases.run_job(&self.jobs, &JobSpec { kind, namespace: at.namespace.id.clone(), path: at.complete() }).await
     }
-    Ok(None)
-}
-
-/// Makes this change of a namespace's mount table conflict with every concurrent one.
-pub(super) fn change_epoch(txn: &mut Txn, scope: Scope, namespace: &NamespaceId) -> Result<(), EngineError> {
-    for read in [Scope::Shared, Scope::Local] {
-        txn.exists(&keys::mount_epoch(read, namespace))?;
-    }
-    txn.put(keys::mount_epoch(scope, namespace), Vec::new().into());
-    Ok(())
 }
 
 /// Returns the path in responses of `sys/mounts` and `sys/auth`.

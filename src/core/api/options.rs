@@ -53,6 +53,8 @@ pub struct CoreOptions {
     pub ui: bool,
     /// Maximum time that a secondary waits until a forwarded write is replicated.
     pub wal_wait: Duration,
+    /// Time limit of requests, from which their wait for a job follows.
+    pub max_request_duration: Duration,
     /// Behavior of a primary that returns after an outage.
     pub after_outage: OutageReturnConfig,
     /// Storage of the snapshot that a cluster saves before it becomes a secondary; `None` without a disk.
@@ -93,6 +95,7 @@ impl Default for CoreOptions {
             api_addr: String::new(),
             ui: false,
             wal_wait: WAL_WAIT_DEFAULT,
+            max_request_duration: Duration::from_secs(90),
             after_outage: OutageReturnConfig::default(),
             kept_snapshots: None,
             loaded_snapshots: None,

@@ -5,12 +5,11 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::mounts::{MountsApi, change_epoch, find_row, is_protected};
-use crate::access::lease::OnFailure;
-use crate::access::quota;
+use super::mounts::{MountsApi, is_protected};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, keys};
-use crate::mounts;
+use crate::jobs::JobKind;
+use crate::mounts::MountPath;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{Read, Update};
 use coffer_sdk::{Access, Call, EngineError, Field, FieldType, Fields, MountClass, Reply, WriteScope};
@@ -80,17 +79,16 @@ impl RemountApi {
         let base = call.mount.namespace.path.as_str();
         // Both paths may begin with namespaces below that of the request.
         let (complete_from, complete_to) = ([base, from.trim_matches('/')].concat(), [base, to.trim_matches('/')].concat());
-        let (from_namespace, to_namespace) = (namespaces.of_path(&complete_from), namespaces.of_path(&complete_to));
-        let (from_class, from) = split(from_namespace.relative(&complete_from));
-        let (to_class, to) = split(to_namespace.relative(&complete_to));
-        let (full_from, full_to) = (mounts::full_path(from_class, from), mounts::full_path(to_class, to));
-        if from_class == MountClass::Secret && is_protected(from) || (from_class, from) == (MountClass::Auth, "token") {
+        let from = MountPath::parse(&namespaces, &complete_from);
+        let to = MountPath::parse(&namespaces, &complete_to);
+        let (full_from, full_to) = (from.full(), to.full());
+        if from.class == MountClass::Secret && is_protected(from.path) || (from.class, from.path) == (MountClass::Auth, "token") {
             return Err(EngineError::invalid(format!("cannot remount \"{full_from}\"")));
         }
-        if to_class == MountClass::Secret && is_protected(to) && to != "auth" {
+        if to.class == MountClass::Secret && is_protected(to.path) && to.path != "auth" {
             return Err(EngineError::invalid(format!("cannot remount to destination \"{full_to}\"")));
         }
-        match (from_class, to_class) {
+        match (from.class, to.class) {
             (MountClass::Auth, MountClass::Secret) => {
                 return Err(EngineError::invalid(format!("cannot remount auth mount to non-auth mount \"{full_to}\"")));
             }
@@ -99,16 +97,16 @@ impl RemountApi {
             }
             _ => {}
         }
-        if coffer_types::ApiPath::parse(to).is_err() || to.is_empty() {
+        if coffer_types::ApiPath::parse(to.path).is_err() || to.path.is_empty() {
             return Err(EngineError::invalid("'to' path is not a mount path"));
         }
-        let Some((scope, row)) = find_row(txn, &from_namespace.id, from_class, from)? else {
+        let Some((scope, row)) = from.find_row(txn)? else {
             return Err(EngineError::invalid(format!("no matching mount at \"{full_from}\"")));
         };
         if let Some(child) = namespaces.at(&format!("{complete_to}/")) {
             return Err(EngineError::invalid(format!("existing namespace at {}", call.mount.namespace.relative(&child.namespace.path))));
         }
-        if self.0.router()?.check_free(&to_namespace.id, &full_to).is_err() || find_row(txn, &to_namespace.id, to_class, to)?.is_some() {
+        if self.0.router()?.check_free(&to.namespace.id, &full_to).is_err() || to.find_row(txn)?.is_some() {
             return Err(EngineError::invalid(format!("path already in use at \"{full_to}\"")));
         }
         if self.0.leases.is_revoked_with_mount(txn, call.caller, &row.uuid)? {
@@ -116,26 +114,14 @@ impl RemountApi {
                 "moving \"{full_from}\" revokes its tokens, including that of this request: log in with another auth method"
             )));
         }
-        let (old, new) = ([from_namespace.path.as_str(), &full_from].concat(), [to_namespace.path.as_str(), &full_to].concat());
-        if self.0.context.store.capabilities().may_write(scope) {
-            self.0.leases.revoke_prefix(&old, OnFailure::Stop).await?;
-        }
+        let job = JobKind::MoveMount { mount_id: row.uuid.clone(), to_namespace: to.namespace.id.clone(), to: to.complete() };
+        self.0.revoke_leases(&from, scope, job).await?;
+        from.move_to(txn, &to, scope, &row)?;
         let id = uuid::Uuid::new_v4().to_string();
-        for namespace in [from_namespace, to_namespace] {
-            change_epoch(txn, scope, &namespace.id)?;
-        }
-        txn.delete(keys::mount(scope, &from_namespace.id, from_class, from));
-        txn.put_json(keys::mount(scope, &to_namespace.id, to_class, to), &row);
-        quota::mount_moved(txn, &old, Some(&new))?;
         let shown = |path: &str| call.mount.namespace.relative(path).to_owned();
-        let completed = CompletedRemount { source_mount: shown(&old), target_mount: shown(&new) };
+        let completed = CompletedRemount { source_mount: shown(&from.complete()), target_mount: shown(&to.complete()) };
         txn.put_json(keys::remount(scope, &call.mount.namespace.id, &id), &completed);
         Ok(Reply::json(json!({ "migration_id": id }))
             .warn("Mount move has been queued. Progress will be reported in Vault's server log, tagged with the returned migration_id"))
     }
-}
-
-fn split(path: &str) -> (MountClass, &str) {
-    let path = path.trim_matches('/');
-    path.strip_prefix("auth/").map_or((MountClass::Secret, path), |path| (MountClass::Auth, path))
 }

@@ -1,10 +1,11 @@
 //! `sys/mounts/PATH/tune` and `sys/auth/PATH/tune`: settings of one mount.
 
-use super::mounts::{MountsApi, change_epoch, find_row, is_protected};
+use super::mounts::{MountsApi, is_protected};
 use super::{mount_config, mount_plugin, mount_view};
 use crate::base::{NamespaceRow, keys};
 use crate::mounts;
 use crate::mounts::MountEntry;
+use crate::mounts::{change_epoch, find_row};
 use coffer_barrier::Txn;
 use coffer_sdk::{Call, EngineError, FieldData, MountClass, Reply};
 use coffer_types::Scope;

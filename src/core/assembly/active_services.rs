@@ -7,7 +7,9 @@ use crate::access::oidc::OidcKeyRotation;
 use crate::access::quota::LeaseCountService;
 use crate::access::token::activity::ActivityService;
 use crate::audit::AuditDeviceMonitor;
-use crate::base::{ActiveNodeService, BackgroundTask};
+use crate::base::ActiveNodeService;
+use crate::jobs::JobRunner;
+use crate::maintenance::{CleanupDiscovery, Maintenance};
 use crate::mounts::{MountTableService, PeriodicRunner, RootRotationScheduler};
 use crate::node::authority::ClusterCaService;
 use crate::node::seal::{AutoRotate, ShareOperationsReset};
@@ -20,21 +22,23 @@ use crate::snapshots::{LoadedSnapshotsPart, SnapshotsPart};
 impl Services {
     /// Returns the services that run on the active node only, in the order in which they start.
     pub(super) fn active_services(&self, pipeline: &Arc<Pipeline>) -> Vec<Arc<dyn ActiveNodeService>> {
+        let maintenance = Arc::new(Maintenance {
+            ctx: self.context.clone(),
+            jobs: self.jobs.clone(),
+            mounts: self.mounts.clone(),
+            leases: self.leases.clone(),
+        });
         vec![
             Arc::new(OutageReturnService::new(self.replication.controller.clone(), self.lifecycle.clone(), self.options.after_outage)),
             Arc::new(OutageReturnService::new(self.dr_replication.controller.clone(), self.lifecycle.clone(), self.options.after_outage)),
             Arc::new(ClusterCaService(self.seal.clone())),
-            Arc::new(MountTableService {
-                context: self.context.clone(),
-                mounts: self.mounts.clone(),
-                leases: self.leases.clone(),
-                identities: self.identities.clone(),
-                sweep: BackgroundTask::default(),
-            }),
+            Arc::new(MountTableService(self.mounts.clone())),
             Arc::new(AuditDeviceMonitor::new(self.context.clone(), self.audit.clone())),
             Arc::new(RootRotationScheduler::new(self.mounts.clone())),
             Arc::new(PeriodicRunner::new(self.context.clone(), self.mounts.clone(), self.leases.clone())),
             Arc::new(self.leases.expirer()),
+            Arc::new(JobRunner::new(self.jobs.clone(), maintenance.clone())),
+            Arc::new(CleanupDiscovery::new(maintenance)),
             self.lockouts.clone(),
             Arc::new(LeaseCountService::new(self.quotas.clone())),
             AutoRotate::new(self.context.clone()),

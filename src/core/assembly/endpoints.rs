@@ -18,8 +18,10 @@ impl Services {
         audit_kinds: &'static [&'static AuditDeviceKind],
         node_routes: Vec<&'static Route>,
     ) -> Arc<CoreEndpoints> {
-        let secret_mounts = api::MountsApi::new(MountClass::Secret, self.context.clone(), self.mounts.clone(), self.leases.clone());
-        let auth_mounts = api::MountsApi::new(MountClass::Auth, self.context.clone(), self.mounts.clone(), self.leases.clone());
+        let secret_mounts =
+            api::MountsApi::new(MountClass::Secret, self.context.clone(), self.mounts.clone(), self.leases.clone(), self.jobs.clone());
+        let auth_mounts =
+            api::MountsApi::new(MountClass::Auth, self.context.clone(), self.mounts.clone(), self.leases.clone(), self.jobs.clone());
         let share_operations =
             (self.seal.clone(), [self.replication.clone(), self.dr_replication.clone()], self.unauthenticated_access.clone());
         let system: Vec<Arc<dyn SystemBackend>> = vec![
@@ -50,7 +52,8 @@ impl Services {
             Arc::new(api::ActivityApi { log: self.tokens.activity().clone(), mounts: self.mounts.clone() }),
             Arc::new(api::QuotasApi { quotas: self.quotas.clone(), mounts: self.mounts.clone() }),
             Arc::new(api::CapabilitiesApi::new(self.tokens.clone(), self.policies.clone(), self.identities.clone())),
-            Arc::new(api::LeasesApi::new(self.leases.clone())),
+            Arc::new(api::LeasesApi::new(self.leases.clone(), self.jobs.clone())),
+            Arc::new(api::JobsApi { context: self.context.clone(), jobs: self.jobs.clone() }),
             Arc::new(api::WrappingApi::new(self.wrapping.clone(), self.policies.clone())),
             Arc::new(api::SealApi(self.seal.clone())),
             Arc::new(api::KeyShareApi::generate_root(share_operations.clone())),

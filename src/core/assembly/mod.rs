@@ -20,6 +20,7 @@ use super::access::wrapping::ResponseWrapper;
 use super::api::{CoreEndpoints, CoreOptions, EventsApi, InFlightApi, UnauthenticatedAccessSwitch};
 use super::audit::{AuditTable, AuditTrials};
 use super::base::{NodeContext, RequestError, RowValue, keys};
+use super::jobs::JobStore;
 use super::mounts::{MountTable, RuntimeSettings, SystemTtls};
 use super::node::autopilot::Autopilot;
 use super::node::identity::NodeIdentity;
@@ -92,6 +93,7 @@ struct Services {
     identities: Arc<IdentityStore>,
     mfa: Arc<Mfa>,
     leases: Arc<LeaseManager>,
+    jobs: Arc<JobStore>,
     lockouts: Arc<LockoutTracker>,
     quotas: Arc<QuotaManager>,
     wrapping: Arc<ResponseWrapper>,
@@ -178,7 +180,6 @@ impl Services {
             own_cluster_addr: deps.me.cluster_addr.clone(),
             snapshots: snapshots.clone(),
             mounts: mounts.clone(),
-            leases: leases.clone(),
             upstream: upstream.clone(),
             gate: gate.clone(),
         };
@@ -209,6 +210,7 @@ impl Services {
             identities,
             mfa: Arc::new(Mfa::new(context.clone())),
             leases,
+            jobs: Arc::new(JobStore::new(context.clone(), options.max_request_duration)),
             quotas: Arc::new(QuotaManager::new(context.clone())),
             wrapping: Arc::new(ResponseWrapper::new(context.clone(), tokens.clone(), options.api_addr.clone())),
             lifecycle: Lifecycle::new(context.clone(), seal.clone()),

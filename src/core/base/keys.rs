@@ -572,6 +572,24 @@ pub fn mount_tombstone(scope: Scope, id: &str) -> RowKey {
 pub fn mount_tombstones(scope: Scope) -> KeyPrefix {
     KeyPrefix::new(scope, "sys/doomed/")
 }
+/// A mount that has left its path while this cluster had leases there.
+pub fn retired_mount(id: &str) -> RowKey {
+    RowKey::local(retired_mounts().path + id)
+}
+/// All retired mounts.
+pub fn retired_mounts() -> KeyPrefix {
+    KeyPrefix::new(Scope::Local, "sys/retired/mount/")
+}
+/// Path prefix of the local copies of a retired mount's shared rows, followed by their original paths.
+pub const RETIRED_ROWS: &str = "sys/retired/row/";
+/// The job `id`.
+pub fn job(id: &str) -> RowKey {
+    RowKey::local(jobs().path + id)
+}
+/// All jobs.
+pub fn jobs() -> KeyPrefix {
+    KeyPrefix::new(Scope::Local, "sys/job/")
+}
 /// Written with every change of a namespace's mount table in a scope, so that concurrent changes conflict and their checks of paths stay valid.
 pub fn mount_epoch(scope: Scope, namespace: &NamespaceId) -> RowKey {
     row_in(scope, namespace, &["mount-epoch"])

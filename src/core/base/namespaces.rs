@@ -3,7 +3,7 @@
 //! A namespace needs a few hundred bytes of memory here, and nothing else until a request uses it. Finding the namespace of a path takes one
 //! lookup for each of its parts.
 //!
-//! Not here: the API (`api::namespaces`), mounts (`mounts`), deletion of the rows in a namespace (`mounts::cleanup`).
+//! Not here: the API (`api::namespaces`), mounts (`mounts`), deletion of the rows in a namespace (`maintenance`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -69,12 +69,12 @@ impl MountTable {
     }
 
     /// Creates missing default mounts, if this cluster may write them: on a secondary, after it has received its data.
-    pub(super) async fn write_defaults(&self) -> Result<(), WriteError> {
+    pub(crate) async fn write_defaults(&self) -> Result<(), WriteError> {
         self.context.write(|txn| self.put_defaults(txn)).await
     }
 
     /// Reports whether the row of a default mount is missing.
-    pub(super) fn lacks_defaults(table: &Router) -> bool {
+    pub(crate) fn lacks_defaults(table: &Router) -> bool {
         let is_built_in = |(_, _, kind): BuiltIn| table.by_id(&format!("{BUILT_IN}{kind}")).is_some();
         table.at(&NamespaceId::ROOT, "cubbyhole/").is_none() || OF_CORE.into_iter().any(is_built_in)
     }

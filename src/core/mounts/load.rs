@@ -15,7 +15,7 @@ const CLASHES: &str = "a local (non-replicated) mount already exists: the shared
 
 /// Namespace, class and path of a mount, as in the key of its row.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct MountLocation {
+pub(crate) struct MountLocation {
     pub(super) namespace: NamespaceId,
     class: MountClass,
     path: String,
@@ -29,11 +29,11 @@ impl MountLocation {
     }
 
     /// Returns the path within the namespace, with `auth/` and the final slash.
-    pub(super) fn full_path(&self) -> String {
+    pub(crate) fn full_path(&self) -> String {
         full_path(self.class, &self.path)
     }
 
-    pub(super) fn row(&self, scope: Scope) -> RowKey {
+    pub(crate) fn row(&self, scope: Scope) -> RowKey {
         keys::mount(scope, &self.namespace, self.class, &self.path)
     }
 }
@@ -58,15 +58,21 @@ impl MountTable {
                 table.insert(Arc::new(mounted));
             }
         }
+        for id in txn.children(&keys::retired_mounts(), None, usize::MAX)? {
+            self.read_retired(txn, &mut table, &id)?;
+        }
         Ok(table)
     }
 
     pub(super) fn read_changed(&self, txn: &mut Txn, old: &Router, changed: &BTreeSet<RowKey>) -> Result<Router, BarrierError> {
         let mut table = old.clone();
         let moved: BTreeSet<MountLocation> = changed.iter().filter_map(MountLocation::of_row).collect();
+        let retired = keys::retired_mounts();
+        let mut changed_ids: BTreeSet<String> =
+            changed.iter().filter_map(|key| key.path.strip_prefix(&retired.path)).map(str::to_owned).collect();
         for location in moved {
             let path = location.full_path();
-            table.remove(&location.namespace, &path);
+            changed_ids.extend(table.remove(&location.namespace, &path).map(|removed| removed.row.uuid.clone()));
             let namespace = self.namespace(txn, &location.namespace)?;
             for scope in [Scope::Local, Scope::Shared] {
                 let Some(row) = txn.get_json(&location.row(scope))? else { continue };
@@ -74,6 +80,7 @@ impl MountTable {
                     if scope == Scope::Local && txn.exists(&location.row(Scope::Shared))? {
                         tracing::error!(path = mounted.mount.path, CLASHES);
                     }
+                    changed_ids.insert(mounted.row.uuid.clone());
                     table.insert(Arc::new(mounted));
                     break;
                 }
@@ -83,11 +90,14 @@ impl MountTable {
                 table.insert(Arc::new(self.built_in(built_in)));
             }
         }
+        for id in changed_ids {
+            self.read_retired(txn, &mut table, &id)?;
+        }
         Ok(table)
     }
 
     /// Returns the namespace `id`. Its mounts stay open after its deletion, until they are cleaned up.
-    fn namespace(&self, txn: &mut Txn, id: &NamespaceId) -> Result<Arc<Namespace>, BarrierError> {
+    pub(super) fn namespace(&self, txn: &mut Txn, id: &NamespaceId) -> Result<Arc<Namespace>, BarrierError> {
         if let Some(known) = self.context.namespaces().ok().and_then(|namespaces| namespaces.by_id(id).cloned()) {
             return Ok(known);
         }
@@ -162,7 +172,7 @@ impl MountTable {
 }
 
 /// Returns the rows of mounts below `prefix`, with their locations.
-pub(super) fn read_rows(txn: &mut Txn, prefix: &KeyPrefix) -> Result<Vec<(MountLocation, MountEntry)>, BarrierError> {
+pub(crate) fn read_rows(txn: &mut Txn, prefix: &KeyPrefix) -> Result<Vec<(MountLocation, MountEntry)>, BarrierError> {
     let mut rows = Vec::new();
     for key in all_paths(txn, prefix)? {
         let Some(location) = MountLocation::of_row(&key) else { continue };

@@ -5,16 +5,17 @@
 //! written here or replicated. A standby opens the table for its first read, without background work.
 //!
 //! Invariants: the `uuid` of a mount never changes; if a local and a shared mount have the same path, the local one is served.
-//! Not here: the API of mounts (`api::mounts`), finding the mount of a path (`router`), deleting rows (`cleanup`).
+//! Not here: the API of mounts (`api::mounts`), finding the mount of a path (`router`), deleting rows (`maintenance`).
 
 mod built_in;
-mod cleanup;
+mod changes;
 mod connector;
 mod identity;
 mod load;
 pub mod managed_keys;
 mod periodic;
 mod plugins;
+mod retired;
 mod revoker;
 mod root_rotation;
 pub mod router;
@@ -29,14 +30,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use arc_swap::ArcSwap;
 
 pub(crate) use built_in::default_row;
-pub use cleanup::Sweeper;
+pub(crate) use changes::{MountPath, change_epoch, find_row};
 use load::MountLocation;
+pub(crate) use load::read_rows;
 pub use periodic::{PeriodicRunner, PeriodicSchedule};
 pub(crate) use plugins::catalog;
 pub use plugins::{LeaseForwarder, MountedPlugin, Plugins};
 pub use root_rotation::RootRotationScheduler;
 pub use router::{MountConflict, Router};
 pub use row::{ExternalPlugin, MountBackend, MountConfig, MountEntry, MountTombstone, MountedEngine, SystemTtls};
+pub(crate) use row::{RetiredEngine, RetiredMount};
 pub use service::MountTableService;
 pub use settings::{Cors, DEFAULT_AUDITED_HEADERS, RuntimeSettings, read_audited_headers};
 
@@ -49,7 +52,7 @@ use coffer_plugin::HostConfig;
 use coffer_sdk::{EngineError, EngineKind, MountClass};
 use coffer_state_machine::{AppliedEntry, ReplicationRole};
 use coffer_types::limits::PAGE_NAMES_MAX;
-use coffer_types::{KeyPrefix, MountId, RowKey, Scope};
+use coffer_types::{KeyPrefix, MountId, NamespaceId, RowKey, Scope};
 
 /// Error of refreshing the mount table.
 #[derive(Debug, thiserror::Error)]
@@ -65,13 +68,21 @@ pub enum MountTableError {
     Barrier(#[from] BarrierError),
 }
 
+impl From<MountTableError> for EngineError {
+    fn from(error: MountTableError) -> Self {
+        Self::Unavailable(error.to_string())
+    }
+}
+
+type RemovedMounts = BTreeMap<MountId, (NamespaceId, String)>;
+
 /// Changes since the last refresh.
 #[derive(Default)]
 struct PendingInvalidations {
     all: bool,
     keys: BTreeSet<RowKey>,
-    /// Mounts that were removed since the last cleanup, with their paths, if known.
-    removed: BTreeMap<MountId, Option<String>>,
+    /// Mounts that were removed since [`MountTable::take_removed`], with their namespaces and paths.
+    removed: RemovedMounts,
     /// Role in the last entry that had one.
     role: Option<ReplicationRole>,
 }
@@ -114,7 +125,8 @@ impl DerivedState for CachedTable {
         if !self.is_filled.load(Ordering::Acquire) {
             return;
         }
-        let mut mounts = changed.iter().filter(|key| MountLocation::of_row(key).is_some()).peekable();
+        let is_of_mount = |key: &RowKey| MountLocation::of_row(key).is_some() || keys::retired_mounts().contains(key);
+        let mut mounts = changed.iter().filter(|key| key.path.starts_with(keys::OWN) && is_of_mount(key)).peekable();
         if mounts.peek().is_some() {
             let mut pending = self.pending();
             pending.keys.extend(mounts.map(|key| (*key).clone()));
@@ -164,7 +176,11 @@ impl MountTable {
         let cache = Arc::<CachedTable>::default();
         let of_scope = |scope| [keys::all_mounts(scope), keys::mount_tombstones(scope)].map(RowSet::from);
         let of_namespaces = [keys::namespaces(), keys::namespace_tombstones()].map(RowSet::from);
-        let rows = [RowSet::Engines].into_iter().chain(of_scope(Scope::Shared)).chain(of_scope(Scope::Local)).chain(of_namespaces);
+        let rows = [RowSet::Engines, keys::retired_mounts().into()]
+            .into_iter()
+            .chain(of_scope(Scope::Shared))
+            .chain(of_scope(Scope::Local))
+            .chain(of_namespaces);
         context.caches.register("mounts", rows, &cache);
         let passwords = Arc::new(PasswordPolicyStore::new(context.clone()));
         let plugins = Plugins::new(context.clone(), host, Arc::downgrade(&cache));
@@ -259,6 +275,16 @@ impl MountTable {
         self.cache.pending()
     }
 
+    /// Returns the mounts that have left the table since the last call.
+    pub(crate) fn take_removed(&self) -> RemovedMounts {
+        std::mem::take(&mut self.pending().removed)
+    }
+
+    /// Waits for a change of mounts, namespaces or their tombstones. For one task only.
+    pub(crate) async fn changed(&self) {
+        self.cache.wake.notified().await;
+    }
+
     /// Loads the table when this node becomes active. Creates missing default mounts first.
     ///
     /// # Errors
@@ -334,7 +360,7 @@ impl MountTable {
         };
         for gone in touched.into_iter().filter(is_gone) {
             tracing::info!(path = gone.mount.path, uuid = %gone.mount.id, "mount was removed");
-            pending.removed.insert(gone.mount.id.clone(), Some(gone.mount.path.clone()));
+            pending.removed.insert(gone.mount.id.clone(), (gone.mount.namespace.id.clone(), gone.mount.path.clone()));
         }
         // Store the table before resetting the flag: a request that finds no flag finds the new table. Concurrent changes keep the flag
         // set.
@@ -378,4 +404,10 @@ pub(crate) fn full_path(class: MountClass, path: &str) -> String {
         MountClass::Secret => format!("{path}/"),
         MountClass::Auth => format!("auth/{path}/"),
     }
+}
+
+/// Reverses [`full_path`].
+pub(crate) fn split_class(path: &str) -> (MountClass, &str) {
+    let path = path.trim_matches('/');
+    path.strip_prefix("auth/").map_or((MountClass::Secret, path), |path| (MountClass::Auth, path))
 }

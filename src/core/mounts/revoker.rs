@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::{Map, Value};
-use tokio::sync::Semaphore;
 
 use super::{MountTable, MountedEngine, MountedPlugin, Router};
-use crate::access::Lease;
+use crate::access::lease::revoke::MOUNT_REMOVED;
 use crate::access::ttl::TtlLimits;
-use crate::access::{MountDirectory, MountInfo, Renewed};
+use crate::access::{Lease, MountDirectory, MountInfo, Origin, Renewed};
+use crate::base::keys;
 use coffer_barrier::Txn;
 use coffer_plugin::TokenRenewal;
 use coffer_sdk::{Backend, EngineError, EngineKind, ExternalTask, Grant, PeriodicContext, RenewalRequest};
@@ -20,20 +20,23 @@ impl MountDirectory for MountTable {
     async fn revoke(&self, lease: &Lease, txn: &mut Txn) -> Result<(), EngineError> {
         // Pooled connections bypass the connector.
         self.context.permit_lease_change().await?;
-        let table = self.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
-        let Some((mounted, (kind, engine))) = of(&table, &lease.mount_id) else { return Ok(()) };
+        let router = self.router()?;
+        let mounted = router.revoker(&lease.mount_id).ok_or_else(|| EngineError::invalid(MOUNT_REMOVED))?;
         if let Some(plugin) = &mounted.plugin {
             return self.plugins.revoke(plugin, lease).await;
         }
+        let Some((kind, engine)) = mounted.engine() else { return Ok(()) };
         let mount = &mounted.mount;
-        let is_copy = mount.scope == Scope::Shared && !self.context.store.capabilities().may_write(Scope::Shared);
-        let due = PeriodicContext { mount, now: self.context.now(), is_copy };
-        engine.engine().revoke(&lease.spec(), &due, &mut txn.storage(&mount.id, mount.scope, kind.local)).await
+        let is_retired = router.by_id(&lease.mount_id).is_none();
+        let owns_shared_rows = !is_retired && self.context.store.capabilities().may_write(Scope::Shared);
+        let due = PeriodicContext { mount, now: self.context.now(), is_copy: mount.scope == Scope::Shared && !owns_shared_rows };
+        let mut storage = txn.storage(&mount.id, mount.scope, kind.local).with_local_copies(is_retired.then_some(keys::RETIRED_ROWS));
+        engine.engine().revoke(&lease.spec(), &due, &mut storage).await
     }
 
     async fn renew(&self, lease: &Lease, until: Timestamp, txn: &mut Txn) -> Result<(), EngineError> {
         self.context.permit_lease_change().await?;
-        let table = self.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        let table = self.router()?;
         let Some((mounted, (kind, engine))) = of(&table, &lease.mount_id) else { return Ok(()) };
         let mount = &mounted.mount;
         engine.engine().renew(&lease.spec(), until, &mut txn.storage(&mount.id, mount.scope, kind.local)).await
@@ -50,10 +53,6 @@ impl MountDirectory for MountTable {
         self.plugins.renew_token(&plugin, renewal).await.map(Some)
     }
 
-    fn revocation_permits(&self, mount_id: &str) -> Option<Arc<Semaphore>> {
-        self.plugins.revocation_permits(self.router().ok()?.by_id(mount_id)?)
-    }
-
     async fn run_external_task(
         &self,
         mount_id: &str,
@@ -61,7 +60,7 @@ impl MountDirectory for MountTable {
         now: Timestamp,
         txn: &mut Txn,
     ) -> Result<Map<String, Value>, EngineError> {
-        let table = self.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        let table = self.router()?;
         let Some((mounted, (kind, engine))) = of(&table, mount_id) else { return Ok(Map::new()) };
         let mount = &mounted.mount;
         engine.engine().run_external_task(intent, now, &mut txn.storage(&mount.id, mount.scope, kind.local)).await
@@ -104,12 +103,20 @@ impl MountDirectory for MountTable {
     fn is_gone(&self, mount_id: &str) -> bool {
         self.router().is_ok_and(|table| table.by_id(mount_id).is_none())
     }
+
+    fn is_closed(&self, mount_id: &str) -> bool {
+        self.router().is_ok_and(|table| table.revoker(mount_id).is_none())
+    }
+
+    fn is_retired(&self, origin: Origin<'_>) -> bool {
+        self.router().is_ok_and(|table| table.retired(origin.mount_id).is_some_and(|retired| retired.row.covers(origin)))
+    }
 }
 
 impl MountTable {
     /// Returns the external plugin of the mount with this id.
     fn plugin_of(&self, mount_id: &str) -> Result<Option<Arc<MountedPlugin>>, EngineError> {
-        let table = self.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        let table = self.router()?;
         Ok(table.by_id(mount_id).and_then(|mounted| mounted.plugin.clone()))
     }
 }
@@ -126,7 +133,6 @@ mod tests {
 
     use super::super::{MountEntry, SystemTtls, default_row};
     use super::*;
-    use crate::base::keys;
     use crate::testing::TestNode;
     use coffer_sdk::MountClass;
     use coffer_types::NamespaceId;

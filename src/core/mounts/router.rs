@@ -1,26 +1,27 @@
 //! Router: finds the mount with the longest prefix of a path within a namespace. An immutable table, replaced after each change.
 //!
-//! Copies share their contents, so a change takes equally long whatever the number of namespaces.
+//! Copies share their contents, so a change takes equally long whatever the number of mounts.
 //! Not here: loading the table (`mounts`), finding the namespace (`base::namespaces`) and the endpoint (`sdk::find_endpoint`).
 
-use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
-use rpds::HashTrieMapSync;
+use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 
-use super::MountedEngine;
+use super::{MountedEngine, RetiredEngine};
 use crate::base::ProvenSync;
 use coffer_types::{MountId, NamespaceId};
 
 /// Mounts of one namespace, by path within it.
-type MountsByPath = BTreeMap<String, Arc<MountedEngine>>;
+type MountsByPath = ProvenSync<RedBlackTreeMapSync<String, Arc<MountedEngine>>>;
 
 /// Immutable table of all mounts.
 #[derive(Clone, Debug, Default)]
 pub struct Router {
-    by_namespace: ProvenSync<HashTrieMapSync<NamespaceId, Arc<MountsByPath>>>,
+    by_namespace: ProvenSync<HashTrieMapSync<NamespaceId, MountsByPath>>,
     by_id: ProvenSync<HashTrieMapSync<MountId, Arc<MountedEngine>>>,
     by_accessor: ProvenSync<HashTrieMapSync<String, Arc<MountedEngine>>>,
+    retired: ProvenSync<HashTrieMapSync<MountId, RetiredEngine>>,
 }
 
 /// Conflict with an existing mount. Texts are for the client, with paths without `auth/`.
@@ -41,13 +42,13 @@ impl Router {
         self.remove(&namespace, &path);
         self.by_id.insert_mut(mounted.mount.id.clone(), mounted.clone());
         self.by_accessor.insert_mut(mounted.row.accessor.clone(), mounted.clone());
-        self.change(&namespace, |mounts| mounts.insert(path, mounted));
+        self.change(&namespace, |mounts| mounts.insert_mut(path, mounted));
     }
 
     /// Removes the mount at `path` (with the final slash).
     pub fn remove(&mut self, namespace: &NamespaceId, path: &str) -> Option<Arc<MountedEngine>> {
-        self.at(namespace, path)?;
-        let removed = self.change(namespace, |mounts| mounts.remove(path))?;
+        let removed = self.at(namespace, path)?.clone();
+        self.change(namespace, |mounts| mounts.remove_mut(path));
         // A moved mount may already have its new path.
         let is_removed = |known: Option<&Arc<MountedEngine>>| known.is_some_and(|known| Arc::ptr_eq(known, &removed));
         if is_removed(self.by_id.get(&removed.mount.id)) {
@@ -61,7 +62,7 @@ impl Router {
 
     fn change<T>(&mut self, namespace: &NamespaceId, change: impl FnOnce(&mut MountsByPath) -> T) -> T {
         let mut mounts = self.by_namespace.get(namespace).cloned().unwrap_or_default();
-        let changed = change(Arc::make_mut(&mut mounts));
+        let changed = change(&mut mounts);
         if mounts.is_empty() {
             self.by_namespace.remove_mut(namespace);
         } else {
@@ -93,6 +94,33 @@ impl Router {
         self.by_id.get(id)
     }
 
+    /// Returns the first mount at or below `path` (with the final slash).
+    pub fn first_below(&self, namespace: &NamespaceId, path: &str) -> Option<&Arc<MountedEngine>> {
+        let mounts = self.by_namespace.get(namespace)?;
+        let (next_path, mounted) = mounts.range::<str, _>((Bound::Included(path), Bound::Unbounded)).next()?;
+        next_path.starts_with(path).then_some(mounted)
+    }
+
+    pub(crate) fn retired(&self, id: &str) -> Option<&RetiredEngine> {
+        self.retired.get(id)
+    }
+
+    pub(crate) fn all_retired(&self) -> impl Iterator<Item = &RetiredEngine> {
+        self.retired.values()
+    }
+
+    pub(super) fn set_retired(&mut self, id: &str, retired: Option<RetiredEngine>) {
+        match retired {
+            Some(retired) => self.retired.insert_mut(MountId::new(id), retired),
+            None => drop(self.retired.remove_mut(id)),
+        }
+    }
+
+    /// Returns the engine that revokes the leases of the mount `id`, which may be retired.
+    pub(crate) fn revoker(&self, id: &str) -> Option<&Arc<MountedEngine>> {
+        self.by_id(id).or_else(|| self.retired(id)?.engine.as_ref())
+    }
+
     /// Returns the mount with this accessor.
     pub fn by_accessor(&self, accessor: &str) -> Option<&Arc<MountedEngine>> {
         self.by_accessor.get(accessor)
@@ -117,8 +145,8 @@ impl Router {
         if self.at(namespace, path).is_some() {
             return Err(MountConflict::Same(path_without_auth(path)));
         }
-        let mut others = self.in_namespace(namespace).map(|mounted| mounted.mount.local_path());
-        let nested = others.find(|other| other.starts_with(path) || path.starts_with(other));
-        nested.map_or(Ok(()), |other| Err(MountConflict::Nested(path_without_auth(other))))
+        let above = self.find(namespace, path).map(|(mounted, _)| mounted);
+        let nested = above.or_else(|| self.first_below(namespace, path));
+        nested.map_or(Ok(()), |other| Err(MountConflict::Nested(path_without_auth(other.mount.local_path()))))
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::MountedPlugin;
+use crate::access::Origin;
 use crate::access::oidc::rows::DEFAULT;
 use coffer_sdk::{Backend, EngineKind, Mount, MountClass};
 use coffer_types::{NamespaceId, RowKey, Scope, Ttl};
@@ -152,6 +153,32 @@ pub struct MountTombstone {
     pub path: String,
     /// Last row of the mount.
     pub row: MountEntry,
+}
+
+/// Row of a mount that has left its path while this cluster had leases there.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RetiredMount {
+    /// Last path and settings.
+    pub last: MountTombstone,
+    pub namespace_path: String,
+    pub is_local: bool,
+    /// The complete paths that the mount has left, each with that time in milliseconds.
+    pub left_paths: BTreeMap<String, u64>,
+}
+
+impl RetiredMount {
+    /// Reports whether a lease of this mount must be revoked even if the mount still exists, or exists again.
+    pub fn covers(&self, origin: Origin<'_>) -> bool {
+        self.left_paths.iter().any(|(path, left_ms)| origin.path.starts_with(path) && origin.issued_ms <= *left_ms)
+    }
+}
+
+/// A retired mount in the router.
+#[derive(Clone, Debug)]
+pub(crate) struct RetiredEngine {
+    pub row: RetiredMount,
+    /// `None` while the mount serves requests at some path.
+    pub engine: Option<Arc<MountedEngine>>,
 }
 
 impl fmt::Debug for MountedEngine {

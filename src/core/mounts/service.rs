@@ -4,19 +4,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use super::{MountTable, Sweeper};
-use crate::access::identity::IdentityStore;
-use crate::access::lease::LeaseManager;
-use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError};
+use super::MountTable;
+use crate::base::{ActiveNodeService, StartError};
 
-/// Loads the mount table and runs the cleanup of disabled mounts.
-pub struct MountTableService {
-    pub(crate) context: Arc<NodeContext>,
-    pub(crate) mounts: Arc<MountTable>,
-    pub(crate) leases: Arc<LeaseManager>,
-    pub(crate) identities: Arc<IdentityStore>,
-    pub(crate) sweep: BackgroundTask,
-}
+/// Loads the mount table.
+pub struct MountTableService(pub Arc<MountTable>);
 
 #[async_trait]
 impl ActiveNodeService for MountTableService {
@@ -29,21 +21,14 @@ impl ActiveNodeService for MountTableService {
     }
 
     async fn start(&self) -> Result<(), StartError> {
-        self.mounts.load().await.map_err(|error| StartError::new("mounts", error))?;
-        if self.context.store.dr_role().is_secondary() {
-            return Ok(());
-        }
-        let sweeper = Sweeper::new(self.context.clone(), self.mounts.clone(), self.leases.clone(), self.identities.clone());
-        self.sweep.start(sweeper.run());
-        Ok(())
+        self.0.load().await.map_err(|error| StartError::new("mounts", error))
     }
 
     fn on_seal(&self) {
-        self.mounts.clear();
+        self.0.clear();
     }
 
     async fn stop(&self) {
-        self.sweep.stop().await;
-        self.mounts.clear();
+        self.0.clear();
     }
 }

@@ -16,7 +16,6 @@ use super::gate::{InSyncTracker, SyncGate};
 use super::peers::Peers;
 use super::protocol::{PrimaryClient, PrimaryContact, Upstream};
 use super::site::LocalSite;
-use crate::access::lease::LeaseManager;
 use crate::base::NodeContext;
 use crate::mounts::MountTable;
 use crate::node::seal::InitRows;
@@ -49,8 +48,6 @@ pub struct ReplicationDeps {
     pub snapshots: Arc<Snapshots>,
     /// Finds the mounts that a paths filter selects.
     pub mounts: Arc<MountTable>,
-    /// Revokes the leases of mounts that the primary removes.
-    pub leases: Arc<LeaseManager>,
     /// Calls the other nodes of this cluster.
     pub upstream: Arc<dyn Upstream>,
     /// Tracks which writes secondaries have confirmed.
@@ -143,7 +140,6 @@ impl ReplicationDeps {
             divergence: self.divergence.clone(),
             snapshots: self.snapshots.clone(),
             mounts: self.mounts.clone(),
-            leases: self.leases.clone(),
             upstream: self.upstream.clone(),
             peers: controller.peers.clone(),
             in_sync: controller.in_sync.clone(),

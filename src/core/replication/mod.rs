@@ -65,7 +65,6 @@ pub use protocol::{
 pub use record::{SuccessorCluster, promotions};
 pub use service::ReplicationService;
 
-use crate::access::lease::LeaseManager;
 use crate::base::{NodeContext, keys};
 use crate::mounts::MountTable;
 use crate::snapshots::Snapshots;
@@ -100,7 +99,6 @@ pub struct Replication {
     pub(crate) supervisor: Arc<Supervisor>,
     snapshots: Arc<Snapshots>,
     mounts: Arc<MountTable>,
-    leases: Arc<LeaseManager>,
     upstream: Arc<dyn Upstream>,
     /// Wakes the task that publishes the directory.
     directory_changed: Notify,

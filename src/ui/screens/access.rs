@@ -17,6 +17,7 @@ pub fn tabs(current: &str) -> Markup {
         ("OIDC provider", "/ui/secrets/identity/"),
         ("Tokens", "/ui/tokens/"),
         ("Leases", "/ui/leases/"),
+        ("Jobs", "/ui/jobs/"),
         ("Approvals", "/ui/approvals/"),
         ("Namespaces", "/ui/namespaces/"),
     ];

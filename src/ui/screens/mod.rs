@@ -9,6 +9,7 @@ mod cluster;
 mod engine;
 mod first_run;
 mod identity;
+mod jobs;
 mod kv;
 mod leases;
 mod mounts;
@@ -95,6 +96,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         "factors" => identity::factors(ctx).await,
         "replication" => replication::filter::show(ctx).await,
         "leases" => leases::show(ctx, rest).await,
+        "jobs" => jobs::show(ctx).await,
         "policies" => policies::show(ctx, rest).await,
         "tools" => tools::show(ctx).await,
         "vault" => authorize::show(ctx, rest).await,

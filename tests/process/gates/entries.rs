@@ -298,14 +298,14 @@ fn system(count: &mut EntryCounter<'_>, folder: &Path) {
     count.check(1, 204, "PUT", "sys/mounts/m{n}/tune", json!({"max_lease_ttl": "2h"}));
     count.check(0, 200, "GET", "sys/mounts", Value::Null);
     count.check(1, 200, "PUT", "m{n}/data/a", json!({"data": {"v": 1}}));
-    // The mount is disabled before the response. Its data is deleted afterwards, and then its tombstone.
-    count.check_with("DELETE sys/mounts", 204, 1, FollowUp::Entries(2), |node, n| {
+    // The mount is disabled before the response. Then a job is stored, deletes the data and the tombstone, and is deleted.
+    count.check_with("DELETE sys/mounts", 204, 1, FollowUp::Entries(4), |node, n| {
         node.call("DELETE", &format!("sys/mounts/m{n}"), root, None)
     });
     count.check(1, 204, "PUT", "sys/auth/up{n}", json!({"type": "userpass"}));
     count.check(1, 204, "PUT", "sys/auth/up{n}/tune", json!({"max_lease_ttl": "2h"}));
     count
-        .check_with("DELETE sys/auth", 204, 1, FollowUp::Entries(1), |node, n| node.call("DELETE", &format!("sys/auth/up{n}"), root, None));
+        .check_with("DELETE sys/auth", 204, 1, FollowUp::Entries(3), |node, n| node.call("DELETE", &format!("sys/auth/up{n}"), root, None));
     let file = |name: &str| folder.join(name).display().to_string();
     count.check(1, 204, "PUT", "sys/audit/f{n}", json!({"type": "file", "options": {"file_path": file("audit-{n}.log")}}));
     count.check(1, 200, "PUT", "secret/data/audited{n}", json!({"data": {"v": 1}}));

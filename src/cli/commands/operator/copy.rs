@@ -22,13 +22,13 @@ mod server;
 mod transit;
 
 use super::migrate::UNDECIDED;
-use super::migrate::progress::with_line;
 use crate::args::Flag;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::config::{Connection, environment};
 use crate::failure::{Failure, Outcome};
 use crate::invocation::Invocation;
+use crate::progress::with_line;
 use crate::prompt;
 use coffer_types::Secret;
 use report::{Mode, Report};

@@ -8,7 +8,6 @@
 mod go_live;
 mod install;
 mod new_cluster;
-pub(super) mod progress;
 pub(super) mod report;
 mod source_keys;
 pub(super) mod verify;
@@ -23,8 +22,8 @@ use crate::args::Flag;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
 use crate::invocation::Invocation;
+use crate::progress::{Operation, with_progress};
 use coffer_migrate::{Backup, BackupError, UnsealedBackup, unnamed_file};
-use progress::{Operation, with_progress};
 
 pub const COMMANDS: &[Command] = &[Command {
     name: "operator migrate",

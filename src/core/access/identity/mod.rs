@@ -23,10 +23,9 @@ pub use login::{Login, MatchedEntity};
 pub use resolve::{ResolvedEntity, resolve};
 
 use crate::base::identity_keys::{AffectedIdentity, affected_identity};
-use crate::base::{NodeContext, RowCache, RowSet, WriteError, identity_keys};
+use crate::base::{NodeContext, RowCache, RowSet, identity_keys};
 use coffer_sdk::{Caller, EngineError};
-use coffer_types::limits::PAGE_NAMES_MAX;
-use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope};
+use coffer_types::RowKey;
 
 /// Maximum number of cached entities.
 const CACHED_ENTITIES_MAX: usize = 32_768;
@@ -99,41 +98,5 @@ impl IdentityStore {
             caller.entity = Some(known.entity.clone());
         }
         Ok(caller)
-    }
-
-    /// Deletes the aliases of a disabled auth method. On a secondary, the primary deletes the shared ones.
-    ///
-    /// # Errors
-    /// See [`WriteError`].
-    pub async fn delete_mount_aliases(&self, namespace: &NamespaceId, accessor: &str) -> Result<(), WriteError> {
-        for scope in [Scope::Shared, Scope::Local] {
-            let names = identity_keys::alias_names(scope, namespace, accessor);
-            while self.ctx.store.capabilities().may_write(scope) && self.delete_alias_page(&names, accessor).await? {}
-        }
-        Ok(())
-    }
-
-    /// Deletes one page of aliases. Returns `false` if none were left.
-    async fn delete_alias_page(&self, names: &KeyPrefix, accessor: &str) -> Result<bool, WriteError> {
-        self.ctx
-            .write(|txn| {
-                let page = txn.stored_paths(names, None, PAGE_NAMES_MAX / 8)?;
-                for path in &page {
-                    let row = RowKey::new(names.scope, path.clone());
-                    if let Some(place) = txn.get_json::<rows::AliasPlace>(&row)? {
-                        let name = path[names.path.len()..].to_owned();
-                        let alias = rows::AliasRow {
-                            id: place.alias,
-                            canonical_id: place.entity,
-                            mount_accessor: accessor.to_owned(),
-                            name,
-                            ..rows::AliasRow::default()
-                        };
-                        rows::delete_alias(txn, names.scope, &alias);
-                    }
-                }
-                Ok(!page.is_empty())
-            })
-            .await
     }
 }

@@ -8,7 +8,7 @@ use crate::base::identity_keys as keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::Entropy;
 use coffer_sdk::entity::Metadata;
-use coffer_types::{KeyPrefix, NamespaceId, Scope, Timestamp};
+use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope, Timestamp};
 
 /// Stored entity.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -194,6 +194,19 @@ pub fn delete_alias(txn: &mut Txn, scope: Scope, row: &AliasRow) {
     txn.delete(keys::alias(scope, &row.canonical_id, &row.id));
     txn.delete(keys::alias_id(scope, &row.id));
     txn.delete(keys::alias_name(scope, &namespace(&row.id), &row.mount_accessor, &row.name));
+}
+
+/// Deletes a row of the index of names, and the alias that it refers to.
+///
+/// # Errors
+/// If storage cannot be read.
+pub fn delete_indexed_alias(txn: &mut Txn, index_row: &RowKey) -> Result<(), BarrierError> {
+    if let Some(AliasPlace { entity, alias }) = txn.get_json(index_row)? {
+        txn.delete(keys::alias(index_row.scope, &entity, &alias));
+        txn.delete(keys::alias_id(index_row.scope, &alias));
+        txn.delete(index_row.clone());
+    }
+    Ok(())
 }
 
 /// Returns the ids of the groups that an entity is a direct member of.

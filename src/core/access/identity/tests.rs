@@ -101,7 +101,10 @@ async fn the_aliases_of_a_method_go_with_it() {
         admit(&world, &Login { is_local: true, ..login(name, &[]) }).await;
     }
     let (kept, _) = admit(&world, &Login { accessor: "other".to_owned(), ..login("ann", &[]) }).await;
-    world.identities.delete_mount_aliases(&NamespaceId::ROOT, "up_1").await.unwrap();
+    for scope in [Scope::Shared, Scope::Local] {
+        let aliases = crate::base::identity_keys::alias_names(scope, &NamespaceId::ROOT, "up_1");
+        world.jobs.change_rows(&aliases, &Default::default(), |txn, row| Ok(super::rows::delete_indexed_alias(txn, row)?)).await.unwrap();
+    }
     let txn = world.node.context.begin().unwrap();
     let left =
         |scope: Scope| super::rows::all_below(&txn, &crate::base::identity_keys::alias_ids(scope, &NamespaceId::ROOT)).unwrap().len();

@@ -1,56 +1,59 @@
-//! Expiration worker: revokes expired leases and tokens on the active node. It reads the expiration queue from storage, the earliest entry
-//! first, and holds nothing in memory.
+//! Expiration worker: revokes expired leases and tokens on the active node. Only the keys of overdue entries are in memory.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt as _;
-use tokio::sync::Mutex;
-use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::LeaseManager;
-use super::sweep::{ExpirationEntry, ExpiringItem};
+use super::backlog::{Backlog, Batch, Lane};
+use super::lookup::{LeaseRecord, find};
+use super::queue_reader::PAUSE_MAX;
+use super::sweep::{ExpirationEntry, ExpiringItem, SweepCursor};
+use super::{LeaseManager, metrics};
 use crate::access::lockout;
-use crate::base::{ActiveNodeService, StartError, keys};
-use coffer_barrier::BarrierError;
+use crate::base::{ActiveNodeService, BackgroundTask, DerivedState as _, StartError, keys};
+use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
 use coffer_sites::Action;
-use coffer_types::{Scope, Timestamp};
+use coffer_types::{RowKey, Scope, Timestamp};
 
-/// Number of queue entries that are read at once.
-const PAGE: usize = 256;
-/// Number of tokens that one transaction sweeps.
-const TOKENS_AT_ONCE: usize = 4;
-/// Number of concurrent transactions that sweep tokens.
-const SWEEPS_AT_ONCE: usize = 4;
-/// Number of concurrent lease revocations.
-const LEASES_AT_ONCE: usize = 16;
-/// Longest pause between runs: the maximum delay of an expiration if no write wakes the worker.
-pub(super) const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Shortest pause between runs.
+/// Shortest pause between reads of the queue that have reached its end.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 
-/// Running worker.
-type Running = (CancellationToken, JoinHandle<()>);
-
 /// Revokes expired leases and tokens.
+#[derive(Debug)]
 pub struct ExpirationWorker {
     leases: Arc<LeaseManager>,
-    running: Mutex<Option<Running>>,
-}
-
-impl std::fmt::Debug for ExpirationWorker {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ExpirationWorker")
-    }
+    task: BackgroundTask,
 }
 
 impl ExpirationWorker {
     /// Creates a worker without starting it.
     pub fn new(leases: Arc<LeaseManager>) -> Self {
-        Self { leases, running: Mutex::new(None) }
+        Self { leases, task: BackgroundTask::default() }
+    }
+
+    /// Processes entries until none is due.
+    #[cfg(test)]
+    pub(crate) async fn drain(&self) {
+        let dispatcher = Dispatcher::new(self.leases.clone());
+        let mut backlog = Backlog::default();
+        for _ in 0..10_000 {
+            let pause = dispatcher.fill(&mut backlog).unwrap();
+            let batches = dispatcher.start_batches(&mut backlog);
+            if batches.is_empty() && !pause.is_zero() {
+                return;
+            }
+            for batch in batches {
+                dispatcher.process(&batch).await.unwrap();
+                dispatcher.finish(&mut backlog, batch);
+            }
+        }
+        panic!("entries stay due");
     }
 }
 
@@ -65,129 +68,142 @@ impl ActiveNodeService for ExpirationWorker {
         if self.leases.ctx.store.capabilities().may_write(Scope::Local) {
             self.leases.tokens.ensure_keys().await.map_err(|error| StartError::new(self.name(), error))?;
         }
-        let mut running = self.running.lock().await;
-        if running.is_none() {
-            let stop = CancellationToken::new();
-            let task = tokio::spawn(run(self.leases.clone(), stop.clone()));
-            *running = Some((stop, task));
-        }
+        self.task.start(Dispatcher::new(self.leases.clone()).run());
         Ok(())
     }
 
     async fn stop(&self) {
         self.leases.abort_tasks();
-        let running = self.running.lock().await.take();
-        if let Some((stop, task)) = running {
-            stop.cancel();
-            // Aborting is safe: a transaction is committed completely or not at all.
-            task.abort();
-            let _ = task.await;
-        }
+        self.task.stop().await;
+        self.leases.queue.invalidate_all();
+        metrics::backlog(0);
     }
 }
 
-async fn run(leases: Arc<LeaseManager>, stop: CancellationToken) {
-    while !stop.is_cancelled() {
-        let pause = match leases.run_once().await {
-            Ok(pause) => pause,
-            Err(error) => {
-                tracing::warn!(%error, "failed to process the expiration queue");
-                PAUSE_MAX
-            }
-        };
-        let sleep = async {
-            // Pause, so that the writes of this run don't wake the worker immediately.
-            tokio::time::sleep(pause.min(PAUSE_MIN)).await;
-            tokio::select! {
-                () = tokio::time::sleep(pause.saturating_sub(PAUSE_MIN)) => {}
-                () = leases.head.due_soon() => {}
-            }
-        };
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = sleep => {}
-        }
-    }
+/// Moves due entries to the backlog, and from there to workers.
+struct Dispatcher {
+    leases: Arc<LeaseManager>,
+    /// Of tokens whose sweep takes several steps, by their queue entries.
+    cursors: Mutex<HashMap<RowKey, SweepCursor>>,
 }
 
-impl LeaseManager {
-    /// Processes all due entries. Returns the time until the next one.
-    ///
-    /// # Errors
-    /// If this node can't read or write now.
-    pub(crate) async fn run_once(self: &Arc<Self>) -> Result<Duration, EngineError> {
-        if self.ctx.permits(Action::ExpireLeases, Scope::Local).is_err() {
-            return Ok(PAUSE_MAX);
-        }
-        let now = self.ctx.now();
-        let pause_until =
-            |next: Option<u64>| next.map_or(PAUSE_MAX, |next| Duration::from_millis(next - now.0).clamp(PAUSE_MIN, PAUSE_MAX));
-        let earliest_ms = match self.head.earliest_ms(&self.ctx)? {
-            Some(earliest_ms) if earliest_ms <= now.0 => earliest_ms,
-            later => return Ok(pause_until(later)),
-        };
-        let (all, is_full) = self.first_entries(earliest_ms, now)?;
-        let next = all.iter().find(|due| due.at_ms > now.0).map(|due| due.at_ms);
-        let due: Vec<ExpirationEntry> = all.into_iter().filter(|due| due.at_ms <= now.0).collect();
-        let (tokens, leases): (Vec<ExpirationEntry>, Vec<ExpirationEntry>) =
-            due.into_iter().partition(|due| !matches!(due.what, ExpiringItem::Lease(_) | ExpiringItem::Intent(_)));
-        let was_busy = !tokens.is_empty() || !leases.is_empty();
-        // Process them concurrently, so that a slow engine doesn't delay other leases, and many tokens don't delay leases.
-        let sweeps: Vec<_> = tokens.chunks(TOKENS_AT_ONCE).map(|some| self.sweep_tokens(some, now)).collect();
-        let revocations: Vec<_> = leases.iter().map(|due| self.sweep_one_lease(due)).collect();
-        // A failure must not stop the others, which may be due for the first time.
-        let all_of = |first: Result<(), EngineError>, next| async move { first.and(next) };
-        let (tokens, leases) = tokio::join!(
-            futures::stream::iter(sweeps).buffer_unordered(SWEEPS_AT_ONCE).fold(Ok(()), all_of),
-            futures::stream::iter(revocations).buffer_unordered(LEASES_AT_ONCE).fold(Ok(()), all_of),
-        );
-        tokens.and(leases)?;
-        if was_busy || is_full && next.is_none() {
-            return Ok(Duration::ZERO);
-        }
-        Ok(pause_until(next))
+impl Dispatcher {
+    fn new(leases: Arc<LeaseManager>) -> Self {
+        leases.queue.invalidate_all();
+        Self { leases, cursors: Mutex::default() }
     }
 
-    /// Returns the earliest entries of the queue, and whether there may be more. While the cluster is held, skips due leases.
-    fn first_entries(&self, earliest_ms: u64, now: Timestamp) -> Result<(Vec<ExpirationEntry>, bool), EngineError> {
-        let (is_held, reader) = (self.ctx.is_held()?, self.ctx.store.reader());
-        let mut after = Some(keys::expiration(earliest_ms, "").path);
+    fn cursors(&self) -> MutexGuard<'_, HashMap<RowKey, SweepCursor>> {
+        self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn run(self) {
+        let mut backlog = Backlog::default();
+        let mut workers = FuturesUnordered::new();
         loop {
-            let paths = reader.list(&keys::expirations(), after.as_deref(), PAGE).map_err(BarrierError::from)?;
-            let is_full = paths.len() == PAGE;
-            let is_ready = |entry: &ExpirationEntry| !is_held || entry.at_ms > now.0 || !matches!(entry.what, ExpiringItem::Lease(_));
-            let entries: Vec<ExpirationEntry> = paths.iter().filter_map(|path| ExpirationEntry::parse(path)).filter(is_ready).collect();
-            if !entries.is_empty() || !is_full {
-                return Ok((entries, is_full));
+            let pause = self.fill(&mut backlog).unwrap_or_else(|error| {
+                tracing::warn!(%error, "failed to read the expiration queue");
+                self.leases.queue.invalidate_all();
+                PAUSE_MAX
+            });
+            metrics::backlog(backlog.len());
+            let mut next_read = std::pin::pin!(self.until_next_read(pause));
+            loop {
+                workers.extend(self.start_batches(&mut backlog).into_iter().map(|batch| self.work(batch)));
+                tokio::select! {
+                    () = &mut next_read => break,
+                    Some(batch) = workers.next() => self.finish(&mut backlog, batch),
+                }
             }
-            after = paths.last().cloned();
         }
     }
 
-    async fn sweep_one_lease(self: &Arc<Self>, due: &ExpirationEntry) -> Result<(), EngineError> {
-        let swept = match &due.what {
-            ExpiringItem::Lease(id) => self.sweep_lease(due, id).await,
-            ExpiringItem::Intent(id) => self.settle_abandoned_task(due, id).await,
-            _ => return Ok(()),
+    async fn until_next_read(&self, pause: Duration) {
+        if pause.is_zero() {
+            return tokio::task::yield_now().await;
+        }
+        let deadline = Instant::now() + pause;
+        sleep(PAUSE_MIN).await;
+        tokio::select! {
+            () = sleep_until(deadline) => {}
+            () = self.leases.queue.due_soon() => {}
+        }
+    }
+
+    /// Adds due entries to `backlog`. Returns the time until the next one.
+    fn fill(&self, backlog: &mut Backlog) -> Result<Duration, EngineError> {
+        let due = self.leases.queue.read_due(&self.leases.ctx)?;
+        let mut txn = self.leases.begin()?;
+        for entry in due.rows.iter().filter_map(|row| ExpirationEntry::parse(&row.path)) {
+            backlog.push(lane_of(&mut txn, &entry.what), entry.row);
+        }
+        Ok(due.pause)
+    }
+
+    fn start_batches(&self, backlog: &mut Backlog) -> Vec<Batch> {
+        let ctx = &self.leases.ctx;
+        if ctx.permits(Action::ExpireLeases, Scope::Local).is_err() {
+            return Vec::new();
+        }
+        backlog.start_batches(ctx.is_held().unwrap_or(true))
+    }
+
+    /// An entry is left after a conflict or an error, and until the last step of a sweep.
+    fn finish(&self, backlog: &mut Backlog, batch: Batch) {
+        backlog.finish(batch, |row| {
+            let is_left = !matches!(self.leases.ctx.store.get(row), Ok(None));
+            if !is_left {
+                self.cursors().remove(row);
+            }
+            is_left
+        });
+    }
+
+    async fn work(&self, batch: Batch) -> Batch {
+        if let Err(error) = self.process(&batch).await {
+            tracing::warn!(%error, "failed to process the expiration queue");
+            sleep(PAUSE_MAX).await;
+        }
+        batch
+    }
+
+    async fn process(&self, batch: &Batch) -> Result<(), EngineError> {
+        let entries: Vec<ExpirationEntry> = batch.rows.iter().filter_map(|row| ExpirationEntry::parse(&row.path)).collect();
+        let Some(entry) = entries.first() else { return Ok(()) };
+        // After a jump of the clock, a token would look renewed, and lose its entry.
+        let now = self.leases.ctx.now();
+        if entries.iter().any(|entry| entry.at_ms > now.0) {
+            sleep(PAUSE_MAX).await;
+            return Ok(());
+        }
+        let swept = match (&batch.lane, &entry.what) {
+            (Lane::Leases(mount_id), ExpiringItem::Lease(id)) => {
+                let _worker = self.leases.workers.acquire(mount_id, id).await;
+                self.leases.sweep_lease(entry, id).await
+            }
+            (_, ExpiringItem::Intent(id)) => self.leases.settle_abandoned_task(entry, id).await,
+            _ => return self.sweep_tokens(&entries, now).await,
         };
         match swept {
             Err(EngineError::Barrier(BarrierError::Damaged(row))) => {
                 tracing::error!(?row, "failed to read a lease");
-                self.postpone(due).await.map_err(EngineError::from)
+                Ok(self.leases.postpone(entry).await?)
             }
             other => other,
         }
     }
 
-    /// Runs one step for each of these tokens in one transaction. After a conflict, the next run repeats it.
-    async fn sweep_tokens(&self, some: &[ExpirationEntry], now: Timestamp) -> Result<(), EngineError> {
-        let mut txn = self.begin()?;
-        for due in some {
+    /// Runs one step for each of these tokens in one transaction.
+    async fn sweep_tokens(&self, entries: &[ExpirationEntry], now: Timestamp) -> Result<(), EngineError> {
+        let mut txn = self.leases.begin()?;
+        for due in entries {
             if txn.is_half_full() {
                 break;
             }
             let swept = match &due.what {
-                ExpiringItem::Token(key) => self.sweep_token(&mut txn, due, key, now),
+                ExpiringItem::Token(key) => {
+                    self.leases.sweep_token(&mut txn, due, key, self.cursors().entry(due.row.clone()).or_default(), now)
+                }
                 ExpiringItem::Lockout(name) => lockout::sweep(&mut txn, name, &due.row, now),
                 ExpiringItem::Activation(token) => {
                     txn.delete(keys::activation(token));
@@ -199,11 +215,23 @@ impl LeaseManager {
             match swept {
                 Err(BarrierError::Damaged(row)) => {
                     tracing::error!(?row, "failed to read a token");
-                    return self.postpone(due).await.map_err(EngineError::from);
+                    return Ok(self.leases.postpone(due).await?);
                 }
                 other => other?,
             }
         }
-        self.ctx.commit(txn, now).await.map(|_| ()).map_err(EngineError::from)
+        self.leases.settle(txn, now).await
+    }
+}
+
+/// Entries whose row is missing or damaged share a lane without a mount.
+fn lane_of(txn: &mut Txn, item: &ExpiringItem) -> Lane {
+    match item {
+        ExpiringItem::Lease(id) => match find(txn, id) {
+            Ok(Some(LeaseRecord::Secret(lease))) => Lane::Leases(lease.mount_id),
+            _ => Lane::Leases(String::new()),
+        },
+        ExpiringItem::Intent(id) => Lane::Tasks(LeaseManager::mount_of_task(txn, id).unwrap_or_default()),
+        ExpiringItem::Token(_) | ExpiringItem::Lockout(_) | ExpiringItem::Activation(_) => Lane::Tokens,
     }
 }

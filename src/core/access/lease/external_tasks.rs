@@ -100,6 +100,11 @@ impl LeaseManager {
         Self::write_intent(txn, &id, &stored);
     }
 
+    pub(super) fn mount_of_task(txn: &mut Txn, id: &str) -> Option<String> {
+        let stored: StoredExternalTask = txn.get_json(&keys::external_task(id)).ok()??;
+        Some(stored.mount_id)
+    }
+
     fn write_intent(txn: &mut Txn, id: &str, stored: &StoredExternalTask) {
         txn.put_json(keys::expiration(stored.due_ms, &format!("intent/{id}")), &true);
         txn.put_json(keys::external_task(id), stored);

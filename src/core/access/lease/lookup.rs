@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::sweep::{ExpirationEntry, ExpiringItem};
 use crate::access::token::TokenEntry;
 use crate::access::token::entry::read_entry;
-use crate::access::{Lease, StoredLease};
+use crate::access::{Lease, Origin, StoredLease};
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_types::{Namespace, Timestamp};
@@ -20,6 +20,15 @@ pub(crate) enum LeaseRecord {
     Token(String, Box<TokenEntry>),
     /// Lease of a secret that an engine issued.
     Secret(Box<Lease>),
+}
+
+impl LeaseRecord {
+    pub(crate) fn origin(&self) -> Origin<'_> {
+        match self {
+            Self::Token(_, entry) => entry.origin(),
+            Self::Secret(lease) => lease.origin(),
+        }
+    }
 }
 
 /// Returns the lease with this id.

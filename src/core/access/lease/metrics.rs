@@ -28,3 +28,7 @@ pub(super) fn swept(began: Instant) {
     metrics::histogram!(REVOKE).record(millis(began.elapsed()));
     metrics::counter!("coffer_tokens_swept_total").increment(1);
 }
+/// Records the number of overdue entries in the expiration queue.
+pub(super) fn backlog(entries: usize) {
+    metrics::gauge!("coffer_expiration_backlog").set(entries as f64);
+}

@@ -6,29 +6,31 @@
 //!
 //! Not here: how engines revoke secrets (behind [`MountDirectory`]).
 
+mod backlog;
+mod bulk;
 mod expiration;
 mod external_tasks;
 pub(crate) mod lookup;
 mod metrics;
-mod namespace;
-mod queue_head;
+mod queue_reader;
 mod register;
-mod removal;
 mod renew;
 pub(crate) mod revoke;
 mod sweep;
+mod take_over;
 #[cfg(test)]
 mod tests;
+mod workers;
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use tokio::task::JoinSet;
 
+pub(crate) use bulk::OnFailure;
 pub use expiration::ExpirationWorker;
 pub use external_tasks::TaskOwner;
 pub use register::{NewLease, RegisteredLease};
-pub use revoke::OnFailure;
 
 use super::MountDirectory;
 use super::token::TokenStore;
@@ -36,7 +38,8 @@ use crate::base::{Namespaces, NodeContext};
 use coffer_barrier::Txn;
 use coffer_sdk::{Caller, EngineError};
 use coffer_types::NamespaceId;
-use queue_head::QueueHead;
+use queue_reader::QueueReader;
+use workers::RevocationWorkers;
 
 /// Warning in the response to a tidy request.
 pub(crate) const TIDY_STARTED: &str =
@@ -47,7 +50,8 @@ pub struct LeaseManager {
     ctx: Arc<NodeContext>,
     tokens: Arc<TokenStore>,
     mounts: Arc<dyn MountDirectory>,
-    pub(crate) head: Arc<QueueHead>,
+    pub(crate) queue: Arc<QueueReader>,
+    workers: RevocationWorkers,
     /// External tasks that run after their clients have received their responses.
     background: Mutex<JoinSet<()>>,
 }
@@ -61,7 +65,7 @@ impl fmt::Debug for LeaseManager {
 impl LeaseManager {
     /// Creates a manager without reading anything.
     pub fn new(ctx: Arc<NodeContext>, tokens: Arc<TokenStore>, mounts: Arc<dyn MountDirectory>) -> Self {
-        Self { head: QueueHead::new(&ctx), ctx, tokens, mounts, background: Mutex::default() }
+        Self { queue: QueueReader::new(&ctx), workers: RevocationWorkers::default(), ctx, tokens, mounts, background: Mutex::default() }
     }
 
     /// Returns the complete id of the lease that clients call `id`: without the path of its namespace, which the suffix names.

@@ -27,7 +27,7 @@ impl LeaseManager {
         if lease.is_irrevocable {
             return Err(EngineError::invalid("lease is expired and has failed previous revocation attempts"));
         }
-        if lease.expires_ms <= now.0 {
+        if lease.expires_ms <= now.0 || self.mounts.is_retired(lease.origin()) {
             return Err(EngineError::invalid("lease expired"));
         }
         if !lease.renewable {

@@ -1,6 +1,6 @@
 //! Processes one entry of the expiration queue: a step of a token's sweep, or an attempt to revoke a lease.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use super::lookup::{LeaseRecord, find};
@@ -8,13 +8,13 @@ use super::{LeaseManager, metrics};
 use crate::access::control_group::DeferredRequest;
 use crate::access::policy::RESPONSE_WRAPPING;
 use crate::access::token::entry::read_entry;
-use crate::access::token::revoke::{children, orphan};
+use crate::access::token::revoke::orphan;
 use crate::access::token::{TokenEntry, TokenStore};
 use crate::access::{Lease, StoredLease};
 use crate::base::{WriteError, keys};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
-use coffer_types::{RowKey, Scope, Secret, Timestamp};
+use coffer_types::{KeyPrefix, RowKey, Scope, Secret, Timestamp};
 
 /// Number of rows of one kind that a step deletes.
 const STEP_ROWS: usize = 50;
@@ -24,8 +24,6 @@ const ATTEMPTS_MAX: u32 = 6;
 const RETRY_DELAY_MS: u64 = 10_000;
 /// Delay of a revocation while the lease's external task still runs.
 const TASK_DELAY_MS: u64 = 2_000;
-/// Delay after which a revocation beside the queue is repeated if it has left no result: longer than the default time limit of a plugin.
-const DETACHED_DELAY_MS: u64 = 120_000;
 
 /// Entry of the expiration queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,10 +64,33 @@ impl ExpirationEntry {
     }
 }
 
+/// The last rows that a token's sweep has listed. The next step continues there, instead of stepping over their tombstones.
+#[derive(Default, PartialEq, Eq)]
+pub(super) struct SweepCursor {
+    child: Option<Arc<str>>,
+    lease: Option<Arc<str>>,
+    cubbyhole: Option<Arc<str>>,
+}
+
+fn next_page(txn: &Txn, prefix: &KeyPrefix, after: &mut Option<Arc<str>>) -> Result<Vec<Arc<str>>, BarrierError> {
+    let page = txn.stored_paths(prefix, after.as_deref(), STEP_ROWS)?;
+    if let Some(last) = page.last() {
+        *after = Some(last.clone());
+    }
+    Ok(page)
+}
+
 impl LeaseManager {
     /// Runs one step of a token's sweep: marks it as revoked if it has expired, then deletes its leases, children and rows in bounded
     /// parts. The queue entry stays until nothing is left.
-    pub(super) fn sweep_token(&self, txn: &mut Txn, due: &ExpirationEntry, key: &str, now: Timestamp) -> Result<(), BarrierError> {
+    pub(super) fn sweep_token(
+        &self,
+        txn: &mut Txn,
+        due: &ExpirationEntry,
+        key: &str,
+        cursor: &mut SweepCursor,
+        now: Timestamp,
+    ) -> Result<(), BarrierError> {
         let Some(entry) = read_entry(txn, key)? else {
             txn.delete(due.row.clone());
             return Ok(());
@@ -86,7 +107,7 @@ impl LeaseManager {
             }
             // A concurrent use of the token has written its row and conflicts with the mark, so the sweep can continue at once.
         }
-        if Self::sweep_revoked(&self.tokens, txn, key, &entry, now)? {
+        if Self::sweep_revoked(&self.tokens, txn, key, &entry, cursor, now)? {
             txn.delete(due.row.clone());
         }
         Ok(())
@@ -97,18 +118,26 @@ impl LeaseManager {
     pub(crate) fn release_token_id(tokens: &TokenStore, txn: &mut Txn, id: &Secret<String>, now: Timestamp) -> Result<(), EngineError> {
         let key = tokens.hash_token(txn, id)?;
         if let Some(entry) = read_entry(txn, &key)?.filter(|entry| entry.is_revoked) {
-            Self::sweep_revoked(tokens, txn, &key, &entry, now)?;
+            Self::sweep_revoked(tokens, txn, &key, &entry, &mut SweepCursor::default(), now)?;
         }
         Ok(())
     }
 
     /// Deletes a bounded part of the leases, children and rows of a revoked token. Reports whether nothing is left.
-    fn sweep_revoked(tokens: &TokenStore, txn: &mut Txn, key: &str, entry: &TokenEntry, now: Timestamp) -> Result<bool, BarrierError> {
+    fn sweep_revoked(
+        tokens: &TokenStore,
+        txn: &mut Txn,
+        key: &str,
+        entry: &TokenEntry,
+        cursor: &mut SweepCursor,
+        now: Timestamp,
+    ) -> Result<bool, BarrierError> {
         let began = Instant::now();
-        let mut is_done = true;
-        let below = children(txn, &keys::token_children(key), STEP_ROWS)?;
-        is_done &= below.len() < STEP_ROWS;
-        for child in below {
+        let is_from_start = *cursor == SweepCursor::default();
+        let index = keys::token_children(key);
+        let children = next_page(txn, &index, &mut cursor.child)?;
+        let mut is_done = children.len() < STEP_ROWS;
+        for child in children.iter().map(|path| path[index.path.len()..].to_owned()) {
             if txn.is_half_full() {
                 is_done = false;
                 break;
@@ -121,17 +150,22 @@ impl LeaseManager {
             }
         }
         let index = keys::token_leases(key);
-        let leases = txn.stored_paths(&index, None, STEP_ROWS)?;
+        let leases = next_page(txn, &index, &mut cursor.lease)?;
         is_done &= leases.len() < STEP_ROWS;
         for path in leases {
             Self::expire_now(txn, &path[index.path.len()..], now)?;
             txn.delete(RowKey::new(Scope::Local, path));
         }
-        let cubbyhole = txn.stored_paths(&keys::cubbyholes(key), None, STEP_ROWS)?;
+        let cubbyhole = next_page(txn, &keys::cubbyholes(key), &mut cursor.cubbyhole)?;
         is_done &= cubbyhole.len() < STEP_ROWS;
         for path in cubbyhole {
             txn.delete(RowKey::new(Scope::Local, path));
         }
+        if is_done {
+            *cursor = SweepCursor::default();
+        }
+        // Earlier steps may have had conflicts, so only a step from the start proves that nothing is left.
+        is_done &= is_from_start;
         if is_done {
             if entry.policies == [RESPONSE_WRAPPING] {
                 DeferredRequest::delete(txn, &entry.accessor)?;
@@ -165,7 +199,7 @@ impl LeaseManager {
     ///
     /// # Errors
     /// If neither can be stored.
-    pub(super) async fn sweep_lease(self: &Arc<Self>, due: &ExpirationEntry, id: &str) -> Result<(), EngineError> {
+    pub(super) async fn sweep_lease(&self, due: &ExpirationEntry, id: &str) -> Result<(), EngineError> {
         let now = self.ctx.now();
         let mut txn = self.begin()?;
         let lease = match find(&mut txn, id)? {
@@ -183,21 +217,7 @@ impl LeaseManager {
         if self.abandon_if_orphaned(&mut txn, &lease) {
             return self.settle(txn, now).await;
         }
-        let Some(permits) = self.mounts.revocation_permits(&lease.mount_id) else { return self.revoke_expired(txn, &lease).await };
-        let permit = permits.try_acquire_owned().ok();
-        Self::reschedule(&mut txn, lease, now.0 + if permit.is_some() { DETACHED_DELAY_MS } else { TASK_DELAY_MS });
-        if let (Some(_), Some(permit)) = (self.ctx.commit(txn, now).await?, permit) {
-            let (leases, id) = (self.clone(), id.to_owned());
-            let mut background = self.background.lock().unwrap_or_else(PoisonError::into_inner);
-            while background.try_join_next().is_some() {}
-            background.spawn(async move {
-                if let Err(error) = leases.revoke_detached(&id).await {
-                    tracing::warn!(lease = id, %error, "failed to store the result of a revocation");
-                }
-                drop(permit);
-            });
-        }
-        Ok(())
+        self.revoke_expired(txn, &lease).await
     }
 
     fn reschedule(txn: &mut Txn, mut lease: Box<Lease>, due_ms: u64) {
@@ -205,12 +225,6 @@ impl LeaseManager {
         lease.due_ms = due_ms;
         txn.put_json(keys::expiration(due_ms, &lease.due_name()), &true);
         txn.put_json(keys::lease(&lease.id), &StoredLease::Secret(lease));
-    }
-
-    async fn revoke_detached(&self, id: &str) -> Result<(), EngineError> {
-        let mut txn = self.begin()?;
-        let Some(LeaseRecord::Secret(lease)) = find(&mut txn, id)? else { return Ok(()) };
-        self.revoke_expired(txn, &lease).await
     }
 
     async fn revoke_expired(&self, mut txn: Txn, lease: &Lease) -> Result<(), EngineError> {

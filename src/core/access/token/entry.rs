@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::Origin;
 use crate::access::ttl::TtlTerms;
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
@@ -106,6 +107,11 @@ impl TokenEntry {
     /// Reports whether the token is valid at `now`.
     pub fn is_live(&self, now: Timestamp) -> bool {
         !self.is_revoked && self.expires_ms.is_none_or(|expires| now.0 < expires)
+    }
+
+    /// Returns where and when the token was issued.
+    pub fn origin(&self) -> Origin<'_> {
+        Origin { mount_id: &self.mount_id, path: &self.path, issued_ms: self.issued_ms }
     }
 
     /// Reports whether the token has the root policy.

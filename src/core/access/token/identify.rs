@@ -93,8 +93,7 @@ impl TokenStore {
         } else {
             self.entries.get(txn, &keys::token(&key))?.filter(|entry| entry.is_live(now)).ok_or(TokenError::Unknown)?
         };
-        let is_live =
-            self.has_namespace(&entry)? && !self.is_of_gone_mount(&entry.mount_id) && self.has_live_ancestors(txn, &entry.parent, now)?;
+        let is_live = self.has_namespace(&entry)? && !self.is_of_gone_mount(&entry) && self.has_live_ancestors(txn, &entry.parent, now)?;
         if is_live { Ok(ValidToken { entry, key }) } else { Err(TokenError::Unknown) }
     }
 
@@ -109,14 +108,18 @@ impl TokenStore {
 
     /// Disabling an auth method revokes its tokens immediately; the sweep deletes their rows later. On a secondary, that may be long after
     /// the primary disabled the method, or never if no node was active.
-    fn is_of_gone_mount(&self, mount_id: &str) -> bool {
-        !mount_id.is_empty() && self.mounts.is_gone(mount_id)
+    fn is_of_gone_mount(&self, entry: &TokenEntry) -> bool {
+        if entry.mount_id.is_empty() {
+            return false;
+        }
+        // No job revokes a batch token, so it would become valid again.
+        self.mounts.is_gone(&entry.mount_id) || !entry.is_batch && self.mounts.is_retired(entry.origin())
     }
 
     /// Reports whether all ancestors are valid: revoking a token invalidates its descendants immediately, though the sweep reaches them
     /// later. A missing row was swept, and the sweep marks the children before it deletes the row.
     fn has_live_ancestors(&self, txn: &mut Txn, parent: &str, now: Timestamp) -> Result<bool, TokenError> {
-        Ok(!self.any_above(txn, parent, |entry| !entry.is_live(now) || self.is_of_gone_mount(&entry.mount_id))?)
+        Ok(!self.any_above(txn, parent, |entry| !entry.is_live(now) || self.is_of_gone_mount(entry))?)
     }
 
     /// Reports whether the token `key` or one of its ancestors comes from a login at this mount.

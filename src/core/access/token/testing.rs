@@ -16,7 +16,10 @@ use crate::access::policy::PolicyStore;
 use crate::access::ttl::TtlLimits;
 use crate::access::wrapping::ResponseWrapper;
 use crate::api::{CapabilitiesApi, LeasesApi, PoliciesApi, TokenApi, WrappingApi};
-use crate::base::{SystemBackend, WriteError};
+use crate::base::{ActiveNodeService as _, SystemBackend, WriteError};
+use crate::jobs::{JobRunner, JobStore};
+use crate::maintenance::Maintenance;
+use crate::mounts::{MountTable, SystemTtls};
 use crate::testing::TestNode;
 use coffer_barrier::Txn;
 use coffer_sdk::harness::DeniedPaths;
@@ -78,6 +81,8 @@ pub struct TokenFixture {
     pub tokens: Arc<TokenStore>,
     pub policies: Arc<PolicyStore>,
     pub leases: Arc<LeaseManager>,
+    pub jobs: Arc<JobStore>,
+    pub job_runner: JobRunner,
     pub identities: Arc<IdentityStore>,
     pub wrapping: Arc<ResponseWrapper>,
     pub root: Secret<String>,
@@ -93,16 +98,23 @@ impl TokenFixture {
         let policies = Arc::new(PolicyStore::new(ctx.clone()));
         let identities = Arc::new(IdentityStore::new(ctx.clone()));
         let leases = Arc::new(LeaseManager::new(ctx.clone(), tokens.clone(), mounts.clone()));
+        let jobs = Arc::new(JobStore::new(ctx.clone(), std::time::Duration::from_secs(90)));
+        let system = SystemTtls { default: Ttl(3600), max: Ttl(36_000) };
+        let table = Arc::new(MountTable::new(ctx.clone(), &[], system, None, Default::default()));
+        let maintenance = Maintenance { ctx: ctx.clone(), jobs: jobs.clone(), mounts: table, leases: leases.clone() };
+        let job_runner = JobRunner::new(jobs.clone(), Arc::new(maintenance));
+        job_runner.start().await.unwrap();
         let wrapping = Arc::new(ResponseWrapper::new(ctx.clone(), tokens.clone(), "http://127.0.0.1:1".to_owned()));
         let areas: Vec<(&'static str, Arc<dyn SystemBackend>)> = vec![
             ("auth/token/", Arc::new(TokenApi::new(tokens.clone(), policies.clone(), mounts.clone(), identities.clone()))),
             ("sys/", Arc::new(PoliciesApi { context: ctx.clone(), replication: Vec::new() })),
             ("sys/", Arc::new(CapabilitiesApi::new(tokens.clone(), policies.clone(), identities.clone()))),
-            ("sys/", Arc::new(LeasesApi::new(leases.clone()))),
+            ("sys/", Arc::new(LeasesApi::new(leases.clone(), jobs.clone()))),
             ("sys/", Arc::new(WrappingApi::new(wrapping.clone(), policies.clone()))),
         ];
         tokens.ensure_keys().await.unwrap();
-        let mut world = Self { node, mounts, tokens, policies, leases, identities, wrapping, root: Secret::default(), areas };
+        let mut world =
+            Self { node, mounts, tokens, policies, leases, jobs, job_runner, identities, wrapping, root: Secret::default(), areas };
         world.root = world.make(TokenSpec::root(None)).await;
         world
     }
@@ -231,12 +243,7 @@ impl TokenFixture {
 
     /// Runs the sweep until nothing is due.
     pub async fn sweep(&self) {
-        for _ in 0..1000 {
-            if self.leases.run_once().await.unwrap() > std::time::Duration::ZERO {
-                return;
-            }
-        }
-        panic!("something is always due");
+        self.leases.expirer().drain().await;
     }
 
     /// Returns the number of rows whose path starts with `prefix`.

@@ -140,7 +140,7 @@ fn list_or_null(list: &[String]) -> Value {
 }
 
 /// Returns a list response with information about each id.
-fn listing(key_info: Map<String, Value>) -> coffer_sdk::Reply {
+pub(super) fn listing(key_info: Map<String, Value>) -> coffer_sdk::Reply {
     if key_info.is_empty() {
         return coffer_sdk::Reply::not_found();
     }

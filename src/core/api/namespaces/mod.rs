@@ -1,7 +1,7 @@
 //! `sys/namespaces`: creates, changes, locks and deletes the namespaces below that of the request.
 //!
-//! Deleting removes the name in one entry: tokens and logins of the namespace are invalid from then on. Its leases and rows are cleaned up in
-//! the background ([`crate::mounts::Sweeper`]).
+//! Deleting removes the name in one entry: tokens and logins of the namespace are invalid from then on. Its leases and rows are cleaned up by
+//! a job.
 
 mod lock;
 
@@ -10,12 +10,11 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::mounts::change_epoch;
 use crate::access::policy::PolicyStore;
 use crate::access::quota;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{NamespaceRow, NodeContext, SystemApi, SystemEndpoint, keys};
-use crate::mounts::MountTable;
+use crate::mounts::{MountTable, change_epoch};
 use crate::replication::Replication;
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
@@ -177,7 +176,7 @@ impl NamespacesApi {
             return Err(EngineError::Invalid(format!("namespace {:?} already exists", format!("{name}/"))));
         }
         let router = self.mounts.router().map_err(|error| EngineError::Unavailable(error.to_string()))?;
-        if let Some(mounted) = router.in_namespace(&parent.id).find(|mounted| mounted.mount.path.starts_with(&path)) {
+        if let Some(mounted) = router.first_below(&parent.id, parent.relative(&path)) {
             return Err(EngineError::Invalid(format!("new namespace conflicts with existing mount: {}", mounted.mount.local_path())));
         }
         // A node of an earlier version would delete the rows of mounts in namespaces.

@@ -10,16 +10,24 @@ use crate::base::combining::{Combiner, Combining, GroupOutcome};
 use crate::base::footprint::{Footprint, TrackedWrite};
 use crate::base::keys;
 use crate::base::row_locks::RowLockGuard;
-use coffer_barrier::Txn;
+use coffer_barrier::{BarrierError, Txn};
 use coffer_pool::holding_slot;
 use coffer_raft::CommitError;
 use coffer_sdk::EngineError;
 use coffer_state_machine::{ApplyOutcome, Batch, Command, Op, RejectReason, ReplicationRole, SyncState, WalPositions};
 use coffer_storage::ReadView;
 use coffer_types::limits::{CONFLICT_RETRIES_MAX, FAILOVER_POLL_INTERVAL, FAILOVER_WAIT_MAX};
-use coffer_types::{RowKey, Scope, Term, Timestamp};
+use coffer_types::{KeyPrefix, RowKey, Scope, Term, Timestamp};
 
 const CLOSED: &str = "this cluster is becoming a secondary and would lose new writes: try again later";
+
+/// Returns `view`, recording its reads in the footprint of the running request.
+fn observed(view: Arc<dyn ReadView>) -> Arc<dyn ReadView> {
+    match Footprint::current() {
+        Some(footprint) => footprint.observe(view),
+        None => view,
+    }
+}
 
 impl NodeContext {
     /// Starts a transaction on the current read view.
@@ -44,11 +52,7 @@ impl NodeContext {
             Combining::MustJoin(view) => view.clone(),
             Combining::Never | Combining::MayOpen => self.store.reader(),
         };
-        let view = match Footprint::current() {
-            Some(footprint) => footprint.observe(view),
-            None => view,
-        };
-        Ok(Txn::new(view, self.keys()?.keyring.clone(), self.entropy.clone()))
+        Ok(Txn::new(observed(view), self.keys()?.keyring.clone(), self.entropy.clone()))
     }
 
     /// Commits what `txn` wrote as one entry; proposes nothing if it wrote nothing. For callers that don't retry at once.
@@ -217,5 +221,37 @@ impl NodeContext {
             }
         }
         Err(WriteError::Conflict)
+    }
+
+    /// Calls `change` for each item. Begins another transaction whenever one is half full.
+    ///
+    /// # Errors
+    /// See [`WriteError`]. Earlier transactions stay committed.
+    pub async fn write_each<T: Sync>(
+        &self,
+        mut items: &[T],
+        change: impl Fn(&mut Txn, &T) -> Result<(), EngineError> + Sync,
+    ) -> Result<(), WriteError> {
+        while !items.is_empty() {
+            let written = self.write(|txn| {
+                let mut count = 0;
+                while count < items.len() && !txn.is_half_full() {
+                    change(txn, &items[count])?;
+                    count += 1;
+                }
+                Ok(count)
+            });
+            items = &items[written.await?..];
+        }
+        Ok(())
+    }
+
+    /// Reports whether any row is stored below `prefix`.
+    ///
+    /// # Errors
+    /// If storage cannot be read.
+    pub fn has_rows(&self, prefix: &KeyPrefix) -> Result<bool, BarrierError> {
+        let view = observed(self.store.reader());
+        Ok(!view.list(prefix, None, 1)?.is_empty())
     }
 }

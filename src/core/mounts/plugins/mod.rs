@@ -13,20 +13,16 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock, PoisonError, Weak};
 
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 
 pub use leases::LeaseForwarder;
 
-use super::{CachedTable, MountEntry, MountedEngine, Router};
-use crate::base::{NodeContext, keys};
+use super::{CachedTable, MountEntry, Router};
+use crate::base::NodeContext;
 use coffer_plugin::{HostConfig, MountStatus, PluginEntry, PluginHost, PluginMount};
 use coffer_sdk::database_plugin::DatabasePlugins;
 use coffer_sdk::{Mount, MountClass};
 use coffer_types::{MountId, RowKey, Scope};
 use services::{CoreServices, Settings};
-
-/// Maximum number of expired leases that one mount revokes at a time.
-const REVOCATIONS_MAX: usize = 32;
 
 /// The plugin of one mount.
 pub struct MountedPlugin {
@@ -53,7 +49,6 @@ struct Registry {
     /// Present while this node is active. Any thread may refresh the mount table.
     runtime: Option<Handle>,
     mounts: HashMap<MountId, Arc<MountedPlugin>>,
-    revocations: HashMap<MountId, Arc<Semaphore>>,
 }
 
 /// The external plugins of this node.
@@ -107,23 +102,12 @@ impl Plugins {
 
     /// Starts the plugins of `router`, and stops all others. It must be published first, or they would miss invalidations.
     pub(super) fn reconcile(&self, router: &Router) {
-        let Registry { runtime, mounts, revocations } = &mut *self.registry();
-        revocations.retain(|id, _| router.by_id(id.as_str()).is_some());
-        mounts.extract_if(|id, _| router.by_id(id.as_str()).is_none()).for_each(|(_, plugin)| plugin.supervisor.stop());
+        let Registry { runtime, mounts } = &mut *self.registry();
+        mounts.extract_if(|id, _| router.revoker(id.as_str()).is_none()).for_each(|(_, plugin)| plugin.supervisor.stop());
         let Some(runtime) = runtime else { return };
         for plugin in mounts.values() {
             plugin.started.call_once(|| drop(runtime.spawn(plugin.supervisor.clone().run())));
         }
-    }
-
-    /// Returns the permits for revocations of a mount whose leases may need an external plugin.
-    pub(super) fn revocation_permits(&self, mounted: &MountedEngine) -> Option<Arc<Semaphore>> {
-        let has_catalog = || self.context.store.reader().list(&keys::plugins(), None, 1).is_ok_and(|entries| !entries.is_empty());
-        let is_database = mounted.engine().is_some_and(|(kind, _)| !(kind.plugins)().is_empty());
-        let permits = || {
-            self.registry().revocations.entry(mounted.mount.id.clone()).or_insert_with(|| Semaphore::new(REVOCATIONS_MAX).into()).clone()
-        };
-        (mounted.plugin.is_some() || is_database && has_catalog()).then(permits)
     }
 
     pub(super) fn activate(&self) {

@@ -10,9 +10,9 @@ use super::catalog;
 use crate::access::identity::resolve;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{Combining, NodeContext, WriteError};
+use crate::base::{Combining, NodeContext, WriteError, keys};
 use crate::mounts::{CachedTable, MountEntry};
-use coffer_barrier::Txn;
+use coffer_barrier::{Storage, Txn};
 use coffer_plugin::wire::pb;
 use coffer_plugin::{Epoch, MountServices, MountSetup, READ_ONLY};
 use coffer_sdk::{EngineError, Mount, MountClass, Page};
@@ -59,20 +59,48 @@ impl CoreServices {
         Ok(self.context.begin()?)
     }
 
+    fn is_mounted(&self, txn: &mut Txn) -> Result<bool, EngineError> {
+        let row: Option<MountEntry> = txn.get_json(&self.settings.load().key)?;
+        Ok(row.is_some_and(|row| row.uuid == self.id.as_str()))
+    }
+
+    fn is_disabled(&self, txn: &mut Txn) -> Result<bool, EngineError> {
+        let id = self.id.as_str();
+        Ok(txn.exists(&keys::mount_tombstone(Scope::Shared, id))? || txn.exists(&keys::deletion(id))?)
+    }
+
+    /// Reports whether the plugin runs only to revoke its leases.
+    fn is_retired(&self, txn: &mut Txn) -> Result<bool, EngineError> {
+        Ok(txn.exists(&keys::retired_mount(self.id.as_str()))? && !self.is_mounted(txn)?)
+    }
+
+    fn storage<'t>(&'t self, txn: &'t mut Txn, scope: Scope) -> Result<Storage<'t>, EngineError> {
+        let copies = self.is_retired(txn)?.then_some(keys::RETIRED_ROWS);
+        Ok(txn.storage(&self.id, scope, &[]).with_local_copies(copies))
+    }
+
+    /// Reports whether the mount is retired, and not just moved.
+    fn is_removed(&self) -> bool {
+        let Some(router) = self.table.upgrade().map(|table| table.router.load_full()) else { return false };
+        router.by_id(self.id.as_str()).is_none() && router.revoker(self.id.as_str()).is_some()
+    }
+
     async fn commit(&self, term: Term, scope: Scope, key: &str, value: Option<Secret<Vec<u8>>>) -> Result<(), EngineError> {
         let is_read_only = || scope == Scope::Shared && self.context.store.role().is_secondary();
         let mut row_lock = RowLockGuard::default();
         for _ in 0..CONFLICT_RETRIES_MAX {
-            if is_read_only() {
+            let mut txn = self.begin()?;
+            // The primary can't run a revocation for a mount that it has disabled, so the write goes to the copy.
+            if is_read_only() && !self.is_disabled(&mut txn)? {
                 return Err(EngineError::Unavailable(READ_ONLY.to_owned()));
             }
-            let mut txn = self.begin()?;
-            if txn.get_json::<MountEntry>(&self.settings.load().key)?.is_none_or(|row| row.uuid != self.id.as_str()) {
+            let may_write = self.is_mounted(&mut txn)? || self.is_removed() && self.is_retired(&mut txn)?;
+            if !may_write {
                 return Err(EngineError::Unavailable("the mount was disabled or moved".to_owned()));
             }
             match value.clone() {
-                Some(value) => txn.storage(&self.id, scope, &[]).put(key, value),
-                None => txn.storage(&self.id, scope, &[]).delete(key),
+                Some(value) => self.storage(&mut txn, scope)?.put(key, value),
+                None => self.storage(&mut txn, scope)?.delete(key),
             }
             match self.context.commit_in(Some(term), &Combining::Never, txn, self.context.now(), &mut row_lock).await {
                 Ok(Some(_)) => {
@@ -120,16 +148,19 @@ impl MountServices for CoreServices {
     }
 
     async fn may_run_periodic(&self) -> bool {
+        if self.is_removed() {
+            return false;
+        }
         let scope = self.mount().scope;
         self.context.permits(Action::RunPluginPeriodic, scope).is_ok() && self.context.raft.read_barrier().await.is_ok()
     }
 
     fn get(&self, scope: Scope, key: &str) -> Result<Option<Secret<Vec<u8>>>, EngineError> {
-        Ok(self.begin()?.storage(&self.id, scope, &[]).get(key)?)
+        Ok(self.storage(&mut self.begin()?, scope)?.get(key)?)
     }
 
     fn list(&self, scope: Scope, prefix: &str, page: &Page) -> Result<Vec<String>, EngineError> {
-        Ok(self.begin()?.storage(&self.id, scope, &[]).list(prefix, page)?)
+        Ok(self.storage(&mut self.begin()?, scope)?.list(prefix, page)?)
     }
 
     /// Waits for secondaries at the mount's durability: the plugin may change an external system next.

@@ -75,15 +75,15 @@ impl ControlPlane for Replication {
         Ok(())
     }
 
-    /// The keys that decrypt all other rows, then the mounts, so that their leases are revoked before their configuration is deleted.
+    /// The keys that decrypt all other rows, then the mounts, so that they are retired before their configuration is deleted.
     fn priority_rows(&self) -> Vec<RowKey> {
         let mounts = self.site.begin().ok().and_then(|txn| all_paths(&txn, &keys::all_mounts(Scope::Shared)).ok());
         [keys::keyring(), keys::root_key(), keys::seal_config(), keys::join_key()].into_iter().chain(mounts.unwrap_or_default()).collect()
     }
 
     async fn prepare_apply(&self, command: &Command) {
-        if let Err(error) = self.revoke_leases_of_removed_mounts(command).await {
-            tracing::warn!(%error, "failed to revoke the leases of a mount that the primary removes");
+        if let Err(error) = self.retire_removed_mounts(command).await {
+            tracing::warn!(%error, "failed to retire a mount that the primary removes, its leases may become irrevocable");
         }
     }
 

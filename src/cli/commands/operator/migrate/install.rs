@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use serde_json::{Map, Value, json};
 
 use super::new_cluster::NewCluster;
-use super::progress::{CountingReader, Operation, line, with_line};
 use crate::call::ApiCall;
 use crate::client::Client;
 use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
+use crate::progress::{CountingReader, Operation, line, with_line};
 use coffer_types::Secret;
 
 /// How long the node may take for a change of its state, and how often it is checked.

@@ -16,13 +16,13 @@ use std::sync::atomic::Ordering;
 use serde_json::{Map, Value, json};
 
 use super::UNDECIDED;
-use super::progress::{Operation, with_progress};
 use super::report::quantity;
 use crate::call::ApiCall;
 use crate::commands::operator::parallel::lock;
 use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
+use crate::progress::{Operation, with_progress};
 use servers::{Findings, Servers};
 
 /// Settings of a mount that both servers return.

@@ -12,22 +12,22 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const ESTIMATE_AFTER: Duration = Duration::from_secs(2);
 
 /// Operation whose progress is shown.
-pub(super) struct Operation {
+pub struct Operation {
     /// Participle, such as "read".
-    pub(super) name: &'static str,
+    pub name: &'static str,
     /// Unit of the count, in plural.
-    pub(super) unit: &'static str,
+    pub unit: &'static str,
     /// Expected count, if known.
-    pub(super) total: Option<u64>,
+    pub total: Option<u64>,
 }
 
 /// Runs `work`, and shows the result of `count` on a terminal.
-pub(super) fn with_progress<T>(operation: &Operation, count: impl Fn() -> u64 + Sync, work: impl FnOnce() -> T) -> T {
+pub fn with_progress<T>(operation: &Operation, count: impl Fn() -> u64 + Sync, work: impl FnOnce() -> T) -> T {
     with_line(|elapsed| line(operation, count(), elapsed), work)
 }
 
 /// Runs `work`, and shows the result of `line` on a terminal, given the elapsed time.
-pub(crate) fn with_line<T>(line: impl Fn(Duration) -> String + Sync, work: impl FnOnce() -> T) -> T {
+pub fn with_line<T>(line: impl Fn(Duration) -> String + Sync, work: impl FnOnce() -> T) -> T {
     if !io::stderr().is_terminal() {
         return work();
     }
@@ -48,7 +48,7 @@ pub(crate) fn with_line<T>(line: impl Fn(Duration) -> String + Sync, work: impl 
     })
 }
 
-pub(super) fn line(operation: &Operation, count: u64, elapsed: Duration) -> String {
+pub fn line(operation: &Operation, count: u64, elapsed: Duration) -> String {
     let Operation { name, unit, total } = operation;
     match total {
         Some(total) if count > 0 && elapsed >= ESTIMATE_AFTER => {
@@ -61,9 +61,9 @@ pub(super) fn line(operation: &Operation, count: u64, elapsed: Duration) -> Stri
 }
 
 /// Counts the bytes that are read.
-pub(super) struct CountingReader<R> {
-    pub(super) source: R,
-    pub(super) count: Arc<AtomicU64>,
+pub struct CountingReader<R> {
+    pub source: R,
+    pub count: Arc<AtomicU64>,
 }
 
 impl<R: Read> Read for CountingReader<R> {

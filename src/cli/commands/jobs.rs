@@ -1,0 +1,152 @@
+//! `jobs`: long work of the server, and the wait of commands that start it.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use serde_json::{Map, Value, json};
+
+use crate::args::Flag;
+use crate::call::ApiCall;
+use crate::call_error::CallError;
+use crate::client::Client;
+use crate::command::{Command, OutputKind};
+use crate::failure::{Failure, Outcome};
+use crate::invocation::{Invocation, members_of};
+use crate::output::table;
+use crate::progress::with_line;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const BAR_WIDTH: u64 = 30;
+
+pub const COMMANDS: &[Command] = &[Command {
+    name: "jobs",
+    summary: "Show, retry and cancel long work, such as the revocation of a mount's leases",
+    arguments: "[ID]",
+    examples: &["jobs", "jobs -wait 5c1d7f0a93be44e1a2c8", "jobs -retry -wait 5c1d7f0a93be44e1a2c8", "jobs -cancel 5c1d7f0a93be44e1a2c8"],
+    flags: &[
+        Flag::switch("retry", "Restart the job now."),
+        Flag::switch("cancel", "Stop the job. Its remaining leases stay, and revoked ones stay revoked."),
+        Flag::switch("wait", "Wait for the job. Exits with code 2 unless it succeeds."),
+    ],
+    prints: OutputKind::Format,
+    run: jobs,
+}];
+
+fn text<'j>(job: &'j Value, field: &str) -> &'j str {
+    job[field].as_str().unwrap_or_default()
+}
+
+fn is_active(job: &Value) -> bool {
+    matches!(text(job, "state"), "running" | "retrying")
+}
+
+fn read(client: &Client, id: &str) -> Result<Option<Value>, CallError> {
+    Ok(client.find(&ApiCall::get(format!("sys/jobs/{id}")))?.map(|envelope| members_of(&envelope).into()))
+}
+
+fn read_all(client: &Client) -> Result<Vec<Value>, CallError> {
+    let data = members_of(&client.find(&ApiCall::list("sys/jobs"))?.unwrap_or_default());
+    Ok(data.get("key_info").and_then(Value::as_object).into_iter().flat_map(Map::values).cloned().collect())
+}
+
+fn jobs(run: &mut Invocation) -> Outcome {
+    let has_action = ["retry", "cancel", "wait"].iter().any(|flag| run.is(flag));
+    run.expect_args(usize::from(has_action), 1)?;
+    if run.is("cancel") && (run.is("retry") || run.is("wait")) {
+        return Err(Failure::local("-cancel cannot be combined with -retry or -wait"));
+    }
+    let client = run.client()?;
+    if run.parsed.args.is_empty() {
+        return list(run, &client);
+    }
+    let id = run.path(0);
+    if let Some((action, result)) = [("retry", "Restarted"), ("cancel", "Cancelled")].into_iter().find(|(flag, _)| run.is(flag)) {
+        run.run_call(&ApiCall::post(format!("sys/jobs/{id}/{action}"), json!({})), &format!("Error changing job {id}"))?;
+        run.print_message(&format!("Success! {result} job: {id}"));
+    } else {
+        let job = read(&client, &id)?.ok_or_else(|| Failure::remote(format!("This cluster has no job {id}")))?;
+        if !run.is("wait") {
+            run.show_members(&coffer_types::object(job));
+        }
+    }
+    if run.is("wait") {
+        with_bar(&client, |job| job["id"] == id, || wait(&client, &id))?;
+        run.print_message(&format!("Success! Finished job: {id}"));
+    }
+    Ok(0)
+}
+
+fn list(run: &Invocation, client: &Client) -> Outcome {
+    let mut jobs = read_all(client).map_err(|error| error.during("Error listing jobs"))?;
+    jobs.sort_by(|one, other| text(one, "start_time").cmp(text(other, "start_time")));
+    let row = |job: &Value| {
+        let progress = format!("{}/{}", job["done"], job["total"]);
+        [text(job, "id"), text(job, "type"), text(job, "path"), text(job, "state"), &progress, text(job, "error")]
+            .map(str::to_owned)
+            .to_vec()
+    };
+    if run.is_structured() {
+        run.print_structured(&jobs.into());
+    } else if jobs.is_empty() {
+        run.print_message("This cluster has no jobs.");
+    } else {
+        run.print_message(
+            table::with_heading(&["ID", "Type", "Path", "State", "Progress", "Error"], jobs.iter().map(row).collect()).trim_end(),
+        );
+    }
+    Ok(0)
+}
+
+/// Waits for a job that exists. A cleanup is no longer listed after its success.
+fn wait(client: &Client, id: &str) -> Result<(), Failure> {
+    while let Some(job) = read(client, id)?.filter(|job| job["state"] != "succeeded") {
+        match text(&job, "state") {
+            "failed" => return Err(Failure::remote(format!("Job {id} has failed: {}", text(&job, "error")))),
+            "cancelled" => return Err(Failure::remote(format!("Job {id} was cancelled"))),
+            _ => std::thread::sleep(POLL_INTERVAL),
+        }
+    }
+    Ok(())
+}
+
+/// Sends a call that may start a job for `path`. If the call times out, waits for that job, and returns no envelope.
+///
+/// # Errors
+/// If the call or the job fails, with `operation` as a prefix.
+pub fn call_with_job(client: &Client, call: &ApiCall, path: &str, operation: &str) -> Result<Option<Map<String, Value>>, Failure> {
+    let send = || {
+        let error = match client.envelope(call) {
+            Ok(envelope) => return Ok(envelope),
+            Err(error) => error,
+        };
+        // The job of a forwarded call runs on the primary, and the caller may lack the permission to read it.
+        match error.job_id().filter(|id| matches!(read(client, id), Ok(Some(_)))) {
+            Some(id) => wait(client, &id).map(|()| None),
+            None => Err(error.into()),
+        }
+    };
+    with_bar(client, |job| text(job, "path").trim_matches('/') == path.trim_matches('/'), send).map_err(|failure| failure.during(operation))
+}
+
+/// Runs `work`, and shows the progress of the selected job on a terminal.
+fn with_bar<T>(client: &Client, is_selected: impl Fn(&Value) -> bool + Sync, work: impl FnOnce() -> T) -> T {
+    let state = Mutex::new((POLL_INTERVAL, String::new()));
+    let line = |elapsed: Duration| {
+        let (next_poll, line) = &mut *state.lock().unwrap_or_else(PoisonError::into_inner);
+        if elapsed >= *next_poll {
+            let jobs = read_all(client);
+            let is_denied = jobs.as_ref().is_err_and(|error| error.status() == Some(403));
+            *next_poll = if is_denied { Duration::MAX } else { elapsed + POLL_INTERVAL };
+            *line = jobs.iter().flatten().find(|job| is_active(job) && is_selected(job)).map(bar).unwrap_or_default();
+        }
+        line.clone()
+    };
+    with_line(line, work)
+}
+
+fn bar(job: &Value) -> String {
+    let [done, total] = ["done", "total"].map(|field| job[field].as_u64().unwrap_or(0));
+    let filled = done.saturating_mul(BAR_WIDTH) / total.max(1);
+    let cells: String = (0..BAR_WIDTH).map(|cell| if cell < filled { '#' } else { '-' }).collect();
+    format!("[{cells}] {done} of {total}{}", if job["state"] == "retrying" { ", retrying" } else { "" })
+}

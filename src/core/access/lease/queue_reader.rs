@@ -1,0 +1,134 @@
+//! Reads the expiration queue incrementally: each entry once, when it is due.
+//!
+//! A scan from the start would step over the tombstones of all processed entries, and over the backlog of slow mounts. So a cursor only
+//! moves forward, and the apply loop reports the entries that are written behind it.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use crate::base::{DerivedState, NodeContext, keys};
+use coffer_barrier::BarrierError;
+use coffer_storage::ReadView;
+use coffer_types::{Clock, RowKey};
+
+const PAGE_ROWS: usize = 256;
+/// Longest pause between reads, which bounds the delay after a jump of the clock.
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+struct State {
+    /// The next scan continues after this path.
+    cursor: Option<Arc<str>>,
+    /// The cursor may have passed all entries up to this time; `None` before the first scan.
+    horizon_ms: Option<u64>,
+    /// No entry after the horizon is due before this time. Saves scans over the tombstones of leases that were revoked early.
+    next_ms: u64,
+    /// Entries up to the horizon that were written or deleted since the last read.
+    changed: BTreeSet<RowKey>,
+}
+
+/// Position in the expiration queue. For one task only.
+pub(crate) struct QueueReader {
+    clock: Arc<dyn Clock>,
+    state: Mutex<State>,
+    due_soon: Notify,
+}
+
+/// Result of one read.
+pub(crate) struct DueEntries {
+    pub rows: Vec<RowKey>,
+    /// Time until the next entry, at most [`PAUSE_MAX`]. Zero if more are due.
+    pub pause: Duration,
+}
+
+fn due_ms(path: &str) -> u64 {
+    keys::split_expiration(path).map_or(0, |(due_ms, _)| due_ms)
+}
+
+impl DerivedState for QueueReader {
+    fn invalidate(&self, changed: &[&RowKey]) {
+        let mut state = self.state();
+        let Some(horizon_ms) = state.horizon_ms else { return };
+        let now_ms = self.clock.now().0;
+        for &key in changed {
+            let due_ms = due_ms(&key.path);
+            if due_ms <= horizon_ms {
+                state.changed.insert(key.clone());
+            } else {
+                state.next_ms = state.next_ms.min(due_ms);
+            }
+            if Duration::from_millis(due_ms.saturating_sub(now_ms)) <= PAUSE_MAX {
+                self.due_soon.notify_one();
+            }
+        }
+    }
+
+    fn invalidate_all(&self) {
+        *self.state() = State::default();
+        self.due_soon.notify_one();
+    }
+}
+
+impl QueueReader {
+    pub(super) fn new(ctx: &NodeContext) -> Arc<Self> {
+        let reader = Arc::new(Self { clock: ctx.clock.clone(), state: Mutex::default(), due_soon: Notify::new() });
+        ctx.caches.register("expiration queue", [keys::expirations().into()], &reader);
+        reader
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns entries that have become due since the last call.
+    ///
+    /// # Errors
+    /// If storage cannot be read. The caller must then start again, with [`DerivedState::invalidate_all`].
+    pub(crate) fn read_due(&self, ctx: &NodeContext) -> Result<DueEntries, BarrierError> {
+        let now_ms = ctx.now().0;
+        // The state changes before the read view is taken, so each entry is in the view or is reported.
+        let mut state = self.state();
+        state.horizon_ms = state.horizon_ms.max(Some(now_ms));
+        let changed: Vec<RowKey> = state.changed.extract_if(.., |key| due_ms(&key.path) <= now_ms).collect();
+        let must_scan = state.next_ms <= now_ms;
+        if must_scan {
+            state.next_ms = u64::MAX;
+        }
+        drop(state);
+        let view = ctx.store.reader();
+        let mut rows = if must_scan { self.scan(&*view, now_ms)? } else { Vec::new() };
+        for key in changed {
+            if view.get(&key)?.is_some() {
+                rows.push(key);
+            }
+        }
+        let pause = Duration::from_millis(self.state().next_ms.saturating_sub(now_ms));
+        Ok(DueEntries { rows, pause: pause.min(PAUSE_MAX) })
+    }
+
+    /// Returns a page of due entries after the cursor, and moves the cursor.
+    fn scan(&self, view: &dyn ReadView, now_ms: u64) -> Result<Vec<RowKey>, BarrierError> {
+        let cursor = self.state().cursor.clone();
+        let page = view.list(&keys::expirations(), cursor.as_deref(), PAGE_ROWS)?;
+        let (due, later) = page.split_at(page.partition_point(|path| due_ms(path) <= now_ms));
+        let (cursor, next_ms) = match due.last() {
+            Some(last) if due.len() == PAGE_ROWS => (last.clone(), now_ms),
+            _ => (keys::expiration(now_ms + 1, "").path, later.first().map_or(u64::MAX, |path| due_ms(path))),
+        };
+        let mut state = self.state();
+        // Without a horizon, the state was replaced during the scan.
+        if state.horizon_ms.is_some() {
+            state.cursor = state.cursor.take().max(Some(cursor));
+            state.next_ms = state.next_ms.min(next_ms);
+        }
+        Ok(due.iter().cloned().map(RowKey::local).collect())
+    }
+
+    /// Waits until an entry that is due soon has changed, or returns at once if one has since the last call.
+    pub(super) async fn due_soon(&self) {
+        self.due_soon.notified().await;
+    }
+}

@@ -1,0 +1,158 @@
+//! Stored jobs.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use serde::{Deserialize, Serialize};
+
+use coffer_types::NamespaceId;
+
+const ID_CHARS: usize = 20;
+
+/// The work of a job. Paths are complete, with the final slash.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "kebab-case")]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum JobKind {
+    /// Revokes all leases below a prefix.
+    RevokePrefix { prefix: String },
+    /// Also deletes the leases whose revocation fails.
+    RevokeForce { prefix: String },
+    /// Revokes the leases of a mount, then disables it.
+    DisableMount { mount_id: String },
+    /// Revokes the leases of a mount, then moves it.
+    MoveMount { mount_id: String, to_namespace: NamespaceId, to: String },
+    /// Revokes the leases and deletes the rows that a removed mount has left.
+    CleanUpMount { mount_id: String },
+    /// Does the same for a namespace.
+    CleanUpNamespace { id: NamespaceId },
+}
+
+impl JobKind {
+    /// Returns the id of the job. Equal work has one id, so a repeated request joins the running job.
+    pub fn job_id(&self) -> String {
+        let encoded = serde_json::to_vec(self).expect("texts are JSON");
+        blake3::hash(&encoded).to_hex()[..ID_CHARS].to_owned()
+    }
+
+    /// Returns the type in responses and logs.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::RevokePrefix { .. } => "revoke-prefix",
+            Self::RevokeForce { .. } => "revoke-force",
+            Self::DisableMount { .. } => "disable-mount",
+            Self::MoveMount { .. } => "move-mount",
+            Self::CleanUpMount { .. } => "clean-up-mount",
+            Self::CleanUpNamespace { .. } => "clean-up-namespace",
+        }
+    }
+
+    /// Reports whether the job follows a committed change. It is then retried until it succeeds.
+    pub fn is_cleanup(&self) -> bool {
+        !matches!(self, Self::RevokePrefix { .. } | Self::RevokeForce { .. } | Self::DisableMount { .. } | Self::MoveMount { .. })
+    }
+}
+
+/// State of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum JobState {
+    /// In its first attempt.
+    Running,
+    /// In or before a later attempt.
+    Retrying,
+    /// Complete.
+    Succeeded,
+    /// Stopped by an error.
+    Failed,
+    /// Stopped by an operator.
+    Cancelled,
+}
+
+impl JobState {
+    /// Reports whether the job continues without an operator.
+    pub fn is_active(self) -> bool {
+        matches!(self, Self::Running | Self::Retrying)
+    }
+
+    /// Returns the state in responses and metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Retrying => "retrying",
+            Self::Succeeded => "succeeded",
+            Self::Failed => "failed",
+            Self::Cancelled => "cancelled",
+        }
+    }
+}
+
+/// The submitted part of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobSpec {
+    /// The work.
+    pub kind: JobKind,
+    /// The job is visible in this namespace, and in those above it.
+    pub namespace: NamespaceId,
+    /// Complete path of the target; empty if it is unknown.
+    pub path: String,
+}
+
+/// Row of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    /// Work and target.
+    pub spec: JobSpec,
+    /// Current state.
+    pub state: JobState,
+    /// An attempt completes the job only if this number is unchanged: a later submission may concern items that the attempt has passed.
+    pub submissions: u64,
+    /// Failed attempts since the last submission.
+    pub failures: u32,
+    /// Error of the last attempt.
+    pub error: String,
+    /// Progress at the end of the last attempt.
+    pub progress: Progress,
+    /// Time of the first submission.
+    pub started_ms: u64,
+    /// Time of the last change.
+    pub updated_ms: u64,
+}
+
+/// Progress of an attempt, in leases and rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// Completed items.
+    pub done: u64,
+    /// Items that were found so far.
+    pub total: u64,
+}
+
+/// Counts the [`Progress`] of a running attempt.
+#[derive(Debug, Default)]
+pub struct ProgressCounter {
+    done: AtomicU64,
+    total: AtomicU64,
+}
+
+impl ProgressCounter {
+    /// Adds items to the total.
+    pub fn add_total(&self, items: usize) {
+        self.total.fetch_add(items as u64, Ordering::Relaxed);
+    }
+
+    /// Counts completed items.
+    pub fn advance(&self, items: usize) {
+        self.done.fetch_add(items as u64, Ordering::Relaxed);
+        metrics::counter!("coffer_job_items_total").increment(items as u64);
+    }
+
+    pub(super) fn get(&self) -> Progress {
+        let done = self.done.load(Ordering::Relaxed);
+        Progress { done, total: self.total.load(Ordering::Relaxed).max(done) }
+    }
+
+    pub(super) fn reset(&self) {
+        self.done.store(0, Ordering::Relaxed);
+        self.total.store(0, Ordering::Relaxed);
+    }
+}
