@@ -221,7 +221,7 @@ impl TokenApi {
         };
         let role = role.as_ref();
         let request = CreateRequest::parse(call.data(), role.is_some())?;
-        let acl = self.policies.acl_for_path(call.caller, call.request.path.as_str())?;
+        let acl = self.policies.acl_for_caller(call.caller)?;
         let is_sudo = acl.has_sudo(call);
         let namespace = &call.mount.namespace;
         let is_foreign = parent.namespace != namespace.id;

@@ -95,7 +95,7 @@ impl WrappingApi {
             (None, Some(_)) => false,
         };
         if is_other && !is_lookup {
-            let acl = self.policies.acl_for_path(call.caller, call.request.path.as_str())?;
+            let acl = self.policies.acl_for_caller(call.caller)?;
             if !acl.decide(Operation::Update, call.request.path.as_str(), call.data(), call.request.wrap_ttl).is_allowed {
                 return Err(EngineError::Denied);
             }

@@ -183,7 +183,7 @@ pub enum AffectedIdentity<'k> {
     /// One entity.
     Entity(&'k str),
     /// A group, and all its members.
-    Group,
+    Group(&'k str),
     /// None: the row is an index.
     Nobody,
 }
@@ -207,7 +207,7 @@ pub fn affected_identity(path: &str) -> AffectedIdentity<'_> {
     let Some((kind, rest)) = below else { return AffectedIdentity::Nobody };
     match kind {
         "entity" | "merged" | "alias" | "membership" => AffectedIdentity::Entity(rest.split('/').next().unwrap_or(rest)),
-        "group" => AffectedIdentity::Group,
+        "group" => AffectedIdentity::Group(rest),
         _ => AffectedIdentity::Nobody,
     }
 }
@@ -240,7 +240,7 @@ mod tests {
             (merged("e"), AffectedIdentity::Entity("e")),
             (alias(Scope::Local, "e", "a"), AffectedIdentity::Entity("e")),
             (membership("e", "g"), AffectedIdentity::Entity("e")),
-            (group("g"), AffectedIdentity::Group),
+            (group("g"), AffectedIdentity::Group("g")),
             (member("g", "e"), AffectedIdentity::Nobody),
             (alias_name(Scope::Shared, &NamespaceId::ROOT, "up_1", "ann"), AffectedIdentity::Nobody),
             (RowKey::shared("sys/policy/acl/a"), AffectedIdentity::Nobody),

@@ -348,6 +348,11 @@ pub fn policy(namespace: &NamespaceId, name: &str) -> RowKey {
 pub fn policies(namespace: &NamespaceId) -> KeyPrefix {
     rows_in(Scope::Shared, namespace, "policy/acl/")
 }
+/// Splits the path of a [`policy`] into namespace and name.
+pub fn split_policy(path: &str) -> Option<(NamespaceId, &str)> {
+    let (namespace, rest) = split_namespace(path)?;
+    Some((namespace, rest.strip_prefix("policy/acl/")?))
+}
 /// Exists if policies of groups apply in all namespaces, and not only from the token's namespace downwards.
 pub fn group_policy_application() -> RowKey {
     RowKey::shared("sys/config/group-policy-application")

@@ -3,6 +3,8 @@
 //! Not here: decisions about requests (`pipeline`).
 
 mod active_node_service;
+mod byte_cache;
+mod change_log;
 pub mod cluster_identity;
 mod combining;
 mod context;
@@ -24,6 +26,8 @@ pub mod row_locks;
 mod row_value;
 
 pub use active_node_service::{ActiveNodeService, BackgroundTask, StartError};
+pub use byte_cache::{ByteCache, text_bytes};
+pub use change_log::ChangeLog;
 pub use coffer_raft::CommitError;
 pub use coffer_sdk::system::{SystemApi, SystemBackend, SystemEndpoint, SystemHandler};
 pub use combining::{Combining, ProposedView};

@@ -3,26 +3,19 @@
 //! Readers still read the stored row through their transaction, which records the precondition and returns the revision. So a result is
 //! never older than the transaction's read view, whatever the apply loop does concurrently.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
-use quick_cache::unsync::Cache;
 use serde::de::DeserializeOwned;
 
-use super::NodeContext;
 use super::row_cache::RowCache;
+use super::{ByteCache, NodeContext};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_types::{Revision, RowKey};
 
-/// Maximum number of parsed rows.
-const ROWS_MAX: usize = 8192;
+const CACHE_MIB: usize = 32;
 
-struct ByKey<T>(Cache<RowKey, (Revision, Arc<T>)>);
-
-impl<T> Default for ByKey<T> {
-    fn default() -> Self {
-        Self(Cache::new(ROWS_MAX))
-    }
-}
+type ByKey<T> = ByteCache<RowKey, (Revision, Arc<T>), CACHE_MIB>;
 
 /// Cache of parsed rows of one type.
 pub struct ParsedRows<T> {
@@ -42,13 +35,17 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ParsedRows<T> {
     /// If storage cannot be read, or the row is damaged.
     pub fn get(&self, txn: &mut Txn, key: &RowKey) -> Result<Option<Arc<T>>, BarrierError> {
         let Some(revision) = txn.revision(key)? else { return Ok(txn.get_json(key)?.map(Arc::new)) };
+        let stored_bytes = Cell::new(0);
         self.rows.get_or_load(
-            |rows| rows.0.get(key).filter(|(cached, _)| *cached == revision).map(|(_, row)| Some(row.clone())),
-            || Ok(txn.get_json(key)?.map(Arc::new)),
+            |rows| rows.get(key).filter(|(cached, _)| *cached == revision).map(|(_, row)| Some(row.clone())),
+            || {
+                stored_bytes.set(txn.get_raw(key)?.map_or(0, |value| value.len()));
+                Ok(txn.get_json(key)?.map(Arc::new))
+            },
             |rows, row| {
                 // A transaction that began before this node was sealed can still decrypt.
                 if let Some(row) = row.as_ref().filter(|_| !self.ctx.is_sealed()) {
-                    rows.0.insert(key.clone(), (revision, row.clone()));
+                    rows.insert(key.clone(), (revision, row.clone()), size_of::<T>() + 2 * stored_bytes.get());
                 }
             },
         )
@@ -81,7 +78,7 @@ mod tests {
         assert_eq!((get(&mut begin()), get(&mut older), get(&mut begin())), (Some(2), Some(1), Some(2)));
         writer.put_json(key.clone(), &3_u8);
         assert_eq!((get(&mut writer), get(&mut begin())), (Some(3), Some(2)));
-        let cached = || rows.rows.peek(|rows| rows.0.len());
+        let cached = || rows.rows.peek(|rows| rows.count());
         assert_eq!(cached(), 1);
         node.context.drop_keys();
         assert_eq!((get(&mut older), cached()), (Some(1), 0), "a sealed node caches no decrypted row");

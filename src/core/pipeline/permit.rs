@@ -89,7 +89,7 @@ pub(super) struct CallerPermissions<'a> {
 
 impl Permissions for CallerPermissions<'_> {
     fn allow(&self, operation: Operation, path: &str) -> bool {
-        self.policies.acl_for_path(self.caller, path).is_ok_and(|acl| acl.decide(operation, path, &FieldData::default(), None).is_allowed)
+        self.policies.acl_for_caller(self.caller).is_ok_and(|acl| acl.decide(operation, path, &FieldData::default(), None).is_allowed)
     }
 }
 
@@ -143,7 +143,7 @@ impl Pipeline {
             self.dr_tokens.authorize_as_client(request, ctx.now)?;
             return Ok(Authorization::Granted(Permit { granting: Vec::new(), approval: None }));
         }
-        let acl = self.policies.acl_for_path(&identity.caller, request.path.as_str())?;
+        let acl = self.policies.acl_for_caller(&identity.caller)?;
         let mut factors = Vec::new();
         let mut check = |acl: &Acl, path: &str| {
             let (decision, required) = acl.decide_with_factors(operation, path, &request.data, request.wrap_ttl);

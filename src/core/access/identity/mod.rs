@@ -6,6 +6,7 @@
 //! Not here: the API (`api::identity`), policies (`policy`), which cluster creates entities (`pipeline::login_entity`).
 
 pub mod alias_index;
+mod cache;
 pub mod groups;
 pub mod login;
 pub mod merge;
@@ -17,41 +18,17 @@ mod tests;
 use std::fmt;
 use std::sync::Arc;
 
-use quick_cache::unsync::Cache;
-
 pub use login::{Login, MatchedEntity};
 pub use resolve::{ResolvedEntity, resolve};
 
-use crate::base::identity_keys::{AffectedIdentity, affected_identity};
 use crate::base::{NodeContext, RowCache, RowSet, identity_keys};
+use cache::EntityCache;
 use coffer_sdk::{Caller, EngineError};
-use coffer_types::RowKey;
-
-/// Maximum number of cached entities.
-const CACHED_ENTITIES_MAX: usize = 32_768;
-
-struct CachedEntities(Cache<String, Arc<ResolvedEntity>>);
-
-impl Default for CachedEntities {
-    fn default() -> Self {
-        Self(Cache::new(CACHED_ENTITIES_MAX))
-    }
-}
-
-impl CachedEntities {
-    fn remove(&mut self, key: &RowKey) {
-        match affected_identity(&key.path) {
-            AffectedIdentity::Entity(id) => drop(self.0.remove(id)),
-            AffectedIdentity::Group => self.0.clear(),
-            AffectedIdentity::Nobody => {}
-        }
-    }
-}
 
 /// Reads and caches entities with their groups.
 pub struct IdentityStore {
     ctx: Arc<NodeContext>,
-    cache: RowCache<CachedEntities>,
+    cache: RowCache<EntityCache>,
 }
 
 impl fmt::Debug for IdentityStore {
@@ -64,7 +41,7 @@ impl IdentityStore {
     /// Creates an empty cache.
     pub fn new(ctx: Arc<NodeContext>) -> Self {
         let rows = identity_keys::resolved().map(RowSet::from);
-        Self { cache: RowCache::new(&ctx.caches, "entities", rows, CachedEntities::remove), ctx }
+        Self { cache: RowCache::new(&ctx.caches, "entities", rows, EntityCache::invalidate), ctx }
     }
 
     /// Returns the entity `id`, or the one that it was merged into. Reads committed rows, not those of a transaction, so that outdated data
@@ -74,7 +51,7 @@ impl IdentityStore {
     /// If storage cannot be read, or this node is sealed.
     pub fn entity(&self, id: &str) -> Result<Option<Arc<ResolvedEntity>>, EngineError> {
         self.cache.get_or_load(
-            |cache| cache.0.get(id).cloned().map(Some),
+            |cache| cache.get(id).map(Some),
             || {
                 let mut txn = self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
                 Ok(resolve(&mut txn, id)?.map(Arc::new))
@@ -82,7 +59,7 @@ impl IdentityStore {
             |cache, entity| {
                 // Cache an entity only by its own id, because invalidation uses that id.
                 if let Some(entity) = entity.as_ref().filter(|resolved| resolved.entity.id == id) {
-                    cache.0.insert(id.to_owned(), entity.clone());
+                    cache.insert(entity);
                 }
             },
         )

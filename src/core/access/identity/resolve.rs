@@ -24,6 +24,8 @@ pub struct ResolvedEntity {
     pub is_disabled: bool,
     /// Ids of the groups that it is a direct member of.
     pub direct: Vec<String>,
+    /// Ids of all groups whose rows were read, including missing ones, which replication may still deliver.
+    pub read_groups: BTreeSet<String>,
     /// External groups that it is a member of: group id, and accessor of the auth method.
     pub external: Vec<(String, String)>,
     /// Custom metadata that logins have set, by alias id. Aliases without any are absent.
@@ -57,7 +59,8 @@ pub fn resolve(txn: &mut Txn, id: &str) -> Result<Option<ResolvedEntity>, Barrie
     let mut external_policies: BTreeMap<NamespaceId, Vec<String>> = BTreeMap::new();
     let mut external = Vec::new();
     let mut groups = Vec::new();
-    for group in with_parents(txn, &direct)? {
+    let mut read_groups = BTreeSet::from_iter(direct.clone());
+    for group in with_parents(txn, &mut read_groups)? {
         match NamespaceId::in_suffix(&group.id) {
             of_group if of_group == namespace => policies.extend(group.policies),
             of_group => external_policies.entry(of_group).or_default().extend(group.policies),
@@ -86,18 +89,17 @@ pub fn resolve(txn: &mut Txn, id: &str) -> Result<Option<ResolvedEntity>, Barrie
         policies: sanitize(policies),
         external_policies: external_policies.into_iter().map(|(namespace, names)| (namespace, sanitize(names))).collect(),
     };
-    Ok(Some(ResolvedEntity { entity: Arc::new(entity), is_disabled: row.disabled, direct, external, role_metadata }))
+    Ok(Some(ResolvedEntity { entity: Arc::new(entity), is_disabled: row.disabled, direct, read_groups, external, role_metadata }))
 }
 
-/// Returns these groups and all groups that contain them, each once.
-fn with_parents(txn: &mut Txn, direct: &[String]) -> Result<Vec<GroupRow>, BarrierError> {
-    let mut seen: BTreeSet<String> = direct.iter().cloned().collect();
-    let mut next: Vec<String> = direct.to_vec();
+/// Returns these groups and all groups that contain them, each once. Adds the latter to `ids`.
+fn with_parents(txn: &mut Txn, ids: &mut BTreeSet<String>) -> Result<Vec<GroupRow>, BarrierError> {
+    let mut next = Vec::from_iter(ids.clone());
     let mut found: HashMap<String, GroupRow> = HashMap::new();
     let mut order = Vec::new();
     while let Some(id) = next.pop() {
         let Some(group) = txn.get_json::<GroupRow>(&keys::group(&id))? else { continue };
-        next.extend(group.parents.iter().filter(|parent| seen.insert((*parent).clone())).cloned());
+        next.extend(group.parents.iter().filter(|parent| ids.insert((*parent).clone())).cloned());
         order.push(id.clone());
         found.insert(id, group);
     }

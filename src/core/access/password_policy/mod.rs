@@ -4,10 +4,10 @@
 
 mod policy;
 
-use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
+use quick_cache::unsync::Cache;
 use serde::{Deserialize, Serialize};
 
 pub use policy::{PasswordPolicy, PasswordPolicyError};
@@ -20,6 +20,14 @@ use coffer_types::{NamespaceId, RowKey, Secret};
 /// Maximum number of cached policies.
 const CACHED_MAX: usize = 1024;
 
+struct CachedPolicies(Cache<RowKey, Arc<PasswordPolicy>>);
+
+impl Default for CachedPolicies {
+    fn default() -> Self {
+        Self(Cache::new(CACHED_MAX))
+    }
+}
+
 /// Stored password policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredPasswordPolicy {
@@ -30,7 +38,7 @@ pub(crate) struct StoredPasswordPolicy {
 /// Reads and caches password policies.
 pub struct PasswordPolicyStore {
     ctx: Arc<NodeContext>,
-    cache: RowCache<HashMap<RowKey, Arc<PasswordPolicy>>>,
+    cache: RowCache<CachedPolicies>,
 }
 
 impl fmt::Debug for PasswordPolicyStore {
@@ -43,7 +51,9 @@ impl PasswordPolicyStore {
     /// Creates an empty cache.
     pub fn new(ctx: Arc<NodeContext>) -> Self {
         let rows = keys::password_policies(&NamespaceId::ROOT);
-        let cache = RowCache::new(&ctx.caches, "password policies", [rows.into()], |policies: &mut HashMap<_, _>, _| policies.clear());
+        let cache = RowCache::new(&ctx.caches, "password policies", [rows.into()], |policies: &mut CachedPolicies, row| {
+            drop(policies.0.remove(row))
+        });
         Self { ctx, cache }
     }
 
@@ -54,17 +64,14 @@ impl PasswordPolicyStore {
 
     fn policy(&self, row: &RowKey) -> Result<Option<Arc<PasswordPolicy>>, EngineError> {
         self.cache.get_or_load(
-            |policies| policies.get(row).cloned().map(Some),
+            |policies| policies.0.get(row).cloned().map(Some),
             || {
                 let mut txn = self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
                 Ok(stored(&mut txn, row)?.map(Arc::new))
             },
             |policies, policy| {
                 let Some(policy) = policy else { return };
-                if policies.len() >= CACHED_MAX {
-                    policies.clear();
-                }
-                policies.insert(row.clone(), policy.clone());
+                policies.0.insert(row.clone(), policy.clone());
             },
         )
     }

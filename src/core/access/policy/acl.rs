@@ -1,12 +1,13 @@
 //! ACL: several policies compiled into one set of rules, and its decisions. Pure.
 
-use std::borrow::Cow;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use super::capability::{Capabilities, Capability};
+use super::compiled::{CompiledPolicy, TemplatedRule};
 use super::factor::Factor;
+use super::layers::RuleLayers;
 use super::parse::Policy;
-use super::rules::{Rule, RuleSet};
+use super::rules::Rule;
 use coffer_sdk::entity::render_template;
 use coffer_sdk::{Call, Entity, FieldData, Operation};
 use coffer_types::Ttl;
@@ -18,9 +19,9 @@ pub struct Acl {
     pub(super) is_root: bool,
     /// Granting policy of the root ACL.
     root: Vec<String>,
-    pub(super) rules: RuleSet,
-    /// Path prefixes, in lower case, of templated rules that were left out because the ACL has no entity.
-    left_out: Vec<String>,
+    pub(super) rules: RuleLayers,
+    /// Rules that don't apply, because the ACL has no entity.
+    templates: Vec<Arc<TemplatedRule>>,
     /// Templated rules whose values aren't valid in a path, by the text before the first placeholder. They may cover any path below it, and
     /// so limit what other rules allow there.
     unresolved: Vec<(String, Rule)>,
@@ -47,60 +48,41 @@ impl Acl {
 
     /// Compiles `policies` of the root namespace, given with their names, for `entity`. Without an entity, templated rules are left out.
     pub fn compile<'p>(policies: impl IntoIterator<Item = (&'p str, &'p Policy)>, entity: Option<&Entity>) -> Self {
-        Self::compile_namespaces(policies.into_iter().map(|(name, policy)| ("", name, policy)), entity)
+        let policies: Vec<_> = policies.into_iter().map(|(name, policy)| Arc::new(CompiledPolicy::new("", name, policy))).collect();
+        let acl = Self::combine(&policies);
+        entity.map(|entity| acl.for_entity(entity)).unwrap_or(acl)
     }
 
-    /// Like [`Self::compile`], for policies that are given with the path of their namespace: their rules apply within it.
-    pub fn compile_namespaces<'p>(policies: impl IntoIterator<Item = (&'p str, &'p str, &'p Policy)>, entity: Option<&Entity>) -> Self {
-        let mut acl = Self::default();
-        for (namespace, name, policy) in policies {
-            let within = |path: &str| [namespace, path].concat();
-            for rule in &policy.rules {
-                let compiled = || {
-                    let mut constraints = rule.constraints.clone();
-                    constraints.factors.iter_mut().for_each(|factor| namespace.clone_into(&mut factor.factor.namespace));
-                    Rule { capabilities: rule.capabilities, constraints, policies: vec![name.to_owned()] }
-                };
-                let path = match (rule.is_templated(), entity) {
-                    (false, _) => Cow::Borrowed(rule.pattern.as_str()),
-                    (true, Some(entity)) => match render_template(&rule.pattern, entity, is_path_segment) {
-                        Some(path) => Cow::Owned(path),
-                        None => {
-                            // A missing value makes the rule irrelevant. An invalid one must not bypass it.
-                            if render_template(&rule.pattern, entity, |value| !value.is_empty()).is_some() {
-                                acl.unresolved.push((within(rule.beginning()), compiled()));
-                            }
-                            continue;
-                        }
-                    },
-                    (true, None) => {
-                        acl.left_out.push(within(rule.beginning()).to_lowercase());
-                        continue;
-                    }
-                };
-                let path = if namespace.is_empty() { path } else { Cow::Owned(within(&path)) };
-                acl.rules.add(path, compiled());
+    /// Combines compiled policies. Their templated rules apply only after [`Self::for_entity`].
+    pub(super) fn combine(policies: &[Arc<CompiledPolicy>]) -> Self {
+        let rules = RuleLayers::combine(policies.iter().map(|policy| policy.rules.clone()).collect());
+        Self { rules, templates: policies.iter().flat_map(|policy| policy.templates.iter().cloned()).collect(), ..Self::default() }
+    }
+
+    /// Returns this ACL with its templated rules for `entity`. All other rules are shared.
+    pub(super) fn for_entity(&self, entity: &Entity) -> Self {
+        let mut rendered = Vec::new();
+        let mut unresolved = Vec::new();
+        for templated in &self.templates {
+            let TemplatedRule { namespace, template, beginning, rule } = &**templated;
+            if let Some(path) = render_template(template, entity, is_path_segment) {
+                rendered.push(([namespace.as_str(), &path].concat(), rule.clone()));
+            } else if render_template(template, entity, |value| !value.is_empty()).is_some() {
+                // A missing value makes the rule irrelevant. An invalid one must not bypass it.
+                unresolved.push((beginning.clone(), rule.clone()));
             }
         }
-        acl.rules.sort();
-        acl
+        Self { is_root: self.is_root, root: self.root.clone(), rules: self.rules.with(rendered), unresolved, ..Self::default() }
+    }
+
+    /// Returns the estimated memory, without the rules that other ACLs have too.
+    pub(super) fn bytes(&self) -> usize {
+        size_of::<Self>() + self.rules.unshared_bytes() + size_of_val(self.templates.as_slice()) + size_of_val(self.unresolved.as_slice())
     }
 
     /// Reports whether this is the root ACL.
     pub fn is_root(&self) -> bool {
         self.is_root
-    }
-
-    /// Reports whether templated rules were left out.
-    pub fn is_partial(&self) -> bool {
-        !self.left_out.is_empty()
-    }
-
-    /// Reports whether a templated rule that was left out may match `path`.
-    pub fn is_partial_at(&self, path: &str) -> bool {
-        let begins =
-            |one: &str, other: &str| one.as_bytes().get(..other.len()).is_some_and(|start| start.eq_ignore_ascii_case(other.as_bytes()));
-        self.left_out.iter().any(|beginning| begins(path, beginning) || begins(beginning, path) || !path.is_ascii())
     }
 
     /// ACL for paths in lower case, whose rules match in any case: for endpoints with case-insensitive names.
@@ -401,9 +383,7 @@ mod tests {
         check(&of("ann", "all"), "kv/all", &["deny"]);
         check(&of("a+b", "a+b"), "kv/a+b/x", &["read"]);
         check(&of("", ""), "kv/x", &["list"]);
-        let partial = Acl::compile([("p", &policy)], None);
-        assert!(partial.is_partial() && partial.is_partial_at("kv/ann") && partial.is_partial_at("KV/ann") && partial.is_partial_at("kv"));
-        assert!(!partial.is_partial_at("secret/a") && !acl(&["path \"a\" { }"]).is_partial());
+        check(&Acl::compile([("p", &policy)], None), "kv/ann/a", &["list"]);
     }
 
     /// As OpenBao, which refuses such a caller everything, and not only what the rule may cover.

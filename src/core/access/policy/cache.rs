@@ -2,28 +2,21 @@
 //!
 //! The cache reads committed rows, not those of the caller's transaction, so rules are never older than the request.
 
-use std::collections::HashMap;
+use std::cell::Cell;
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
+use super::acl_cache::{AclCache, AclQuery, PolicySet, SourcedAcl};
 use super::builtin::{DEFAULT, DEFAULT_TEXT, RESPONSE_WRAPPING, RESPONSE_WRAPPING_TEXT, ROOT};
+use super::compiled::CompiledPolicy;
 use super::{Acl, Policy, sanitize};
 use crate::base::{NodeContext, RowCache, keys};
 use coffer_barrier::{BarrierError, decrypt_value};
 use coffer_sdk::{Caller, EngineError, Entity, union};
 use coffer_types::{Namespace, NamespaceId, RowKey};
-
-/// Maximum number of cached ACLs. Clients with the same policies share one.
-const ACLS_MAX: usize = 4096;
-/// Maximum number of cached policies.
-const POLICIES_MAX: usize = 8192;
-/// Maximum number of entities with cached ACLs.
-const ENTITIES_MAX: usize = 8192;
-/// Maximum number of cached ACLs per entity: its tokens usually have the same policies.
-const SETS_MAX: usize = 4;
 
 /// Stored policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,47 +25,10 @@ pub(crate) struct StoredPolicy {
     pub(crate) text: String,
 }
 
-/// Policies of one namespace that apply to a caller, with the path of the namespace.
-struct PolicySet {
-    namespace: Arc<Namespace>,
-    names: Vec<String>,
-}
-
-#[derive(Default)]
-struct CachedPolicies {
-    policies: HashMap<RowKey, Option<Arc<Policy>>>,
-    acls: HashMap<NamespaceId, HashMap<Vec<String>, Arc<Acl>>>,
-    /// By entity id.
-    own: HashMap<String, Vec<Arc<OwnAcl>>>,
-}
-
-/// ACL of an entity for tokens with certain policies. Cached, because merging the policy names takes longer than an authorization decision.
-struct OwnAcl {
-    /// Namespace of the tokens.
-    namespace: NamespaceId,
-    /// Policies of the tokens.
-    names: Vec<String>,
-    entity: Arc<Entity>,
-    /// ACL of all callers with the same policies, without templated rules.
-    common: Arc<Acl>,
-    /// ACL with the templated rules for this entity. Compiled when a path first needs it.
-    filled: OnceLock<Arc<Acl>>,
-}
-
-impl CachedPolicies {
-    /// Removes the policy of a changed row, and all ACLs.
-    fn remove(&mut self, key: &RowKey) {
-        self.acls.clear();
-        self.own.clear();
-        self.policies.remove(key);
-    }
-}
-
 /// Reads, compiles and caches all policies.
 pub struct PolicyStore {
     ctx: Arc<NodeContext>,
-    root: Arc<Acl>,
-    cache: RowCache<CachedPolicies>,
+    cache: RowCache<AclCache>,
 }
 
 impl fmt::Debug for PolicyStore {
@@ -85,65 +41,51 @@ impl PolicyStore {
     /// Creates an empty cache.
     pub fn new(ctx: Arc<NodeContext>) -> Self {
         let rows = [keys::policies(&NamespaceId::ROOT).into(), keys::group_policy_application().into()];
-        let cache = RowCache::new(&ctx.caches, "policies", rows, CachedPolicies::remove);
-        Self { ctx, root: Arc::new(Acl::root()), cache }
+        let cache = RowCache::new(&ctx.caches, "policies", rows, AclCache::invalidate);
+        Self { ctx, cache }
     }
 
-    /// Returns the complete ACL of `caller`.
+    /// Returns the ACL of `caller`.
     ///
     /// # Errors
     /// If storage cannot be read, or this node is sealed.
     pub fn acl_for_caller(&self, caller: &Caller) -> Result<Arc<Acl>, EngineError> {
-        self.acl_where(caller, Acl::is_partial)
+        Ok(self.acl(AclQuery { namespace: &caller.namespace, names: &caller.policies, entity: caller.entity.as_ref() })?.acl)
     }
 
-    /// Returns an ACL that is sufficient to decide on `path`: usually the one that callers with the same policies share.
-    ///
-    /// # Errors
-    /// As [`Self::acl_for_caller`].
-    pub fn acl_for_path(&self, caller: &Caller, path: &str) -> Result<Arc<Acl>, EngineError> {
-        self.acl_where(caller, |acl| acl.is_partial_at(path))
-    }
-
-    /// Includes the templated rules for the caller's entity only if `needs_entity` returns true.
-    fn acl_where(&self, caller: &Caller, needs_entity: impl Fn(&Acl) -> bool) -> Result<Arc<Acl>, EngineError> {
-        let Some(entity) = &caller.entity else { return self.acl_for_policies(&caller.namespace, &caller.policies) };
-        let own = self.own_acl(caller, entity)?;
-        if !needs_entity(&own.common) {
-            return Ok(own.common.clone());
-        }
-        if let Some(acl) = own.filled.get() {
-            return Ok(acl.clone());
-        }
-        let acl = Arc::new(self.compile(&self.policies_of(&own.namespace, &own.names, entity)?, Some(entity))?);
-        Ok(own.filled.get_or_init(|| acl).clone())
-    }
-
-    fn own_acl(&self, caller: &Caller, entity: &Arc<Entity>) -> Result<Arc<OwnAcl>, EngineError> {
-        let Caller { namespace, policies: names, .. } = caller;
-        let is_same = |own: &&Arc<OwnAcl>| own.names == *names && own.namespace == *namespace && Arc::ptr_eq(&own.entity, entity);
+    fn acl(&self, query: AclQuery<'_>) -> Result<SourcedAcl, EngineError> {
+        let has_namespaces = Cell::new(false);
         self.cache.get_or_load(
-            |cache| cache.own.get(&entity.id).into_iter().flatten().find(is_same).cloned(),
+            |cache| cache.get(query),
             || {
-                let common = match self.policies_of(namespace, names, entity)?.as_slice() {
-                    [PolicySet { namespace, names }] => self.acl_for_policies(&namespace.id, names)?,
-                    several => Arc::new(self.compile(several, None)?),
-                };
-                let (namespace, names, entity) = (namespace.clone(), names.clone(), entity.clone());
-                Ok(Arc::new(OwnAcl { namespace, names, entity, common, filled: OnceLock::new() }))
+                let namespaces = self.ctx.namespaces()?;
+                let of_groups = query.entity.into_iter().flat_map(|entity| entity.external_policies.keys());
+                has_namespaces.set(of_groups.chain([query.namespace]).all(|id| namespaces.by_id(id).is_some()));
+                self.load(query)
             },
-            |cache, acl| {
-                if cache.own.len() >= ENTITIES_MAX {
-                    cache.own.clear();
+            |cache, sourced| {
+                // A namespace that a filter has hidden may return without a change of any policy.
+                if has_namespaces.get() {
+                    cache.insert(query, sourced);
                 }
-                let own = cache.own.entry(entity.id.clone()).or_default();
-                own.retain(|own| Arc::ptr_eq(&own.entity, entity));
-                if own.len() >= SETS_MAX {
-                    own.clear();
-                }
-                own.push(acl.clone());
             },
         )
+    }
+
+    fn load(&self, AclQuery { namespace, names, entity }: AclQuery<'_>) -> Result<SourcedAcl, EngineError> {
+        let names = sanitize(names.to_vec());
+        let Some(entity) = entity else {
+            if namespace.is_root() && names == [ROOT] {
+                return Ok(SourcedAcl { acl: Arc::new(Acl::root()), sources: Arc::default() });
+            }
+            return self.combine(vec![PolicySet { namespace: namespace.clone(), names }]);
+        };
+        let sets = self.policies_of(namespace, &names, entity)?;
+        let common = match sets.as_slice() {
+            [PolicySet { namespace, names }] => self.acl(AclQuery { namespace, names, entity: None })?,
+            _ => self.combine(sets)?,
+        };
+        Ok(SourcedAcl { acl: Arc::new(common.acl.for_entity(entity)), sources: common.sources })
     }
 
     /// Returns the policies of a token together with those of its entity and groups. Policies of groups in other namespaces apply if the
@@ -151,35 +93,35 @@ impl PolicyStore {
     fn policies_of(&self, namespace: &NamespaceId, names: &[String], entity: &Entity) -> Result<Vec<PolicySet>, EngineError> {
         let of_entity = NamespaceId::in_suffix(&entity.id);
         if of_entity == *namespace && entity.external_policies.is_empty() {
-            let Some(namespace) = self.ctx.namespaces()?.by_id(namespace).cloned() else { return Ok(Vec::new()) };
-            return Ok(vec![PolicySet { namespace, names: union(names, &entity.policies).into_owned() }]);
+            return Ok(vec![PolicySet { namespace: of_entity, names: union(names, &entity.policies).into_owned() }]);
         }
         let namespaces = self.ctx.namespaces()?;
         let Some(own) = namespaces.by_id(namespace) else { return Ok(Vec::new()) };
         let is_anywhere = self.ctx.store.get(&keys::group_policy_application()).map_err(BarrierError::from)?.is_some();
-        let mut sets = vec![PolicySet { namespace: own.clone(), names: names.to_vec() }];
+        let mut sets = vec![PolicySet { namespace: own.id.clone(), names: names.to_vec() }];
         for (id, names) in [(&of_entity, &entity.policies)].into_iter().chain(&entity.external_policies) {
             let Some(namespace) = namespaces.by_id(id).filter(|other| is_anywhere || other.path.starts_with(&own.path)) else { continue };
-            match sets.iter_mut().find(|set| set.namespace.id == *id) {
+            match sets.iter_mut().find(|set| set.namespace == *id) {
                 Some(set) => set.names = union(&set.names, names).into_owned(),
-                None => sets.push(PolicySet { namespace: namespace.clone(), names: names.clone() }),
+                None => sets.push(PolicySet { namespace: namespace.id.clone(), names: names.clone() }),
             }
         }
         Ok(sets)
     }
 
-    fn compile(&self, sets: &[PolicySet], entity: Option<&Entity>) -> Result<Acl, EngineError> {
-        let mut policies: Vec<(&str, &str, Arc<Policy>)> = Vec::new();
-        for PolicySet { namespace, names } in sets {
+    fn combine(&self, mut sets: Vec<PolicySet>) -> Result<SourcedAcl, EngineError> {
+        let namespaces = self.ctx.namespaces()?;
+        let mut policies = Vec::new();
+        for PolicySet { namespace, names } in &mut sets {
+            names.sort_unstable();
+            let Some(namespace) = namespaces.by_id(namespace) else { continue };
             for name in names {
                 let began = Instant::now();
-                if let Some(policy) = self.policy(&namespace.id, name)? {
-                    policies.push((&namespace.path, name, policy));
-                }
+                policies.extend(self.policy(namespace, name)?);
                 metrics::histogram!("vault.policy.get_policy").record(coffer_telemetry::millis(began.elapsed()));
             }
         }
-        Ok(Acl::compile_namespaces(policies.iter().map(|(namespace, name, policy)| (*namespace, *name, policy.as_ref())), entity))
+        Ok(SourcedAcl { acl: Arc::new(Acl::combine(&policies)), sources: sets.into() })
     }
 
     /// Returns the ACL of these policies of a namespace, without templated rules. Missing policies allow nothing.
@@ -187,29 +129,7 @@ impl PolicyStore {
     /// # Errors
     /// If storage cannot be read, or this node is sealed.
     pub fn acl_for_policies(&self, namespace: &NamespaceId, names: &[String]) -> Result<Arc<Acl>, EngineError> {
-        let is_root = |names: &[String]| namespace.is_root() && names.iter().any(|name| name == ROOT);
-        if is_root(names) {
-            return Ok(self.root.clone());
-        }
-        self.cache.get_or_load(
-            // Keys are normalized names, which is how tokens store them.
-            |cache| cache.acls.get(namespace)?.get(names).cloned(),
-            || {
-                let names = sanitize(names.to_vec());
-                if is_root(&names) {
-                    return Ok(self.root.clone());
-                }
-                let namespace = self.ctx.namespaces()?.by_id(namespace).cloned();
-                let set = namespace.map(|namespace| PolicySet { namespace, names });
-                self.compile(set.as_slice(), None).map(Arc::new)
-            },
-            |cache, acl| {
-                if cache.acls.values().map(HashMap::len).sum::<usize>() >= ACLS_MAX {
-                    cache.acls.clear();
-                }
-                cache.acls.entry(namespace.clone()).or_default().insert(sanitize(names.to_vec()), acl.clone());
-            },
-        )
+        Ok(self.acl(AclQuery { namespace, names, entity: None })?.acl)
     }
 
     /// Reports whether the policy `name` exists in a namespace.
@@ -217,33 +137,30 @@ impl PolicyStore {
     /// # Errors
     /// If storage cannot be read, or this node is sealed.
     pub fn exists(&self, namespace: &NamespaceId, name: &str) -> Result<bool, EngineError> {
+        let namespaces = self.ctx.namespaces()?;
+        let Some(namespace) = namespaces.by_id(namespace) else { return Ok(false) };
         Ok(name == ROOT && namespace.is_root() || self.policy(namespace, name)?.is_some())
     }
 
-    fn policy(&self, namespace: &NamespaceId, name: &str) -> Result<Option<Arc<Policy>>, EngineError> {
-        let row = keys::policy(namespace, name);
+    fn policy(&self, namespace: &Namespace, name: &str) -> Result<Option<Arc<CompiledPolicy>>, EngineError> {
+        let row = keys::policy(&namespace.id, name);
         self.cache.get_or_load(
             |cache| cache.policies.get(&row).cloned(),
             || {
                 let Some(text) = self.stored_text(&row, name)? else { return Ok(None) };
                 let policy = Policy::parse(&text).map_err(|error| EngineError::Internal(format!("policy {name:?}: {error}")))?;
                 for condition in policy.find_denied_conditions() {
-                    tracing::warn!(policy = name, %namespace, condition, "a policy rule with an unsupported condition denies its path");
+                    tracing::warn!(policy = name, namespace = %namespace.id, condition, "a policy rule with an unsupported condition denies its path");
                 }
                 if policy.has_text_parameters() {
-                    tracing::info!(policy = name, %namespace, "a policy limits parameters, whose texts are split at commas");
+                    tracing::info!(policy = name, namespace = %namespace.id, "a policy limits parameters, whose texts are split at commas");
                 }
                 if policy.has_alias_name() {
-                    tracing::info!(policy = name, %namespace, "a policy has a path with the name of an entity alias, which keeps its case");
+                    tracing::info!(policy = name, namespace = %namespace.id, "a policy has a path with the name of an entity alias, which keeps its case");
                 }
-                Ok(Some(Arc::new(policy)))
+                Ok(Some(Arc::new(CompiledPolicy::new(&namespace.path, name, &policy))))
             },
-            |cache, policy| {
-                if cache.policies.len() >= POLICIES_MAX {
-                    cache.policies.clear();
-                }
-                cache.policies.insert(row.clone(), policy.clone());
-            },
+            |cache, policy| cache.policies.insert(row.clone(), policy.clone(), name.len() + policy.as_ref().map_or(0, |policy| policy.bytes())),
         )
     }
 
@@ -271,6 +188,34 @@ mod tests {
     use crate::access::token::testing::TokenFixture;
     use coffer_sdk::{FieldData, Operation};
     use coffer_state_machine::Command;
+
+    async fn write_policy(world: &TokenFixture, name: &str, paths: impl Iterator<Item = String>) {
+        let blocks: Vec<String> = paths.map(|path| format!("path {path:?} {{ capabilities = [\"read\"] }}")).collect();
+        let body = json!({ "policy": blocks.join("\n") });
+        world.call(Some(&world.root), Operation::Update, &format!("sys/policies/acl/{name}"), body).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn acls_of_ten_thousand_entities_share_their_rules_and_outlast_unrelated_changes() {
+        let world = TokenFixture::new().await;
+        let paths = (0..200).map(|number| format!("team{number}/*")).chain(["own/{{identity.entity.id}}/*".to_owned()]);
+        write_policy(&world, "shared", paths).await;
+        let caller = |number: usize| Caller {
+            policies: vec![format!("app{number}"), "shared".to_owned()],
+            entity: Some(Arc::new(Entity { id: number.to_string(), ..Entity::default() })),
+            ..Caller::default()
+        };
+        let callers: Vec<Caller> = (0..10_000).map(caller).collect();
+        let acls = || -> Vec<Arc<Acl>> { callers.iter().map(|caller| world.policies.acl_for_caller(caller).unwrap()).collect() };
+        let before = acls();
+        assert!(before.iter().all(|acl| acl.bytes() < 2048));
+
+        write_policy(&world, "app7", ["extra".to_owned()].into_iter()).await;
+        let after = acls();
+        let compiled_again: Vec<usize> = (0..callers.len()).filter(|at| !Arc::ptr_eq(&before[*at], &after[*at])).collect();
+        assert_eq!(compiled_again, [7]);
+        assert_eq!(["extra", "own/7/a", "team3/a", "own/8/a"].map(|path| after[7].capabilities(path)[0]), ["read", "read", "read", "deny"]);
+    }
 
     #[tokio::test]
     async fn a_standby_drops_what_it_kept_of_a_policy_that_another_node_changed() {

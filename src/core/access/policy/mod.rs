@@ -4,11 +4,14 @@
 //! Not here: authentication (`access::token`), which endpoints require `sudo` (each engine's endpoint table).
 
 mod acl;
+mod acl_cache;
 pub(crate) mod builtin;
 pub(crate) mod cache;
 mod capability;
+mod compiled;
 mod explain;
 mod factor;
+mod layers;
 mod parameters;
 mod parse;
 mod pattern;

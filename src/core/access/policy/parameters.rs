@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use serde_json::Value;
 
 use super::factor::RuleFactor;
+use crate::base::text_bytes;
 use coffer_sdk::FieldData;
 use coffer_types::Ttl;
 use coffer_types::text::glob;
@@ -50,6 +51,14 @@ impl Constraints {
                 *mine = theirs;
             }
         }
+    }
+
+    /// Returns the estimated memory of the lists.
+    pub(super) fn heap_bytes(&self) -> usize {
+        let values = self.allowed.values().chain(self.denied.values()).flatten();
+        let value_bytes: usize = values.map(|value| size_of::<Value>() + value.as_str().map_or(0, str::len)).sum();
+        let names = self.allowed.keys().chain(self.denied.keys()).chain(&self.required).chain(&self.event_types);
+        value_bytes + text_bytes(names) + size_of_val(self.factors.as_slice())
     }
 
     /// Reports whether a response may be wrapped for `requested`, or stay unwrapped with `None`.

@@ -81,6 +81,11 @@ impl Pattern {
         &self.text
     }
 
+    /// Returns the text before the first wildcard. Every matching path starts with it.
+    pub(super) fn literal(&self) -> &str {
+        &self.text[..self.first_wildcard]
+    }
+
     /// Returns the complete pattern, as [`Self::parse`] read it.
     pub(super) fn text(&self) -> Cow<'_, str> {
         if self.is_prefix { Cow::Owned(format!("{}*", self.text)) } else { Cow::Borrowed(&self.text) }

@@ -3,15 +3,22 @@
 use serde_json::{Map, Value, json};
 
 use super::acl::Acl;
+use super::pattern::Pattern;
 use super::rules::Rule;
 
 /// Returns the `data` of `sys/internal/ui/resultant-acl`.
 pub(crate) fn to_response_data(acl: &Acl) -> Map<String, Value> {
-    let mut exact: Vec<_> = acl.rules.exact.iter().collect();
-    exact.sort_by_key(|(path, _)| path.as_str());
-    let exact: Map<String, Value> = exact.into_iter().map(|(path, rule)| (path.clone(), rule_data(rule))).collect();
-    let globs: Map<String, Value> =
-        acl.rules.patterns.iter().map(|(pattern, rule)| (pattern.shown().to_owned(), rule_data(rule))).collect();
+    let mut exact = Map::new();
+    let mut patterns = Vec::new();
+    for (path, rule) in acl.rules.all() {
+        match Pattern::parse(&path) {
+            Some(pattern) => patterns.push((pattern, rule)),
+            None => drop(exact.insert(path.into_owned(), rule_data(rule))),
+        }
+    }
+    exact.sort_keys();
+    patterns.sort_by(|(one, _), (other, _)| one.by_priority(other));
+    let globs: Map<String, Value> = patterns.iter().map(|(pattern, rule)| (pattern.shown().to_owned(), rule_data(rule))).collect();
     let mut data = Map::new();
     data.insert("root".to_owned(), json!(acl.is_root));
     data.insert("exact_paths".to_owned(), Value::Object(exact));

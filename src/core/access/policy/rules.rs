@@ -1,7 +1,7 @@
-//! Rules by path: equal paths are merged, and the most specific rule that matches a path decides alone. Pure.
+//! Index of rules by path. Rules with equal paths are merged. Pure.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use super::capability::{Capabilities, Capability};
 use super::factor::Factor;
@@ -13,7 +13,7 @@ use super::pattern::Pattern;
 pub(super) struct Rule {
     pub(super) capabilities: Capabilities,
     pub(super) constraints: Constraints,
-    /// Names of these policies.
+    /// Names of these policies, sorted.
     pub(super) policies: Vec<String>,
 }
 
@@ -26,101 +26,94 @@ impl Rule {
         self.capabilities = self.capabilities.union(other.capabilities);
         self.constraints.merge(&other.constraints);
         for policy in other.policies {
-            if self.policies.last().is_none_or(|last| *last != policy) {
-                self.policies.push(policy);
+            if let Err(position) = self.policies.binary_search(&policy) {
+                self.policies.insert(position, policy);
             }
         }
     }
 }
 
-/// All rules of an ACL.
+/// Patterns with one [`Pattern::literal`], the most specific first.
+type Candidates = Vec<(Pattern, Rule)>;
+
+/// Rules with distinct paths.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RuleSet {
-    /// Rules for exactly one path.
-    pub(super) exact: HashMap<String, Rule>,
-    /// Rules with wildcards, the most specific first once they are sorted.
-    pub(super) patterns: Vec<(Pattern, Rule)>,
-    /// Positions in `patterns`, by the pattern's text. Empty once they are sorted.
-    positions: HashMap<String, usize>,
+    exact: HashMap<String, Rule>,
+    /// By the length and the text of their literal. A longer one has priority.
+    patterns: BTreeMap<usize, BTreeMap<String, Candidates>>,
+    len: usize,
+    bytes: usize,
+    has_capitals: bool,
 }
 
 impl RuleSet {
     /// Adds a rule, or merges it with that of the same path.
-    pub(super) fn add(&mut self, path: Cow<'_, str>, rule: Rule) {
-        let pattern = Pattern::parse(&path);
-        let known = match &pattern {
-            None => self.exact.get_mut(path.as_ref()),
-            Some(_) => self.positions.get(path.as_ref()).map(|at| &mut self.patterns[*at].1),
-        };
-        if let Some(known) = known {
-            known.merge(rule);
-            return;
-        }
-        match pattern {
-            None => {
-                self.exact.insert(path.into_owned(), rule);
+    pub(super) fn add(&mut self, path: &str, rule: Rule) {
+        self.has_capitals |= path.chars().any(char::is_uppercase);
+        // The maps have about as much spare capacity as contents.
+        self.bytes += 2 * (size_of::<(Pattern, Rule)>() + path.len()) + rule.constraints.heap_bytes();
+        if let Some(pattern) = Pattern::parse(path) {
+            let literal = pattern.literal();
+            let of_length = self.patterns.entry(literal.len()).or_default();
+            let candidates = of_length.entry(literal.to_owned()).or_insert_with(|| Vec::with_capacity(1));
+            match candidates.binary_search_by(|(other, _)| other.by_priority(&pattern)) {
+                Ok(position) => return candidates[position].1.merge(rule),
+                Err(position) => candidates.insert(position, (pattern, rule)),
             }
-            Some(pattern) => {
-                self.positions.insert(path.into_owned(), self.patterns.len());
-                self.patterns.push((pattern, rule));
-            }
+        } else if let Some(existing) = self.exact.get_mut(path) {
+            return existing.merge(rule);
+        } else {
+            self.exact.insert(path.to_owned(), rule);
         }
+        self.len += 1;
     }
 
-    /// Sorts the patterns by priority. Call it once, after the last [`Self::add`].
-    pub(super) fn sort(&mut self) {
-        self.positions = HashMap::new();
-        self.patterns.sort_by(|(one, _), (other, _)| one.by_priority(other));
+    /// Returns the rule whose path or pattern has this text.
+    pub(super) fn get(&self, path: &str) -> Option<&Rule> {
+        let Some(pattern) = Pattern::parse(path) else { return self.exact(path) };
+        let candidates = self.patterns.get(&pattern.literal().len())?.get(pattern.literal())?;
+        let position = candidates.binary_search_by(|(other, _)| other.by_priority(&pattern)).ok()?;
+        Some(&candidates[position].1)
     }
 
-    /// The rule that decides on `path`.
-    pub(super) fn matching(&self, path: &str, is_list: bool) -> Option<&Rule> {
-        if !is_list {
-            return self.exact.get(path).or_else(|| self.pattern(path).map(|(_, rule)| rule));
-        }
-        // A listing is of a folder: patterns that match the folder take precedence over those that match only its name.
-        let name = path.strip_suffix('/').unwrap_or(path);
-        let folder = format!("{name}/");
-        if let Some(exact) = self.exact.get(&folder).or_else(|| self.exact.get(name)) {
-            return Some(exact);
-        }
-        let decides = match (self.pattern(&folder), self.pattern(name)) {
-            // A rule that denies a name also denies its listing, unless another rule is more specific.
-            (Some((broad, _)), Some(named)) if named.1.capabilities.is_denied() && named.0.by_priority(broad).is_lt() => Some(named),
-            (of_folder, of_name) => of_folder.or(of_name),
-        };
-        decides.map(|(_, rule)| rule)
+    pub(super) fn exact(&self, path: &str) -> Option<&Rule> {
+        self.exact.get(path)
     }
 
-    /// The most specific pattern that matches `path`, with its rule.
-    fn pattern(&self, path: &str) -> Option<&(Pattern, Rule)> {
-        self.patterns.iter().find(|(pattern, _)| pattern.matches(path))
+    /// Returns the most specific pattern that matches `path`, with its rule.
+    pub(super) fn pattern(&self, path: &str) -> Option<&(Pattern, Rule)> {
+        let longest_first = self.patterns.range(..=path.len()).rev();
+        let mut candidates = longest_first.filter_map(|(length, by_literal)| by_literal.get(path.get(..*length)?)).flatten();
+        candidates.find(|(pattern, _)| pattern.matches(path))
     }
 
-    /// Reports whether a rule allows anything on some path that starts with `folder`.
-    pub(super) fn reaches(&self, folder: &str) -> bool {
-        self.exact.iter().any(|(path, rule)| !rule.capabilities.is_denied() && path.starts_with(folder))
-            || self.patterns.iter().any(|(pattern, rule)| !rule.capabilities.is_denied() && pattern.reaches(folder))
+    fn all_patterns(&self) -> impl Iterator<Item = &(Pattern, Rule)> {
+        self.patterns.values().flat_map(BTreeMap::values).flatten()
     }
 
-    /// Paths and patterns as their policies have them, with their rules.
+    /// Returns paths and patterns as their policies have them, with their rules.
     pub(super) fn all(&self) -> impl Iterator<Item = (Cow<'_, str>, &Rule)> {
         let exact = self.exact.iter().map(|(path, rule)| (Cow::Borrowed(path.as_str()), rule));
-        exact.chain(self.patterns.iter().map(|(pattern, rule)| (pattern.text(), rule)))
+        exact.chain(self.all_patterns().map(|(pattern, rule)| (pattern.text(), rule)))
     }
 
-    /// Reports whether any path isn't in lower case.
+    /// Returns the paths and patterns that match some path that starts with `folder`.
+    pub(super) fn reaching(&self, folder: &str) -> impl Iterator<Item = Cow<'_, str>> {
+        let exact = self.exact.keys().filter(move |path| path.starts_with(folder)).map(Cow::from);
+        exact.chain(self.all_patterns().filter(move |(pattern, _)| pattern.reaches(folder)).map(|(pattern, _)| pattern.text()))
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Returns the estimated memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(super) fn has_capitals(&self) -> bool {
-        self.all().any(|(path, _)| path.chars().any(|letter| letter.is_uppercase()))
-    }
-
-    /// Returns all rules with their paths in lower case.
-    pub(super) fn to_lowercase(&self) -> Self {
-        let mut lower = Self::default();
-        for (path, rule) in self.all() {
-            lower.add(Cow::Owned(path.to_lowercase()), rule.clone());
-        }
-        lower.sort();
-        lower
+        self.has_capitals
     }
 }

@@ -194,7 +194,7 @@ impl Subscription {
             };
             let caller = self.authorize()?;
             if let Some(EncodedEvent { event, line }) = received.as_deref()
-                && self.api.policies.acl_for_path(&caller, &event.path).is_ok_and(|acl| acl.may_subscribe(&event.path, &event.kind))
+                && self.api.policies.acl_for_caller(&caller).is_ok_and(|acl| acl.may_subscribe(&event.path, &event.kind))
             {
                 return Some(line.clone());
             }
@@ -210,6 +210,6 @@ impl Subscription {
         }
         let mut txn: Txn = context.begin().ok()?;
         let caller = identities.resolve_caller(tokens.find(&mut txn, &self.token, context.now()).ok()?.caller()).ok()?;
-        policies.acl_for_path(&caller, &self.path).ok()?.decide(Read, &self.path, &self.data, None).is_allowed.then_some(caller)
+        policies.acl_for_caller(&caller).ok()?.decide(Read, &self.path, &self.data, None).is_allowed.then_some(caller)
     }
 }

@@ -238,8 +238,7 @@ impl NamespacesApi {
     }
 
     fn is_sudo(&self, call: &Call<'_>) -> Result<bool, EngineError> {
-        let path = call.request.path.as_str();
-        let acl = self.policies.acl_for_path(call.caller, path)?;
+        let acl = self.policies.acl_for_caller(call.caller)?;
         Ok(acl.has_sudo(call))
     }
 }

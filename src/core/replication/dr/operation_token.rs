@@ -76,7 +76,7 @@ impl OperationTokens {
         };
         let path = request.path.as_str();
         let operation = if request.operation == Operation::Read { Operation::Read } else { Operation::Update };
-        Ok(self.policies.acl_for_path(&caller, path)?.decide(operation, path, &request.data, None).is_allowed)
+        Ok(self.policies.acl_for_caller(&caller)?.decide(operation, path, &request.data, None).is_allowed)
     }
 }
 
