@@ -16,6 +16,13 @@ pub struct Page {
     pub limit: usize,
 }
 
+impl Page {
+    /// Reports whether the page selects all names.
+    pub fn is_all(&self) -> bool {
+        self.after.is_none() && self.limit == usize::MAX
+    }
+}
+
 impl Default for Page {
     fn default() -> Self {
         Self { after: None, limit: PAGE_NAMES_MAX }

@@ -24,6 +24,7 @@ pub mod harness;
 pub mod help;
 pub mod kms;
 pub mod kubernetes;
+mod listing;
 pub mod managed_key;
 pub mod migrate;
 mod mount;
@@ -58,6 +59,7 @@ pub use endpoint::{EndpointOf, HandlerFuture, HasRoute, RouteError, find_endpoin
 pub use entity::Entity;
 pub use error::EngineError;
 pub use fields::{Field, FieldType, Fields, field_warnings, reject_unknown_fields};
+pub use listing::PAGE_FIELDS;
 pub use mount::{EngineKind, LoginRules, Mount, MountClass};
 pub use nulls::replace_nulls;
 pub use passwords::PasswordGenerator;

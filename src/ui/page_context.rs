@@ -162,6 +162,11 @@ impl PageContext<'_> {
         }
     }
 
+    /// Limits a listing to the page that the query selects.
+    pub fn paged(&self, call: &ApiCall, limit: usize) -> ApiCall {
+        call.clone().with("after", self.query.text("after")).with("limit", limit.to_string())
+    }
+
     /// Returns the user's capabilities on `paths`; empty if they cannot be read.
     pub async fn rights(&self, paths: &[&str]) -> PathCapabilities {
         let Some(session) = self.session.as_ref().filter(|_| !paths.is_empty()) else { return PathCapabilities::default() };

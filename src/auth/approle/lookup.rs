@@ -14,7 +14,7 @@ type LocatedSecretId = (SecretIds, String, SecretId);
 pub(super) fn list(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let name = role::name(call)?;
     let role = Role::load(storage, &name)?.ok_or_else(|| EngineError::Invalid(format!("role {name:?} does not exist")))?;
-    Ok(Reply::keys(SecretIds::of(&role).list(storage)?))
+    Ok(Reply::keys(SecretIds::of(&role).list(storage, &call.page()?)?))
 }
 
 pub(super) fn look_up(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {

@@ -36,7 +36,7 @@ use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, PeriodicContext,
-    RenewalRequest, Reply, Storage, WriteScope, open,
+    RenewalRequest, Storage, WriteScope, open,
 };
 use role::Role;
 
@@ -141,8 +141,7 @@ static ENDPOINTS: &[Endpoint<AppRole>] = &[
     .access(Access::Unauthenticated)
     .writes(WriteScope::Dynamic)
     .id("app-role-login"),
-    Endpoint::new("role", &[List], "Lists roles.", SyncHandler(|_, _, storage| Ok(Reply::keys(storage.list_all("role/")?))))
-        .id("app-role-list-roles"),
+    Endpoint::new("role", &[List], "Lists roles.", SyncHandler(|_, call, storage| call.list(storage, "role/"))).id("app-role-list-roles"),
     Endpoint::new("role/:role_name", &[Read], "Reads a role.", SyncHandler(|_, call, storage| role::read(call, storage)))
         .id("app-role-read-role"),
     Endpoint::new("role/:role_name", &[Update], "Creates or updates a role.", SyncHandler(|_, call, storage| role::write(call, storage)))

@@ -129,9 +129,9 @@ impl SecretIds {
         Ok(self.named(storage, &accessor, now)?.map(|result| (accessor, result)))
     }
 
-    /// Lists all accessors, including those of recently expired secret IDs.
-    pub(super) fn list(&self, storage: &mut Storage<'_>) -> Result<Vec<String>, BarrierError> {
-        storage.list_all(&self.folder())
+    /// Lists accessors, including those of recently expired secret IDs.
+    pub(super) fn list(&self, storage: &mut Storage<'_>, page: &coffer_sdk::Page) -> Result<Vec<String>, BarrierError> {
+        storage.list(&self.folder(), page)
     }
 
     /// Writes a secret ID and its expiration.

@@ -8,7 +8,7 @@ use crate::{roles, token_fields};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::{FromRequest, StoredObject};
-use coffer_sdk::{Access, Endpoint, Field, FieldType, Fields, Reply, WriteScope, mount_identity, root_rotation};
+use coffer_sdk::{Access, Endpoint, Field, FieldType, Fields, WriteScope, mount_identity, root_rotation};
 
 const OF_ROLES: Fields =
     Fields::Typed(&[role::FIELDS, principals::FIELDS, instance::FIELDS, token_fields::ALL, token_fields::OLD, token_fields::OLD_COUNTS]);
@@ -161,7 +161,7 @@ const fn delete_tidy(pattern: &'static str) -> Endpoint<Aws> {
 
 const fn list_entries(pattern: &'static str) -> Endpoint<Aws> {
     let help = "Lists the instances that have logged in to this cluster.";
-    Endpoint::new(pattern, &[List], help, SyncHandler(|_, _, storage| Ok(Reply::keys(storage.list_all(access_list::ENTRIES)?))))
+    Endpoint::new(pattern, &[List], help, SyncHandler(|_, call, storage| call.list(storage, access_list::ENTRIES)))
 }
 
 const fn read_entry(pattern: &'static str) -> Endpoint<Aws> {

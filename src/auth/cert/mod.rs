@@ -39,7 +39,7 @@ use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
 use coffer_sdk::{
     Access, Call, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, FieldType, Fields, Grant, Mount, MountClass,
-    PeriodicContext, RenewalRequest, Reply, Storage, WriteScope, open,
+    PeriodicContext, RenewalRequest, Storage, WriteScope, open,
 };
 use coffer_telemetry::LogRateLimit;
 use coffer_types::Timestamp;
@@ -127,7 +127,7 @@ static ENDPOINTS: &[Endpoint<Cert>] = &[
     .access(Access::Unauthenticated)
     .writes(WriteScope::Local)
     .id("cert-login"),
-    Endpoint::new("certs", &[List], "Lists roles.", SyncHandler(|_, _, storage| Ok(Reply::keys(storage.list_all(role::ROWS)?))))
+    Endpoint::new("certs", &[List], "Lists roles.", SyncHandler(|_, call, storage| call.list(storage, role::ROWS)))
         .id("cert-list-certificates"),
     Endpoint::new("certs/:name", &[Read], "Reads a role.", SyncHandler(|_, call, storage| role::read(call, storage)))
         .id("cert-read-certificate"),
@@ -137,7 +137,7 @@ static ENDPOINTS: &[Endpoint<Cert>] = &[
         .id("cert-write-certificate"),
     Endpoint::new("certs/:name", &[Delete], "Deletes a role.", SyncHandler(|_, call, storage| role::delete(call, storage)))
         .id("cert-delete-certificate"),
-    Endpoint::new("crls", &[List], "Lists revocation lists.", SyncHandler(|_, _, storage| Ok(Reply::keys(storage.list_all(crl::ROWS)?))))
+    Endpoint::new("crls", &[List], "Lists revocation lists.", SyncHandler(|_, call, storage| call.list(storage, crl::ROWS)))
         .id("cert-list-crls"),
     Endpoint::new("crls/:name", &[Read], "Reads a revocation list.", SyncHandler(crl::read)).id("cert-read-crl"),
     Endpoint::new(

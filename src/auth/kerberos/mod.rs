@@ -25,9 +25,7 @@ use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::ldap;
 use coffer_sdk::migrate::MountImport;
-use coffer_sdk::{
-    Access, Endpoint, Engine, EngineError, EngineKind, Fields, MountClass, PeriodicContext, Reply, Storage, WriteScope, open,
-};
+use coffer_sdk::{Access, Endpoint, Engine, EngineError, EngineKind, Fields, MountClass, PeriodicContext, Storage, WriteScope, open};
 use coffer_types::RowKey;
 
 /// Row of the directory's configuration.
@@ -68,7 +66,7 @@ static ENDPOINTS: &[Endpoint<Kerberos>] = &[
     )
     .fields(Fields::Typed(&[ldap::FIELDS, directory::config::FIELDS, token_fields::ALL]))
     .id("kerberos-configure-ldap"),
-    Endpoint::new("groups", &[List], "Lists the mapped groups.", SyncHandler(|_, _, storage| Ok(Reply::keys(storage.list_all(GROUPS)?)))),
+    Endpoint::new("groups", &[List], "Lists the mapped groups.", SyncHandler(|_, call, storage| call.list(storage, GROUPS))),
     Endpoint::new(
         "groups/*name",
         &[Read],

@@ -74,7 +74,7 @@ static ENDPOINTS: &[Endpoint<Ldap>] = &[
         "users",
         &[List],
         "Lists users with policies or groups of their own.",
-        SyncHandler(|_, _, storage| Ok(Reply::keys(storage.list_all(USERS)?))),
+        SyncHandler(|_, call, storage| call.list(storage, USERS)),
     ),
     Endpoint::new(
         "users/:name",
@@ -95,12 +95,7 @@ static ENDPOINTS: &[Endpoint<Ldap>] = &[
         "Deletes the policies and groups of a user.",
         SyncHandler(|ldap: &Ldap, call, storage| ldap.directory.mapped(mapping::delete, USERS, call, storage)),
     ),
-    Endpoint::new(
-        "groups",
-        &[List],
-        "Lists groups with policies.",
-        SyncHandler(|_, _, storage| Ok(Reply::keys(storage.list_all(GROUPS)?))),
-    ),
+    Endpoint::new("groups", &[List], "Lists groups with policies.", SyncHandler(|_, call, storage| call.list(storage, GROUPS))),
     Endpoint::new(
         "groups/*name",
         &[Read],

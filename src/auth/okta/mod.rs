@@ -78,7 +78,7 @@ static ENDPOINTS: &[Endpoint<Okta>] = &[
         "users",
         &[List],
         "Lists users with policies or groups of their own.",
-        SyncHandler(|_, _, storage| Ok(Reply::keys(storage.list_all(USERS)?))),
+        SyncHandler(|_, call, storage| call.list(storage, USERS)),
     ),
     Endpoint::new(
         "users/*name",
@@ -104,12 +104,7 @@ static ENDPOINTS: &[Endpoint<Okta>] = &[
         "Deletes the policies and groups of a user.",
         SyncHandler(|_, call, storage| mapping::delete(USERS, &folded, call, storage)),
     ),
-    Endpoint::new(
-        "groups",
-        &[List],
-        "Lists groups with policies.",
-        SyncHandler(|_, _, storage| Ok(Reply::keys(storage.list_all(GROUPS)?))),
-    ),
+    Endpoint::new("groups", &[List], "Lists groups with policies.", SyncHandler(|_, call, storage| call.list(storage, GROUPS))),
     Endpoint::new(
         "groups/*name",
         &[Read],

@@ -23,8 +23,8 @@ use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
 use coffer_sdk::{
-    Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest, Reply,
-    Storage, WriteScope, open,
+    Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest, Storage,
+    WriteScope, open,
 };
 
 const LOGIN: LoginRules = LoginRules { alias: "username", refusal: "access denied by the authentication server" };
@@ -47,12 +47,7 @@ static ENDPOINTS: &[Endpoint<Radius>] = &[
         .fields(Fields::Typed(&[config::FIELDS, token_fields::ALL]))
         .exists(|_, _, storage| Ok(config::Config::load(storage)?.is_some()))
         .id("radius-configure"),
-    Endpoint::new(
-        "users",
-        &[List],
-        "Lists users with policies of their own.",
-        SyncHandler(|_, _, storage| Ok(Reply::keys(storage.list_all(USERS)?))),
-    ),
+    Endpoint::new("users", &[List], "Lists users with policies of their own.", SyncHandler(|_, call, storage| call.list(storage, USERS))),
     Endpoint::new(
         "users/*name",
         &[Read],

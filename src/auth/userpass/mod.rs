@@ -36,7 +36,7 @@ const PASSWORD: Field = Field::new("password", FieldType::Text, "Password of the
 const PASSWORD_HASH: Field = Field::new("password_hash", FieldType::Text, "Bcrypt hash of the password. Can be set instead of password.");
 
 static ENDPOINTS: &[Endpoint<Userpass>] = &[
-    Endpoint::new("users", &[List], "Lists users.", SyncHandler(|_, _, storage| Ok(Reply::keys(storage.list_all("user/")?)))),
+    Endpoint::new("users", &[List], "Lists users.", SyncHandler(|_, call, storage| call.list(storage, "user/"))),
     Endpoint::new("users/:username", &[Read], "Reads the settings of a user.", SyncHandler(|_, call, storage| read_user(call, storage)))
         .fields(USER)
         .id("userpass-read-user"),

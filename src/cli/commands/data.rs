@@ -32,8 +32,8 @@ pub const COMMANDS: &[Command] = &[
         name: "list",
         summary: "List the names below a path",
         arguments: "PATH",
-        examples: &["list secret/metadata", "list -format=json auth/userpass/users"],
-        flags: &[SNAPSHOT_ID],
+        examples: &["list secret/metadata", "list -format=json auth/userpass/users", "list -limit=100 -after=bob identity/entity/name"],
+        flags: &[SNAPSHOT_ID, AFTER, LIMIT],
         prints: OutputKind::Format,
         run: list,
     },
@@ -119,9 +119,17 @@ fn not_found(error: CallError, path: &str, operation: &str) -> Failure {
 fn list(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let path = run.path(0);
-    let call = ApiCall::list(&path).with_some("read_snapshot_id", run.text("snapshot-id"));
+    let call = with_page(run, ApiCall::list(&path)).with_some("read_snapshot_id", run.text("snapshot-id"));
     let response = run.client()?.find(&call).map_err(|error| error.during(&format!("Error listing {path}")))?;
     show_listing(run, response, &path)
+}
+
+pub const AFTER: Flag = Flag::text("after", "List only names after this one: the last name of the previous page.");
+pub const LIMIT: Flag = Flag::text("limit", "Maximum number of names. Default: all.");
+
+/// Adds the values of [`AFTER`] and [`LIMIT`].
+pub fn with_page(run: &Invocation, call: ApiCall) -> ApiCall {
+    call.with_some("after", run.text("after")).with_some("limit", run.text("limit"))
 }
 
 /// Prints the result of a list call. An empty result has exit code 2.

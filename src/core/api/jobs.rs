@@ -88,7 +88,7 @@ fn list(api: &JobsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineEr
             key_info.insert(id.clone(), describe(call, &id, &job));
         }
     }
-    Ok(super::identity::listing(key_info))
+    Ok(Reply::key_info(key_info))
 }
 
 fn read(api: &JobsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use super::token_roles::all_names;
 use crate::access::Lease;
 use crate::access::lease::lookup::{LeaseRecord, find, to_response_data};
 use crate::access::lease::{LeaseManager, TIDY_STARTED};
@@ -186,7 +185,10 @@ fn list(api: &LeasesApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engine
     if namespaces.of_path(&prefix).id != namespace.id {
         return Ok(Reply::not_found());
     }
-    let mut names = all_names(txn, &keys::leases(&prefix))?;
+    let page = call.page()?;
+    // Folders of other namespaces must not shorten the page.
+    let limit = page.limit.saturating_add(namespaces.below(&prefix).count());
+    let mut names = txn.children(&keys::leases(&prefix), page.after.as_deref(), limit)?;
     names.retain(|name| namespaces.at(&[prefix.as_str(), name].concat()).is_none());
     Ok(Reply::keys(names))
 }

@@ -145,7 +145,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "accessors",
         &[List],
         "Lists the accessors of all service tokens.",
-        SyncHandler(|_, call, txn| list(txn, &keys::token_accessors(&call.mount.namespace.id))),
+        SyncHandler(|_, call, txn| list(call, txn, &keys::token_accessors(&call.mount.namespace.id))),
     )
     .access(Access::Sudo)
     .id("token-list-accessors"),
@@ -156,7 +156,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "roles",
         &[List],
         "Lists the token roles.",
-        SyncHandler(|_, call, txn| list(txn, &keys::token_roles(&call.mount.namespace.id))),
+        SyncHandler(|_, call, txn| list(call, txn, &keys::token_roles(&call.mount.namespace.id))),
     )
     .id("token-list-roles"),
     Endpoint::new("roles/:role_name", &[Read], "Reads a token role.", SyncHandler(|_, call, txn| token_roles::read(call, txn)))
@@ -179,8 +179,9 @@ const fn local(pattern: &'static str, help: &'static str, handler: SystemHandler
     Endpoint::new(pattern, &[Update], help, handler).writes(WriteScope::Local)
 }
 
-fn list(txn: &Txn, index: &KeyPrefix) -> Result<Reply, EngineError> {
-    Ok(Reply::keys(token_roles::all_names(txn, index)?))
+fn list(call: &Call<'_>, txn: &Txn, index: &KeyPrefix) -> Result<Reply, EngineError> {
+    let page = call.page()?;
+    Ok(Reply::keys(txn.children(index, page.after.as_deref(), page.limit)?))
 }
 
 fn tidy() -> Reply {

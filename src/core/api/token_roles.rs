@@ -2,10 +2,8 @@
 
 use crate::access::token::TokenRole;
 use crate::base::keys;
-use coffer_barrier::{BarrierError, Txn};
+use coffer_barrier::Txn;
 use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
-use coffer_types::KeyPrefix;
-use coffer_types::limits::PAGE_NAMES_MAX;
 
 /// Fields of a token role.
 pub(super) const ROLE: Fields = Fields::Typed(&[&[
@@ -70,17 +68,4 @@ pub(super) fn write(call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError
 pub(super) fn delete(call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     txn.delete(keys::token_role(&call.mount.namespace.id, name(call)));
     Ok(Reply::empty())
-}
-
-/// Returns all names below `index`, read page by page.
-pub(crate) fn all_names(txn: &Txn, index: &KeyPrefix) -> Result<Vec<String>, BarrierError> {
-    let mut all: Vec<String> = Vec::new();
-    loop {
-        let page = txn.children(index, all.last().map(String::as_str), PAGE_NAMES_MAX)?;
-        let is_last = page.len() < PAGE_NAMES_MAX;
-        all.extend(page);
-        if is_last {
-            return Ok(all);
-        }
-    }
 }

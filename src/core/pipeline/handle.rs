@@ -17,8 +17,13 @@ impl Pipeline {
         let AuthorizedRequest { ctx, target, identity, operation, .. } = request;
         let permissions = self.permissions(identity);
         let call = target.call(*ctx, &identity.caller, &permissions, *operation);
+        let page = target.is_paged_by_core(*operation).then(|| call.page()).transpose()?;
+        let select_page = |reply: Reply| match &page {
+            Some(page) => reply.into_page(page),
+            None => reply,
+        };
         if let Some(from) = &ctx.request.snapshot {
-            return Box::pin(self.read_snapshot(from, target, call)).await;
+            return Box::pin(self.read_snapshot(from, target, call)).await.map(select_page);
         }
         if matches!(target.mounted.opened, MountBackend::Identity)
             && let Some(reply) = check_ids(&call)?
@@ -32,6 +37,6 @@ impl Pipeline {
             TargetHandler::System(api) => api.handle(&call, txn).await,
         };
         record_handler(target, *operation, began.elapsed());
-        reply
+        reply.map(select_page)
     }
 }

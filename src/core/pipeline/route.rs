@@ -2,6 +2,7 @@
 //!
 //! An unknown path is rejected only after authorization: unauthorized clients must not learn which mounts exist.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -11,8 +12,8 @@ use super::{Pipeline, RequestContext};
 use crate::base::{RequestError, SystemBackend};
 use crate::mounts::{MountBackend, MountTableError, MountedEngine, MountedPlugin};
 use coffer_sdk::{
-    Access, Backend, Call, Caller, Captures, EngineError, EngineKind, LoginRules, Operation, Permissions, Request, Route, RouteError,
-    WriteScope, field_warnings, reject_unknown_fields, replace_nulls,
+    Access, Backend, Call, Caller, Captures, EngineError, EngineKind, LoginRules, Operation, PAGE_FIELDS, Permissions, Request, Route,
+    RouteError, WriteScope, field_warnings, reject_unknown_fields, replace_nulls,
 };
 use coffer_types::{Namespace, Scope};
 
@@ -63,7 +64,16 @@ impl<'c> RouteTarget<'c> {
             // The fields include the id of the snapshot.
             return Vec::new();
         }
-        field_warnings(self.route.fields, &self.captures, &request.data.0)
+        let mut sent = Cow::Borrowed(&request.data.0);
+        if self.is_paged_by_core(request.operation) {
+            sent.to_mut().retain(|name, _| PAGE_FIELDS.iter().all(|field| field.name != name));
+        }
+        field_warnings(self.route.fields, &self.captures, &sent)
+    }
+
+    /// Reports whether the request is a listing whose endpoint doesn't select pages itself.
+    pub(super) fn is_paged_by_core(&self, operation: Operation) -> bool {
+        operation == Operation::List && self.route.fields.declared().all(|field| field.name != "after")
     }
 
     /// Rejects unknown fields of requests that cannot be undone.

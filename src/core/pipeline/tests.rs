@@ -23,6 +23,7 @@ use coffer_types::{Generation, KeyPrefix, Position, RowKey, Scope, SetId, Timest
 mod combining;
 mod leadership;
 mod namespaces;
+mod pages;
 mod secondary;
 mod standby;
 mod tenants;

@@ -10,7 +10,7 @@ use coffer_sdk::toolkit::{FromRequest, PasswordRotation, StoredObject};
 use coffer_sdk::{Endpoint, WriteScope};
 
 pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
-    Endpoint::new("config", &[List], "Lists connections.", SyncHandler(ConnectionConfig::list_page)).fields(fields::LIST),
+    Endpoint::new("config", &[List], "Lists connections.", SyncHandler(ConnectionConfig::list)).fields(fields::LIST),
     Endpoint::new("config/:name", &[Read], "Reads a connection, without its password.", SyncHandler(ConnectionConfig::read)),
     Endpoint::new(
         "config/:name",
@@ -43,7 +43,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
         "Rotates the password that Coffer logs in with.",
         SyncHandler(|_, call, storage| rotation::rotate_root(super::name(call)?, call.mount, storage)),
     ),
-    Endpoint::new("roles", &[List], "Lists roles.", SyncHandler(Role::list_page)).fields(fields::LIST),
+    Endpoint::new("roles", &[List], "Lists roles.", SyncHandler(Role::list)).fields(fields::LIST),
     Endpoint::new("roles/:name", &[Read], "Reads a role.", SyncHandler(Role::read)),
     Endpoint::new("roles/:name", &[Update], "Creates or updates a role.", SyncHandler(Role::write))
         .fields(fields::ROLE)
@@ -51,7 +51,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
     Endpoint::new("roles/:name", &[Delete], "Deletes a role.", SyncHandler(Role::delete)),
     Endpoint::new("creds/:name", &[Read], "Creates a user for the lifetime of a lease.", SyncHandler(credentials::create))
         .writes(WriteScope::Local),
-    Endpoint::new("static-roles", &[List], "Lists static roles.", SyncHandler(StaticRole::list_page)).fields(fields::LIST),
+    Endpoint::new("static-roles", &[List], "Lists static roles.", SyncHandler(StaticRole::list)).fields(fields::LIST),
     Endpoint::new("static-roles/:name", &[Read], "Reads a static role.", SyncHandler(StaticRole::read)),
     Endpoint::new(
         "static-roles/:name",

@@ -8,21 +8,17 @@ use super::walk::Layout;
 use super::{PLAIN, as_folder, plain_name, v1_upgrade};
 use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
-use coffer_sdk::{Call, Endpoint, Engine, EngineError, Field, FieldType, Fields, Page, Reply, Storage};
+use coffer_sdk::{Call, Endpoint, Engine, EngineError, Fields, PAGE_FIELDS, Reply, Storage};
 use coffer_types::Ttl;
 
 pub(super) struct KvV1;
 
 impl Engine for KvV1 {}
 
-pub(super) const PAGES: &[Field] = &[
-    Field::new("after", FieldType::Text, "Lists only names after this one."),
-    Field::new("limit", FieldType::Integer, "The maximum number of names. Default: all."),
-];
 /// Fields of reads, in both versions: clients send them those of listings too.
-pub(super) const PAGED: Fields = Fields::Typed(&[PAGES]);
+pub(super) const PAGED: Fields = Fields::Typed(&[PAGE_FIELDS]);
 /// Fields of listings, in both versions.
-const LISTED: Fields = Fields::Typed(&[PAGES, search::DEEP]);
+const LISTED: Fields = Fields::Typed(&[PAGE_FIELDS, search::DEEP]);
 
 /// Row and API prefixes for recursive listings.
 const LAYOUT: Layout = Layout { rows: &[PLAIN], lists: "", reads: "" };
@@ -74,13 +70,10 @@ fn delete(_: &KvV1, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply,
 
 /// Returns the names in all of these folders, paged by `after` and `limit` if the request has them.
 pub(super) fn list(call: &Call<'_>, storage: &mut Storage<'_>, folders: &[String]) -> Result<Vec<String>, EngineError> {
-    let after = call.data().text("after")?.filter(|after| !after.is_empty());
-    let limit = call.data().integer("limit")?.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
-    let is_whole = limit.is_none() && after.is_none();
-    let page = Page { limit: limit.unwrap_or(usize::MAX), after };
+    let page = call.page()?;
     let mut names = Vec::new();
     for folder in folders {
-        names.extend(if is_whole { storage.list_all(folder)? } else { storage.list(folder, &page)? });
+        names.extend(if page.is_all() { storage.list_all(folder)? } else { storage.list(folder, &page)? });
     }
     if folders.len() > 1 {
         names.sort_unstable();

@@ -64,7 +64,7 @@ const OF_KEYS: Fields = Fields::Typed(&[&[
 const CODE: Fields = Fields::Typed(&[&[Field::new("code", Text, "Required. The code to verify.")]]);
 
 static ENDPOINTS: &[Endpoint<Totp>] = &[
-    Endpoint::new("keys", &[List], "Lists keys.", SyncHandler(|_, _, storage| Ok(Reply::keys(storage.list_all(KEYS)?)))),
+    Endpoint::new("keys", &[List], "Lists keys.", SyncHandler(|_, call, storage| call.list(storage, KEYS))),
     Endpoint::new("keys/:name", &[Read], "Returns the settings of a key, without the secret.", SyncHandler(describe)),
     Endpoint::new("keys/:name", &[Update], "Generates or imports a key.", SyncHandler(key::write)).fields(OF_KEYS),
     Endpoint::new("keys/:name", &[Delete], "Deletes a key.", SyncHandler(delete)),

@@ -4,19 +4,12 @@ use super::key_type::KeyType;
 use super::material::Material;
 use super::transit_key::{self, Kdf, TransitKey};
 use super::{describe, key_name, managed, material};
-use coffer_sdk::{Call, EngineError, FieldData, Page, Reply, Storage, base64};
+use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage, base64};
 use coffer_types::{Secret, Timestamp};
 
 /// `LIST keys`.
 pub(super) fn list(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let (after, limit) = (call.data().text("after")?.filter(|after| !after.is_empty()), call.data().integer("limit")?);
-    let Some(limit) = limit.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0) else {
-        let mut names = storage.list_all(transit_key::KEYS)?;
-        names.retain(|name| after.as_ref().is_none_or(|after| name > after));
-        return Ok(Reply::keys(names));
-    };
-    let limit = limit.min(Page::default().limit);
-    Ok(Reply::keys(storage.list(transit_key::KEYS, &Page { after, limit })?))
+    call.list(storage, transit_key::KEYS)
 }
 
 /// `GET keys/:name`.

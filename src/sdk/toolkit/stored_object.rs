@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::name_in_path;
-use crate::{BarrierError, Call, EngineError, Page, Reply, Storage};
+use crate::{BarrierError, Call, EngineError, Reply, Storage};
 use coffer_types::fields_of;
 
 /// Object that is stored as one row. The provided methods are handlers for an endpoint table: `SyncHandler(Role::read)`.
@@ -51,8 +51,8 @@ pub trait StoredObject: Serialize + DeserializeOwned {
     ///
     /// # Errors
     /// If storage fails.
-    fn list<E>(_: &E, _: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-        Ok(Reply::keys(storage.list_all(Self::PREFIX)?))
+    fn list<E>(_: &E, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
+        call.list(storage, Self::PREFIX)
     }
 
     /// Lists the names in the folder `path` of the request, for objects whose names may contain slashes.
@@ -61,21 +61,7 @@ pub trait StoredObject: Serialize + DeserializeOwned {
     /// If storage fails.
     fn list_folder<E>(_: &E, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
         let folder = call.captures.get("path").trim_end_matches('/').to_lowercase();
-        Ok(Reply::keys(storage.list_all(&[Self::PREFIX, &folder, if folder.is_empty() { "" } else { "/" }].concat())?))
-    }
-
-    /// Lists the names of one page, with the request fields `after` and `limit`, or of all objects.
-    ///
-    /// # Errors
-    /// If a field is invalid.
-    fn list_page<E>(_: &E, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-        let (after, limit) = (call.data().text("after")?.filter(|after| !after.is_empty()), call.data().integer("limit")?);
-        let Some(limit) = limit.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0) else {
-            let mut names = storage.list_all(Self::PREFIX)?;
-            names.retain(|name| after.as_ref().is_none_or(|after| name > after));
-            return Ok(Reply::keys(names));
-        };
-        Ok(Reply::keys(storage.list(Self::PREFIX, &Page { after, limit: limit.min(Page::default().limit) })?))
+        call.list(storage, &[Self::PREFIX, &folder, if folder.is_empty() { "" } else { "/" }].concat())
     }
 
     /// Returns the object in the request's path.

@@ -87,6 +87,12 @@ pub fn button(to: &str, text: &str) -> Markup {
     html! { a.button href=(to) { (text) } }
 }
 
+/// Renders the link to the next page of the listing at `to`, if `names` fill their page.
+pub fn next_page<'n>(to: &str, names: impl ExactSizeIterator<Item = &'n String>, limit: usize) -> Markup {
+    let is_full = names.len() >= limit;
+    html! { @if let Some(last) = names.max().filter(|_| is_full) { div.below { (button(&crate::browser::url(to, &[("after", last)]), "Next page")) } } }
+}
+
 /// Renders a link as the primary button of a screen.
 pub fn main_button(to: &str, text: &str) -> Markup {
     html! { a.button.main href=(to) { (text) } }

@@ -10,6 +10,8 @@ use crate::input;
 use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome, data_of};
 use crate::parts::{self, Icon, icon};
 
+const NAMES_MAX: usize = 500;
+
 /// Shows a folder of leases, or one lease.
 ///
 /// # Errors
@@ -26,7 +28,7 @@ pub async fn show(ctx: &PageContext<'_>, path: &str) -> Result<ScreenOutcome, Sc
     let listing = format!("sys/leases/lookup/{path}");
     let rights = ctx.rights(&[&listing, &prefix]).await;
     let may_list = rights.may("list", &listing);
-    let names = if may_list { ctx.names(&call).await? } else { Vec::new() };
+    let names = if may_list { ctx.names(&ctx.paged(&call, NAMES_MAX)).await? } else { Vec::new() };
     let body = html! {
         @if path.is_empty() { (access::tabs("Leases")) }
         form.find method="get" action="/ui/leases/" role="search" {
@@ -36,6 +38,7 @@ pub async fn show(ctx: &PageContext<'_>, path: &str) -> Result<ScreenOutcome, Sc
         }
         @if names.is_empty() { p.faint { @if may_list { "There are no leases here." } @else { "You don't have permission to list leases. Enter an ID to open a lease." } } }
         ul.names.rows { @for name in &names { li { a href=(at(&format!("leases/{path}{name}"))) { (icon(if name.ends_with('/') { Icon::Folder } else { Icon::Key })) (name) } } } }
+        (parts::next_page(&at(&format!("leases/{path}")), names.iter(), NAMES_MAX))
         @if !path.is_empty() && rights.may_write(&prefix) && (!may_list || !names.is_empty()) {
             div.below { (parts::danger_button(&format!("/ui/do/revoke-prefix?prefix={}", crate::browser::in_query(path.trim_end_matches('/'))), "Revoke all")) }
         }

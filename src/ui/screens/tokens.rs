@@ -34,6 +34,9 @@ async fn facts(ctx: &PageContext<'_>, data: &Map<String, Value>) -> Markup {
     }
 }
 
+/// Most accessors in one table.
+const ACCESSORS_MAX: usize = 5000;
+
 /// Shows the user's token.
 ///
 /// # Errors
@@ -76,8 +79,10 @@ pub async fn show(ctx: &PageContext<'_>, accessor: &str) -> Result<ScreenOutcome
     }
     let rights = ctx.rights(&["auth/token/accessors/", "auth/token/create", "auth/token/lookup-accessor", "auth/token/roles/"]).await;
     let call = ApiCall::list("auth/token/accessors");
-    let accessors = if rights.may("list", "auth/token/accessors/") { ctx.names(&call).await? } else { Vec::new() };
+    let accessors =
+        if rights.may("list", "auth/token/accessors/") { ctx.names(&ctx.paged(&call, ACCESSORS_MAX)).await? } else { Vec::new() };
     let is_empty = accessors.is_empty();
+    let next_page = parts::next_page("/ui/tokens/", accessors.iter(), ACCESSORS_MAX);
     let window = Window::new(accessors, &ctx.query);
     let records = join_all(window.names.iter().map(|accessor| record(ctx, accessor))).await;
     let records: Vec<Record> = records.into_iter().flatten().collect();
@@ -93,6 +98,7 @@ pub async fn show(ctx: &PageContext<'_>, accessor: &str) -> Result<ScreenOutcome
         @if !rights.may("list", "auth/token/accessors/") { (parts::denied("list tokens")) }
         @if is_empty { p.faint { "An accessor identifies a token but does not authenticate. It is in the response that created the token, and in the audit log." } }
         @if !is_empty && rights.may_write("auth/token/lookup-accessor") { (window.show("/ui/tokens/", &ctx.query, "Tokens", &["Name", "Policies", "Created", "Expires", "Accessor"], records)) }
+        (next_page)
     };
     let actions = html! { @if rights.may_write("auth/token/create") { (parts::main_button("/ui/do/create-token", "Create a token")) } };
     Ok(Screen::new(NavSection::Access, "Access", body).actions(actions).call(call).into())

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::base::identity_keys as keys;
-use coffer_barrier::{BarrierError, Txn};
+use coffer_barrier::{BarrierError, Page, Txn};
 use coffer_crypto::Entropy;
 use coffer_sdk::entity::Metadata;
 use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope, Timestamp};
@@ -287,7 +287,16 @@ pub fn put_group(txn: &mut Txn, row: &mut GroupRow, former: Option<&GroupRow>, n
 /// # Errors
 /// If storage cannot be read.
 pub fn all_below(txn: &Txn, index: &KeyPrefix) -> Result<Vec<String>, BarrierError> {
-    let paths = txn.stored_paths(index, None, usize::MAX)?;
+    page_below(txn, index, &Page { after: None, limit: usize::MAX })
+}
+
+/// Returns one page of [`all_below`].
+///
+/// # Errors
+/// If storage cannot be read.
+pub fn page_below(txn: &Txn, index: &KeyPrefix, page: &Page) -> Result<Vec<String>, BarrierError> {
+    let after = page.after.as_ref().map(|name| format!("{}{name}", index.path));
+    let paths = txn.stored_paths(index, after.as_deref(), page.limit)?;
     Ok(paths.iter().map(|path| path[index.path.len()..].to_owned()).collect())
 }
 

@@ -2,10 +2,10 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{ALIAS, IdentityApi, listing, metadata_in, name_in};
+use super::{ALIAS, IdentityApi, metadata_in, name_in};
 use crate::access::identity::alias_index::find_entity_alias;
 use crate::access::identity::login::alias_at;
-use crate::access::identity::rows::{AliasRow, all_below, delete_alias, log_alias_case, put_alias};
+use crate::access::identity::rows::{AliasRow, delete_alias, log_alias_case, page_below, put_alias};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::{BarrierError, Txn};
@@ -108,13 +108,13 @@ impl EntityAliasApi {
     fn list(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let mut key_info = Map::new();
         for scope in [Scope::Shared, Scope::Local] {
-            for id in all_below(txn, &keys::alias_ids(scope, &call.mount.namespace.id))? {
+            for id in page_below(txn, &keys::alias_ids(scope, &call.mount.namespace.id), &call.page()?)? {
                 if let Some((_, row)) = find(txn, &id)? {
                     key_info.insert(id, Value::Object(self.0.alias_info(&row)));
                 }
             }
         }
-        Ok(listing(key_info))
+        Ok(Reply::key_info(key_info))
     }
 
     fn write(&self, call: &Call<'_>, txn: &mut Txn, id: Option<String>) -> Result<Reply, EngineError> {

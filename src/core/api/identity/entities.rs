@@ -2,16 +2,16 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{COMMON, ID, IdentityApi, NAME, list_or_null, listing, metadata_in, name_in, policies_in};
+use super::{COMMON, ID, IdentityApi, NAME, list_names, list_or_null, metadata_in, name_in, policies_in};
 use crate::access::identity::merge::{Merge, merge};
 use crate::access::identity::resolve;
-use crate::access::identity::rows::{EntityRow, aliases_of, all_below, delete_entity, made_up_name, or_null, put_entity};
+use crate::access::identity::rows::{EntityRow, aliases_of, delete_entity, made_up_name, or_null, page_below, put_entity};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
-use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, PAGE_FIELDS, Reply};
 use coffer_types::{NamespaceId, Timestamp, object};
 
 type Endpoint = SystemEndpoint<EntityApi>;
@@ -58,7 +58,9 @@ static ENDPOINTS: &[Endpoint] = &[
         .id("entity-update-by-id"),
     Endpoint::new("entity/id/:id", &[Delete], "Deletes an entity.", SyncHandler(|_, call, txn| delete(txn, by_id(call))))
         .id("entity-delete-by-id"),
-    Endpoint::new("entity/name", &[List], "Lists the names of all entities.", SyncHandler(names)).id("entity-list-by-name"),
+    Endpoint::new("entity/name", &[List], "Lists the names of all entities.", SyncHandler(names))
+        .fields(Fields::Typed(&[PAGE_FIELDS]))
+        .id("entity-list-by-name"),
     Endpoint::new(
         "entity/name/*name",
         &[Read],
@@ -96,13 +98,7 @@ fn by_name(call: &Call<'_>, txn: &mut Txn) -> Result<Option<String>, EngineError
 }
 
 fn names(_: &EntityApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let mut names = Vec::new();
-    // The index has the names in lower case.
-    for id in all_below(txn, &keys::entities(&call.mount.namespace.id))? {
-        names.extend(txn.get_json::<EntityRow>(&keys::entity(&id))?.map(|row| row.name));
-    }
-    names.sort_unstable();
-    Ok(Reply::keys(names))
+    list_names(call, txn, &keys::entity_names(&call.mount.namespace.id), keys::entity)
 }
 
 fn write_by_name(api: &EntityApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
@@ -192,7 +188,7 @@ impl EntityApi {
 
     fn list(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let mut key_info = Map::new();
-        for id in all_below(txn, &keys::entities(&call.mount.namespace.id))? {
+        for id in page_below(txn, &keys::entities(&call.mount.namespace.id), &call.page()?)? {
             let Some(row) = txn.get_json::<EntityRow>(&keys::entity(&id))? else { continue };
             let mut info = object(json!({ "name": row.name }));
             let aliases: Vec<Value> = aliases_of(txn, &id)?.iter().map(|(_, alias)| Value::Object(self.0.alias_info(alias))).collect();
@@ -201,7 +197,7 @@ impl EntityApi {
             }
             key_info.insert(id, Value::Object(info));
         }
-        Ok(listing(key_info))
+        Ok(Reply::key_info(key_info))
     }
 
     fn read(&self, txn: &mut Txn, id: Option<String>) -> Result<Reply, EngineError> {

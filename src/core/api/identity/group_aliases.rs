@@ -2,8 +2,8 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{ALIAS, IdentityApi, listing, name_in};
-use crate::access::identity::rows::{AliasRow, GroupRow, all_below, put_group};
+use super::{ALIAS, IdentityApi, name_in};
+use crate::access::identity::rows::{AliasRow, GroupRow, page_below, put_group};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::{BarrierError, Txn};
@@ -67,12 +67,12 @@ fn delete(_: &GroupAliasApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, En
 impl GroupAliasApi {
     fn list(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let mut key_info = Map::new();
-        for id in all_below(txn, &keys::group_alias_ids(&call.mount.namespace.id))? {
+        for id in page_below(txn, &keys::group_alias_ids(&call.mount.namespace.id), &call.page()?)? {
             if let Some((_, alias)) = find(txn, &id)? {
                 key_info.insert(id, Value::Object(self.0.alias_info(&alias)));
             }
         }
-        Ok(listing(key_info))
+        Ok(Reply::key_info(key_info))
     }
 
     fn write(&self, call: &Call<'_>, txn: &mut Txn, id: Option<String>) -> Result<Reply, EngineError> {

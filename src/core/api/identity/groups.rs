@@ -2,15 +2,15 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{COMMON, ID, IdentityApi, NAME, list_or_null, listing, metadata_in, name_in, policies_in};
+use super::{COMMON, ID, IdentityApi, NAME, list_names, list_or_null, metadata_in, name_in, policies_in};
 use crate::access::identity::groups::{delete_group, members, set_member_groups, set_members};
-use crate::access::identity::rows::{GroupRow, all_below, made_up_name, or_null, put_group};
+use crate::access::identity::rows::{GroupRow, made_up_name, or_null, page_below, put_group};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
-use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, PAGE_FIELDS, Reply};
 use coffer_types::{NamespaceId, Timestamp, object};
 
 type Endpoint = SystemEndpoint<GroupApi>;
@@ -46,7 +46,9 @@ static ENDPOINTS: &[Endpoint] = &[
         .id("group-update-by-id"),
     Endpoint::new("group/id/:id", &[Delete], "Deletes a group.", SyncHandler(|_, call, txn| delete(call, txn, by_id(call))))
         .id("group-delete-by-id"),
-    Endpoint::new("group/name", &[List], "Lists the names of all groups.", SyncHandler(names)).id("group-list-by-name"),
+    Endpoint::new("group/name", &[List], "Lists the names of all groups.", SyncHandler(names))
+        .fields(Fields::Typed(&[PAGE_FIELDS]))
+        .id("group-list-by-name"),
     Endpoint::new(
         "group/name/*name",
         &[Read],
@@ -84,13 +86,7 @@ fn by_name(call: &Call<'_>, txn: &mut Txn) -> Result<Option<String>, EngineError
 }
 
 fn names(_: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let mut names = Vec::new();
-    // The index has the names in lower case.
-    for id in all_below(txn, &keys::groups(&call.mount.namespace.id))? {
-        names.extend(txn.get_json::<GroupRow>(&keys::group(&id))?.map(|row| row.name));
-    }
-    names.sort_unstable();
-    Ok(Reply::keys(names))
+    list_names(call, txn, &keys::group_names(&call.mount.namespace.id), keys::group)
 }
 
 fn write_by_name(api: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
@@ -186,7 +182,7 @@ impl GroupApi {
 
     fn list(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let mut key_info = Map::new();
-        for id in all_below(txn, &keys::groups(&call.mount.namespace.id))? {
+        for id in page_below(txn, &keys::groups(&call.mount.namespace.id), &call.page()?)? {
             let Some(row) = txn.get_json::<GroupRow>(&keys::group(&id))? else { continue };
             let mut info = object(json!({
                 "name": row.name,
@@ -200,7 +196,7 @@ impl GroupApi {
             }
             key_info.insert(id, Value::Object(info));
         }
-        Ok(listing(key_info))
+        Ok(Reply::key_info(key_info))
     }
 
     fn read(&self, txn: &mut Txn, id: Option<String>) -> Result<Reply, EngineError> {

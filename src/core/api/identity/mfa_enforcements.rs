@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{IdentityApi, listing};
+use super::IdentityApi;
 use crate::access::identity::rows::all_below;
 use crate::access::mfa::rows::LoginEnforcement;
 use crate::base::SystemHandler::SyncHandler;
@@ -77,7 +77,7 @@ fn list(_: &LoginEnforcementApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply
             key_info.insert(name, Value::Object(to_data(call, &rule)));
         }
     }
-    Ok(listing(key_info))
+    Ok(Reply::key_info(key_info))
 }
 
 fn read(_: &LoginEnforcementApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {

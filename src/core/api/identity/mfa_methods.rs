@@ -4,7 +4,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{IdentityApi, NAME_BYTES_MAX, listing, name_in};
+use super::{IdentityApi, NAME_BYTES_MAX, name_in};
 use crate::access::identity::rows::all_below;
 use crate::access::mfa::VisibleMethod;
 use crate::access::mfa::rows::{LoginEnforcement, MfaMethod, Provider, ProviderMethod};
@@ -96,7 +96,7 @@ pub(super) fn list(api: &IdentityApi, call: &Call<'_>, txn: &mut Txn, kind: Opti
             key_info.insert(method.id().to_owned(), Value::Object(to_data(&VisibleMethod { owner: owner.clone(), method })));
         }
     }
-    Ok(listing(key_info))
+    Ok(Reply::key_info(key_info))
 }
 
 /// Reads the method in the path, if it has the type `kind`.

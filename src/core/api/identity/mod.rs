@@ -20,18 +20,20 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::access::MountDirectory;
 use crate::access::MountInfo;
 use crate::access::identity::IdentityStore;
-use crate::access::identity::rows::{AliasRow, or_null};
+use crate::access::identity::rows::{AliasRow, or_null, page_below};
 use crate::access::mfa::Mfa;
 use crate::base::SystemBackend;
 use crate::mounts::MountTable;
+use coffer_barrier::Txn;
 use coffer_sdk::entity::{Metadata, check_metadata};
 use coffer_sdk::{Call, EngineError, Field, FieldType, Operation, Reply};
-use coffer_types::{NamespaceId, Timestamp, object};
+use coffer_types::{KeyPrefix, NamespaceId, RowKey, Timestamp, object};
 
 /// Maximum length of a name.
 const NAME_BYTES_MAX: usize = 1024;
@@ -139,13 +141,23 @@ fn list_or_null(list: &[String]) -> Value {
     if list.is_empty() { Value::Null } else { json!(list) }
 }
 
-/// Returns a list response with information about each id.
-pub(super) fn listing(key_info: Map<String, Value>) -> coffer_sdk::Reply {
-    if key_info.is_empty() {
-        return coffer_sdk::Reply::not_found();
+/// Lists the names of entities or groups. Pages are in the order of `index`, which ignores case.
+fn list_names(call: &Call<'_>, txn: &mut Txn, index: &KeyPrefix, row_of: fn(&str) -> RowKey) -> Result<Reply, EngineError> {
+    #[derive(Deserialize)]
+    struct NamedRow {
+        name: String,
     }
-    let keys: Vec<&String> = key_info.keys().collect();
-    coffer_sdk::Reply::json(json!({ "keys": keys, "key_info": key_info }))
+    let mut page = call.page()?;
+    page.after = page.after.map(|name| name.to_lowercase());
+    let mut names = Vec::new();
+    for lowercase in page_below(txn, index, &page)? {
+        let Some(id) = txn.get_json::<String>(&RowKey::of_parts(index.scope, &[&index.path, &lowercase]))? else { continue };
+        names.extend(txn.get_json::<NamedRow>(&row_of(&id))?.map(|row| row.name));
+    }
+    if page.is_all() {
+        names.sort_unstable();
+    }
+    Ok(Reply::keys(names))
 }
 
 /// Reads the `name` field.

@@ -132,7 +132,7 @@ pub(super) static ENDPOINTS: &[Endpoint<KvV2>] = &[
         SyncHandler(|_, call, storage| metadata::list(call, storage, call.captures.get("path"))),
     )
     .fields(Fields::Typed(&[
-        v1::PAGES,
+        coffer_sdk::PAGE_FIELDS,
         super::search::DEEP,
         &[Field::new("exclude_deleted", FieldType::Flag, "Omits secrets whose newest version is deleted.")],
     ])),

@@ -83,7 +83,11 @@ fn text<'d>(data: &'d Map<String, Value>, name: &str) -> &'d str {
 
 /// Lists ids with their details, sorted by name. Returns an empty list if there are none.
 async fn all(ctx: &PageContext<'_>, path: &str) -> Result<Vec<(String, Map<String, Value>)>, ApiError> {
-    let response = match ctx.call_api(&ApiCall::list(path)).await {
+    entries(ctx, &ApiCall::list(path)).await
+}
+
+async fn entries(ctx: &PageContext<'_>, call: &ApiCall) -> Result<Vec<(String, Map<String, Value>)>, ApiError> {
+    let response = match ctx.call_api(call).await {
         Err(error) if error.status == 404 && error.errors.is_empty() => Value::Null,
         response => response?,
     };
@@ -119,7 +123,7 @@ pub async fn show(ctx: &PageContext<'_>, objects: &IdentityList, id: &str) -> Re
     let rights = ctx.rights(&[&folder, &makes]).await;
     let may_list = rights.may("list", &folder);
     let call = ApiCall::list(folder.trim_end_matches('/'));
-    let entries = if may_list { all(ctx, &call.path).await? } else { Vec::new() };
+    let entries = if may_list { entries(ctx, &ctx.paged(&call, ROWS_MAX)).await? } else { Vec::new() };
     let body = html! {
         (access::tabs(objects.title))
         @if let Some(error_text) = error_text { (parts::notice(StatusStyle::Bad, html! { (error_text) })) }
@@ -130,11 +134,11 @@ pub async fn show(ctx: &PageContext<'_>, objects: &IdentityList, id: &str) -> Re
         }
         p.faint { @if may_list { (objects.about) } @else { "You don't have permission to list them. Enter a name to open one." } }
         ul.names.rows {
-            @for (id, about) in entries.iter().take(ROWS_MAX) {
+            @for (id, about) in &entries {
                 li { a href=(objects.at(id)) { (icon(Icon::Person)) span { (text(about, "name")) " " span.faint { (summary(about)) } } } }
             }
         }
-        @if entries.len() > ROWS_MAX { p.faint { "The first " (ROWS_MAX) " of " (entries.len()) ". Enter a name to open another one." } }
+        (parts::next_page(&objects.at(""), entries.iter().map(|(id, _)| id), ROWS_MAX))
     };
     let new = if objects.kind == "entity" { "Create an entity" } else { "Create a group" };
     let actions = html! { @if rights.may_write(&makes) { (parts::main_button(&form(&format!("create-{}", objects.kind), &[]), new)) } };

@@ -107,7 +107,7 @@ fn to_data(client: &Client) -> Map<String, Value> {
 
 fn list_clients(_: &OidcClientApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let about = all::<Client>(txn, call, "client")?.into_iter().map(|(name, client)| (name, Value::Object(to_data(&client))));
-    Ok(crate::api::identity::listing(about.collect()))
+    Ok(Reply::key_info(about.collect()))
 }
 
 fn read_client(_: &OidcClientApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {

@@ -92,7 +92,7 @@ fn list(api: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engi
     for (name, provider) in found {
         key_info.insert(name.clone(), Value::Object(api.0.to_data(call, &name, &provider)));
     }
-    Ok(crate::api::identity::listing(key_info))
+    Ok(Reply::key_info(key_info))
 }
 
 fn read(api: &ProviderApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
