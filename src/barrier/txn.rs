@@ -150,6 +150,19 @@ impl Txn {
         serde_json::from_slice(bytes.expose()).map(Some).map_err(|_| BarrierError::Damaged(key.clone()))
     }
 
+    /// As [`Self::get_json`], without a precondition: a concurrent change of the row causes no conflict.
+    ///
+    /// # Errors
+    /// As [`Self::get_json`].
+    pub fn peek_json<T: DeserializeOwned>(&mut self, key: &RowKey) -> Result<Option<T>, BarrierError> {
+        let had_precondition = self.read.contains_key(key);
+        let value = self.get_json(key);
+        if !had_precondition {
+            self.read.remove(key);
+        }
+        value
+    }
+
     /// Writes `value` at `key`, as JSON.
     pub fn put_json<T: Serialize>(&mut self, key: RowKey, value: &T) {
         let bytes = serde_json::to_vec(value).expect("stored types have string keys and infallible serializers");

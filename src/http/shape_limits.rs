@@ -4,7 +4,7 @@
 use super::parse;
 use super::response::HttpResponse;
 use coffer_core::RawRequest;
-use coffer_types::limits::{JSON_DEPTH_MAX, JSON_ITEMS_MAX, JSON_STRING_BYTES_MAX, TOKEN_BYTES_MAX};
+use coffer_types::limits::{JSON_DEPTH_MAX, JSON_ELEMENTS_MAX, JSON_ITEMS_MAX, JSON_STRING_BYTES_MAX, TOKEN_BYTES_MAX};
 use coffer_types::text::strip_bom;
 
 /// `max_json_*` and `max_token_header_size`.
@@ -30,7 +30,7 @@ impl Default for ShapeLimits {
             depth: JSON_DEPTH_MAX,
             string_bytes: JSON_STRING_BYTES_MAX,
             entries: JSON_ITEMS_MAX,
-            elements: JSON_ITEMS_MAX,
+            elements: JSON_ELEMENTS_MAX,
             json_tokens: usize::MAX,
             token_bytes: TOKEN_BYTES_MAX,
         }

@@ -58,6 +58,8 @@ pub const FOLLOWER_READS: &str = "reads on standbys";
 /// Feature: rows of namespaces other than root.
 pub const NAMESPACES: &str = "namespaces";
 
+/// Feature: staged changes of groups, revocations by entity, and more than 1,000 quotas of a type.
+pub const BULK_CHANGES: &str = "bulk changes";
 /// Feature: policy rules with `control_group`.
 pub const CONTROL_GROUPS: &str = "control groups";
 

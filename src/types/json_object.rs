@@ -10,7 +10,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess,
 use serde_json::{Map, Number, Value};
 
 use super::json_integers;
-use crate::limits::{JSON_DEPTH_MAX, JSON_ITEMS_MAX, JSON_STRING_BYTES_MAX, JSON_VALUES_MAX};
+use crate::limits::{JSON_DEPTH_MAX, JSON_ELEMENTS_MAX, JSON_ITEMS_MAX, JSON_STRING_BYTES_MAX, JSON_VALUES_MAX};
 use crate::text::strip_bom;
 
 /// A body that isn't a JSON object within the limits. The text contains nothing of the body.
@@ -114,8 +114,8 @@ impl<'de> Visitor<'de> for Bounded<'_> {
         let inner = self.deeper()?;
         let mut values = Vec::new();
         while let Some(value) = sequence.next_element_seed(inner)? {
-            if values.len() >= JSON_ITEMS_MAX {
-                return Err(A::Error::custom(format!("JSON array exceeds allowed element count of {JSON_ITEMS_MAX}")));
+            if values.len() >= JSON_ELEMENTS_MAX {
+                return Err(A::Error::custom(format!("JSON array exceeds allowed element count of {JSON_ELEMENTS_MAX}")));
             }
             values.push(value);
         }
@@ -178,7 +178,7 @@ mod tests {
         check(&format!("{{\"a\":{}{}}}", "[".repeat(100), "]".repeat(100)), Err("nesting depth"));
         check(&format!("{{\"a\":{}", "[".repeat(1_000_000)), Err("nesting depth"));
         check(&format!("{{\"a\":\"{}\"}}", "x".repeat(JSON_STRING_BYTES_MAX + 1)), Err("length"));
-        check(&format!("{{\"a\":[{}1]}}", "1,".repeat(JSON_ITEMS_MAX)), Err("element count"));
+        check(&format!("{{\"a\":[{}1]}}", "1,".repeat(JSON_ELEMENTS_MAX)), Err("element count"));
         let many = format!("[{}1]", "1,".repeat(JSON_ITEMS_MAX - 1));
         check(&format!("{{\"a\":[{}1]}}", format!("{many},").repeat(JSON_VALUES_MAX / JSON_ITEMS_MAX)), Err("too many values"));
     }

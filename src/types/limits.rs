@@ -30,8 +30,14 @@ pub const JSON_DEPTH_MAX: usize = 100;
 /// Longest string in a JSON body, in bytes (Vault: `max_json_string_value_length`).
 pub const JSON_STRING_BYTES_MAX: usize = 1024 * 1024;
 
-/// Most keys of one JSON object, and most elements of one array, in a body.
+/// Most keys of one JSON object in a body.
 pub const JSON_ITEMS_MAX: usize = 10_000;
+
+/// Most elements of one JSON array in a body: enough for the members of a group, and the policies of a token.
+pub const JSON_ELEMENTS_MAX: usize = 50_000;
+
+/// Most members that one request adds to a group and removes from it: their ids are one batch.
+pub const MEMBER_CHANGES_MAX: usize = 40_000;
 
 /// Most values in a body, at all depths. Each takes about 72 bytes of memory, however short it is in the body.
 pub const JSON_VALUES_MAX: usize = 200_000;
@@ -69,7 +75,7 @@ pub const FAILOVER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub const TOKEN_BYTES_MAX: usize = 8 * 1024;
 
 /// Largest row of a token, in bytes: the creator chooses metadata and policies. Revocation writes the row once more, often with others.
-pub const TOKEN_ROW_BYTES_MAX: usize = 128 * 1024;
+pub const TOKEN_ROW_BYTES_MAX: usize = 800 * 1024;
 
 /// The timeout that stands for "no limit", in seconds: ten years.
 pub const TTL_SECS_MAX: u64 = 10 * 365 * 24 * 3600;
@@ -126,8 +132,8 @@ pub const WAL_KEEP_DEFAULT: Duration = Duration::from_secs(72 * 3600);
 /// Ten thousand such names are a few megabytes, and counting them takes a few milliseconds.
 pub const LOCKOUT_NAMES_MAX: usize = 10_000;
 
-/// Most quotas of one type: all are read again when one changes.
-pub const QUOTAS_MAX: usize = 1000;
+/// Most quotas of one type: every node has all of them in memory.
+pub const QUOTAS_MAX: usize = 20_000;
 
 /// Most clients whose requests are counted for rate limits, by one node. They take some ten megabytes.
 pub const RATE_LIMITED_CLIENTS_MAX: usize = 100_000;
@@ -147,7 +153,7 @@ pub const PAGE_NAMES_MAX: usize = 1000;
 const _: () = assert!(BATCH_BYTES_MAX + ENTRY_OVERHEAD_BYTES_MAX <= RPC_MESSAGE_BYTES_MAX);
 const _: () = assert!(APPEND_BYTES_MAX + BATCH_BYTES_MAX + ENTRY_OVERHEAD_BYTES_MAX <= RPC_MESSAGE_BYTES_MAX);
 const _: () = assert!(FRAME_BYTES_MAX + BATCH_BYTES_MAX + ENTRY_OVERHEAD_BYTES_MAX <= RPC_MESSAGE_BYTES_MAX);
-const _: () = assert!(QUOTAS_MAX <= PAGE_NAMES_MAX);
+const _: () = assert!(TOKEN_ROW_BYTES_MAX < BATCH_BYTES_MAX / 2);
 const _: () = assert!(2 * BODY_BYTES_MAX / 1024 <= BODIES_KIB_MAX);
 const _: () = assert!(JSON_STRING_BYTES_MAX < BATCH_BYTES_MAX);
 const _: () = assert!(JSON_DEPTH_MAX + 20 <= 128);

@@ -10,10 +10,9 @@ use super::secret_id::{BYTES_MAX, SecretId, SecretIds};
 use crate::cidr;
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::{Call, EngineError, FieldData, Reply, Storage};
-use coffer_types::limits::TOKEN_ROW_BYTES_MAX;
 
 /// Maximum size of the metadata in bytes, because each token of the secret ID's logins stores them.
-const METADATA_BYTES_MAX: usize = TOKEN_ROW_BYTES_MAX / 2;
+const METADATA_BYTES_MAX: usize = 64 * 1024;
 
 /// Generates a random secret ID.
 pub(super) fn random(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {

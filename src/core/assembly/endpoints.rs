@@ -24,13 +24,15 @@ impl Services {
             api::MountsApi::new(MountClass::Auth, self.context.clone(), self.mounts.clone(), self.leases.clone(), self.jobs.clone());
         let share_operations =
             (self.seal.clone(), [self.replication.clone(), self.dr_replication.clone()], self.unauthenticated_access.clone());
+        let features =
+            api::FeatureGate { context: self.context.clone(), replication: vec![self.replication.clone(), self.dr_replication.clone()] };
         let system: Vec<Arc<dyn SystemBackend>> = vec![
             Arc::new(api::InternalUiApi { mounts: self.mounts.clone(), policies: self.policies.clone() }),
             Arc::new(api::NamespacesApi {
                 context: self.context.clone(),
                 mounts: self.mounts.clone(),
                 policies: self.policies.clone(),
-                replication: [self.replication.clone(), self.dr_replication.clone()],
+                features: features.clone(),
             }),
             Arc::new(api::RemountApi(secret_mounts.clone())),
             Arc::new(secret_mounts),
@@ -40,17 +42,14 @@ impl Services {
                 trials: self.audit_trials.clone(),
                 plugin_directory: self.options.plugins.directory.clone(),
             }),
-            Arc::new(api::PoliciesApi {
-                context: self.context.clone(),
-                replication: vec![self.replication.clone(), self.dr_replication.clone()],
-            }),
+            Arc::new(api::PoliciesApi(features.clone())),
             Arc::new(api::ControlGroupApi { context: self.context.clone(), tokens: self.tokens.clone() }),
             Arc::new(api::PasswordPoliciesApi(self.mounts.passwords().clone())),
             Arc::new(api::LockedUsersApi(self.mounts.clone())),
             Arc::new(api::ManagedKeysApi { context: self.context.clone(), mounts: self.mounts.clone(), upstream: self.upstream.clone() }),
             Arc::new(api::CountersApi),
             Arc::new(api::ActivityApi { log: self.tokens.activity().clone(), mounts: self.mounts.clone() }),
-            Arc::new(api::QuotasApi { quotas: self.quotas.clone(), mounts: self.mounts.clone() }),
+            Arc::new(api::QuotasApi { quotas: self.quotas.clone(), mounts: self.mounts.clone(), features: features.clone() }),
             Arc::new(api::CapabilitiesApi::new(self.tokens.clone(), self.policies.clone(), self.identities.clone())),
             Arc::new(api::LeasesApi::new(self.leases.clone(), self.jobs.clone())),
             Arc::new(api::JobsApi { context: self.context.clone(), jobs: self.jobs.clone() }),
@@ -104,7 +103,7 @@ impl Services {
         let (tokens, policies, identities) = (self.tokens.clone(), self.policies.clone(), self.identities.clone());
         let token = api::TokenApi::new(tokens.clone(), policies.clone(), self.mounts.clone(), identities.clone());
         let oidc = self.mounts.oidc.clone();
-        let identity = api::identity::areas(OidcApi { oidc, tokens, identities }, &self.mounts, &self.mfa);
+        let identity = api::identity::areas(OidcApi { oidc, tokens, identities }, &self.mounts, &self.mfa, features);
         CoreEndpoints::new(system, vec![Arc::new(token)], identity, node_routes, (self.mounts.clone(), policies))
     }
 }

@@ -118,6 +118,32 @@ pub fn memberships(entity: &str) -> KeyPrefix {
     below(Scope::Shared, "membership", entity)
 }
 
+/// Work that a job completes for the group `id`, or for deleted entities, of which `id` is the first.
+pub fn pending(id: &str) -> RowKey {
+    RowKey::shared(all_pending().path + id)
+}
+/// The pending work of all namespaces.
+pub fn all_pending() -> KeyPrefix {
+    all(Scope::Shared, "pending", &NamespaceId::ROOT)
+}
+/// Changes of the members of `group` that are not in its rows yet, for the entities of one [`bucket`].
+pub fn staged_members(bucket: u8, group: &str) -> RowKey {
+    RowKey::shared(staged_groups(bucket).path + group)
+}
+/// The groups of all namespaces that have staged changes in a bucket.
+pub fn staged_groups(bucket: u8) -> KeyPrefix {
+    all(Scope::Shared, &format!("staged/{bucket}"), &NamespaceId::ROOT)
+}
+/// Returns the bucket of an entity.
+pub fn bucket(entity: &str) -> u8 {
+    blake3::hash(entity.as_bytes()).as_bytes()[0]
+}
+/// Returns the namespace of a row that is stored in a folder of all namespaces.
+pub fn namespace_of_global_row(path: &str) -> Option<NamespaceId> {
+    let (kind, rest) = path.strip_prefix(OWN)?.split_once('/')?;
+    matches!(kind, "pending" | "staged").then(|| NamespaceId::in_suffix(rest))
+}
+
 /// Settings of the MFA method `id`, which has no suffix: clients expect a UUID.
 pub fn mfa_method(namespace: &NamespaceId, id: &str) -> RowKey {
     by_name("mfa-method", namespace, id)
@@ -184,12 +210,14 @@ pub enum AffectedIdentity<'k> {
     Entity(&'k str),
     /// A group, and all its members.
     Group(&'k str),
+    /// The entities of a [`bucket`].
+    Bucket(u8),
     /// None: the row is an index.
     Nobody,
 }
 
 /// All rows that affect an identity: see [`affected_identity`].
-pub fn resolved() -> [KeyPrefix; 6] {
+pub fn resolved() -> [KeyPrefix; 7] {
     let every = |scope, kind: &str| all(scope, kind, &NamespaceId::ROOT);
     [
         every(Scope::Shared, "entity"),
@@ -198,6 +226,7 @@ pub fn resolved() -> [KeyPrefix; 6] {
         every(Scope::Local, "alias"),
         every(Scope::Shared, "membership"),
         every(Scope::Shared, "group"),
+        every(Scope::Shared, "staged"),
     ]
 }
 
@@ -208,6 +237,9 @@ pub fn affected_identity(path: &str) -> AffectedIdentity<'_> {
     match kind {
         "entity" | "merged" | "alias" | "membership" => AffectedIdentity::Entity(rest.split('/').next().unwrap_or(rest)),
         "group" => AffectedIdentity::Group(rest),
+        "staged" => {
+            rest.split_once('/').and_then(|(bucket, _)| bucket.parse().ok()).map_or(AffectedIdentity::Nobody, AffectedIdentity::Bucket)
+        }
         _ => AffectedIdentity::Nobody,
     }
 }
@@ -241,6 +273,7 @@ mod tests {
             (alias(Scope::Local, "e", "a"), AffectedIdentity::Entity("e")),
             (membership("e", "g"), AffectedIdentity::Entity("e")),
             (group("g"), AffectedIdentity::Group("g")),
+            (staged_members(7, "g"), AffectedIdentity::Bucket(7)),
             (member("g", "e"), AffectedIdentity::Nobody),
             (alias_name(Scope::Shared, &NamespaceId::ROOT, "up_1", "ann"), AffectedIdentity::Nobody),
             (RowKey::shared("sys/policy/acl/a"), AffectedIdentity::Nobody),

@@ -3,12 +3,13 @@
 //! The apply loop only increases the version of the rows. The next reader finds a different version, and reads the rows again.
 
 use std::ops::Deref;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::{ArcSwap, Guard};
 use tokio::sync::Notify;
 
+use super::ChangeLog;
 use super::row_cache::{CacheRegistry, DerivedState, RowSet};
 use coffer_types::RowKey;
 
@@ -16,24 +17,40 @@ use coffer_types::RowKey;
 pub struct RowVersion(Arc<VersionState>);
 
 struct VersionState {
+    /// That of `log`, for readers that don't lock.
     version: AtomicU64,
+    log: Mutex<ChangeLog<RowKey>>,
     changed: Notify,
 }
 
+impl VersionState {
+    fn log(&self) -> MutexGuard<'_, ChangeLog<RowKey>> {
+        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn record(&self, change: impl FnOnce(&mut ChangeLog<RowKey>)) {
+        let mut log = self.log();
+        change(&mut log);
+        self.version.store(log.version(), Ordering::Release);
+        self.changed.notify_one();
+    }
+}
+
 impl DerivedState for VersionState {
-    fn invalidate(&self, _: &[&RowKey]) {
-        self.invalidate_all();
+    fn invalidate(&self, changed: &[&RowKey]) {
+        self.record(|log| changed.iter().for_each(|key| log.push((*key).clone())));
     }
     fn invalidate_all(&self) {
-        self.version.fetch_add(1, Ordering::AcqRel);
-        self.changed.notify_one();
+        self.record(ChangeLog::push_unknown);
     }
 }
 
 impl RowVersion {
     /// Starts with version 1.
     pub fn new(registry: &CacheRegistry, name: &'static str, rows: impl IntoIterator<Item = RowSet>) -> Self {
-        let state = Arc::new(VersionState { version: AtomicU64::new(1), changed: Notify::new() });
+        let mut log = ChangeLog::default();
+        log.push_unknown();
+        let state = Arc::new(VersionState { version: AtomicU64::new(log.version()), log: Mutex::new(log), changed: Notify::new() });
         registry.register(name, rows, &state);
         Self(state)
     }
@@ -79,12 +96,18 @@ impl<T: Default> RowValue<T> {
     /// Returns the value with all changes that were applied before this call. Costs two atomic loads if there were none. If `read` returns
     /// `None`, the rows cannot be read now: returns the previous value, and reads again on the next call.
     pub fn get(&self, read: impl FnOnce() -> Option<T>) -> Guard<Arc<VersionedValue<T>>> {
+        self.get_or_update(|_, _| read())
+    }
+
+    /// As [`Self::get`]. `update` receives the previous value and the rows that have changed since; `None` if any may have.
+    pub fn get_or_update(&self, update: impl FnOnce(&T, Option<Vec<RowKey>>) -> Option<T>) -> Guard<Arc<VersionedValue<T>>> {
         let stored = self.value.load();
         let version = self.rows.current();
         if stored.version == version {
             return stored;
         }
-        let Some(value) = read() else { return stored };
+        let changed = self.rows.0.log().since(stored.version).map(|rows| rows.cloned().collect());
+        let Some(value) = update(&stored.value, changed) else { return stored };
         let fresh = Arc::new(VersionedValue { version, value });
         // Don't replace the result of a later reader.
         self.value.rcu(|stored| if stored.version > version { stored.clone() } else { fresh.clone() });

@@ -25,6 +25,8 @@ pub enum JobKind {
     CleanUpMount { mount_id: String },
     /// Does the same for a namespace.
     CleanUpNamespace { id: NamespaceId },
+    /// Writes the rows that a large change of a group, or a deletion of many entities, has left.
+    CleanUpIdentity { id: String },
 }
 
 impl JobKind {
@@ -43,6 +45,7 @@ impl JobKind {
             Self::MoveMount { .. } => "move-mount",
             Self::CleanUpMount { .. } => "clean-up-mount",
             Self::CleanUpNamespace { .. } => "clean-up-namespace",
+            Self::CleanUpIdentity { .. } => "clean-up-identity",
         }
     }
 

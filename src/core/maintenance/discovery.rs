@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::Maintenance;
-use crate::base::{ActiveNodeService, BackgroundTask, Namespaces, StartError, keys};
+use crate::base::{ActiveNodeService, BackgroundTask, Namespaces, RowVersion, StartError, identity_keys, keys};
 use crate::jobs::{JobKind, JobSpec};
 use crate::mounts::{MountTable, MountTombstone, Router, read_rows};
 use coffer_sdk::EngineError;
@@ -39,7 +39,9 @@ impl ActiveNodeService for CleanupDiscovery {
     }
 
     async fn start(&self) -> Result<(), StartError> {
-        self.task.start(Search { maintenance: self.maintenance.clone(), namespaces: None, unsubmitted: BTreeMap::new() }.run());
+        let identity_rows = RowVersion::new(&self.maintenance.ctx.caches, "jobs", [identity_keys::all_pending().into()]);
+        self.task
+            .start(Search { maintenance: self.maintenance.clone(), identity_rows, namespaces: None, unsubmitted: BTreeMap::new() }.run());
         Ok(())
     }
 
@@ -50,6 +52,7 @@ impl ActiveNodeService for CleanupDiscovery {
 
 struct Search {
     maintenance: Arc<Maintenance>,
+    identity_rows: RowVersion,
     /// The namespaces at the last search.
     namespaces: Option<Arc<Namespaces>>,
     /// By job id.
@@ -67,7 +70,11 @@ impl Search {
                 tracing::warn!(%error, "failed to submit a cleanup job, retrying");
             }
             tokio::time::sleep(PAUSE).await;
-            let _ = tokio::time::timeout(INTERVAL, self.maintenance.mounts.changed()).await;
+            tokio::select! {
+                () = tokio::time::sleep(INTERVAL) => {}
+                () = self.maintenance.mounts.changed() => {}
+                () = self.identity_rows.changed() => {}
+            }
         }
     }
 
@@ -83,7 +90,10 @@ impl Search {
         self.find_retired_mounts(&router)?;
         self.find_mount_tombstones(&router)?;
         self.find_removed_namespaces()?;
-        self.find_namespace_tombstones()?;
+        if maintenance.may_write(Scope::Shared) {
+            self.find_namespace_tombstones()?;
+            self.find_pending_identities()?;
+        }
         while maintenance.may_write(Scope::Local)
             && let Some(entry) = self.unsubmitted.first_entry()
         {
@@ -151,13 +161,23 @@ impl Search {
     }
 
     fn find_namespace_tombstones(&mut self) -> Result<(), EngineError> {
-        if !self.maintenance.may_write(Scope::Shared) {
-            return Ok(());
-        }
         for id in self.maintenance.begin()?.children(&keys::namespace_tombstones(), None, usize::MAX)? {
             let id = NamespaceId::new(&id);
             if !self.maintenance.jobs.contains(&JobKind::CleanUpNamespace { id: id.clone() })? {
                 self.add_namespace(&Namespace { id, path: String::new() })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn find_pending_identities(&mut self) -> Result<(), EngineError> {
+        let namespaces = self.maintenance.ctx.namespaces()?;
+        for id in self.maintenance.begin()?.children(&identity_keys::all_pending(), None, usize::MAX)? {
+            let namespace = NamespaceId::in_suffix(&id);
+            let path = namespaces.by_id(&namespace).map(|namespace| format!("{}identity/", namespace.path));
+            let kind = JobKind::CleanUpIdentity { id };
+            if !self.maintenance.jobs.contains(&kind)? {
+                self.add(kind, namespace, path.unwrap_or_default());
             }
         }
         Ok(())

@@ -7,6 +7,7 @@
 //! Not here: storing, retrying and cancelling jobs (`jobs`).
 
 mod discovery;
+mod identity_cleanup;
 mod mount_change;
 mod mount_cleanup;
 mod namespace_cleanup;
@@ -48,6 +49,7 @@ impl JobExecutor for Maintenance {
             JobKind::RevokeForce { prefix } => self.leases.bulk(OnFailure::Forget, progress).revoke_prefix(prefix).await,
             JobKind::DisableMount { mount_id } | JobKind::MoveMount { mount_id, .. } => self.drain_mount(mount_id, spec, progress).await,
             JobKind::CleanUpMount { mount_id } => self.clean_up_mount(mount_id, &spec.path, progress).await,
+            JobKind::CleanUpIdentity { id } => self.clean_up_identity(id, progress).await,
             JobKind::CleanUpNamespace { id } => self.clean_up_namespace(id, &spec.path, progress).await,
         }
     }

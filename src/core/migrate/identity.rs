@@ -7,7 +7,8 @@ use prost::Message;
 use super::mounts::OF_NAMESPACE;
 use super::oidc;
 use super::snapshot_sink::SnapshotSink;
-use crate::access::identity::rows::{AliasRow, EntityRow, GroupRow, fold_name, put_alias, put_entity, put_group, set_member};
+use crate::access::identity::members::write_membership;
+use crate::access::identity::rows::{AliasRow, EntityRow, GroupRow, fold_name, put_alias, put_entity, put_group};
 use crate::base::identity_keys as keys;
 use coffer_migrate::{BackupError, MigrationReport, MountTable, Namespace, ProtoTime, UnsealedBackup};
 use coffer_types::Scope;
@@ -264,7 +265,7 @@ fn take_group(group: Group, alias: Option<AliasRow>, children: Vec<String>, sink
     row.policies.sort_unstable();
     sink.write(|txn| {
         put_group(txn, &mut row, None, updated);
-        group.members.iter().for_each(|entity| set_member(txn, &row.id, entity, true));
+        group.members.iter().for_each(|entity| write_membership(txn, &row.id, entity, true));
     })
 }
 

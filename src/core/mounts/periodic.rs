@@ -40,7 +40,7 @@ impl PeriodicSchedule {
             }
             due <= now
         };
-        table.all().filter(is_due).cloned().collect()
+        table.scheduled().filter(is_due).cloned().collect()
     }
 
     /// Postpones the next run of a mount by `pause`.

@@ -21,6 +21,7 @@ pub struct Router {
     by_namespace: ProvenSync<HashTrieMapSync<NamespaceId, MountsByPath>>,
     by_id: ProvenSync<HashTrieMapSync<MountId, Arc<MountedEngine>>>,
     by_accessor: ProvenSync<HashTrieMapSync<String, Arc<MountedEngine>>>,
+    scheduled: ProvenSync<HashTrieMapSync<MountId, Arc<MountedEngine>>>,
     retired: ProvenSync<HashTrieMapSync<MountId, RetiredEngine>>,
 }
 
@@ -41,6 +42,9 @@ impl Router {
         let (namespace, path) = (mounted.mount.namespace.id.clone(), mounted.mount.local_path().to_owned());
         self.remove(&namespace, &path);
         self.by_id.insert_mut(mounted.mount.id.clone(), mounted.clone());
+        if mounted.engine().is_some_and(|(kind, backend)| kind.interval.is_some() || backend.engine().root_credential().is_some()) {
+            self.scheduled.insert_mut(mounted.mount.id.clone(), mounted.clone());
+        }
         self.by_accessor.insert_mut(mounted.row.accessor.clone(), mounted.clone());
         self.change(&namespace, |mounts| mounts.insert_mut(path, mounted));
     }
@@ -53,6 +57,7 @@ impl Router {
         let is_removed = |known: Option<&Arc<MountedEngine>>| known.is_some_and(|known| Arc::ptr_eq(known, &removed));
         if is_removed(self.by_id.get(&removed.mount.id)) {
             self.by_id.remove_mut(&removed.mount.id);
+            self.scheduled.remove_mut(&removed.mount.id);
         }
         if is_removed(self.by_accessor.get(&removed.row.accessor)) {
             self.by_accessor.remove_mut(&removed.row.accessor);
@@ -134,6 +139,11 @@ impl Router {
     /// Returns the mounts of all namespaces in any order.
     pub fn all(&self) -> impl Iterator<Item = &Arc<MountedEngine>> {
         self.by_id.values()
+    }
+
+    /// Returns the mounts that have a periodic function or a root credential to rotate.
+    pub fn scheduled(&self) -> impl Iterator<Item = &Arc<MountedEngine>> {
+        self.scheduled.values()
     }
 
     /// Checks that a new mount can have `path` (with the final slash).

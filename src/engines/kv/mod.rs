@@ -34,7 +34,7 @@ fn has_version_2(options: &BTreeMap<String, String>) -> bool {
 }
 
 fn open_version(mount: Mount) -> Arc<dyn Backend> {
-    if is_version_2(&mount) { open(v2::KvV2, v2::ENDPOINTS) } else { open(v1::KvV1, v1::ENDPOINTS) }
+    if is_version_2(&mount) { open(v2::KvV2::default(), v2::ENDPOINTS) } else { open(v1::KvV1, v1::ENDPOINTS) }
 }
 
 /// Returns the API path of a row. Version 2 has a row with the metadata of a secret, and one for each version.

@@ -43,6 +43,7 @@ pub const FEATURES: &[&str] = &[
     crate::REPLICATION_CONFIG,
     crate::PLUGINS,
     crate::CONTROL_GROUPS,
+    crate::BULK_CHANGES,
 ];
 
 /// Response to a candidate that was removed from the group by an entry that its log lacks, instead of a vote.

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use super::resolve::ResolvedEntity;
-use crate::base::identity_keys::{AffectedIdentity, affected_identity};
+use crate::base::identity_keys::{AffectedIdentity, affected_identity, bucket};
 use crate::base::{ByteCache, ChangeLog, text_bytes};
 use coffer_sdk::entity::Metadata;
 use coffer_types::RowKey;
@@ -31,6 +31,7 @@ impl EntityCache {
         let (resolved, checked) = self.entities.get(id)?;
         let affects = |row: &RowKey| match affected_identity(&row.path) {
             AffectedIdentity::Group(group) => resolved.read_groups.contains(group),
+            AffectedIdentity::Bucket(changed) => changed == bucket(id),
             AffectedIdentity::Entity(_) | AffectedIdentity::Nobody => false,
         };
         self.changes.revalidate(checked, affects).then(|| resolved.clone())

@@ -1,42 +1,13 @@
-//! Members of groups: entities and other groups.
+//! Nested groups, and the deletion of a group.
 
 use std::collections::BTreeSet;
 
-use super::rows::{GroupRow, all_below, put_group, set_member};
+use super::members::{DIRECT_CHANGES_MAX, PendingWork, write_membership};
+use super::rows::{GroupRow, put_group};
 use crate::base::identity_keys as keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
-use coffer_types::limits::JSON_ITEMS_MAX;
 use coffer_types::{NamespaceId, Timestamp};
-
-/// Returns the ids of a group's direct members.
-///
-/// # Errors
-/// If storage cannot be read.
-pub fn members(txn: &Txn, group: &str) -> Result<Vec<String>, BarrierError> {
-    txn.children(&keys::members(group), None, usize::MAX)
-}
-
-/// Replaces a group's entities.
-///
-/// # Errors
-/// With a text for the client, if an entity doesn't exist.
-pub fn set_members(txn: &mut Txn, group: &str, entities: &[String]) -> Result<(), EngineError> {
-    let requested: BTreeSet<String> = entities.iter().cloned().collect();
-    let existing: BTreeSet<String> = members(txn, group)?.into_iter().collect();
-    for entity in requested.difference(&existing) {
-        if !txn.exists(&keys::entity(entity))? {
-            return Err(EngineError::Invalid(format!("invalid entity ID {entity:?}")));
-        }
-    }
-    if requested.symmetric_difference(&existing).count() > JSON_ITEMS_MAX / 8 {
-        return Err(EngineError::Invalid(format!("change at most {} members of a group at one time", JSON_ITEMS_MAX / 8)));
-    }
-    for entity in requested.symmetric_difference(&existing) {
-        set_member(txn, group, entity, requested.contains(entity));
-    }
-    Ok(())
-}
 
 /// Replaces the groups in `group`.
 ///
@@ -83,13 +54,16 @@ fn is_below(txn: &mut Txn, above: &str, sought: &str) -> Result<bool, BarrierErr
     Ok(false)
 }
 
-/// Deletes a group and all memberships.
+/// Deletes a group. Memberships of a large one have no effect without its row, and are left to a job.
 ///
 /// # Errors
 /// If storage cannot be read.
 pub fn delete_group(txn: &mut Txn, group: &GroupRow, now: Timestamp) -> Result<(), BarrierError> {
-    for entity in all_below(txn, &keys::members(&group.id))? {
-        set_member(txn, &group.id, &entity, false);
+    let members = txn.children(&keys::members(&group.id), None, DIRECT_CHANGES_MAX + 1)?;
+    if members.len() > DIRECT_CHANGES_MAX || txn.exists(&keys::pending(&group.id))? {
+        txn.put_json(keys::pending(&group.id), &PendingWork::Group);
+    } else {
+        members.iter().for_each(|entity| write_membership(txn, &group.id, entity, false));
     }
     for id in group.parents.iter().chain(&group.member_groups) {
         if let Some(former) = txn.get_json::<GroupRow>(&keys::group(id))? {

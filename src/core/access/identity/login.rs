@@ -6,8 +6,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::alias_index::{find_entity_alias, find_external_group};
+use super::members::write_membership;
 use super::resolve::ResolvedEntity;
-use super::rows::{AliasPlace, AliasRow, EntityRow, aliases_of, fold_name, made_up_name, put_alias, put_entity, set_member};
+use super::rows::{AliasPlace, AliasRow, EntityRow, aliases_of, fold_name, made_up_name, put_alias, put_entity};
 use super::{IdentityStore, resolve};
 use crate::base::identity_keys as keys;
 use coffer_barrier::{BarrierError, Txn};
@@ -150,7 +151,7 @@ pub fn regroup(txn: &mut Txn, known: &ResolvedEntity, login: &Login) -> Result<b
     let current: BTreeSet<String> =
         known.external.iter().filter(|(_, accessor)| *accessor == login.accessor).map(|(id, _)| id.clone()).collect();
     for group in reported.symmetric_difference(&current) {
-        set_member(txn, group, &known.entity.id, reported.contains(group));
+        write_membership(txn, group, &known.entity.id, reported.contains(group));
     }
     Ok(reported != current)
 }

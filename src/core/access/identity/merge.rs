@@ -1,7 +1,8 @@
 //! Merges entities: one takes over the aliases and groups of the others, but not their policies. Their ids refer to it from then on.
 
+use super::members::{groups_of, set_member};
 use super::resolve::find_entity;
-use super::rows::{AliasRow, EntityRow, aliases_of, delete_alias, forget_mfa_keys, groups_of, put_alias, put_entity, set_member};
+use super::rows::{AliasRow, EntityRow, aliases_of, delete_alias, forget_mfa_keys, put_alias, put_entity};
 use crate::base::identity_keys as keys;
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
@@ -39,8 +40,8 @@ pub fn merge(txn: &mut Txn, merge: &Merge, now: Timestamp) -> Result<(), EngineE
             }
         }
         for group in groups_of(txn, &from.id)? {
-            set_member(txn, &group, &from.id, false);
-            set_member(txn, &group, &into.id, true);
+            set_member(txn, &group, &from.id, false)?;
+            set_member(txn, &group, &into.id, true)?;
         }
         forget_mfa_keys(txn, &from.id)?;
         txn.delete(keys::entity(&from.id));

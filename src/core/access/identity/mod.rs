@@ -9,6 +9,7 @@ pub mod alias_index;
 mod cache;
 pub mod groups;
 pub mod login;
+pub mod members;
 pub mod merge;
 mod resolve;
 pub mod rows;

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use super::rows::{EntityRow, GroupRow, aliases_of, groups_of};
+use super::members::groups_of;
+use super::rows::{EntityRow, GroupRow, aliases_of};
 use crate::access::policy::sanitize;
 use crate::base::identity_keys as keys;
 use coffer_barrier::{BarrierError, Txn};
@@ -54,7 +55,7 @@ pub fn find_entity(txn: &mut Txn, id: &str) -> Result<Option<EntityRow>, Barrier
 /// If storage cannot be read.
 pub fn resolve(txn: &mut Txn, id: &str) -> Result<Option<ResolvedEntity>, BarrierError> {
     let Some(row) = find_entity(txn, id)? else { return Ok(None) };
-    let direct = groups_of(txn, &row.id)?;
+    let mut direct = groups_of(txn, &row.id)?;
     let (namespace, mut policies) = (NamespaceId::in_suffix(&row.id), row.policies);
     let mut external_policies: BTreeMap<NamespaceId, Vec<String>> = BTreeMap::new();
     let mut external = Vec::new();
@@ -70,6 +71,7 @@ pub fn resolve(txn: &mut Txn, id: &str) -> Result<Option<ResolvedEntity>, Barrie
         }
         groups.push(EntityGroup { id: group.id, name: group.name, metadata: group.metadata });
     }
+    direct.retain(|id| groups.binary_search_by(|group| group.id.cmp(id)).is_ok());
     let aliases = aliases_of(txn, &row.id)?;
     let with_metadata = aliases.iter().filter(|(_, alias)| !alias.role_metadata.is_empty());
     let role_metadata = with_metadata.map(|(_, alias)| (alias.id.clone(), alias.role_metadata.clone())).collect();

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::members::{PendingWork, groups_of, set_member};
 use crate::base::identity_keys as keys;
 use coffer_barrier::{BarrierError, Page, Txn};
 use coffer_crypto::Entropy;
 use coffer_sdk::entity::Metadata;
+use coffer_types::limits::BATCH_BYTES_MAX;
 use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope, Timestamp};
 
 /// Stored entity.
@@ -209,43 +211,63 @@ pub fn delete_indexed_alias(txn: &mut Txn, index_row: &RowKey) -> Result<(), Bar
     Ok(())
 }
 
-/// Returns the ids of the groups that an entity is a direct member of.
-///
-/// # Errors
-/// If storage cannot be read.
-pub fn groups_of(txn: &Txn, entity: &str) -> Result<Vec<String>, BarrierError> {
-    txn.children(&keys::memberships(entity), None, usize::MAX)
-}
-
-/// Adds an entity to a group, or removes it.
-pub fn set_member(txn: &mut Txn, group: &str, entity: &str, is_in: bool) {
-    for key in [keys::member(group, entity), keys::membership(entity, group)] {
-        if is_in {
-            txn.put_json(key, &true);
-        } else {
-            txn.delete(key);
-        }
-    }
-}
-
 /// Deletes an entity with its aliases, memberships and TOTP keys. Aliases of local mounts in other clusters remain.
 ///
 /// # Errors
 /// If storage cannot be read.
 pub fn delete_entity(txn: &mut Txn, row: &EntityRow) -> Result<(), BarrierError> {
-    for (scope, alias) in aliases_of(txn, &row.id)? {
-        delete_alias(txn, scope, &alias);
+    delete_entity_row(txn, row);
+    delete_dependents(txn, &row.id)
+}
+
+/// Deletes entities at once. If they are many, their other rows have no effect, and are left to a job.
+///
+/// # Errors
+/// If storage cannot be read.
+pub fn delete_entities(txn: &mut Txn, ids: &[String]) -> Result<(), BarrierError> {
+    const DIRECT_BYTES_MAX: usize = BATCH_BYTES_MAX / 16;
+    let mut deferred = Vec::new();
+    for id in ids {
+        let Some(row) = txn.get_json::<EntityRow>(&keys::entity(id))? else { continue };
+        delete_entity_row(txn, &row);
+        if txn.bytes_written() < DIRECT_BYTES_MAX {
+            delete_dependents(txn, id)?;
+        } else {
+            deferred.push(row.id);
+        }
     }
-    for group in groups_of(txn, &row.id)? {
-        set_member(txn, &group, &row.id, false);
+    if let Some(first) = deferred.first() {
+        txn.put_json(keys::pending(first), &PendingWork::Entities(deferred));
     }
-    forget_mfa_keys(txn, &row.id)?;
+    Ok(())
+}
+
+fn delete_entity_row(txn: &mut Txn, row: &EntityRow) {
     for merged in &row.merged {
         txn.delete(keys::merged(merged));
     }
     txn.delete(keys::entity_name(&namespace(&row.id), &row.name));
     txn.delete(keys::entity(&row.id));
-    Ok(())
+}
+
+/// Deletes the aliases, memberships and TOTP keys of a deleted entity.
+///
+/// # Errors
+/// If storage cannot be read.
+pub fn delete_dependents(txn: &mut Txn, entity: &str) -> Result<(), BarrierError> {
+    for (scope, alias) in aliases_of(txn, entity)? {
+        // The user may have logged in since, and has a new entity then.
+        let index_row = keys::alias_name(scope, &namespace(&alias.id), &alias.mount_accessor, &alias.name);
+        if txn.get_json::<AliasPlace>(&index_row)?.is_some_and(|place| place.alias == alias.id) {
+            txn.delete(index_row);
+        }
+        txn.delete(keys::alias(scope, entity, &alias.id));
+        txn.delete(keys::alias_id(scope, &alias.id));
+    }
+    for group in groups_of(txn, entity)? {
+        set_member(txn, &group, entity, false)?;
+    }
+    forget_mfa_keys(txn, entity)
 }
 
 /// Deletes the TOTP keys of an entity.

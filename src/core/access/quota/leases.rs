@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use super::rules::{LeaseCount, QuotaTarget, RuleIndex};
+use super::rules::{LeaseCount, QuotaTarget};
 use crate::base::{NodeContext, WriteError, keys};
 use coffer_barrier::BarrierError;
 use coffer_pool::run_blocking;
@@ -33,7 +33,7 @@ pub struct CountedQuota {
     /// Folder as the state machine names it.
     pub folder: String,
     /// Outermost folders inside it that belong to other quotas.
-    others: Vec<String>,
+    pub(super) others: Vec<String>,
 }
 
 impl CountedQuota {
@@ -59,33 +59,6 @@ pub fn folder(place: &QuotaTarget) -> Result<String, EngineError> {
         None if suffix.is_empty() => Ok(format!("id/{mount}")),
         None => Ok(format!("id/{mount}{suffix}/")),
     }
-}
-
-/// Determines which quotas are inside others.
-pub(super) fn nested(rules: Vec<(String, LeaseCount)>) -> RuleIndex<CountedQuota> {
-    /// Folder of a quota, and the position of the quota.
-    struct Folder {
-        name: String,
-        at: String,
-    }
-    let is_within = |inner: &Folder, outer: &Folder| inner.name != outer.name && inner.at.starts_with(&outer.name);
-    let mut all: Vec<(Folder, String, LeaseCount)> = Vec::with_capacity(rules.len());
-    for (name, rule) in rules {
-        // A quota without a folder can't be stored.
-        let Ok(folder) = folder(&rule.place) else { continue };
-        let QuotaTarget { mount, role, .. } = &rule.place;
-        let at = if role.is_empty() { folder.clone() } else { format!("id/{mount}login/{role}/") };
-        all.push((Folder { name: folder, at }, name, rule));
-    }
-    let mut nested = RuleIndex::default();
-    for (folder, name, rule) in &all {
-        let within: Vec<&Folder> = all.iter().map(|(inner, ..)| inner).filter(|inner| is_within(inner, folder)).collect();
-        let others = within.iter().filter(|inner| !within.iter().any(|between| is_within(inner, between)));
-        let others = others.map(|inner| inner.name.clone()).collect();
-        let counted = CountedQuota { name: name.clone(), rule: rule.clone(), folder: folder.name.clone(), others };
-        nested.add(rule.place.clone(), rule.inheritable, Arc::new(counted));
-    }
-    nested
 }
 
 /// Reserved slots for leases of a running request. Dropping it releases the slots: by then, the leases are counted, or weren't created.
@@ -198,20 +171,15 @@ impl LeaseCounts {
     /// # Errors
     /// See [`WriteError`].
     pub async fn keep(&self, folders: &BTreeSet<String>) -> Result<(), WriteError> {
-        let counted = self.ctx.store.reader().list(&KeyPrefix::new(Scope::Local, &*lease_count("").path), None, PAGE_NAMES_MAX);
+        let counted = self.ctx.store.reader().list(&KeyPrefix::new(Scope::Local, &*lease_count("").path), None, usize::MAX);
         let start = lease_count("").path.len();
         let counted = counted.map_err(BarrierError::from)?;
         let over: Vec<&str> = counted.iter().map(|path| &path[start..]).filter(|folder| !folders.contains(*folder)).collect();
         // The count of the root folder marks that others exist, so delete it last.
-        let over: Vec<&str> = over.into_iter().filter(|folder| !folder.is_empty() || folders.is_empty()).collect();
-        if over.is_empty() {
-            return Ok(());
-        }
-        let written = self.ctx.write(|txn| {
-            for folder in &over {
-                txn.delete(lease_count(folder));
-                txn.delete(keys::leases_before(folder));
-            }
+        let over: Vec<&str> = over.into_iter().rev().filter(|folder| !folder.is_empty() || folders.is_empty()).collect();
+        let written = self.ctx.write_each(&over, |txn, folder| {
+            txn.delete(lease_count(folder));
+            txn.delete(keys::leases_before(folder));
             Ok(())
         });
         written.await

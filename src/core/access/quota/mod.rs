@@ -10,6 +10,7 @@ pub mod leases;
 pub mod metrics;
 pub mod rules;
 mod service;
+mod table;
 
 use std::fmt;
 use std::net::IpAddr;
@@ -20,36 +21,15 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use service::LeaseCountService;
+pub use table::{OpenRateLimit, QuotaRules};
 
-use crate::base::{NodeContext, RowValue, VersionedValue, keys};
+use crate::base::{NodeContext, RowValue, VersionedValue, WriteError, keys};
 use clients::{Client, ClientWindows, Limit, RateLimitResult};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_types::limits::{QUOTAS_MAX, RATE_LIMITED_CLIENTS_MAX};
+use coffer_types::limits::RATE_LIMITED_CLIENTS_MAX;
 use coffer_types::{KeyPrefix, RowKey, Scope, Timestamp};
-use leases::{CountedQuota, LeaseCounts};
-use rules::{GroupBy, LeaseCount, QuotaConfig, QuotaTarget, RateLimit, RuleIndex};
-
-/// Rate limit with the id of its clients.
-#[derive(Debug)]
-pub struct OpenRateLimit {
-    /// Name of the quota.
-    pub name: String,
-    /// Settings of the quota.
-    pub rule: RateLimit,
-    /// Changes with each write of the quota, which resets the counts of its clients.
-    id: u64,
-}
-
-/// Cached quotas.
-#[derive(Default)]
-pub struct QuotaRules {
-    /// Settings of all rate limits.
-    pub config: QuotaConfig,
-    /// Rate limits.
-    pub rate_limits: RuleIndex<OpenRateLimit>,
-    /// Lease count quotas.
-    pub lease_counts: RuleIndex<CountedQuota>,
-}
+use leases::LeaseCounts;
+use rules::{GroupBy, LeaseCount, QuotaTarget, RateLimit};
 
 /// Caches the quotas and counts requests and leases.
 pub struct QuotaManager {
@@ -77,10 +57,29 @@ impl QuotaManager {
         }
     }
 
+    /// Makes `txn` conflict with all concurrent writes of quotas, and returns the quotas before it.
+    ///
+    /// # Errors
+    /// If storage cannot be read.
+    pub fn begin_change(&self, txn: &mut Txn) -> Result<QuotaRules, WriteError> {
+        let epoch = txn.revision(&keys::quota_epoch())?;
+        txn.put(keys::quota_epoch(), Vec::new().into());
+        let cached = self.rules();
+        // A read view is published before caches are invalidated.
+        if cached.epoch < epoch {
+            return Ok(QuotaRules::read_all(&mut self.ctx.begin()?)?);
+        }
+        Ok(QuotaRules::clone(&cached))
+    }
+
     /// Returns the quotas, including all changes that were applied before this call. Costs two atomic loads if nothing has changed.
     pub fn rules(&self) -> Guard<Arc<VersionedValue<QuotaRules>>> {
-        self.rules.get(|| {
-            let read = read_all(&mut self.ctx.begin().ok()?);
+        self.rules.get_or_update(|previous, changed| {
+            let mut txn = self.ctx.begin().ok()?;
+            let read = match changed {
+                Some(rows) => previous.clone().read_changed(&mut txn, rows),
+                None => QuotaRules::read_all(&mut txn),
+            };
             read.inspect_err(|error| tracing::error!(%error, "failed to read quotas")).ok()
         })
     }
@@ -115,33 +114,6 @@ fn half_hash(bytes: &[u8]) -> u128 {
     u128::from_be_bytes(std::array::from_fn(|at| hash.as_bytes()[at]))
 }
 
-fn read_all(txn: &mut Txn) -> Result<QuotaRules, BarrierError> {
-    let mut rate_limits = RuleIndex::default();
-    for (name, rule) in read_rules::<RateLimit>(txn, &keys::rate_limits())? {
-        let written = txn.revision(&keys::rate_limit(&name))?.map_or(0, |revision| revision.0);
-        let hash = blake3::hash(format!("{written}/{name}").as_bytes());
-        let id = u64::from_be_bytes(std::array::from_fn(|at| hash.as_bytes()[at]));
-        rate_limits.add(rule.place.clone(), rule.inheritable, Arc::new(OpenRateLimit { name, rule, id }));
-    }
-    let lease_counts = leases::nested(read_rules(txn, &keys::lease_count_quotas())?);
-    Ok(QuotaRules { config: txn.get_json(&keys::quota_config())?.unwrap_or_default(), rate_limits, lease_counts })
-}
-
-/// Returns all quotas of one type with their names.
-///
-/// # Errors
-/// If storage cannot be read.
-pub fn read_rules<R: DeserializeOwned>(txn: &mut Txn, under: &KeyPrefix) -> Result<Vec<(String, R)>, BarrierError> {
-    let mut rules = Vec::new();
-    for path in txn.stored_paths(under, None, QUOTAS_MAX)? {
-        let name = path[under.path.len()..].to_owned();
-        if let Some(rule) = txn.get_json(&RowKey::new(under.scope, path))? {
-            rules.push((name, rule));
-        }
-    }
-    Ok(rules)
-}
-
 /// Moves the quotas of the mount at `from` to `to`, or deletes them.
 ///
 /// # Errors
@@ -174,10 +146,14 @@ fn move_rules<R: Serialize + DeserializeOwned>(
     from: &dyn Fn(&str) -> bool,
     to: Option<&str>,
 ) -> Result<(), BarrierError> {
-    for (name, mut rule) in read_rules::<R>(txn, under)? {
-        let (row, place) = (RowKey::new(under.scope, format!("{}{name}", under.path)), place(&mut rule));
+    for row in txn.stored_paths(under, None, usize::MAX)?.into_iter().map(RowKey::shared) {
+        // Only the affected quotas get a precondition.
+        let Some(mut rule) = txn.peek_json::<R>(&row)? else { continue };
+        let place = place(&mut rule);
+        if !from(&place.mount) || !txn.exists(&row)? {
+            continue;
+        }
         match to {
-            _ if !from(&place.mount) => {}
             Some(to) => {
                 to.clone_into(&mut place.mount);
                 txn.put_json(row, &rule);

@@ -1,8 +1,8 @@
 //! Stored quotas, and the selection of the one that applies to a request: only the most specific one does. Pure.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
+use rpds::HashTrieMapSync;
 use serde::{Deserialize, Serialize};
 
 /// Target of a quota.
@@ -143,44 +143,92 @@ impl QuotaConfig {
     }
 }
 
-/// Target of a quota, whether it is inheritable, and the quota.
-type IndexedRule<R> = (QuotaTarget, bool, Arc<R>);
-
-/// Index of all quotas of one type by mount.
 #[derive(Debug)]
-pub struct RuleIndex<R>(HashMap<String, Vec<IndexedRule<R>>>);
+struct IndexedRule<R> {
+    name: String,
+    target: QuotaTarget,
+    is_inheritable: bool,
+    rule: Arc<R>,
+}
+
+/// Index of all quotas of one type. Copies share their contents.
+pub struct RuleIndex<R> {
+    by_name: HashTrieMapSync<String, Arc<IndexedRule<R>>>,
+    /// Each list is sorted by name.
+    by_mount: HashTrieMapSync<String, Vec<Arc<IndexedRule<R>>>>,
+}
 
 impl<R> Default for RuleIndex<R> {
     fn default() -> Self {
-        Self(HashMap::new())
+        Self { by_name: HashTrieMapSync::default(), by_mount: HashTrieMapSync::default() }
+    }
+}
+
+impl<R> Clone for RuleIndex<R> {
+    fn clone(&self) -> Self {
+        Self { by_name: self.by_name.clone(), by_mount: self.by_mount.clone() }
     }
 }
 
 impl<R> RuleIndex<R> {
-    /// Adds a quota.
-    pub fn add(&mut self, place: QuotaTarget, is_inheritable: bool, rule: Arc<R>) {
-        self.0.entry(place.mount.clone()).or_default().push((place, is_inheritable, rule));
+    /// Adds a quota, or replaces the one with this name.
+    pub fn insert(&mut self, name: &str, target: QuotaTarget, is_inheritable: bool, rule: R) {
+        self.remove(name);
+        let indexed = Arc::new(IndexedRule { name: name.to_owned(), target, is_inheritable, rule: Arc::new(rule) });
+        self.by_name.insert_mut(name.to_owned(), indexed.clone());
+        match self.by_mount.get_mut(&indexed.target.mount) {
+            Some(rules) => rules.insert(rules.partition_point(|other| other.name < indexed.name), indexed),
+            None => self.by_mount.insert_mut(indexed.target.mount.clone(), vec![indexed]),
+        }
+    }
+
+    /// Removes the quota with this name, and returns it.
+    pub fn remove(&mut self, name: &str) -> Option<Arc<R>> {
+        let removed = self.by_name.get(name)?.clone();
+        self.by_name.remove_mut(name);
+        let rules = self.by_mount.get_mut(&removed.target.mount)?;
+        rules.retain(|other| other.name != name);
+        if rules.is_empty() {
+            self.by_mount.remove_mut(&removed.target.mount);
+        }
+        Some(removed.rule.clone())
+    }
+
+    /// Returns the quota with this name.
+    pub fn get(&self, name: &str) -> Option<&Arc<R>> {
+        self.by_name.get(name).map(|indexed| &indexed.rule)
+    }
+
+    /// Returns the names of the quotas with this target.
+    pub fn names_at(&self, target: &QuotaTarget) -> impl Iterator<Item = &str> {
+        let of_mount = self.by_mount.get(&target.mount).into_iter().flatten();
+        of_mount.filter(move |indexed| indexed.target == *target).map(|indexed| indexed.name.as_str())
+    }
+
+    /// Returns the number of quotas.
+    pub fn len(&self) -> usize {
+        self.by_name.size()
     }
 
     /// Reports whether there are no quotas.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.by_name.is_empty()
     }
 
     /// Returns all quotas in any order.
     pub fn all(&self) -> impl Iterator<Item = &Arc<R>> {
-        self.0.values().flatten().map(|(_, _, rule)| rule)
+        self.by_name.values().map(|indexed| &indexed.rule)
     }
 
     /// Returns the quotas that may match a request to `path`, with the path below their mount: those of the mount first, then global ones.
-    fn around<'s, 'p>(&'s self, path: &'p str) -> impl Iterator<Item = (&'p str, &'s Vec<IndexedRule<R>>)> {
+    fn around<'s, 'p>(&'s self, path: &'p str) -> impl Iterator<Item = (&'p str, &'s Vec<Arc<IndexedRule<R>>>)> {
         let ends = path.match_indices('/').map(|(slash, _)| slash + 1).rev().chain([0]);
-        ends.filter_map(move |end| Some((&path[end..], self.0.get(&path[..end])?)))
+        ends.filter_map(move |end| Some((&path[end..], self.by_mount.get(&path[..end])?)))
     }
 
     /// Reports whether the role of a login at `path` matters.
     pub fn tell_roles(&self, path: &str) -> bool {
-        self.around(path).any(|(_, rules)| rules.iter().any(|(place, _, _)| !place.role.is_empty()))
+        self.around(path).any(|(_, rules)| rules.iter().any(|indexed| !indexed.target.role.is_empty()))
     }
 
     /// Returns the quota that applies to a request to `path` in `namespace`, both complete. `role` is the role of a login.
@@ -188,8 +236,8 @@ impl<R> RuleIndex<R> {
         self.around(path).find_map(|(below, rules)| {
             let at = path.len() - below.len();
             let is_of_outer_namespace = at > 0 && at < namespace.len();
-            let holding = rules.iter().filter(|(_, is_inheritable, _)| !is_of_outer_namespace || *is_inheritable);
-            let named = holding.filter_map(|(place, _, rule)| Some((place.closeness(below, role)?, rule)));
+            let holding = rules.iter().filter(|indexed| !is_of_outer_namespace || indexed.is_inheritable);
+            let named = holding.filter_map(|indexed| Some((indexed.target.closeness(below, role)?, &indexed.rule)));
             named.max_by_key(|(closeness, _)| *closeness).map(|(_, rule)| rule)
         })
     }
@@ -212,7 +260,7 @@ mod tests {
             ("tenant/", "", "", "tenant"),
         ] {
             let place = QuotaTarget { mount: mount.to_owned(), suffix: suffix.to_owned(), role: role.to_owned() };
-            rules.add(place, name == "tenant", Arc::new(name));
+            rules.insert(name, place, name == "tenant", name);
         }
         rules
     }

@@ -14,6 +14,9 @@ use coffer_types::Scope;
 /// Interval for metrics, and for retries after a failure.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Changes within this time are checked together.
+const PAUSE: Duration = Duration::from_millis(500);
+
 /// Maintains lease counts while this node is active.
 pub struct LeaseCountService {
     quotas: Arc<QuotaManager>,
@@ -42,6 +45,7 @@ impl ActiveNodeService for LeaseCountService {
                     tracing::warn!(%error, "leases are not counted for all quotas yet");
                 }
                 quotas.report_counts(&mut reported);
+                tokio::time::sleep(PAUSE).await;
                 // Both a change and the timeout lead to a complete check.
                 let _ = tokio::time::timeout(CHECK_INTERVAL, quotas.rules.changed()).await;
             }

@@ -111,12 +111,12 @@ async fn a_large_tree_dies_in_steps() {
 async fn tokens_with_much_metadata_end_as_others_do() {
     let world = TokenFixture::new().await;
     let note = |bytes: usize| json!({"policies": ["a"], "meta": {"note": "x".repeat(bytes)}});
-    assert!(world.refused(&world.root, "auth/token/create", note(200_000)).await.contains("has at most"));
+    assert!(world.refused(&world.root, "auth/token/create", note(900_000)).await.contains("has at most"));
     for (way, lives) in [("revoke", false), ("revoke-orphan", true)] {
         let parent = world.token(&world.root, "auth/token/create", json!({"policies": ["root"], "ttl": "1h"})).await;
         let mut children = Vec::new();
-        for _ in 0..30 {
-            children.push(world.token(&parent, "auth/token/create", note(100_000)).await);
+        for bytes in [[100_000; 27].as_slice(), &[800_000; 3]].concat() {
+            children.push(world.token(&parent, "auth/token/create", note(bytes)).await);
         }
         world.call(Some(&world.root), Update, &format!("auth/token/{way}"), json!({"token": parent.expose()})).await.unwrap();
         world.sweep().await;

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::{COMMON, ID, IdentityApi, NAME, list_names, list_or_null, metadata_in, name_in, policies_in};
 use crate::access::identity::merge::{Merge, merge};
 use crate::access::identity::resolve;
-use crate::access::identity::rows::{EntityRow, aliases_of, delete_entity, made_up_name, or_null, page_below, put_entity};
+use crate::access::identity::rows::{EntityRow, aliases_of, delete_entities, delete_entity, made_up_name, or_null, page_below, put_entity};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::Txn;
@@ -116,9 +116,7 @@ fn delete(txn: &mut Txn, id: Option<String>) -> Result<Reply, EngineError> {
 
 fn batch_delete(_: &EntityApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let ids = call.data().texts("entity_ids")?.filter(|ids| !ids.is_empty());
-    for id in ids.ok_or_else(|| EngineError::invalid("missing entity ids to delete"))? {
-        delete(txn, Some(id))?;
-    }
+    delete_entities(txn, &ids.ok_or_else(|| EngineError::invalid("missing entity ids to delete"))?)?;
     Ok(Reply::empty())
 }
 

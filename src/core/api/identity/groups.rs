@@ -3,12 +3,14 @@
 use serde_json::{Map, Value, json};
 
 use super::{COMMON, ID, IdentityApi, NAME, list_names, list_or_null, metadata_in, name_in, policies_in};
-use crate::access::identity::groups::{delete_group, members, set_member_groups, set_members};
+use crate::access::identity::groups::{delete_group, set_member_groups};
+use crate::access::identity::members::{members, set_members};
 use crate::access::identity::rows::{GroupRow, made_up_name, or_null, page_below, put_group};
-use crate::base::SystemHandler::SyncHandler;
+use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
+use coffer_raft::BULK_CHANGES;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, PAGE_FIELDS, Reply};
 use coffer_types::{NamespaceId, Timestamp, object};
@@ -34,16 +36,26 @@ const MEMBERS: &[Field] = &[
 ];
 
 static ENDPOINTS: &[Endpoint] = &[
-    Endpoint::new("group", &[Update], "Creates or updates a group.", SyncHandler(|api, call, txn| write(api, call, txn, None, None)))
-        .fields(Fields::Typed(&[&[ID, NAME], COMMON, MEMBERS]))
-        .id("group-create"),
+    Endpoint::new(
+        "group",
+        &[Update],
+        "Creates or updates a group.",
+        AsyncHandler(|api, call, txn| Box::pin(write(api, call, txn, None, None))),
+    )
+    .fields(Fields::Typed(&[&[ID, NAME], COMMON, MEMBERS]))
+    .id("group-create"),
     Endpoint::new("group/id", &[List], "Lists the ids of all groups.", SyncHandler(|api, call, txn| api.list(call, txn)))
         .id("group-list-by-id"),
     Endpoint::new("group/id/:id", &[Read], "Reads a group.", SyncHandler(|api, call, txn| api.read(txn, by_id(call))))
         .id("group-read-by-id"),
-    Endpoint::new("group/id/:id", &[Update], "Updates a group.", SyncHandler(|api, call, txn| write(api, call, txn, by_id(call), None)))
-        .fields(Fields::Typed(&[&[NAME], COMMON, MEMBERS]))
-        .id("group-update-by-id"),
+    Endpoint::new(
+        "group/id/:id",
+        &[Update],
+        "Updates a group.",
+        AsyncHandler(|api, call, txn| Box::pin(write(api, call, txn, by_id(call), None))),
+    )
+    .fields(Fields::Typed(&[&[NAME], COMMON, MEMBERS]))
+    .id("group-update-by-id"),
     Endpoint::new("group/id/:id", &[Delete], "Deletes a group.", SyncHandler(|_, call, txn| delete(call, txn, by_id(call))))
         .id("group-delete-by-id"),
     Endpoint::new("group/name", &[List], "Lists the names of all groups.", SyncHandler(names))
@@ -56,9 +68,14 @@ static ENDPOINTS: &[Endpoint] = &[
         SyncHandler(|api, call, txn| by_name(call, txn).and_then(|id| api.read(txn, id))),
     )
     .id("group-read-by-name"),
-    Endpoint::new("group/name/*name", &[Update], "Creates or updates a group.", SyncHandler(write_by_name))
-        .fields(Fields::Typed(&[COMMON, MEMBERS]))
-        .id("group-update-by-name"),
+    Endpoint::new(
+        "group/name/*name",
+        &[Update],
+        "Creates or updates a group.",
+        AsyncHandler(|api, call, txn| Box::pin(write_by_name(api, call, txn))),
+    )
+    .fields(Fields::Typed(&[COMMON, MEMBERS]))
+    .id("group-update-by-name"),
     Endpoint::new(
         "group/name/*name",
         &[Delete],
@@ -89,9 +106,9 @@ fn names(_: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineEr
     list_names(call, txn, &keys::group_names(&call.mount.namespace.id), keys::group)
 }
 
-fn write_by_name(api: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+async fn write_by_name(api: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let id = by_name(call, txn)?;
-    write(api, call, txn, id, Some(call.captures.get("name").to_owned()))
+    write(api, call, txn, id, Some(call.captures.get("name").to_owned())).await
 }
 
 fn delete(call: &Call<'_>, txn: &mut Txn, id: Option<String>) -> Result<Reply, EngineError> {
@@ -103,7 +120,7 @@ fn delete(call: &Call<'_>, txn: &mut Txn, id: Option<String>) -> Result<Reply, E
 }
 
 /// Writes the group `id` or `name` from the request's path, or the one that the fields name.
-fn write(api: &GroupApi, call: &Call<'_>, txn: &mut Txn, id: Option<String>, name: Option<String>) -> Result<Reply, EngineError> {
+async fn write(api: &GroupApi, call: &Call<'_>, txn: &mut Txn, id: Option<String>, name: Option<String>) -> Result<Reply, EngineError> {
     let data = call.data();
     let name = name.or(name_in(call)?);
     let id = id.or(data.text("id")?.filter(|id| !id.is_empty()));
@@ -156,7 +173,10 @@ fn write(api: &GroupApi, call: &Call<'_>, txn: &mut Txn, id: Option<String>, nam
     }
     if let Some(entities) = entities.filter(|_| !row.is_external) {
         api.check_foreign(call, "entity", &entities)?;
-        set_members(txn, &row.id, &entities)?;
+        let is_staged = set_members(txn, &row.id, &entities)?;
+        if is_staged {
+            api.0.features.require(BULK_CHANGES).await?;
+        }
     }
     if let Some(groups) = groups.filter(|_| !row.is_external) {
         api.check_foreign(call, "group", &groups)?;

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::FeatureGate;
 use crate::access::MountDirectory;
 use crate::access::MountInfo;
 use crate::access::identity::IdentityStore;
@@ -55,8 +56,8 @@ const ALIAS: &[Field] = &[
 ];
 
 /// Returns all APIs at `identity/`.
-pub fn areas(oidc: oidc::OidcApi, mounts: &Arc<MountTable>, mfa: &Arc<Mfa>) -> Vec<Arc<dyn SystemBackend>> {
-    let api = IdentityApi { identities: oidc.identities.clone(), mounts: mounts.clone(), mfa: mfa.clone() };
+pub fn areas(oidc: oidc::OidcApi, mounts: &Arc<MountTable>, mfa: &Arc<Mfa>, features: FeatureGate) -> Vec<Arc<dyn SystemBackend>> {
+    let api = IdentityApi { identities: oidc.identities.clone(), mounts: mounts.clone(), mfa: mfa.clone(), features };
     let mut areas: Vec<Arc<dyn SystemBackend>> = vec![
         Arc::new(entities::EntityApi(api.clone())),
         Arc::new(aliases::EntityAliasApi(api.clone())),
@@ -78,6 +79,7 @@ pub struct IdentityApi {
     identities: Arc<IdentityStore>,
     mounts: Arc<MountTable>,
     mfa: Arc<Mfa>,
+    features: FeatureGate,
 }
 
 impl IdentityApi {

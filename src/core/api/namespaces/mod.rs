@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
+use super::FeatureGate;
 use crate::access::policy::PolicyStore;
 use crate::access::quota;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{NamespaceRow, NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::mounts::{MountTable, change_epoch};
-use crate::replication::Replication;
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
 use coffer_raft::NAMESPACES;
@@ -96,8 +96,8 @@ pub struct NamespacesApi {
     pub mounts: Arc<MountTable>,
     /// Decides who may unlock without the key.
     pub policies: Arc<PolicyStore>,
-    /// Performance and DR replication, whose secondaries receive the rows of namespaces.
-    pub replication: [Arc<Replication>; 2],
+    /// Checks the versions of nodes and secondaries.
+    pub features: FeatureGate,
 }
 
 impl SystemApi for NamespacesApi {
@@ -181,10 +181,7 @@ impl NamespacesApi {
         }
         // A node of an earlier version would delete the rows of mounts in namespaces.
         if self.context.namespaces()?.is_empty() {
-            self.context.raft.require_feature(NAMESPACES).await.map_err(EngineError::Unavailable)?;
-            for replication in &self.replication {
-                replication.require_feature_of_secondaries(NAMESPACES)?;
-            }
+            self.features.require(NAMESPACES).await?;
         }
         let id = NamespaceId::new(&random_base62(call.mount.entropy.as_ref(), ID_CHARS));
         if self.context.namespaces()?.by_id(&id).is_some() || txn.exists(&keys::namespace_tombstone(&id))? {

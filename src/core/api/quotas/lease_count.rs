@@ -2,9 +2,8 @@
 
 use serde_json::json;
 
-use super::{QuotasApi, begin_change, name, target};
+use super::{QuotasApi, name, target};
 use crate::access::quota::leases::folder;
-use crate::access::quota::read_rules;
 use crate::access::quota::rules::LeaseCount;
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
@@ -25,9 +24,8 @@ pub(super) async fn write(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Re
     };
     let folder = folder(&rule.place)?;
     let row = keys::lease_count_quota(name);
-    begin_change(txn, &keys::lease_count_quotas(), &row)?;
-    let others: Vec<(String, LeaseCount)> = read_rules(txn, &keys::lease_count_quotas())?;
-    target::check_free(&rule.place, name, others.iter().map(|(name, rule)| (name, &rule.place)))?;
+    let existing = api.quotas.begin_change(txn)?;
+    api.check(&existing.lease_counts, name, &rule.place).await?;
     api.quotas.leases.begin(&folder).await?;
     txn.put_json(row, &rule);
     Ok(Reply::empty())
@@ -37,7 +35,7 @@ pub(super) fn read(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Result<Re
     let name = name(call)?;
     let Some(rule) = txn.get_json::<LeaseCount>(&keys::lease_count_quota(name))? else { return Ok(Reply::not_found()) };
     let rules = api.quotas.rules();
-    let quota = rules.lease_counts.all().find(|quota| quota.name == name);
+    let quota = rules.lease_counts.get(name);
     let counter = quota.map(|quota| api.quotas.leases.of(quota)).transpose().map_err(BarrierError::from)?.flatten();
     Ok(Reply::json(json!({
         "type": "lease-count",

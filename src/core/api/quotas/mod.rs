@@ -11,11 +11,14 @@ mod tests;
 
 use std::sync::Arc;
 
+use super::FeatureGate;
 use crate::access::quota::QuotaManager;
+use crate::access::quota::rules::{QuotaTarget, RuleIndex};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, keys};
 use crate::mounts::MountTable;
 use coffer_barrier::{BarrierError, Txn};
+use coffer_raft::BULK_CHANGES;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
 use coffer_types::limits::QUOTAS_MAX;
@@ -27,6 +30,8 @@ pub struct QuotasApi {
     pub quotas: Arc<QuotaManager>,
     /// Validates the paths of quotas.
     pub mounts: Arc<MountTable>,
+    /// Checks the versions of nodes and secondaries.
+    pub features: FeatureGate,
 }
 
 type Endpoint = SystemEndpoint<QuotasApi>;
@@ -74,7 +79,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "quotas/rate-limit/*name",
         &[Update],
         "Creates or updates a rate limit, which limits the requests of each client.",
-        SyncHandler(rate_limit::write),
+        AsyncHandler(|api, call, txn| Box::pin(rate_limit::write(api, call, txn))),
     )
     .fields(Fields::Typed(&[TARGET, rate_limit::FIELDS]))
     .id("rate-limit-quotas-write"),
@@ -123,7 +128,7 @@ fn name<'c>(call: &Call<'c>) -> Result<&'c str, EngineError> {
 }
 
 fn names(txn: &Txn, rows: &KeyPrefix) -> Result<Vec<String>, BarrierError> {
-    Ok(txn.stored_paths(rows, None, QUOTAS_MAX)?.iter().map(|path| path[rows.path.len()..].to_owned()).collect())
+    Ok(txn.stored_paths(rows, None, usize::MAX)?.iter().map(|path| path[rows.path.len()..].to_owned()).collect())
 }
 
 fn list(txn: &Txn, rows: &KeyPrefix) -> Result<Reply, EngineError> {
@@ -135,12 +140,19 @@ fn delete(txn: &mut Txn, row: RowKey) -> Result<Reply, EngineError> {
     Ok(Reply::empty())
 }
 
-/// Makes this change conflict with all concurrent changes of quotas, and refuses a quota beyond the maximum number.
-fn begin_change(txn: &mut Txn, rows: &KeyPrefix, row: &RowKey) -> Result<(), EngineError> {
-    txn.exists(&keys::quota_epoch())?;
-    txn.put(keys::quota_epoch(), Vec::new().into());
-    if !txn.exists(row)? && names(txn, rows)?.len() >= QUOTAS_MAX {
-        return Err(EngineError::invalid(format!("the limit of {QUOTAS_MAX} quotas of this type is reached")));
+impl QuotasApi {
+    /// Refuses a quota beyond the maximum number, and a second one for a target, because only one could apply.
+    async fn check<R: Send + Sync>(&self, existing: &RuleIndex<R>, name: &str, target: &QuotaTarget) -> Result<(), EngineError> {
+        /// Earlier versions read only this many quotas of a type.
+        const EARLIER_MAX: usize = 1000;
+        if let Some(other) = existing.names_at(target).find(|other| *other != name) {
+            return Err(EngineError::invalid(format!("quota rule with similar properties exists under the name {other:?}")));
+        }
+        match existing.len() {
+            _ if existing.get(name).is_some() => Ok(()),
+            EARLIER_MAX => self.features.require(BULK_CHANGES).await,
+            QUOTAS_MAX.. => Err(EngineError::invalid(format!("the limit of {QUOTAS_MAX} quotas of this type is reached"))),
+            _ => Ok(()),
+        }
     }
-    Ok(())
 }

@@ -2,8 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{QuotasApi, begin_change, name, target};
-use crate::access::quota::read_rules;
+use super::{QuotasApi, name, target};
 use crate::access::quota::rules::{GroupBy, RateLimit};
 use crate::base::keys;
 use coffer_barrier::Txn;
@@ -51,7 +50,7 @@ fn group_by(data: &FieldData) -> Result<GroupBy, EngineError> {
 }
 
 /// Fields that aren't sent get their defaults.
-pub(super) fn write(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+pub(super) async fn write(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let (name, data) = (name(call)?, call.data());
     let rate_max = rate(data, "rate")?.ok_or_else(|| EngineError::invalid("'rate' is invalid"))?;
     if data.is_negative("interval") {
@@ -75,9 +74,8 @@ pub(super) fn write(api: &QuotasApi, call: &Call<'_>, txn: &mut Txn) -> Result<R
         place: target,
     };
     let row = keys::rate_limit(name);
-    begin_change(txn, &keys::rate_limits(), &row)?;
-    let others: Vec<(String, RateLimit)> = read_rules(txn, &keys::rate_limits())?;
-    target::check_free(&rule.place, name, others.iter().map(|(name, rule)| (name, &rule.place)))?;
+    let existing = api.quotas.begin_change(txn)?;
+    api.check(&existing.rate_limits, name, &rule.place).await?;
     txn.put_json(row, &rule);
     Ok(Reply::empty())
 }

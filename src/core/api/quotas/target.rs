@@ -45,19 +45,3 @@ pub(super) fn read(api: &QuotasApi, data: &FieldData) -> Result<QuotaTarget, Eng
 fn unsuitable(path: &str) -> String {
     format!("Mount path {path:?} is not a valid auth method and therefore unsuitable for use with role-based quotas")
 }
-
-/// Rejects a second quota for the same target, because only one could apply.
-///
-/// # Errors
-/// With the name of the existing quota.
-pub(super) fn check_free<'n>(
-    target: &QuotaTarget,
-    name: &str,
-    others: impl Iterator<Item = (&'n String, &'n QuotaTarget)>,
-) -> Result<(), EngineError> {
-    let mut others = others.filter(|(other, existing)| *other != name && *existing == target);
-    match others.next() {
-        Some((other, _)) => Err(EngineError::invalid(format!("quota rule with similar properties exists under the name {other:?}"))),
-        None => Ok(()),
-    }
-}

@@ -116,10 +116,11 @@ impl Replication {
     /// # Errors
     /// With a text for the operator that names one that has not reported it.
     pub(crate) fn require_feature_of_secondaries(&self, feature: &str) -> Result<(), EngineError> {
-        // Versions that report their site support all features so far.
+        // Versions that report their site support all features before `BULK_CHANGES`. For that one, only a heartbeat is evidence.
         let members = members(&mut self.site.begin()?, self.log)?;
-        let lacks_feature =
-            |id: &&String| self.site.role().is_primary() && !members.contains_key(*id) && !self.streams.has_feature(id, feature);
+        let has_sent_features = |id: &str| self.streams.has_feature(id, coffer_raft::NAMESPACES);
+        let is_assumed = |id: &str| members.contains_key(id) && !(feature == coffer_raft::BULK_CHANGES && has_sent_features(id));
+        let lacks_feature = |id: &&String| self.site.role().is_primary() && !is_assumed(id) && !self.streams.has_feature(id, feature);
         match self.site.known_secondaries().iter().find(lacks_feature) {
             Some(id) => Err(EngineError::Unavailable(format!(
                 "the secondary {id:?} is not connected, or runs an earlier version without support for this ({feature}): connect or upgrade it first"

@@ -2,7 +2,7 @@
 
 use crate::access::stored_lease::StoredLease;
 use crate::access::token::TokenEntry;
-use crate::base::keys;
+use crate::base::{identity_keys, keys};
 use crate::mounts::Router;
 use coffer_barrier::{Keyring, decrypt_value};
 use coffer_sdk::MountClass;
@@ -45,7 +45,9 @@ pub(super) fn api_path(row: &str, mounts: &Router) -> Option<String> {
         return Some(in_namespace(&api_path(&[keys::OWN, rest].concat(), mounts)?, &namespace));
     }
     if let Some((kind, rest)) = split_identity(row) {
-        return identity_path(kind, rest);
+        let path = identity_path(kind, rest)?;
+        let namespace = identity_keys::namespace_of_global_row(row).filter(|namespace| !namespace.is_root());
+        return Some(namespace.map(|namespace| in_namespace(&path, &namespace)).unwrap_or(path));
     }
     if let Some(in_set) = row.strip_prefix(&keys::set_directories(WalLog::Performance).path) {
         return Some([PATHS_FILTERS, in_set.split_once("/filter/")?.1].concat());
@@ -74,8 +76,8 @@ fn identity_path(kind: &str, rest: &str) -> Option<String> {
     let (first, second) = rest.split_once('/').unwrap_or((rest, ""));
     Some(match kind {
         "entity" | "merged" | "alias" | "mfa-key" => format!("identity/entity/id/{first}"),
-        "group" | "member" => format!("identity/group/id/{first}"),
-        "membership" => format!("identity/group/id/{second}"),
+        "group" | "member" | "pending" => format!("identity/group/id/{first}"),
+        "membership" | "staged" => format!("identity/group/id/{second}"),
         "mfa-used" | "mfa-used-by" => return None,
         _ if kind.starts_with("oidc-") => "identity/oidc".to_owned(),
         _ if kind.starts_with("mfa-") => "identity/mfa".to_owned(),

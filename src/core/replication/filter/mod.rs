@@ -49,6 +49,9 @@ impl<'p> RowOwner<'p> {
         if let Some((_, namespace, _)) = identity_keys::split_oidc_rotation(path) {
             return Self::Namespace(namespace);
         }
+        if let Some(namespace) = identity_keys::namespace_of_global_row(path).filter(|namespace| !namespace.is_root()) {
+            return Self::Namespace(namespace);
+        }
         match keys::split_namespace(path) {
             Some((namespace, _)) if namespace.is_root() => Self::Root,
             Some((namespace, _)) => Self::Namespace(namespace),

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::super::secret_data::{SecretData, row_of};
 use super::attribution::Attribution;
 use super::record::{Config, KeyRecord, OTHER_VERSION, Version};
-use super::{load, load_as, load_config, missing_with, save, value_name, version_name};
+use super::{KvV2, load, load_as, load_config, missing_with, save, value_name, version_name};
 use coffer_sdk::{Call, EngineError, ExactNumbers, Operation, Reply, Storage};
 use coffer_types::Secret;
 
@@ -30,25 +30,28 @@ pub(super) fn value_of<A: Default>(
 }
 
 /// `GET data/:path`.
-pub(super) fn read(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Reply, EngineError> {
-    show(call, storage, path, "data", |secret| (Value::Object(secret.fields), secret.exact_numbers.map(|exact| exact.inside("data"))))
+pub(super) fn read(kv: &KvV2, call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Reply, EngineError> {
+    show(kv, call, storage, path, "data", |secret| (Value::Object(secret.fields), secret.exact_numbers.map(|exact| exact.inside("data"))))
 }
 
 /// `GET subkeys/:path`.
-pub(super) fn subkeys(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Reply, EngineError> {
+pub(super) fn subkeys(kv: &KvV2, call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Reply, EngineError> {
     let depth = super::count(call.data(), "depth")?.and_then(|depth| usize::try_from(depth).ok()).filter(|depth| *depth > 0);
-    show(call, storage, path, "subkeys", |secret| (without_values(Value::Object(secret.fields), depth.unwrap_or(DEPTH_MAX)), None))
+    show(kv, call, storage, path, "subkeys", |secret| (without_values(Value::Object(secret.fields), depth.unwrap_or(DEPTH_MAX)), None))
 }
 
 fn show(
+    kv: &KvV2,
     call: &Call<'_>,
     storage: &mut Storage<'_>,
     path: &str,
     field: &str,
     shape: impl FnOnce(SecretData) -> (Value, Option<ExactNumbers>),
 ) -> Result<Reply, EngineError> {
-    let Some(record) = load_as::<IgnoredAny>(storage, path)? else { return Ok(Reply::not_found()) };
-    let result = record.version(asked_version(call)?);
+    let requested = asked_version(call);
+    let record = if matches!(requested, Ok(0)) { kv.newest.load(storage, path)? } else { load_as::<IgnoredAny>(storage, path)? };
+    let Some(record) = record else { return Ok(Reply::not_found()) };
+    let result = record.version(requested?);
     let Some((number, version)) = result else { return Ok(Reply::not_found()) };
     let mut output = Map::with_capacity(2);
     let is_readable = version.is_readable(call.now);

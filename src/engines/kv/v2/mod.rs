@@ -8,6 +8,7 @@ mod compare;
 mod data;
 mod metadata;
 pub(super) mod migrate;
+mod newest;
 mod record;
 mod restore;
 mod versions;
@@ -23,7 +24,10 @@ use coffer_sdk::Operation::{Delete, List, Patch, Read, Update};
 use coffer_sdk::{Body, Call, Endpoint, Engine, EngineError, Field, FieldData, FieldType, Fields, Reply, Storage, WriteScope};
 use coffer_types::{Timestamp, Ttl};
 
-pub(super) struct KvV2;
+#[derive(Default)]
+pub(super) struct KvV2 {
+    newest: newest::NewestVersions,
+}
 
 impl Engine for KvV2 {
     fn upgrade(&self, storage: &mut Storage<'_>, now: Timestamp) {
@@ -79,7 +83,7 @@ pub(super) static ENDPOINTS: &[Endpoint<KvV2>] = &[
         "data/*path",
         &[Read],
         "Returns a version of a secret.",
-        SyncHandler(|_, call, storage| of_key(call, storage, data::read)),
+        SyncHandler(|kv, call, storage| of_key(call, storage, |call, storage, path| data::read(kv, call, storage, path))),
     )
     .fields(DATA),
     Endpoint::new(
@@ -169,7 +173,7 @@ pub(super) static ENDPOINTS: &[Endpoint<KvV2>] = &[
         "subkeys/*path",
         &[Read],
         "Returns the structure of a secret without its values.",
-        SyncHandler(|_, call, storage| of_key(call, storage, data::subkeys)),
+        SyncHandler(|kv, call, storage| of_key(call, storage, |call, storage, path| data::subkeys(kv, call, storage, path))),
     )
     .fields(SUBKEYS),
     Endpoint::new(
@@ -196,10 +200,12 @@ fn is_there(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineEr
     Ok(storage.exists(&record_name(path))? || v1_upgrade::v1_upgrade_time(storage, path)?.is_some())
 }
 
-type OfKey = fn(&Call<'_>, &mut Storage<'_>, &str) -> Result<Reply, EngineError>;
-
 /// Calls `handler` if the path names a secret.
-fn of_key(call: &Call<'_>, storage: &mut Storage<'_>, handler: OfKey) -> Result<Reply, EngineError> {
+fn of_key(
+    call: &Call<'_>,
+    storage: &mut Storage<'_>,
+    handler: impl FnOnce(&Call<'_>, &mut Storage<'_>, &str) -> Result<Reply, EngineError>,
+) -> Result<Reply, EngineError> {
     match call.captures.get("path") {
         "" if call.path.ends_with('/') && call.operation.is_write() => Err(EngineError::invalid("missing path")),
         "" => Ok(wrong_path(call)),
