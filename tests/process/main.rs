@@ -48,6 +48,7 @@ mod identity;
 mod injector;
 mod install;
 mod jobs;
+mod lease_owners;
 mod load;
 mod local_rows;
 mod long_list;

@@ -12,6 +12,7 @@ mod generate_config;
 mod jobs;
 mod kv;
 mod lease;
+mod lease_owners;
 mod local;
 mod login;
 mod monitor;
@@ -54,6 +55,7 @@ pub const TABLES: &[&[Command]] = &[
     kv::history::COMMANDS,
     kv::versions::COMMANDS,
     lease::COMMANDS,
+    lease_owners::COMMANDS,
     local::COMMANDS,
     login::COMMANDS,
     monitor::COMMANDS,

@@ -4,6 +4,7 @@
 //! Not here: the API (`api`), mounts (behind [`MountDirectory`]).
 
 pub mod control_group;
+pub(crate) mod entity_epoch;
 pub mod identity;
 pub mod lease;
 pub mod lockout;

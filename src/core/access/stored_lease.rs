@@ -34,6 +34,9 @@ pub struct Lease {
     pub mount_accessor: String,
     /// Key of the token that the lease belongs to: revoking the token revokes the lease.
     pub token_key: String,
+    /// Id and epoch of that token's entity. Leases of earlier releases lack them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entity: Option<(String, u64)>,
     /// Issue time, in milliseconds since the epoch.
     pub issued_ms: u64,
     /// Expiration time, in milliseconds since the epoch.

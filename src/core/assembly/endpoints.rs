@@ -52,6 +52,7 @@ impl Services {
             Arc::new(api::QuotasApi { quotas: self.quotas.clone(), mounts: self.mounts.clone(), features: features.clone() }),
             Arc::new(api::CapabilitiesApi::new(self.tokens.clone(), self.policies.clone(), self.identities.clone())),
             Arc::new(api::LeasesApi::new(self.leases.clone(), self.jobs.clone())),
+            Arc::new(api::LeaseOwnersApi { context: self.context.clone(), leases: self.leases.clone(), features: features.clone() }),
             Arc::new(api::JobsApi { context: self.context.clone(), jobs: self.jobs.clone() }),
             Arc::new(api::WrappingApi::new(self.wrapping.clone(), self.policies.clone())),
             Arc::new(api::SealApi(self.seal.clone())),

@@ -138,10 +138,18 @@ pub fn staged_groups(bucket: u8) -> KeyPrefix {
 pub fn bucket(entity: &str) -> u8 {
     blake3::hash(entity.as_bytes()).as_bytes()[0]
 }
+/// The epoch of an entity whose tokens and leases were revoked. Outlasts the entity.
+pub fn epoch(entity: &str) -> RowKey {
+    RowKey::of_parts(Scope::Shared, &[OWN, "epoch/", entity])
+}
+/// The epochs of all namespaces.
+pub fn epochs() -> KeyPrefix {
+    all(Scope::Shared, "epoch", &NamespaceId::ROOT)
+}
 /// Returns the namespace of a row that is stored in a folder of all namespaces.
 pub fn namespace_of_global_row(path: &str) -> Option<NamespaceId> {
     let (kind, rest) = path.strip_prefix(OWN)?.split_once('/')?;
-    matches!(kind, "pending" | "staged").then(|| NamespaceId::in_suffix(rest))
+    matches!(kind, "pending" | "staged" | "epoch").then(|| NamespaceId::in_suffix(rest))
 }
 
 /// Settings of the MFA method `id`, which has no suffix: clients expect a UUID.

@@ -413,6 +413,10 @@ pub fn former_token_key() -> RowKey {
 pub fn token(hash: &str) -> RowKey {
     RowKey::of_parts(Scope::Local, &["sys/token/id/", hash])
 }
+/// All service tokens.
+pub fn tokens() -> KeyPrefix {
+    KeyPrefix::new(Scope::Local, "sys/token/id/")
+}
 /// The token of `accessor`, whose suffix names the namespace.
 pub fn token_accessor(accessor: &str) -> RowKey {
     row_in(Scope::Local, &NamespaceId::in_suffix(accessor), &["token/accessor/", accessor])
@@ -587,6 +591,10 @@ pub fn retired_mounts() -> KeyPrefix {
 }
 /// Path prefix of the local copies of a retired mount's shared rows, followed by their original paths.
 pub const RETIRED_ROWS: &str = "sys/retired/row/";
+/// Digest of the epochs of entities when this cluster last submitted the job that revokes their leases.
+pub fn swept_epochs() -> RowKey {
+    RowKey::local("sys/token/swept-epochs")
+}
 /// The job `id`.
 pub fn job(id: &str) -> RowKey {
     RowKey::local(jobs().path + id)

@@ -27,6 +27,8 @@ pub enum JobKind {
     CleanUpNamespace { id: NamespaceId },
     /// Writes the rows that a large change of a group, or a deletion of many entities, has left.
     CleanUpIdentity { id: String },
+    /// Finds the tokens and leases of revoked entities.
+    RevokeEntities,
 }
 
 impl JobKind {
@@ -46,6 +48,7 @@ impl JobKind {
             Self::CleanUpMount { .. } => "clean-up-mount",
             Self::CleanUpNamespace { .. } => "clean-up-namespace",
             Self::CleanUpIdentity { .. } => "clean-up-identity",
+            Self::RevokeEntities => "revoke-entities",
         }
     }
 

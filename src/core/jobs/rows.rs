@@ -24,6 +24,12 @@ impl<'a> PagedScan<'a> {
         Self { ctx, prefix, after: None }
     }
 
+    /// Starts after the key whose path is `path`.
+    #[must_use]
+    pub fn after(self, path: Option<Arc<str>>) -> Self {
+        Self { after: path, ..self }
+    }
+
     /// Returns the next page from the current read view, after other tasks have run.
     ///
     /// # Errors

@@ -9,6 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::Maintenance;
+use crate::access::entity_epoch;
 use crate::base::{ActiveNodeService, BackgroundTask, Namespaces, RowVersion, StartError, identity_keys, keys};
 use crate::jobs::{JobKind, JobSpec};
 use crate::mounts::{MountTable, MountTombstone, Router, read_rows};
@@ -39,9 +40,18 @@ impl ActiveNodeService for CleanupDiscovery {
     }
 
     async fn start(&self) -> Result<(), StartError> {
-        let identity_rows = RowVersion::new(&self.maintenance.ctx.caches, "jobs", [identity_keys::all_pending().into()]);
-        self.task
-            .start(Search { maintenance: self.maintenance.clone(), identity_rows, namespaces: None, unsubmitted: BTreeMap::new() }.run());
+        let identity_rows =
+            RowVersion::new(&self.maintenance.ctx.caches, "jobs", [identity_keys::all_pending().into(), identity_keys::epochs().into()]);
+        self.task.start(
+            Search {
+                maintenance: self.maintenance.clone(),
+                identity_rows,
+                epochs_version: 0,
+                namespaces: None,
+                unsubmitted: BTreeMap::new(),
+            }
+            .run(),
+        );
         Ok(())
     }
 
@@ -53,6 +63,8 @@ impl ActiveNodeService for CleanupDiscovery {
 struct Search {
     maintenance: Arc<Maintenance>,
     identity_rows: RowVersion,
+    /// Version of `identity_rows` at the last check of the epochs.
+    epochs_version: u64,
     /// The namespaces at the last search.
     namespaces: Option<Arc<Namespaces>>,
     /// By job id.
@@ -100,6 +112,31 @@ impl Search {
             maintenance.jobs.submit_cleanup(entry.get()).await?;
             entry.remove();
         }
+        self.submit_entity_revocations().await
+    }
+
+    /// Submits the job if any epoch has changed since its last submission, even if an operator has cancelled that one.
+    async fn submit_entity_revocations(&mut self) -> Result<(), EngineError> {
+        let Maintenance { ctx, jobs, .. } = &*self.maintenance;
+        let version = self.identity_rows.current();
+        if version == self.epochs_version || !self.maintenance.may_write(Scope::Local) {
+            return Ok(());
+        }
+        let mut txn = self.maintenance.begin()?;
+        let mut hasher = blake3::Hasher::new();
+        for entity_id in txn.children(&identity_keys::epochs(), None, usize::MAX)? {
+            hasher.update(entity_id.as_bytes()).update(&entity_epoch::current(&mut txn, &entity_id)?.to_be_bytes());
+        }
+        let digest = (hasher.count() > 0).then(|| hasher.finalize().to_string());
+        let submitted = ctx.write(|txn| {
+            if digest.is_some() && txn.get_json(&keys::swept_epochs())? != digest {
+                txn.put_json(keys::swept_epochs(), &digest);
+                jobs.submit(txn, &JobSpec { kind: JobKind::RevokeEntities, namespace: NamespaceId::ROOT, path: "identity/".to_owned() })?;
+            }
+            Ok(())
+        });
+        submitted.await?;
+        self.epochs_version = version;
         Ok(())
     }
 

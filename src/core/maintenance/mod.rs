@@ -50,6 +50,7 @@ impl JobExecutor for Maintenance {
             JobKind::DisableMount { mount_id } | JobKind::MoveMount { mount_id, .. } => self.drain_mount(mount_id, spec, progress).await,
             JobKind::CleanUpMount { mount_id } => self.clean_up_mount(mount_id, &spec.path, progress).await,
             JobKind::CleanUpIdentity { id } => self.clean_up_identity(id, progress).await,
+            JobKind::RevokeEntities => self.leases.expire_earlier_epochs(&self.jobs, progress).await,
             JobKind::CleanUpNamespace { id } => self.clean_up_namespace(id, &spec.path, progress).await,
         }
     }

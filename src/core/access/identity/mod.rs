@@ -20,7 +20,7 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use login::{Login, MatchedEntity};
-pub use resolve::{ResolvedEntity, resolve};
+pub use resolve::{ResolvedEntity, find_entity, resolve};
 
 use crate::base::{NodeContext, RowCache, RowSet, identity_keys};
 use cache::EntityCache;

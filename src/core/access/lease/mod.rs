@@ -12,6 +12,7 @@ mod expiration;
 mod external_tasks;
 pub(crate) mod lookup;
 mod metrics;
+pub(crate) mod owners;
 mod queue_reader;
 mod register;
 mod renew;

@@ -67,6 +67,7 @@ impl LeaseManager {
             mount_id: new.mount.id.to_string(),
             mount_accessor: new.mount.accessor.clone(),
             token_key: new.token.key.clone(),
+            entity: (!token.entity_id.is_empty()).then(|| (token.entity_id.clone(), token.entity_epoch)),
             issued_ms: now.0,
             expires_ms: given.expires.0,
             due_ms: given.expires.0,

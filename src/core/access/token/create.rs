@@ -4,6 +4,7 @@ use super::entry::{TokenEntry, read_entry, write_entry};
 use super::spec::{CreatedToken, TokenSpec};
 use super::{TokenStore, id};
 use crate::access::StoredLease;
+use crate::access::entity_epoch;
 use crate::access::policy::{RESPONSE_WRAPPING, sanitize};
 use crate::access::ttl;
 use crate::access::ttl::{TtlLimits, TtlTerms};
@@ -55,6 +56,7 @@ impl TokenStore {
             own_terms: spec.own_terms,
             role: spec.role,
             bound_cidrs: spec.bound_cidrs,
+            entity_epoch: entity_epoch::current(txn, &spec.entity_id)?,
             entity_id: spec.entity_id,
             internal: spec.internal,
             ..TokenEntry::default()

@@ -94,6 +94,9 @@ pub struct TokenEntry {
     /// Id of the entity; empty for none.
     #[serde(skip_serializing_if = "is_default")]
     pub entity_id: String,
+    /// Epoch of the entity at the creation. The token is invalid in a later one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub entity_epoch: u64,
     /// Data that the auth method needs for renewals.
     #[serde(skip_serializing_if = "is_default")]
     pub internal: serde_json::Map<String, serde_json::Value>,

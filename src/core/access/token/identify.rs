@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::entry::{TokenEntry, write_entry};
 use super::{TokenError, TokenStore, id};
+use crate::access::entity_epoch;
 use crate::base::{SealedError, keys};
 use coffer_barrier::Txn;
 use coffer_sdk::{Caller, ClientConnection};
@@ -93,7 +94,7 @@ impl TokenStore {
         } else {
             self.entries.get(txn, &keys::token(&key))?.filter(|entry| entry.is_live(now)).ok_or(TokenError::Unknown)?
         };
-        let is_live = self.has_namespace(&entry)? && !self.is_of_gone_mount(&entry) && self.has_live_ancestors(txn, &entry.parent, now)?;
+        let is_live = self.has_namespace(&entry)? && self.has_owners(txn, &entry)? && self.has_live_ancestors(txn, &entry.parent, now)?;
         if is_live { Ok(ValidToken { entry, key }) } else { Err(TokenError::Unknown) }
     }
 
@@ -104,6 +105,11 @@ impl TokenStore {
         }
         let namespaces = self.ctx.namespaces().map_err(|_| TokenError::Sealed(SealedError))?;
         Ok(namespaces.by_id(&entry.namespace).is_some())
+    }
+
+    /// Reports whether the token was revoked neither with its auth method nor with its entity.
+    fn has_owners(&self, txn: &mut Txn, entry: &TokenEntry) -> Result<bool, TokenError> {
+        Ok(!self.is_of_gone_mount(entry) && entry.entity_epoch >= entity_epoch::current(txn, &entry.entity_id)?)
     }
 
     /// Disabling an auth method revokes its tokens immediately; the sweep deletes their rows later. On a secondary, that may be long after
@@ -119,7 +125,7 @@ impl TokenStore {
     /// Reports whether all ancestors are valid: revoking a token invalidates its descendants immediately, though the sweep reaches them
     /// later. A missing row was swept, and the sweep marks the children before it deletes the row.
     fn has_live_ancestors(&self, txn: &mut Txn, parent: &str, now: Timestamp) -> Result<bool, TokenError> {
-        Ok(!self.any_above(txn, parent, |entry| !entry.is_live(now) || self.is_of_gone_mount(entry))?)
+        Ok(!self.any_above(txn, parent, |txn, entry| Ok(!entry.is_live(now) || !self.has_owners(txn, entry)?))?)
     }
 
     /// Reports whether the token `key` or one of its ancestors comes from a login at this mount.
@@ -127,7 +133,7 @@ impl TokenStore {
     /// # Errors
     /// If storage cannot be read.
     pub fn is_of_mount(&self, txn: &mut Txn, key: &str, mount_id: &str) -> Result<bool, TokenError> {
-        self.any_above(txn, key, |entry| entry.mount_id == mount_id)
+        self.any_above(txn, key, |_, entry| Ok(entry.mount_id == mount_id))
     }
 
     /// Returns the key of a token's row.
@@ -160,7 +166,12 @@ impl TokenStore {
     }
 
     /// Reports whether `matches` holds for the token `first` or one of its ancestors.
-    fn any_above(&self, txn: &mut Txn, first: &str, matches: impl Fn(&TokenEntry) -> bool) -> Result<bool, TokenError> {
+    fn any_above(
+        &self,
+        txn: &mut Txn,
+        first: &str,
+        matches: impl Fn(&mut Txn, &TokenEntry) -> Result<bool, TokenError>,
+    ) -> Result<bool, TokenError> {
         let mut above = None;
         for _ in 0..ANCESTORS_MAX {
             let key = above.as_ref().map_or(first, |entry: &Arc<TokenEntry>| &entry.parent);
@@ -168,7 +179,7 @@ impl TokenStore {
                 break;
             }
             let Some(entry) = self.entries.get(txn, &keys::token(key))?.filter(|entry| !entry.spares_children) else { break };
-            if matches(&entry) {
+            if matches(txn, &entry)? {
                 return Ok(true);
             }
             above = Some(entry);

@@ -78,6 +78,7 @@ fn identity_path(kind: &str, rest: &str) -> Option<String> {
         "entity" | "merged" | "alias" | "mfa-key" => format!("identity/entity/id/{first}"),
         "group" | "member" | "pending" => format!("identity/group/id/{first}"),
         "membership" | "staged" => format!("identity/group/id/{second}"),
+        "epoch" => format!("sys/leases/revoke-entity/{first}"),
         "mfa-used" | "mfa-used-by" => return None,
         _ if kind.starts_with("oidc-") => "identity/oidc".to_owned(),
         _ if kind.starts_with("mfa-") => "identity/mfa".to_owned(),
