@@ -80,6 +80,38 @@ fn a_secondary_keeps_writes_that_a_reset_primary_lacks() {
     wait_until("no diverged writes are reported", TIMEOUT, || status(a)["secondaries"][0].get("diverged_writes").is_none());
 }
 
+#[test]
+fn a_hand_over_keeps_the_key_versions_and_secrets_of_two_abandoned_histories() {
+    let folder = tempfile::tempdir().unwrap();
+    let [mut first, second] = Set::new(folder.path()).secondary("second").start();
+    let (root, keys) = (first.root.clone(), first.keys.clone());
+    first.active().put_ok("sys/mounts/transit", &root, &json!({"type": "transit"}));
+    first.active().put_ok("transit/keys/app", &root, &json!({}));
+    let (data, old_data) = (folder.path().join("first-0"), folder.path().join("kept"));
+    let ciphertexts = ["earlier", "later"].map(|history| {
+        first.nodes[0].kill();
+        copy_folder(&data, &old_data);
+        first.restart(0, &keys);
+        put(first.active(), &root, "twice", history);
+        first.active().put_ok("transit/keys/app/rotate", &root, &json!({}));
+        let ciphertext = first.active().put_ok("transit/encrypt/app", &root, &json!({"plaintext": "YQ=="}))["data"]["ciphertext"].take();
+        wait_until_equal(first.active(), second.active());
+        first.nodes[0].kill();
+        fs::remove_dir_all(&data).unwrap();
+        fs::rename(&old_data, &data).unwrap();
+        first.restart(0, &keys);
+        wait_for_streaming(second.active());
+        wait_until_equal(first.active(), second.active());
+        ciphertext
+    });
+    second.active().put_ok(&format!("{DIVERGENCE}/hand-over"), &second.token, &json!({"all": true}));
+    for ciphertext in ciphertexts {
+        first.active().put_ok("transit/decrypt/app", &root, &json!({"ciphertext": ciphertext}));
+    }
+    assert_eq!(read(first.active(), &root, "twice").as_deref(), Some("later"));
+    assert_eq!(diverged(second.active(), &second.token), ["shared/twice"]);
+}
+
 /// Two of three nodes are lost, and the third node lags behind.
 #[test]
 fn a_secondary_keeps_writes_that_a_recovered_primary_lacks() {

@@ -15,10 +15,10 @@ use crate::replication::dry_run;
 use crate::replication::protocol::{ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
 use crate::replication::record::RoleRecord;
 use coffer_barrier::Txn;
-use coffer_sdk::{Call, EngineError, Operation, Reply};
+use coffer_sdk::{Call, EngineError, MountClass, Operation, Reply};
 use coffer_state_machine::WalLog;
 use coffer_types::limits::FRAME_BYTES_MAX;
-use coffer_types::object;
+use coffer_types::{RowKey, object};
 
 /// Maximum number of paths in one request to the primary.
 const TOGETHER_MAX: usize = 256;
@@ -81,6 +81,7 @@ impl Divergence {
         let began = Instant::now();
         let mut taken = 0;
         let mut refused = Map::new();
+        let mut unmerged = 0;
         let mut is_whole = true;
         for prefix in PHASES {
             let mut after = prefix.strip_suffix('/').map(str::to_owned);
@@ -101,7 +102,9 @@ impl Divergence {
                         return Err(EngineError::invalid("the primary runs an earlier version without dry runs of a hand-over"));
                     }
                     taken += result.taken.len();
-                    self.drop_items(items.iter().filter(|item| !is_dry_run && result.taken.contains(&item.path))).await?;
+                    if !is_dry_run {
+                        unmerged += self.settle_taken(call, items, result.taken).await?;
+                    }
                     refused.extend(result.refused.into_iter().map(|(path, why)| (path, Value::from(why))));
                     if matches!(which, PathSelection::One(_)) {
                         which = PathSelection::Done;
@@ -118,12 +121,36 @@ impl Divergence {
         let reply = Reply::json(json!({ "handed_over": taken, "refused": count, "reasons": reasons }));
         let reply = if is_whole { reply } else { reply.warn("More paths are waiting. Repeat the call.") };
         Ok(match (is_dry_run, dependent) {
+            (false, _) if unmerged > 0 => reply.warn(format!("{unmerged} paths stay listed with other values from an earlier history.")),
             (false, _) => reply,
             (true, 0) => dry_run::instead_of(reply),
             (true, _) => dry_run::instead_of(reply).warn(format!(
                 "{dependent} refused paths lack their mount or namespace. If that is handed over too, the real call accepts them."
             )),
         })
+    }
+
+    /// Deletes the `taken` paths. Their secrets and keys from earlier histories follow, which the primary merges or refuses. Earlier
+    /// policies and users are dropped: they could restore access. Returns the number of paths that stay listed.
+    async fn settle_taken(&self, call: &Call<'_>, mut items: Vec<DivergedPath>, mut taken: Vec<String>) -> Result<usize, EngineError> {
+        let router = self.mounts.router()?;
+        let is_secret = |row: &RowKey| {
+            let mount = row.path.split_once('/').and_then(|(id, _)| router.by_id(id));
+            !row.path.starts_with(keys::OWN) && mount.is_none_or(|mounted| mounted.class == MountClass::Secret)
+        };
+        let mut unmerged = 0;
+        loop {
+            items.retain(|item| taken.contains(&item.path));
+            let earlier: Vec<DivergedPath> = items.iter_mut().filter_map(|item| item.take_hidden(is_secret)).collect();
+            self.drop_items(items.iter()).await?;
+            if earlier.is_empty() {
+                return Ok(unmerged);
+            }
+            let result = self.send(call, &earlier, false, false).await?;
+            unmerged += result.refused.len();
+            taken = result.taken;
+            items = earlier;
+        }
     }
 
     /// Deletes diverged writes permanently.

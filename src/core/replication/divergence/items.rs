@@ -121,6 +121,19 @@ impl DivergedPath {
         rows.iter().enumerate().filter(|(n, row)| !rows[n + 1..].iter().any(|later| later.key == row.key)).map(|(_, row)| row)
     }
 
+    /// Removes and returns the selected values that a later, different value of their row hides. They are from another history, so the
+    /// later one was not derived from them.
+    pub fn take_hidden(&mut self, is_selected: impl Fn(&RowKey) -> bool) -> Option<Self> {
+        let is_hidden = |row: &&DivergedRow| {
+            let latest = self.rows.iter().rfind(|later| later.key == row.key).and_then(|later| later.value.as_ref());
+            latest.zip(row.value.as_ref()).is_some_and(|(latest, value)| latest.expose() != value.expose())
+        };
+        let hidden: Vec<RowKey> =
+            self.rows.iter().filter(|row| is_selected(&row.key)).filter(is_hidden).map(|row| row.kept_at.clone()).collect();
+        let rows: Vec<DivergedRow> = self.rows.extract_if(.., |row| hidden.contains(&row.kept_at)).collect();
+        (!rows.is_empty()).then(|| Self { path: self.path.clone(), rows })
+    }
+
     /// Response data with the values: as JSON if they are, else in base64.
     pub fn to_response_data(&self) -> Value {
         let rows = self.rows.iter().map(|row| {
