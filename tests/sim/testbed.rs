@@ -16,7 +16,7 @@ use futures::TryStreamExt;
 use futures::future::try_join_all;
 use jepsen::operators::script::Script;
 use jepsen::operators::testbed::{
-    BrokerHandler, DiskFault, Mode, Position, Request, Response, Role, RowObserver, Scope, SealConfig, SiteState, Testbed,
+    BrokerHandler, BrokerRequest, DiskFault, Mode, Position, Request, Response, Role, RowObserver, Scope, SealConfig, SiteState, Testbed,
 };
 use serde_json::json;
 use tokio::time::sleep;
@@ -144,8 +144,9 @@ impl Testbed for SimulatedSites {
         let world = self.world.clone();
         let handler = self.broker.get().expect("the broker was started").clone();
         web::serve(&self.world.connector, BROKER_HOST, BROKER_PORT, move |request| {
-            handler(trace::host().map(|host| world.slot(host).cluster), &request.method, &request.path);
-            (200, json!({}))
+            let site = trace::host().map(|host| world.slot(host).cluster);
+            let web::RecordedRequest { method, path, authorization, body, .. } = request;
+            (handler(&BrokerRequest { site, method, path, authorization, body }), json!({}))
         });
     }
 

@@ -36,6 +36,7 @@ impl Sites {
             self.check_secrets(primary, &Reports::default(), false).await;
             self.check_ciphertexts(primary).await;
             self.check_key_shares(primary).await;
+            self.check_root_credential(primary).await;
             self.check_revocations(primary, &Reports::default()).await;
         }
         self.check_secrets(primary, &reports, true).await;

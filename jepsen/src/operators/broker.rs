@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::Sites;
 use super::api::text;
 use super::ledger::Credential;
-use super::testbed::Response;
+use super::testbed::{BrokerRequest, Response};
 use crate::core::Rng;
 
 pub const MOUNT: &str = "broker/";
@@ -21,7 +21,10 @@ impl Sites {
     /// Starts the broker, and configures its mount at the primary.
     pub async fn start_broker(self: &Arc<Self>) -> Result<(), String> {
         let sites = self.clone();
-        let url = self.testbed.serve_broker(Arc::new(move |caller, method, path| sites.serve_broker(caller, method, path)))?;
+        let url = self.testbed.serve_broker(Arc::new(move |request| sites.serve_broker(request)))?;
+        if self.script.is_strict {
+            self.mount_root_credential(&url).await?;
+        }
         self.require(0, "sys/mounts/broker", json!({ "type": "rabbitmq" })).await?;
         let connection = json!({ "connection_uri": url, "username": "coffer", "password": "password" });
         self.require(0, "broker/config/connection", connection).await?;
@@ -29,8 +32,11 @@ impl Sites {
         self.require(0, "broker/roles/app", json!({ "tags": "management" })).await.map(drop)
     }
 
-    fn serve_broker(&self, caller: Option<usize>, method: &str, path: &str) {
-        match (method, path.strip_prefix("/api/users/"), caller) {
+    fn serve_broker(&self, request: &BrokerRequest<'_>) -> u16 {
+        if request.path.starts_with("/_security/") {
+            return self.serve_root_user(request);
+        }
+        match (request.method, request.path.strip_prefix("/api/users/"), request.site) {
             ("PUT", Some(user), _) => self.ledger().broker_users.extend([user.to_owned()]),
             ("DELETE", Some(user), Some(site)) => {
                 self.check_external_revocation(site, user);
@@ -38,6 +44,7 @@ impl Sites {
             }
             _ => {}
         }
+        200
     }
 
     pub fn silence_broker(&self, rng: &mut Rng) -> Option<()> {
@@ -109,6 +116,10 @@ impl Sites {
         let credential = self.pick_credential(rng)?;
         let site = self.owner_of(&credential)?;
         self.update_credential(&credential.lease_id, |credential| credential.is_revoked = true)?;
+        // A prefix is revoked by a job.
+        if rng.chance(0.5) {
+            return self.post(site, &format!("sys/leases/revoke-prefix/{}", credential.lease_id), json!({})).await.is_ok().then_some(());
+        }
         self.post(site, "sys/leases/revoke", json!({ "lease_id": credential.lease_id })).await.is_ok().then_some(())
     }
 }

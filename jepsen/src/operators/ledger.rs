@@ -102,6 +102,8 @@ pub struct Ledger {
     pub broker_users: BTreeSet<String>,
     /// An operator may have disabled the mount of the message broker, or hidden it by a filter.
     pub may_lack_broker_mount: bool,
+    /// The password that the external system accepts now.
+    pub root_password: String,
     pub deleted_users: BTreeSet<String>,
     pub tokens: Vec<Token>,
     /// Filters that may be in force, by lineage. The last one was set last.

@@ -19,6 +19,7 @@ mod mounts;
 mod oracle;
 mod register;
 mod roles;
+mod root_credential;
 mod runbook;
 pub mod script;
 pub mod search;
@@ -87,11 +88,14 @@ pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, S
     sites.set_up().await?;
     let writer = tokio::spawn(sites.clone().write_continuously());
     let reader = sites.script.is_strict.then(|| tokio::spawn(sites.clone().read_continuously()));
-    let mut unattended = JoinSet::new();
+    let mut clients = JoinSet::new();
+    if sites.script.is_strict {
+        clients.spawn(sites.clone().rotate_root_continuously());
+    }
     if sites.script.is_unattended() {
-        unattended.spawn(sites.clone().use_register_continuously());
-        unattended.spawn(sites.clone().use_credentials_continuously());
-        unattended.spawn(sites.clone().watch_staleness());
+        clients.spawn(sites.clone().use_register_continuously());
+        clients.spawn(sites.clone().use_credentials_continuously());
+        clients.spawn(sites.clone().watch_staleness());
     }
     let (watcher, mut actions) = (tokio::spawn(sites.clone().watch_primaries()), Vec::new());
     for step in &sites.script.steps {
@@ -105,7 +109,7 @@ pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, S
         }
     }
     writer.abort();
-    unattended.abort_all();
+    clients.abort_all();
     testbed.trace(format_args!("repairing all faults"));
     let recovered = sites.recover().await;
     reader.inspect(|reader| reader.abort());

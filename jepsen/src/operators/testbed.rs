@@ -155,8 +155,22 @@ impl Response {
 /// Receives a site, whether it has just received the row as a performance secondary, and the scope and path of a row that it stores.
 pub type RowObserver = Arc<dyn Fn(usize, bool, Scope, &str) + Send + Sync>;
 
-/// Serves a request to the message broker: receives the calling site, the method and the path.
-pub type BrokerHandler = Arc<dyn Fn(Option<usize>, &str, &str) + Send + Sync>;
+/// An HTTP request to the message broker.
+pub struct BrokerRequest<'a> {
+    /// The calling site.
+    pub site: Option<usize>,
+    /// The method.
+    pub method: &'a str,
+    /// The path.
+    pub path: &'a str,
+    /// The header `Authorization`.
+    pub authorization: &'a str,
+    /// The body.
+    pub body: &'a str,
+}
+
+/// Serves a request to the message broker, and returns its status.
+pub type BrokerHandler = Arc<dyn Fn(&BrokerRequest<'_>) -> u16 + Send + Sync>;
 
 /// Sites that can be operated and broken. They are numbered as in the script. Sealed nodes are unsealed in the background.
 #[async_trait]

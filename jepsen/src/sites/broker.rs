@@ -1,4 +1,4 @@
-//! The management API of a message broker, in the clients' namespace. It accepts every request, and reports who sent it.
+//! The management API of a message broker, in the clients' namespace.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::operators::testbed::BrokerHandler;
+use crate::operators::testbed::{BrokerHandler, BrokerRequest};
 use crate::world::{CLIENTS_ADDRESS, World};
 
 const PORT: u16 = 15672;
-const RESPONSE: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
+const HEADERS_AND_BODY: &str = "Content-Type: application/json\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
 
 /// Serves until the process ends. Returns the URL.
 pub fn serve(world: &Arc<World>, handler: BrokerHandler, is_silent: Arc<AtomicBool>) -> Result<String, String> {
@@ -37,11 +37,14 @@ fn respond(mut stream: &TcpStream, world: &World, handler: &BrokerHandler) -> io
     let mut reader = BufReader::new(stream);
     let head =
         reader.by_ref().lines().take_while(|line| line.as_ref().is_ok_and(|line| !line.is_empty())).collect::<io::Result<Vec<_>>>()?;
-    let length = head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length:")?.trim().parse().ok());
-    io::copy(&mut reader.take(length.unwrap_or(0)), &mut io::sink())?;
+    let headers = head.iter().filter_map(|line| line.split_once(':'));
+    let header = |name: &str| headers.clone().find(|(key, _)| key.eq_ignore_ascii_case(name)).map_or("", |(_, value)| value.trim());
+    let body = io::read_to_string(reader.take(header("content-length").parse().unwrap_or(0)))?;
     let peer = stream.peer_addr()?.ip();
     let site = world.clusters.iter().position(|cluster| cluster.nodes.iter().any(|node| node.address.ip() == peer));
     let mut request_line = head.first().into_iter().flat_map(|line| line.split(' '));
-    handler(site, request_line.next().unwrap_or_default(), request_line.next().unwrap_or_default());
-    stream.write_all(RESPONSE)
+    let method = request_line.next().unwrap_or_default();
+    let path = request_line.next().unwrap_or_default();
+    let status = handler(&BrokerRequest { site, method, path, authorization: header("authorization"), body: &body });
+    stream.write_all(format!("HTTP/1.1 {status} \r\n{HEADERS_AND_BODY}").as_bytes())
 }
