@@ -183,6 +183,11 @@ impl Core {
     pub fn health_kind(&self) -> HealthKind {
         HealthKind::of(&self.node_state(), self.is_closed(), self.audit.health().is_total)
     }
+    /// Reports whether this is the active node of a cluster that accepts shared writes itself.
+    pub fn is_primary(&self) -> bool {
+        self.node_state() == NodeState::Active
+            && self.context.permits(coffer_sites::Action::AcceptWrite, coffer_types::Scope::Shared).is_ok()
+    }
     fn is_closed(&self) -> bool {
         !self.context.store.capabilities().is_ready || self.pipeline.gate.staleness().is_some()
     }

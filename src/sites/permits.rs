@@ -18,8 +18,8 @@ pub enum Action {
     RunPluginPeriodic,
     /// The scheduled rotation of a root credential.
     Rotate,
-    /// The final change of a job whose request no longer waits.
-    CompleteJob,
+    /// A write on behalf of a client, such as the final change of a job.
+    AcceptWrite,
 }
 
 /// The state of a site, for the rows of one scope.
@@ -91,7 +91,7 @@ pub fn permits(conditions: &SiteConditions, action: Action) -> Result<(), Permit
         Action::ExpireLeases => &[Replaced, Returning, NoLease],
         Action::RunPeriodic => &[NoLease, NoConfirmation],
         Action::RunPluginPeriodic => &[Replaced, Returning, NoLease, NoConfirmation, Held],
-        Action::CompleteJob => &[ReadOnly, Returning, NoLease, NoConfirmation],
+        Action::AcceptWrite => &[ReadOnly, Returning, NoLease, NoConfirmation],
         Action::Rotate => &[ReadOnly, Replaced, Returning, NoLease, NoConfirmation, Held],
     };
     match obstacles.iter().find(|refusal| refusal.applies_to(conditions)) {

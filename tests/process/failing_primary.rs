@@ -109,9 +109,12 @@ fn a_primary_that_is_cut_off_warns_rekeys_nothing_and_closes_after_max_staleness
     let (node, token) = (&primary.nodes[0], &primary.token);
     let signal_others = |signal| sites.iter().filter(|site| site.nodes[0].port != node.port).for_each(|site| site.nodes[0].signal(signal));
 
+    let is_ready_primary = |site: &Cluster| site.nodes[0].get("sys/ready/primary", "").unwrap().0 == 200;
+    wait_until("only the primary passes its probe", TIMEOUT, || sites.iter().all(|site| is_ready_primary(site) == is_primary(site)));
     signal_others(Signal::SIGSTOP);
     wait_until("reads warn", TIMEOUT, || node.get("shared/old", token).unwrap().1["warnings"].to_string().contains("may be outdated"));
     assert_eq!(node.health(), 200);
+    assert!(!is_ready_primary(primary));
 
     let nonce = node.put_ok("sys/rekey/init", token, &json!({"secret_shares": 1, "secret_threshold": 1}))["nonce"].clone();
     node.put_ok("sys/rekey/update", token, &json!({"key": sites[0].keys[0], "nonce": nonce}));

@@ -54,7 +54,7 @@ impl Maintenance {
         let Some((scope, row)) = path.find_row(txn)?.filter(|(_, row)| row.uuid == id) else {
             return Err(EngineError::Invalid(format!("the mount is no longer at {:?}", path.full())));
         };
-        match self.ctx.permits(Action::CompleteJob, scope) {
+        match self.ctx.permits(Action::AcceptWrite, scope) {
             Ok(()) => Ok((scope, row)),
             Err(reason) => Err(EngineError::Unavailable(format!("the leases are revoked, but {reason}: repeat the request"))),
         }

@@ -98,6 +98,12 @@ static ENDPOINTS: &[Endpoint] = &[
         SyncHandler(|request| probes::ready(request.core.health_kind(), request.has_lost_active)),
     ),
     endpoint(
+        "ready/primary",
+        &[Read],
+        "Reports whether this is the active node of the primary, and accepts shared writes.",
+        SyncHandler(|request| probes::primary(request.core.health_kind(), request.core.is_primary())),
+    ),
+    endpoint(
         "seal-status",
         &[Read],
         "Returns whether this node is sealed, and how many unseal shares were entered.",

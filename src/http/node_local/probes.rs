@@ -27,6 +27,14 @@ pub fn ready(kind: HealthKind, has_lost_active: bool) -> HttpResponse {
     HttpResponse::json(503, &json!({ "ready": false, "reason": reason }))
 }
 
+/// Readiness probe that only the active node of the primary passes. It fails as soon as a lease of automatic failover has expired.
+pub fn primary(kind: HealthKind, is_primary: bool) -> HttpResponse {
+    if is_primary {
+        return ready(kind, false);
+    }
+    HttpResponse::json(503, &json!({ "ready": false, "reason": "this is not the active node of a primary that accepts shared writes" }))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
