@@ -4,6 +4,7 @@ mod anti_entropy;
 mod approle;
 mod audit;
 mod certificates;
+mod cliffs;
 mod dr;
 mod durability;
 mod edge;
@@ -72,5 +73,6 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(fairness::Fairness),
         Box::new(fan_out::FanOut),
         Box::new(steady::SteadyState),
+        Box::new(cliffs::Cliffs),
     ]
 }

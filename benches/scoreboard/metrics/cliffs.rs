@@ -1,0 +1,195 @@
+//! Metric 31: processor time of one operation in an installation of some size, and in one of ten times that size.
+
+use std::ops::Range;
+
+use anyhow::Context;
+use serde_json::{Value, json};
+
+use crate::cluster::vault::MOUNT;
+use crate::cluster::{Cluster, ClusterConfig, System, coffer};
+use crate::counters::Counters;
+use crate::metric::Metric;
+use crate::result::{CaseRun, Measurement, MetricResult, TableRow};
+use crate::rounds::slowly;
+use crate::stage::BenchContext;
+use coffer_testkit::cluster::Client;
+
+const CLIENTS: usize = 8;
+const SMALL: &str = "cpu us at a tenth of the size";
+const LARGE: &str = "cpu us";
+
+/// A client with the root token.
+struct Operator(Client, String);
+
+impl Operator {
+    fn call(&self, method: &str, path: &str, body: Value) -> anyhow::Result<Value> {
+        self.0.must(method, path, &self.1, &body)
+    }
+
+    fn write_policy(&self, name: &str, paths: impl IntoIterator<Item = String>) -> anyhow::Result<Value> {
+        let rules: Vec<String> = paths.into_iter().map(|path| format!("path {path:?} {{ capabilities = [\"read\"] }}")).collect();
+        self.call("POST", &format!("sys/policies/acl/{name}"), json!({"policy": rules.join("\n")}))
+    }
+
+    fn read_as(&self, login: &Value) -> anyhow::Result<Value> {
+        self.0.must("GET", &secret(), login["auth"]["client_token"].as_str().context("no token")?, &Value::Null)
+    }
+}
+
+struct Dimension {
+    name: &'static str,
+    size: usize,
+    operations: usize,
+    /// Creates the object with this number.
+    grow: fn(&Operator, usize) -> anyhow::Result<Value>,
+    /// Runs the operation with the result of `grow` for some object, and a unique number.
+    operate: fn(&Operator, &Value, usize) -> anyhow::Result<Value>,
+}
+
+fn secret() -> String {
+    format!("{MOUNT}/data/a")
+}
+
+fn enable_mount(operator: &Operator, number: usize) -> anyhow::Result<Value> {
+    operator.call("POST", &format!("sys/mounts/m{number}"), json!({"type": "kv"}))
+}
+
+fn write_quota(operator: &Operator, number: usize) -> anyhow::Result<Value> {
+    operator.call("POST", &format!("sys/quotas/lease-count/q{number}"), json!({"path": format!("m{number}"), "max_leases": 10}))
+}
+
+const DIMENSIONS: &[Dimension] = &[
+    Dimension {
+        name: "read, applications with a policy each",
+        size: 10_000,
+        operations: 10_000,
+        grow: |operator, number| {
+            let name = format!("app{number}");
+            operator.write_policy(&name, [format!("{name}/*"), secret()])?;
+            operator.call("POST", "auth/token/create", json!({"policies": [name, "shared"]}))
+        },
+        operate: |operator, login, _| operator.read_as(login),
+    },
+    Dimension {
+        name: "read, entities with a templated rule",
+        size: 10_000,
+        operations: 10_000,
+        grow: |operator, number| {
+            operator.call(
+                "POST",
+                "auth/token/create/people",
+                json!({"policies": ["shared", "own"], "entity_alias": format!("user{number}")}),
+            )
+        },
+        operate: |operator, login, _| operator.read_as(login),
+    },
+    Dimension {
+        name: "enable a mount, mounts",
+        size: 5000,
+        operations: 200,
+        grow: enable_mount,
+        operate: |operator, _, number| enable_mount(operator, number),
+    },
+    Dimension {
+        name: "write a quota, quotas",
+        size: 3000,
+        operations: 500,
+        grow: |operator, number| enable_mount(operator, number).and_then(|_| write_quota(operator, number)),
+        operate: |operator, _, number| write_quota(operator, number % 100),
+    },
+    Dimension {
+        name: "read the newest, versions of a secret",
+        size: 1000,
+        operations: 2000,
+        grow: |operator, number| operator.call("POST", &secret(), json!({"data": {"v": number}})),
+        operate: |operator, _, _| operator.call("GET", &secret(), Value::Null),
+    },
+    Dimension {
+        name: "list a page of 100, entities",
+        size: 10_000,
+        operations: 100,
+        grow: |operator, _| operator.call("POST", "identity/entity", json!({})),
+        operate: |operator, _, _| operator.call("LIST", "identity/entity/id?limit=100&after=8", Value::Null),
+    },
+];
+
+pub struct Cliffs;
+
+impl Metric for Cliffs {
+    fn number(&self) -> u8 {
+        31
+    }
+    fn name(&self) -> &'static str {
+        "cliffs"
+    }
+    fn title(&self) -> &'static str {
+        "Processor time of one operation at ten times the size"
+    }
+    fn run(&self, stage: &BenchContext) -> anyhow::Result<MetricResult> {
+        let rounds = slowly(stage, &[System::Coffer], |_| DIMENSIONS.iter().map(|dimension| measure(stage, dimension)).collect())?;
+        let row = |Dimension { name, size, .. }: &Dimension| {
+            let [small, large] = [SMALL, LARGE].map(|value| rounds.reading(System::Coffer, name, value).value());
+            let factor = Measurement::from(large.zip(small).map(|(large, small)| large / small));
+            TableRow::new(format!("{name}: {size}"), "times the processor time at a tenth", false, factor).bar("gate", 1.5)
+        };
+        let lines = DIMENSIONS.iter().map(row).collect();
+        Ok(MetricResult { lines, ..rounds.measured() })
+    }
+}
+
+fn measure(stage: &BenchContext, dimension: &Dimension) -> anyhow::Result<CaseRun> {
+    stage.show_progress(dimension.name);
+    let config =
+        ClusterConfig { folder: stage.folders.subfolder("cliffs"), name: "cliffs".into(), nodes: Some(1), ..ClusterConfig::default() };
+    let cluster = coffer::start(&config)?;
+    prepare(&operator(&cluster)?)?;
+    let mut objects = Vec::new();
+    let mut numbers = dimension.size..dimension.size;
+    let mut costs = Vec::new();
+    for (name, size) in [(SMALL, dimension.size / 10), (LARGE, dimension.size)] {
+        objects.extend(concurrently(&cluster, objects.len()..size, dimension.grow)?);
+        let mut run_pass = || {
+            numbers = numbers.end..numbers.end + dimension.operations;
+            concurrently(&cluster, numbers.clone(), |operator, number| (dimension.operate)(operator, &objects[number % size], number))
+        };
+        // Fills the caches.
+        run_pass()?;
+        let before = Counters::of(&cluster.pids(), None);
+        run_pass()?;
+        costs.push((name, Counters::of(&cluster.pids(), None).since(&before).cpu_us / dimension.operations as f64));
+    }
+    Ok(CaseRun::of_coffer(dimension.name, costs))
+}
+
+fn operator(cluster: &dyn Cluster) -> anyhow::Result<Operator> {
+    Ok(Operator(Client::new(cluster.target()?.address()), cluster.root_token().context("no root token")?))
+}
+
+fn prepare(operator: &Operator) -> anyhow::Result<()> {
+    operator.write_policy("shared", (0..200).map(|number| format!("team{number}/*")))?;
+    operator.write_policy("own", [secret(), format!("{MOUNT}/data/{{{{identity.entity.id}}}}/*")])?;
+    operator.call("POST", "auth/token/roles/people", json!({"allowed_entity_aliases": "*"}))?;
+    operator.call("POST", &format!("{MOUNT}/config"), json!({"max_versions": 24_000}))?;
+    operator.call("POST", &secret(), json!({"data": {"v": 0}})).map(drop)
+}
+
+fn concurrently(
+    cluster: &dyn Cluster,
+    numbers: Range<usize>,
+    call: impl Fn(&Operator, usize) -> anyhow::Result<Value> + Sync,
+) -> anyhow::Result<Vec<Value>> {
+    let call = &call;
+    std::thread::scope(|scope| {
+        let mut threads = Vec::new();
+        for offset in 0..CLIENTS {
+            let operator = operator(cluster)?;
+            let own = numbers.clone().skip(offset).step_by(CLIENTS);
+            threads.push(scope.spawn(move || own.map(|number| call(&operator, number)).collect::<anyhow::Result<Vec<Value>>>()));
+        }
+        let mut responses = Vec::new();
+        for thread in threads {
+            responses.extend(thread.join().ok().context("a client panicked")??);
+        }
+        Ok(responses)
+    })
+}
