@@ -42,6 +42,11 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations: { summary: "{{ $value }} leases can't be revoked, so their credentials may still be valid" }
+      - alert: CofferJobFailing
+        expr: coffer_jobs{state=~"retrying|failed"} > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $value }} jobs keep failing: `coffer jobs` shows their errors" }
       - alert: CofferDrTokenExpires
         expr: coffer_replication_dr_token_seconds_left < 14 * 86400
         for: 1h

@@ -64,6 +64,16 @@ fn tokens_and_leases() {
 }
 
 #[test]
+fn jobs() {
+    run_page("jobs", "");
+}
+
+#[test]
+fn limits() {
+    run_page("limits", "");
+}
+
+#[test]
 fn consistency() {
     run_page("consistency", "");
 }
