@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::{MountTable, MountedEngine};
 use crate::access::lease::LeaseManager;
-use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, WriteError};
+use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError};
 use coffer_sdk::{MountClass, PeriodicContext};
 use coffer_sites::Action;
-use coffer_types::{MountId, Scope};
+use coffer_types::{MountId, Scope, Timestamp};
 
 /// Interval of the scheduler: no engine has a shorter one.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -82,43 +83,61 @@ impl ActiveNodeService for PeriodicRunner {
 
 async fn run(context: Arc<NodeContext>, mounts: Arc<MountTable>, leases: Arc<LeaseManager>) {
     let mut schedule = PeriodicSchedule::default();
+    // A mount with more than one step, as in a tidy, continues in a task, so that it delays no other mount.
+    let mut tasks = JoinSet::new();
+    let mut busy_mounts: HashMap<MountId, AbortHandle> = HashMap::new();
     loop {
+        let due = schedule.next(&mounts).await;
+        while tasks.try_join_next().is_some() {}
+        busy_mounts.retain(|_, task| !task.is_finished());
         let is_held = context.is_held().unwrap_or(true);
-        for mounted in schedule.next(&mounts).await {
-            // In external systems, auth methods only complete rotations that an operator has requested.
-            if is_held && mounted.class == MountClass::Secret {
-                continue;
-            }
-            if let Err(error) = work(&context, &leases, &mounted).await {
-                tracing::warn!(%error, path = mounted.mount.path, "periodic function of a mount failed and is retried");
+        // In external systems, auth methods only complete rotations that an operator has requested.
+        for mounted in due.into_iter().filter(|mounted| !is_held || mounted.class == MountClass::Auth) {
+            let id = mounted.mount.id.clone();
+            let run = PeriodicRun { context: context.clone(), leases: leases.clone(), mounted, began: context.now() };
+            if !busy_mounts.contains_key(&id) && run.step().await {
+                busy_mounts.insert(id, tasks.spawn(run.complete()));
             }
         }
     }
 }
 
-/// Runs the periodic function of a mount until it has no more work.
-async fn work(context: &NodeContext, leases: &LeaseManager, mounted: &MountedEngine) -> Result<(), WriteError> {
-    let Some((kind, engine)) = mounted.engine() else { return Ok(()) };
-    let (mount, now) = (&mounted.mount, context.now());
-    loop {
-        let is_copy = mount.scope == Scope::Shared && !context.store.capabilities().may_write(Scope::Shared);
+/// One run of the periodic function of a mount.
+struct PeriodicRun {
+    context: Arc<NodeContext>,
+    leases: Arc<LeaseManager>,
+    mounted: Arc<MountedEngine>,
+    began: Timestamp,
+}
+
+impl PeriodicRun {
+    async fn complete(self) {
+        while self.step().await {
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Runs one transaction. Reports whether another one should follow.
+    async fn step(&self) -> bool {
+        let Some((kind, engine)) = self.mounted.engine() else { return false };
+        let mount = &self.mounted.mount;
+        let is_copy = mount.scope == Scope::Shared && !self.context.store.capabilities().may_write(Scope::Shared);
         let has_own_rows = !is_copy || !kind.local.is_empty();
-        if !has_own_rows || context.permits(Action::RunPeriodic, mount.scope).is_err() {
-            return Ok(());
+        if !has_own_rows || self.context.permits(Action::RunPeriodic, mount.scope).is_err() {
+            return false;
         }
-        let due = PeriodicContext { mount, now, is_copy };
-        let part = context.write(|txn| {
+        let due = PeriodicContext { mount, now: self.began, is_copy };
+        let written = self.context.write(|txn| {
             let has_more = engine.engine().periodic(&due, &mut txn.storage(&mount.id, mount.scope, kind.local))?;
-            let intent = engine.engine().next_external_task(&due, &mut txn.storage(&mount.id, mount.scope, kind.local))?;
-            let has_intent = intent.is_some();
-            if let Some(intent) = intent {
-                leases.schedule_task(txn, mount, intent, now);
-            }
-            Ok(has_more || has_intent)
+            let Some(task) = engine.engine().next_external_task(&due, &mut txn.storage(&mount.id, mount.scope, kind.local))? else {
+                return Ok(has_more);
+            };
+            self.leases.schedule_task(txn, mount, task, self.began);
+            Ok(true)
         });
-        if !part.await? {
-            return Ok(());
-        }
-        tokio::time::sleep(PAUSE).await;
+        written.await.unwrap_or_else(|error| {
+            tracing::warn!(%error, path = mount.path, "periodic function of a mount failed and is retried");
+            false
+        })
     }
 }
