@@ -2,6 +2,8 @@
 
 use serde_json::{Value, json};
 
+use super::browser::Browser;
+use super::page::picture;
 use super::roles::TIMEOUT;
 use coffer_testkit::cluster::performance::{self, replication_put, wait_until_equal};
 use coffer_testkit::cluster::{Client, Cluster, Set, database};
@@ -126,6 +128,26 @@ fn a_mount_that_a_filter_hid_keeps_only_the_leases_since_its_return() {
 }
 
 #[test]
+fn tokens_of_a_moved_auth_method_are_revoked_at_a_secondary() {
+    let folder = tempfile::tempdir().unwrap();
+    let [primary, secondary] = Set::new(folder.path()).secondary("second").start();
+    let node = secondary.active();
+    node.put_ok("sys/auth/old", &secondary.token, &json!({"type": "userpass"}));
+    primary.active().put_ok("auth/old/users/ann", &primary.root, &json!({"password": "p"}));
+    wait_until_equal(primary.active(), node);
+    let log_in =
+        |mount: &str| node.put_ok(&format!("auth/{mount}/login/ann"), "", &json!({"password": "p"}))["auth"]["client_token"].take();
+    let lookup = |token: &Value| status(node, token.as_str().unwrap(), "GET auth/token/lookup-self");
+    let before = log_in("old");
+    node.put_ok("sys/remount", &secondary.token, &json!({"from": "auth/old", "to": "auth/new"}));
+    wait_until_equal(primary.active(), node);
+    assert_eq!(lookup(&before), 403);
+    let after = log_in("new");
+    wait_until("the token is revoked", TIMEOUT, || status(node, &secondary.token, "LIST sys/leases/lookup/auth/old") == 404);
+    assert_eq!([lookup(&before), lookup(&after)], [403, 200]);
+}
+
+#[test]
 fn a_stalled_mount_delays_no_other_revocation() {
     let database = Database::start();
     let folder = tempfile::tempdir().unwrap();
@@ -205,6 +227,33 @@ fn a_failed_job_keeps_its_mount_until_an_operator_of_its_namespace_retries_it() 
     assert_eq!(coffer(&["jobs", "-retry", "-wait", id]).0, 0);
     assert_eq!((database.0.user_count(), status(node, root, "GET team/sys/mounts/db")), (0, 400));
     assert_eq!(status(node, root, &format!("POST sys/jobs/{id}/retry")), 400);
+}
+
+#[test]
+fn a_failed_job_is_cancelled_and_retried_in_a_browser() {
+    let browser = Browser::start();
+    let database = Database::start();
+    database.set_gate("fail");
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "browser", 1);
+    let (node, root) = (cluster.active(), &cluster.root);
+    browser.open(&format!("http://127.0.0.1:{}/ui/sign-in", node.port));
+    browser.fill("Token", root);
+    browser.press("Sign in");
+    browser.press("Access");
+    browser.press("Jobs");
+    browser.sees("No jobs");
+    database.mount(&cluster, "", "db");
+    issue(node, root, "db/creds/gated", 2);
+    assert!(status(node, root, "DELETE sys/mounts/db") >= 400);
+    browser.sees("the gate is closed");
+    browser.is_accessible();
+    picture(&browser, "jobs");
+    browser.press("Cancel");
+    browser.sees("The job is cancelled.");
+    database.set_gate("open");
+    browser.press("Retry");
+    browser.sees("2 of 2");
 }
 
 /// PostgreSQL rejects concurrent changes of one table's privileges.

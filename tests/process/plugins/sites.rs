@@ -43,6 +43,24 @@ fn a_secondary_forwards_shared_writes_and_keeps_its_tokens_and_leases() {
 }
 
 #[test]
+fn a_secondary_revokes_the_leases_of_a_plugin_that_is_filtered_out_or_disabled() {
+    let pair = start_pair_with(1, prepare);
+    let (primary, secondary) = apis(&pair);
+    mount(secondary);
+    secondary.put("sys/mounts/disabled", json!({ "type": "example" }));
+    for path in ["example/creds/a", "disabled/creds/a"] {
+        secondary.put(path, json!({}));
+    }
+    let has_leases = |mount: &str| secondary.status(&format!("sys/leases/lookup/{mount}/?list=true")) != 404;
+    assert!(has_leases("example") && has_leases("disabled"));
+    pair.primary.active().must("DELETE", "sys/mounts/disabled", primary.token, &Value::Null).unwrap();
+    wait_until("the lease of the disabled mount is revoked", TIMEOUT, || !has_leases("disabled"));
+    primary.put(&format!("{PERFORMANCE}/primary/paths-filter/s1"), json!({ "mode": "deny", "paths": ["example/"] }));
+    wait_until("the lease of the hidden mount is revoked", TIMEOUT, || !has_leases("example"));
+    assert_eq!(issued(primary), json!(null));
+}
+
+#[test]
 fn a_promotion_warns_of_missing_binaries_and_fences_the_old_plugin() {
     let pair = start_pair_with(1, prepare);
     let (primary, secondary) = apis(&pair);
