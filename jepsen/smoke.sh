@@ -35,6 +35,7 @@ step "seeds ${SMOKE_SEEDS:=3..4}" simulate SEEDS="$SMOKE_SEEDS"
 step "control groups" simulate SEEDS=400002..400003
 step "random operators" simulate SEEDS=2..7 ARGS=--operators
 step "random operators at sync-strict" simulate SEEDS=100000..100003 ARGS=--operators
+step "a demotion during rotate-root" simulate SEEDS=100019..100019 ARGS=--operators
 step "automatic failover" simulate SEEDS=200000..200003 ARGS=--operators
 step "random operators with automatic failover" simulate SEEDS=300000..300003 ARGS=--operators
 

@@ -157,15 +157,15 @@ impl LeaseManager {
             let (mut txn, now) = (self.begin()?, self.ctx.now());
             let Some(stored) = txn.get_json::<StoredExternalTask>(&keys::external_task(id))? else { return Ok(Map::new()) };
             let is_shared = !stored.is_leased && self.mounts.facts(&stored.mount_id).is_some_and(|mount| !mount.is_local);
-            self.ctx.permit_external_change(if is_shared { Scope::Shared } else { Scope::Local }).await?;
-            if is_shared && stored.needs_primary && !self.ctx.store.capabilities().shared_writes {
-                return Err(EngineError::Unavailable("this cluster is no longer the primary that has started the task".to_owned()));
-            }
+            let scope = if is_shared { Scope::Shared } else { Scope::Local };
+            self.permit_task(&stored, scope).await?;
             if !stored.is_leased {
                 // A rotation: the stored task may have the only copy of the new password.
                 txn.mark_critical();
             }
-            self.ctx.confirm_task(if is_shared { Scope::Shared } else { Scope::Local }, txn.is_critical()).await?;
+            self.ctx.confirm_task(scope, txn.is_critical()).await?;
+            // This cluster may have been demoted during that wait.
+            self.permit_task(&stored, scope).await?;
             let mut data = self.mounts.run_external_task(&stored.mount_id, &stored.intent, now, &mut txn).await?;
             if let Some(Value::Object(internal)) = data.remove(ExternalTask::LEASE_DATA) {
                 drop(row_lock);
@@ -177,6 +177,14 @@ impl LeaseManager {
             }
         }
         Err(WriteError::Conflict.into())
+    }
+
+    async fn permit_task(&self, task: &StoredExternalTask, scope: Scope) -> Result<(), EngineError> {
+        self.ctx.permit_external_change(scope).await?;
+        if scope == Scope::Shared && task.needs_primary && !self.ctx.store.capabilities().shared_writes {
+            return Err(EngineError::Unavailable("this cluster is no longer the primary that has started the task".to_owned()));
+        }
+        Ok(())
     }
 
     /// Ends the task of the lease `id`, and adds its result to the lease. A conflict doesn't repeat the task.

@@ -24,6 +24,13 @@ impl SyncGate {
         let leased = timeout(LENIENT_TIMEOUT, self.until(WalLog::Performance, || (!self.lacks_lease(scope)).then_some(())));
         leased.await.map_err(|_| EngineError::Unavailable(format!("the write was refused: {}", self.lease_error())))
     }
+
+    /// Returns the end of each log that this cluster writes for `scope`. Call it before any wait: a demoted primary has no end, although
+    /// its last records are unconfirmed.
+    fn log_ends(&self, scope: Scope) -> Vec<(WalLog, LogMark)> {
+        let view = self.ctx.store.reader();
+        WalLog::of_scope(scope).iter().filter_map(|&log| Some((log, LogMark::end_of(&*view, log)?))).collect()
+    }
 }
 
 #[async_trait]
@@ -48,6 +55,7 @@ impl DurabilityGate for SyncGate {
     }
 
     async fn confirm_task(&self, scope: Scope, is_critical: bool) -> Result<(), EngineError> {
+        let ends = self.log_ends(scope);
         self.check_lease(scope).await?;
         if is_critical {
             self.confirm_ownership(scope).await?;
@@ -57,8 +65,7 @@ impl DurabilityGate for SyncGate {
         if level == Durability::Async && !is_critical {
             return Ok(());
         }
-        for &log in WalLog::of_scope(scope) {
-            let Some(end) = LogMark::end_of(&*self.ctx.store.reader(), log) else { continue };
+        for (log, end) in ends {
             if !self.wait_for(log, level, end).await && self.must_confirm(log, level, Some(end)) {
                 return Err(refusal(level, log.name()));
             }
@@ -87,8 +94,7 @@ impl DurabilityGate for SyncGate {
     }
 
     async fn is_replicated(&self, scope: Scope) -> bool {
-        for &log in WalLog::of_scope(scope) {
-            let Some(end) = LogMark::end_of(&*self.ctx.store.reader(), log) else { continue };
+        for (log, end) in self.log_ends(scope) {
             let policy = self.policy();
             let is_sole_survivor = policy.log(log).in_sync_members == policy.log(log).absent_members;
             if !self.wait_for(log, Durability::Async, end).await && !is_sole_survivor {
