@@ -36,6 +36,7 @@ step "control groups" simulate SEEDS=400002..400003
 step "random operators" simulate SEEDS=2..7 ARGS=--operators
 step "random operators at sync-strict" simulate SEEDS=100000..100003 ARGS=--operators
 step "a demotion during rotate-root" simulate SEEDS=100019..100019 ARGS=--operators
+step "a failover after a DR failover of a secondary" simulate SEEDS=100064..100064 ARGS=--operators
 step "automatic failover" simulate SEEDS=200000..200003 ARGS=--operators
 step "random operators with automatic failover" simulate SEEDS=300000..300003 ARGS=--operators
 

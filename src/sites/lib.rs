@@ -30,6 +30,8 @@ pub use election::{Candidates, Election, GroupState, Rank, Registrant, Secondary
 pub use in_sync::{InSyncList, LogTip};
 pub use observe::{Claim, Evidence, Link, Observer, PeerReport, PendingHandoff, Reaction, observe};
 pub use permits::{Action, PermitError, SiteConditions, permits};
-pub use promotion::{Candidate, Fencing, Mandate, PromotionError, PromotionPlan, PromotionWarning, Survey, SyncStatus, plan_promotion};
+pub use promotion::{
+    Candidate, Fencing, MAY_LACK_CONFIRMED, Mandate, PromotionError, PromotionPlan, PromotionWarning, Survey, SyncStatus, plan_promotion,
+};
 pub use readiness::{NotReady, Probe, Rehearsal, check_readiness};
 pub use role::{RoleEvent, RoleRejection, transition};

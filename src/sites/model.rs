@@ -193,7 +193,7 @@ impl Model {
 
     fn candidate(self, site: &Site, at: usize) -> Candidate {
         let in_sync = site.last().in_sync.clone();
-        Candidate { id: IDS[at].to_owned(), role: site.role.clone(), status: SyncStatus::default(), tip: self.tip(site), in_sync }
+        Candidate { id: IDS[at].to_owned(), role: site.role.clone(), tip: self.tip(site), in_sync, ..Candidate::default() }
     }
 
     /// The primary appends a record with its next list.

@@ -74,7 +74,12 @@ pub struct Candidate {
     pub tip: LogTip,
     /// The candidate's copy of the list.
     pub in_sync: InSyncList,
+    /// Whether the cluster has replaced its member by a DR promotion, and has not caught up since.
+    pub may_lack_confirmed: bool,
 }
+
+/// Why a cluster doesn't count as its member. See [`Candidate::may_lack_confirmed`].
+pub const MAY_LACK_CONFIRMED: &str = "it was promoted from a DR secondary, and has not caught up with the performance primary since";
 
 /// The responses of the other members to a candidate.
 #[derive(Clone, Debug, Default)]
@@ -222,6 +227,9 @@ fn check_quorum(candidate: &Candidate, survey: &Survey) -> Result<(), PromotionE
         return Err(PromotionError::NotInSync);
     }
     let mut missing = Vec::new();
+    if candidate.may_lack_confirmed {
+        missing.push(format!("{}: {MAY_LACK_CONFIRMED}", candidate.id));
+    }
     for id in candidate.in_sync.all().filter(|id| **id != candidate.id) {
         let reason = match survey.tips.get(id) {
             Some(Ok(tip)) if candidate.tip.covers(tip) => continue,
@@ -251,7 +259,8 @@ mod tests {
 
     fn candidate(sync: SyncState, status: SyncStatus) -> Candidate {
         let in_sync = InSyncList::of("a", &["b".into(), "c".into()].into());
-        Candidate { id: "b".into(), role: secondary(1, sync), status, tip: LogTip { generation: 1, wal: 7, latest: 1 }, in_sync }
+        let tip = LogTip { generation: 1, wal: 7, latest: 1 };
+        Candidate { id: "b".into(), role: secondary(1, sync), status, tip, in_sync, may_lack_confirmed: false }
     }
 
     #[test]
@@ -279,6 +288,14 @@ mod tests {
     fn a_promotion_passes_a_generation_that_is_reported_but_not_stored() {
         let status = SyncStatus { generation: Generation(4), ..SyncStatus::default() };
         assert_eq!(plan_promotion(&candidate(Streaming, status), &Survey::default(), LENIENT).unwrap().generation, Generation(5));
+    }
+
+    #[test]
+    fn the_replacement_of_a_member_needs_all_other_members() {
+        let candidate = Candidate { may_lack_confirmed: true, ..candidate(Streaming, SyncStatus::default()) };
+        let plan = |ids: &[String]| plan_promotion(&candidate, &Survey::caught_up_with(ids), Mandate::Operator { is_strict: true });
+        assert!(matches!(plan(&["c".into()]), Err(PromotionError::NoQuorum(_))));
+        assert!(plan(&["a".into(), "c".into()]).is_ok());
     }
 
     #[test]

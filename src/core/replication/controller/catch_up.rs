@@ -40,9 +40,7 @@ impl Controller {
             Backlog::OtherPrimary(state) => {
                 let has_primary = self.site.role_record().is_ok_and(|record| record.primary.is_some());
                 let is_following = has_primary && self.site.role().generation().0 >= state.generation;
-                let status = self.streams.sync_status();
-                let has_caught_up = self.site.has_active_primary() && !status.is_comparing && status.behind_ms == Some(0);
-                is_following && !has_caught_up
+                is_following && !self.site.has_caught_up()
             }
         }
     }

@@ -8,7 +8,7 @@ use crate::replication::record::{Promotion, PromotionRecord, RoleRecord, forget_
 use coffer_barrier::Txn;
 use coffer_crypto::cert::ClusterCa;
 use coffer_sdk::EngineError;
-use coffer_sites::{RoleEvent, transition};
+use coffer_sites::{Mandate, RoleEvent, transition};
 use coffer_state_machine::{ReplicationRole, WalLog, copied_role, encode_role};
 use coffer_types::{RowKey, Scope};
 
@@ -36,10 +36,14 @@ impl Controller {
     }
 
     /// Completes the promotion of a DR secondary: it gets the role that the copied cluster has in performance replication.
-    pub(super) fn inherit_copied_role(&self, change: &mut RoleChange<'_>) -> Result<(), EngineError> {
+    pub(super) fn inherit_copied_role(&self, change: &mut RoleChange<'_>, mandate: Mandate) -> Result<(), EngineError> {
         let RoleChange { record, performance_role, txn, .. } = change;
         record.promotions = self.site.copied_promotions()?;
-        let (role, performance_record) = self.performance_role(record)?;
+        let (role, mut performance_record) = self.performance_role(record)?;
+        // A performance secondary confirms records before its DR secondaries have them. Only a switchover waits for the last one.
+        if role.is_secondary() && !matches!(mandate, Mandate::Handoff { .. }) {
+            performance_record.may_lack_confirmed = true;
+        }
         *performance_role = Some(role);
         txn.put(keys::replication_role(WalLog::Performance), performance_record.row());
         self.inherit_authority(txn)?;

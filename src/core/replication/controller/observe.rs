@@ -7,7 +7,7 @@ use crate::replication::protocol::{PromotionNotice, SiteState};
 use crate::replication::record::{LastCommonWal, LatestPrimary, PromotionRecord, RoleRecord, Site, SuccessorCluster};
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
-use coffer_sites::{Claim, Evidence, Link, LogTip, Observer, PeerReport, PendingHandoff, Reaction, RoleEvent};
+use coffer_sites::{Claim, Evidence, Link, LogTip, MAY_LACK_CONFIRMED, Observer, PeerReport, PendingHandoff, Reaction, RoleEvent};
 use coffer_state_machine::{ReplicationRole, WalLog};
 use coffer_types::Generation;
 
@@ -84,6 +84,9 @@ impl Controller {
 
     /// Returns the end of the log to a candidate. With `reservation`, accepts that generation first.
     pub async fn handle_tip_request(&self, reservation: Option<u64>) -> Result<LogTip, EngineError> {
+        if self.site.role_record()?.may_lack_confirmed {
+            return Err(EngineError::Unavailable(MAY_LACK_CONFIRMED.to_owned()));
+        }
         if let Some(generation) = reservation.map(Generation) {
             let observation = Observation::new(generation, Evidence::Reservation);
             let taken = || EngineError::Unavailable("another promotion is in progress".to_owned());

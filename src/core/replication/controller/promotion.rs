@@ -201,7 +201,7 @@ impl Controller {
         }
         let before = std::mem::take(&mut change.record);
         change.record = RoleRecord { primary_cluster_addr: own_addrs.to_owned(), promotion: Some(promotion), ..before.without_primary() };
-        if self.site.is_dr() { self.inherit_copied_role(change) } else { Ok(()) }
+        if self.site.is_dr() { self.inherit_copied_role(change, mandate) } else { Ok(()) }
     }
 
     /// Stores whether an operator has promoted this cluster, and the failover group has not recorded it.

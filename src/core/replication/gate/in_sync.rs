@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::SyncGate;
 use crate::base::{LogMark, NodeContext, keys};
-use crate::replication::record::{HighWatermark, ReplicationConfig, SecondaryRecord, complete_members, is_replicated, members};
+use crate::replication::record::{HighWatermark, ReplicationConfig, RoleRecord, SecondaryRecord, complete_members, is_replicated, members};
 use crate::replication::site::LocalSite;
 use coffer_barrier::Txn;
 use coffer_replication::ReplicationHandle;
@@ -35,7 +35,9 @@ impl InSyncTracker {
         let mut was_stalled = false;
         loop {
             tokio::time::sleep(INTERVAL).await;
-            if let Err(error) = self.publish_config().await.and(self.advance_watermark().await).and(self.clear_absences().await) {
+            let results =
+                [self.publish_config().await, self.advance_watermark().await, self.clear_absences().await, self.record_catch_up().await];
+            if let Some(error) = results.into_iter().find_map(Result::err) {
                 tracing::warn!(%error, "failed to store the state of synchronous replication, retrying");
             }
             let is_in_sync = self.is_in_sync();
@@ -115,6 +117,18 @@ impl InSyncTracker {
                 txn.put(key, SecondaryRecord { is_absent: false, ..record }.row());
                 self.ctx.commit(txn, self.ctx.now()).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Lets a promoted DR secondary count as the performance secondary that it has replaced.
+    async fn record_catch_up(&self) -> Result<(), EngineError> {
+        let mut txn = self.site.begin()?;
+        let record = RoleRecord::read(&mut txn, self.log)?;
+        let key = keys::replication_role(self.log);
+        if record.may_lack_confirmed && self.site.has_caught_up() && self.ctx.permits(Action::WriteAtOnce, key.scope).is_ok() {
+            txn.put(key, RoleRecord { may_lack_confirmed: false, ..record }.row());
+            self.ctx.commit(txn, self.ctx.now()).await?;
         }
         Ok(())
     }

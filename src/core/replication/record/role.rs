@@ -58,6 +58,9 @@ pub struct RoleRecord {
     /// Of a primary: the switchover in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub switchover: Option<PendingSwitchover>,
+    /// Of a performance secondary: see [`coffer_sites::Candidate::may_lack_confirmed`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_lack_confirmed: bool,
 }
 
 /// A replaced paths filter. The copy's position depends on it until the next comparison.

@@ -78,6 +78,7 @@ impl LocalSite {
             // Without a tip, the cluster covers no other member.
             tip: self.log_tip(txn).unwrap_or_default(),
             in_sync: self.in_sync_list(txn)?,
+            may_lack_confirmed: RoleRecord::read(txn, self.log)?.may_lack_confirmed,
         })
     }
 

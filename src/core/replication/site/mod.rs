@@ -135,6 +135,12 @@ impl LocalSite {
         status.is_connected && !status.is_primary_inactive && status.generation >= self.role().generation()
     }
 
+    /// Of a secondary: whether it has all records that its primary has reported.
+    pub fn has_caught_up(&self) -> bool {
+        let status = self.streams.sync_status();
+        self.has_active_primary() && !status.is_comparing && status.behind_ms == Some(0)
+    }
+
     /// The kind of this type's secondaries.
     pub fn kind(&self) -> SecondaryKind {
         if self.is_dr() { SecondaryKind::Dr } else { SecondaryKind::Performance }
