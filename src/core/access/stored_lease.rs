@@ -59,7 +59,7 @@ pub struct Lease {
     pub is_irrevocable: bool,
 }
 
-/// Where and when a token or a lease was issued.
+/// The mount, path and issue time of a token or a lease.
 #[derive(Clone, Copy, Debug)]
 pub struct Origin<'a> {
     /// Id of the mount.

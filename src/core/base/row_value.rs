@@ -17,7 +17,7 @@ use coffer_types::RowKey;
 pub struct RowVersion(Arc<VersionState>);
 
 struct VersionState {
-    /// That of `log`, for readers that don't lock.
+    /// The version of `log`, for readers that don't lock.
     version: AtomicU64,
     log: Mutex<ChangeLog<RowKey>>,
     changed: Notify,

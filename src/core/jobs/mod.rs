@@ -1,6 +1,6 @@
 //! Jobs: long work that is stored as a local row, runs on the active node, and continues after a failover.
 //!
-//! Jobs run concurrently. An attempt starts from the beginning and finds only what is left, so jobs store no position, and each step
+//! Jobs run concurrently. An attempt starts from the beginning and skips completed items, so jobs store no position, and each step
 //! must be idempotent.
 //!
 //! Not here: the work itself (`maintenance`), the API (`api::jobs`).

@@ -22,7 +22,7 @@ pub(super) const DIRECT_CHANGES_MAX: usize = 1250;
 pub enum PendingWork {
     /// The group has staged changes, or was deleted with its members.
     Group,
-    /// These entities were deleted, and still have aliases and memberships.
+    /// Deleted entities that still have aliases and memberships.
     Entities(Vec<String>),
 }
 
