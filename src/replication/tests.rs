@@ -107,6 +107,9 @@ impl ControlPlane for TestRecord {
     fn site_report(&self) -> Result<Bytes, String> {
         Ok(Bytes::from_static(b"report"))
     }
+    fn admit(&self, _: &str, _: &[u8]) -> Result<(), String> {
+        Ok(())
+    }
     async fn register(&self, _: &str, report: Bytes) -> Result<(), String> {
         assert_eq!(report, b"report"[..]);
         Ok(())
@@ -521,11 +524,21 @@ fn serving() -> Cluster {
     primary
 }
 
-/// A silent stream of the secondary `eu`, and its other end.
+/// A stream of the secondary `eu` that is silent after its greeting, and its other end.
 async fn opened(primary: &Cluster) -> (BoxFuture<'_, ()>, impl Sized + use<>) {
     let cut = CancellationToken::new();
     let ((out, rx), (say, incoming)) = (channel(&cut), channel(&cut));
     let mut stream = primary.handle.accept("eu".to_owned(), Duplex { out, incoming }).boxed();
+    let hello = FromSecondary::Hello {
+        have: Position::default(),
+        generation: Generation(1),
+        filling: false,
+        api_addr: String::new(),
+        cluster_addr: String::new(),
+        has_filters: true,
+        site: Bytes::from_static(b"report"),
+    };
+    say.send(hello).await.unwrap();
     assert!(futures::poll!(&mut stream).is_pending());
     (stream, (rx, say))
 }

@@ -6,7 +6,7 @@ use super::roles::{TIMEOUT, put, read};
 use coffer_testkit::cluster::performance::{
     API, activate, activation_token, replication_put, start_primary, status, wait_for_role, wait_for_streaming, wait_until_equal,
 };
-use coffer_testkit::cluster::{Cluster, Node, Set};
+use coffer_testkit::cluster::{Cluster, Node, Set, dr};
 use coffer_testkit::wait_until;
 
 pub(super) const DIVERGENCE: &str = "sys/replication/performance/divergence";
@@ -119,4 +119,25 @@ fn a_planned_switch_leaves_no_diverged_writes() {
     wait_until_equal(a, b);
     assert!(diverged(a, root).is_empty());
     assert_eq!(a.get(&format!("{API}/status"), "").unwrap().1["data"].get("has_divergence"), None);
+}
+
+#[test]
+fn a_secondary_that_a_dr_failover_has_replaced_confirms_no_write() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, mut second] = Set::new(folder.path()).secondary("second").start();
+    let mut copy = Cluster::start(folder.path(), "copy", 1);
+    dr::add_dr_secondary(&second.nodes[0], &second.token, &copy, "copy");
+    second.nodes[0].kill();
+    super::dr::promote(&copy.nodes[0], &first.keys);
+    wait_for_streaming(&copy.nodes[0]);
+    copy.nodes[0].kill();
+
+    second.nodes[0].start();
+    second.nodes[0].unseal(&first.keys);
+    let primary = &first.nodes[0];
+    let is_rejected = || std::fs::read_to_string(primary.log_path()).unwrap().contains("a DR failover has replaced that cluster");
+    wait_until("the primary rejects the replaced cluster", TIMEOUT, is_rejected);
+    let headers = [("X-Vault-Token", first.root.as_str()), ("X-Coffer-Durability", "sync-strict")];
+    let (code, response) = primary.call_with("PUT", "shared/strict", &headers, Some(&json!({"v": "1"}))).unwrap();
+    assert!(code >= 500, "{code} {response}");
 }

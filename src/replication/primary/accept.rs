@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use super::session::SILENCE_MAX;
@@ -32,35 +33,40 @@ impl StreamAcceptor for ReplicationHandle {
             None => return,
         };
         let Some(services) = shared.services() else { return };
+        let (stream, report) = match stop.run_until_cancelled(admit(services.control.as_ref(), &secondary_id, stream)).await {
+            Some(Ok(admitted)) => admitted,
+            Some(Err(why)) => return tracing::warn!(secondary = secondary_id, why, "secondary rejected"),
+            None => return,
+        };
         let Some(mut secondary_stream) = SecondaryStream::begin(shared.clone(), secondary_id, stop.clone()) else { return };
         if shared.follows_another() {
             return;
         }
         let id = secondary_stream.secondary.clone();
         let prepared = async {
-            let stream = register(services.control.as_ref(), &id, stream).await?;
+            services.control.register(&id, report).await?;
             // A filter that changes after this point closes the stream.
-            Ok((stream, services.control.filter(&id)?))
+            services.control.filter(&id)
         };
         secondary_stream.why = match stop.run_until_cancelled(prepared).await {
-            Some(Ok((stream, filter))) => Session::new(shared, &services, id, generation, filter).run(stream, stop).await,
+            Some(Ok(filter)) => Session::new(shared, &services, id, generation, filter).run(stream, stop).await,
             Some(Err(why)) => why,
             None => "the secondary's configuration has changed".to_owned(),
         };
     }
 }
 
-/// Passes the description in the secondary's greeting to the layer above. Returns the stream with the greeting still in it.
-async fn register(
+/// Checks the description in the secondary's greeting. Returns the stream with the greeting still in it, and the description.
+async fn admit(
     control: &dyn ControlPlane,
     id: &str,
     Duplex { out, mut incoming }: Duplex<FromPrimary, FromSecondary>,
-) -> Result<Duplex<FromPrimary, FromSecondary>, String> {
-    let first = tokio::time::timeout(SILENCE_MAX, incoming.next()).await.map_err(|_| "received no greeting from the secondary")?;
-    if let Some(Ok(FromSecondary::Hello { site, .. })) = &first {
-        control.register(id, site.clone()).await?;
-    }
-    Ok(Duplex { out, incoming: futures::stream::iter(first).chain(incoming).boxed() })
+) -> Result<(Duplex<FromPrimary, FromSecondary>, Bytes), String> {
+    let first = tokio::time::timeout(SILENCE_MAX, incoming.next()).await.unwrap_or_default();
+    let Some(Ok(FromSecondary::Hello { site, .. })) = &first else { return Err("received no greeting from the secondary".to_owned()) };
+    control.admit(id, site)?;
+    let report = site.clone();
+    Ok((Duplex { out, incoming: futures::stream::iter(first).chain(incoming).boxed() }, report))
 }
 
 /// The stream of one secondary. Dropping it cleans up.

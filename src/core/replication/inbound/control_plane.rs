@@ -39,6 +39,10 @@ impl ControlPlane for Replication {
         self.peers.encode_site_report().map_err(|error| error.to_string())
     }
 
+    fn admit(&self, id: &str, report: &[u8]) -> Result<(), String> {
+        self.peers.check_site_report(id, report).map_err(|error| error.to_string())
+    }
+
     async fn register(&self, id: &str, report: Bytes) -> Result<(), String> {
         let last_record = self.peers.store_site_report(id, &report).await.map_err(|error| error.to_string())?;
         let Some(last_record) = last_record else { return Ok(()) };

@@ -32,18 +32,24 @@ impl Peers {
         Ok(serde_json::to_vec(&report).expect("texts and numbers are JSON").into())
     }
 
+    /// Checks the report of the secondary `id`, before its stream displaces an open one.
+    pub fn check_site_report(&self, id: &str, encoded: &[u8]) -> Result<(), EngineError> {
+        let report = decode(id, encoded)?;
+        match SecondaryRecord::read(&mut self.site.begin()?, self.log, id)?.zip(report) {
+            Some((record, report)) => check_not_replaced(&record, &report.member),
+            None => Ok(()),
+        }
+    }
+
     /// Stores the report of the secondary `id`, and returns its last record. The report is empty if the secondary's version sends none.
     pub async fn store_site_report(&self, id: &str, encoded: &[u8]) -> Result<Option<LastRecord>, EngineError> {
-        if encoded.is_empty() {
-            return Ok(None);
-        }
-        let report = serde_json::from_slice::<StreamReport>(encoded).ok().filter(|report| report.member.site.is_within_limits());
-        let StreamReport { member, filter, last_record } = report.ok_or_else(|| EngineError::invalid("invalid site report"))?;
+        let Some(StreamReport { member, filter, last_record }) = decode(id, encoded)? else { return Ok(None) };
 
         let stored = self.ctx.write(|txn| {
             let mut records = read_all::<SecondaryRecord>(txn, &keys::secondaries(self.log))?;
             let record = records.remove(id).filter(|record| record.has_certificate(&member.fingerprint));
             let record = record.ok_or_else(|| EngineError::invalid("the secondary is not admitted"))?;
+            check_not_replaced(&record, &member)?;
             if !record.member.as_ref().is_some_and(|known| known.covers(&member)) {
                 txn.put(keys::secondary(self.log, id), SecondaryRecord { member: Some(member.clone()), ..record }.row());
             }
@@ -64,6 +70,22 @@ impl Peers {
         stored.await?;
         Ok(last_record)
     }
+}
+
+fn decode(id: &str, encoded: &[u8]) -> Result<Option<StreamReport>, EngineError> {
+    if encoded.is_empty() {
+        return Ok(None);
+    }
+    let report = serde_json::from_slice::<StreamReport>(encoded).ok().filter(|report| report.member.is_within_limits(id));
+    report.map(Some).ok_or_else(|| EngineError::invalid("invalid site report"))
+}
+
+/// A replaced cluster would confirm writes that a promotion never fetches from it.
+fn check_not_replaced(record: &SecondaryRecord, member: &Member) -> Result<(), EngineError> {
+    if record.member.as_ref().is_some_and(|registered| registered.has_replaced(member)) {
+        return Err(EngineError::invalid("a DR failover has replaced that cluster: demote it, or give it a new activation token"));
+    }
+    Ok(())
 }
 
 /// Restricts the filter of `id` to what `other` allows, unless an operator has set it later.

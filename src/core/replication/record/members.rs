@@ -51,6 +51,9 @@ pub struct Member {
     pub fingerprint: String,
     /// How to reach it.
     pub site: Site,
+    /// Of a performance member that is a DR primary: its DR set and its generation there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dr_generation: Option<(String, u64)>,
 }
 
 /// The id and certificate of this cluster as a member.
@@ -95,7 +98,16 @@ impl Site {
 
 impl Member {
     pub(crate) fn is_within_limits(&self, id: &str) -> bool {
-        self.site.is_within_limits() && id.len().max(self.fingerprint.len()) <= TEXT_BYTES_MAX
+        let dr_set = self.dr_generation.as_ref().map_or("", |(set, _)| set);
+        self.site.is_within_limits() && [id, &self.fingerprint, dr_set].iter().all(|text| text.len() <= TEXT_BYTES_MAX)
+    }
+
+    /// Reports whether a DR failover has given the membership of `other` to this cluster.
+    pub(crate) fn has_replaced(&self, other: &Self) -> bool {
+        let (Some((set, generation)), Some((other_set, other_generation))) = (&self.dr_generation, &other.dr_generation) else {
+            return false;
+        };
+        self.fingerprint == other.fingerprint && set == other_set && generation > other_generation
     }
 
     /// Reports whether this entry leads to the same nodes as `newer`. Another active node is no reason to write the directory again.
@@ -103,6 +115,7 @@ impl Member {
         let ours = &self.site;
         let theirs = &newer.site;
         (&self.fingerprint, &ours.cluster_id, &ours.ca_pem) == (&newer.fingerprint, &theirs.cluster_id, &theirs.ca_pem)
+            && self.dr_generation == newer.dr_generation
             && theirs.cluster_addrs.iter().all(|addr| ours.cluster_addrs.contains(addr))
     }
 }
