@@ -12,7 +12,9 @@ use crate::dr::promote;
 use crate::roles::TIMEOUT;
 use coffer_testkit::Postgres;
 use coffer_testkit::cluster::database::{new_user, set_up};
-use coffer_testkit::cluster::performance::{activate, replication_put, start_primary, status, wait_for_role, wait_for_streaming};
+use coffer_testkit::cluster::performance::{
+    activate, activation_token, replication_put, start_primary, status, wait_for_role, wait_for_streaming,
+};
 use coffer_testkit::cluster::{Cluster, Node, Set, dr};
 use coffer_testkit::slapd::Slapd;
 use coffer_testkit::wait_until;
@@ -237,4 +239,34 @@ fn a_promoted_dr_secondary_completes_a_rotation_and_a_restored_cluster_reports_i
     server.sql("ALTER ROLE manager PASSWORD 'first'").unwrap();
     node.put_ok(DATABASE, root, &json!({ "password": "first" }));
     wait_for_rotation(node, root, DATABASE);
+}
+
+#[test]
+fn a_forced_hand_over_keeps_the_password_that_the_successor_has_rotated() {
+    let server = Postgres::start();
+    server.create_manager();
+    let folder = tempfile::tempdir().unwrap();
+    let [mut first, mut second] = Set::new(folder.path()).secondary("second").start();
+    let (keys, root) = (first.keys.clone(), first.root.clone());
+    set_up(&second.nodes[0], &second.token, &server);
+    second.nodes[0].kill();
+    first.nodes[0].put_ok(DATABASE, &root, &json!({"allowed_roles": "app"}));
+    first.nodes[0].kill();
+
+    second.restart(0, &keys);
+    let successor = second.active();
+    replication_put(successor, &second.token, "secondary/promote", &json!({}));
+    wait_for_role(successor, "primary");
+    successor.put_ok("database/rotate-root/pg", &second.token, &json!({}));
+
+    first.restart(0, &keys);
+    let former = &first.nodes[0];
+    wait_until("the site is fenced", TIMEOUT, || status(former)["fenced_by_generation"] == 2);
+    replication_put(former, &root, "primary/demote", &json!({}));
+    wait_for_role(former, "secondary");
+    replication_put(former, &root, "secondary/update-primary", &json!({ "token": activation_token(successor, &second.token, "first") }));
+    wait_for_streaming(former);
+    let response = replication_put(former, &root, "divergence/hand-over", &json!({"all": true, "force": true}));
+    assert!(response["data"]["reasons"][DATABASE].to_string().contains("root credential"), "{response}");
+    new_user(successor, &second.token);
 }

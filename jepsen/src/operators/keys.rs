@@ -131,7 +131,7 @@ impl Sites {
     }
 
     pub async fn hand_over(&self, rng: &mut Rng) -> Option<()> {
-        let (site, force) = (self.pick_diverged(rng).await?, rng.chance(0.3) && !self.script.is_strict);
+        let (site, force) = (self.pick_diverged(rng).await?, rng.chance(0.3) && !self.script.is_unattended());
         self.check_dry_run_keeps_paths(rng, site, "hand-over").await;
         if force {
             self.ledger().deleted_users.clear();

@@ -15,7 +15,7 @@ pub use initial::CredentialFields;
 pub use job::{Progress, advance, api_path, due_paths, record_failure};
 
 use crate::FieldType::{Duration, Flag, Text};
-use crate::{Body, Call, EngineError, Field, HandlerFuture, Mount, Operation, Reply, Request, Storage};
+use crate::{BarrierError, Body, Call, Engine, EngineError, Field, HandlerFuture, Mount, Operation, Reply, Request, Storage};
 use coffer_types::{Timestamp, Ttl};
 use job::RotationJob;
 
@@ -56,6 +56,17 @@ pub trait RootCredential: Send + Sync {
     /// # Errors
     /// If the credential cannot be rotated now.
     async fn start_rotation(&self, path: &str, mount: &Mount, now: Timestamp, storage: &mut Storage<'_>) -> Result<Reply, EngineError>;
+}
+
+/// Reports whether `row` is a configuration with a root credential.
+///
+/// # Errors
+/// If storage fails.
+pub fn holds_credential(engine: &dyn Engine, row: &str, storage: &mut Storage<'_>) -> Result<bool, BarrierError> {
+    let Some(credential) = engine.root_credential() else { return Ok(false) };
+    let pattern = credential.config_pattern();
+    let is_config = pattern.split_once(':').map_or(row == pattern, |(folder, _)| row.starts_with(folder));
+    Ok(is_config && credential.fields().stored(storage, row)?.is_some())
 }
 
 /// Runs the engine's own handler of a call.

@@ -19,6 +19,7 @@ use crate::base::keys;
 use crate::mounts::{MountedEngine, Router};
 use crate::replication::record::PromotionRecord;
 use coffer_barrier::Txn;
+use coffer_sdk::root_rotation::holds_credential;
 use coffer_sdk::{EngineError, EngineKind, MountClass};
 use coffer_types::{RowKey, Scope, Secret};
 
@@ -75,6 +76,9 @@ pub(super) struct HandOverResult {
 const NEWER: &str = "it was changed on the primary since: read both and write what is right, or replace it with force=true";
 const MAY_BE_DELETED: &str = "it may have been deleted on the primary since, whose records no longer tell: create it with force=true";
 
+const ROOT_CREDENTIAL: &str = "it was changed on the primary since, and has a root credential that may be the only valid one: export this \
+                               path, write what is right on the primary, then discard it";
+
 type Value = Option<Secret<Vec<u8>>>;
 
 impl From<&DivergedPath> for HandedItem {
@@ -127,6 +131,12 @@ fn merge(kind: &EngineKind, name: &str, row: &HandedRow<'_>) -> Option<Value> {
         Some((ours, theirs)) => (kind.merge)(name, ours, theirs).map(Some),
         None => (kind.deletion_wins)(name).then_some(None),
     }
+}
+
+fn holds_root_credential(txn: &mut Txn, mounts: &Router, key: &RowKey) -> Result<bool, EngineError> {
+    let Some((mounted, name)) = mount_of(mounts, key) else { return Ok(false) };
+    let Some((kind, backend)) = mounted.engine() else { return Ok(false) };
+    Ok(holds_credential(backend.engine(), name, &mut txn.storage(&mounted.mount.id, mounted.mount.scope, kind.local))?)
 }
 
 fn bytes_of(value: Option<&Secret<Vec<u8>>>) -> Option<&[u8]> {
@@ -219,6 +229,7 @@ impl Divergence {
             let Some(why) = conflict(row.ours, row.theirs, has_changed, grants_access) else { continue };
             match in_mount.filter(|_| why == NEWER).and_then(|(mounted, name)| merge(mounted.engine()?.0, name, &row)) {
                 Some(value) => merged.push((at, value)),
+                None if holds_root_credential(txn, mounts, key)? => return Ok(Err(ROOT_CREDENTIAL)),
                 None => unmerged = Some(why),
             }
             conflicts.extend(ours.map(|ours| (item.path.clone(), key.clone(), Some(ours))));
