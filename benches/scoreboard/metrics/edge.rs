@@ -123,7 +123,7 @@ impl Bench<'_> {
         for n in 0..100 {
             // The first round has nothing to read yet.
             let read = self.round == 1 || site.must("GET", &format!("{BRANCH}/{n}"), token, &json!({})).is_ok();
-            let login = site.must("POST", "auth/userpass/login/bench", "", &json!({"password": "bench"})).is_ok();
+            let login = performance::login(site).is_some();
             failed += u32::from(!read) + u32::from(!login);
         }
         Ok(failed)
