@@ -7,10 +7,12 @@
 
 mod keyring;
 mod mount_storage;
+mod placement;
 mod txn;
 mod value;
 
 pub use keyring::{Keyring, KeyringError, TermInfo};
-pub use mount_storage::{Page, Storage};
-pub use txn::{BarrierError, Txn, Write};
+pub use mount_storage::{PORTABLE_ROWS, Page, Storage};
+pub use placement::Placement;
+pub use txn::{BarrierError, SharedPart, Txn, Write};
 pub use value::{decrypt_value, encrypt_value};

@@ -3,9 +3,12 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{BarrierError, Txn};
+use super::{BarrierError, Placement, Txn};
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{KeyPrefix, MountId, Revision, RowKey, Scope, Secret};
+
+/// Path prefix of the rows in [`Storage::portable`], followed by the id of their mount.
+pub const PORTABLE_ROWS: &str = "sys/portable/";
 
 /// Page of a listing.
 #[derive(Clone, Debug)]
@@ -35,18 +38,43 @@ pub struct Storage<'t> {
     mount: &'t MountId,
     scope: Scope,
     local: &'static [&'static str],
-    copy_prefix: Option<&'static str>,
+    /// Scope and path prefix that replace those of shared rows.
+    relocation: Option<(Scope, &'static str)>,
+    placement: Placement,
+    has_portable_local_rows: bool,
 }
 
 impl<'t> Storage<'t> {
     pub(super) fn new(txn: &'t mut Txn, mount: &'t MountId, scope: Scope, local: &'static [&'static str]) -> Self {
-        Self { txn, mount, scope, local, copy_prefix: None }
+        Self { txn, mount, scope, local, relocation: None, placement: Placement::Local, has_portable_local_rows: false }
     }
 
     /// Replaces the shared rows of the mount by their local copies, whose paths begin with `prefix`.
     #[must_use]
     pub fn with_local_copies(self, prefix: Option<&'static str>) -> Self {
-        Self { copy_prefix: prefix, ..self }
+        Self { relocation: prefix.map(|prefix| (Scope::Local, prefix)), ..self }
+    }
+
+    /// Replaces the local rows of the mount by portable ones, if they belong to a lease that `is_portable`.
+    #[must_use]
+    pub fn for_lease(self, is_portable: bool) -> Self {
+        Self { has_portable_local_rows: is_portable, ..self }
+    }
+
+    /// Sets [`Self::placement`].
+    #[must_use]
+    pub fn with_placement(self, placement: Placement) -> Self {
+        Self { placement, ..self }
+    }
+
+    /// Returns where the engine stores what it issues. If that is portable, a copy belongs in [`Self::portable`].
+    pub fn placement(&self) -> Placement {
+        self.placement
+    }
+
+    /// Returns the portable rows of the mount, which every site reads and writes.
+    pub fn portable(&mut self) -> Storage<'_> {
+        Storage { relocation: Some((Scope::Shared, PORTABLE_ROWS)), ..Storage::new(self.txn, self.mount, Scope::Shared, &[]) }
     }
 
     fn scope_of(&self, name: &str) -> Scope {
@@ -54,8 +82,11 @@ impl<'t> Storage<'t> {
     }
 
     fn key(&self, name: &str) -> RowKey {
-        match (self.scope_of(name), self.copy_prefix) {
-            (Scope::Shared, Some(prefix)) => RowKey::of_parts(Scope::Local, &[prefix, self.mount.as_str(), "/", name]),
+        match (self.scope_of(name), self.relocation) {
+            (Scope::Shared, Some((scope, prefix))) => RowKey::of_parts(scope, &[prefix, self.mount.as_str(), "/", name]),
+            (Scope::Local, _) if self.has_portable_local_rows => {
+                RowKey::of_parts(Scope::Shared, &[PORTABLE_ROWS, self.mount.as_str(), "/", name])
+            }
             (scope, _) => RowKey::of_parts(scope, &[self.mount.as_str(), "/", name]),
         }
     }

@@ -52,6 +52,16 @@ pub struct Txn {
     /// Hides local rows.
     is_shared_only: bool,
     is_critical: bool,
+    needs_confirmation: bool,
+    allows_portable: bool,
+}
+
+/// The shared rows that a transaction has read and written.
+pub struct SharedPart {
+    /// Rows that were read or found absent.
+    pub read: Vec<RowKey>,
+    /// The writes.
+    pub written: Vec<(RowKey, Write)>,
 }
 
 impl Txn {
@@ -66,6 +76,8 @@ impl Txn {
             bytes_written: 0,
             is_shared_only: false,
             is_critical: false,
+            needs_confirmation: false,
+            allows_portable: false,
         }
     }
 
@@ -225,6 +237,18 @@ impl Txn {
         Ok(names.into_iter().filter(|name| after.is_none_or(|after| name.as_str() > after)).take(limit).collect())
     }
 
+    /// As [`Self::children`], for the union of several folders.
+    ///
+    /// # Errors
+    /// If the store cannot be read.
+    pub fn merged_children(&self, folders: &[KeyPrefix], after: Option<&str>, limit: usize) -> Result<Vec<String>, BarrierError> {
+        let mut names = BTreeSet::new();
+        for folder in folders {
+            names.extend(self.children(folder, after, limit)?);
+        }
+        Ok(names.into_iter().take(limit).collect())
+    }
+
     fn is_inhabited(&self, folder: &KeyPrefix) -> Result<bool, BarrierError> {
         if self.written.iter().any(|(key, write)| folder.contains(key) && !matches!(write, Write::Delete)) {
             return Ok(true);
@@ -255,6 +279,47 @@ impl Txn {
     /// Reports whether [`Self::mark_critical`] was called.
     pub fn is_critical(&self) -> bool {
         self.is_critical
+    }
+
+    /// Makes the commit of portable rows fail unless another site confirms it, at any level of durability.
+    pub fn require_confirmation(&mut self) {
+        self.needs_confirmation = true;
+    }
+
+    /// Reports whether [`Self::require_confirmation`] was called.
+    pub fn needs_confirmation(&self) -> bool {
+        self.needs_confirmation
+    }
+
+    /// Sets whether new tokens, leases and certificates may be portable. By default they are local.
+    pub fn set_allows_portable(&mut self, allows_portable: bool) {
+        self.allows_portable = allows_portable;
+    }
+
+    /// See [`Self::set_allows_portable`].
+    pub fn allows_portable(&self) -> bool {
+        self.allows_portable
+    }
+
+    /// Removes the shared reads and writes, which another cluster commits.
+    pub fn take_shared(&mut self) -> SharedPart {
+        SharedPart {
+            read: self.read.extract_if(.., |key, _| key.scope == Scope::Shared).map(|(key, _)| key).collect(),
+            written: self.written.extract_if(.., |key, _| key.scope == Scope::Shared).collect(),
+        }
+    }
+
+    /// Reports whether all rows that were read are unchanged in `view`.
+    ///
+    /// # Errors
+    /// If the store cannot be read.
+    pub fn is_current_in(&self, view: &dyn ReadView) -> Result<bool, BarrierError> {
+        for (key, revision) in &self.read {
+            if view.get(key)?.map(|stored| stored.revision) != *revision {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Reports whether the transaction has no writes.

@@ -60,6 +60,8 @@ pub const NAMESPACES: &str = "namespaces";
 
 /// Feature: staged changes of groups, revocations by entity, and more than 1,000 quotas of a type.
 pub const BULK_CHANGES: &str = "bulk changes";
+/// Feature: portable tokens, leases and certificates, and the shared key of batch tokens.
+pub const PORTABLE: &str = "portable tokens";
 /// Feature: policy rules with `control_group`.
 pub const CONTROL_GROUPS: &str = "control groups";
 

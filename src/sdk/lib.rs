@@ -70,7 +70,7 @@ pub use request::{Call, Caller, ClientConnection, FieldData, FieldError, Operati
 pub use route::{Access, CommitFailpoint, Route, WriteScope};
 pub use stream::{ByteStream, ChunkStream, StreamedBody};
 
-pub use coffer_barrier::{BarrierError, Page, Storage};
+pub use coffer_barrier::{BarrierError, Page, Placement, Storage};
 use coffer_types::{RowKey, Timestamp};
 
 /// Token of a login that is to be renewed.

@@ -49,6 +49,8 @@ pub struct EngineKind {
     /// Whether handlers have no effect but their writes to the storage. Then a write needs no quorum round besides its log entry,
     /// and may run on uncommitted rows. So the engine may cache rows only by equal revisions, and must not store or order revisions.
     pub is_self_contained: bool,
+    /// Whether each of the `local` rows belongs to one lease, and is portable with it. Other engines with local rows have local leases.
+    pub has_lease_rows: bool,
     /// Returns the API path below the mount for a row of the engine's storage. A query names an object that has no path.
     pub api_path: fn(&Mount, &str) -> String,
     /// Merges the values of a row that two primaries have written concurrently: this cluster's, and one that is handed over. `None` if they
@@ -93,6 +95,7 @@ impl EngineKind {
             local: &[],
             mountable: true,
             is_self_contained: false,
+            has_lease_rows: false,
             api_path,
             merge: |_, _, _| None,
             deletion_wins: |_| false,

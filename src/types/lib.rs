@@ -24,6 +24,7 @@ mod position;
 #[cfg(any(test, fuzzing))]
 pub mod properties;
 mod secret;
+pub mod site_headers;
 pub mod sudo;
 pub mod text;
 mod time;

@@ -44,6 +44,7 @@ pub const FEATURES: &[&str] = &[
     crate::PLUGINS,
     crate::CONTROL_GROUPS,
     crate::BULK_CHANGES,
+    crate::PORTABLE,
 ];
 
 /// Response to a candidate that was removed from the group by an entry that its log lacks, instead of a vote.

@@ -1,0 +1,10 @@
+//! Headers with which a client moves between the sites of a set.
+
+/// A random key, with which the repetition of a login gets the same portable token.
+pub const IDEMPOTENCY_KEY: &str = "x-coffer-idempotency-key";
+/// Marks a request that may have run before. It runs only if it is a read, a renewal or a login.
+pub const REPEATED: &str = "x-coffer-repeated";
+/// Requests [`INDEX`] in the response of a read too.
+pub const WANTS_INDEX: &str = "x-coffer-wants-index";
+/// A position in the shared log, which later requests wait for.
+pub const INDEX: &str = "x-vault-index";
