@@ -32,6 +32,11 @@ pub fn upload_chunk_key(upload: &str, number: u32) -> RowKey {
     RowKey::node(format!("{}{upload}/{number:08}", upload_chunks().path))
 }
 
+/// Name of the overlay of `upload`: an optional second snapshot, whose rows replace those of the first. An empty value deletes its row.
+pub fn overlay_of(upload: &str) -> String {
+    format!("{upload}-overlay")
+}
+
 /// Reads the chunks of a snapshot as one file.
 pub struct ChunkReader {
     reader: Arc<dyn ReadView>,
@@ -93,9 +98,24 @@ struct Filling<'s> {
 
 impl Filling<'_> {
     fn add(&mut self, SnapshotRow { key, value }: SnapshotRow) -> Result<(), StorageError> {
-        self.bytes += key.path.len() + value.len();
-        self.ops.push(Op::Put { key, value });
+        self.push(Op::Put { key, value })
+    }
+
+    fn push(&mut self, op: Op) -> Result<(), StorageError> {
+        self.bytes += op.key().path.len() + op.value().map_or(0, Bytes::len);
+        self.ops.push(op);
         if self.bytes >= PART_BYTES { self.write() } else { Ok(()) }
+    }
+
+    fn add_overlay(&mut self, reader: &Arc<dyn ReadView>, upload: &str) -> Result<(), RestoreReadError> {
+        let overlay = overlay_of(upload);
+        if reader.get(&upload_chunk_key(&overlay, 0))?.is_some() {
+            snapshot::read(ChunkReader::new(reader.clone(), &overlay), |SnapshotRow { key, value }| {
+                let op = if value.is_empty() { Op::Delete { key } } else { Op::Put { key, value } };
+                self.push(op).map_err(RestoreReadError::from)
+            })?;
+        }
+        Ok(())
     }
 
     fn write(&mut self) -> Result<(), StorageError> {
@@ -142,7 +162,7 @@ pub fn restore(
         Scope::Shared | Scope::Local => filling.add(row).map_err(RestoreReadError::from),
         Scope::Node => Ok(()),
     });
-    let summary = match read {
+    let summary = match read.and_then(|summary| filling.add_overlay(&reader, upload).map(|()| summary)) {
         Ok(summary) => summary,
         Err(RestoreReadError::Snapshot(error)) => {
             tracing::error!(%error, "snapshot to restore is incomplete");
