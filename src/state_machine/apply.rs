@@ -268,6 +268,7 @@ impl<'v, V: StateReader> Change<'v, V> {
             self.put_all(&record.ops)?;
             self.keep(record.wal, bytes.clone(), record.at);
         }
+        self.count_leases()?;
         Ok(Ok(()))
     }
 
@@ -343,6 +344,7 @@ impl<'v, V: StateReader> Change<'v, V> {
             return Ok(Err(ApplyOutcome::Refused(RejectReason::BadRecord)));
         }
         self.put_all(ops)?;
+        self.count_leases()?;
         if done.is_none()
             && matches!(self.view.role(), ReplicationRole::Secondary { sync: SyncState::Repairing | SyncState::Streaming, .. })
         {

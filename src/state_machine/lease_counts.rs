@@ -35,7 +35,7 @@ pub fn decode_lease_count(bytes: &[u8]) -> i64 {
 
 /// The path of the lease and the change of the count: 1 if the write creates a lease, -1 if it deletes one.
 fn change(row: &RowWrite) -> Option<(&str, i64)> {
-    let lease = row.key.path.strip_prefix(ALL).filter(|_| row.key.scope == Scope::Local)?;
+    let lease = row.key.path.strip_prefix(ALL).filter(|_| row.key.scope != Scope::Node)?;
     let change = i64::from(row.value.is_some()) - i64::from(row.existed);
     (change != 0 && LEASES.iter().any(|folder| lease.starts_with(folder))).then_some((lease, change))
 }

@@ -678,7 +678,7 @@ fn leases_are_counted_in_folders_with_a_counter() {
     // Rows of other kinds, and updates of lease rows, change no count.
     run(
         &mut state,
-        vec![put(lease("id/db/creds/a/1")), put(lease("due/1/lease/db/creds/a/1")), put(RowKey::shared("sys/lease/id/db/creds/b"))],
+        vec![put(lease("id/db/creds/a/1")), put(lease("due/1/lease/db/creds/a/1")), put(RowKey::node("sys/lease/id/db/creds/b"))],
     );
     assert_eq!((count(&state, "id/"), count(&state, "id/db/creds/")), (Some(0), Some(0)));
     run(&mut state, vec![put(lease("id/db/creds/a/2")), put(lease("id/db/creds/a/3")), put(lease("id/auth/up/login/ann/h1"))]);
