@@ -1,6 +1,6 @@
 //! The sites that store a new credential.
 
-/// Where a mount stores a new token, lease or certificate.
+/// Storage location of a new token, lease or certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placement {
     /// In this cluster, as configured.

@@ -188,6 +188,10 @@ impl Core {
         self.node_state() == NodeState::Active
             && self.context.permits(coffer_sites::Action::AcceptWrite, coffer_types::Scope::Shared).is_ok()
     }
+    /// Reports whether this site could issue and renew portable tokens a moment ago. True in a set without them.
+    pub fn can_share(&self) -> bool {
+        self.pipeline.can_share()
+    }
     fn is_closed(&self) -> bool {
         !self.context.store.capabilities().is_ready || self.pipeline.gate.staleness().is_some()
     }

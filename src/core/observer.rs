@@ -212,7 +212,16 @@ mod tests {
             case(
                 "expiration queue",
                 |txn, n| txn.put_json(keys::expiration(u64::from(9 - n), "token/x"), &true),
-                accumulated(|| core.pipeline.leases.queue.read_due(ctx).unwrap().rows),
+                accumulated(|| core.pipeline.leases.queues[0].read_due(ctx).unwrap().rows),
+            ),
+            case(
+                "portable tokens",
+                |txn, n| {
+                    let key = format!("{n}_0a1b2c3d-0000-4000-8000-00000000abcd");
+                    txn.put_json(keys::token(&key), &TokenEntry::default());
+                    txn.put_json(keys::token_lease(&key, "local"), &true);
+                },
+                accumulated(|| core.pipeline.leases.token_watch.take_changed(ctx).unwrap()),
             ),
             case("jobs", |txn, n| txn.put_json(keys::job(&n.to_string()), &true), {
                 let jobs = crate::jobs::JobStore::new(ctx.clone(), std::time::Duration::ZERO);

@@ -44,7 +44,7 @@ pub fn table(error: &RequestError) -> (u16, Vec<String>) {
         RequestError::AuditResponse | RequestError::Unconfirmed(_) => one(500, error),
         RequestError::Upstream { status, errors } => (*status, errors.clone()),
         RequestError::UpstreamUnreachable { text, may_have_happened } => (if *may_have_happened { 500 } else { 503 }, vec![text.clone()]),
-        RequestError::BehindClient | RequestError::WriteLost => one(412, error),
+        RequestError::BehindClient | RequestError::BehindSet | RequestError::WriteLost => one(412, error),
         RequestError::TooMany(text) => (429, vec![text.clone()]),
     }
 }

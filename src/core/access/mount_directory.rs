@@ -75,6 +75,7 @@ pub trait MountDirectory: Send + Sync + 'static {
     async fn run_external_task(
         &self,
         mount_id: &str,
+        task_id: &str,
         intent: &ExternalTask,
         now: Timestamp,
         txn: &mut Txn,

@@ -57,6 +57,12 @@ pub struct Lease {
     pub revoke_error: String,
     /// Whether the lease is irrevocable: no more revocations are attempted.
     pub is_irrevocable: bool,
+    /// Of a portable lease: the site that has issued or last renewed it, and revokes it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub owner: String,
+    /// Of a portable lease: whether a site may have revoked its secret. That is final.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_revoking: bool,
 }
 
 /// The mount, path and issue time of a token or a lease.

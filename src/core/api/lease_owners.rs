@@ -13,7 +13,7 @@ use crate::access::identity::find_entity;
 use crate::access::lease::LeaseManager;
 use crate::access::lease::owners::OwnedLease;
 use crate::base::SystemHandler::AsyncHandler;
-use crate::base::{NodeContext, SystemApi, SystemEndpoint, WriteError, keys};
+use crate::base::{NodeContext, SystemApi, SystemEndpoint, WriteError, keys, portable};
 use crate::jobs::PagedScan;
 use coffer_barrier::Txn;
 use coffer_raft::BULK_CHANGES;
@@ -107,17 +107,17 @@ impl LeaseOwnersApi {
         let is_selected = |lease: &OwnedLease| {
             entity_ids.as_ref().is_none_or(|ids| ids.contains(&lease.entity_id)) && role.as_ref().is_none_or(|role| *role == lease.role)
         };
-        let rows = match data.text("prefix")?.unwrap_or_default().trim_matches('/') {
-            "" => keys::leases(&namespace.path),
-            prefix => keys::leases(&format!("{}{prefix}/", namespace.path)),
+        let prefix = match data.text("prefix")?.unwrap_or_default().trim_matches('/') {
+            "" => namespace.path.clone(),
+            prefix => format!("{}{prefix}/", namespace.path),
         };
         let after = after.map(|id| keys::lease(&[&namespace.path, id].concat()).path);
-        let id_start = keys::leases("").path.len();
-        let mut scan = PagedScan::new(&self.context, &rows).after(after);
+        let rows = portable::SCOPES.map(|scope| keys::leases(scope, &prefix));
+        let mut scan = PagedScan::merging(&self.context, &rows).after(after);
         while let Some(page) = scan.next_page().await? {
             // A transaction retains the keys of all its reads.
             let mut txn = self.context.begin().map_err(WriteError::from)?;
-            for id in page.iter().map(|row| &row.path[id_start..]) {
+            for id in page.iter().filter_map(|row| keys::split_lease(&row.path)) {
                 if NamespaceId::in_suffix(id.rsplit('/').next().unwrap_or(id)) == namespace.id
                     && let Some(lease) = self.leases.find_owners(&mut txn, id)?.filter(is_selected)
                     && visit(namespace.relative(id), lease).is_break()

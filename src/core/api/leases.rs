@@ -9,7 +9,7 @@ use crate::access::Lease;
 use crate::access::lease::lookup::{LeaseRecord, find, to_response_data};
 use crate::access::lease::{LeaseManager, TIDY_STARTED};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
-use crate::base::{SystemApi, SystemEndpoint, keys};
+use crate::base::{SystemApi, SystemEndpoint, keys, portable};
 use crate::jobs::{JobKind, JobSpec, JobStore};
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{List, Read, Update};
@@ -188,7 +188,7 @@ fn list(api: &LeasesApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engine
     let page = call.page()?;
     // Folders of other namespaces must not shorten the page.
     let limit = page.limit.saturating_add(namespaces.below(&prefix).count());
-    let mut names = txn.children(&keys::leases(&prefix), page.after.as_deref(), limit)?;
+    let mut names = txn.merged_children(&portable::SCOPES.map(|scope| keys::leases(scope, &prefix)), page.after.as_deref(), limit)?;
     names.retain(|name| namespaces.at(&[prefix.as_str(), name].concat()).is_none());
     Ok(Reply::keys(names))
 }

@@ -80,6 +80,6 @@ async fn validate(api: &MfaApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply,
     let router = api.mounts.cached_router();
     let mounted = router.by_id(&mount_id).filter(|mounted| mounted.mount.namespace.id == call.mount.namespace.id);
     let mounted = mounted.ok_or_else(|| EngineError::invalid("the auth method of this login was disabled"))?;
-    let token = api.tokens.login(txn, &mounted.mount, &path, grant, &entity, call.now)?;
+    let token = api.tokens.login(txn, &mounted.mount, &path, grant, &entity, None, call.now)?;
     Ok(Reply { body: Body::Auth(Box::new(token.auth(Some(&resolved.entity), call.now))), warnings: token.warnings, ..Reply::default() })
 }

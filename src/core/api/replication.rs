@@ -115,6 +115,11 @@ const CONFIG: Fields = Fields::Typed(&[&[
     Field::new("mount_durability", FieldType::Map, "Stronger levels for shared mounts, such as team/pki/=sync-strict. Replaces all of them."),
     Field::new("max_staleness", FieldType::Duration, "Age of its shared data at which a secondary refuses requests; 0 for no limit.")
         .with_default("0"),
+    Field::new("portable", FieldType::Flag, "Whether new tokens, leases and certificates of shared mounts outlive their site.")
+        .with_default("false"),
+    Field::new("mount_portable", FieldType::Map, "Exceptions to portable for shared mounts, such as auth/ops/=false. Replaces all of them."),
+    Field::new("portable_max_staleness", FieldType::Duration, "Age of its shared data at which a site refuses portable tokens.")
+        .with_default("300"),
     Field::new("auto_failover", FieldType::Flag, "Whether the sites replace a lost primary by themselves. Needs three sites, or two and a witness.")
         .with_default("false"),
     Field::new("witness", FieldType::Text, "Join token of a witness, which votes in automatic failovers; empty to remove it."),
@@ -183,7 +188,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(
         "replication/config",
         &[Update],
-        "Sets the durability of writes and the staleness limit, for all sites.",
+        "Sets durability, staleness limits, automatic failover and portable tokens, for all sites.",
         AsyncHandler(|api, call, _| Box::pin(api.replication.write_config(call, &api.dr))),
     )
     .fields(CONFIG)

@@ -20,7 +20,7 @@ use crate::access::token::{TokenError, TokenStore, TokenType, id};
 use crate::access::ttl;
 use crate::access::ttl::{TtlLimits, TtlTerms};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
-use crate::base::{SystemApi, SystemEndpoint, SystemHandler, keys};
+use crate::base::{SystemApi, SystemEndpoint, SystemHandler, keys, portable};
 use crate::replication::dr::token_expiry;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
@@ -145,7 +145,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "accessors",
         &[List],
         "Lists the accessors of all service tokens.",
-        SyncHandler(|_, call, txn| list(call, txn, &keys::token_accessors(&call.mount.namespace.id))),
+        SyncHandler(|_, call, txn| list(call, txn, &portable::SCOPES.map(|scope| keys::token_accessors(scope, &call.mount.namespace.id)))),
     )
     .access(Access::Sudo)
     .id("token-list-accessors"),
@@ -156,7 +156,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "roles",
         &[List],
         "Lists the token roles.",
-        SyncHandler(|_, call, txn| list(call, txn, &keys::token_roles(&call.mount.namespace.id))),
+        SyncHandler(|_, call, txn| list(call, txn, &[keys::token_roles(&call.mount.namespace.id)])),
     )
     .id("token-list-roles"),
     Endpoint::new("roles/:role_name", &[Read], "Reads a token role.", SyncHandler(|_, call, txn| token_roles::read(call, txn)))
@@ -174,14 +174,14 @@ static ENDPOINTS: &[Endpoint] = &[
         .id("token-delete-role"),
 ];
 
-/// Declares an endpoint that writes in this cluster only, because tokens are local.
+/// Declares an endpoint that a secondary runs itself.
 const fn local(pattern: &'static str, help: &'static str, handler: SystemHandler<TokenApi>) -> Endpoint {
     Endpoint::new(pattern, &[Update], help, handler).writes(WriteScope::Local)
 }
 
-fn list(call: &Call<'_>, txn: &Txn, index: &KeyPrefix) -> Result<Reply, EngineError> {
+fn list(call: &Call<'_>, txn: &Txn, indexes: &[KeyPrefix]) -> Result<Reply, EngineError> {
     let page = call.page()?;
-    Ok(Reply::keys(txn.children(index, page.after.as_deref(), page.limit)?))
+    Ok(Reply::keys(txn.merged_children(indexes, page.after.as_deref(), page.limit)?))
 }
 
 fn tidy() -> Reply {
@@ -322,7 +322,7 @@ impl TokenApi {
         if let Some(suffix) = suffix {
             path = format!("{path}/{suffix}");
         }
-        let spec = TokenSpec {
+        let mut spec = TokenSpec {
             id: request.id.map(Secret::new),
             kind,
             parent: (!is_orphan).then_some(parent_key),
@@ -349,6 +349,7 @@ impl TokenApi {
         if let Some(id) = &spec.id {
             LeaseManager::release_token_id(&self.tokens, txn, id, call.now)?;
         }
+        warnings.extend(self.tokens.place_orphan(txn, &mut spec, &parent, call.mount));
         let made = self.tokens.create(txn, spec, call.now)?;
         token_expiry::note_token(txn, &self.policies, &made.entry)?;
         Ok(Reply { body: Body::Auth(Box::new(made.auth(entity, call.now))), warnings, ..Reply::default() })

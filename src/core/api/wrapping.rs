@@ -12,7 +12,7 @@ use crate::access::policy::PolicyStore;
 use crate::access::token::jwt;
 use crate::access::wrapping::{NOT_VALID, ResponseWrapper, WrappedResponse, WrappingToken};
 use crate::base::SystemHandler::SyncHandler;
-use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
+use crate::base::{SystemApi, SystemEndpoint, SystemHandler, portable};
 use crate::replication::claim;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{Read, Update};
@@ -159,8 +159,12 @@ impl WrappingApi {
         let mut origin = found.origin;
         origin.creation_time = call.now.rfc3339();
         let (namespace, path) = (found.entry.namespace.clone(), found.entry.path.clone());
-        let info =
-            self.wrapping.store(txn, WrappedResponse { payload: Some(payload), origin, namespace, path, ttl, is_jwt: false }, call.now)?;
+        let home_mount = portable::home_mount(&found.key).map(str::to_owned);
+        let info = self.wrapping.store(
+            txn,
+            WrappedResponse { payload: Some(payload), origin, namespace, path, ttl, is_jwt: false, home_mount },
+            call.now,
+        )?;
         Ok(Body::Wrapped(info).into())
     }
 

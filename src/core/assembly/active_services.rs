@@ -14,7 +14,7 @@ use crate::mounts::{MountTableService, PeriodicRunner, RootRotationScheduler};
 use crate::node::authority::ClusterCaService;
 use crate::node::seal::{AutoRotate, ShareOperationsReset};
 use crate::node::usage::UsageMetrics;
-use crate::pipeline::{ClusterReportService, FreshnessService, Pipeline};
+use crate::pipeline::{ClusterReportService, FreshnessService, Pipeline, SharedKeyService};
 use crate::replication::{AutoFailoverService, OutageReturnService, ReplicationService};
 use crate::snapshots::auto::AutoSnapshotsPart;
 use crate::snapshots::{LoadedSnapshotsPart, SnapshotsPart};
@@ -55,6 +55,7 @@ impl Services {
             Arc::new(AutoFailoverService::new(self.replication.supervisor.clone())),
             Arc::new(ClusterReportService::new(pipeline.clone())),
             Arc::new(FreshnessService::new(pipeline.clone())),
+            Arc::new(SharedKeyService::new(pipeline.clone(), self.jobs.clone())),
         ]
     }
 }

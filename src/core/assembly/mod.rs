@@ -19,7 +19,7 @@ use super::access::token::TokenStore;
 use super::access::wrapping::ResponseWrapper;
 use super::api::{CoreEndpoints, CoreOptions, EventsApi, InFlightApi, UnauthenticatedAccessSwitch};
 use super::audit::{AuditTable, AuditTrials};
-use super::base::{NodeContext, RequestError, RowValue, keys};
+use super::base::{NodeContext, RequestError, RowValue, SiteSet, keys};
 use super::jobs::JobStore;
 use super::mounts::{MountTable, RuntimeSettings, SystemTtls};
 use super::node::autopilot::Autopilot;
@@ -246,7 +246,7 @@ impl Services {
         applied: watch::Receiver<WalIndex>,
         error_status: fn(&RequestError) -> (u16, Vec<String>),
     ) -> Arc<Pipeline> {
-        Arc::new(Pipeline {
+        let pipeline = Arc::new(Pipeline {
             context: self.context.clone(),
             lifecycle: self.lifecycle.clone(),
             mounts: self.mounts.clone(),
@@ -281,7 +281,10 @@ impl Services {
             },
             read_index_rounds: ReadIndexRounds::default(),
             gate: self.gate.clone(),
+            replication: self.replication.clone(),
             error_status,
-        })
+        });
+        self.context.set_sites(&(pipeline.clone() as Arc<dyn SiteSet>));
+        pipeline
     }
 }

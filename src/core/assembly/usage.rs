@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Services;
 use crate::access::token::{CountByLabel, TokenStore};
-use crate::base::{Namespaces, NodeContext, identity_keys, keys, namespace_label};
+use crate::base::{Namespaces, NodeContext, identity_keys, keys, namespace_label, portable};
 use crate::mounts::{MountBackend, MountTable, MountedEngine};
 use crate::node::usage::{CountLabelled, LabelledCounts, Labels, count};
 use coffer_sdk::MountClass;
@@ -25,8 +25,8 @@ fn count_all(context: &NodeContext, tokens: &TokenStore, mounts: &MountTable) ->
     let (reader, of_tokens) = (reader.as_ref(), tokens.count_tokens()?);
     let mounts: Vec<&MountedEngine> = router.all().map(Arc::as_ref).collect();
     let mut gauges = vec![
-        by_namespace("vault.token.count", keys::token_accessors, &namespaces, reader)?,
-        by_namespace("vault.identity.entity.count", identity_keys::entities, &namespaces, reader)?,
+        by_namespace("vault.token.count", |id| portable::SCOPES.map(|scope| keys::token_accessors(scope, id)).into(), &namespaces, reader)?,
+        by_namespace("vault.identity.entity.count", |id| vec![identity_keys::entities(id)], &namespaces, reader)?,
         by_label("vault.token.count.by_policy", "policy", of_tokens.by_policy, &namespaces),
         by_label("vault.token.count.by_auth", "auth_method", of_tokens.by_auth, &namespaces),
         by_label("vault.token.count.by_ttl", "creation_ttl", of_tokens.by_ttl, &namespaces),
@@ -44,13 +44,14 @@ fn in_namespace(namespace: &Namespace, others: &[(&'static str, &str)]) -> Label
 /// Counts the `rows` of each namespace.
 fn by_namespace(
     metric: &'static str,
-    rows: fn(&NamespaceId) -> KeyPrefix,
+    rows: fn(&NamespaceId) -> Vec<KeyPrefix>,
     namespaces: &Namespaces,
     reader: &dyn ReadView,
 ) -> Result<LabelledCounts, StorageError> {
     let mut gauge = LabelledCounts::new(metric);
     for namespace in namespaces.by_id(&NamespaceId::ROOT).into_iter().chain(namespaces.below("").map(|entry| &entry.namespace)) {
-        gauge.add(in_namespace(namespace, &[]), count(reader, &rows(&namespace.id))?);
+        let total = rows(&namespace.id).iter().map(|folder| count(reader, folder)).sum::<Result<_, _>>()?;
+        gauge.add(in_namespace(namespace, &[]), total);
     }
     Ok(gauge)
 }

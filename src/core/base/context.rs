@@ -2,6 +2,8 @@
 
 mod commit;
 mod permits;
+mod portable;
+mod site_set;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,8 +11,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use tokio::sync::watch;
+use tokio::sync::{RwLock, watch};
 use tokio::time::Instant;
+
+pub use site_set::SiteSet;
 
 use super::combining::Combiner;
 use super::durability::DurabilityGate;
@@ -127,6 +131,9 @@ pub struct NodeContext {
     /// Whether all writes are rejected: see [`WriteBlockGuard`].
     is_closed: Arc<AtomicBool>,
     gate: OnceLock<Weak<dyn DurabilityGate>>,
+    sites: OnceLock<Weak<dyn SiteSet>>,
+    /// Commits of portable rows hold it for reading, and a restore for writing.
+    portable_writes: RwLock<()>,
 }
 
 /// Writes that wait: shared ones for performance replication, all for disaster recovery replication.
@@ -189,6 +196,8 @@ impl NodeContext {
             paused: watch::Sender::default(),
             is_closed: Arc::default(),
             gate: OnceLock::new(),
+            sites: OnceLock::new(),
+            portable_writes: RwLock::default(),
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Rows marked *raw* are not encrypted by the barrier's keyring: the node needs them to open it.
 
+use super::portable_id::{is_portable, scope_of};
 use coffer_plugin::PluginType;
 use coffer_sdk::MountClass;
 use coffer_state_machine::{COPIED, WalLog};
@@ -405,43 +406,59 @@ pub fn token_salt() -> RowKey {
 pub fn batch_token_key() -> RowKey {
     RowKey::local("sys/token/batch-key")
 }
+/// The key with which all sites of a set decrypt batch tokens.
+pub fn shared_batch_token_key() -> RowKey {
+    RowKey::shared("sys/token/shared-key")
+}
+/// Exists while a revoked site has [`shared_batch_token_key`], because this cluster could not replace it at once.
+pub fn shared_key_exposed() -> RowKey {
+    RowKey::node("sys/replication/shared-key-exposed")
+}
+/// Exists from `secondary/disable` until this cluster has deleted the portable tokens and leases of its former set.
+pub fn left_set() -> RowKey {
+    RowKey::node("sys/replication/left-set")
+}
+/// *Raw*, and a plain number: time in milliseconds at which this cluster restored the portable leases of another one.
+pub fn foreign_restore() -> RowKey {
+    RowKey::node("sys/cluster/foreign-restore")
+}
 /// After a move from Vault: the key that signed the tokens of its clients.
 pub fn former_token_key() -> RowKey {
     RowKey::local("sys/token/former-key")
 }
 /// The service token whose HMAC is `hash`.
 pub fn token(hash: &str) -> RowKey {
-    RowKey::of_parts(Scope::Local, &["sys/token/id/", hash])
+    RowKey::of_parts(scope_of(hash), &["sys/token/id/", hash])
 }
 /// All service tokens.
-pub fn tokens() -> KeyPrefix {
-    KeyPrefix::new(Scope::Local, "sys/token/id/")
+pub fn tokens(scope: Scope) -> KeyPrefix {
+    KeyPrefix::new(scope, "sys/token/id/")
 }
 /// The token of `accessor`, whose suffix names the namespace.
 pub fn token_accessor(accessor: &str) -> RowKey {
-    row_in(Scope::Local, &NamespaceId::in_suffix(accessor), &["token/accessor/", accessor])
+    row_in(scope_of(accessor), &NamespaceId::in_suffix(accessor), &["token/accessor/", accessor])
 }
 /// All token accessors of a namespace.
-pub fn token_accessors(namespace: &NamespaceId) -> KeyPrefix {
-    rows_in(Scope::Local, namespace, "token/accessor/")
+pub fn token_accessors(scope: Scope, namespace: &NamespaceId) -> KeyPrefix {
+    rows_in(scope, namespace, "token/accessor/")
 }
 /// Index: the token `parent` created the token `child`.
 pub fn token_child(parent: &str, child: &str) -> RowKey {
-    RowKey::local(format!("sys/token/parent/{parent}/{child}"))
+    RowKey::new(scope_of(parent), format!("sys/token/parent/{parent}/{child}"))
 }
 /// All children of the token `parent`.
 pub fn token_children(parent: &str) -> KeyPrefix {
-    KeyPrefix::new(Scope::Local, format!("sys/token/parent/{parent}/"))
+    KeyPrefix::new(scope_of(parent), format!("sys/token/parent/{parent}/"))
 }
 /// Fixed id of the cubbyhole mount, so that the core finds the cubbyhole of a token.
 pub const CUBBYHOLE_ID: &str = "cubbyhole";
 /// Entry `name` in the cubbyhole of the token `hash`.
 pub fn cubbyhole(hash: &str, name: &str) -> RowKey {
-    RowKey::local(format!("{CUBBYHOLE_ID}/{hash}/{name}"))
+    RowKey::new(scope_of(hash), format!("{CUBBYHOLE_ID}/{hash}/{name}"))
 }
 /// All entries in the cubbyhole of the token `hash`.
 pub fn cubbyholes(hash: &str) -> KeyPrefix {
-    KeyPrefix::new(Scope::Local, format!("{CUBBYHOLE_ID}/{hash}/"))
+    KeyPrefix::new(scope_of(hash), format!("{CUBBYHOLE_ID}/{hash}/"))
 }
 /// The token role called `name`.
 pub fn token_role(namespace: &NamespaceId, name: &str) -> RowKey {
@@ -453,11 +470,16 @@ pub fn token_roles(namespace: &NamespaceId) -> KeyPrefix {
 }
 /// The lease called `id` (which contains slashes).
 pub fn lease(id: &str) -> RowKey {
-    RowKey::local(format!("sys/lease/id/{id}"))
+    RowKey::new(scope_of(id), format!("{LEASES}{id}"))
 }
+/// Returns the id in the path of a [`lease`].
+pub fn split_lease(path: &str) -> Option<&str> {
+    path.strip_prefix(LEASES)
+}
+const LEASES: &str = "sys/lease/id/";
 /// All leases whose id starts with `id`.
-pub fn leases(id: &str) -> KeyPrefix {
-    KeyPrefix::new(Scope::Local, format!("sys/lease/id/{id}"))
+pub fn leases(scope: Scope, id: &str) -> KeyPrefix {
+    KeyPrefix::new(scope, format!("{LEASES}{id}"))
 }
 /// *Raw*, and a plain number: leases in `folder` when the state machine started to count them. See [`coffer_state_machine::lease_count`].
 pub fn leases_before(folder: &str) -> RowKey {
@@ -465,7 +487,7 @@ pub fn leases_before(folder: &str) -> RowKey {
 }
 /// Index for lease count quotas: the login `hash` has the role `role`, which starts with the mount path.
 pub fn lease_of_role(role: &str, hash: &str) -> RowKey {
-    RowKey::local(format!("sys/lease/role/{role}/{hash}"))
+    RowKey::new(scope_of(hash), format!("sys/lease/role/{role}/{hash}"))
 }
 /// All rows about quotas.
 pub fn quotas() -> KeyPrefix {
@@ -497,15 +519,19 @@ pub fn lease_count_quotas() -> KeyPrefix {
 }
 /// A task for an external system, stored with the writes of its request.
 pub fn external_task(id: &str) -> RowKey {
-    RowKey::local(format!("sys/intent/{id}"))
+    RowKey::new(scope_of(id), format!("sys/intent/{id}"))
 }
 /// Expiration queue: `due_ms` in fixed width, then the item (`lease/<id>` or `token/<hash>`).
 pub fn expiration(due_ms: u64, what: &str) -> RowKey {
-    RowKey::local(format!("{EXPIRATIONS}{due_ms:016x}/{what}"))
+    let scope = match what.split_once('/') {
+        Some(("token" | "lease" | "intent", id)) => scope_of(id),
+        _ => Scope::Local,
+    };
+    RowKey::new(scope, format!("{EXPIRATIONS}{due_ms:016x}/{what}"))
 }
 /// The expiration queue, earliest first.
-pub fn expirations() -> KeyPrefix {
-    KeyPrefix::new(Scope::Local, EXPIRATIONS)
+pub fn expirations(scope: Scope) -> KeyPrefix {
+    KeyPrefix::new(scope, EXPIRATIONS)
 }
 /// Splits the path of an [`expiration`] into its time and its item.
 pub fn split_expiration(path: &str) -> Option<(u64, &str)> {
@@ -515,19 +541,29 @@ pub fn split_expiration(path: &str) -> Option<(u64, &str)> {
 const EXPIRATIONS: &str = "sys/lease/due/";
 /// Marks the lease `id` as irrevocable: its revocation failed and is not retried.
 pub fn irrevocable_lease(id: &str) -> RowKey {
-    RowKey::local(format!("sys/lease/irrevocable/{id}"))
+    RowKey::new(scope_of(id), format!("sys/lease/irrevocable/{id}"))
 }
 /// All irrevocable leases.
-pub fn irrevocable_leases() -> KeyPrefix {
-    KeyPrefix::new(Scope::Local, "sys/lease/irrevocable/")
+pub fn irrevocable_leases(scope: Scope) -> KeyPrefix {
+    KeyPrefix::new(scope, "sys/lease/irrevocable/")
 }
 /// Index: the lease `id` is revoked with the token `hash`.
 pub fn token_lease(hash: &str, id: &str) -> RowKey {
-    RowKey::local(format!("sys/lease/token/{hash}/{id}"))
+    let index = token_leases(scope_of(id), hash);
+    RowKey::new(index.scope, index.path + id)
 }
-/// All leases that are revoked with the token `hash`.
-pub fn token_leases(hash: &str) -> KeyPrefix {
-    KeyPrefix::new(Scope::Local, format!("sys/lease/token/{hash}/"))
+/// All leases of `scope` that are revoked with the token `hash`.
+pub fn token_leases(scope: Scope, hash: &str) -> KeyPrefix {
+    let index = if scope == Scope::Local && is_portable(hash) { local_leases_of_portable_tokens() } else { leases_by_token(scope) };
+    KeyPrefix::new(scope, index.path + hash + "/")
+}
+/// A folder for each token with leases of `scope`, except those of [`local_leases_of_portable_tokens`].
+pub fn leases_by_token(scope: Scope) -> KeyPrefix {
+    KeyPrefix::new(scope, "sys/lease/token/")
+}
+/// A folder for each portable token that has local leases in this cluster.
+pub fn local_leases_of_portable_tokens() -> KeyPrefix {
+    KeyPrefix::new(Scope::Local, "sys/lease/portable-token/")
 }
 /// Marks a header that is audited by default as removed.
 pub fn unaudited_header(name: &str) -> RowKey {

@@ -110,6 +110,9 @@ pub enum RequestError {
     /// This secondary has not received the client's own writes, which `X-Vault-Index` names.
     #[error("required index state not present: this cluster has not received it from its primary yet")]
     BehindClient,
+    /// This site may lack the portable token or lease of the request, or its last change.
+    #[error("this site cannot confirm that its portable tokens and leases are current: try again, or use another site")]
+    BehindSet,
     /// A failover has lost the write that `X-Vault-Index` names.
     #[error("required index state not present: that write was lost in a failover. Repeat it without X-Vault-Index")]
     WriteLost,

@@ -14,14 +14,19 @@ const PAGE_ROWS: usize = 256;
 #[derive(Debug)]
 pub struct PagedScan<'a> {
     ctx: &'a NodeContext,
-    prefix: &'a KeyPrefix,
+    prefixes: &'a [KeyPrefix],
     after: Option<Arc<str>>,
 }
 
 impl<'a> PagedScan<'a> {
     /// Starts at the first key.
     pub fn new(ctx: &'a NodeContext, prefix: &'a KeyPrefix) -> Self {
-        Self { ctx, prefix, after: None }
+        Self::merging(ctx, std::slice::from_ref(prefix))
+    }
+
+    /// Lists one folder in several scopes, ordered by path.
+    pub fn merging(ctx: &'a NodeContext, prefixes: &'a [KeyPrefix]) -> Self {
+        Self { ctx, prefixes, after: None }
     }
 
     /// Starts after the key whose path is `path`.
@@ -38,10 +43,17 @@ impl<'a> PagedScan<'a> {
         if self.after.is_some() {
             tokio::task::yield_now().await;
         }
-        let paths = self.ctx.store.reader().list(self.prefix, self.after.as_deref(), PAGE_ROWS)?;
-        let Some(last) = paths.last() else { return Ok(None) };
-        self.after = Some(last.clone());
-        Ok(Some(paths.into_iter().map(|path| RowKey::new(self.prefix.scope, path)).collect()))
+        let view = self.ctx.store.reader();
+        let mut page = Vec::new();
+        for prefix in self.prefixes {
+            let paths = view.list(prefix, self.after.as_deref(), PAGE_ROWS)?;
+            page.extend(paths.into_iter().map(|path| RowKey::new(prefix.scope, path)));
+        }
+        page.sort_by(|left, right| left.path.cmp(&right.path));
+        page.truncate(PAGE_ROWS);
+        let Some(last) = page.last() else { return Ok(None) };
+        self.after = Some(last.path.clone());
+        Ok(Some(page))
     }
 }
 

@@ -46,7 +46,7 @@ impl ActiveNodeService for CleanupDiscovery {
             Search {
                 maintenance: self.maintenance.clone(),
                 identity_rows,
-                epochs_version: 0,
+                epochs_version: (0, None),
                 namespaces: None,
                 unsubmitted: BTreeMap::new(),
             }
@@ -63,8 +63,8 @@ impl ActiveNodeService for CleanupDiscovery {
 struct Search {
     maintenance: Arc<Maintenance>,
     identity_rows: RowVersion,
-    /// Version of `identity_rows` at the last check of the epochs.
-    epochs_version: u64,
+    /// Version of `identity_rows` at the last check of the epochs, and the generation of a primary with portable leases.
+    epochs_version: (u64, Option<u64>),
     /// The namespaces at the last search.
     namespaces: Option<Arc<Namespaces>>,
     /// By job id.
@@ -118,7 +118,9 @@ impl Search {
     /// Submits the job if any epoch has changed since its last submission, even if an operator has cancelled that one.
     async fn submit_entity_revocations(&mut self) -> Result<(), EngineError> {
         let Maintenance { ctx, jobs, .. } = &*self.maintenance;
-        let version = self.identity_rows.current();
+        let sweeps_portable = self.maintenance.may_write(Scope::Shared) && ctx.has_rows(&keys::leases(Scope::Shared, ""))?;
+        let generation = sweeps_portable.then(|| ctx.store.role().generation().0);
+        let version = (self.identity_rows.current(), generation);
         if version == self.epochs_version || !self.maintenance.may_write(Scope::Local) {
             return Ok(());
         }
@@ -126,6 +128,10 @@ impl Search {
         let mut hasher = blake3::Hasher::new();
         for entity_id in txn.children(&identity_keys::epochs(), None, usize::MAX)? {
             hasher.update(entity_id.as_bytes()).update(&entity_epoch::current(&mut txn, &entity_id)?.to_be_bytes());
+        }
+        // A promoted cluster searches again: the former primary may not have finished with the portable leases.
+        if let Some(generation) = generation.filter(|_| hasher.count() > 0) {
+            hasher.update(&generation.to_be_bytes());
         }
         let digest = (hasher.count() > 0).then(|| hasher.finalize().to_string());
         let submitted = ctx.write(|txn| {

@@ -8,7 +8,7 @@ use crate::access::lease::lookup::LeaseRecord;
 use crate::base::{identity_keys, keys};
 use crate::jobs::ProgressCounter;
 use crate::mounts::{MountTombstone, RetiredMount, read_rows};
-use coffer_barrier::Txn;
+use coffer_barrier::{PORTABLE_ROWS, Txn};
 use coffer_sdk::EngineError;
 use coffer_types::{KeyPrefix, RowKey, Scope};
 
@@ -78,6 +78,7 @@ impl Maintenance {
             let aliases = identity_keys::alias_names(scope, namespace, &row.accessor);
             self.jobs.change_rows(&aliases, progress, |txn, index_row| Ok(delete_indexed_alias(txn, index_row)?)).await?;
         }
+        self.delete_rows(&KeyPrefix::new(scope, format!("{PORTABLE_ROWS}{}/", row.uuid)), progress).await?;
         self.delete_tombstone(&keys::mount_tombstone(scope, &row.uuid), &row.uuid).await?;
         tracing::info!(path, uuid = row.uuid, "disabled mount is deleted");
         Ok(())

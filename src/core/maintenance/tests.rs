@@ -27,7 +27,7 @@ async fn clean_up(world: &TokenFixture, kinds: &'static [&'static EngineKind]) {
 async fn login_outlives_the_sweep(of: &str) -> bool {
     let world = TokenFixture::new().await;
     let mount = Mount { id: MountId::new(of), ..world.mount("auth/up/") };
-    let login = |txn: &mut Txn| world.tokens.login(txn, &mount, "auth/up/login/a", Grant::default(), "", world.now());
+    let login = |txn: &mut Txn| world.tokens.login(txn, &mount, "auth/up/login/a", Grant::default(), "", None, world.now());
     let token = world.write(login).await.unwrap().token;
     let row = |uuid: &str| MountEntry { uuid: uuid.to_owned(), ..default_row("userpass") };
     let disable = |txn: &mut Txn| {

@@ -109,7 +109,7 @@ impl Comparison {
     /// Deletes rows of the cluster that the backup lacks.
     fn delete_others(&self, is_received: impl Fn(&RowKey) -> bool, page: &mut Page<'_>) -> Result<(), EngineError> {
         let mut own_leases = HashSet::new();
-        self.visit(Scope::Local, &keys::leases("").path, |key, row| {
+        self.visit(Scope::Local, &keys::leases(Scope::Local, "").path, |key, row| {
             if !is_received(&key) {
                 let lease = serde_json::from_slice(decrypt_value(&self.keyring, &key, &row.value)?.expose());
                 if let Ok(StoredLease::Secret(lease)) = lease

@@ -128,7 +128,10 @@ impl PeriodicRun {
         }
         let due = PeriodicContext { mount, now: self.began, is_copy };
         let written = self.context.write(|txn| {
-            let has_more = engine.engine().periodic(&due, &mut txn.storage(&mount.id, mount.scope, kind.local))?;
+            txn.set_allows_portable(true);
+            let placement = self.context.placement(txn, mount);
+            let has_more =
+                engine.engine().periodic(&due, &mut txn.storage(&mount.id, mount.scope, kind.local).with_placement(placement))?;
             let Some(task) = engine.engine().next_external_task(&due, &mut txn.storage(&mount.id, mount.scope, kind.local))? else {
                 return Ok(has_more);
             };

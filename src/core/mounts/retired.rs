@@ -18,7 +18,12 @@ fn copy_of(row: &RowKey) -> RowKey {
 impl MountTable {
     /// Reports whether this cluster may have leases of a mount, at its last path or at an earlier one.
     pub(crate) fn may_have_leases(&self, last: &MountTombstone) -> Result<bool, WriteError> {
-        Ok(self.context.has_rows(&keys::leases(&last.path))? || self.context.begin()?.exists(&keys::retired_mount(&last.row.uuid))?)
+        for &scope in self.context.swept_scopes() {
+            if self.context.has_rows(&keys::leases(scope, &last.path))? {
+                return Ok(true);
+            }
+        }
+        Ok(self.context.begin()?.exists(&keys::retired_mount(&last.row.uuid))?)
     }
 
     /// Retires a mount whose rows still exist. `pending` are writes of its shared rows that are not applied yet.

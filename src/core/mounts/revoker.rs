@@ -10,6 +10,7 @@ use crate::access::lease::revoke::MOUNT_REMOVED;
 use crate::access::ttl::TtlLimits;
 use crate::access::{Lease, MountDirectory, MountInfo, Origin, Renewed};
 use crate::base::keys;
+use crate::base::portable::is_portable;
 use coffer_barrier::Txn;
 use coffer_plugin::TokenRenewal;
 use coffer_sdk::{Backend, EngineError, EngineKind, ExternalTask, Grant, PeriodicContext, RenewalRequest};
@@ -30,7 +31,8 @@ impl MountDirectory for MountTable {
         let is_retired = router.by_id(&lease.mount_id).is_none();
         let owns_shared_rows = !is_retired && self.context.store.capabilities().may_write(Scope::Shared);
         let due = PeriodicContext { mount, now: self.context.now(), is_copy: mount.scope == Scope::Shared && !owns_shared_rows };
-        let mut storage = txn.storage(&mount.id, mount.scope, kind.local).with_local_copies(is_retired.then_some(keys::RETIRED_ROWS));
+        let storage = txn.storage(&mount.id, mount.scope, kind.local).for_lease(is_portable(&lease.id));
+        let mut storage = storage.with_local_copies(is_retired.then_some(keys::RETIRED_ROWS));
         engine.engine().revoke(&lease.spec(), &due, &mut storage).await
     }
 
@@ -39,7 +41,10 @@ impl MountDirectory for MountTable {
         let table = self.router()?;
         let Some((mounted, (kind, engine))) = of(&table, &lease.mount_id) else { return Ok(()) };
         let mount = &mounted.mount;
-        engine.engine().renew(&lease.spec(), until, &mut txn.storage(&mount.id, mount.scope, kind.local)).await
+        engine
+            .engine()
+            .renew(&lease.spec(), until, &mut txn.storage(&mount.id, mount.scope, kind.local).for_lease(is_portable(&lease.id)))
+            .await
     }
 
     async fn renew_at_plugin(&self, lease: &Lease, increment: Ttl) -> Result<Option<Renewed>, EngineError> {
@@ -56,6 +61,7 @@ impl MountDirectory for MountTable {
     async fn run_external_task(
         &self,
         mount_id: &str,
+        task_id: &str,
         intent: &ExternalTask,
         now: Timestamp,
         txn: &mut Txn,
@@ -63,7 +69,10 @@ impl MountDirectory for MountTable {
         let table = self.router()?;
         let Some((mounted, (kind, engine))) = of(&table, mount_id) else { return Ok(Map::new()) };
         let mount = &mounted.mount;
-        engine.engine().run_external_task(intent, now, &mut txn.storage(&mount.id, mount.scope, kind.local)).await
+        engine
+            .engine()
+            .run_external_task(intent, now, &mut txn.storage(&mount.id, mount.scope, kind.local).for_lease(is_portable(task_id)))
+            .await
     }
 
     fn limits(&self, mount_id: &str, path: &str) -> Option<TtlLimits> {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::time::MissedTickBehavior;
 
-use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, identity_keys, keys};
+use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, identity_keys, keys, portable};
 use coffer_pool::run_blocking;
 use coffer_storage::{ReadView, StorageError};
 use coffer_types::limits::PAGE_NAMES_MAX;
@@ -26,8 +26,8 @@ const SERIES_MAX: usize = 500;
 fn counted(namespaces: &[NamespaceId]) -> [(&'static str, Vec<KeyPrefix>); 4] {
     [
         ("vault.identity.num_entities", namespaces.iter().map(identity_keys::entities).collect()),
-        ("vault.expire.num_leases", vec![keys::leases("")]),
-        ("vault.expire.num_irrevocable_leases", vec![keys::irrevocable_leases()]),
+        ("vault.expire.num_leases", portable::SCOPES.map(|scope| keys::leases(scope, "")).into()),
+        ("vault.expire.num_irrevocable_leases", portable::SCOPES.map(keys::irrevocable_leases).into()),
         ("vault.replication.diverged_rows", vec![keys::diverged()]),
     ]
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::audit_trail::AuditTrail;
 use super::leadership::Leadership;
 use super::permit::Authorization;
+use super::repetition::{is_idempotent, is_repeated, not_repeatable};
 use super::route::RoutedRequest;
 use super::{Pipeline, RequestContext, RequestOrigin};
 use crate::base::row_locks::RowLockGuard;
@@ -17,6 +18,9 @@ use coffer_types::limits::CONFLICT_RETRIES_MAX;
 /// Later attempts commit alone, so that other members of a group can't starve a request.
 const COMBINING_ATTEMPTS_MAX: u32 = 6;
 
+/// The second attempt reaches the successor of a lost primary. A third one issues a local credential.
+const SHARING_ATTEMPTS_MAX: u32 = 2;
+
 const INITIAL_SYNC: &str = "this cluster is becoming a secondary and is receiving its data, try again later";
 const REPLACED: &str = "Another cluster has replaced this primary. Secrets, users and policies here may be outdated.";
 
@@ -25,6 +29,15 @@ pub(super) enum Attempt<T> {
     Done(T),
     /// Data that the request read has changed. Nothing was committed, and the request runs again.
     Conflict,
+    /// The set may not have stored the portable credential of the response. No client has it, so the request can run again.
+    Unshared(RequestError),
+}
+
+/// Options of an attempt, which follow from the earlier ones.
+#[derive(Clone, Copy)]
+struct AttemptOptions {
+    may_combine: bool,
+    allows_portable: bool,
 }
 
 impl Pipeline {
@@ -49,6 +62,9 @@ impl Pipeline {
             Ok(response) => response,
             Err(error) => return Err(trail.record_rejection(error).await),
         };
+        if self.has_revoked_portable_token(ctx, &response) {
+            response.warnings.extend(Box::pin(self.warn_of_absent_sites()).await);
+        }
         let has_data = response.data.is_some() && !response.is_bare && !response.is_missing;
         let has_content = has_data || response.auth.is_some();
         let is_fenced = capabilities.serves_clients && !capabilities.is_ready;
@@ -60,22 +76,42 @@ impl Pipeline {
     }
 
     async fn try_until_committed(&self, ctx: RequestContext<'_>, trail: &mut AuditTrail<'_>) -> Result<Response, RequestError> {
+        let mut is_current = self.must_be_current(ctx);
+        if is_current {
+            Box::pin(self.until_current()).await?;
+        }
         let mut row_lock = RowLockGuard::default();
+        let mut sharing_attempts = 0;
+        let mut sharing_error = None;
         for attempt in 0..CONFLICT_RETRIES_MAX {
             if !row_lock.is_held() {
                 self.pause(attempt).await;
             }
-            match self.try_once(ctx, trail, &mut row_lock, attempt < COMBINING_ATTEMPTS_MAX).await {
+            // Logins at the primary can starve a distant site that spends uses of the same secret ID.
+            let allows_portable = sharing_attempts < SHARING_ATTEMPTS_MAX && attempt < CONFLICT_RETRIES_MAX / 2;
+            let options = AttemptOptions { may_combine: attempt < COMBINING_ATTEMPTS_MAX, allows_portable };
+            match self.try_once(ctx, trail, &mut row_lock, options).await {
                 Ok(Attempt::Conflict) => {}
                 Ok(Attempt::Done(response)) => return Ok(response),
+                Ok(Attempt::Unshared(error)) => {
+                    sharing_attempts += 1;
+                    sharing_error = sharing_error.filter(is_unknown).or(Some(error));
+                }
+                Err(error) if !is_current && self.may_be_behind(ctx, &error) => {
+                    row_lock.release();
+                    Box::pin(self.until_current()).await?;
+                    is_current = true;
+                }
                 Err(error) => {
                     drop(row_lock);
+                    // An earlier attempt may have spent the credentials.
+                    let error = sharing_error.filter(is_unknown).unwrap_or(error);
                     let consumed = if consumes_token_use(&error) { Box::pin(self.consume_token_use(ctx, trail)).await } else { Ok(()) };
                     return Err(consumed.err().unwrap_or(error));
                 }
             }
         }
-        Err(WriteError::Conflict.into())
+        Err(sharing_error.unwrap_or_else(|| WriteError::Conflict.into()))
     }
 
     /// Rejects requests that a cluster which serves no clients doesn't need for its own operation.
@@ -98,17 +134,20 @@ impl Pipeline {
         ctx: RequestContext<'_>,
         trail: &mut AuditTrail<'_>,
         row_lock: &mut RowLockGuard,
-        may_combine: bool,
+        options: AttemptOptions,
     ) -> Result<Attempt<Response>, RequestError> {
-        let (routed, leadership) = self.route_as_leader(ctx, may_combine.then_some(&*row_lock)).await?;
+        let (routed, leadership) = self.route_as_leader(ctx, options.may_combine.then_some(&*row_lock)).await?;
         if let Some(plugin) = routed.plugin() {
+            if is_repeated(ctx.request) {
+                return Err(not_repeatable());
+            }
             // Boxed: the future would make every request larger.
             return Box::pin(self.serve_plugin(ctx, plugin, trail)).await;
         }
-        let outcome = self.run_routed(ctx, routed, &leadership, trail, row_lock).await;
+        let outcome = self.run_routed(ctx, routed, &leadership, trail, row_lock, options).await;
         match &outcome {
             // Discloses nothing, and an unknown outcome must stay unknown.
-            Err(RequestError::Write(WriteError::Commit(_))) => {}
+            Err(RequestError::Write(WriteError::Commit(_))) | Ok(Attempt::Unshared(_)) => {}
             _ if let Some(view) = leadership.uncommitted_view() => {
                 view.flush().await;
                 return Ok(Attempt::Conflict);
@@ -126,12 +165,19 @@ impl Pipeline {
         leadership: &Leadership,
         trail: &mut AuditTrail<'_>,
         row_lock: &mut RowLockGuard,
+        options: AttemptOptions,
     ) -> Result<Attempt<Response>, RequestError> {
+        // The cluster may have been replaced while the request waited for other sites.
+        if !self.context.store.capabilities().serves_clients {
+            self.reject_unless_operational(ctx).map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        }
         trail.set_mount(&routed);
         self.record_route(ctx, &routed);
         let mut txn = self.context.begin_with(&leadership.combining).map_err(|_| RequestError::Sealed)?;
         if matches!(ctx.origin, RequestOrigin::Secondary { .. }) {
             txn.hide_local_rows();
+        } else {
+            txn.set_allows_portable(options.allows_portable);
         }
         self.check_origin(ctx, &routed)?;
         let identity = self.identify(&mut txn, ctx, &routed)?;
@@ -140,6 +186,7 @@ impl Pipeline {
         trail.set_operation(operation);
         let permit = match self.authorize(ctx, &routed, &identity, operation).inspect_err(|_| trail.set_denied())? {
             Authorization::Granted(permit) => permit,
+            Authorization::NeedsApproval(_) if is_repeated(ctx.request) => return Err(not_repeatable()),
             Authorization::NeedsApproval(factors) => {
                 leadership.confirm(&*self.context.raft).await?;
                 row_lock.release();
@@ -156,6 +203,9 @@ impl Pipeline {
         trail.record_request(&permit).await?;
         target.check_fields(ctx.request)?;
         let mut request = permit.into_request(ctx, target, identity, operation, leadership);
+        if is_repeated(ctx.request) && !is_idempotent(&request) {
+            return Box::pin(self.repeat_read(&request, &mut txn)).await.map(Attempt::Done);
+        }
         if let Some(resumed) = self.find_deferred(&request)? {
             return self.resume(ctx, &resumed).await.map(Attempt::Done);
         }
@@ -182,6 +232,10 @@ impl Pipeline {
             tokio::time::sleep(Duration::from_micros(longest * 250 * u64::from(byte[0]) / 255)).await;
         }
     }
+}
+
+fn is_unknown(error: &RequestError) -> bool {
+    matches!(error, RequestError::Write(WriteError::Commit(CommitError::Unknown)))
 }
 
 /// Reports whether a rejected request must still consume a use of its token. False if that use may be committed, was committed before the

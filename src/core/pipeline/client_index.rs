@@ -18,9 +18,9 @@ use crate::replication::promotions::{self, PromotionRecord};
 use coffer_sdk::{EngineError, Request};
 use coffer_state_machine::SyncState;
 use coffer_state_machine::WalPositions;
-use coffer_types::WalIndex;
+use coffer_types::site_headers::{INDEX, WANTS_INDEX};
+use coffer_types::{Generation, WalIndex};
 
-const HEADER: &str = "x-vault-index";
 /// Length of the first group of a UUID.
 const CLUSTER_ID_CHARS: usize = 8;
 
@@ -57,14 +57,17 @@ impl ClientIndex {
 
     /// Reports whether the history with these `promotions` has reached the generation of the write.
     fn has_generation(&self, promotions: &[PromotionRecord]) -> bool {
-        let latest = promotions.iter().map(|promotion| promotion.generation).max().unwrap_or(1);
-        self.writer.as_ref().is_none_or(|writer| writer.generation <= latest)
+        self.writer.as_ref().is_none_or(|writer| writer.generation <= latest_generation(promotions))
     }
 
     /// Reports whether a node of `cluster` has applied the write.
     fn is_reached(&self, cluster: &str, applied: &WalPositions) -> bool {
         self.replicated <= applied.performance.wal.0 && (self.cluster != cluster || self.local <= applied.dr.wal.0)
     }
+}
+
+fn latest_generation(promotions: &[PromotionRecord]) -> u64 {
+    promotions.iter().map(|promotion| promotion.generation).max().unwrap_or(1)
 }
 
 impl fmt::Display for ClientIndex {
@@ -98,12 +101,16 @@ impl FromStr for ClientIndex {
 
 /// Parses the indexes that a client sends.
 fn sent_with(request: &Request) -> Result<Vec<ClientIndex>, EngineError> {
-    request.headers.get(HEADER).into_iter().flatten().map(|text| text.parse()).collect()
+    request.headers.get(INDEX).into_iter().flatten().map(|text| text.parse()).collect()
 }
 
 impl Pipeline {
-    /// Adds the header to the response of a write.
-    pub(super) fn add_client_index(&self, response: &mut Response) {
+    /// Adds the header to the response of a write, and to that of a read if the client requests it.
+    pub(super) fn add_client_index(&self, request: &Request, response: &mut Response) {
+        if request.headers.contains_key(WANTS_INDEX) && response.generation.is_none() {
+            response.generation = Some(Generation(latest_generation(&self.promotions())));
+            response.written = Some(self.context.store.positions());
+        }
         if let Some(written) = &response.written {
             let writer = response.generation.map(|generation| {
                 let promotions = self.promotions();
@@ -113,7 +120,7 @@ impl Pipeline {
             });
             let index = ClientIndex { cluster: self.cluster_id(), local: written.dr.wal.0, replicated: written.performance.wal.0, writer };
             let index = index.to_string();
-            response.headers.push((HEADER, index));
+            response.headers.push((INDEX, index));
         }
     }
 

@@ -4,8 +4,8 @@ use super::Pipeline;
 use super::attempt::Attempt;
 use super::permit::AuthorizedRequest;
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{RequestError, Response, WriteError};
-use coffer_barrier::Txn;
+use crate::base::{CommitError, RequestError, Response, WriteError, portable};
+use coffer_barrier::{PORTABLE_ROWS, Txn};
 use coffer_chaos::failpoint;
 #[cfg(feature = "chaos")]
 use coffer_sdk::CommitFailpoint;
@@ -30,11 +30,13 @@ impl Pipeline {
         failpoint!("lease-persist.before", if response.auth.is_some() || !response.lease_id.is_empty());
         failpoint!("keyring-write.before", if request.target.route.failpoint == Some(CommitFailpoint::KeyringWrite));
         failpoint!("revoke-write.before", if request.target.route.failpoint == Some(CommitFailpoint::RevokeWrite));
-        let positions =
-            match self.context.commit_in(request.leadership.term(), &request.leadership.combining, txn, request.ctx.now, row_lock).await {
-                Err(WriteError::Refused(reason)) => return self.retry_if_role_changed(reason).map(|()| Attempt::Conflict),
-                committed => committed?,
-            };
+        let may_issue_again = may_issue_again(request, response, &txn);
+        let leadership = request.leadership;
+        let positions = match self.context.commit_in(leadership.term(), &leadership.combining, txn, request.ctx.now, row_lock).await {
+            Err(error) if may_issue_again && is_of_other_sites(&error) => return Ok(Attempt::Unshared(error.into())),
+            Err(WriteError::Refused(reason)) => return self.retry_if_role_changed(reason).map(|()| Attempt::Conflict),
+            committed => committed?,
+        };
         let Some(positions) = positions else { return Ok(Attempt::Conflict) };
         if writes {
             request.leadership.committed();
@@ -61,4 +63,21 @@ impl Pipeline {
         }
         if is_shared && role.is_secondary() { Ok(()) } else { Err(WriteError::Refused(reason).into()) }
     }
+}
+
+/// Reports whether the request only issues or renews something portable, so that running it twice spends no use of its token twice.
+fn may_issue_again(request: &AuthorizedRequest<'_>, response: &Response, txn: &Txn) -> bool {
+    if !txn.allows_portable() || !portable::writes_portable_rows(txn) {
+        return false;
+    }
+    let has_certificate = txn.written_rows().any(|(key, _)| key.path.starts_with(PORTABLE_ROWS));
+    let has_credential = response.auth.is_some() || !response.lease_id.is_empty() || response.wrap_info.is_some() || has_certificate;
+    let is_login = request.identity.token.is_none();
+    let has_other_effects = !is_login && portable::writes_primary_rows(txn);
+    let spends_use = request.identity.token.as_ref().is_some_and(|token| token.entry.is_limited);
+    has_credential && !has_other_effects && !spends_use
+}
+
+fn is_of_other_sites(error: &WriteError) -> bool {
+    matches!(error, WriteError::Engine(EngineError::Unavailable(_)) | WriteError::Refused(_) | WriteError::Commit(CommitError::Unknown))
 }

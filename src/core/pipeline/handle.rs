@@ -33,7 +33,7 @@ impl Pipeline {
         let mount = &target.mounted.mount;
         let began = Instant::now();
         let reply = match &target.handler {
-            TargetHandler::Engine(kind, engine) => engine.handle(&call, &mut txn.storage(&mount.id, mount.scope, kind.local)).await,
+            TargetHandler::Engine(kind, engine) => engine.handle(&call, &mut self.engine_storage(txn, mount, kind, &identity.caller)).await,
             TargetHandler::System(api) => api.handle(&call, txn).await,
         };
         record_handler(target, *operation, began.elapsed());

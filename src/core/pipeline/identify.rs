@@ -8,6 +8,7 @@ use coffer_barrier::Txn;
 use coffer_sdk::{Access, Caller, EngineError};
 
 use super::audit_trail::AuditTrail;
+use super::durability::is_operational;
 use super::permit::AuthorizedRequest;
 use super::route::RoutedRequest;
 use super::{Pipeline, RequestContext, RequestOrigin};
@@ -67,6 +68,8 @@ impl Pipeline {
             },
             Err(TokenError::Barrier(error)) => Err(EngineError::Barrier(error).into()),
             Err(TokenError::Sealed(_)) => Err(RequestError::Sealed),
+            Err(TokenError::Stale(_)) if is_open && is_operational(ctx.request.path.as_str()) => Ok(RequestIdentity::default()),
+            Err(TokenError::Stale(reason)) => Err(EngineError::Unavailable(reason).into()),
             Err(_) if is_open => Ok(RequestIdentity::default()),
             Err(TokenError::Unknown) => Err(RequestError::BadToken),
             Err(TokenError::WrongAddress) => Err(RequestError::Denied),

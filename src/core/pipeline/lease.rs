@@ -5,7 +5,7 @@ use super::external_task::{PendingTask, TaskMode};
 use super::login::LoginToken;
 use super::permit::AuthorizedRequest;
 use crate::access::lease::{NewLease, TaskOwner};
-use crate::base::{Hold, Response};
+use crate::base::{Hold, Response, portable};
 use coffer_barrier::Txn;
 use coffer_sdk::{Body, EngineError, MountClass, Reply, WriteScope};
 use coffer_types::Scope;
@@ -36,7 +36,7 @@ impl Pipeline {
             let is_shared = mounted.mount.scope == Scope::Shared && request.target.route.writes == WriteScope::Shared;
             let owner = match response.lease_id.is_empty() {
                 false => TaskOwner::Lease(&lease_id),
-                true if is_shared || txn.writes(Scope::Shared) => TaskOwner::Primary,
+                true if is_shared || portable::writes_primary_rows(txn) => TaskOwner::Primary,
                 true => TaskOwner::Cluster,
             };
             let id = self.leases.add_task(txn, &mounted.mount, owner, task, timeout, request.ctx.now);
@@ -85,7 +85,8 @@ impl Pipeline {
                 let token = token.ok_or_else(|| EngineError::Internal("a lease needs the token of its request".to_owned()))?;
                 let path = request.ctx.request.path.as_str();
                 let mount = &request.target.mounted.mount;
-                let lease = self.leases.register(txn, NewLease { path, mount, spec: &spec, token }, request.ctx.now)?;
+                let placement = self.lease_placement(request, txn);
+                let lease = self.leases.register(txn, NewLease { path, mount, spec: &spec, token, placement }, request.ctx.now)?;
                 response.data = Some(data);
                 response.lease_id = mount.namespace.relative(&lease.id).to_owned();
                 response.lease_duration = lease.ttl.0;

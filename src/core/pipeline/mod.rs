@@ -39,9 +39,11 @@ mod mount_metrics;
 mod namespace;
 mod permit;
 mod plugin;
+mod portable;
 mod primary;
 mod quota;
 mod recover;
+mod repetition;
 mod reports;
 mod request_class;
 mod route;
@@ -59,6 +61,7 @@ use metrics::Histogram;
 
 pub use admission::{AdmissionController, OVERLOADED};
 pub use namespace::CHROOT_HEADER;
+pub use portable::SharedKeyService;
 pub use primary::{FreshnessService, PrimaryForwarder, ReadIndexRounds};
 pub use quota::RateLimitDecision;
 pub use reports::ClusterReportService;
@@ -77,8 +80,8 @@ use super::audit::AuditTable;
 use super::base::{NodeContext, RequestError, Response, RowValue};
 use super::mounts::{MountConfig, MountTable, RuntimeSettings};
 use super::node::lifecycle::Lifecycle;
-use super::replication::SyncGate;
 use super::replication::dr::operation_token::OperationTokens;
+use super::replication::{Replication, SyncGate};
 use super::snapshots::LoadedSnapshots;
 use coffer_sdk::{Access, Request};
 use coffer_types::Timestamp;
@@ -136,6 +139,8 @@ pub struct Pipeline {
     pub primary: PrimaryForwarder,
     /// Requests the position of the primary.
     pub read_index_rounds: ReadIndexRounds,
+    /// Performance replication.
+    pub replication: Arc<Replication>,
     /// Holds responses until secondaries have confirmed their data.
     pub gate: Arc<SyncGate>,
     /// HTTP status and texts of an error, which secondaries pass on to their clients.
@@ -197,7 +202,7 @@ impl Pipeline {
             _ => self.serve_audited(RequestContext::of_client(&request, now)).await,
         };
         if let Ok(response) = &mut served {
-            self.add_client_index(response);
+            self.add_client_index(&request, response);
         }
         self.durations.record(coffer_telemetry::millis(began.elapsed()));
         served

@@ -116,7 +116,7 @@ impl Pipeline {
         let permissions = self.permissions(identity);
         let call = target.call(ctx, &identity.caller, &permissions, operation);
         let exists = match &target.handler {
-            TargetHandler::Engine(kind, engine) => engine.exists(&call, &mut txn.storage(&mount.id, mount.scope, kind.local))?,
+            TargetHandler::Engine(kind, engine) => engine.exists(&call, &mut self.engine_storage(txn, mount, kind, &identity.caller))?,
             TargetHandler::System(api) => api.exists(&call, txn)?,
         };
         Ok(if exists == Some(false) { Operation::Create } else { operation })

@@ -13,7 +13,7 @@ use crate::access::quota::clients::RateLimitResult;
 use crate::access::quota::leases::LeaseReservation;
 use crate::access::quota::metrics;
 use crate::access::token::entry::{read_entry, write_entry};
-use crate::base::{RequestError, Response, keys};
+use crate::base::{RequestError, Response, keys, portable};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::{Access, EngineError, Request};
 use coffer_types::RowKey;
@@ -99,7 +99,7 @@ impl Pipeline {
         if rules.lease_counts.is_empty() {
             return Ok(None);
         }
-        let mut leases = txn.created_rows(&keys::leases(""));
+        let mut leases = portable::SCOPES.map(|scope| txn.created_rows(&keys::leases(scope, ""))).concat();
         let has_batch_token = response.auth.as_ref().is_some_and(|auth| auth.fields.get("token_type").is_some_and(|kind| kind == "batch"));
         if leases.is_empty() && !has_batch_token {
             return Ok(None);

@@ -9,7 +9,7 @@ use super::permit::AuthorizedRequest;
 use super::wrap::WrapRequest;
 use super::{Pipeline, RequestOrigin};
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{Footprint, RequestError, Response};
+use crate::base::{Footprint, RequestError, Response, portable};
 use coffer_barrier::Txn;
 use coffer_sdk::{Body, WriteScope};
 use coffer_state_machine::{ReplicationRole, SyncState};
@@ -24,6 +24,9 @@ impl Pipeline {
     ) -> Result<Attempt<Response>, RequestError> {
         self.consume_use(request, &mut txn)?;
         let request = &*request;
+        if let Some(reply) = self.find_earlier_login(request, &mut txn)? {
+            return Ok(Attempt::Done(self.build_response(request, reply, None, &mut txn)?));
+        }
         let lockout = self.check_lockout(request, &mut txn)?;
         let handled = self.handle(request, &mut txn).await;
         let mut reply = match self.apply_lockout(request, lockout, handled) {
@@ -36,7 +39,7 @@ impl Pipeline {
                 return Err(Box::pin(self.record_failed_login(request, error)).await);
             }
         };
-        if txn.reader().role().is_secondary() && txn.writes(Scope::Shared) {
+        if txn.reader().role().is_secondary() && portable::writes_primary_rows(&txn) && !self.is_portable_login(request, &reply, &txn) {
             // What the primary returns is stored in transactions of their own: release the locks first, to avoid a deadlock.
             row_lock.release();
             return Box::pin(self.repeat_on_primary(request, &reply, &mut txn)).await;
@@ -57,8 +60,10 @@ impl Pipeline {
         if !task.as_ref().is_some_and(|task| task.completes_response()) {
             self.wrap(request, wrapping, &mut response, &mut txn)?;
         }
-        if let Attempt::Conflict = self.commit(request, &mut response, txn, row_lock).await? {
-            return Ok(Attempt::Conflict);
+        match self.commit(request, &mut response, txn, row_lock).await? {
+            Attempt::Done(()) => {}
+            Attempt::Conflict => return Ok(Attempt::Conflict),
+            Attempt::Unshared(error) => return Ok(Attempt::Unshared(error)),
         }
         new_token.into_iter().for_each(NewToken::record);
         if let Some(task) = task {

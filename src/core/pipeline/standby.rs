@@ -19,7 +19,7 @@ use crate::api::StandbyReads;
 use crate::base::{Footprint, NodeState, RequestError, Response};
 use coffer_barrier::Txn;
 use coffer_pool::holding_slot;
-use coffer_sdk::{Body, MountClass, Operation, Reply, Request, WriteScope};
+use coffer_sdk::{Body, EngineError, MountClass, Operation, Reply, Request, WriteScope};
 use coffer_types::Timestamp;
 
 /// Number of requests that this node served as a standby.
@@ -103,7 +103,8 @@ impl Pipeline {
         trail.set_permitted(&permit);
         let leadership = Leadership::confirmed();
         let request = permit.into_request(ctx, routed.into_target().ok()?, identity, operation, &leadership);
-        let response = self.run_read(&request, &mut txn).await?;
+        let mut response = self.run_read(&request, &mut txn).await.ok()??;
+        self.add_client_index(ctx.request, &mut response);
         // Only the active node receives the acknowledgements of secondaries.
         if Footprint::current().is_some_and(|footprint| !self.gate.are_reads_confirmed(&footprint)) {
             return None;
@@ -117,13 +118,13 @@ impl Pipeline {
     }
 
     /// Returns the response, unless the request would write.
-    async fn run_read(&self, request: &AuthorizedRequest<'_>, txn: &mut Txn) -> Option<Response> {
-        let reply = self.handle(request, txn).await.ok()?;
+    pub(super) async fn run_read(&self, request: &AuthorizedRequest<'_>, txn: &mut Txn) -> Result<Option<Response>, EngineError> {
+        let reply = self.handle(request, txn).await?;
         if !txn.is_read_only() || would_write(&reply) {
-            return None;
+            return Ok(None);
         }
-        let response = self.build_response(request, reply, None, txn).ok()?;
-        txn.is_read_only().then_some(response)
+        let response = self.build_response(request, reply, None, txn)?;
+        Ok(txn.is_read_only().then_some(response))
     }
 
     /// Reports whether a rate limit applies, which holds for all nodes together.

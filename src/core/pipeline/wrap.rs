@@ -2,7 +2,8 @@
 
 use super::permit::AuthorizedRequest;
 use super::{Pipeline, RequestOrigin};
-use crate::base::{Response, WriteError};
+use crate::access::wrapping::WrapSource;
+use crate::base::{Response, WriteError, portable};
 use coffer_barrier::Txn;
 use coffer_sdk::{Body, EngineError, Reply};
 use coffer_types::Ttl;
@@ -55,11 +56,12 @@ impl Pipeline {
             return Ok(());
         }
         let Some(WrapRequest { ttl, is_jwt, accessor_field }) = wrapping else { return Ok(()) };
-        let path = (&*request.target.mounted.mount.namespace, request.ctx.request.path.as_str());
+        let home_mount = self.wrapping_home(request, response, txn);
+        let source = WrapSource { namespace: &request.target.mounted.mount.namespace, path: request.ctx.request.path.as_str(), home_mount };
         let now = request.ctx.now;
         let request_id = response.request_id.clone();
         let mount_type = response.mount_type.clone();
-        let wrap = self.wrapping.wrap(txn, std::mem::take(response), accessor_field, path, ttl, is_jwt, now)?;
+        let wrap = self.wrapping.wrap(txn, std::mem::take(response), accessor_field, source, ttl, is_jwt, now)?;
         *response = Response { wrap_info: Some(wrap), request_id, mount_type, ..Response::default() };
         Ok(())
     }
@@ -74,12 +76,17 @@ impl Pipeline {
         if wrapping.is_none() {
             return Ok(());
         }
-        let wrapped = self.context.write(|txn| {
+        let wrap = |txn: &mut Txn, allows_portable| {
+            txn.set_allows_portable(allows_portable);
             let mut wrapped = response.clone();
             self.wrap(request, wrapping, &mut wrapped, txn)?;
             Ok(wrapped)
-        });
-        *response = wrapped.await?;
+        };
+        let has_portable_token = request.identity.token.as_ref().is_some_and(|token| portable::is_portable(&token.key));
+        *response = match self.context.write(|txn| wrap(txn, true)).await {
+            Err(_) if has_portable_token => self.context.write(|txn| wrap(txn, false)).await?,
+            wrapped => wrapped?,
+        };
         Ok(())
     }
 }

@@ -86,7 +86,7 @@ use site::LocalSite;
 pub struct Replication {
     log: WalLog,
     ctx: Arc<NodeContext>,
-    streams: ReplicationHandle,
+    pub(crate) streams: ReplicationHandle,
     pub(crate) site: Arc<LocalSite>,
     peers: Arc<Peers>,
     gate: Arc<SyncGate>,
@@ -94,7 +94,7 @@ pub struct Replication {
     divergence: Arc<Divergence>,
     reconciler: Arc<Reconciler>,
     pub(crate) activation: Activation,
-    filters: Filters,
+    pub(crate) filters: Filters,
     pub(crate) controller: Arc<Controller>,
     pub(crate) supervisor: Arc<Supervisor>,
     snapshots: Arc<Snapshots>,

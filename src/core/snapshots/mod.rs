@@ -4,6 +4,7 @@
 
 pub mod auto;
 mod loaded;
+mod portable;
 mod restore;
 mod safety_snapshot;
 mod save;

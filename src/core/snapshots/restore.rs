@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 
+use super::portable::{OverlayPlan, is_outdated};
 use super::upload::drain;
 use super::{SEALED_CONTEXT, Snapshots};
 use crate::base::cluster_identity::ClusterIdentity;
@@ -47,6 +48,9 @@ struct SnapshotContents {
     root_key: Bytes,
     former_keys: Option<Bytes>,
     auto_seal: Option<Bytes>,
+    /// See [`OverlayPlan`].
+    outdated: Vec<RowKey>,
+    lease_counts: Vec<RowKey>,
 }
 
 impl SnapshotContents {
@@ -63,6 +67,7 @@ struct Plan {
     ops: Vec<Op>,
     uses: Vec<KeyUse>,
     remark: Option<&'static str>,
+    overlay: Option<OverlayPlan>,
 }
 
 fn unavailable(error: &dyn std::fmt::Display) -> EngineError {
@@ -96,12 +101,17 @@ impl Snapshots {
         self.clear().await?;
         let id = random_uuid(self.ctx.entropy.as_ref());
         tracing::warn!(upload = id, "receiving a snapshot");
-        let planned = match self.receive(&id, upload).await {
-            Ok(()) => self.plan(&id, is_forced).await,
-            Err(error) => Err(error),
+        let prepare = async {
+            self.receive(&id, upload).await?;
+            let mut plan = self.plan(&id, is_forced).await?;
+            let freeze_guard = self.ctx.freeze_portable_rows().await;
+            if let Some(overlay) = plan.overlay.take() {
+                self.upload_overlay(&id, overlay).await?;
+            }
+            Ok((plan, freeze_guard))
         };
-        let plan = match planned {
-            Ok(plan) => plan,
+        let (plan, _freeze_guard) = match prepare.await {
+            Ok(prepared) => prepared,
             Err(error) => {
                 if let Err(left) = self.clear().await {
                     tracing::warn!(error = %left, "failed to remove parts of a rejected snapshot, the next restore removes them");
@@ -127,7 +137,7 @@ impl Snapshots {
         }
     }
 
-    async fn write(&self, ops: Vec<Op>) -> Result<(), EngineError> {
+    pub(super) async fn write(&self, ops: Vec<Op>) -> Result<(), EngineError> {
         let batch = Batch { ops, at: self.ctx.now(), ..Batch::default() };
         match self.ctx.raft.propose(&Command::Write(batch)).await {
             Ok(ApplyOutcome::Committed(_)) => Ok(()),
@@ -231,6 +241,7 @@ impl Snapshots {
             ops: vec![Op::Put { key: keys::former_keys(), value: all.into() }],
             uses: uses.collect(),
             remark: is_rekeyed.then_some(OTHER_SHARES),
+            overlay: Some(OverlayPlan { keyring: restored, outdated: found.outdated.clone(), lease_counts: found.lease_counts.clone() }),
         })
     }
 
@@ -257,10 +268,13 @@ impl Snapshots {
         if let Some(cluster) = ClusterIdentity::of(&self.ctx) {
             ops.push(Op::Put { key: keys::cluster_identity_plaintext(), value: Bytes::copy_from_slice(cluster.row().expose()) });
         }
+        if found.outdated.iter().any(|key| keys::split_lease(&key.path).is_some()) {
+            ops.push(Op::Put { key: keys::foreign_restore(), value: Bytes::copy_from_slice(&self.ctx.now().0.to_be_bytes()) });
+        }
         if let Some(former) = &found.former_keys {
             ops.push(Op::Put { key: keys::former_keys(), value: former.clone() });
         }
-        Ok(Plan { ops, uses: uses_of(&found.summary).collect(), remark: Some(SEALED) })
+        Ok(Plan { ops, uses: uses_of(&found.summary).collect(), remark: Some(SEALED), overlay: None })
     }
 
     async fn put_in_place(&self, id: &str, plan: Plan) -> Result<(), EngineError> {
@@ -315,7 +329,14 @@ fn refuse_foreign(beginning: &[u8]) -> Result<(), EngineError> {
 
 fn look_through(uploaded: ChunkReader) -> Result<SnapshotContents, EngineError> {
     let (mut keyring, mut root_key, mut seal_config, mut former_keys, mut auto_seal) = (None, None, None, None, None);
+    let (mut outdated, mut lease_counts) = (Vec::new(), Vec::new());
+    let initial_counts = keys::leases_before("").path;
     let summary = snapshot::read(uploaded, |row| {
+        if is_outdated(&row.key) {
+            outdated.push(row.key.clone());
+        } else if row.key.path.starts_with(&*initial_counts) {
+            lease_counts.push(row.key.clone());
+        }
         for (key, found) in [
             (keys::keyring(), &mut keyring),
             (keys::root_key(), &mut root_key),
@@ -331,7 +352,9 @@ fn look_through(uploaded: ChunkReader) -> Result<SnapshotContents, EngineError> 
     });
     let summary = summary.map_err(|error| EngineError::Invalid(error.to_string()))?;
     match (keyring, root_key, seal_config) {
-        (Some(keyring), Some(root_key), Some(_)) => Ok(SnapshotContents { summary, keyring, root_key, former_keys, auto_seal }),
+        (Some(keyring), Some(root_key), Some(_)) => {
+            Ok(SnapshotContents { summary, keyring, root_key, former_keys, auto_seal, outdated, lease_counts })
+        }
         _ => Err(EngineError::invalid("the snapshot has no keyring, so its data could never be decrypted")),
     }
 }

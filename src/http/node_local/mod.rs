@@ -98,6 +98,14 @@ static ENDPOINTS: &[Endpoint] = &[
         SyncHandler(|request| probes::ready(request.core.health_kind(), request.has_lost_active)),
     ),
     endpoint(
+        "ready/portable",
+        &[Read],
+        "Reports whether this node is ready, and its site can issue and renew portable tokens and leases.",
+        SyncHandler(|request| {
+            probes::portable(probes::ready(request.core.health_kind(), request.has_lost_active), request.core.can_share())
+        }),
+    ),
+    endpoint(
         "ready/primary",
         &[Read],
         "Reports whether this is the active node of the primary, and accepts shared writes.",

@@ -35,6 +35,17 @@ pub fn primary(kind: HealthKind, is_primary: bool) -> HttpResponse {
     HttpResponse::json(503, &json!({ "ready": false, "reason": "this is not the active node of a primary that accepts shared writes" }))
 }
 
+/// Readiness probe that fails within seconds at a site that has lost its primary, if the set has portable tokens.
+pub fn portable(readiness: HttpResponse, can_share: bool) -> HttpResponse {
+    if can_share || readiness.status != 200 {
+        return readiness;
+    }
+    HttpResponse::json(
+        503,
+        &json!({ "ready": false, "serves_reads": true, "reason": "this site has no primary, so it cannot renew portable tokens and leases" }),
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -66,6 +66,11 @@ pub const REPLICATION: &[Metric] = &[
         "0 or 1",
         "1 if a secondary of this `type` confirms writes. On a primary with synchronous replication.",
     ),
+    counter(
+        "coffer_portable_commits_total",
+        "commits",
+        "Changes of portable rows that this secondary sent to its primary, by `outcome`: `committed`, `conflict`, `refused` or `unknown`.",
+    ),
     summary("coffer_replication_sync_wait", "ms", "Time that a write waited for secondaries."),
     counter(
         "coffer_replication_unconfirmed_requests_total",

@@ -20,6 +20,18 @@ pub(super) enum Lane {
     Leases(String),
     /// External tasks of the mount with this id.
     Tasks(String),
+    /// Portable tokens, which the primary sweeps.
+    PortableTokens,
+    /// Portable leases of one mount and one site.
+    PortableLeases { mount_id: String, owner: String },
+    /// Other entries that change portable leases, and need no external system.
+    PortableCleanup,
+}
+
+impl Lane {
+    pub fn is_portable(&self) -> bool {
+        matches!(self, Self::PortableTokens | Self::PortableLeases { .. } | Self::PortableCleanup)
+    }
 }
 
 /// Entries of one worker.
@@ -62,14 +74,14 @@ impl Backlog {
         }
     }
 
-    /// Returns a batch for each free worker. A cluster that `is_held` revokes no leases.
-    pub fn start_batches(&mut self, is_held: bool) -> Vec<Batch> {
+    /// Returns a batch for each free worker, in the lanes that are not paused.
+    pub fn start_batches(&mut self, is_paused: impl Fn(&Lane) -> bool) -> Vec<Batch> {
         let mut batches = Vec::new();
         for (lane, state) in &mut self.lanes {
             let (workers, size) = match lane {
-                Lane::Tokens => (TOKEN_WORKERS, TOKENS_PER_BATCH),
-                Lane::Leases(_) if is_held => continue,
-                Lane::Leases(_) | Lane::Tasks(_) => (WORKERS_PER_MOUNT, 1),
+                _ if is_paused(lane) => continue,
+                Lane::Tokens | Lane::PortableTokens => (TOKEN_WORKERS, TOKENS_PER_BATCH),
+                Lane::Leases(_) | Lane::Tasks(_) | Lane::PortableLeases { .. } | Lane::PortableCleanup => (WORKERS_PER_MOUNT, 1),
             };
             let workers = if self.in_flight < IN_FLIGHT_MAX { workers } else { 1 };
             while state.in_flight < workers && !state.waiting.is_empty() {
@@ -109,9 +121,9 @@ mod tests {
         for number in 0..10_000 {
             backlog.push(Lane::Leases(format!("stalled-{}", number % 100)), RowKey::local(number.to_string()));
         }
-        assert!(backlog.start_batches(false).len() <= IN_FLIGHT_MAX + 100);
+        assert!(backlog.start_batches(|_| false).len() <= IN_FLIGHT_MAX + 100);
         backlog.push(Lane::Leases("healthy".to_owned()), RowKey::local("new"));
-        let rows: Vec<RowKey> = backlog.start_batches(false).into_iter().flat_map(|batch| batch.rows).collect();
+        let rows: Vec<RowKey> = backlog.start_batches(|_| false).into_iter().flat_map(|batch| batch.rows).collect();
         assert_eq!(rows, [RowKey::local("new")]);
     }
 }

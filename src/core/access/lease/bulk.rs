@@ -8,7 +8,7 @@ use super::lookup::{LeaseRecord, find};
 use super::workers::WORKERS_PER_MOUNT;
 use crate::access::Lease;
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{WriteError, keys};
+use crate::base::{WriteError, keys, portable};
 use crate::jobs::{JobSpec, JobStore, PagedScan, ProgressCounter, count_rows};
 use coffer_sdk::EngineError;
 use coffer_sites::Action;
@@ -45,10 +45,14 @@ impl LeaseManager {
     /// Runs a job that revokes the leases at its path, and waits for it. Stores no new job if there are none.
     pub(crate) async fn run_job(&self, jobs: &JobStore, spec: &JobSpec) -> Result<(), EngineError> {
         let is_lease = self.begin()?.exists(&keys::lease(spec.path.trim_end_matches('/')))?;
-        if is_lease || self.ctx.has_rows(&keys::leases(&spec.path))? || jobs.contains(&spec.kind)? {
+        if is_lease || self.has_leases(&spec.path)? || jobs.contains(&spec.kind)? {
             jobs.run(spec).await?;
         }
         Ok(())
+    }
+
+    fn has_leases(&self, prefix: &str) -> Result<bool, EngineError> {
+        Ok(self.ctx.has_rows(&keys::leases(Scope::Local, prefix))? || self.ctx.has_rows(&keys::leases(Scope::Shared, prefix))?)
     }
 
     async fn revoke_with_worker(&self, lease: &Lease) -> Result<(), EngineError> {
@@ -72,28 +76,39 @@ impl BulkRevocation<'_> {
         if self.leases.begin()?.exists(&named)? {
             self.revoke_page(&[named], |_| true).await?;
         }
-        self.revoke_selected(prefix, |_| true).await
+        self.revoke_in(&portable::SCOPES, prefix, |_| true).await
     }
 
-    /// Revokes the selected leases below `prefix`.
-    pub async fn revoke_selected(mut self, prefix: &str, is_selected: impl Fn(&LeaseRecord) -> bool + Sync) -> Result<(), EngineError> {
-        let rows = keys::leases(prefix);
-        self.progress.add_total(count_rows(&self.leases.ctx, &rows).await?);
-        let mut scan = PagedScan::new(&self.leases.ctx, &rows);
-        while let Some(page) = scan.next_page().await? {
-            self.revoke_page(&page, &is_selected).await?;
+    /// Revokes the selected leases below `prefix`. A secondary leaves portable ones to its primary: a filter may only hide their mount.
+    pub async fn revoke_selected(self, prefix: &str, is_selected: impl Fn(&LeaseRecord) -> bool + Sync) -> Result<(), EngineError> {
+        let scopes = self.leases.ctx.swept_scopes();
+        self.revoke_in(scopes, prefix, is_selected).await
+    }
+
+    async fn revoke_in(
+        mut self,
+        scopes: &[Scope],
+        prefix: &str,
+        is_selected: impl Fn(&LeaseRecord) -> bool + Sync,
+    ) -> Result<(), EngineError> {
+        for &scope in scopes {
+            let rows = keys::leases(scope, prefix);
+            self.progress.add_total(count_rows(&self.leases.ctx, &rows).await?);
+            let mut scan = PagedScan::new(&self.leases.ctx, &rows);
+            while let Some(page) = scan.next_page().await? {
+                self.revoke_page(&page, &is_selected).await?;
+            }
         }
         self.last_error.map_or(Ok(()), Err)
     }
 
     async fn revoke_page(&mut self, page: &[RowKey], is_selected: impl Fn(&LeaseRecord) -> bool) -> Result<(), EngineError> {
         let LeaseManager { ctx, tokens, .. } = self.leases;
-        let id_start = keys::leases("").path.len();
         let mut token_keys = Vec::new();
         let mut secrets = Vec::new();
         let mut txn = self.leases.begin()?;
-        for row in page {
-            match find(&mut txn, &row.path[id_start..])?.filter(&is_selected) {
+        for id in page.iter().filter_map(|row| keys::split_lease(&row.path)) {
+            match find(&mut txn, id)?.filter(&is_selected) {
                 Some(LeaseRecord::Token(key, _)) => token_keys.push(key),
                 Some(LeaseRecord::Secret(lease)) => secrets.push(*lease),
                 None => {}

@@ -1,6 +1,7 @@
 //! Expiration worker: revokes expired leases and tokens on the active node. Only the keys of overdue entries are in memory.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -15,10 +16,12 @@ use super::queue_reader::PAUSE_MAX;
 use super::sweep::{ExpirationEntry, ExpiringItem, SweepCursor};
 use super::{LeaseManager, metrics};
 use crate::access::lockout;
+use crate::base::portable::is_portable;
 use crate::base::{ActiveNodeService, BackgroundTask, DerivedState as _, StartError, keys};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
 use coffer_sites::Action;
+use coffer_state_machine::SyncState;
 use coffer_types::{RowKey, Scope, Timestamp};
 
 /// Shortest pause between reads of the queue that have reached its end.
@@ -68,15 +71,25 @@ impl ActiveNodeService for ExpirationWorker {
         if self.leases.ctx.store.capabilities().may_write(Scope::Local) {
             self.leases.tokens.ensure_keys().await.map_err(|error| StartError::new(self.name(), error))?;
         }
-        self.task.start(Dispatcher::new(self.leases.clone()).run());
+        let leases = self.leases.clone();
+        self.task.start(async move {
+            tokio::join!(Dispatcher::new(leases.clone()).run(), leases.watch_portable_tokens());
+        });
         Ok(())
     }
 
     async fn stop(&self) {
         self.leases.abort_tasks();
         self.task.stop().await;
-        self.leases.queue.invalidate_all();
+        self.leases.rewind_queues();
+        self.leases.token_watch.invalidate_all();
         metrics::backlog(0);
+    }
+}
+
+impl LeaseManager {
+    fn rewind_queues(&self) {
+        self.queues.iter().for_each(|queue| queue.invalidate_all());
     }
 }
 
@@ -85,12 +98,14 @@ struct Dispatcher {
     leases: Arc<LeaseManager>,
     /// Of tokens whose sweep takes several steps, by their queue entries.
     cursors: Mutex<HashMap<RowKey, SweepCursor>>,
+    /// Whether portable entries were left to the primary. They are read again after a promotion.
+    has_skipped: AtomicBool,
 }
 
 impl Dispatcher {
     fn new(leases: Arc<LeaseManager>) -> Self {
-        leases.queue.invalidate_all();
-        Self { leases, cursors: Mutex::default() }
+        leases.rewind_queues();
+        Self { leases, cursors: Mutex::default(), has_skipped: AtomicBool::new(false) }
     }
 
     fn cursors(&self) -> MutexGuard<'_, HashMap<RowKey, SweepCursor>> {
@@ -103,7 +118,7 @@ impl Dispatcher {
         loop {
             let pause = self.fill(&mut backlog).unwrap_or_else(|error| {
                 tracing::warn!(%error, "failed to read the expiration queue");
-                self.leases.queue.invalidate_all();
+                self.leases.rewind_queues();
                 PAUSE_MAX
             });
             metrics::backlog(backlog.len());
@@ -126,18 +141,29 @@ impl Dispatcher {
         sleep(PAUSE_MIN).await;
         tokio::select! {
             () = sleep_until(deadline) => {}
-            () = self.leases.queue.due_soon() => {}
+            () = self.leases.queues[0].due_soon() => {}
+            () = self.leases.queues[1].due_soon() => {}
         }
     }
 
     /// Adds due entries to `backlog`. Returns the time until the next one.
     fn fill(&self, backlog: &mut Backlog) -> Result<Duration, EngineError> {
-        let due = self.leases.queue.read_due(&self.leases.ctx)?;
-        let mut txn = self.leases.begin()?;
-        for entry in due.rows.iter().filter_map(|row| ExpirationEntry::parse(&row.path)) {
-            backlog.push(lane_of(&mut txn, &entry.what), entry.row);
+        if self.leases.ctx.store.capabilities().shared_writes && self.has_skipped.swap(false, Ordering::Relaxed) {
+            self.leases.rewind_queues();
         }
-        Ok(due.pause)
+        let mut pause = PAUSE_MAX;
+        for queue in &self.leases.queues {
+            let due = queue.read_due(&self.leases.ctx)?;
+            let mut txn = self.leases.begin()?;
+            for entry in due.rows.iter().filter_map(|row| ExpirationEntry::parse(&row.path)) {
+                let lane = lane_of(&mut txn, &entry.what);
+                if self.is_responsible(&lane, &entry.row) {
+                    backlog.push(lane, entry.row);
+                }
+            }
+            pause = pause.min(due.pause);
+        }
+        Ok(pause)
     }
 
     fn start_batches(&self, backlog: &mut Backlog) -> Vec<Batch> {
@@ -145,13 +171,41 @@ impl Dispatcher {
         if ctx.permits(Action::ExpireLeases, Scope::Local).is_err() {
             return Vec::new();
         }
-        backlog.start_batches(ctx.is_held().unwrap_or(true))
+        let is_held = ctx.is_held().unwrap_or(true);
+        backlog.start_batches(|lane| {
+            let revokes_secrets = matches!(lane, Lane::Leases(_) | Lane::PortableLeases { .. });
+            is_held && revokes_secrets || lane.is_portable() && !self.may_change_portable_rows()
+        })
+    }
+
+    fn may_change_portable_rows(&self) -> bool {
+        let ctx = &self.leases.ctx;
+        let is_in_service = match ctx.store.role().sync() {
+            Some(sync) => sync == SyncState::Streaming,
+            None => ctx.permits(Action::AcceptWrite, Scope::Shared).is_ok(),
+        };
+        is_in_service && self.leases.check_membership().is_ok()
+    }
+
+    /// A secondary processes only those portable entries that are its own leases.
+    fn is_responsible(&self, lane: &Lane, row: &RowKey) -> bool {
+        let LeaseManager { ctx, mounts, .. } = &*self.leases;
+        let is_responsible = match lane {
+            _ if row.scope == Scope::Local || ctx.store.capabilities().shared_writes => true,
+            Lane::PortableLeases { mount_id, owner } => {
+                !mounts.is_gone(mount_id) && ctx.sites().is_ok_and(|sites| sites.own_id() == *owner)
+            }
+            _ => false,
+        };
+        self.has_skipped.fetch_or(!is_responsible, Ordering::Relaxed);
+        is_responsible
     }
 
     /// An entry is left after a conflict or an error, and until the last step of a sweep.
     fn finish(&self, backlog: &mut Backlog, batch: Batch) {
+        let lane = batch.lane.clone();
         backlog.finish(batch, |row| {
-            let is_left = !matches!(self.leases.ctx.store.get(row), Ok(None));
+            let is_left = !matches!(self.leases.ctx.store.get(row), Ok(None)) && self.is_responsible(&lane, row);
             if !is_left {
                 self.cursors().remove(row);
             }
@@ -169,7 +223,7 @@ impl Dispatcher {
 
     async fn process(&self, batch: &Batch) -> Result<(), EngineError> {
         let entries: Vec<ExpirationEntry> = batch.rows.iter().filter_map(|row| ExpirationEntry::parse(&row.path)).collect();
-        let Some(entry) = entries.first() else { return Ok(()) };
+        let Some(entry) = entries.first().filter(|entry| self.is_responsible(&batch.lane, &entry.row)) else { return Ok(()) };
         // After a jump of the clock, a token would look renewed, and lose its entry.
         let now = self.leases.ctx.now();
         if entries.iter().any(|entry| entry.at_ms > now.0) {
@@ -177,7 +231,14 @@ impl Dispatcher {
             return Ok(());
         }
         let swept = match (&batch.lane, &entry.what) {
-            (Lane::Leases(mount_id), ExpiringItem::Lease(id)) => {
+            (Lane::PortableLeases { owner, .. }, _) if self.leases.awaits_owner(owner, entry.at_ms)? => {
+                if self.leases.begin()?.exists(&entry.row)? {
+                    sleep(PAUSE_MAX).await;
+                }
+                Ok(())
+            }
+            (_, ExpiringItem::RemainingLeases(key)) => self.leases.sweep_remaining_leases(entry, key).await,
+            (Lane::Leases(mount_id) | Lane::PortableLeases { mount_id, .. }, ExpiringItem::Lease(id)) => {
                 let _worker = self.leases.workers.acquire(mount_id, id).await;
                 self.leases.sweep_lease(entry, id).await
             }
@@ -210,7 +271,7 @@ impl Dispatcher {
                     txn.delete(due.row.clone());
                     Ok(())
                 }
-                ExpiringItem::Lease(_) | ExpiringItem::Intent(_) => continue,
+                ExpiringItem::Lease(_) | ExpiringItem::RemainingLeases(_) | ExpiringItem::Intent(_) => continue,
             };
             match swept {
                 Err(BarrierError::Damaged(row)) => {
@@ -228,9 +289,16 @@ impl Dispatcher {
 fn lane_of(txn: &mut Txn, item: &ExpiringItem) -> Lane {
     match item {
         ExpiringItem::Lease(id) => match find(txn, id) {
+            Ok(Some(LeaseRecord::Secret(lease))) if is_portable(id) => {
+                Lane::PortableLeases { mount_id: lease.mount_id, owner: lease.owner }
+            }
             Ok(Some(LeaseRecord::Secret(lease))) => Lane::Leases(lease.mount_id),
             _ => Lane::Leases(String::new()),
         },
+        ExpiringItem::Token(key) if is_portable(key) => Lane::PortableTokens,
+        ExpiringItem::Intent(id) if is_portable(id) => Lane::PortableCleanup,
+        ExpiringItem::RemainingLeases(key) if is_portable(key) => Lane::Tasks(String::new()),
+        ExpiringItem::RemainingLeases(_) => Lane::PortableCleanup,
         ExpiringItem::Intent(id) => Lane::Tasks(LeaseManager::mount_of_task(txn, id).unwrap_or_default()),
         ExpiringItem::Token(_) | ExpiringItem::Lockout(_) | ExpiringItem::Activation(_) => Lane::Tokens,
     }

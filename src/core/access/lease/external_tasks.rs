@@ -15,7 +15,7 @@ use super::sweep::ExpirationEntry;
 use super::{LeaseManager, metrics};
 use crate::access::StoredLease;
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{WriteError, keys};
+use crate::base::{WriteError, keys, portable};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
 use coffer_sdk::{EngineError, ExternalTask, Mount};
@@ -28,6 +28,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time after its timeout at which a task counts as abandoned: its own request has ended by then.
 const ABANDONED_AFTER_MS: u64 = 30_000;
 const ID_CHARS: usize = 24;
+const LEASE_REMOVED: &str = "the lease was removed while its secret was created";
 
 /// Stored task.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -113,6 +114,10 @@ impl LeaseManager {
     fn end_intent(txn: &mut Txn, id: &str, stored: &StoredExternalTask) {
         txn.delete(keys::expiration(stored.due_ms, &format!("intent/{id}")));
         txn.delete(keys::external_task(id));
+        // A successor that still had the task would revoke the lease.
+        if portable::is_portable(id) {
+            txn.require_confirmation();
+        }
     }
 
     /// Runs a task that a request has stored, and returns the engine's result.
@@ -155,7 +160,10 @@ impl LeaseManager {
         let mut row_lock = RowLockGuard::default();
         for _ in 0..CONFLICT_RETRIES_MAX {
             let (mut txn, now) = (self.begin()?, self.ctx.now());
-            let Some(stored) = txn.get_json::<StoredExternalTask>(&keys::external_task(id))? else { return Ok(Map::new()) };
+            let Some(stored) = txn.get_json::<StoredExternalTask>(&keys::external_task(id))? else {
+                // A failover has lost a portable lease, or the primary has revoked it as abandoned.
+                return if portable::is_portable(id) { Err(EngineError::invalid_as_failure(LEASE_REMOVED)) } else { Ok(Map::new()) };
+            };
             let is_shared = !stored.is_leased && self.mounts.facts(&stored.mount_id).is_some_and(|mount| !mount.is_local);
             let scope = if is_shared { Scope::Shared } else { Scope::Local };
             self.permit_task(&stored, scope).await?;
@@ -166,7 +174,7 @@ impl LeaseManager {
             self.ctx.confirm_task(scope, txn.is_critical()).await?;
             // This cluster may have been demoted during that wait.
             self.permit_task(&stored, scope).await?;
-            let mut data = self.mounts.run_external_task(&stored.mount_id, &stored.intent, now, &mut txn).await?;
+            let mut data = self.mounts.run_external_task(&stored.mount_id, id, &stored.intent, now, &mut txn).await?;
             if let Some(Value::Object(internal)) = data.remove(ExternalTask::LEASE_DATA) {
                 drop(row_lock);
                 return self.complete_lease(id, &stored, &internal).await.map(|()| data);
@@ -192,7 +200,7 @@ impl LeaseManager {
         let written = self.ctx.write(|txn| {
             Self::end_intent(txn, id, stored);
             let Some(StoredLease::Secret(mut lease)) = txn.get_json(&keys::lease(id))? else {
-                return Err(EngineError::invalid_as_failure("the lease was removed while its secret was created"));
+                return Err(EngineError::invalid_as_failure(LEASE_REMOVED));
             };
             lease.internal.extend(internal.clone());
             txn.put_json(keys::lease(id), &StoredLease::Secret(lease));

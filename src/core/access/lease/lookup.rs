@@ -6,9 +6,9 @@ use super::sweep::{ExpirationEntry, ExpiringItem};
 use crate::access::token::TokenEntry;
 use crate::access::token::entry::read_entry;
 use crate::access::{Lease, Origin, StoredLease};
-use crate::base::keys;
+use crate::base::{keys, portable};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_types::{Namespace, Timestamp};
+use coffer_types::{Namespace, Scope, Timestamp};
 
 /// Number of queue entries that are read at once.
 const PAGE: usize = 4096;
@@ -47,7 +47,7 @@ pub(crate) fn find(txn: &mut Txn, id: &str) -> Result<Option<LeaseRecord>, Barri
 pub(crate) fn count_due(txn: &Txn, now: Timestamp) -> Result<usize, BarrierError> {
     let (mut count, mut after) = (0, None);
     loop {
-        let page = txn.stored_paths(&keys::expirations(), after.as_deref(), PAGE)?;
+        let page = txn.stored_paths(&keys::expirations(Scope::Local), after.as_deref(), PAGE)?;
         let entries: Vec<ExpirationEntry> = page.iter().filter_map(|path| ExpirationEntry::parse(path)).collect();
         let due = entries.iter().take_while(|entry| entry.at_ms <= now.0);
         count += due.filter(|entry| matches!(entry.what, ExpiringItem::Lease(_))).count();
@@ -78,6 +78,12 @@ pub(crate) fn to_response_data(id: &str, found: &LeaseRecord, namespace: &Namesp
     }
     data.insert("renewable".to_owned(), json!(renewable));
     data.insert("ttl".to_owned(), json!(expires.map_or(0, |at| at.saturating_sub(now.0) / 1000)));
+    if portable::is_portable(id) {
+        data.insert("portable".to_owned(), json!(true));
+        if let LeaseRecord::Secret(lease) = found {
+            data.insert("owner".to_owned(), json!(lease.owner));
+        }
+    }
     if !error.is_empty() {
         data.insert("revoke_error".to_owned(), json!(error));
     }

@@ -17,10 +17,12 @@ mod queue_reader;
 mod register;
 mod renew;
 pub(crate) mod revoke;
+mod successor;
 mod sweep;
 mod take_over;
 #[cfg(test)]
 mod tests;
+mod token_watch;
 mod workers;
 
 use std::fmt;
@@ -35,11 +37,12 @@ pub use register::{NewLease, RegisteredLease};
 
 use super::MountDirectory;
 use super::token::TokenStore;
-use crate::base::{Namespaces, NodeContext};
+use crate::base::{Namespaces, NodeContext, portable};
 use coffer_barrier::Txn;
 use coffer_sdk::{Caller, EngineError};
 use coffer_types::NamespaceId;
 use queue_reader::QueueReader;
+use token_watch::TokenWatch;
 use workers::RevocationWorkers;
 
 /// Warning in the response to a tidy request.
@@ -51,7 +54,9 @@ pub struct LeaseManager {
     ctx: Arc<NodeContext>,
     tokens: Arc<TokenStore>,
     mounts: Arc<dyn MountDirectory>,
-    pub(crate) queue: Arc<QueueReader>,
+    /// The queues of local and of portable entries.
+    pub(crate) queues: [Arc<QueueReader>; 2],
+    pub(crate) token_watch: Arc<TokenWatch>,
     workers: RevocationWorkers,
     /// External tasks that run after their clients have received their responses.
     background: Mutex<JoinSet<()>>,
@@ -66,7 +71,15 @@ impl fmt::Debug for LeaseManager {
 impl LeaseManager {
     /// Creates a manager without reading anything.
     pub fn new(ctx: Arc<NodeContext>, tokens: Arc<TokenStore>, mounts: Arc<dyn MountDirectory>) -> Self {
-        Self { queue: QueueReader::new(&ctx), workers: RevocationWorkers::default(), ctx, tokens, mounts, background: Mutex::default() }
+        Self {
+            queues: portable::SCOPES.map(|scope| QueueReader::new(&ctx, scope)),
+            token_watch: TokenWatch::new(&ctx),
+            workers: RevocationWorkers::default(),
+            ctx,
+            tokens,
+            mounts,
+            background: Mutex::default(),
+        }
     }
 
     /// Returns the complete id of the lease that clients call `id`: without the path of its namespace, which the suffix names.

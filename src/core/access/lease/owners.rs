@@ -11,7 +11,7 @@ use crate::base::keys;
 use crate::jobs::{JobStore, ProgressCounter};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
-use coffer_types::{RowKey, Timestamp};
+use coffer_types::{RowKey, Scope, Timestamp};
 
 /// A token or a lease with its owners. Unknown ones are empty.
 #[derive(Debug, Serialize)]
@@ -62,7 +62,14 @@ impl LeaseManager {
     /// Passes the tokens and leases from earlier epochs of their entities to the expiration queue. Leases of batch tokens have no
     /// stored token, so both are searched.
     pub(crate) async fn expire_earlier_epochs(&self, jobs: &JobStore, progress: &ProgressCounter) -> Result<(), EngineError> {
-        let tokens = keys::tokens();
+        for &scope in self.ctx.swept_scopes() {
+            self.expire_earlier_epochs_in(scope, jobs, progress).await?;
+        }
+        Ok(())
+    }
+
+    async fn expire_earlier_epochs_in(&self, scope: Scope, jobs: &JobStore, progress: &ProgressCounter) -> Result<(), EngineError> {
+        let tokens = keys::tokens(scope);
         let revoke_token = |txn: &mut Txn, row: &RowKey| {
             if let Some(token) = txn.peek_json::<TokenEntry>(row)?
                 && token.entity_epoch < entity_epoch::current(txn, &token.entity_id)?
@@ -82,6 +89,6 @@ impl LeaseManager {
             }
             Ok(())
         };
-        jobs.change_rows(&keys::leases(""), progress, expire_lease).await
+        jobs.change_rows(&keys::leases(scope, ""), progress, expire_lease).await
     }
 }

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use crate::base::{DerivedState, NodeContext, keys};
 use coffer_barrier::BarrierError;
 use coffer_storage::ReadView;
-use coffer_types::{Clock, RowKey};
+use coffer_types::{Clock, RowKey, Scope};
 
 const PAGE_ROWS: usize = 256;
 /// Longest pause between reads, which bounds the delay after a jump of the clock.
@@ -32,6 +32,7 @@ struct State {
 
 /// Position in the expiration queue. For one task only.
 pub(crate) struct QueueReader {
+    scope: Scope,
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
     due_soon: Notify,
@@ -73,9 +74,9 @@ impl DerivedState for QueueReader {
 }
 
 impl QueueReader {
-    pub(super) fn new(ctx: &NodeContext) -> Arc<Self> {
-        let reader = Arc::new(Self { clock: ctx.clock.clone(), state: Mutex::default(), due_soon: Notify::new() });
-        ctx.caches.register("expiration queue", [keys::expirations().into()], &reader);
+    pub(super) fn new(ctx: &NodeContext, scope: Scope) -> Arc<Self> {
+        let reader = Arc::new(Self { scope, clock: ctx.clock.clone(), state: Mutex::default(), due_soon: Notify::new() });
+        ctx.caches.register("expiration queue", [keys::expirations(scope).into()], &reader);
         reader
     }
 
@@ -112,7 +113,7 @@ impl QueueReader {
     /// Returns a page of due entries after the cursor, and moves the cursor.
     fn scan(&self, view: &dyn ReadView, now_ms: u64) -> Result<Vec<RowKey>, BarrierError> {
         let cursor = self.state().cursor.clone();
-        let page = view.list(&keys::expirations(), cursor.as_deref(), PAGE_ROWS)?;
+        let page = view.list(&keys::expirations(self.scope), cursor.as_deref(), PAGE_ROWS)?;
         let (due, later) = page.split_at(page.partition_point(|path| due_ms(path) <= now_ms));
         let (cursor, next_ms) = match due.last() {
             Some(last) if due.len() == PAGE_ROWS => (last.clone(), now_ms),
@@ -124,7 +125,7 @@ impl QueueReader {
             state.cursor = state.cursor.take().max(Some(cursor));
             state.next_ms = state.next_ms.min(next_ms);
         }
-        Ok(due.iter().cloned().map(RowKey::local).collect())
+        Ok(due.iter().map(|path| RowKey::new(self.scope, path.clone())).collect())
     }
 
     /// Waits until an entry that is due soon has changed, or returns at once if one has since the last call.

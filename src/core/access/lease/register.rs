@@ -5,7 +5,7 @@ use crate::access::token::ValidToken;
 use crate::access::ttl;
 use crate::access::ttl::{TtlLimits, TtlTerms};
 use crate::access::{Lease, StoredLease};
-use crate::base::keys;
+use crate::base::{Placement, keys, portable};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
 use coffer_sdk::{EngineError, LeaseSpec, Mount};
@@ -22,6 +22,8 @@ pub struct NewLease<'a> {
     pub spec: &'a LeaseSpec,
     /// Token that the lease belongs to: revoking the token revokes the lease.
     pub token: &'a ValidToken,
+    /// Whether the lease is portable.
+    pub placement: Placement,
 }
 
 /// Registered lease. It exists once its transaction is committed.
@@ -59,9 +61,10 @@ impl LeaseManager {
             given.expires = Timestamp(end);
             given.ttl = Ttl(end.saturating_sub(now.0) / 1000);
         }
-        let random = new.mount.namespace.id.add_suffix(random_base62(self.ctx.entropy.as_ref(), RANDOM_CHARS));
+        let home_mount = new.placement.home_mount(new.mount.id.as_str());
+        let random = portable::new_id(&random_base62(self.ctx.entropy.as_ref(), RANDOM_CHARS), home_mount, &new.mount.namespace.id);
         let id = format!("{}/{random}", new.path.trim_end_matches('/'));
-        let lease = Lease {
+        let mut lease = Lease {
             id: id.clone(),
             path: new.path.to_owned(),
             mount_id: new.mount.id.to_string(),
@@ -76,6 +79,8 @@ impl LeaseManager {
             internal: new.spec.internal.clone(),
             ..Lease::default()
         };
+        self.claim(txn, &mut lease)?;
+        given.warnings.extend(new.placement.warning("lease"));
         let renewable = lease.renewable;
         Self::write_new(txn, lease);
         Ok(RegisteredLease { id, ttl: given.ttl, renewable, warnings: given.warnings })

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::{LeaseManager, metrics};
 use crate::access::ttl;
 use crate::access::{Lease, Renewed, StoredLease};
-use crate::base::keys;
+use crate::base::{keys, portable};
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
 use coffer_types::{Timestamp, Ttl};
@@ -27,12 +27,14 @@ impl LeaseManager {
         if lease.is_irrevocable {
             return Err(EngineError::invalid("lease is expired and has failed previous revocation attempts"));
         }
-        if lease.expires_ms <= now.0 || self.mounts.is_retired(lease.origin()) {
+        if lease.expires_ms <= now.0 || lease.is_revoking || self.mounts.is_retired(lease.origin()) {
             return Err(EngineError::invalid("lease expired"));
         }
         if !lease.renewable {
             return Err(EngineError::invalid("lease is not renewable"));
         }
+        // A request that a hanging site has delayed must not undo a later renewal at another one.
+        let now = lease.renewed_ms.filter(|_| portable::is_portable(&lease.id)).map_or(now, |renewed_ms| now.max(Timestamp(renewed_ms)));
         let limits = self.mounts.limits(&lease.mount_id, &lease.path).ok_or_else(|| EngineError::invalid("lease not found"))?;
         let data = self.mounts.renew_at_plugin(&lease, increment).await?.and_then(|Renewed { spec, data }| {
             (lease.terms.default_secs, lease.terms.max_secs) = (spec.ttl.0, spec.max_ttl.0);
@@ -41,6 +43,7 @@ impl LeaseManager {
         });
         let given = ttl::grant(limits, &lease.terms, increment, Timestamp(lease.issued_ms), now)
             .map_err(|past| EngineError::invalid(past.to_string()))?;
+        self.claim(txn, &mut lease)?;
         let began = Instant::now();
         self.mounts.renew(&lease, given.expires, txn).await?;
         txn.delete(keys::expiration(lease.due_ms, &lease.due_name()));

@@ -5,10 +5,9 @@ use std::time::Instant;
 use super::lookup::{LeaseRecord, find};
 use super::{LeaseManager, metrics};
 use crate::access::{Lease, StoredLease};
-use crate::base::{Hold, keys};
+use crate::base::{Hold, keys, portable};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
-use coffer_types::KeyPrefix;
 
 pub(crate) const MOUNT_REMOVED: &str = "the mount of this lease was removed before the lease was revoked. Delete the credential in the \
                                         external system, then remove the lease with sys/leases/revoke-force";
@@ -19,17 +18,14 @@ impl LeaseManager {
     /// # Errors
     /// If the engine fails to revoke it.
     pub(crate) async fn revoke(&self, txn: &mut Txn, id: &str) -> Result<(), EngineError> {
+        if portable::is_portable(id) && matches!(txn.peek_json(&keys::lease(id))?, Some(StoredLease::Secret(_))) {
+            return Box::pin(self.revoke_portable(id)).await;
+        }
         match find(txn, id)? {
             None => Ok(()),
             Some(LeaseRecord::Token(key, _)) => Ok(self.tokens.revoke(txn, &key, self.ctx.now())?),
             Some(LeaseRecord::Secret(lease)) => {
-                if txn.exists(&keys::external_task(id))? {
-                    return Err(EngineError::Unavailable("the secret of this lease is still being created, try again later".to_owned()));
-                }
-                Hold::check(txn, "revoking the lease")?;
-                if self.mounts.is_closed(&lease.mount_id) {
-                    return Err(EngineError::invalid(MOUNT_REMOVED));
-                }
+                self.check_revocable(txn, &lease)?;
                 let began = Instant::now();
                 self.mounts.revoke(&lease, txn).await?;
                 Self::remove(txn, &lease);
@@ -37,6 +33,17 @@ impl LeaseManager {
                 Ok(())
             }
         }
+    }
+
+    pub(super) fn check_revocable(&self, txn: &mut Txn, lease: &Lease) -> Result<(), EngineError> {
+        if txn.exists(&keys::external_task(&lease.id))? {
+            return Err(EngineError::Unavailable("the secret of this lease is still being created, try again later".to_owned()));
+        }
+        Hold::check(txn, "revoking the lease")?;
+        if self.mounts.is_closed(&lease.mount_id) {
+            return Err(EngineError::invalid(MOUNT_REMOVED));
+        }
+        Ok(())
     }
 
     /// Deletes all rows of `lease`.
@@ -73,12 +80,13 @@ impl LeaseManager {
 
     /// Returns irrevocable leases whose complete ids are `wanted`, at most `limit`.
     pub(crate) fn irrevocable(txn: &mut Txn, wanted: impl Fn(&str) -> bool, limit: usize) -> Result<Vec<Lease>, BarrierError> {
-        let index: KeyPrefix = keys::irrevocable_leases();
         let mut leases = Vec::new();
-        let stored = txn.stored_paths(&index, None, usize::MAX)?;
-        for path in stored.iter().filter(|path| wanted(&path[index.path.len()..])).take(limit) {
-            if let Some(LeaseRecord::Secret(lease)) = find(txn, &path[index.path.len()..])? {
-                leases.push(*lease);
+        for index in portable::SCOPES.map(keys::irrevocable_leases) {
+            let stored = txn.stored_paths(&index, None, usize::MAX)?;
+            for path in stored.iter().filter(|path| wanted(&path[index.path.len()..])).take(limit - leases.len()) {
+                if let Some(LeaseRecord::Secret(lease)) = find(txn, &path[index.path.len()..])? {
+                    leases.push(*lease);
+                }
             }
         }
         Ok(leases)

@@ -11,7 +11,7 @@ use crate::access::token::entry::read_entry;
 use crate::access::token::revoke::orphan;
 use crate::access::token::{TokenEntry, TokenStore};
 use crate::access::{Lease, StoredLease};
-use crate::base::{WriteError, keys};
+use crate::base::{WriteError, keys, portable};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
 use coffer_types::{KeyPrefix, RowKey, Scope, Secret, Timestamp};
@@ -40,6 +40,8 @@ pub(super) enum ExpiringItem {
     Token(String),
     /// Lease with this id.
     Lease(String),
+    /// Leases of the revoked token with this key that are in the other scope.
+    RemainingLeases(String),
     /// Failed logins of a user: see `access::lockout`.
     Lockout(String),
     /// External task: see `external_tasks`.
@@ -52,15 +54,17 @@ impl ExpirationEntry {
     /// Parses the path of a queue entry.
     pub(super) fn parse(path: &str) -> Option<Self> {
         let (at_ms, what) = keys::split_expiration(path)?;
+        let row = RowKey::new(keys::expiration(at_ms, what).scope, path);
         let what = match what.split_once('/')? {
             ("token", key) => ExpiringItem::Token(key.to_owned()),
+            ("token-leases", key) => ExpiringItem::RemainingLeases(key.to_owned()),
             ("lockout", name) => ExpiringItem::Lockout(name.to_owned()),
             ("activation", token) => ExpiringItem::Activation(token.to_owned()),
             ("intent", id) => ExpiringItem::Intent(id.to_owned()),
             ("lease", id) => ExpiringItem::Lease(id.to_owned()),
             _ => return None,
         };
-        Some(Self { at_ms, what, row: RowKey::new(Scope::Local, path) })
+        Some(Self { at_ms, what, row })
     }
 }
 
@@ -149,17 +153,12 @@ impl LeaseManager {
                 txn.delete(keys::token_child(key, &child));
             }
         }
-        let index = keys::token_leases(key);
-        let leases = next_page(txn, &index, &mut cursor.lease)?;
-        is_done &= leases.len() < STEP_ROWS;
-        for path in leases {
-            Self::expire_now(txn, &path[index.path.len()..], now)?;
-            txn.delete(RowKey::new(Scope::Local, path));
-        }
+        let scope = portable::scope_of(key);
+        is_done &= Self::expire_page(txn, &keys::token_leases(scope, key), &mut cursor.lease, now)? < STEP_ROWS;
         let cubbyhole = next_page(txn, &keys::cubbyholes(key), &mut cursor.cubbyhole)?;
         is_done &= cubbyhole.len() < STEP_ROWS;
         for path in cubbyhole {
-            txn.delete(RowKey::new(Scope::Local, path));
+            txn.delete(RowKey::new(scope, path));
         }
         if is_done {
             *cursor = SweepCursor::default();
@@ -167,7 +166,10 @@ impl LeaseManager {
         // Earlier steps may have had conflicts, so only a step from the start proves that nothing is left.
         is_done &= is_from_start;
         if is_done {
-            if entry.policies == [RESPONSE_WRAPPING] {
+            if scope == Scope::Local && !txn.stored_paths(&keys::token_leases(Scope::Shared, key), None, 1)?.is_empty() {
+                Self::queue_remaining_leases(txn, key, now);
+            }
+            if scope == Scope::Local && entry.policies == [RESPONSE_WRAPPING] {
                 DeferredRequest::delete(txn, &entry.accessor)?;
             }
             txn.delete(keys::token(key));
@@ -180,16 +182,42 @@ impl LeaseManager {
         Ok(is_done)
     }
 
+    /// Expires the next leases in the `index` of a token, and returns their number.
+    fn expire_page(txn: &mut Txn, index: &KeyPrefix, after: &mut Option<Arc<str>>, now: Timestamp) -> Result<usize, BarrierError> {
+        let page = next_page(txn, index, after)?;
+        for path in &page {
+            Self::expire_now(txn, &path[index.path.len()..], now)?;
+            txn.delete(RowKey::new(index.scope, path.clone()));
+        }
+        Ok(page.len())
+    }
+
+    pub(super) fn queue_remaining_leases(txn: &mut Txn, key: &str, now: Timestamp) {
+        txn.put_json(keys::expiration(now.0, &format!("token-leases/{key}")), &true);
+    }
+
+    /// Runs one step for [`ExpiringItem::RemainingLeases`].
+    pub(super) async fn sweep_remaining_leases(&self, due: &ExpirationEntry, key: &str) -> Result<(), EngineError> {
+        let scope = if portable::is_portable(key) { Scope::Local } else { Scope::Shared };
+        let mut txn = self.begin()?;
+        if Self::expire_page(&mut txn, &keys::token_leases(scope, key), &mut None, self.ctx.now())? == 0 {
+            txn.delete(due.row.clone());
+        }
+        self.settle(txn, self.ctx.now()).await
+    }
+
     /// Makes a lease due now, because its token was revoked.
     pub(super) fn expire_now(txn: &mut Txn, id: &str, now: Timestamp) -> Result<(), BarrierError> {
         let row = keys::lease(id);
         let Some(StoredLease::Secret(mut lease)) = txn.get_json(&row)? else { return Ok(()) };
-        if lease.is_irrevocable {
+        if lease.is_irrevocable || lease.is_revoking {
             return Ok(());
         }
         txn.delete(keys::expiration(lease.due_ms, &lease.due_name()));
         lease.expires_ms = lease.expires_ms.min(now.0);
         lease.due_ms = now.0;
+        // A site whose clock is behind would renew it.
+        lease.is_revoking = portable::is_portable(id);
         txn.put_json(keys::expiration(lease.due_ms, &lease.due_name()), &true);
         txn.put_json(row, &StoredLease::Secret(lease));
         Ok(())
@@ -217,10 +245,22 @@ impl LeaseManager {
         if self.abandon_if_orphaned(&mut txn, &lease) {
             return self.settle(txn, now).await;
         }
-        self.revoke_expired(txn, &lease).await
+        if !portable::is_portable(id) {
+            return self.revoke_expired(txn, &lease).await;
+        }
+        if Self::abandon_if_foreign(&mut txn, &lease)? {
+            return self.settle(txn, now).await;
+        }
+        self.record_revocation(&mut txn, &lease)?;
+        if self.ctx.commit(txn, now).await?.is_none() {
+            return Ok(());
+        }
+        let mut txn = self.begin()?;
+        let Some(LeaseRecord::Secret(recorded)) = find(&mut txn, id)? else { return Ok(()) };
+        self.revoke_expired(txn, &recorded).await
     }
 
-    fn reschedule(txn: &mut Txn, mut lease: Box<Lease>, due_ms: u64) {
+    pub(super) fn reschedule(txn: &mut Txn, mut lease: Box<Lease>, due_ms: u64) {
         txn.delete(keys::expiration(lease.due_ms, &lease.due_name()));
         lease.due_ms = due_ms;
         txn.put_json(keys::expiration(due_ms, &lease.due_name()), &true);
@@ -243,11 +283,16 @@ impl LeaseManager {
                 txn = self.begin()?;
                 let Some(LeaseRecord::Secret(mut lease)) = find(&mut txn, id)? else { return Ok(()) };
                 lease.failures = failures;
-                if failures >= ATTEMPTS_MAX {
+                // The external system may be reachable from the owner only. So another site lists the lease, and keeps it due.
+                let is_own = !portable::is_portable(id) || self.ctx.sites()?.own_id() == lease.owner;
+                if failures >= ATTEMPTS_MAX && !is_own {
+                    txn.put_json(keys::irrevocable_lease(id), &true);
+                }
+                if failures >= ATTEMPTS_MAX && is_own {
                     Self::mark_irrevocable(&mut txn, *lease, &error.to_string());
                 } else {
                     lease.revoke_error = error.to_string().chars().take(crate::access::stored_lease::ERROR_CHARS_MAX).collect();
-                    Self::reschedule(&mut txn, lease, now.0 + self.retry_delay_ms(failures));
+                    Self::reschedule(&mut txn, lease, now.0 + self.retry_delay_ms(failures.min(ATTEMPTS_MAX)));
                 }
             }
         }
@@ -271,6 +316,7 @@ impl LeaseManager {
         let what = match &due.what {
             ExpiringItem::Token(key) => format!("token/{key}"),
             ExpiringItem::Lease(id) => format!("lease/{id}"),
+            ExpiringItem::RemainingLeases(key) => format!("token-leases/{key}"),
             ExpiringItem::Lockout(name) => format!("lockout/{name}"),
             ExpiringItem::Activation(token) => format!("activation/{token}"),
             ExpiringItem::Intent(id) => format!("intent/{id}"),

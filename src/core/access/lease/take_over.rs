@@ -14,7 +14,7 @@ impl LeaseManager {
     pub(crate) fn take_over(txn: &mut Txn, id: &str, theirs: Option<Lease>, now: Timestamp) -> Result<(), BarrierError> {
         let Some(theirs) = theirs else { return Self::expire_now(txn, id, now) };
         match txn.get_json(&keys::lease(id))? {
-            Some(StoredLease::Secret(ours)) if ours.expires_ms < theirs.expires_ms => Self::remove(txn, &ours),
+            Some(StoredLease::Secret(ours)) if ours.expires_ms < theirs.expires_ms && !ours.is_revoking => Self::remove(txn, &ours),
             Some(_) => return Ok(()),
             None => {}
         }

@@ -9,7 +9,7 @@ use super::lookup::count_due;
 use super::{NewLease, RegisteredLease, TaskOwner};
 use crate::access::token::TokenSpec;
 use crate::access::token::testing::TokenFixture;
-use crate::base::{ActiveNodeService as _, Hold, keys};
+use crate::base::{ActiveNodeService as _, Hold, Placement, keys};
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{List, Read, Update};
 use coffer_sdk::{ExternalTask, LeaseSpec};
@@ -21,7 +21,11 @@ async fn lease(world: &TokenFixture, token: &Secret<String>, path: &str, ttl: u6
     world
         .write(|txn| {
             let token = world.tokens.find(txn, token, world.now())?;
-            world.leases.register(txn, NewLease { path, mount: &mount, spec: &spec, token: &token }, world.now())
+            world.leases.register(
+                txn,
+                NewLease { placement: Placement::Local, path, mount: &mount, spec: &spec, token: &token },
+                world.now(),
+            )
         })
         .await
         .unwrap()
@@ -141,7 +145,11 @@ async fn intended(world: &TokenFixture, what: serde_json::Value) -> String {
     let intent = ExternalTask(what.as_object().unwrap().clone());
     let written = world.write(|txn| {
         let token = world.tokens.find(txn, &world.root, world.now())?;
-        let lease = world.leases.register(txn, NewLease { path: "db/creds/a", mount: &mount, spec: &spec, token: &token }, world.now())?;
+        let lease = world.leases.register(
+            txn,
+            NewLease { placement: Placement::Local, path: "db/creds/a", mount: &mount, spec: &spec, token: &token },
+            world.now(),
+        )?;
         Ok(world.leases.add_task(txn, &mount, TaskOwner::Lease(&lease.id), intent.clone(), None, world.now()))
     });
     written.await.unwrap()

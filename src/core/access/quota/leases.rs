@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::rules::{LeaseCount, QuotaTarget};
-use crate::base::{NodeContext, WriteError, keys};
+use crate::base::{NodeContext, WriteError, keys, portable};
 use coffer_barrier::BarrierError;
 use coffer_pool::run_blocking;
 use coffer_sdk::EngineError;
@@ -154,9 +154,12 @@ impl LeaseCounts {
         });
         begun.await.map_err(EngineError::from)?;
         // One read view has both the leases and how many were added since their count began.
-        let (reader, under, since) = (self.ctx.store.reader(), KeyPrefix::new(Scope::Local, format!("{LEASES}{folder}")), count.clone());
-        let there =
-            run_blocking(move || Ok::<_, StorageError>(names(reader.as_ref(), &under)? - number(reader.as_ref(), &since)?.unwrap_or(0)));
+        let reader = self.ctx.store.reader();
+        let [local, shared] = portable::SCOPES.map(|scope| KeyPrefix::new(scope, format!("{LEASES}{folder}")));
+        let there = run_blocking(move || {
+            let leases = names(&*reader, &local)? + names(&*reader, &shared)?;
+            Ok::<_, StorageError>(leases - number(&*reader, &count)?.unwrap_or(0))
+        });
         let there = there.await.map_err(|_| EngineError::Internal("leases were not counted".to_owned()))?;
         let there = encode_lease_count(there.map_err(BarrierError::from)?);
         let written = self.ctx.write(|txn| {

@@ -8,11 +8,11 @@ use crate::access::entity_epoch;
 use crate::access::policy::{RESPONSE_WRAPPING, sanitize};
 use crate::access::ttl;
 use crate::access::ttl::{TtlLimits, TtlTerms};
-use crate::base::keys;
+use crate::base::{Placement, keys, portable};
 use coffer_barrier::Txn;
 use coffer_sdk::{EngineError, Grant, Mount, TokenKind};
 use coffer_types::limits::TOKEN_ROW_BYTES_MAX;
-use coffer_types::{Timestamp, Ttl};
+use coffer_types::{Secret, Timestamp, Ttl};
 
 /// Writes a service token with its indexes and its lease.
 pub(crate) fn write_token(txn: &mut Txn, key: &str, entry: &TokenEntry) {
@@ -35,9 +35,13 @@ impl TokenStore {
     pub fn create(&self, txn: &mut Txn, spec: TokenSpec, now: Timestamp) -> Result<CreatedToken, EngineError> {
         super::metrics::CREATED.increment(1);
         let is_batch = spec.kind == TokenKind::Batch;
+        let home_mount = spec.parent.as_deref().map_or(spec.home_mount.as_deref(), portable::home_mount);
+        if spec.id.as_ref().is_some_and(|id| id::home_mount(id.expose()) != home_mount) {
+            return Err(EngineError::invalid("a child of a portable token cannot have a custom ID: create an orphan"));
+        }
         let mut entry = TokenEntry {
-            accessor: if is_batch { String::new() } else { id::accessor(self.ctx.entropy.as_ref(), &spec.namespace) },
-            parent: spec.parent.unwrap_or_default(),
+            accessor: if is_batch { String::new() } else { id::accessor(self.ctx.entropy.as_ref(), home_mount, &spec.namespace) },
+            parent: spec.parent.clone().unwrap_or_default(),
             has_custom_id: spec.id.is_some() && !is_batch,
             path: spec.path,
             mount_id: spec.mount_id,
@@ -76,7 +80,7 @@ impl TokenStore {
             let key = self.hash_token(txn, &token)?;
             return Ok(CreatedToken { token, key, entry, warnings: Vec::new() });
         }
-        let token = spec.id.unwrap_or_else(|| id::service_token(self.ctx.entropy.as_ref(), &entry.namespace));
+        let token = spec.id.unwrap_or_else(|| id::service_token(self.ctx.entropy.as_ref(), home_mount, &entry.namespace));
         let key = self.hash_token(txn, &token)?;
         if let Some(existing) = read_entry(txn, &key)? {
             return Err(match existing.is_revoked {
@@ -92,7 +96,19 @@ impl TokenStore {
         Ok(CreatedToken { token, key, entry, warnings: Vec::new() })
     }
 
-    /// Creates the token of a login. `path` is the complete path of the login.
+    /// Makes an orphan of a root token or of a portable token portable, if `token_mount` is. Returns a warning for the client.
+    pub fn place_orphan(&self, txn: &Txn, spec: &mut TokenSpec, creator: &TokenEntry, token_mount: &Mount) -> Option<String> {
+        let is_always_local = spec.id.is_some() || spec.policies.iter().any(|policy| policy == "root");
+        if spec.parent.is_some() || spec.kind == TokenKind::Batch || is_always_local {
+            return None;
+        }
+        let mount_id = if creator.is_root() { portable::NO_MOUNT } else { portable::home_mount(&creator.accessor)? };
+        let placement = self.ctx.placement(txn, token_mount);
+        spec.home_mount = placement.home_mount(mount_id).map(str::to_owned);
+        placement.warning("token")
+    }
+
+    /// Creates the token of a login. `path` is the complete path of the login. A portable token gets the id `repeatable_id`.
     ///
     /// # Errors
     /// As [`TokenStore::create`], or if the login would create a root token.
@@ -103,6 +119,7 @@ impl TokenStore {
         path: &str,
         grant: Grant,
         entity_id: &str,
+        repeatable_id: Option<Secret<String>>,
         now: Timestamp,
     ) -> Result<CreatedToken, EngineError> {
         let kind = grant.kind.unwrap_or_default();
@@ -125,7 +142,10 @@ impl TokenStore {
         }
         let given =
             ttl::grant(TtlLimits::from(mount), &terms, Ttl::ZERO, now, now).map_err(|past| EngineError::invalid(past.to_string()))?;
+        let placement = if kind == TokenKind::Service { self.ctx.placement(txn, mount) } else { Placement::Local };
         let spec = TokenSpec {
+            id: repeatable_id.filter(|_| placement == Placement::Portable),
+            home_mount: placement.home_mount(mount.id.as_str()).map(str::to_owned),
             kind,
             path: path.to_owned(),
             mount_id: mount.id.as_str().to_owned(),
@@ -144,6 +164,7 @@ impl TokenStore {
         };
         let mut made = self.create(txn, spec, now)?;
         made.warnings = given.warnings;
+        made.warnings.extend(placement.warning("token"));
         self.activity.record(&made.entry, now);
         Ok(made)
     }

@@ -13,6 +13,9 @@ pub enum TokenError {
     /// The client's address isn't in the token's CIDRs.
     #[error("permission denied")]
     WrongAddress,
+    /// The token is portable, and this site may have missed its revocation.
+    #[error("{0}")]
+    Stale(String),
     /// Storage cannot be read.
     #[error("read storage")]
     Barrier(#[from] BarrierError),
@@ -25,6 +28,7 @@ impl From<TokenError> for EngineError {
     fn from(error: TokenError) -> Self {
         match error {
             TokenError::Unknown | TokenError::WrongAddress => Self::Denied,
+            TokenError::Stale(reason) => Self::Unavailable(reason),
             TokenError::Barrier(error) => Self::Barrier(error),
             TokenError::Sealed(sealed) => Self::Unavailable(sealed.to_string()),
         }

@@ -1,8 +1,9 @@
 //! Format of tokens and accessors.
 
+use crate::base::portable;
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_base62;
-use coffer_crypto::mac::MacKey;
+use coffer_crypto::mac::{MacKey, sha256};
 use coffer_sdk::EngineError;
 use coffer_types::{NamespaceId, Secret};
 
@@ -19,20 +20,32 @@ pub const BATCH_PREFIX_OLD: &str = "b.";
 const RANDOM_CHARS: usize = 24;
 
 /// Generates a service token.
-pub fn service_token(entropy: &dyn Entropy, namespace: &NamespaceId) -> Secret<String> {
+pub fn service_token(entropy: &dyn Entropy, home_mount: Option<&str>, namespace: &NamespaceId) -> Secret<String> {
     let random = Secret::new(random_base62(entropy, RANDOM_CHARS));
-    Secret::new(namespace.add_suffix(format!("{SERVICE_PREFIX}{}", random.expose())))
+    let prefixed = Secret::new([SERVICE_PREFIX, random.expose()].concat());
+    Secret::new(portable::new_id(prefixed.expose(), home_mount, namespace))
 }
 
 /// Generates an accessor.
-pub fn accessor(entropy: &dyn Entropy, namespace: &NamespaceId) -> String {
-    namespace.add_suffix(random_base62(entropy, RANDOM_CHARS))
+pub fn accessor(entropy: &dyn Entropy, home_mount: Option<&str>, namespace: &NamespaceId) -> String {
+    portable::new_id(&random_base62(entropy, RANDOM_CHARS), home_mount, namespace)
 }
 
 /// Returns the key of a token's row.
 pub fn token_key(salt: &MacKey, token: &str) -> String {
     // The suffix also keeps nodes of earlier versions from taking the token for one of the root namespace.
     namespace(token).add_suffix(salt.sign_hex(token.as_bytes()))
+}
+
+/// Returns the home mount of a portable token; `None` for all other tokens.
+pub fn home_mount(token: &str) -> Option<&str> {
+    portable::home_mount(token.strip_prefix(SERVICE_PREFIX)?)
+}
+
+/// Returns the key of a portable token's row. No client chooses such a token, so its hash needs no salt.
+pub fn portable_token_key(token: &str) -> Option<String> {
+    let home_mount = home_mount(token)?;
+    Some(portable::new_id(&hex::encode(sha256(token.as_bytes())), Some(home_mount), &namespace(token)))
 }
 
 /// Returns the namespace in the suffix of a token.
@@ -70,11 +83,11 @@ mod tests {
     #[test]
     fn tokens_have_the_form_that_clients_know() {
         let entropy = SeededEntropy::new(1);
-        let token = service_token(&entropy, &NamespaceId::ROOT);
+        let token = service_token(&entropy, None, &NamespaceId::ROOT);
         assert!(token.expose().starts_with("hvs."));
         assert_eq!(token.expose().len(), 28);
-        assert_eq!(accessor(&entropy, &NamespaceId::ROOT).len(), 24);
-        assert_ne!(service_token(&entropy, &NamespaceId::ROOT).expose(), token.expose());
+        assert_eq!(accessor(&entropy, None, &NamespaceId::ROOT).len(), 24);
+        assert_ne!(service_token(&entropy, None, &NamespaceId::ROOT).expose(), token.expose());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::entry::{TokenEntry, write_entry};
 use super::{TokenError, TokenStore, id};
 use crate::access::entity_epoch;
-use crate::base::{SealedError, keys};
+use crate::base::{SealedError, keys, portable};
 use coffer_barrier::Txn;
 use coffer_sdk::{Caller, ClientConnection};
 use coffer_types::limits::TOKEN_BYTES_MAX;
@@ -94,8 +94,20 @@ impl TokenStore {
         } else {
             self.entries.get(txn, &keys::token(&key))?.filter(|entry| entry.is_live(now)).ok_or(TokenError::Unknown)?
         };
+        if portable::is_portable(&key) || portable::is_portable(&entry.parent) {
+            self.check_portable(&entry)?;
+        }
         let is_live = self.has_namespace(&entry)? && self.has_owners(txn, &entry)? && self.has_live_ancestors(txn, &entry.parent, now)?;
         if is_live { Ok(ValidToken { entry, key }) } else { Err(TokenError::Unknown) }
+    }
+
+    fn check_portable(&self, entry: &TokenEntry) -> Result<(), TokenError> {
+        let sites = self.ctx.sites().map_err(|_| SealedError)?;
+        // Root tokens are local, so another site has forged a portable one.
+        if entry.is_root() || sites.has_left() {
+            return Err(TokenError::Unknown);
+        }
+        sites.staleness().map_or(Ok(()), |reason| Err(TokenError::Stale(reason)))
     }
 
     /// Deleting a namespace invalidates its tokens immediately; their rows are deleted later.
@@ -125,6 +137,10 @@ impl TokenStore {
     /// Reports whether all ancestors are valid: revoking a token invalidates its descendants immediately, though the sweep reaches them
     /// later. A missing row was swept, and the sweep marks the children before it deletes the row.
     fn has_live_ancestors(&self, txn: &mut Txn, parent: &str, now: Timestamp) -> Result<bool, TokenError> {
+        // A repair copies rows in any order.
+        if portable::is_portable(parent) && !txn.exists(&keys::token(parent))? {
+            return Ok(false);
+        }
         Ok(!self.any_above(txn, parent, |txn, entry| Ok(!entry.is_live(now) || !self.has_owners(txn, entry)?))?)
     }
 
@@ -141,6 +157,9 @@ impl TokenStore {
     /// # Errors
     /// If the key of the HMAC cannot be read.
     pub fn hash_token(&self, txn: &mut Txn, token: &Secret<String>) -> Result<String, TokenError> {
+        if let Some(key) = id::portable_token_key(token.expose()) {
+            return Ok(key);
+        }
         let former = self.former_id(txn, token.expose())?;
         let text = former.as_ref().unwrap_or(token).expose();
         Ok(id::token_key(&self.salt(txn)?, text))

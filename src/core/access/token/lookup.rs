@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::entry::{TokenEntry, read_entry};
 use super::{TokenStore, ValidToken};
-use crate::base::keys;
+use crate::base::{keys, portable};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_types::{Namespace, NamespaceId, Timestamp};
 
@@ -64,6 +64,9 @@ pub(crate) fn to_response_data(entry: &TokenEntry, namespace: &Namespace, id: &s
     set("explicit_max_ttl", json!(entry.terms.explicit_max_secs));
     set("entity_id", json!(entry.entity_id));
     set("type", json!(entry.kind_name()));
+    if portable::is_portable(&entry.accessor) {
+        set("portable", json!(true));
+    }
     if entry.expires_ms.is_some() {
         set("issue_time", json!(Timestamp(entry.issued_ms).rfc3339()));
         set("renewable", json!(entry.renewable));

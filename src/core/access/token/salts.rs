@@ -1,26 +1,48 @@
 //! Keys of the token store: for the HMAC of service tokens, and for the encryption of batch tokens. Read once and cached.
 
-use super::{TokenError, TokenStore};
-use crate::base::{CacheRegistry, RowCache, keys};
+use super::{TokenError, TokenStore, id};
+use crate::base::{CacheRegistry, RowCache, keys, portable};
 use coffer_barrier::{BarrierError, Txn, decrypt_value};
 use coffer_crypto::aead::{AeadKey, KEY_BYTES};
 use coffer_crypto::entropy::random_secret;
 use coffer_crypto::mac::MacKey;
+use coffer_sdk::Mount;
 use coffer_types::{RowKey, Secret};
 
 const SALT_BYTES: usize = 32;
+/// 144 bits, as in a random token.
+const REPEATABLE_ID_DIGITS: usize = 36;
 
 /// Cached keys.
 #[derive(Default)]
 pub(super) struct TokenKeys {
     salt: Option<MacKey>,
     batch: Option<AeadKey>,
+    /// The inner value is `None` if the row is absent.
+    shared: Option<Option<SharedKeys>>,
+}
+
+/// Keys that all sites of a set derive from one row.
+#[derive(Clone)]
+pub(super) struct SharedKeys {
+    pub batch: AeadKey,
+    pub login: MacKey,
+}
+
+impl SharedKeys {
+    fn derive(secret: &Secret<Vec<u8>>) -> Self {
+        let derive = |purpose: &[u8]| Secret::new(MacKey::new(secret.expose()).sign(purpose).to_vec());
+        Self {
+            batch: AeadKey::new(derive(b"batch tokens").expose()).expect("an HMAC has the length of a key"),
+            login: MacKey::new(derive(b"repeatable logins").expose()),
+        }
+    }
 }
 
 impl TokenKeys {
     /// Creates an empty cache.
     pub(super) fn cache(registry: &CacheRegistry) -> RowCache<Self> {
-        let rows = [keys::token_salt().into(), keys::batch_token_key().into()];
+        let rows = [keys::token_salt().into(), keys::batch_token_key().into(), keys::shared_batch_token_key().into()];
         RowCache::new(registry, "token keys", rows, |keys, _| *keys = Self::default())
     }
 }
@@ -53,6 +75,25 @@ impl TokenStore {
             Some(key) => Ok(key),
             None => Ok(parse(self.made_in(txn, row, KEY_BYTES)?)?),
         }
+    }
+
+    /// Returns the keys of the set; `None` until its primary has generated them.
+    pub(super) fn shared_keys(&self) -> Result<Option<SharedKeys>, TokenError> {
+        self.keys.get_or_load(
+            |keys| keys.shared.clone(),
+            || Ok(self.committed(&keys::shared_batch_token_key())?.as_ref().map(SharedKeys::derive)),
+            |keys, shared| keys.shared = Some(shared.clone()),
+        )
+    }
+
+    /// Returns the portable token that every site derives from the same `login` at `mount`.
+    ///
+    /// # Errors
+    /// If the keys cannot be read.
+    pub fn repeatable_id(&self, mount: &Mount, login: &[u8]) -> Result<Option<Secret<String>>, TokenError> {
+        let Some(keys) = self.shared_keys()? else { return Ok(None) };
+        let random = Secret::new([id::SERVICE_PREFIX, &keys.login.sign_hex(login)[..REPEATABLE_ID_DIGITS]].concat());
+        Ok(Some(Secret::new(portable::new_id(random.expose(), Some(mount.id.as_str()), &mount.namespace.id))))
     }
 
     /// Reads the committed row, whatever a transaction has written. `None` on a node without keys, which is being initialized.

@@ -18,6 +18,8 @@ pub struct TokenSpec {
     pub kind: TokenKind,
     /// Key of the parent token; `None` for an orphan.
     pub parent: Option<String>,
+    /// Home mount of a portable orphan. A child has that of its parent.
+    pub home_mount: Option<String>,
     /// Namespace of the token.
     pub namespace: NamespaceId,
     /// Complete request path that creates it.

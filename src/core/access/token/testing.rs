@@ -52,6 +52,7 @@ impl MountDirectory for TestMounts {
     async fn run_external_task(
         &self,
         _: &str,
+        _: &str,
         intent: &ExternalTask,
         _: Timestamp,
         txn: &mut Txn,

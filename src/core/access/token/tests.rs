@@ -80,7 +80,7 @@ async fn a_login_ends_with_its_auth_method_and_so_does_what_was_made_with_it() {
     let mut logins = Vec::new();
     for kind in [TokenKind::Service, TokenKind::Batch] {
         let grant = Grant { kind: Some(kind), policies: vec!["a".to_owned()], ..Grant::default() };
-        let login = |txn: &mut Txn| world.tokens.login(txn, &mount, "auth/up/login/a", grant.clone(), "", world.now());
+        let login = |txn: &mut Txn| world.tokens.login(txn, &mount, "auth/up/login/a", grant.clone(), "", None, world.now());
         logins.push(world.write(login).await.unwrap());
     }
     let child = world.make(TokenSpec { parent: Some(logins[0].key.clone()), ttl: Ttl(60), ..TokenSpec::default() }).await;
@@ -380,7 +380,7 @@ async fn a_mount_of_batch_tokens_gives_these_to_users_with_a_period() {
     let world = TokenFixture::new().await;
     let mount = world.mount("auth/up/");
     let grant = Grant { kind: Some(TokenKind::Batch), period: Ttl(60), num_uses: 3, ..Grant::default() };
-    let login = |txn: &mut Txn| world.tokens.login(txn, &mount, "auth/up/login/a", grant.clone(), "", world.now());
+    let login = |txn: &mut Txn| world.tokens.login(txn, &mount, "auth/up/login/a", grant.clone(), "", None, world.now());
     assert!(world.write(login).await.unwrap().entry.is_batch);
 }
 
@@ -398,7 +398,7 @@ async fn a_login_never_makes_a_root_token() {
         };
         let mount = world.mount("auth/userpass/");
         let world = &world;
-        async move { world.write(|txn| world.tokens.login(txn, &mount, "auth/userpass/login/a", grant.clone(), "", world.now())).await }
+        async move { world.write(|txn| world.tokens.login(txn, &mount, "auth/userpass/login/a", grant.clone(), "", None, world.now())).await }
     };
     for name in ["root", "ROOT", " Root "] {
         let refused = login(&["a", name], TokenKind::Service).await.unwrap_err().to_string();

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use super::TokenStore;
 use super::entry::TokenEntry;
-use crate::base::{SealedError, keys};
+use crate::base::{SealedError, keys, portable};
 use coffer_barrier::BarrierError;
 use coffer_types::limits::PAGE_NAMES_MAX;
-use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope};
+use coffer_types::{NamespaceId, RowKey, Scope};
 
 /// Number of tokens for each namespace and value of a label.
 pub type CountByLabel = BTreeMap<(NamespaceId, String), u32>;
@@ -41,14 +41,18 @@ impl TokenStore {
     /// # Errors
     /// If the node is sealed, or a row cannot be read.
     pub fn count_tokens(&self) -> Result<TokenCounts, TokenCountError> {
-        let (mut counts, mut after, now) = (TokenCounts::default(), None::<Arc<str>>, self.ctx.now());
-        let tokens = KeyPrefix::new(Scope::Local, &*keys::token("").path);
+        portable::SCOPES.into_iter().try_fold(TokenCounts::default(), |counts, scope| self.count_scope(counts, scope))
+    }
+
+    fn count_scope(&self, mut counts: TokenCounts, scope: Scope) -> Result<TokenCounts, TokenCountError> {
+        let (mut after, now) = (None::<Arc<str>>, self.ctx.now());
+        let tokens = keys::tokens(scope);
         loop {
             // A transaction remembers what it read, so each page has its own.
             let mut txn = self.ctx.begin()?;
             let page = txn.stored_paths(&tokens, after.as_deref(), PAGE_NAMES_MAX)?;
             for path in &page {
-                let entry: Option<TokenEntry> = txn.get_json(&RowKey::local(path.clone()))?;
+                let entry: Option<TokenEntry> = txn.get_json(&RowKey::new(scope, path.clone()))?;
                 let Some(entry) = entry.filter(|entry| entry.is_live(now)) else { continue };
                 let mount = self.mounts.facts(&entry.mount_id);
                 let method = mount.map_or_else(|| "token".to_owned(), |mount| mount.kind);

@@ -17,7 +17,7 @@ use super::token::entry::read_entry;
 use super::token::revoke::children;
 use super::token::{TokenEntry, TokenSpec, TokenStore, jwt};
 use super::ttl::TtlTerms;
-use crate::base::{NodeContext, Response, keys};
+use crate::base::{NodeContext, Response, keys, portable};
 use coffer_barrier::Txn;
 use coffer_sdk::{EngineError, WrapInfo};
 use coffer_types::{Namespace, NamespaceId, Secret, Timestamp, Ttl};
@@ -68,6 +68,19 @@ pub(crate) struct WrappedResponse {
     pub(crate) path: String,
     pub(crate) ttl: Ttl,
     pub(crate) is_jwt: bool,
+    /// Home mount of a portable wrapping token.
+    pub(crate) home_mount: Option<String>,
+}
+
+/// The request whose response is wrapped.
+#[derive(Debug)]
+pub struct WrapSource<'a> {
+    /// Namespace of the request.
+    pub namespace: &'a Namespace,
+    /// Complete path of the request.
+    pub path: &'a str,
+    /// Home mount of the wrapping token; `None` for a local one.
+    pub home_mount: Option<String>,
 }
 
 /// Wraps and unwraps responses.
@@ -89,8 +102,8 @@ impl ResponseWrapper {
         Self { ctx, tokens, api_addr }
     }
 
-    /// Wraps `response` for `ttl`. `accessor_field` is the field of its data that contains an accessor, if there is one; `path` is the
-    /// complete path of the request, in `namespace`. With `is_jwt`, the token is a JWT with this cluster's address.
+    /// Wraps `response` for `ttl`. `accessor_field` is the field of its data that contains an accessor, if there is one.
+    /// With `is_jwt`, the token is a JWT with this cluster's address.
     ///
     /// # Errors
     /// If storage cannot be read.
@@ -99,11 +112,12 @@ impl ResponseWrapper {
         txn: &mut Txn,
         response: Response,
         accessor_field: Option<&str>,
-        (namespace, path): (&Namespace, &str),
+        source: WrapSource<'_>,
         ttl: Ttl,
         is_jwt: bool,
         now: Timestamp,
     ) -> Result<WrapInfo, EngineError> {
+        let WrapSource { namespace, path, home_mount } = source;
         let accessor = response.auth.as_ref().and_then(|auth| auth.fields.get("accessor")).and_then(|accessor| accessor.as_str());
         let of_data = || response.data.as_ref()?.get(accessor_field?)?.as_str();
         let accessor = accessor.or_else(of_data);
@@ -117,17 +131,18 @@ impl ResponseWrapper {
         let is_empty = response.data.is_none() && response.auth.is_none() && response.lease_id.is_empty() && response.warnings.is_empty();
         let payload = if is_empty { String::new() } else { response.envelope("").to_json().expect("an envelope is JSON") };
         let (payload, namespace) = (Some(Secret::new(payload)), namespace.id.clone());
-        self.store(txn, WrappedResponse { payload, origin, namespace, path: path.to_owned(), ttl, is_jwt }, now)
+        self.store(txn, WrappedResponse { payload, origin, namespace, path: path.to_owned(), ttl, is_jwt, home_mount }, now)
     }
 
     pub(crate) fn store(&self, txn: &mut Txn, parcel: WrappedResponse, now: Timestamp) -> Result<WrapInfo, EngineError> {
-        let WrappedResponse { payload, origin, namespace, path, ttl, is_jwt } = parcel;
+        let WrappedResponse { payload, origin, namespace, path, ttl, is_jwt, home_mount } = parcel;
         if ttl.0 == 0 {
             return Err(EngineError::invalid("the wrap TTL must be at least one second"));
         }
         let spec = TokenSpec {
             path,
             namespace,
+            home_mount,
             policies: vec![RESPONSE_WRAPPING.to_owned()],
             num_uses: 1,
             ttl,
@@ -165,6 +180,9 @@ impl ResponseWrapper {
         let entry = read_entry(txn, &key)?.ok_or_else(not_valid)?;
         let is_live = entry.is_live(now) || used == Some(key.as_str()) && entry.expires_ms.is_some_and(|end| now.0 < end);
         if !is_live || entry.policies != [RESPONSE_WRAPPING] {
+            return Err(not_valid());
+        }
+        if portable::is_portable(&key) && self.ctx.sites()?.has_left() {
             return Err(not_valid());
         }
         let origin = txn.get_json(&keys::cubbyhole(&key, ORIGIN))?;

@@ -13,7 +13,7 @@ async fn wrap(world: &TokenFixture, data: Value, is_jwt: bool) -> WrapInfo {
     let response = Response { request_id: "inner".to_owned(), data: Some(data), ..Response::default() };
     world
         .write(|txn| {
-            world.wrapping.wrap(txn, response.clone(), None, (&Namespace::default(), "secret/data/a"), Ttl(60), is_jwt, world.now())
+            world.wrapping.wrap(txn, response.clone(), None, source(&Namespace::default(), "secret/data/a"), Ttl(60), is_jwt, world.now())
         })
         .await
         .unwrap()
@@ -50,7 +50,7 @@ async fn what_names_an_answer_is_told_with_its_token() {
     let response = Response { data: Some(data), ..Response::default() };
     for (field, told) in [(Some("key_accessor"), "a"), (Some("other"), ""), (None, "")] {
         let wrapped = world
-            .write(|txn| world.wrapping.wrap(txn, response.clone(), field, (&Namespace::default(), "x"), Ttl(60), false, world.now()))
+            .write(|txn| world.wrapping.wrap(txn, response.clone(), field, source(&Namespace::default(), "x"), Ttl(60), false, world.now()))
             .await;
         assert_eq!(wrapped.unwrap().wrapped_accessor, told);
     }
@@ -61,7 +61,9 @@ async fn an_answer_that_nothing_is_there_stays_one() {
     let world = TokenFixture::new().await;
     let response = Response { data: Some(serde_json::Map::new()), is_missing: true, ..Response::default() };
     let info = world
-        .write(|txn| world.wrapping.wrap(txn, response.clone(), None, (&Namespace::default(), "kv/data/a"), Ttl(60), false, world.now()))
+        .write(|txn| {
+            world.wrapping.wrap(txn, response.clone(), None, source(&Namespace::default(), "kv/data/a"), Ttl(60), false, world.now())
+        })
         .await
         .unwrap();
     let rewrapped = world.call(Some(&world.root), Update, "sys/wrapping/rewrap", json!({"token": info.token.expose()})).await.unwrap();
@@ -125,4 +127,8 @@ async fn a_wrapping_token_ends_and_opens_nothing_else() {
     assert_eq!(unwrap(&world, &world.root, sent).await.unwrap_err().to_string(), NOT_VALID);
     world.sweep().await;
     assert_eq!(world.rows("cubbyhole/"), 0);
+}
+
+fn source<'a>(namespace: &'a Namespace, path: &'a str) -> super::WrapSource<'a> {
+    super::WrapSource { namespace, path, home_mount: None }
 }

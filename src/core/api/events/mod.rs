@@ -109,9 +109,8 @@ impl EventsApi {
         if !self.has_clients() {
             return;
         }
-        let leases = keys::leases("").path;
-        for row in applied.rows.iter().filter(|row| row.key.scope == Scope::Local) {
-            let Some(id) = row.key.path.strip_prefix(&*leases) else { continue };
+        for row in applied.rows.iter().filter(|row| row.key.scope != Scope::Node) {
+            let Some(id) = keys::split_lease(&row.key.path) else { continue };
             let operation = match (&row.value, row.existed) {
                 (Some(_), false) => "create",
                 (Some(_), true) => "renew",

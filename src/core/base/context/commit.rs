@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use super::{NodeContext, SealedError, WriteError};
 use crate::base::combining::{Combiner, Combining, GroupOutcome};
 use crate::base::footprint::{Footprint, TrackedWrite};
-use crate::base::keys;
 use crate::base::row_locks::RowLockGuard;
+use crate::base::{keys, portable};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_pool::holding_slot;
 use coffer_raft::CommitError;
@@ -91,6 +91,22 @@ impl NodeContext {
         now: Timestamp,
         row_lock: &mut RowLockGuard,
     ) -> Result<Option<WalPositions>, WriteError> {
+        if portable::writes_portable_rows(&txn) || txn.allows_portable() && self.is_forwarded(&txn) {
+            // Boxed: the future would make every request larger.
+            return Box::pin(self.commit_portable(term, combining, txn, now, row_lock)).await;
+        }
+        self.propose(term, combining, txn, now, row_lock).await
+    }
+
+    /// Commits `txn` in the log of this cluster.
+    pub(super) async fn propose(
+        &self,
+        term: Option<Term>,
+        combining: &Combining,
+        txn: Txn,
+        now: Timestamp,
+        row_lock: &mut RowLockGuard,
+    ) -> Result<Option<WalPositions>, WriteError> {
         let must_join = matches!(combining, Combining::MustJoin(_));
         if txn.is_read_only() {
             return Ok((!must_join).then(|| self.store.positions()));
@@ -152,7 +168,7 @@ impl NodeContext {
 
     /// Caches don't contain proposed rows, so a later member would miss such a write. No request reads the expiration queue.
     fn is_combinable(&self, batch: &Batch) -> bool {
-        let is_cached = |key: &RowKey| self.caches.covers_core_row(key) && !keys::expirations().contains(key);
+        let is_cached = |key: &RowKey| self.caches.covers_core_row(key) && keys::split_expiration(&key.path).is_none();
         !self.are_writes_held() && !batch.ops.iter().map(Op::key).any(is_cached)
     }
 

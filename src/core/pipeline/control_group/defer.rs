@@ -118,8 +118,15 @@ impl Pipeline {
             creation_time: now.rfc3339(),
             ..WrapOrigin::default()
         };
-        let wrapped =
-            WrappedResponse { payload: None, origin, namespace: namespace.id.clone(), path: deferred.path.clone(), ttl, is_jwt: false };
+        let wrapped = WrappedResponse {
+            payload: None,
+            origin,
+            namespace: namespace.id.clone(),
+            path: deferred.path.clone(),
+            ttl,
+            is_jwt: false,
+            home_mount: None,
+        };
         let wrap = self.wrapping.store(txn, wrapped, now)?;
         let payload = Payload {
             token: secret.expose().clone(),

@@ -48,8 +48,10 @@ impl Pipeline {
         let demanded = wrapping.map(|(ttl, jwt)| Reply::from(Body::Wrap { data: Default::default(), ttl, jwt }));
         let wrapping = WrapRequest::of(request, demanded.as_ref().unwrap_or(&reply));
         let mut row_lock = RowLockGuard::default();
+        let mut allows_portable = true;
         for _ in 0..CONFLICT_RETRIES_MAX {
             let mut txn = self.context.begin().map_err(|_| RequestError::Sealed)?;
+            txn.set_allows_portable(allows_portable);
             let mut reply = reply.clone();
             if matches!(reply.body, Body::Leased(..) | Body::Login(_)) {
                 self.require_owners(request, &mut txn)?;
@@ -61,9 +63,13 @@ impl Pipeline {
             response.plugin_headers = headers.clone();
             let new_token = NewToken::of(request, &response);
             self.wrap(request, wrapping, &mut response, &mut txn)?;
-            if let Attempt::Done(()) = self.commit(request, &mut response, txn, &mut row_lock).await? {
-                new_token.into_iter().for_each(NewToken::record);
-                return Ok(response);
+            match self.commit(request, &mut response, txn, &mut row_lock).await? {
+                Attempt::Done(()) => {
+                    new_token.into_iter().for_each(NewToken::record);
+                    return Ok(response);
+                }
+                Attempt::Conflict => {}
+                Attempt::Unshared(_) => allows_portable = false,
             }
         }
         Err(WriteError::Conflict.into())

@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 use crate::base::{ActiveNodeService, BackgroundTask, RequestError, StartError, keys};
 use crate::pipeline::Pipeline;
 use crate::pipeline::durability::is_operational;
+use crate::pipeline::portable::REFRESH_INTERVAL;
 use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_sdk::{EngineError, Request};
 use coffer_state_machine::SyncState;
@@ -69,7 +70,7 @@ impl Pipeline {
         }
     }
 
-    async fn catch_up_with_primary(&self) -> Result<(), String> {
+    pub(in crate::pipeline) async fn catch_up_with_primary(&self) -> Result<(), String> {
         let role = self.context.store.role();
         if !role.is_secondary() {
             if !role.may_write(Scope::Shared) {
@@ -108,10 +109,12 @@ impl Pipeline {
     /// Stores that the shared data is current, if the last confirmation is getting old. A primary does so too, for the loss of its
     /// lease or role.
     async fn refresh(&self) -> Result<(), String> {
-        let limit = self.gate.policy().config.max_staleness();
+        let of_limit = self.gate.policy().config.max_staleness().map(|limit| limit / REFRESHES);
+        let has_portable_rows = self.context.store.role().set().is_some() && self.uses_portable_rows();
+        let interval = of_limit.into_iter().chain(has_portable_rows.then_some(REFRESH_INTERVAL)).min();
         let fresh_at = self.gate.policy().fresh_at;
         let now = self.context.now();
-        if limit.is_none_or(|limit| Duration::from_millis(now.0.abs_diff(fresh_at.0)) < limit / REFRESHES) {
+        if interval.is_none_or(|interval| Duration::from_millis(now.0.abs_diff(fresh_at.0)) < interval) {
             return Ok(());
         }
         self.catch_up_with_primary().await?;

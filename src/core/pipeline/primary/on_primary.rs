@@ -14,6 +14,7 @@ use crate::pipeline::control_group::ApprovalSource;
 use crate::pipeline::durability::DURABILITY_HEADER;
 use crate::pipeline::login::{ADMIT, USE_PASSCODES};
 use crate::pipeline::plugin::LEASE_OPERATION;
+use crate::pipeline::portable::{ABSENT_SITES, COMMIT};
 use crate::pipeline::reports::REPORT;
 use crate::pipeline::request_class::Arrival;
 use crate::pipeline::route::RoutedRequest;
@@ -41,6 +42,8 @@ impl Pipeline {
             USE_PASSCODES => return self.confirmed(self.use_passcodes_of_secondary(call.data)).await,
             REPORT => return self.confirmed(self.merge_report_of_secondary(call.data)).await,
             LEASE_OPERATION => return Box::pin(self.run_lease_operation_of_secondary(call.data)).await,
+            COMMIT => return Box::pin(self.confirmed(self.commit_for_secondary(secondary_id, call.data))).await,
+            ABSENT_SITES => return self.absent_sites_for_secondary(),
             READ_INDEX => return self.read_index_for_secondary().await,
             _ => {}
         }

@@ -243,7 +243,7 @@ async fn a_deleted_namespace_leaves_nothing_behind() {
     let is_clean = || {
         let scopes = [Scope::Shared, Scope::Local];
         scopes.iter().all(|scope| rows(&keys::of_namespace(*scope, &NamespaceId::new(&id))) == 0)
-            && rows(&keys::leases("team/")) == 0
+            && rows(&keys::leases(Scope::Local, "team/")) == 0
             && rows(&keys::namespace_tombstones()) == 0
     };
     let cleaned = async {

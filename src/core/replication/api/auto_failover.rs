@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
 use crate::replication::auto_failover::VOTERS_MIN;
+use crate::replication::protocol::SetFeature;
 use crate::replication::record::{FailoverSettings, ReplicationConfig, complete_members, members, own_identity};
 use crate::replication::site::cannot;
 use crate::replication::{Replication, dry_run};
@@ -97,7 +98,7 @@ impl Replication {
 
     async fn plan_group(&self, settings: &FailoverSettings) -> Result<GroupConfig, EngineError> {
         if settings.group.is_none() {
-            self.check_support_of_set().await?;
+            self.check_support_of_set(SetFeature::Config).await?;
         }
         let voters = self.supervisor.collect_voters(settings).await?;
         if voters.len() < VOTERS_MIN {

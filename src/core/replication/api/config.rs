@@ -6,19 +6,19 @@ use serde_json::json;
 
 use crate::base::{DurabilityGate, keys};
 use crate::mounts::Router;
+use crate::replication::protocol::SetFeature;
 use crate::replication::record::{ReplicationConfig, is_replicated};
 use crate::replication::site::cannot;
 use crate::replication::{Replication, dry_run};
 use coffer_barrier::Txn;
-use coffer_raft::REPLICATION_CONFIG;
 use coffer_sdk::{Call, EngineError, Reply, reject_unknown_fields};
 use coffer_sites::Durability;
 use coffer_state_machine::WalLog;
 use coffer_types::{Scope, object};
 
-const MOUNTS_MAX: usize = 256;
+pub(super) const MOUNTS_MAX: usize = 256;
 /// A secondary could not keep a shorter limit through the failover of a node.
-const STALENESS_SECS_MIN: u64 = 3;
+pub(super) const STALENESS_SECS_MIN: u64 = 3;
 const DISABLED: &str = "replication is disabled: enable it, and activate a secondary first";
 const NO_SECONDARY: &str = "these settings need a DR secondary, or a performance secondary without a paths filter: a filtered site \
                             lacks data. Activate one first";
@@ -26,7 +26,8 @@ const SINGLE_SECONDARY: &str = "secondary can confirm writes. While it is away, 
 const PREFER_SYNC: &str = "With durability=sync, writes continue then, and an automatic failover still loses none.";
 const STRICT_MOUNT: &str = "an automatic failover at durability=async could lose writes of a sync-strict mount: set durability=sync, \
                             or lower mount_durability";
-const NO_DR: &str = "Tokens, leases and local mounts are lost with their site, unless it has a DR secondary.";
+const NO_DR: &str = "Tokens, leases and local mounts are lost with their site, unless it has a DR secondary, and so are its certificates \
+                     and their revocations. portable=true shares all but local mounts.";
 
 impl Replication {
     pub(crate) fn read_config(&self, txn: &mut Txn) -> Result<Reply, EngineError> {
@@ -52,14 +53,16 @@ impl Replication {
         }
         let is_new_limit = config.max_staleness().is_some() && before.max_staleness().is_none();
         if config.is_more_durable_than(&before) || is_new_limit {
-            self.check_support_of_set().await?;
+            self.check_support_of_set(SetFeature::Config).await?;
         }
+        reply.warnings.extend(self.check_portable(&before, &config).await?);
         reply.warnings.extend(self.prepare_group(call, &before, &config, &join_secret).await?);
         if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(reply));
         }
         ReplicationConfig::store(&mut txn, Some(&config))?;
-        if config.max_staleness() != before.max_staleness() && !self.gate.lacks_lease(Scope::Shared) {
+        let has_new_limits = config.max_staleness() != before.max_staleness() || config.portable != before.portable;
+        if has_new_limits && !self.gate.lacks_lease(Scope::Shared) {
             // Standbys would refuse requests until the next refresh.
             txn.put_json(keys::fresh_at(), &call.now.0);
         }
@@ -82,7 +85,7 @@ impl Replication {
             if levels.len() > MOUNTS_MAX {
                 return Err(cannot(&format!("mount_durability names {} mounts, the limit is {MOUNTS_MAX}", levels.len())));
             }
-            let parse = |(path, level): (&String, &String)| Ok((self.mount_id(path)?, level.parse().map_err(cannot)?));
+            let parse = |(path, level): (&String, &String)| Ok((self.mount_id("mount_durability", path)?, level.parse().map_err(cannot)?));
             config.mount_durability = levels.iter().map(parse).collect::<Result<_, EngineError>>()?;
         }
         if let Some(limit) = call.data().ttl("max_staleness")? {
@@ -92,6 +95,7 @@ impl Replication {
             }
             config.max_staleness_secs = limit.0;
         }
+        self.update_portable(call, &mut config.portable)?;
         Ok(config)
     }
 
@@ -99,15 +103,13 @@ impl Replication {
         self.mounts.router().map(|router| read(&router)).map_err(|error| EngineError::Unavailable(error.to_string()))
     }
 
-    fn mount_id(&self, path: &str) -> Result<String, EngineError> {
+    pub(super) fn mount_id(&self, field: &str, path: &str) -> Result<String, EngineError> {
         let path = format!("{}/", path.trim_matches('/'));
         let namespaces = self.ctx.namespaces()?;
         let namespace = namespaces.of_path(&path);
         let mounted = self.with_router(|router| router.at(&namespace.id, namespace.relative(&path)).cloned())?;
         let shared = mounted.filter(|mounted| mounted.mount.scope == Scope::Shared);
-        shared
-            .map(|mounted| mounted.mount.id.to_string())
-            .ok_or_else(|| cannot(&format!("mount_durability: no shared mount is at {path:?}")))
+        shared.map(|mounted| mounted.mount.id.to_string()).ok_or_else(|| cannot(&format!("{field}: no shared mount is at {path:?}")))
     }
 
     /// The levels of the mounts that still exist, by path.
@@ -122,6 +124,7 @@ impl Replication {
         let mut data =
             object(json!({ "durability": config.durability, "mount_durability": mounts, "max_staleness": config.max_staleness_secs }));
         data.extend(config.failover.describe());
+        data.extend(self.describe_portable(&config.portable)?);
         Ok(Reply::data(data))
     }
 
@@ -131,7 +134,7 @@ impl Replication {
         if !policy.can_confirm(Scope::Shared) {
             return Err(cannot(NO_SECONDARY));
         }
-        let mut warnings = Vec::from_iter((!policy.can_confirm(Scope::Local)).then(|| NO_DR.to_owned()));
+        let mut warnings = Vec::from_iter((!policy.can_confirm(Scope::Local) && !config.portable.is_enabled).then(|| NO_DR.to_owned()));
         for log in WalLog::ALL.into_iter().filter(|log| !policy.log(*log).in_sync_members.is_empty()) {
             if !self.gate.progress(log).is_in_sync() {
                 return Err(EngineError::Unavailable(format!("no {} secondary is in sync: wait until one streams", log.name())));
@@ -144,16 +147,16 @@ impl Replication {
         Ok(warnings)
     }
 
-    pub(super) async fn check_support_of_set(&self) -> Result<(), EngineError> {
-        self.check_support().await?;
-        self.peers.check_support_of_members().await
+    pub(super) async fn check_support_of_set(&self, feature: SetFeature) -> Result<(), EngineError> {
+        self.check_support(feature).await?;
+        self.peers.check_support_of_members(feature).await
     }
 
     /// Checks that all nodes of this cluster, and of its DR secondaries, would enforce the settings.
-    pub(in crate::replication) async fn check_support(&self) -> Result<(), EngineError> {
-        self.ctx.raft.require_feature(REPLICATION_CONFIG).await.map_err(EngineError::Unavailable)?;
+    pub(in crate::replication) async fn check_support(&self, feature: SetFeature) -> Result<(), EngineError> {
+        self.ctx.raft.require_feature(feature.name()).await.map_err(EngineError::Unavailable)?;
         match self.dr() {
-            Some(dr) => dr.peers.check_support_of_members().await,
+            Some(dr) => dr.peers.check_support_of_members(feature).await,
             None => Ok(()),
         }
     }

@@ -9,6 +9,7 @@ mod forget;
 mod lag_probe;
 mod merkle_root;
 mod plugin_files;
+mod portable;
 mod primary;
 mod promote;
 mod removal;

@@ -33,6 +33,7 @@ impl Replication {
             self.ctx.raft.require_feature(DR_REPLICATION).await.map_err(EngineError::Unavailable)?;
         }
         self.controller.enable_primary(set, &primary_cluster_addr).await?;
+        self.ensure_shared_key().await;
         Ok(reply)
     }
 

@@ -103,6 +103,9 @@ impl Replication {
             ))));
         }
         txn.delete(keys::secondary(self.log, &id));
+        if record.was_activated() {
+            self.revoke_shared_key(txn)?;
+        }
         if let Some(member) = record.member
             && !self.site.is_dr()
         {

@@ -1,6 +1,7 @@
 //! Operators' calls on a secondary, or on a cluster that becomes one: enable, update-primary, disable.
 
 use super::primary::DISABLED;
+use crate::base::keys;
 use crate::replication::activation::ActivationBundle;
 use crate::replication::controller::INTERRUPTED_REPAIR;
 use crate::replication::record::{KnownPrimary, RoleRecord};
@@ -9,6 +10,7 @@ use crate::replication::{Replication, dry_run};
 use coffer_sdk::{Call, EngineError, Reply};
 use coffer_sites::RoleEvent;
 use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState, WalLog};
+use coffer_types::Scope;
 use coffer_types::SetId;
 
 const FOUND: &str = "Vault has successfully found secondary information; it may take a while to perform setup tasks. Vault will be \
@@ -17,6 +19,9 @@ const KEEPS_A_COPY: &str = "This cluster keeps its copy of the shared data and a
                             Activating it again deletes all its data, local mounts included.";
 const OLDER: &str = "The primary runs an earlier version, which does not report its promotions. Writes of this cluster that it lacks are \
                      discarded. To keep them, upgrade the primary first, and repeat this call with a new token.";
+
+const DROPS_PORTABLE: &str = "Portable tokens and leases belong to the set: this cluster deletes its copies, and revokes none of them. \
+                              If the other sites are lost, promote it instead.";
 
 impl Replication {
     pub(crate) async fn enable_secondary(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
@@ -57,7 +62,10 @@ impl Replication {
 
     pub(crate) async fn disable_secondary(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         self.controller.check_event(&RoleEvent::DisableSecondary)?;
-        let reply = Reply::empty().warn(DISABLED).warn(KEEPS_A_COPY);
+        let mut reply = Reply::empty().warn(DISABLED).warn(KEEPS_A_COPY);
+        if self.ctx.has_rows(&keys::leases(Scope::Shared, ""))? {
+            reply = reply.warn(DROPS_PORTABLE);
+        }
         let reply = if self.site.role().sync() == Some(SyncState::Repairing) { reply.warn(INTERRUPTED_REPAIR) } else { reply };
         if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(reply));

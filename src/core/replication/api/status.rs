@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use crate::base::keys;
 use crate::mounts;
 use crate::replication::Replication;
-use crate::replication::record::{FilterMode, Member, Promotion, RoleRecord, members};
+use crate::replication::record::{FilterMode, Member, Promotion, RoleRecord, complete_members, members};
 use coffer_sdk::EngineError;
 use coffer_state_machine::{PrimaryState, ReplicationRole, WalLog};
 use coffer_types::limits::PAGE_NAMES_MAX;
@@ -54,6 +54,11 @@ impl Replication {
             }
         }
         let members = self.site.begin().and_then(|mut txn| members(&mut txn, self.log)).unwrap_or_default();
+        if !self.site.is_dr() && self.gate.policy().config.portable.is_in_use() {
+            let unfiltered = self.site.begin().and_then(|mut txn| complete_members(&mut txn, self.log)).unwrap_or_default();
+            let addresses = unfiltered.iter().filter_map(|id| Some(members.get(id)?.site.api_addr.as_str()));
+            status.insert("portable_sites".to_owned(), addresses.collect());
+        }
         if !members.is_empty() {
             let describe =
                 |(id, Member { site, .. })| json!({ "id": id, "api_address": site.api_addr, "cluster_addresses": site.cluster_addrs });

@@ -54,6 +54,7 @@ impl Replication {
                 "version": status.version,
                 "api_address": status.api_addr,
                 "dr_secondaries": status.dr_secondaries,
+                "local_data": status.local_data,
             }),
             Err(reason) => {
                 let api_addr = members.get(*id).map(|member| &member.site.api_addr);
@@ -64,6 +65,7 @@ impl Replication {
             "self": own_id,
             "primary": primary.map(|(id, _)| id),
             "durability": self.gate.policy().config.durability,
+            "portable": self.gate.policy().config.portable.is_in_use(),
             "auto_failover": self.supervisor.failover_status(),
             "best_candidate": best_candidate(reached()),
             "members": statuses.iter().map(describe).collect::<Value>(),
@@ -96,6 +98,7 @@ impl Replication {
             api_addr: self.site.api_addr.clone(),
             dr_secondaries,
             in_sync: self.in_sync.in_sync_secondaries(),
+            local_data: if self.site.is_dr() { None } else { Some(self.local_data(&txn)?) },
         })
     }
 }
@@ -109,6 +112,7 @@ mod tests {
         let (version, api_addr) = (String::new(), String::new());
         MemberStatus {
             cluster_id: None,
+            local_data: None,
             in_sync: [].into(),
             state,
             generation,

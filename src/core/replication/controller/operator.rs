@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Controller;
+use crate::base::keys;
 use crate::replication::record::{RoleRecord, forget_secondaries};
 use coffer_sdk::EngineError;
 use coffer_sites::RoleEvent;
@@ -59,6 +60,7 @@ impl Controller {
     pub async fn disable_secondary(&self) -> Result<(), EngineError> {
         self.change_role(&RoleEvent::DisableSecondary, |change| {
             change.record = RoleRecord::default();
+            change.txn.put_json(keys::left_set(), &true);
             if self.site.is_dr() {
                 change.performance_role = Some(ReplicationRole::Alone);
                 return self.site.forget_copied_rows(change.txn);

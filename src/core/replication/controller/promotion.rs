@@ -78,6 +78,8 @@ impl Controller {
         let event = mandate.event(fence.generation);
         let promoted = self.change_role(&event, |change| {
             warnings = self.plan_again(change.txn, cause, mandate, &fence)?;
+            // The cluster may have joined this set before it had finished leaving another one.
+            change.txn.delete(keys::left_set());
             self.record_manual_promotion(change.txn, matches!(cause, Cause::Operator { .. }))?;
             self.begin_generation(change, &status, mandate, own_addrs)
         });

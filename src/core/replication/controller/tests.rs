@@ -89,6 +89,12 @@ pub async fn secondary(primary: &TestCore, id: &str, seed: u64) -> (TestCore, Ar
     let target = JoinTarget { leader_api_addr: "http://primary".to_owned(), ..JoinTarget::default() };
     let envelope = line.unwrap(&target, &token.whole, &Secret::new(String::new())).await.unwrap();
     let ActivationBundle { secondary_id, set, identity, .. } = ActivationBundle::of_envelope(&envelope).unwrap();
+    // No stream copies the set's key, and a successor without one would write it.
+    let stored = core.node.context.write(|txn| {
+        txn.put(crate::base::keys::shared_batch_token_key(), Secret::new(vec![0; 32]));
+        Ok(())
+    });
+    stored.await.unwrap();
     let wal = |core: &TestCore| core.node.context.store.positions().performance.wal;
     for n in 0.. {
         if wal(&core) >= wal(primary) {
@@ -298,8 +304,12 @@ async fn a_primary_that_hears_nobody_does_as_it_was_told() {
     assert!(refused.contains("is checking whether another cluster was promoted"), "{refused}");
     // Local writes continue. The operator removes the lost secondary.
     primary.token(&["default"]).await;
+    let shared_key = || primary.node.context.store.get(&crate::base::keys::shared_batch_token_key()).unwrap().unwrap().value;
+    let exposed_key = shared_key();
     post(&primary, "primary/revoke-secondary", json!({ "id": "eu" })).await.unwrap();
     write(&primary, "now").await.unwrap();
+    primary.core.replication().ensure_shared_key().await;
+    assert_ne!(shared_key(), exposed_key);
     until("nothing is left to say", || status(&primary)["state_reason"].is_null()).await;
 }
 

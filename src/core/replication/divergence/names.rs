@@ -2,12 +2,12 @@
 
 use crate::access::stored_lease::StoredLease;
 use crate::access::token::TokenEntry;
-use crate::base::{identity_keys, keys};
+use crate::base::{identity_keys, keys, portable};
 use crate::mounts::Router;
-use coffer_barrier::{Keyring, decrypt_value};
+use coffer_barrier::{Keyring, PORTABLE_ROWS, decrypt_value};
 use coffer_sdk::MountClass;
 use coffer_state_machine::{Op, WalLog};
-use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope, Secret};
+use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope, Secret, Timestamp};
 
 pub(super) const NAMESPACES: &str = "sys/namespaces/";
 /// Followed by the hash of a token that was revoked or spent.
@@ -26,8 +26,8 @@ fn own() -> [(KeyPrefix, &'static str); 16] {
         (keys::mounts(Scope::Shared, &NamespaceId::ROOT, MountClass::Auth), "sys/auth/"),
         (keys::audit_devices(Scope::Shared), "sys/audit/"),
         (keys::namespaces(), NAMESPACES),
-        (KeyPrefix::new(Scope::Local, &*keys::token("").path), TOKEN_REVOCATIONS),
-        (keys::leases(""), "sys/leases/"),
+        (keys::tokens(Scope::Local), TOKEN_REVOCATIONS),
+        (keys::leases(Scope::Local, ""), "sys/leases/"),
         (keys::token_roles(&NamespaceId::ROOT), "auth/token/roles/"),
         (keys::managed_keys(&NamespaceId::ROOT), "sys/managed-keys/"),
         (keys::plugins(), "sys/plugins/catalog/"),
@@ -38,6 +38,7 @@ fn own() -> [(KeyPrefix, &'static str); 16] {
 
 /// Returns the API path of a row. `None` for internal rows of the core, such as keys, and for rows without a mount.
 pub(super) fn api_path(row: &str, mounts: &Router) -> Option<String> {
+    let row = row.strip_prefix(PORTABLE_ROWS).unwrap_or(row);
     if let Some((namespace, class, path)) = keys::split_mount(row).filter(|(namespace, ..)| !namespace.is_root()) {
         return Some(in_namespace(&api_path(&keys::mount(Scope::Shared, &NamespaceId::ROOT, class, path).path, mounts)?, &namespace));
     }
@@ -96,9 +97,13 @@ pub(super) fn identity_index(row: &str) -> Option<&'static str> {
 }
 
 /// Returns the API paths of writes that were committed together, for those that an operator can hand over.
-pub(super) fn name_writes(ops: Vec<Op>, mounts: &Router, keyring: &Keyring) -> Vec<(String, Op)> {
+pub(super) fn name_writes(ops: Vec<Op>, at: Timestamp, mounts: &Router, keyring: &Keyring) -> Vec<(String, Op)> {
     let plaintext = |op: &Op| op.value().and_then(|value| decrypt_value(keyring, op.key(), value).ok());
-    let ops = ops.into_iter().filter(|op| op.key().scope == Scope::Shared || is_worth_keeping(op.key(), plaintext(op).as_ref()));
+    let ops = ops.into_iter().filter(|op| match op.key().scope {
+        Scope::Shared if portable::id_of_row(&op.key().path).is_none() => true,
+        Scope::Shared => plaintext(op).is_some_and(|value| is_worth_keeping(op.key(), Some(&value)) && !is_expired_token(&value, at)),
+        _ => is_worth_keeping(op.key(), plaintext(op).as_ref()),
+    });
     let mut named: Vec<(String, Op)> = ops.filter_map(|op| Some((api_path(&op.key().path, mounts)?, op))).collect();
     let subjects: Vec<String> = named.iter().map(|(path, _)| path.clone()).filter(|path| path.starts_with("identity/")).collect();
     // An index belongs to the entity or group that it names, which is written with it.
@@ -114,14 +119,19 @@ pub(super) fn name_writes(ops: Vec<Op>, mounts: &Router, keyring: &Keyring) -> V
     named
 }
 
+/// The successor may have renewed a portable token that has expired here.
+fn is_expired_token(value: &Secret<Vec<u8>>, at: Timestamp) -> bool {
+    serde_json::from_slice::<TokenEntry>(value.expose()).is_ok_and(|token| token.expires_ms.is_some_and(|expires_ms| expires_ms <= at.0))
+}
+
 /// A token that was lost needs no operator: its client logs in again.
 fn is_worth_keeping(key: &RowKey, value: Option<&Secret<Vec<u8>>>) -> bool {
-    let is_lease = keys::leases("").contains(key);
+    let is_lease = keys::split_lease(&key.path).is_some();
     match value.map(|value| value.expose().as_slice()) {
         Some(value) if key.path.starts_with(&*keys::token("").path) => {
             serde_json::from_slice::<TokenEntry>(value).is_ok_and(|token| token.is_revoked || token.is_limited)
         }
         Some(value) if is_lease => matches!(serde_json::from_slice(value), Ok(StoredLease::Secret(_))),
-        _ => key.scope == Scope::Local && !(is_lease && key.path.starts_with(&keys::leases("auth/").path)),
+        _ => key.scope == Scope::Local && !(is_lease && key.path.starts_with(&keys::leases(Scope::Local, "auth/").path)),
     }
 }

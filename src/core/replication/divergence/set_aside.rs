@@ -132,7 +132,7 @@ impl Divergence {
         let mut bytes = 0;
         let mut rows = 0;
         for WalRecord { wal, at, ops } in records {
-            for (path, op) in name_writes(ops, mounts, &keyring) {
+            for (path, op) in name_writes(ops, at, mounts, &keyring) {
                 let (key, value) = diverged_row(&path, history, wal, at, op);
                 let size = key.path.len() + value.len();
                 if batch.len() == BATCH_OPS_MAX || bytes + size > FRAME_BYTES_MAX {

@@ -15,10 +15,10 @@ use super::{Divergence, LeftRow};
 use crate::access::lease::LeaseManager;
 use crate::access::stored_lease::StoredLease;
 use crate::access::token::TokenEntry;
-use crate::base::keys;
+use crate::base::{keys, portable};
 use crate::mounts::{MountedEngine, Router};
 use crate::replication::record::PromotionRecord;
-use coffer_barrier::Txn;
+use coffer_barrier::{PORTABLE_ROWS, Txn};
 use coffer_sdk::root_rotation::holds_credential;
 use coffer_sdk::{EngineError, EngineKind, MountClass};
 use coffer_types::{RowKey, Scope, Secret};
@@ -121,7 +121,7 @@ fn conflict(ours: Option<&[u8]>, theirs: Option<&[u8]>, has_changed: Option<bool
 
 /// Returns the mount of an engine's row, and the row's name there.
 fn mount_of<'a>(mounts: &'a Router, key: &'a RowKey) -> Option<(&'a MountedEngine, &'a str)> {
-    let (id, name) = key.path.split_once('/')?;
+    let (id, name) = key.path.strip_prefix(PORTABLE_ROWS).unwrap_or(&key.path).split_once('/')?;
     Some((mounts.by_id(id)?, name))
 }
 
@@ -262,7 +262,7 @@ impl Divergence {
 
     /// Handles the row of a token or a lease, which has indexes here. A token only loses validity. Returns false for other rows.
     fn take_credential(&self, txn: &mut Txn, key: &RowKey, theirs: Option<&[u8]>) -> Result<bool, EngineError> {
-        let below = |prefix: &str| key.path.strip_prefix(prefix).filter(|_| key.scope == Scope::Local);
+        let below = |prefix: &str| key.path.strip_prefix(prefix).filter(|id| key.scope == portable::scope_of(id));
         let invalid = |_| EngineError::invalid("invalid token or lease");
         if let Some(hash) = below(&keys::token("").path) {
             let theirs = theirs.map(serde_json::from_slice::<TokenEntry>).transpose().map_err(invalid)?;
@@ -273,7 +273,7 @@ impl Divergence {
                 (_, Some(theirs)) if theirs.spares_children => self.tokens.revoke_orphan(txn, hash, self.ctx.now())?,
                 _ => self.tokens.revoke(txn, hash, self.ctx.now())?,
             }
-        } else if let Some(id) = below(&keys::leases("").path) {
+        } else if let Some(id) = below(&keys::leases(key.scope, "").path) {
             match theirs.map(serde_json::from_slice).transpose().map_err(invalid)? {
                 Some(StoredLease::Secret(lease)) => LeaseManager::take_over(txn, id, Some(*lease), self.ctx.now())?,
                 Some(StoredLease::Token { .. }) => {}

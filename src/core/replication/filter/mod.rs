@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 
-use crate::base::{NodeContext, identity_keys, keys};
+use crate::base::{NodeContext, identity_keys, keys, portable};
 use crate::mounts::{MountTable, MountTombstone, full_path};
 use crate::replication::record::{FilterVersion, PathsFilter, StoredFilter};
 use crate::replication::site::LocalSite;
@@ -68,6 +68,8 @@ pub struct SecondaryFilter {
     mounts: Arc<MountTable>,
     /// Ids of mounts and namespaces, with whether they are selected. A deleted one may still have rows in the records.
     known: Mutex<HashMap<String, bool>>,
+    /// Deleted mounts whose portable rows a comparison has removed from the secondary.
+    dropped_mounts: Mutex<BTreeSet<String>>,
 }
 
 impl RowFilter for SecondaryFilter {
@@ -82,15 +84,25 @@ impl RowFilter for SecondaryFilter {
 
     /// Rows of unknown mounts are left from deleted ones.
     fn selects(&self, path: &str) -> bool {
-        self.selection(path).unwrap_or(false)
+        let selection = self.selection(path);
+        if let Some(mount_id) = portable::home_mount_of_row(path).filter(|id| selection.is_none() && *id != portable::NO_MOUNT)
+            && self.mount_path(mount_id).is_none()
+        {
+            // An orphan token outlives its home mount. After this comparison has removed it, its renewals need no further one.
+            self.dropped_mounts().insert(mount_id.to_owned());
+        }
+        selection.unwrap_or(false)
     }
 
     fn reduce(&self, ops: Vec<Op>) -> Result<Vec<Op>, &'static str> {
         self.check_moves(&ops)?;
         let mut selected = Vec::with_capacity(ops.len());
         for op in ops {
-            if self.selection(&op.key().path).ok_or("the records contain writes of a mount that no longer exists")? {
-                selected.push(op);
+            match self.selection(&op.key().path) {
+                Some(true) => selected.push(op),
+                Some(false) => {}
+                None if portable::home_mount_of_row(&op.key().path).is_some_and(|id| self.dropped_mounts().contains(id)) => {}
+                None => return Err("the records contain writes of a mount that no longer exists"),
             }
         }
         Ok(selected)
@@ -113,7 +125,14 @@ impl SecondaryFilter {
         if let Some((namespace, class, mount)) = keys::split_mount(path) {
             return Some(self.filter.selects_mount(&[self.namespace_path(&namespace)?, full_path(class, mount)].concat()));
         }
-        match RowOwner::of(path) {
+        let Some(mount_id) = portable::home_mount_of_row(path) else { return self.selects_owner(RowOwner::of(path)) };
+        let namespace = NamespaceId::in_suffix(portable::id_of_row(path).unwrap_or_default());
+        let has_namespace = namespace.is_root() || self.selects_owner(RowOwner::Namespace(namespace))?;
+        Some(has_namespace && (mount_id == portable::NO_MOUNT || self.selects_owner(RowOwner::Mount(mount_id))?))
+    }
+
+    fn selects_owner(&self, owner: RowOwner<'_>) -> Option<bool> {
+        match owner {
             RowOwner::Root => Some(true),
             RowOwner::NamespaceAt(namespace) => Some(self.filter.selects_namespace(&format!("{namespace}/"))),
             RowOwner::Mount(id) => self.known_or(id, || Some(self.filter.selects_mount(&self.mount_path(id)?))),
@@ -132,6 +151,10 @@ impl SecondaryFilter {
 
     fn known(&self) -> MutexGuard<'_, HashMap<String, bool>> {
         self.known.lock().expect("no holder of this lock panics")
+    }
+
+    fn dropped_mounts(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.dropped_mounts.lock().expect("no holder of this lock panics")
     }
 
     fn mount_path(&self, id: &str) -> Option<String> {
@@ -176,6 +199,7 @@ impl Filters {
             context,
             mounts,
             known: Mutex::default(),
+            dropped_mounts: Mutex::default(),
         }))
     }
 

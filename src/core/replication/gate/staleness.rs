@@ -10,25 +10,43 @@ use coffer_types::{Scope, go_duration};
 impl SyncGate {
     /// Returns the reason why this cluster refuses requests, if its shared data is older than `max_staleness`.
     pub fn staleness(&self) -> Option<String> {
-        let policy = self.policy();
-        let limit = policy.config.max_staleness()?;
-        let role = self.ctx.store.role();
-        let (fresh_at, event, remedy) = if role.is_secondary() || role.fenced_by().is_some() {
+        self.exceeded("max_staleness", self.policy().config.max_staleness()?)
+    }
+
+    /// Returns the reason why this cluster refuses portable tokens.
+    pub fn portable_staleness(&self) -> Option<String> {
+        self.exceeded("portable_max_staleness", self.policy().config.portable.max_staleness())
+    }
+
+    /// Returns the time since the shared data was last known to be current.
+    pub fn data_age(&self) -> Duration {
+        let fresh_at = self.policy().fresh_at;
+        if self.is_copy() {
             // Each record proves that the data was current when the primary committed it.
-            let fresh_at = policy.fresh_at.max(self.ctx.store.positions().performance_at);
-            (fresh_at, "was last in sync with its primary", "reconnect or promote this one")
+            self.ctx.now().since(fresh_at.max(self.ctx.store.positions().performance_at))
         } else if self.lacks_lease(Scope::Shared) {
-            (policy.fresh_at, "last had the lease of the failover group", "set auto_failover=false if the others are lost")
+            self.ctx.now().since(fresh_at)
         } else {
+            Duration::ZERO
+        }
+    }
+
+    fn is_copy(&self) -> bool {
+        let role = self.ctx.store.role();
+        role.is_secondary() || role.fenced_by().is_some()
+    }
+
+    fn exceeded(&self, setting: &str, limit: Duration) -> Option<String> {
+        let age = self.data_age();
+        if age <= limit {
             return None;
+        }
+        let (event, remedy) = if self.is_copy() {
+            ("was last in sync with its primary", "reconnect or promote this one")
+        } else {
+            ("last had the lease of the failover group", "set auto_failover=false if the others are lost")
         };
-        let age = Duration::from_millis(self.ctx.now().0.saturating_sub(fresh_at.0));
-        (age > limit).then(|| {
-            format!(
-                "this cluster {event} {} ago, and max_staleness is {}. Use another site, or {remedy}",
-                go_duration(Duration::from_secs(age.as_secs())),
-                go_duration(limit)
-            )
-        })
+        let age = go_duration(Duration::from_secs(age.as_secs()));
+        Some(format!("this cluster {event} {age} ago, and {setting} is {}. Use another site, or {remedy}", go_duration(limit)))
     }
 }

@@ -17,12 +17,28 @@ use coffer_types::{MountId, Scope};
 /// Time for which a check of ownership is retried, because the group may be electing its leader.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+const UNCONFIRMED_LEASE: &str = "no other site has confirmed the change of this portable lease, so a failover may lose it. Bring a \
+                                 secondary back, or revoke one that is lost";
 
 impl SyncGate {
     /// Waits briefly for the lease, which a new primary or active node gets within a few round trips.
     async fn check_lease(&self, scope: Scope) -> Result<(), EngineError> {
         let leased = timeout(LENIENT_TIMEOUT, self.until(WalLog::Performance, || (!self.lacks_lease(scope)).then_some(())));
         leased.await.map_err(|_| EngineError::Unavailable(format!("the write was refused: {}", self.lease_error())))
+    }
+
+    /// Waits until a change of a portable lease is safe to act on. Without a failover group, only a secondary proves that no other site
+    /// was promoted.
+    ///
+    /// # Errors
+    /// If that is not established in time.
+    pub async fn confirm_lease_change(&self) -> Result<(), EngineError> {
+        self.confirm_task(Scope::Shared, true).await?;
+        let is_confirmed = self.needs_lease() || self.is_replicated(Scope::Shared).await;
+        if is_confirmed && self.ctx.store.role().is_primary() || self.ctx.store.role().set().is_none() {
+            return Ok(());
+        }
+        Err(EngineError::Unavailable(UNCONFIRMED_LEASE.to_owned()))
     }
 
     /// Returns the end of each log that this cluster writes for `scope`. Call it before any wait: a demoted primary has no end, although

@@ -1,7 +1,7 @@
 //! Handles the calls of other members.
 
 use crate::replication::Replication;
-use crate::replication::protocol::{FenceError, MemberRequest, MemberResponse, SiteState};
+use crate::replication::protocol::{FenceError, MemberRequest, MemberResponse, SetFeature, SiteState};
 use coffer_sdk::EngineError;
 
 impl Replication {
@@ -40,7 +40,8 @@ impl Replication {
             MemberRequest::Tip { fence } => self.controller.handle_tip_request(fence).await.map(MemberResponse::Tip),
             MemberRequest::Clusters => self.supervisor.own_clusters().map(MemberResponse::Clusters),
             MemberRequest::CheckPlugins(files) => Ok(MemberResponse::Plugins(self.check_nodes(&files).await)),
-            MemberRequest::CheckSupport => self.check_support().await.map(|()| MemberResponse::Accepted),
+            MemberRequest::CheckSupport => self.check_support(SetFeature::Config).await.map(|()| MemberResponse::Accepted),
+            MemberRequest::CheckPortable => self.check_support(SetFeature::Portable).await.map(|()| MemberResponse::Accepted),
             // Boxed: the compiler limits the depth of nested futures.
             MemberRequest::CheckNotReplaced => self.supervisor.dr.check_not_replaced().await.map(|()| MemberResponse::Accepted),
             MemberRequest::Handoff(handoff) => {

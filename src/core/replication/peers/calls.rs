@@ -6,7 +6,7 @@ use futures::future::try_join_all;
 use tokio::time::timeout;
 
 use super::Peers;
-use crate::replication::protocol::{Candidacy, FenceError, MemberRequest, MemberResponse, MemberStatus, SiteState};
+use crate::replication::protocol::{Candidacy, FenceError, MemberRequest, MemberResponse, MemberStatus, SetFeature, SiteState};
 use crate::replication::record::{KnownPrimary, Member, MemberCredentials, NO_CREDENTIALS, SecondaryRecord, Site, members};
 use coffer_sdk::EngineError;
 
@@ -72,7 +72,7 @@ impl Peers {
         }
     }
 
-    pub async fn check_support_of_members(&self) -> Result<(), EngineError> {
+    pub async fn check_support_of_members(&self, feature: SetFeature) -> Result<(), EngineError> {
         if !self.site.role().is_primary() {
             return Ok(());
         }
@@ -88,7 +88,7 @@ impl Peers {
             }
         }
         let check = async |(id, member): (String, Member)| {
-            self.call_member(&member, MemberRequest::CheckSupport).await.map_err(|reason| unsupported(&id, &reason))
+            self.call_member(&member, feature.request()).await.map_err(|reason| unsupported(&id, &reason))
         };
         try_join_all(members(&mut txn, self.log)?.into_iter().map(check)).await.map(drop)
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Peers;
 use crate::base::keys;
 use crate::replication::protocol::LastRecord;
-use crate::replication::record::{Member, MemberCredentials, RoleRecord, SecondaryRecord, StoredFilter, read_all};
+use crate::replication::record::{Member, MemberCredentials, ReplicationConfig, RoleRecord, SecondaryRecord, StoredFilter, read_all};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
 
@@ -17,6 +17,8 @@ struct StreamReport {
     member: Member,
     filter: Option<StoredFilter>,
     last_record: Option<LastRecord>,
+    #[serde(default)]
+    supports_portable: bool,
 }
 
 impl Peers {
@@ -28,6 +30,7 @@ impl Peers {
             member: self.site.own_member(&mut txn, &credentials)?,
             filter: RoleRecord::read(&mut txn, self.log)?.filter,
             last_record: self.site.last_record(&mut txn),
+            supports_portable: true,
         };
         Ok(serde_json::to_vec(&report).expect("texts and numbers are JSON").into())
     }
@@ -35,7 +38,12 @@ impl Peers {
     /// Checks the report of the secondary `id`, before its stream displaces an open one.
     pub fn check_site_report(&self, id: &str, encoded: &[u8]) -> Result<(), EngineError> {
         let report = decode(id, encoded)?;
-        match SecondaryRecord::read(&mut self.site.begin()?, self.log, id)?.zip(report) {
+        let mut txn = self.site.begin()?;
+        let is_supported = report.as_ref().is_some_and(|report| report.supports_portable);
+        if !is_supported && ReplicationConfig::read(&mut txn)?.is_some_and(|config| config.portable.is_in_use()) {
+            return Err(EngineError::invalid("this set has portable tokens, and that cluster runs an earlier version: upgrade it"));
+        }
+        match SecondaryRecord::read(&mut txn, self.log, id)?.zip(report) {
             Some((record, report)) => check_not_replaced(&record, &report.member),
             None => Ok(()),
         }
@@ -43,7 +51,7 @@ impl Peers {
 
     /// Stores the report of the secondary `id`, and returns its last record. The report is empty if the secondary's version sends none.
     pub async fn store_site_report(&self, id: &str, encoded: &[u8]) -> Result<Option<LastRecord>, EngineError> {
-        let Some(StreamReport { member, filter, last_record }) = decode(id, encoded)? else { return Ok(None) };
+        let Some(StreamReport { member, filter, last_record, .. }) = decode(id, encoded)? else { return Ok(None) };
 
         let stored = self.ctx.write(|txn| {
             let mut records = read_all::<SecondaryRecord>(txn, &keys::secondaries(self.log))?;

@@ -12,9 +12,9 @@ mod upstream;
 pub use client::{PortCheckError, PrimaryClient};
 pub use notice::{FenceError, HistoryResponse, PromotionAck, PromotionNotice};
 pub use plugin_files::{FileReport, FileReports};
-pub use requests::{MemberRequest, MemberResponse};
+pub use requests::{MemberRequest, MemberResponse, SetFeature};
 pub use state::{Candidacy, CandidacyResponse, LastRecord, PrimaryClaim, SiteState};
-pub use status::{MemberState, MemberStatus};
+pub use status::{LocalData, MemberState, MemberStatus};
 pub use switchover::{Handoff, SwitchoverReport, SwitchoverRequest};
 pub use upstream::{
     BootstrapPackage, FORWARDED_HEADER, ForwardError, PeerNodeService, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,

@@ -27,12 +27,37 @@ pub enum MemberRequest {
     },
     /// Checks that the member would enforce `sys/replication/config`.
     CheckSupport,
+    /// Checks that the member supports portable tokens.
+    CheckPortable,
     /// Checks that no DR secondary has replaced the member.
     CheckNotReplaced,
     /// Requests the member and its DR secondaries, as voters of the failover group.
     Clusters,
     /// Requests which of the member's nodes have these binaries.
     CheckPlugins(Vec<PluginFile>),
+}
+
+/// A feature that all nodes of all sites must have.
+#[derive(Clone, Copy, Debug)]
+pub enum SetFeature {
+    Config,
+    Portable,
+}
+
+impl SetFeature {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Config => coffer_raft::REPLICATION_CONFIG,
+            Self::Portable => coffer_raft::PORTABLE,
+        }
+    }
+
+    pub fn request(self) -> MemberRequest {
+        match self {
+            Self::Config => MemberRequest::CheckSupport,
+            Self::Portable => MemberRequest::CheckPortable,
+        }
+    }
 }
 
 /// The response to a [`MemberRequest`].

@@ -24,6 +24,23 @@ pub struct MemberStatus {
     /// Of a primary: the secondaries that confirm its writes now.
     #[serde(default)]
     pub(crate) in_sync: BTreeSet<String>,
+    /// Of a performance member whose version reports it.
+    pub local_data: Option<LocalData>,
+}
+
+/// The data that is lost with a site, unless it has a DR secondary.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LocalData {
+    /// Paths of local mounts.
+    pub mounts: Vec<String>,
+    /// Number of local tokens.
+    pub tokens: usize,
+    /// Number of local leases of secrets.
+    pub leases: usize,
+    /// Whether there may be more than these.
+    #[serde(rename = "truncated")]
+    pub is_truncated: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::failover_settings::FailoverSettings;
+use super::portable_settings::PortableSettings;
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sites::Durability;
@@ -25,6 +26,9 @@ pub struct ReplicationConfig {
     pub max_staleness_secs: u64,
     /// Automatic failover.
     pub failover: FailoverSettings,
+    /// Portable tokens, leases and certificates.
+    #[serde(skip_serializing_if = "PortableSettings::is_default")]
+    pub portable: PortableSettings,
 }
 
 impl ReplicationConfig {

@@ -5,6 +5,7 @@ mod failover_settings;
 mod filter;
 mod filter_rules;
 mod members;
+mod portable_settings;
 pub mod promotions;
 mod role;
 mod switchover;
@@ -23,6 +24,7 @@ pub use members::{
     ADDRS_MAX, Member, MemberCredentials, NO_CREDENTIALS, SecondaryRecord, Site, complete_members, forget_secondaries, generated_id,
     members, own_authority, own_identity,
 };
+pub use portable_settings::PortableSettings;
 pub use promotions::{PromotionRecord, all_of_history, divergence_point};
 pub use role::{KnownPrimary, LastCommonWal, LatestPrimary, Promotion, RoleRecord, SavedWrites, SuccessorCluster};
 pub use switchover::PendingSwitchover;

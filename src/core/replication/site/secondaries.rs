@@ -43,15 +43,19 @@ impl LocalSite {
 
     /// Activated secondaries that have not acknowledged `record`.
     fn secondaries_without(&self, record: WalIndex) -> Vec<String> {
+        let mut ids = self.activated_secondaries();
+        ids.retain(|id| self.streams.acknowledged(id).is_none_or(|acknowledged| acknowledged < record));
+        ids
+    }
+
+    /// Of a primary: the secondaries that have used their activation tokens.
+    pub fn activated_secondaries(&self) -> Vec<String> {
         if !self.role().is_primary() {
             return Vec::new();
         }
         let Ok(mut txn) = self.ctx.begin() else { return Vec::new() };
         let mut ids = txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX).unwrap_or_default();
-        ids.retain(|id| {
-            let is_activated = SecondaryRecord::read(&mut txn, self.log, id).ok().flatten().is_some_and(|known| known.was_activated());
-            is_activated && self.streams.acknowledged(id).is_none_or(|acknowledged| acknowledged < record)
-        });
+        ids.retain(|id| SecondaryRecord::read(&mut txn, self.log, id).ok().flatten().is_some_and(|record| record.was_activated()));
         ids
     }
 

@@ -1,0 +1,128 @@
+//! Commits transactions with portable rows. A secondary runs them itself, and its primary commits their shared part.
+
+use std::sync::Arc;
+
+use tokio::sync::RwLockWriteGuard;
+use tokio::time::timeout;
+
+use super::{NodeContext, SiteSet, WriteError};
+use crate::base::row_locks::RowLockGuard;
+use crate::base::{Combining, CommitError, Placement, keys, portable};
+use coffer_barrier::{BarrierError, Txn};
+use coffer_sdk::{EngineError, Mount};
+use coffer_state_machine::WalPositions;
+use coffer_types::limits::FAILOVER_WAIT_MAX;
+use coffer_types::{KeyPrefix, Scope, Term, Timestamp};
+
+const RESTORING: &str = "a snapshot is being restored, try again later";
+const STOPPING: &str = "this node is stopping";
+
+impl NodeContext {
+    /// Connects the replication set, once.
+    pub fn set_sites(&self, sites: &Arc<dyn SiteSet>) {
+        self.sites.get_or_init(|| Arc::downgrade(sites));
+    }
+
+    pub(crate) fn sites(&self) -> Result<Arc<dyn SiteSet>, EngineError> {
+        self.sites.get().and_then(std::sync::Weak::upgrade).ok_or_else(|| EngineError::Unavailable(STOPPING.to_owned()))
+    }
+
+    /// Decides where `mount` stores a token, lease or certificate that `txn` issues.
+    pub fn placement(&self, txn: &Txn, mount: &Mount) -> Placement {
+        let Ok(sites) = self.sites() else { return Placement::Local };
+        if mount.scope != Scope::Shared || !sites.is_portable(mount.id.as_str()) {
+            Placement::Local
+        } else if txn.allows_portable() && !sites.is_cut_off() {
+            Placement::Portable
+        } else {
+            Placement::Fallback
+        }
+    }
+
+    /// Returns the scopes in which this cluster revokes the tokens and leases of removed mounts, namespaces and entities.
+    pub(crate) fn swept_scopes(&self) -> &'static [Scope] {
+        if self.store.capabilities().shared_writes { &portable::SCOPES } else { &[Scope::Local] }
+    }
+
+    /// Returns the folders that contain all rows of portable tokens and leases, and no others.
+    pub(crate) fn portable_folders(&self) -> Result<Vec<KeyPrefix>, EngineError> {
+        let mut folders = Vec::from(portable::FOLDERS.map(|folder| KeyPrefix::new(Scope::Shared, [keys::OWN, folder].concat())));
+        folders.push(KeyPrefix::new(Scope::Shared, format!("{}/", keys::CUBBYHOLE_ID)));
+        folders.extend(self.namespaces()?.below("").map(|entry| keys::token_accessors(Scope::Shared, &entry.namespace.id)));
+        Ok(folders)
+    }
+
+    /// Waits for the commits of portable rows in flight, and holds later ones until the guard is dropped.
+    pub(crate) async fn freeze_portable_rows(&self) -> RwLockWriteGuard<'_, ()> {
+        self.portable_writes.write().await
+    }
+
+    pub(super) fn is_forwarded(&self, txn: &Txn) -> bool {
+        txn.writes(Scope::Shared) && txn.reader().role().is_secondary()
+    }
+
+    pub(super) async fn commit_portable(
+        &self,
+        term: Option<Term>,
+        combining: &Combining,
+        mut txn: Txn,
+        now: Timestamp,
+        row_lock: &mut RowLockGuard,
+    ) -> Result<Option<WalPositions>, WriteError> {
+        if self.is_forwarded(&txn) {
+            // The transaction has read proposed rows, which may never be committed.
+            if matches!(combining, Combining::MustJoin(_)) {
+                return Ok(None);
+            }
+            return self.commit_through_primary(term, txn, now, row_lock).await;
+        }
+        let needs_confirmation = txn.needs_confirmation();
+        txn.mark_critical();
+        let permit = timeout(FAILOVER_WAIT_MAX, self.portable_writes.read()).await;
+        let permit = permit.map_err(|_| EngineError::Unavailable(RESTORING.to_owned()))?;
+        let positions = self.propose(term, combining, txn, now, row_lock).await?;
+        drop(permit);
+        if needs_confirmation && positions.is_some() {
+            self.sites()?.confirm().await?;
+        }
+        Ok(positions)
+    }
+
+    /// Commits the shared part on the primary, and then the local part here. Row locks keep other writers from the local rows in between.
+    async fn commit_through_primary(
+        &self,
+        term: Option<Term>,
+        mut txn: Txn,
+        now: Timestamp,
+        row_lock: &mut RowLockGuard,
+    ) -> Result<Option<WalPositions>, WriteError> {
+        if !self.row_locks.acquire(self.row_locks.rows_to_lock(txn.written_rows()), row_lock).await {
+            return Ok(None);
+        }
+        // No entry of this cluster's log proves the term.
+        if term.is_some() {
+            self.raft.read_barrier().await.map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        }
+        if !txn.is_current_in(&*self.store.reader())? {
+            return Ok(None);
+        }
+        let part = txn.take_shared();
+        // New rows that no client has learned of only expire. A request that has spent a use must not run again.
+        let mut may_repeat = true;
+        for (key, _) in &part.written {
+            may_repeat &= txn.reader().get(key).map_err(BarrierError::from)?.is_none();
+        }
+        let Some(position) = self.sites()?.commit_on_primary(part, &**txn.reader(), txn.needs_confirmation()).await? else {
+            return Ok(None);
+        };
+        // The sweep of a local token that was revoked concurrently may have missed its new lease.
+        if may_repeat && !txn.is_current_in(&*self.store.reader())? {
+            return Ok(None);
+        }
+        match self.propose(term, &Combining::Never, txn, now, row_lock).await {
+            Ok(Some(positions)) => Ok(Some(WalPositions { performance: position, ..positions })),
+            failed if may_repeat => failed,
+            _ => Err(CommitError::Unknown.into()),
+        }
+    }
+}

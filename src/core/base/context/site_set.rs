@@ -1,0 +1,49 @@
+//! The replication set, as far as portable rows depend on it. Not here: the implementation (`pipeline::portable`).
+
+use async_trait::async_trait;
+
+use super::WriteError;
+use coffer_barrier::SharedPart;
+use coffer_sdk::EngineError;
+use coffer_storage::ReadView;
+use coffer_types::Position;
+
+/// The set that this cluster is a site of.
+#[async_trait]
+pub trait SiteSet: Send + Sync + 'static {
+    /// Reports whether the settings make the credentials of a shared mount portable.
+    fn is_portable(&self, mount_id: &str) -> bool;
+
+    /// Reports whether this site has been without a working primary for longer than a failover takes.
+    fn is_cut_off(&self) -> bool;
+
+    /// Returns the reason why this site accepts no portable token: it may have missed revocations for too long.
+    fn staleness(&self) -> Option<String>;
+
+    /// Reports whether this cluster was a secondary, and still has portable rows that belong to its former set.
+    fn has_left(&self) -> bool;
+
+    /// Returns the id of this site in the set.
+    fn own_id(&self) -> String;
+
+    /// Of a primary: whether the site `id` receives its records.
+    fn is_streaming(&self, id: &str) -> bool;
+
+    /// Of a primary: waits until no successor can lack the committed rows.
+    ///
+    /// # Errors
+    /// If neither a secondary nor the failover group confirms that.
+    async fn confirm(&self) -> Result<(), EngineError>;
+
+    /// Of a secondary: has the primary commit `part`, if its reads from `view` are unchanged there, and waits until it is replicated.
+    /// Returns `Ok(None)` on a conflict.
+    ///
+    /// # Errors
+    /// See [`WriteError`]; mind an unknown outcome.
+    async fn commit_on_primary(
+        &self,
+        part: SharedPart,
+        view: &dyn ReadView,
+        needs_confirmation: bool,
+    ) -> Result<Option<Position>, WriteError>;
+}

@@ -1,0 +1,83 @@
+//! A site that is behind must not call a portable token or lease unknown: another site may just have issued or renewed it.
+
+use tokio::time::sleep;
+
+use crate::access::token::id;
+use crate::base::{NodeState, RequestError, SiteSet as _, keys, portable};
+use crate::pipeline::{Pipeline, RequestContext, RequestOrigin};
+use coffer_sdk::{EngineError, Request};
+use coffer_types::Scope;
+use coffer_types::limits::FAILOVER_POLL_INTERVAL;
+
+/// Endpoints that report success for an unknown token or lease, or call an external system before their commit.
+const BLIND_PATHS: [&str; 5] = ["auth/token/revoke", "sys/leases/revoke", "sys/leases/renew", "sys/revoke", "sys/renew"];
+/// Other endpoints whose fields name a token or a lease.
+const NAMING_PATHS: [&str; 3] = ["auth/token/", "sys/capabilities", "sys/leases/lookup"];
+/// Endpoints that treat an unknown token like none.
+const OPEN_PATHS: [&str; 2] = ["sys/internal/ui/", "sys/wrapping/"];
+
+fn has_portable_token(request: &Request) -> bool {
+    request.token.as_ref().is_some_and(|token| id::home_mount(token.expose()).is_some())
+}
+
+fn names_portable_id(request: &Request) -> bool {
+    let fields = ["token", "accessor", "lease_id"].into_iter().filter_map(|name| request.data.get(name)?.as_str());
+    fields.chain([request.path.as_str()]).any(portable::is_portable)
+}
+
+impl Pipeline {
+    /// Reports whether the set issues portable credentials, or still has some.
+    pub(in crate::pipeline) fn uses_portable_rows(&self) -> bool {
+        let has_rows = |folder| self.context.store.reader().list(&folder, None, 1).is_ok_and(|paths| !paths.is_empty());
+        self.gate.policy().config.portable.is_in_use() || has_rows(keys::leases(Scope::Shared, ""))
+    }
+
+    pub(super) fn is_at(&self, request: &Request, prefixes: &[&str]) -> bool {
+        let path = request.path.as_str();
+        let relative = path.get(self.namespace_of(path).len()..).unwrap_or_default();
+        prefixes.iter().any(|prefix| relative.starts_with(prefix))
+    }
+
+    /// Reports whether this site must be current before it runs the request.
+    pub(in crate::pipeline) fn must_be_current(&self, ctx: RequestContext<'_>) -> bool {
+        let path = ctx.request.path.as_str();
+        if !path.contains("/revoke") && !path.contains("/renew") {
+            return false;
+        }
+        // A site that is cut off still revokes its local leases by prefix. It fails at the first portable one.
+        let is_bulk =
+            (path.contains("/revoke-prefix/") || path.contains("/revoke-force/")) && self.uses_portable_rows() && !self.is_cut_off();
+        (is_bulk || names_portable_id(ctx.request)) && self.is_at(ctx.request, &BLIND_PATHS)
+    }
+
+    /// Reports whether `error` may only mean that this site is behind.
+    pub(in crate::pipeline) fn may_be_behind(&self, ctx: RequestContext<'_>, error: &RequestError) -> bool {
+        let request = ctx.request;
+        let is_about_portable_id = match error {
+            RequestError::BadToken => has_portable_token(request),
+            RequestError::Engine(_) if self.is_at(request, &OPEN_PATHS) => has_portable_token(request) || names_portable_id(request),
+            RequestError::Engine(EngineError::Invalid(_) | EngineError::Forbidden(_)) => {
+                names_portable_id(request) && self.is_at(request, &NAMING_PATHS)
+            }
+            _ => false,
+        };
+        is_about_portable_id && matches!(ctx.origin, RequestOrigin::Client) && self.context.store.role().set().is_some()
+    }
+
+    /// Waits until this site has all acknowledged writes, also across a failover.
+    pub(in crate::pipeline) async fn until_current(&self) -> Result<(), RequestError> {
+        let is_current = async {
+            while !self.is_cut_off() && self.lifecycle.node_state() == NodeState::Active {
+                if self.catch_up_with_primary().await.is_ok() {
+                    return true;
+                }
+                sleep(FAILOVER_POLL_INTERVAL).await;
+            }
+            false
+        };
+        match tokio::time::timeout(super::CUT_OFF_AGE, is_current).await {
+            Ok(true) => Ok(()),
+            Ok(false) | Err(_) => Err(RequestError::BehindSet),
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Optimistic concurrency between sites: the primary commits a secondary's writes if the rows that it has read are unchanged.
+//!
+//! Revisions differ between clusters, but ciphertexts don't, and each write has a new nonce. So their hashes are the preconditions.
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::CUT_OFF_AGE;
+use crate::base::{CommitError, Durability, Footprint, NodeState, RequestError, SiteSet as _, WriteError, portable};
+use crate::pipeline::Pipeline;
+use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
+use coffer_barrier::{BarrierError, SharedPart, Txn, Write};
+use coffer_replication::RowFilter as _;
+use coffer_sdk::{EngineError, MountClass};
+use coffer_storage::ReadView;
+use coffer_types::limits::FAILOVER_POLL_INTERVAL;
+use coffer_types::{Position, RowKey, Secret, object};
+
+/// Path of the internal message.
+pub(in crate::pipeline) const COMMIT: &str = "sys/internal/portable/commit";
+
+/// Longer than a wait for a failover of the primary's node, or for a confirmation.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
+const COMMITS: &str = "coffer_portable_commits_total";
+const NO_PRIMARY: &str = "this site cannot change portable tokens or leases while it has no primary: use another site";
+const BEHIND: &str = "this site is behind its primary, try again";
+
+/// The shared part of a transaction.
+#[derive(Default, Serialize, Deserialize)]
+struct RemoteCommit {
+    /// Paths, with the hash of the ciphertext if the row exists.
+    read: Vec<(String, Option<String>)>,
+    /// Paths, with the plaintext in base64 unless the row is deleted.
+    written: Vec<(String, Option<String>)>,
+    durability: Durability,
+    needs_confirmation: bool,
+}
+
+fn version_of(ciphertext: &[u8]) -> String {
+    blake3::hash(ciphertext).to_string()
+}
+
+impl RemoteCommit {
+    fn new(part: SharedPart, view: &dyn ReadView, needs_confirmation: bool) -> Result<Self, EngineError> {
+        let durability = Footprint::current().map(|footprint| footprint.state().level).unwrap_or_default();
+        let mut commit = Self { durability, needs_confirmation, ..Self::default() };
+        for key in part.read {
+            let stored = view.get(&key).map_err(BarrierError::from)?;
+            commit.read.push((key.path.to_string(), stored.map(|stored| version_of(&stored.value))));
+        }
+        for (key, write) in part.written {
+            let value = match write {
+                Write::Put(value) => Some(STANDARD.encode(value.expose())),
+                Write::Delete => None,
+                Write::PutRaw(_) => return Err(EngineError::Internal("a secondary has written a raw shared row".to_owned())),
+            };
+            commit.written.push((key.path.to_string(), value));
+        }
+        Ok(commit)
+    }
+
+    /// Writes the rows to `txn`. Returns false on a conflict.
+    fn apply(&self, txn: &mut Txn) -> Result<bool, EngineError> {
+        for (path, version) in &self.read {
+            if txn.get_raw(&RowKey::shared(path.as_str()))?.map(|ciphertext| version_of(&ciphertext)) != *version {
+                return Ok(false);
+            }
+        }
+        for (path, value) in &self.written {
+            let key = RowKey::shared(path.as_str());
+            match value.as_ref().map(|text| STANDARD.decode(text)) {
+                Some(Ok(value)) => txn.put(key, Secret::new(value)),
+                Some(Err(_)) => return Err(EngineError::invalid("a value must be in base64")),
+                None => txn.delete(key),
+            }
+        }
+        txn.mark_critical();
+        if self.needs_confirmation {
+            txn.require_confirmation();
+        }
+        Ok(true)
+    }
+}
+
+impl Pipeline {
+    /// See [`SiteSet::commit_on_primary`](crate::base::SiteSet::commit_on_primary).
+    pub(super) async fn send_commit(
+        &self,
+        part: SharedPart,
+        view: &dyn ReadView,
+        needs_confirmation: bool,
+    ) -> Result<Option<Position>, WriteError> {
+        let commit = RemoteCommit::new(part, view, needs_confirmation)?;
+        let result = self.exchange_commit(PrimaryWriteRequest::of_cluster(String::new(), COMMIT, object(json!(commit)))).await;
+        let outcome = match &result {
+            Ok(Some(_)) => "committed",
+            Ok(None) => "conflict",
+            Err(WriteError::Commit(CommitError::Unknown)) => "unknown",
+            Err(_) => "refused",
+        };
+        metrics::counter!(COMMITS, "outcome" => outcome).increment(1);
+        result
+    }
+
+    async fn exchange_commit(&self, message: PrimaryWriteRequest) -> Result<Option<Position>, WriteError> {
+        let Some(response) = self.send_across_failover(message).await? else { return Ok(None) };
+        let is_committed = match response.status {
+            200 => response.data.is_some_and(|data| data.get("committed") == Some(&Value::Bool(true))),
+            500 => return Err(CommitError::Unknown.into()),
+            400 | 413 => return Err(EngineError::Invalid(response.errors.join("; ")).into()),
+            _ => return Err(EngineError::Unavailable(response.errors.join("; ")).into()),
+        };
+        match (is_committed, self.primary.wait_until_replicated(response.position).await) {
+            (true, true) => Ok(Some(response.position)),
+            (true, false) => Err(CommitError::Unknown.into()),
+            (false, true) => Ok(None),
+            (false, false) => Err(EngineError::Unavailable(BEHIND.to_owned()).into()),
+        }
+    }
+
+    /// Sends `message` until a primary has received it. Returns `None` if this cluster has become the primary.
+    async fn send_across_failover(&self, message: PrimaryWriteRequest) -> Result<Option<PrimaryWriteResponse>, WriteError> {
+        let deadline = Instant::now() + CUT_OFF_AGE;
+        while self.context.store.role().is_secondary() {
+            if self.is_cut_off() || Instant::now() >= deadline || self.lifecycle.node_state() != NodeState::Active {
+                return Err(EngineError::Unavailable(NO_PRIMARY.to_owned()).into());
+            }
+            match timeout(RESPONSE_TIMEOUT, self.primary.send(message.clone())).await {
+                Ok(Ok(response)) => return Ok(Some(response)),
+                Ok(Err(RequestError::UpstreamUnreachable { may_have_happened: false, .. })) => sleep(FAILOVER_POLL_INTERVAL).await,
+                Ok(Err(_)) | Err(_) => return Err(CommitError::Unknown.into()),
+            }
+        }
+        Ok(None)
+    }
+
+    /// On the primary: commits the writes of a secondary. `None` if another node or cluster must do it.
+    pub(in crate::pipeline) async fn commit_for_secondary(&self, id: &str, data: Map<String, Value>) -> Option<PrimaryWriteResponse> {
+        if !self.is_active_primary() || !self.context.store.capabilities().shared_writes {
+            return None;
+        }
+        let commit = async {
+            let commit = self.check_commit(id, data)?;
+            Footprint::current().inspect(|footprint| footprint.raise(commit.durability));
+            self.context.write(|txn| commit.apply(txn)).await
+        };
+        self.respond_to_secondary(commit.await.map(|is_committed| Some(object(json!({ "committed": is_committed })))))
+    }
+
+    /// A secondary writes only rows that its filter selects: portable ones, and those of auth methods, where a login spends a secret ID.
+    fn check_commit(&self, id: &str, data: Map<String, Value>) -> Result<RemoteCommit, EngineError> {
+        let mut commit: RemoteCommit = serde_json::from_value(Value::Object(data)).map_err(|_| EngineError::invalid("invalid commit"))?;
+        let filter = self.replication.filters.filter_of(id).map_err(EngineError::Unavailable)?;
+        let is_selected = |path: &str| filter.as_ref().is_none_or(|filter| filter.selects(path));
+        let router = self.mounts.router()?;
+        let is_of_auth_method = |path: &str| {
+            let mounted = path.split('/').next().and_then(|mount_id| router.by_id(mount_id));
+            mounted.is_some_and(|mounted| mounted.class == MountClass::Auth && self.is_portable(mounted.mount.id.as_str()))
+        };
+        // Existing tokens and leases outlive the setting.
+        let has_portable_rows = self.uses_portable_rows();
+        let is_writable = |path: &str| has_portable_rows && portable::home_mount_of_row(path).is_some() || is_of_auth_method(path);
+        if !commit.written.iter().all(|(path, _)| is_selected(path) && is_writable(path)) {
+            return Err(EngineError::Unavailable("the primary's settings or paths filter don't let this site write these rows".to_owned()));
+        }
+        commit.read.retain(|(path, _)| is_selected(path));
+        Ok(commit)
+    }
+}
