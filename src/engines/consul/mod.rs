@@ -34,6 +34,7 @@ use coffer_types::Timestamp;
 /// Engine type `consul`.
 pub static KIND: EngineKind = EngineKind {
     local: &[undelivered::ROWS],
+    has_lease_rows: true,
     migrate: Some(migrate::migrate),
     migrate_lease: Some(migrate::migrate_lease),
     ..EngineKind::new("consul", MountClass::Secret, |mount| open(Consul { connector: mount.connector }, ENDPOINTS))

@@ -51,6 +51,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub static KIND: EngineKind = EngineKind {
     page: Some(&page::PAGE),
     local: &[credentials::LEASED_KEYS],
+    has_lease_rows: true,
     api_path: |_, row| if row.starts_with(cleanup::QUEUE) { config::ROW } else { row }.to_owned(),
     interval: Some(INTERVAL),
     migrate: Some(migrate::migrate),

@@ -35,6 +35,7 @@ use coffer_types::Timestamp;
 /// Engine type `nomad`.
 pub static KIND: EngineKind = EngineKind {
     local: &[credentials::ACCESSORS, undelivered::ROWS],
+    has_lease_rows: true,
     migrate: Some(migrate::migrate),
     migrate_lease: Some(|_, data| same_lease_data(data, "accessor_id")),
     ..EngineKind::new("nomad", MountClass::Secret, |mount| open(Nomad { connector: mount.connector }, ENDPOINTS))

@@ -1,4 +1,4 @@
-//! Issued certificates. Each cluster stores its own.
+//! Issued certificates. Each cluster stores its own, and reads the `portable` copies of the others.
 //!
 //! Rows: `certs/SERIAL`, the certificate in DER; `expires/SECONDS.SERIAL`, sorted by expiration; and `roots/SERIAL`, which all clusters
 //! share, like the issuers.
@@ -38,7 +38,7 @@ pub(super) fn load(storage: &mut Storage<'_>, serial: &str) -> Result<Option<Vec
             return Ok(Some(der.expose().clone()));
         }
     }
-    Ok(None)
+    Ok(storage.portable().get(&[CERTS, serial].concat())?.map(|der| der.expose().clone()))
 }
 
 /// Loads and parses a certificate.
@@ -62,6 +62,7 @@ pub(super) fn serials(call: &Call<'_>, storage: &mut Storage<'_>, folder: &str, 
     let after = requested.and_then(|page| page.after);
     let mut all = others;
     all.retain(|serial| after.as_ref().is_none_or(|after| serial > after));
+    all.extend(storage.portable().list(folder, &Page { after: after.clone(), limit: most.saturating_add(1) })?);
     let (mut last, mut result) = (after, 0);
     while result < most {
         let page = Page { after: last.clone(), ..Page::default() };

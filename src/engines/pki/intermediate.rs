@@ -16,7 +16,7 @@ use super::x509::extensions::{self, extension};
 use super::x509::key_type::KeyType;
 use super::x509::request::{self, SigningRequest};
 use super::x509::{pem, serial};
-use super::{Pki, certs, urls};
+use super::{Pki, certs, portable, urls};
 use coffer_sdk::{Call, EngineError, Reply, Storage};
 
 /// `POST intermediate/generate/:exported`, `intermediate/cross-sign` and `issuers/generate/intermediate/:exported`: a certificate signing
@@ -107,6 +107,7 @@ pub(super) async fn sign_intermediate(engine: &Pki, call: &Call<'_>, storage: &m
     let (bits, pss) = (data.integer("signature_bits")?.unwrap_or(0), data.flag("use_pss")?.unwrap_or(false));
     let der = signer.sign(template, bits, pss).await?;
     certs::store(storage, &serial_text, &der, not_after);
+    portable::share(storage, &serial_text)?;
 
     let text = |der: &[u8]| format.text(pem::CERTIFICATE, der);
     let chain: Vec<String> = std::iter::once(&der).chain(&signer.chain).map(|der| text(der)).collect();
@@ -166,6 +167,7 @@ pub(super) async fn sign_self_issued(engine: &Pki, call: &Call<'_>, storage: &mu
     };
     let der = signer.sign(template, data.integer("signature_bits")?.unwrap_or(0), data.flag("use_pss")?.unwrap_or(false)).await?;
     certs::store(storage, &serial_text, &der, not_after);
+    portable::share(storage, &serial_text)?;
     Ok(Reply::json(json!({
         "certificate": pem::encode(pem::CERTIFICATE, &der),
         "issuing_ca": pem::encode(pem::CERTIFICATE, &signer.certificate.der),

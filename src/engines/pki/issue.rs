@@ -23,7 +23,7 @@ use super::x509::extensions::{self, extension};
 use super::x509::key_type::KeyType;
 use super::x509::request::SigningRequest;
 use super::x509::{pem, policies, serial, usages};
-use super::{Pki, certs, fields, keys};
+use super::{Pki, certs, fields, keys, portable};
 use coffer_sdk::toolkit::with_fields;
 use coffer_sdk::{Body, Call, EngineError, FieldData, LeaseSpec, Reply, Storage};
 use coffer_types::Ttl;
@@ -185,6 +185,7 @@ pub(super) async fn sign_and_keep(
     let der = signer.sign(template, role.signature_bits, role.use_pss).await?;
     if !role.no_store {
         certs::store(storage, &serial, &der, not_after);
+        portable::share(storage, &serial)?;
     }
     Ok(IssuedCertificate { der, serial, validity, warning })
 }

@@ -30,6 +30,7 @@ mod name_constraints;
 mod names;
 mod ocsp;
 mod page;
+mod portable;
 mod references;
 mod revocation_queue;
 mod revoke;
@@ -106,7 +107,8 @@ impl Engine for Pki {
     }
 
     fn periodic(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
-        Ok(revocation_queue::work(due, storage)? || tidy::periodic(due, *self.first_periodic.get_or_init(|| due.now), storage)?)
+        let started = *self.first_periodic.get_or_init(|| due.now);
+        Ok(revocation_queue::work(due, storage)? || portable::periodic(due, storage)? || tidy::periodic(due, started, storage)?)
     }
 
     fn report(&self, cluster: &str, storage: &mut Storage<'_>) -> Result<Option<Map<String, Value>>, EngineError> {

@@ -13,9 +13,9 @@ use super::issuers::{self, Issuer, Usage};
 use super::x509::certificate::ParsedCertificate;
 use super::x509::key_pair::KeyPair;
 use super::x509::{pem, serial};
-use super::{certs, crl, revocation_queue};
+use super::{certs, crl, portable, revocation_queue};
 use coffer_crypto::hash::Hash;
-use coffer_sdk::{BarrierError, Call, EngineError, LeaseSpec, Reply, Storage};
+use coffer_sdk::{BarrierError, Call, EngineError, LeaseSpec, Placement, Reply, Storage};
 use coffer_types::{Secret, Timestamp};
 
 pub(super) const REVOKED: &str = "revoked/";
@@ -24,6 +24,8 @@ pub(super) const ISSUERS: &str = "revoked-issuers/";
 pub(super) const LISTED_COUNT: &str = "cluster/listed-count/";
 /// The authority of certificates whose issuer is deleted. They are on its list if the issuer is imported again.
 pub(super) const DELETED_ISSUER: &str = "00";
+
+const UNSHARED: &str = "Only this site has the revocation. The others receive it when this site reaches a primary again.";
 
 /// The revocation of a certificate.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -55,10 +57,12 @@ pub(super) fn put(storage: &mut Storage<'_>, serial: &str, revoked: &RevocationE
 
 /// Returns the revocation of a certificate; `None` if it is not revoked.
 pub(super) fn find(storage: &mut Storage<'_>, serial: &str) -> Result<Option<RevocationEntry>, BarrierError> {
-    match storage.get_json(&[REVOKED, serial].concat())? {
-        Some(revoked) => Ok(Some(revoked)),
-        None => storage.get_json(&[ISSUERS, serial].concat()),
+    for folder in [REVOKED, ISSUERS] {
+        if let Some(revoked) = storage.get_json(&[folder, serial].concat())? {
+            return Ok(Some(revoked));
+        }
     }
+    storage.portable().get_json(&[REVOKED, serial].concat())
 }
 
 /// Deletes the revocation of a certificate. Returns whether there was one.
@@ -175,13 +179,14 @@ pub(super) fn revoke_now(
         return Ok(Reply::empty().warn(format!("certificate with serial {serial} already expired; refusing to add to CRL")));
     }
     reserve_entry(storage, &authority)?;
-    if !is_stored {
+    if !is_stored || storage.portable().exists(&[certs::CERTS, &serial].concat())? {
         certs::store(storage, &serial, &certificate.der, certificate.not_after());
     }
     let revoked = RevocationEntry { at_ms: now.0, authority };
     put(storage, &serial, &revoked);
     crl::changed(storage, now)?;
-    Ok(answer(now))
+    portable::share(storage, &serial)?;
+    Ok(if storage.placement() == Placement::Fallback { answer(now).warn(UNSHARED) } else { answer(now) })
 }
 
 /// Counts a new entry of a list, and enforces `max_crl_entries`.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::certs::{CERTS, EXPIRES, time_name};
 use super::references::ISSUERS;
-use super::{acme, crl, fields, issuers, revocation_queue, revoke, unified};
+use super::{acme, crl, fields, issuers, portable, revocation_queue, revoke, unified};
 use coffer_sdk::toolkit::with_fields;
 use coffer_sdk::{Body, Call, EngineError, Page, PeriodicContext, Reply, Storage};
 use coffer_types::{Timestamp, Ttl, fields_of};
@@ -331,6 +331,7 @@ fn remove(storage: &mut Storage<'_>, status: &mut Status, name: &str, serial: &s
     status.certificates += 1;
     storage.delete(&[CERTS, serial].concat());
     storage.delete(&[EXPIRES, name].concat());
+    storage.delete(&[portable::UNSHARED, serial].concat());
     Ok(())
 }
 

@@ -69,14 +69,16 @@ impl CrlBuilder {
     }
 
     fn revoked(&self, storage: &mut Storage<'_>, version: CrlVersion, content: Content) -> Result<Vec<RevokedCert>, EngineError> {
-        let mut all = RevokedCerts { entries: Vec::new(), serials: self.is_unified.then(HashSet::new) };
+        let has_copies = storage.portable().exists(super::CHANGED)?;
+        let mut all = RevokedCerts { entries: Vec::new(), serials: (self.is_unified || has_copies).then(HashSet::new) };
         for serial in storage.list_all(revoke::ISSUERS)? {
             let revoked: Option<RevocationEntry> = storage.get_json(&[revoke::ISSUERS, &serial].concat())?;
             if let Some(revoked) = revoked.filter(|revoked| revoked.authority == self.authority) {
                 all.add(&serial, revoked.at_ms);
             }
         }
-        for name in storage.list_all(&format!("{LISTED}{}/", revoke::DELETED_ISSUER))? {
+        let of_deleted_issuers = format!("{LISTED}{}/", revoke::DELETED_ISSUER);
+        for name in [storage.list_all(&of_deleted_issuers)?, storage.portable().list_all(&of_deleted_issuers)?].concat() {
             let Some((Ok(at_ms), serial)) = name.split_once('.').map(|(at_ms, serial)| (at_ms.parse(), serial)) else { continue };
             if certs::parsed(storage, serial)?.is_some_and(|certificate| certificate.is_issued_by(&self.signer.certificate)) {
                 all.add(serial, at_ms);
@@ -91,7 +93,9 @@ impl CrlBuilder {
             Content::Complete | Content::Delta(_) => (u64::MAX, u64::MAX),
         };
         // The cluster's own revocations are included before they are reported.
-        all.add_listed(storage, &format!("{LISTED}{}/", self.authority), format!("{since_ms:015}"), |at_ms, _| at_ms <= until_ms)?;
+        let listed = format!("{LISTED}{}/", self.authority);
+        all.add_listed(storage, &listed, format!("{since_ms:015}"), |at_ms, _| at_ms <= until_ms)?;
+        all.add_listed(&mut storage.portable(), &listed, format!("{since_ms:015}"), |at_ms, _| at_ms <= until_ms)?;
         if self.is_unified {
             let (folder, after) = unified::told_of(&self.authority, since_report);
             all.add_listed(storage, &folder, after, |_, report| report <= until_report)?;
