@@ -50,9 +50,28 @@ fn block(title: &str, set: &Map<String, Value>) -> String {
         format!("Best candidate for a promotion: {}", or("best_candidate", "none")),
     ];
     lines.extend(set.get("auto_failover").map_or_else(Vec::new, failover_lines));
+    lines.push(format!("Portable tokens and leases: {}", if set.get("portable") == Some(&Value::Bool(true)) { "on" } else { "off" }));
+    lines.extend(members.iter().filter_map(|member| loss_line(member)));
     let failed = members.iter().filter(|member| member.contains_key("error"));
     lines.extend(failed.map(|member| format!("No status of {}: {}", text(member, "id"), text(member, "error"))));
     lines.join("\n")
+}
+
+/// Describes the data that only this site has; `None` if a DR secondary has a copy.
+fn loss_line(member: &Map<String, Value>) -> Option<String> {
+    let data = member.get("local_data").filter(|data| data.is_object())?;
+    if !member.get("dr_secondaries")?.as_array()?.is_empty() {
+        return None;
+    }
+    let mounts = Vec::from_iter(data["mounts"].as_array()?.iter().map(go_text));
+    let mounts = if mounts.is_empty() { "none".to_owned() } else { mounts.join(" ") };
+    let bound = if data["truncated"] == true { ", at least" } else { "" };
+    Some(format!(
+        "Lost with {}{bound}: local tokens {}, local leases {}, local mounts {mounts}",
+        text(member, "id"),
+        data["tokens"],
+        data["leases"]
+    ))
 }
 
 fn failover_lines(group: &Value) -> Vec<String> {

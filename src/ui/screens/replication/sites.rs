@@ -10,7 +10,8 @@ use crate::parts::{self, StatusStyle};
 pub const ADDRESS: &str = "/ui/replication/sites";
 pub const TOPOLOGY: &str = "sys/replication/topology";
 
-const HEADING: [&str; 9] = ["Site", "Role", "State", "Generation", "Lag (records)", "Lag (seconds)", "In sync", "Filtered", "Version"];
+const HEADING: [&str; 10] =
+    ["Site", "Role", "State", "Generation", "Lag (records)", "Lag (seconds)", "In sync", "Filtered", "Version", "Only at this site"];
 
 pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let sets = ctx.data(TOPOLOGY).await?;
@@ -29,7 +30,12 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
 
 fn draw(title: &str, set: &Value) -> Markup {
     let rows: Vec<_> = set["members"].as_array().into_iter().flatten().map(row).collect();
-    let facts = [("This site", "self"), ("Durability", "durability"), ("Best candidate for a promotion", "best_candidate")];
+    let facts = [
+        ("This site", "self"),
+        ("Durability", "durability"),
+        ("Portable tokens and leases", "portable"),
+        ("Best candidate for a promotion", "best_candidate"),
+    ];
     html! {
         @if set["primary"].is_null() { (parts::notice(StatusStyle::Bad, html! { "No site that responds accepts writes." })) }
         (parts::table(title, &HEADING, &rows))
@@ -57,7 +63,16 @@ fn row(member: &Value) -> Vec<Markup> {
     let style = if ["active", "streaming"].contains(&state) { StatusStyle::Good } else { StatusStyle::Bad };
     let state = html! { (parts::badge(style, state)) @if let Some(error) = member["error"].as_str() { " " span.faint { (error) } } };
     let rest = ["generation", "lag_records", "lag_seconds", "in_sync", "filtered", "version"].map(|name| cell(&member[name]));
-    [cell(&member["id"]), cell(&member["role"]), state].into_iter().chain(rest).collect()
+    [cell(&member["id"]), cell(&member["role"]), state].into_iter().chain(rest).chain([local_data(&member["local_data"])]).collect()
+}
+
+fn local_data(data: &Value) -> Markup {
+    let Some(mounts) = data["mounts"].as_array() else { return cell(&Value::Null) };
+    html! {
+        @if data["truncated"] == true { "at least " }
+        "tokens " (data["tokens"]) ", leases " (data["leases"])
+        @for mount in mounts { ", " code { (cell(mount)) } }
+    }
 }
 
 fn cell(value: &Value) -> Markup {
