@@ -7,6 +7,7 @@
 
 mod auth;
 mod config;
+mod discovery;
 mod file;
 mod lifetime;
 mod metrics;

@@ -13,7 +13,7 @@ use super::auth::{AutoAuth, CloudAccess, TokenRejectionNotifier, TokenWatch, sin
 use super::config::Config;
 use super::proxy::{BoundListener, Cache, NamespacePrefix, Proxy, keep_cache};
 use super::render::{Plan, Renderer};
-use super::{persist, supervisor};
+use super::{discovery, persist, supervisor};
 use coffer_cli::{Client, Connection};
 use coffer_telemetry as telemetry;
 
@@ -61,6 +61,11 @@ pub async fn run(setup: Setup, reload: impl Fn() -> Option<(Config, Plan)>) -> R
     let _pid_file = config.pid_file.as_deref().map(PidFile::write).transpose()?;
     let (plans, plans_receiver) = watch::channel(Arc::new(plan));
     let mut parts = AgentTasks::new();
+    let discovery = discovery::run(connection.clone());
+    spawn(&mut parts, &stop, async move {
+        discovery.await;
+        Ok(TaskExit::With(0))
+    });
     let (sessions, mut awaited) = log_in(&mut parts, &config, &connection, cloud, template_namespace, plans_receiver, &doubts, &stop)?;
     if !bound.is_empty() {
         serve(&mut parts, &config, &connection, bound, sessions, doubts, &stop)?;

@@ -7,6 +7,8 @@ use serde_json::Value;
 use super::failure::Failure;
 use super::route;
 
+const DIAL_FAILED: &str = "dial tcp";
+
 /// Error of an API call.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
@@ -38,6 +40,14 @@ impl CallError {
     /// Returns the HTTP status of an error response.
     pub fn status(&self) -> Option<u16> {
         if let Self::Refused { status, .. } = self { Some(*status) } else { None }
+    }
+    /// Reports whether the server has rejected the call itself, and is not just behind or busy.
+    pub fn is_rejection(&self) -> bool {
+        self.status().is_some_and(|status| status < 500 && !matches!(status, 412 | 429))
+    }
+    /// Reports whether no connection was established, so that the call has not run.
+    pub fn is_unsent(&self) -> bool {
+        matches!(self, Self::Unreachable(text) if text.contains(DIAL_FAILED))
     }
     /// Returns the id of the job that continues the call.
     pub fn job_id(&self) -> Option<String> {
@@ -78,10 +88,10 @@ pub fn unreachable(method: &str, url: &str, error: &ureq::Error) -> CallError {
     let host = route::host_and_port(url);
     let reason = match error {
         ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-            format!("dial tcp {host}: connect: connection refused")
+            format!("{DIAL_FAILED} {host}: connect: connection refused")
         }
         ureq::Error::HostNotFound => {
-            format!("dial tcp: lookup {}: no such host", host.rsplit_once(':').map_or(host.as_str(), |(name, _)| name))
+            format!("{DIAL_FAILED}: lookup {}: no such host", host.rsplit_once(':').map_or(host.as_str(), |(name, _)| name))
         }
         ureq::Error::Timeout(_) => "context deadline exceeded (the request may still be running at the server)".to_owned(),
         ureq::Error::Rustls(rustls::Error::InvalidMessage(_)) | ureq::Error::Rustls(rustls::Error::InappropriateMessage { .. }) => {

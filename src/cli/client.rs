@@ -2,10 +2,12 @@
 //!
 //! Not here: calls of the commands, error texts (`call_error`), output (`output`).
 
+use std::collections::HashMap;
 use std::io::Read;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde_json::{Map, Value};
 use ureq::http::{Request, Uri};
 use ureq::{Agent, Body, SendBody};
@@ -17,6 +19,7 @@ use super::explain::{self, OutputOnly};
 use super::failure::Failure;
 use super::resolver::CachingResolver;
 use super::route::{self, encode_path, encode_query};
+use super::sites::{Site, SiteRequest};
 use super::{tls, token_file};
 use coffer_types::Secret;
 use coffer_types::control_group::NEEDS_APPROVAL;
@@ -43,14 +46,15 @@ pub struct Client {
     token: Option<Secret<String>>,
     explain: Option<OutputOnly>,
     program: String,
-    agent: OnceLock<Agent>,
+    /// Connection pools, by address.
+    agents: Arc<Mutex<HashMap<String, Agent>>>,
     deferred: DeferredResponse,
 }
 
 impl Client {
     /// Creates a client. `program` is the name of this program in printed calls.
     pub fn new(connection: Connection, token: Option<Secret<String>>, explain: Option<OutputOnly>, program: &str) -> Self {
-        Self { connection, token, explain, program: program.to_owned(), agent: OnceLock::new(), deferred: Arc::default() }
+        Self { connection, token, explain, program: program.to_owned(), agents: Arc::default(), deferred: Arc::default() }
     }
     pub(crate) fn with_deferred_response(self, deferred: DeferredResponse) -> Self {
         Self { deferred, ..self }
@@ -77,7 +81,22 @@ impl Client {
     /// If the address is invalid.
     pub fn at_address(&self, flag: &str, address: &str) -> Result<Self, Failure> {
         let connection = self.connection.clone().with_address(flag, address)?;
-        Ok(Self { connection, agent: OnceLock::new(), ..self.clone() })
+        Ok(Self { connection, ..self.clone() })
+    }
+    /// Returns a client that calls only `site`.
+    pub(crate) fn at_site(&self, site: &Site) -> Self {
+        let mut client = self.clone();
+        client.connection.address.clone_from(&site.address);
+        client.connection.credentials.clone_from(&site.credentials);
+        client.connection.sites = Arc::default();
+        client
+    }
+    pub(crate) fn connection(&self) -> &Connection {
+        &self.connection
+    }
+    /// Reports whether the client has several sites, and so repeats failed calls itself.
+    pub fn fails_over(&self) -> bool {
+        self.connection.sites.has_choice()
     }
     /// Replaces the token.
     #[must_use]
@@ -130,6 +149,7 @@ impl Client {
         loop {
             let tried = self.attempt(call, &url);
             let limit = match &tried {
+                _ if self.fails_over() => 0,
                 Ok(response) if response.status == 412 => self.connection.retries.max(STALE_RETRIES),
                 Ok(response) if response.status == 500 && super::call_error::job_id_in(&response.body).is_some() => 0,
                 Ok(response) if response.status >= 500 && response.status != 501 => self.connection.retries,
@@ -243,14 +263,31 @@ impl Client {
     /// # Errors
     /// If the server cannot be reached.
     pub fn pass(&self, method: &str, path: &str, headers: Vec<(String, String)>, body: &[u8]) -> Result<ProxiedResponse, CallError> {
+        let request = SiteRequest { method: method.to_owned(), path: path.to_owned(), headers, body: body.to_vec().into() };
+        if self.fails_over() { self.connection.sites.send(self, request) } else { self.send_to_address(&request) }
+    }
+
+    /// Returns the readiness of the site at this client's address; `None` without a response.
+    pub(crate) fn probe(self, timeout: Duration) -> Option<ProxiedResponse> {
+        let headers = vec![("X-Vault-Request".to_owned(), "true".to_owned())];
+        let request = SiteRequest { method: "GET".to_owned(), path: "/v1/sys/ready/portable".to_owned(), headers, body: Bytes::new() };
+        self.with_token(None).send_within(&request, timeout).ok()
+    }
+
+    pub(crate) fn send_to_address(&self, request: &SiteRequest) -> Result<ProxiedResponse, CallError> {
+        self.send_within(request, self.connection.timeout)
+    }
+
+    fn send_within(&self, request: &SiteRequest, timeout: Duration) -> Result<ProxiedResponse, CallError> {
+        let SiteRequest { method, path, headers, body } = request;
         let url = format!("{}{path}", self.connection.address);
         let mut response = self.follow(
             method,
             &url,
-            headers,
-            &mut |agent, request| match body {
-                [] => agent.run(request.body(()).map_err(ureq::Error::Http)?),
-                _ => agent.run(request.body(body).map_err(ureq::Error::Http)?),
+            headers.clone(),
+            &mut |agent, request| match &body[..] {
+                [] => agent.run(agent.configure_request(request.body(())?).timeout_global(Some(timeout)).build()),
+                body => agent.run(agent.configure_request(request.body(body)?).timeout_global(Some(timeout)).build()),
             },
             false,
         )?;
@@ -260,21 +297,9 @@ impl Client {
     }
 
     fn attempt(&self, call: &ApiCall, url: &str) -> Result<ApiResponse, CallError> {
-        let headers = self.headers(call);
-        let bytes = call.body.as_ref().map(|body| body.to_string().into_bytes());
-        let mut response = self.follow(
-            call.method,
-            url,
-            headers,
-            &mut |agent, request| match &bytes {
-                Some(bytes) => agent.run(request.body(bytes.as_slice()).map_err(ureq::Error::Http)?),
-                None => agent.run(request.body(()).map_err(ureq::Error::Http)?),
-            },
-            false,
-        )?;
-        let status = response.status().as_u16();
-        let body = read_body(response.body_mut()).map_err(|error| unreachable(call.method, url, &error))?;
-        Ok(ApiResponse { status, body })
+        let body = call.body.as_ref().map(Value::to_string).unwrap_or_default();
+        let response = self.pass(call.method, &url[self.connection.address.len()..], self.headers(call), body.as_bytes())?;
+        Ok(ApiResponse { status: response.status, body: response.body })
     }
 
     /// Sends a request and follows one redirect, but never from TLS to plain HTTP.
@@ -288,7 +313,7 @@ impl Client {
     ) -> Result<ureq::http::Response<Body>, CallError> {
         let mut target = url.to_owned();
         for hop in 0..2 {
-            let agent = if hop == 0 && !is_slow { self.agent()?.clone() } else { self.build_agent(&target, is_slow)? };
+            let agent = if hop == 0 && !is_slow { self.agent()? } else { self.build_agent(&target, is_slow)? };
             let (url_for_tls, host) = self.with_server_name(&target);
             let mut request = Request::builder().method(method).uri(&url_for_tls);
             if let Some(host) = host {
@@ -392,12 +417,15 @@ impl Client {
         format!("{namespace}URL: {} {url}\n", call.method)
     }
 
-    fn agent(&self) -> Result<&Agent, CallError> {
-        if let Some(agent) = self.agent.get() {
-            return Ok(agent);
+    fn agent(&self) -> Result<Agent, CallError> {
+        let address = &self.connection.address;
+        let mut agents = self.agents.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(agent) = agents.get(address) {
+            return Ok(agent.clone());
         }
-        let agent = self.build_agent(&self.connection.address, false)?;
-        Ok(self.agent.get_or_init(|| agent))
+        let agent = self.build_agent(address, false)?;
+        agents.insert(address.clone(), agent.clone());
+        Ok(agent)
     }
 
     fn build_agent(&self, url: &str, is_slow: bool) -> Result<Agent, CallError> {

@@ -2,6 +2,7 @@
 //!
 //! Not here: flags of single commands, the stored token (`token_file`).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ureq::http::Uri;
@@ -9,6 +10,7 @@ use ureq::http::uri::Authority;
 
 use super::args::{Flag, Parsed};
 use super::failure::Failure;
+use super::sites::{SITES_MAX, Site, Sites};
 use coffer_types::control_group::REASON_HEADER;
 use coffer_types::{Secret, Ttl, parse_bool, split_credentials, text, without_credentials};
 
@@ -17,7 +19,10 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 
 /// Flags of every command that calls a server.
 pub const HTTP_FLAGS: &[Flag] = &[
-    Flag::text("address", "Address of the server. VAULT_ADDR; default https://127.0.0.1:8200."),
+    Flag::text(
+        "address",
+        "Address of the server, or of several sites with commas between them. VAULT_ADDR; default https://127.0.0.1:8200.",
+    ),
     Flag::text("agent-address", "Address of an agent. Has priority over -address. VAULT_AGENT_ADDR."),
     Flag::text("ca-cert", "PEM file with the certificates to trust. VAULT_CACERT."),
     Flag::text("ca-path", "Folder of PEM files to trust. VAULT_CAPATH."),
@@ -65,7 +70,7 @@ pub fn is_set(name: &str) -> Result<bool, Failure> {
 type ServerAddress = (String, Option<Secret<String>>);
 
 /// Parses the URL of a server. Removes credentials and a slash at the end. `setting` is the name of the setting.
-fn server_url(setting: &str, value: &str) -> Result<ServerAddress, Failure> {
+pub(crate) fn server_url(setting: &str, value: &str) -> Result<ServerAddress, Failure> {
     let invalid = |why: String| {
         let value = without_credentials(value);
         Failure::local(format!("{setting} must be a URL such as https://127.0.0.1:8200, but is {value:?}{why}"))
@@ -78,7 +83,8 @@ fn server_url(setting: &str, value: &str) -> Result<ServerAddress, Failure> {
     let parsed: Uri = url.parse().map_err(|error| invalid(format!(": {error}")))?;
     // A password with a slash looks like a port and a path.
     let has_port = |authority: &Authority| authority.port().is_some() || !authority.as_str()[authority.host().len()..].starts_with(':');
-    let is_valid = parsed.authority().is_some_and(|authority| !authority.host().is_empty() && has_port(authority));
+    let is_valid =
+        parsed.authority().is_some_and(|authority| !authority.host().is_empty() && !authority.host().contains(',') && has_port(authority));
     if !matches!(parsed.scheme_str(), Some("http" | "https")) || !is_valid {
         return Err(invalid(String::new()));
     }
@@ -92,6 +98,22 @@ fn server_url(setting: &str, value: &str) -> Result<ServerAddress, Failure> {
         Some(base) => Err(invalid(format!(": use {base}"))),
         None => Ok((url.to_owned(), credentials)),
     }
+}
+
+/// Parses one URL, or several with commas between them. A password may contain commas too, so each further URL must have its scheme.
+fn site_urls(setting: &str, value: &str) -> Result<Vec<Arc<Site>>, Failure> {
+    let mut urls: Vec<String> = Vec::new();
+    for part in value.split(',') {
+        let has_scheme = ["http://", "https://"].iter().any(|scheme| part.trim_start().starts_with(scheme));
+        match urls.last_mut() {
+            Some(last) if !has_scheme => *last = format!("{last},{part}"),
+            _ => urls.push(part.to_owned()),
+        }
+    }
+    if urls.len() > SITES_MAX {
+        return Err(Failure::local(format!("{setting} has {} addresses, the limit is {SITES_MAX}", urls.len())));
+    }
+    urls.iter().map(|url| server_url(setting, url.trim()).map(|(address, credentials)| Site::new(address, credentials))).collect()
 }
 
 /// Output format.
@@ -134,6 +156,8 @@ pub struct Connection {
     pub address: String,
     /// `Authorization` header for the credentials of the address.
     pub credentials: Option<Secret<String>>,
+    /// The site at `address`, and those that replace it while it fails.
+    pub sites: Arc<Sites>,
     /// File with CA certificates.
     pub ca_cert: Option<String>,
     /// CA certificates in PEM.
@@ -208,7 +232,7 @@ impl Connection {
     /// If the address is invalid.
     pub fn with_address(self, setting: &str, address: &str) -> Result<Self, Failure> {
         let (address, credentials) = server_url(setting, address)?;
-        Ok(Self { address, credentials, ..self })
+        Ok(Self { address, credentials, sites: Arc::default(), ..self })
     }
 
     fn gather(parsed: &Parsed, addresses: &[(&str, &str)], file: &ServerInFile) -> Result<Self, Failure> {
@@ -217,11 +241,11 @@ impl Connection {
         };
         let on = |flag: &str, name: &str| if parsed.has(flag) { Ok(parsed.is(flag)) } else { is_set(name) };
         let address = addresses.iter().find_map(|(flag, name)| {
-            let value = parsed.text(flag).filter(|value| !value.is_empty()).map(|value| server_url(&format!("-{flag}"), value));
-            value.or_else(|| environment(name).map(|value| server_url(&format!("VAULT_{name}"), &value)))
+            let value = parsed.text(flag).filter(|value| !value.is_empty()).map(|value| site_urls(&format!("-{flag}"), value));
+            value.or_else(|| environment(name).map(|value| site_urls(&format!("VAULT_{name}"), &value)))
         });
-        let address = address.or_else(|| file.address.as_ref().map(|value| server_url("address", value)));
-        let (address, credentials) = address.transpose()?.unwrap_or_else(|| ("https://127.0.0.1:8200".to_owned(), None));
+        let address = address.or_else(|| file.address.as_ref().map(|value| site_urls("address", value)));
+        let sites = address.unwrap_or_else(|| site_urls("address", "https://127.0.0.1:8200"))?;
         let timeout = Ttl::parse(&environment("CLIENT_TIMEOUT").unwrap_or_default())
             .map_err(|error| Failure::local(format!("VAULT_CLIENT_TIMEOUT: {error}")))?;
         let timeout = if timeout == Ttl::ZERO { TIMEOUT_DEFAULT } else { timeout.duration() };
@@ -249,8 +273,9 @@ impl Connection {
         let key = either("client-key", "CLIENT_KEY", &file.client_key);
         let client_cert = either("client-cert", "CLIENT_CERT", &file.client_cert).map(|cert| (cert.clone(), key.unwrap_or(cert)));
         Ok(Self {
-            address,
-            credentials,
+            address: sites[0].address.clone(),
+            credentials: sites[0].credentials.clone(),
+            sites: Arc::new(Sites::new(sites)),
             ca_cert: either("ca-cert", "CACERT", &file.ca_cert),
             ca_cert_text: environment("CACERT_BYTES"),
             ca_path: either("ca-path", "CAPATH", &file.ca_path),
@@ -318,6 +343,15 @@ mod tests {
         ] {
             let error_text = server_url("VAULT_ADDR", input).unwrap_err().text;
             assert!(error_text.contains(part), "{error_text}");
+        }
+    }
+
+    #[test]
+    fn a_list_of_addresses_is_split_before_each_scheme() {
+        let addresses = |text| site_urls("address", text).ok().map(|sites| Vec::from_iter(sites.iter().map(|site| site.address.clone())));
+        assert_eq!(addresses("https://user:a,b@one/ , http://two:1").unwrap(), ["https://one", "http://two:1"]);
+        for invalid in ["one,two", "https://one:1,two:2", "https://one,", "https://one,https://"] {
+            assert_eq!(addresses(invalid), None, "{invalid}");
         }
     }
 }

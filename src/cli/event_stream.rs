@@ -70,6 +70,7 @@ impl EventStream {
     /// # Errors
     /// If the server refuses, or cannot be reached.
     pub fn open(client: &Client, call: &ApiCall) -> Result<(Self, CloseGuard), SubscribeError> {
+        let client = &client.at_preferred_site();
         let url = client.url(call);
         match connect(client, call, &url) {
             Err(SubscribeError::Refused { location: Some(to), .. }) if url.starts_with("https://") && !to.starts_with("https://") => {

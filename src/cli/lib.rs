@@ -33,6 +33,7 @@ mod recover;
 pub mod reference;
 mod resolver;
 mod route;
+mod sites;
 mod start_files;
 mod tls;
 mod token_file;
@@ -58,6 +59,7 @@ use output::screen;
 pub use output::{json, value::go_text, yaml};
 pub use recover::{Recover, Recovery};
 pub use route::clean_path;
+pub use sites::Sites;
 
 /// Functions that work on this machine's server without the API. The program passes them in.
 #[derive(Clone, Copy)]

@@ -144,7 +144,7 @@ impl AutoAuth {
                     step = lifetime.next(random_fraction());
                     tracing::info!(secs, "renewed the token");
                 }
-                Err(error) if error.status().is_some_and(|status| status < 500) => {
+                Err(error) if error.is_rejection() => {
                     tracing::info!(reason = describe(&error), "the token cannot be renewed, logging in again");
                     return;
                 }
@@ -177,7 +177,7 @@ pub async fn ask(client: &Client, call: ApiCall) -> Result<Option<Map<String, Va
 }
 
 fn is_refused(response: &Result<Option<Map<String, Value>>, CallError>) -> bool {
-    response.as_ref().is_err_and(|error| matches!(error.status(), Some(400..500)))
+    response.as_ref().is_err_and(CallError::is_rejection)
 }
 
 /// Returns the TTL in seconds, and whether the token is renewable.

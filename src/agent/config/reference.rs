@@ -25,7 +25,7 @@ pub const STANZAS: &[StanzaKeys] = &[
         title: "vault",
         help: "The server. Flags and the environment override these keys.",
         keys: &[
-            key("address", "https://127.0.0.1:8200", "URL of the server"),
+            key("address", "https://127.0.0.1:8200", "URL of the server, or of several sites with commas between them"),
             key("namespace", "", "Namespace of templates, and of the auth method if that has none"),
             key("ca_cert", "", "PEM file with the server's authority"),
             key("ca_path", "", "Folder of such files"),

@@ -181,7 +181,7 @@ impl Proxy {
             };
             // Health endpoints use error statuses for the state of the server.
             let is_probe = request.path.starts_with("/v1/sys/health") || request.path.starts_with("/v1/sys/seal-status");
-            if !may_help || is_probe || tries >= self.retries {
+            if !may_help || is_probe || tries >= self.retries || self.client.fails_over() {
                 return response;
             }
             tries += 1;

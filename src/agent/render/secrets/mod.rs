@@ -233,7 +233,7 @@ impl Lease {
             }
             Err(error) => {
                 let is_over = self.granted.elapsed() + RENEW_AGAIN > self.lifetime.granted();
-                let is_final = is_over || error.status().is_some_and(|status| status < 500);
+                let is_final = is_over || error.is_rejection();
                 tracing::warn!(reason = describe(&error), is_final, "failed to renew a lease");
                 (!is_final).then(|| Instant::now() + RENEW_AGAIN)
             }

@@ -1,0 +1,191 @@
+//! Sends one request to the sites in turn. After an unknown outcome it is marked as repeated, and the server refuses it if it writes.
+
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use super::Sites;
+use super::site::{Health, Site, best_of};
+use crate::{CallError, Client, Failure, ProxiedResponse};
+use coffer_types::site_headers::{IDEMPOTENCY_KEY, INDEX, REPEATED, WANTS_INDEX};
+
+/// Time for which a request waits for a failover.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time after which a request accepts older data than an earlier response had, because no reachable site has more.
+const INDEX_TIMEOUT: Duration = Duration::from_secs(12);
+/// Time for which a request stays at a site that is less healthy than another. Sites recover from a failover one after the other.
+const PATIENCE: Duration = Duration::from_millis(1500);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Limit of the attempts that no failover explains: at a healthy site, or while all sites are down.
+const REFUSALS_MAX: u32 = 12;
+
+/// Precedes each `kv` command. Its response doesn't distinguish an unknown token from one without permissions.
+const PREFLIGHT: &str = "sys/internal/ui/mounts/";
+
+/// Paths that operate one cluster, which must not depend on its health.
+const SITE_PATHS: [&str; 9] = [
+    "sys/generate-root",
+    "sys/init",
+    "sys/rekey",
+    "sys/replication/dr/",
+    "sys/replication/performance/",
+    "sys/seal",
+    "sys/step-down",
+    "sys/storage/",
+    "sys/unseal",
+];
+
+type Outcome = Result<ProxiedResponse, CallError>;
+
+/// A request for any site.
+#[derive(Clone)]
+pub(crate) struct SiteRequest {
+    pub method: String,
+    /// Begins with `/v1/`, and has the query.
+    pub path: String,
+    pub headers: Vec<(String, String)>,
+    pub body: Bytes,
+}
+
+impl SiteRequest {
+    fn is_at(&self, prefixes: &[&str]) -> bool {
+        self.path.strip_prefix("/v1/").is_some_and(|path| prefixes.iter().any(|prefix| path.starts_with(prefix)))
+    }
+
+    fn add_header(&mut self, name: &str, value: String) {
+        if name == INDEX || !self.headers.iter().any(|(existing, _)| existing.eq_ignore_ascii_case(name)) {
+            self.headers.push((name.to_owned(), value));
+        }
+    }
+}
+
+fn mentions(response: &ProxiedResponse, text: &str) -> bool {
+    String::from_utf8_lossy(&response.body).contains(text)
+}
+
+impl Sites {
+    pub(crate) fn send(&self, client: &Client, mut request: SiteRequest) -> Outcome {
+        // Probes report the state of a site with error statuses.
+        if request.is_at(&["sys/health", "sys/ready", "sys/seal-status"]) {
+            return client.at_preferred_site().send_to_address(&request);
+        }
+        if request.is_at(&SITE_PATHS) {
+            return client.send_to_address(&request);
+        }
+        let mut key = [0; 16];
+        getrandom::fill(&mut key).map_err(|error| CallError::Local(Failure::local(format!("no randomness: {error}"))))?;
+        request.add_header(IDEMPOTENCY_KEY, hex::encode(key));
+        request.add_header(WANTS_INDEX, "true".to_owned());
+        Failover { sites: self, client, request, candidates: self.all(), began: Instant::now(), is_repeated: false, refusals: 0 }.run()
+    }
+}
+
+/// The attempts of one request.
+struct Failover<'a> {
+    sites: &'a Sites,
+    client: &'a Client,
+    request: SiteRequest,
+    /// A site that has failed moves to the end.
+    candidates: Vec<Arc<Site>>,
+    began: Instant,
+    /// Whether an earlier attempt may have run.
+    is_repeated: bool,
+    refusals: u32,
+}
+
+impl Failover<'_> {
+    fn run(mut self) -> Outcome {
+        let mut earlier: Option<Outcome> = None;
+        while let Some(site) = self.next_site() {
+            let was_repeated = self.is_repeated;
+            let outcome = self.attempt(&site);
+            if !self.should_retry(&site, &outcome) {
+                let is_unrepeatable = was_repeated && outcome.as_ref().is_ok_and(|response| response.status == 500);
+                return earlier.filter(|earlier| is_unrepeatable && earlier.is_ok()).unwrap_or(outcome);
+            }
+            // A later refusal must not hide that the outcome is unknown.
+            if !was_repeated || outcome.as_ref().is_ok_and(|response| response.status == 403) {
+                earlier = Some(outcome);
+            }
+        }
+        earlier.unwrap_or_else(|| self.client.send_to_address(&self.request))
+    }
+
+    fn next_site(&mut self) -> Option<Arc<Site>> {
+        while self.began.elapsed() < FAILOVER_TIMEOUT && self.refusals < REFUSALS_MAX {
+            let site = best_of(self.client, &self.candidates).or_else(|| self.last_resort())?;
+            self.candidates.retain(|other| !Arc::ptr_eq(other, &site));
+            if !self.is_repeated || site.checks_repetitions() {
+                return Some(site);
+            }
+        }
+        None
+    }
+
+    /// Returns a site that has failed its probe, unless another one has rejected the request. All probes may time out on a busy client.
+    fn last_resort(&mut self) -> Option<Arc<Site>> {
+        self.refusals += 1;
+        self.candidates.first().filter(|_| self.candidates.len() >= self.sites.all().len()).cloned()
+    }
+
+    fn should_retry(&mut self, site: &Arc<Site>, outcome: &Outcome) -> bool {
+        match outcome {
+            // The token may be a local one of another site.
+            Ok(response) if response.status == 403 => return mentions(response, "invalid token") || self.request.is_at(&[PREFLIGHT]),
+            Ok(response) if response.status == 400 && mentions(response, "DR secondary mode") => site.suspect(),
+            Ok(response) if response.status == 412 => {
+                if mentions(response, "lost in a failover") || self.began.elapsed() > INDEX_TIMEOUT {
+                    self.sites.session.reset();
+                }
+                self.refusals += u32::from(site.health(self.client) == Health::Ready);
+            }
+            Ok(response) if matches!(response.status, 502..=504) || response.status == 500 && !self.is_repeated => {
+                site.suspect();
+                let is_ready = site.health(self.client) == Health::Ready;
+                // At a healthy site, an external system may have failed after the commit.
+                self.is_repeated |= is_ready || response.status != 503;
+                self.refusals += u32::from(is_ready);
+            }
+            Err(error @ CallError::Unreachable(_)) => {
+                site.suspect();
+                self.is_repeated |= !error.is_unsent();
+            }
+            _ => return false,
+        }
+        self.candidates.push(site.clone());
+        std::thread::sleep(POLL_INTERVAL);
+        true
+    }
+
+    /// Sends the request on another thread, so that it can be abandoned at a site that hangs.
+    fn attempt(&self, site: &Arc<Site>) -> Outcome {
+        let mut request = self.request.clone();
+        if self.is_repeated {
+            request.add_header(REPEATED, "true".to_owned());
+        }
+        if let Some(index) = self.sites.session.index_for(&site.address) {
+            request.add_header(INDEX, index);
+        }
+        let client = self.client.at_site(site);
+        let (sender, receiver) = mpsc::channel();
+        let spawned = std::thread::Builder::new().spawn(move || drop(sender.send(client.send_to_address(&request))));
+        spawned.map_err(|error| CallError::Local(Failure::local(format!("failed to start a thread: {error}"))))?;
+        let mut best_at = Instant::now();
+        while best_at.elapsed() < PATIENCE {
+            match receiver.recv_timeout(POLL_INTERVAL) {
+                Ok(outcome) => return outcome.inspect(|response| self.sites.session.observe(&site.address, response)),
+                Err(RecvTimeoutError::Timeout) if self.has_healthier_than(site) => {}
+                Err(RecvTimeoutError::Timeout) => best_at = Instant::now(),
+                Err(RecvTimeoutError::Disconnected) => break,
+            }
+        }
+        Err(CallError::Unreachable(format!("{} has failed, and the outcome of the request is not known", site.address)))
+    }
+
+    fn has_healthier_than(&self, site: &Arc<Site>) -> bool {
+        let health = site.health(self.client);
+        health < Health::Ready && self.candidates.iter().any(|other| other.health(self.client) > health)
+    }
+}

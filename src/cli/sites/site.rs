@@ -1,0 +1,97 @@
+//! The health of one site, from `sys/ready/portable`. Probes run only while there are requests.
+
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use super::lock;
+use crate::{Client, ProxiedResponse};
+use coffer_types::Secret;
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Age of the last result at which a request waits for the next one.
+const RESULT_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// From worst to best.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Health {
+    #[default]
+    Down,
+    /// Serves reads, and has no primary.
+    CutOff,
+    Ready,
+}
+
+#[derive(Debug, Default)]
+struct ProbeState {
+    health: Health,
+    probed_at: Option<Instant>,
+    is_probing: bool,
+    /// Whether the server has the probe. An earlier version would ignore the mark of a repeated request.
+    checks_repetitions: bool,
+}
+
+impl ProbeState {
+    fn is_older_than(&self, age: Duration) -> bool {
+        self.probed_at.is_none_or(|probed_at| probed_at.elapsed() > age)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Site {
+    pub address: String,
+    /// `Authorization` header for the credentials in a configured address.
+    pub credentials: Option<Secret<String>>,
+    state: Mutex<ProbeState>,
+    probed: Condvar,
+}
+
+impl Site {
+    pub fn new(address: String, credentials: Option<Secret<String>>) -> Arc<Self> {
+        Arc::new(Self { address, credentials, state: Mutex::default(), probed: Condvar::new() })
+    }
+
+    /// Returns a recent result, and refreshes it in the background.
+    pub(super) fn health(self: &Arc<Self>, client: &Client) -> Health {
+        let mut state = lock(&self.state);
+        if state.is_older_than(PROBE_INTERVAL) && !state.is_probing {
+            let (site, client) = (self.clone(), client.at_site(self));
+            state.is_probing = std::thread::Builder::new().spawn(move || site.record(client.probe(PROBE_TIMEOUT))).is_ok();
+        }
+        let state = self.probed.wait_while(state, |state| state.is_probing && state.is_older_than(RESULT_AGE_MAX));
+        state.unwrap_or_else(PoisonError::into_inner).health
+    }
+
+    /// Makes the next call of [`Self::health`] wait for a probe.
+    pub(super) fn suspect(&self) {
+        let mut state = lock(&self.state);
+        if state.health == Health::Ready {
+            state.probed_at = None;
+        }
+    }
+
+    pub(super) fn checks_repetitions(&self) -> bool {
+        lock(&self.state).checks_repetitions
+    }
+
+    fn record(&self, response: Option<ProxiedResponse>) {
+        let body: Value = response.as_ref().and_then(|response| serde_json::from_slice(&response.body).ok()).unwrap_or_default();
+        let health = match response {
+            Some(response) if response.status < 500 => Health::Ready,
+            Some(_) if body["serves_reads"] == true => Health::CutOff,
+            _ => Health::Down,
+        };
+        let mut state = lock(&self.state);
+        let checks_repetitions =
+            if body.is_null() && health == Health::Down { state.checks_repetitions } else { body["ready"].is_boolean() };
+        *state = ProbeState { health, probed_at: Some(Instant::now()), is_probing: false, checks_repetitions };
+        self.probed.notify_all();
+    }
+}
+
+/// Returns the first of the healthiest `sites`; `None` if all are down.
+pub(super) fn best_of(client: &Client, sites: &[Arc<Site>]) -> Option<Arc<Site>> {
+    [Health::Ready, Health::CutOff].into_iter().find_map(|least| sites.iter().find(|site| site.health(client) >= least)).cloned()
+}
