@@ -25,6 +25,7 @@ done <<'EOF'
 /usr/sbin/kadmin.local krb5-admin-server
 /usr/bin/kinit krb5-user
 /usr/bin/curl curl
+/usr/sbin/haproxy haproxy
 /usr/bin/gpg gnupg
 /usr/bin/tsql freetds-bin
 /usr/bin/chromium chromium

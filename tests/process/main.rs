@@ -68,6 +68,7 @@ mod pgp;
 mod pki;
 mod plaintext_scanner;
 mod plugins;
+mod portable;
 mod recover;
 mod recovery;
 mod registration;

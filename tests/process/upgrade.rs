@@ -165,7 +165,7 @@ fn clusters_of_a_release_are_upgraded_node_by_node_under_load() {
 
 /// An earlier version would grant the access without approval.
 #[test]
-fn control_groups_are_refused_until_the_secondary_is_upgraded() {
+fn new_features_are_refused_until_the_secondary_is_upgraded() {
     let released = released();
     let mut pair = start_pair_with(1, |node| node.program.clone_from(&released));
     let (keys, root, port) = (pair.primary.keys.clone(), pair.primary.root.clone(), pair.primary.nodes[0].port);
@@ -180,6 +180,10 @@ fn control_groups_are_refused_until_the_secondary_is_upgraded() {
             primary.text("GET", "sys/replication/performance/status", "").unwrap().1.contains("\"connected\"")
         });
         wait_until(expected, TIMEOUT, || primary.text("PUT", "sys/policies/acl/controlled", &policy).unwrap().1.contains(expected));
+        let expected = if expected == "warnings" { "round trip" } else { "Upgrade, start or revoke it" };
+        wait_until(expected, TIMEOUT, || {
+            primary.text("PUT", "sys/replication/config", r#"{"portable":true}"#).unwrap().1.contains(expected)
+        });
     }
 }
 
