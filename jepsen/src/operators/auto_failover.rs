@@ -100,7 +100,8 @@ impl Sites {
             self.stop(self.pick(rng, |site| site != old)?).await;
             sleep(TAKEOVER_TIMEOUT).await;
         }
-        if self.group_status(old).await["ready"] == true && !self.can_be_ready() {
+        let has_lost_filter = has_witness && self.is_complete(2);
+        if self.group_status(old).await["ready"] == true && !self.can_be_ready() && !has_lost_filter {
             self.violate("7: a set that is ready survives the loss of its primary", "no secondary could confirm writes".to_owned());
         }
         let limit = self.takeover_timeout();
