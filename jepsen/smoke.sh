@@ -39,6 +39,7 @@ step "a demotion during rotate-root" simulate SEEDS=100019..100019 ARGS=--operat
 step "a failover after a DR failover of a secondary" simulate SEEDS=100064..100064 ARGS=--operators
 step "automatic failover" simulate SEEDS=200000..200003 ARGS=--operators
 step "random operators with automatic failover" simulate SEEDS=300000..300003 ARGS=--operators
+step "portable tokens and leases" simulate SEEDS=600000..600003 ARGS=--operators
 
 echo "smoke: planted bugs"
 # Numbers, each with the seed that found it last.

@@ -40,6 +40,7 @@ impl Sites {
             ("PUT", Some(user), _) => self.ledger().broker_users.extend([user.to_owned()]),
             ("DELETE", Some(user), Some(site)) => {
                 self.check_external_revocation(site, user);
+                self.check_portable_revocation(site, user);
                 self.ledger().broker_users.remove(user);
             }
             _ => {}

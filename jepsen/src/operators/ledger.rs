@@ -98,6 +98,8 @@ pub struct Ledger {
     /// The key share of the last rekey that was acknowledged, and those of later ones with an unknown outcome.
     pub key_shares: Vec<String>,
     pub credentials: Vec<Credential>,
+    /// Users of applications, with the time until which both their portable lease and its token are promised to be valid.
+    pub portable_users: BTreeMap<String, Duration>,
     /// Users that exist in the message broker.
     pub broker_users: BTreeSet<String>,
     /// An operator may have disabled the mount of the message broker, or hidden it by a filter.

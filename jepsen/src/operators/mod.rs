@@ -1,11 +1,12 @@
 //! Random operators: three to five sites, actions in any order and without waiting for the set to heal, and an oracle that knows the promises
 //! but not the actions.
 //!
-//! `script` draws the steps. `roles`, `switchover`, `durability`, `mounts`, `keys`, `clients`, `broker` and `faults` run them, and record in
-//! the `ledger` what was promised. `oracle` checks during the run, `runbook` repairs the set, and `audit` checks in the end.
-//! A [`Testbed`] provides the sites.
+//! `script` draws the steps. `roles`, `switchover`, `durability`, `mounts`, `keys`, `clients`, `applications`, `broker` and `faults` run
+//! them, and record in the `ledger` what was promised. `oracle` checks during the run, `runbook` repairs the set, and `audit` checks in the
+//! end. A [`Testbed`] provides the sites.
 
 mod api;
+mod applications;
 mod audit;
 mod auto_failover;
 mod broker;
@@ -92,6 +93,9 @@ pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, S
     if sites.script.is_strict {
         clients.spawn(sites.clone().rotate_root_continuously());
     }
+    if sites.script.is_portable {
+        clients.spawn(sites.clone().run_applications());
+    }
     if sites.script.is_unattended() {
         clients.spawn(sites.clone().use_register_continuously());
         clients.spawn(sites.clone().use_credentials_continuously());
@@ -114,7 +118,10 @@ pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, S
     let recovered = sites.recover().await;
     reader.inspect(|reader| reader.abort());
     match recovered {
-        Ok(primary) => sites.audit(primary).await,
+        Ok(primary) => {
+            sites.audit(primary).await;
+            sites.audit_applications(primary).await;
+        }
         Err(statuses) => sites.violate("9: the runbooks lead to a healthy set", statuses),
     }
     if sites.script.is_unattended() {

@@ -116,6 +116,9 @@ const FIRST_UNATTENDED_SEED: u64 = 200_000;
 /// From this seed on, operators take all actions while automatic failover is on.
 const FIRST_CONTESTED_SEED: u64 = 300_000;
 
+/// From this seed on, tokens and leases are portable, and the three kinds of scripts above repeat.
+const FIRST_PORTABLE_SEED: u64 = 500_000;
+
 /// Actions that automatic failover makes unnecessary.
 const MANUAL_FAILOVERS: [Action; 8] = [
     Action::Demote,
@@ -197,6 +200,8 @@ pub struct Script {
     pub is_strict: bool,
     /// Whether automatic failover is on.
     pub has_auto_failover: bool,
+    /// Whether tokens and leases are portable.
+    pub is_portable: bool,
     /// The site with three nodes. The others have one, because most faults are between sites.
     with_standbys: Option<usize>,
     /// The steps, in order.
@@ -216,13 +221,15 @@ impl Script {
         actions.extend(focus.repeat(actions.len() / 8 + 1));
         actions.extend(actions.clone().into_iter().flat_map(Action::prerequisites));
         actions.push(Action::WriteSecret);
-        let (mut sites, is_strict) = (draw_sites(&mut rng, focus), (FIRST_STRICT_SEED..FIRST_CONTESTED_SEED).contains(&seed));
+        let is_portable = seed >= FIRST_PORTABLE_SEED;
+        let kind = if is_portable { seed - FIRST_PORTABLE_SEED + FIRST_STRICT_SEED } else { seed };
+        let (mut sites, is_strict) = (draw_sites(&mut rng, focus), (FIRST_STRICT_SEED..FIRST_CONTESTED_SEED).contains(&kind));
         if is_strict {
             actions.retain(|action| !WAIVERS.contains(action));
             actions.extend([Action::FailOver; 3]);
             sites[1] = SiteKind::Secondary;
         }
-        let has_auto_failover = seed >= FIRST_UNATTENDED_SEED;
+        let has_auto_failover = kind >= FIRST_UNATTENDED_SEED;
         if has_auto_failover {
             sites = draw_voting_sites(&mut rng);
         }
@@ -238,7 +245,7 @@ impl Script {
             let delay = Duration::from_millis(*rng.choose(&[0, 50, 300, 300, 1000, 3000]));
             Step { number, action: *rng.choose(&actions), seed: rng.next_u64(), delay }
         };
-        Self { seed, sites, is_strict, has_auto_failover, with_standbys, steps: (0..STEPS).map(&mut draw).collect() }
+        Self { seed, sites, is_strict, has_auto_failover, is_portable, with_standbys, steps: (0..STEPS).map(&mut draw).collect() }
     }
 
     /// Reports whether the set must lose no write and heal, although no operator promotes a site.

@@ -43,6 +43,9 @@ impl Sites {
         } else if self.script.is_strict {
             self.require(0, CONFIG, json!({ "durability": "sync-strict" })).await?;
         }
+        if self.script.is_portable {
+            self.enable_portable().await?;
+        }
         self.save_snapshot(&mut Rng::new(0).fork("snapshot")).await.ok_or("the first snapshot was not saved")?;
         tokio::time::sleep(Duration::from_secs(2)).await;
         Ok(())
