@@ -19,6 +19,7 @@ home=${COFFER_DEMO_HOME:-${XDG_CACHE_HOME:-$HOME/.cache}/coffer/demo}
 primary_ports=(8200 8210 8220)
 secondary_ports=(8300 8310 8320)
 third_port=8400
+proxy_port=8500
 once=no
 
 bold=$(tput bold 2>/dev/null || true); plain=$(tput sgr0 2>/dev/null || true)
@@ -34,7 +35,7 @@ running_pids() { # skips PIDs that other programs have reused
   for file in "$home"/*/*.pid; do
     [ -e "$file" ] || continue
     pid=$(cat "$file")
-    if cat "/proc/$pid/cmdline" 2>/dev/null | tr '\0' ' ' | grep -q "server -config=$home/"; then echo "$pid"; fi
+    if cat "/proc/$pid/cmdline" 2>/dev/null | tr '\0' ' ' | grep -qE "(server|proxy) -config=$home/"; then echo "$pid"; fi
   done
 }
 stop_all() {
@@ -60,7 +61,7 @@ if [ -z "${COFFER:-}${COFFER_NO_BUILD:-}" ]; then title "Building"; deploy/build
 [ -x "$coffer" ] || die "no binary at $coffer"
 
 if [ -n "$(running_pids)" ]; then echo "demo: an earlier demo is still running; stopping it"; stop_all; fi
-for port in "${primary_ports[@]}" "${secondary_ports[@]}" "$third_port"; do
+for port in "${primary_ports[@]}" "${secondary_ports[@]}" "$third_port" "$proxy_port"; do
   for p in "$port" $((port + 1)); do
     if (exec 3<>"/dev/tcp/127.0.0.1/$p") 2>/dev/null; then die "port $p is in use by another program; stop it and run this again"; fi
   done
@@ -235,11 +236,35 @@ all_stream() { [ "$(quiet "$S" replication topology | grep -c ' streaming ')" = 
 is_ready() { all_stream && [[ $(quiet "$S" replication topology) = *'Automatic failover: ready'* ]]; }
 wait_for 60 "the third site to stream" all_stream
 home_site=$(quiet "$S" replication topology | sed -n 's/^Primary: //p')
-on "$S" secondary write sys/replication/config durability=sync-strict auto_failover=true
+on "$S" secondary write sys/replication/config durability=sync-strict auto_failover=true portable=true
 wait_for 30 "the sites to agree" is_ready
 on "$S" secondary replication topology
 
-title "Kill all nodes of the primary while a client writes"
+title "Start an application behind the proxy: it logs in at the primary, with a secret ID that is valid once"
+mkdir -p "$home/proxy"
+printf 'vault { address = "http://127.0.0.1:%s,http://127.0.0.1:%s,http://127.0.0.1:%s" }\n' "$P" "$S" "$third_port" | tee "$home/proxy/proxy.hcl"
+printf 'api_proxy {}\nlistener "tcp" {\n  address = "127.0.0.1:%s"\n  tls_disable = true\n}\n' "$proxy_port" >>"$home/proxy/proxy.hcl"
+"$coffer" proxy -config="$home/proxy/proxy.hcl" >"$home/proxy/proxy.log" 2>&1 &
+echo $! >"$home/proxy/proxy.pid"
+disown
+wait_for 20 "the proxy to respond" responds "$proxy_port"
+on "$S" secondary auth enable approle
+on "$S" secondary write auth/approle/role/app role_id=app secret_id_num_uses=1 token_policies=superuser token_ttl=1m
+secret_id=$(quiet "$S" write -f -field=secret_id auth/approle/role/app/secret-id)
+app_token=$(quiet "$proxy_port" write -field=token auth/approle/login role_id=app secret_id="$secret_id")
+app_call() { if VAULT_TOKEN=$app_token quiet "$proxy_port" "$@" >/dev/null 2>>"$home/proxy/application.log"; then echo ok; else echo error; fi; }
+run_application() {
+  while [ ! -e "$home/stop-writing" ] && kill -0 $$; do
+    app_call kv get secret/app
+    app_call token renew
+    sleep 0.2
+  done
+}
+run_application >"$home/application" &
+application=$!
+echo "the application reads a secret and renews the lease of its token, again and again"
+
+title "Kill all nodes of the primary while the application runs and a client writes"
 : >"$home/acknowledged"
 write_until_stopped() {
   local n
@@ -258,13 +283,16 @@ killed_at=$SECONDS before=$(wc -l <"$home/acknowledged")
 printf 'no operator steps in '; wait_for 60 "another site to take over" has_written $((before + 2))
 printf '\nwrites are acknowledged again after %s s\n' $((SECONDS - killed_at))
 wait_for 60 "more writes" has_written $((before + 20))
-touch "$home/stop-writing"; wait "$writer"
+touch "$home/stop-writing"; wait "$writer" "$application"
 found=0
 while read -r n; do
   is_replicated "$S" "orders/$n" "$n" || die "the acknowledged write $n is lost"
   found=$((found + 1))
 done <"$home/acknowledged"
 echo; echo "$bold$(wc -l <"$home/acknowledged") writes were acknowledged, $before of them before the loss. $found were found.$plain"
+errors=$(grep -c error "$home/application" || true)
+echo "${bold}The application has sent $(wc -l <"$home/application") requests with one token, and got $errors errors.$plain"
+[ "$errors" = 0 ] || die "the application got errors: $(cat "$home/proxy/application.log")"
 
 title "Restart the lost site: it returns as a secondary. Then move the primary back"
 for n in 1 2 3; do start_node primary "$n"; done
