@@ -1,6 +1,7 @@
 //! All metrics, sorted by number. To add one, create a file here and add it to [`all`].
 
 mod anti_entropy;
+mod applications;
 mod approle;
 mod audit;
 mod certificates;
@@ -74,5 +75,6 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(fan_out::FanOut),
         Box::new(steady::SteadyState),
         Box::new(cliffs::Cliffs),
+        Box::new(applications::Applications),
     ]
 }

@@ -66,7 +66,7 @@ fn measure(stage: &BenchContext, case: &str, timeout: u64) -> anyhow::Result<[Ca
     Ok([switchover, failover])
 }
 
-fn wait_until_ready(site: &VaultCluster) -> anyhow::Result<()> {
+pub fn wait_until_ready(site: &VaultCluster) -> anyhow::Result<()> {
     wait_for("a candidate", LONG, || (performance::status(site.active().ok()?)["auto_failover"]["ready"] == true).then_some(()))
 }
 
