@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Commit, Invariant};
+use coffer::storage::restore::upload_chunks;
 
 /// Length of an encrypted value's header: version, key term and nonce.
 const HEAD_BYTES: usize = 29;
@@ -18,7 +19,9 @@ impl Invariant for NoncesAreUsedOnce {
         "a nonce is used once"
     }
     fn commits(&mut self, commit: &Commit<'_>) -> Result<(), String> {
-        for row in commit.applied.iter().flat_map(|applied| &applied.rows) {
+        // Chunks of an archive may begin with any byte.
+        let archives = upload_chunks();
+        for row in commit.applied.iter().flat_map(|applied| &applied.rows).filter(|row| !archives.contains(&row.key)) {
             let Some(value) = row.value.as_deref().filter(|value| value.len() > HEAD_BYTES && value[0] == ENVELOPE) else { continue };
             let hash = blake3::hash(value);
             // Compare nonces without their keys: clusters of a set share keys, and equal nonces of different keys are just as unlikely.
