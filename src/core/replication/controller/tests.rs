@@ -314,6 +314,20 @@ async fn a_primary_that_hears_nobody_does_as_it_was_told() {
 }
 
 #[tokio::test]
+async fn nothing_is_shippable_to_a_revoked_secondary() {
+    use coffer_replication::{ControlPlane, Shipment};
+    use futures::FutureExt;
+
+    let primary = primary().await;
+    let (_next, _) = secondary(&primary, "eu", 32).await;
+    let shipment = Shipment { wal: coffer_types::WalIndex(1), dr_wal: coffer_types::WalIndex(0) };
+    let is_shippable = || primary.core.replication().until_shippable("eu", shipment).now_or_never().is_some();
+    until("the record is shippable", is_shippable).await;
+    post(&primary, "primary/revoke-secondary", json!({ "id": "eu" })).await.unwrap();
+    assert!(!is_shippable());
+}
+
+#[tokio::test]
 async fn a_write_waits_until_the_check_after_an_outage_has_ended() {
     let primary = primary().await;
     let (_next, _) = secondary(&primary, "eu", 32).await;

@@ -61,6 +61,10 @@ impl ControlPlane for Replication {
 
     async fn until_shippable(&self, id: &str, shipment: Shipment) {
         self.gate.until_shippable(self.log, id, shipment).await;
+        // A stream outlives its revocation for a moment, and that record has the new key of batch tokens.
+        if !matches!(self.ctx.store.get(&keys::secondary(self.log, id)), Ok(Some(_))) {
+            std::future::pending::<()>().await;
+        }
     }
 
     async fn store_own_filter(&self, encoded: Bytes) {
