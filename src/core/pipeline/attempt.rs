@@ -82,7 +82,7 @@ impl Pipeline {
         }
         let mut row_lock = RowLockGuard::default();
         let mut sharing_attempts = 0;
-        let mut sharing_error = None;
+        let mut sharing_error: Option<Box<RequestError>> = None;
         for attempt in 0..CONFLICT_RETRIES_MAX {
             if !row_lock.is_held() {
                 self.pause(attempt).await;
@@ -95,7 +95,7 @@ impl Pipeline {
                 Ok(Attempt::Done(response)) => return Ok(response),
                 Ok(Attempt::Unshared(error)) => {
                     sharing_attempts += 1;
-                    sharing_error = sharing_error.filter(is_unknown).or(Some(error));
+                    sharing_error = sharing_error.filter(|earlier| is_unknown(earlier)).or_else(|| Some(Box::new(error)));
                 }
                 Err(error) if !is_current && self.may_be_behind(ctx, &error) => {
                     row_lock.release();
@@ -105,13 +105,13 @@ impl Pipeline {
                 Err(error) => {
                     drop(row_lock);
                     // An earlier attempt may have spent the credentials.
-                    let error = sharing_error.filter(is_unknown).unwrap_or(error);
+                    let error = sharing_error.map(|earlier| *earlier).filter(is_unknown).unwrap_or(error);
                     let consumed = if consumes_token_use(&error) { Box::pin(self.consume_token_use(ctx, trail)).await } else { Ok(()) };
                     return Err(consumed.err().unwrap_or(error));
                 }
             }
         }
-        Err(sharing_error.unwrap_or_else(|| WriteError::Conflict.into()))
+        Err(sharing_error.map_or_else(|| WriteError::Conflict.into(), |error| *error))
     }
 
     /// Rejects requests that a cluster which serves no clients doesn't need for its own operation.
