@@ -2,6 +2,7 @@
 
 mod certificates;
 mod clients;
+mod engines;
 mod leases;
 mod tokens;
 
