@@ -103,4 +103,5 @@ mod task_pages;
 mod traffic;
 mod transit;
 mod upgrade;
+mod walks;
 mod watching;
