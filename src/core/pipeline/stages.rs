@@ -32,11 +32,10 @@ impl Pipeline {
         let mut reply = match self.apply_lockout(request, lockout, handled) {
             Ok(reply) => reply,
             Err(error) => {
-                drop(txn);
                 // A failed login is counted in a transaction of its own, perhaps in the same row: release the locks first, to avoid a
                 // deadlock.
                 row_lock.release();
-                return Err(Box::pin(self.record_failed_login(request, error)).await);
+                return Box::pin(self.reject(request, txn, error)).await;
             }
         };
         if txn.reader().role().is_secondary() && portable::writes_primary_rows(&txn) && !self.is_portable_login(request, &reply, &txn) {
@@ -78,6 +77,12 @@ impl Pipeline {
         }
         self.events.publish(|| event_of(request, &response));
         Ok(Attempt::Done(response))
+    }
+
+    /// Counts a failed login before it waits for the primary, so that the wait allows no further guesses.
+    async fn reject(&self, request: &AuthorizedRequest<'_>, txn: Txn, error: RequestError) -> Result<Attempt<Response>, RequestError> {
+        let error = self.record_failed_login(request, error).await;
+        if self.was_login_behind(request, txn, &error).await { Ok(Attempt::Conflict) } else { Err(error) }
     }
 
     /// Reports whether the request replaced the state of the cluster, by the state of a primary or of a snapshot. Rows that the request

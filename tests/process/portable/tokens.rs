@@ -2,6 +2,7 @@
 
 use std::thread;
 
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::{add_app_role, enable, log_in, lookup, new_secret_id, promote, start_pair, text, token_in, wait_until_invalid};
@@ -200,4 +201,22 @@ fn a_lease_count_quota_counts_the_portable_tokens_of_all_sites() {
     check(log_in(b), 429, "quota exceeded");
     a.put_ok("auth/token/revoke-self", &token, &json!({}));
     check(log_in(b), 200, "client_token");
+}
+
+#[test]
+fn a_site_that_is_behind_accepts_a_new_secret_id() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, second] = start_pair(folder.path());
+    add_app_role(&first);
+    let (primary, secondary) = (first.active(), second.active());
+    log_in(secondary);
+    secondary.signal(Signal::SIGSTOP);
+    for n in 0..20 {
+        primary.put_ok(&format!("shared/backlog-{n}"), &first.root, &json!({ "v": "v".repeat(100_000) }));
+    }
+    let secret_id = primary.put_ok("auth/approle/role/app/secret-id", &first.root, &json!({}))["data"]["secret_id"].take();
+    secondary.signal(Signal::SIGCONT);
+    let login = json!({"role_id": "app", "secret_id": secret_id});
+    secondary.put_ok("auth/approle/login", "", &login);
+    assert_eq!(secondary.put("auth/approle/login", "", &login).unwrap().0, 400);
 }

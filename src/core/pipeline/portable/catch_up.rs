@@ -1,13 +1,17 @@
-//! A site that is behind must not call a portable token or lease unknown: another site may just have issued or renewed it.
+//! A site that is behind must not call a portable token, a lease or a secret ID unknown: another site may just have issued or renewed it.
 
 use tokio::time::sleep;
 
 use crate::access::token::id;
-use crate::base::{NodeState, RequestError, SiteSet as _, keys, portable};
+use crate::base::{NodeState, Placement, RequestError, SiteSet as _, keys, portable};
+use crate::pipeline::permit::AuthorizedRequest;
+use crate::pipeline::repetition::is_login;
 use crate::pipeline::{Pipeline, RequestContext, RequestOrigin};
+use coffer_barrier::Txn;
 use coffer_sdk::{EngineError, Request};
-use coffer_types::Scope;
+use coffer_storage::ReadView;
 use coffer_types::limits::FAILOVER_POLL_INTERVAL;
+use coffer_types::{RowKey, Scope};
 
 /// Endpoints that report success for an unknown token or lease, or call an external system before their commit.
 const BLIND_PATHS: [&str; 5] = ["auth/token/revoke", "sys/leases/revoke", "sys/leases/renew", "sys/revoke", "sys/renew"];
@@ -62,6 +66,22 @@ impl Pipeline {
             _ => false,
         };
         is_about_portable_id && matches!(ctx.origin, RequestOrigin::Client) && self.context.store.role().set().is_some()
+    }
+
+    /// Catches up after a rejected login at a portable mount. Reports whether that has changed a shared row that `txn` has read.
+    pub(in crate::pipeline) async fn was_login_behind(&self, request: &AuthorizedRequest<'_>, mut txn: Txn, error: &RequestError) -> bool {
+        let is_rejection =
+            matches!(error, RequestError::Engine(EngineError::BadLogin { .. } | EngineError::Invalid(_) | EngineError::Denied));
+        let may_be_behind = is_rejection
+            && is_login(&request.target)
+            && txn.reader().role().is_secondary()
+            && self.context.placement(&txn, &request.target.mounted.mount) != Placement::Local;
+        if !may_be_behind || self.until_current().await.is_err() {
+            return false;
+        }
+        let revision = |view: &dyn ReadView, key: &RowKey| view.get(key).ok().flatten().map(|stored| stored.revision);
+        let current = self.context.store.reader();
+        txn.take_shared().read.iter().any(|key| revision(&**txn.reader(), key) != revision(&*current, key))
     }
 
     /// Waits until this site has all acknowledged writes, also across a failover.
