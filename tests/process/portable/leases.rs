@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use nix::sys::signal::Signal;
 use serde_json::json;
 
-use super::{log_in, lookup, promote, snapshot, start_pair, text, token_in, wait_until_invalid};
+use super::{enable, log_in, lookup, promote, snapshot, start_pair, text, token_in, wait_until_invalid};
 use crate::roles::TIMEOUT;
 use crate::sync_replication::{CONFIG, check, put_eventually};
 use coffer_testkit::cluster::database::{new_user, set_up};
@@ -204,4 +205,27 @@ fn the_rows_of_an_engine_outlive_their_site_with_their_lease() {
     promote(&second);
     put_eventually(second.active(), &second.token, "sys/leases/revoke", &json!({"lease_id": lease["lease_id"]}));
     assert_eq!(nomad("GET", &path, json!({})), Some(404));
+}
+
+#[test]
+fn a_site_that_hangs_within_a_renewal_does_not_block_the_next_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let sites: [Cluster; 3] = Set::new(folder.path()).secondary("second").secondary("third").start();
+    enable(&sites);
+    let database = start_database(&sites[1]);
+    let (primary, secondary) = (sites[0].active(), sites[1].active());
+    let statements = [r#"ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'"#, "SELECT pg_sleep(2)"];
+    let token = log_in(secondary);
+    secondary.put_ok("database/roles/app", &token, &json!({ "renew_statements": statements }));
+    let renewal = json!({ "lease_id": new_user(secondary, &token)[0] });
+    let is_in_transaction = || database.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'").unwrap() == "1";
+    let response = std::thread::scope(|scope| {
+        scope.spawn(|| (0..5).any(|_| secondary.put("sys/leases/renew", &token, &renewal).is_none_or(|(status, _)| status != 200)));
+        wait_until("the secondary has locked the user", TIMEOUT, is_in_transaction);
+        secondary.signal(Signal::SIGSTOP);
+        let response = primary.must("PUT", "sys/leases/renew", &token, &renewal);
+        secondary.signal(Signal::SIGCONT);
+        response
+    });
+    response.unwrap();
 }

@@ -116,7 +116,13 @@ impl Plugin for Postgres {
     }
 
     async fn set_expiration(&self, username: &str, until: Timestamp, statements: &[String]) -> Result<(), DatabaseError> {
-        with_timeout(self.change(username, &or_default(statements, SET_EXPIRATION), ("expiration", &expiration(until)))).await
+        let (statements, until) = (or_default(statements, SET_EXPIRATION), expiration(until));
+        let renew = || with_timeout(self.change(username, &statements, ("expiration", &until)));
+        match renew().await {
+            // A client has repeated the renewal at another site.
+            Err(DatabaseError::Refused(text)) if text.contains("tuple concurrently updated") => renew().await,
+            result => result,
+        }
     }
 
     async fn delete_user(&self, username: &str, statements: &[String]) -> Result<(), DatabaseError> {

@@ -14,8 +14,10 @@ use super::settings::{Settings, chain};
 use super::wire::{PostgresStream, Tls};
 use coffer_sdk::external::Connector;
 
-/// Begins a transaction with UTC and a time limit, whatever the server's settings are.
-const BEGIN: &str = "BEGIN; SET LOCAL TIME ZONE 'UTC'; SET LOCAL statement_timeout = '10s'";
+/// Begins a transaction with UTC and time limits, whatever the server's settings are. Without the idle limit, which some forks lack, a
+/// node that hangs or is cut off would keep a user locked against its successor.
+const BEGIN: &str = "BEGIN; SET LOCAL TIME ZONE 'UTC'; SET LOCAL statement_timeout = '10s'; \
+    SELECT pg_catalog.set_config(name, '5s', true) FROM pg_catalog.pg_settings WHERE name = 'idle_in_transaction_session_timeout'";
 /// Time limit for closing a connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
