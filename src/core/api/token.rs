@@ -231,7 +231,7 @@ impl TokenApi {
         }
         // A token of another namespace has no policies here that it could pass on.
         let own = if is_foreign { &[][..] } else { &call.caller.policies };
-        let creator = TokenCreator { entry: &parent, policies: own, is_sudo };
+        let creator = TokenCreator { policies: own, is_sudo };
         let request = if is_foreign { request.without_inheritance(role) } else { request };
         let orphan_path = call.path == "create-orphan";
         for (wants, what) in [
@@ -255,7 +255,11 @@ impl TokenApi {
         let mut warnings = Vec::new();
         let mut own_terms =
             TtlTerms { explicit_max_secs: request.explicit_max_ttl.0, period_secs: request.period.0, ..TtlTerms::default() };
-        let of_role = role.map(TokenRole::terms).unwrap_or_default();
+        let mut of_role = role.map(TokenRole::terms).unwrap_or_default();
+        if kind == TokenKind::Batch {
+            // A role with a default type has its period for the service tokens among its tokens.
+            of_role.period_secs = 0;
+        }
         for (what, own, of_role) in [
             ("Explicit max TTL", own_terms.explicit_max_secs, of_role.explicit_max_secs),
             ("Period", own_terms.period_secs, of_role.period_secs),
@@ -288,6 +292,8 @@ impl TokenApi {
         }
         let ttl = if is_endless {
             Ttl::ZERO
+        } else if is_root && request.ttl.0 == 0 && terms.period_secs == 0 {
+            Ttl(terms.explicit_max_secs)
         } else {
             let given = ttl::grant(TtlLimits::from(call.mount), &terms, request.ttl, call.now, call.now)
                 .map_err(|past| EngineError::invalid(past.to_string()))?;
@@ -340,7 +346,7 @@ impl TokenApi {
             bound_cidrs,
             entity_id: match &chosen {
                 Some(chosen) => chosen.id.clone(),
-                None if is_orphan && creator.entry.is_root() => String::new(),
+                None if is_orphan => String::new(),
                 None => parent.entity_id.clone(),
             },
             ..TokenSpec::default()

@@ -126,7 +126,7 @@ impl TokenStore {
         // The mount may issue batch tokens although the user's settings are for service tokens. They aren't renewed, so the method's data for
         // renewals would only make them longer.
         let grant = match kind {
-            TokenKind::Batch => Grant { num_uses: 0, period: Ttl::ZERO, internal: serde_json::Map::new(), ..grant },
+            TokenKind::Batch => Grant { num_uses: 0, internal: serde_json::Map::new(), ..grant },
             TokenKind::Service => grant,
         };
         let terms = TtlTerms::from(&grant);

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::TokenEntry;
 use super::role::TokenRole;
 use crate::access::policy::{RESPONSE_WRAPPING, sanitize};
 use coffer_sdk::{EngineError, FieldData, TokenKind};
@@ -90,8 +89,6 @@ fn shown_name(asked: &str) -> String {
 /// Token that creates another one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TokenCreator<'a> {
-    /// Entry of the token.
-    pub(crate) entry: &'a TokenEntry,
     /// All of its policies, including those of its entity.
     pub(crate) policies: &'a [String],
     /// Whether it has `sudo` on the request's path.
@@ -174,9 +171,8 @@ mod tests {
     #[track_caller]
     fn check(asked: Option<&[&str]>, creator: &[&str], is_sudo: bool, role: Option<&TokenRole>, expected: Result<&[&str], &str>) {
         let asked = CreateRequest { policies: asked.map(names), ..CreateRequest::default() };
-        let entry = TokenEntry::default();
         let creator_policies = names(creator);
-        let creator = TokenCreator { entry: &entry, policies: &creator_policies, is_sudo };
+        let creator = TokenCreator { policies: &creator_policies, is_sudo };
         let got = policies_for(&asked, creator, role).map_err(|error| error.to_string());
         match (got, expected) {
             (Ok(got), Ok(expected)) => assert_eq!(got, names(expected)),
