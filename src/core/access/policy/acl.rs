@@ -67,7 +67,7 @@ impl Acl {
             let TemplatedRule { namespace, template, beginning, rule } = &**templated;
             if let Some(path) = render_template(template, entity, is_path_segment) {
                 rendered.push(([namespace.as_str(), &path].concat(), rule.clone()));
-            } else if render_template(template, entity, |value| !value.is_empty()).is_some() {
+            } else if render_template(template, entity, |_| true).is_some() {
                 // A missing value makes the rule irrelevant. An invalid one must not bypass it.
                 unresolved.push((beginning.clone(), rule.clone()));
             }
@@ -198,7 +198,7 @@ impl Acl {
 
 /// Reports whether an entity's value may be inserted into a path: it must name one part of the path and match nothing else.
 fn is_path_segment(value: &str) -> bool {
-    !value.is_empty() && value != "+" && !value.contains(['*', '/'])
+    value != "+" && !value.contains(['*', '/'])
 }
 
 #[cfg(test)]
