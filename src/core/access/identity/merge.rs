@@ -1,4 +1,4 @@
-//! Merges entities: one takes over the aliases and groups of the others, but not their policies. Their ids refer to it from then on.
+//! Merges entities: one takes over the aliases, groups and TOTP keys of the others, but not their policies. Their ids refer to it from then on.
 
 use super::members::{groups_of, set_member};
 use super::resolve::find_entity;
@@ -17,12 +17,14 @@ pub struct Merge {
     pub from: Vec<String>,
     /// Ids of the aliases to keep, where both entities have one at the same mount.
     pub keep: Vec<String>,
+    /// Whether the remaining entity keeps its TOTP key, where both have one for the same method.
+    pub force: bool,
 }
 
 /// Merges entities.
 ///
 /// # Errors
-/// With a text for the client, if an entity doesn't exist or two aliases conflict.
+/// With a text for the client, if an entity doesn't exist or two aliases or TOTP keys conflict.
 pub fn merge(txn: &mut Txn, merge: &Merge, now: Timestamp) -> Result<(), EngineError> {
     let mut into: EntityRow =
         txn.get_json(&keys::entity(&merge.into))?.ok_or_else(|| EngineError::invalid("entity id to merge to is invalid"))?;
@@ -43,7 +45,7 @@ pub fn merge(txn: &mut Txn, merge: &Merge, now: Timestamp) -> Result<(), EngineE
             set_member(txn, &group, &from.id, false)?;
             set_member(txn, &group, &into.id, true)?;
         }
-        forget_mfa_keys(txn, &from.id)?;
+        move_mfa_keys(txn, merge, &from.id)?;
         txn.delete(keys::entity(&from.id));
         txn.delete(keys::entity_name(&NamespaceId::in_suffix(&from.id), &from.name));
         txn.put_json(keys::merged(&from.id), &into.id);
@@ -52,6 +54,20 @@ pub fn merge(txn: &mut Txn, merge: &Merge, now: Timestamp) -> Result<(), EngineE
     }
     put_entity(txn, &mut into, Some(&name), now);
     Ok(())
+}
+
+fn move_mfa_keys(txn: &mut Txn, merge: &Merge, from: &str) -> Result<(), EngineError> {
+    for method in txn.children(&keys::mfa_keys(from), None, usize::MAX)? {
+        let target = keys::mfa_key(&merge.into, &method);
+        if !txn.exists(&target)? {
+            txn.get(&keys::mfa_key(from, &method))?.into_iter().for_each(|key| txn.put(target.clone(), key));
+        } else if !merge.force {
+            return Err(EngineError::Invalid(format!(
+                "both entities have a key for the MFA method {method}: force=true keeps that of to_entity_id"
+            )));
+        }
+    }
+    Ok(forget_mfa_keys(txn, from)?)
 }
 
 /// Reports whether `alias` moves to the remaining entity, and deletes the alias that it replaces there.

@@ -33,7 +33,7 @@ const MERGE: Fields = Fields::Typed(&[&[
         FieldType::List,
         "Ids of the aliases to keep if both entities have one at the same mount. Required in that case.",
     ),
-    Field::new("force", FieldType::Flag, "Accepted for compatibility, without effect."),
+    Field::new("force", FieldType::Flag, "Keeps the TOTP key of to_entity_id if both entities have one for a method."),
 ]]);
 
 static ENDPOINTS: &[Endpoint] = &[
@@ -130,7 +130,8 @@ fn merge_entities(_: &EntityApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply
         return Err(EngineError::invalid("to_entity_id should not be present in from_entity_ids"));
     }
     let keep = data.texts("conflicting_alias_ids_to_keep")?.unwrap_or_default();
-    merge(txn, &Merge { into, from, keep }, call.now)?;
+    let force = data.flag("force")?.unwrap_or(false);
+    merge(txn, &Merge { into, from, keep, force }, call.now)?;
     Ok(Reply::empty())
 }
 
