@@ -256,12 +256,21 @@ impl Harness {
         assert!(reply.warnings.concat().contains("the rotated one is kept"));
     }
 
+    /// Returns the TTLs for a renewal of the lease of a request for `path`.
+    ///
+    /// # Errors
+    /// If the engine returns an error.
+    pub fn lease_ttls(&self, lease: &LeaseSpec, path: &str) -> Result<Option<crate::LeaseTtls>, EngineError> {
+        self.engine.engine().lease_ttls(lease, path, &mut self.begin().storage(&self.mount.id, self.mount.scope, self.local))
+    }
+
     /// Renews a lease until `until`.
     ///
     /// # Errors
     /// If the engine returns an error.
     pub async fn renew(&mut self, lease: &LeaseSpec, until: Timestamp) -> Result<(), EngineError> {
         let mut txn = self.begin();
+        self.lease_ttls(lease, "")?;
         self.engine.engine().renew(lease, until, &mut txn.storage(&self.mount.id, self.mount.scope, self.local)).await?;
         assert!(self.commit(txn), "no other request writes");
         Ok(())

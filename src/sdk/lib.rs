@@ -65,7 +65,7 @@ pub use nulls::replace_nulls;
 pub use passwords::PasswordGenerator;
 pub use passwords::TestPasswords;
 pub use path_pattern::Captures;
-pub use reply::{AuthInfo, Body, ExternalTask, Grant, LeaseSpec, RawBody, Reply, TokenKind, WrapInfo};
+pub use reply::{AuthInfo, Body, ExternalTask, Grant, LeaseSpec, LeaseTtls, RawBody, Reply, TokenKind, WrapInfo};
 pub use request::{Call, Caller, ClientConnection, FieldData, FieldError, Operation, Permissions, Request, SnapshotSource, union};
 pub use route::{Access, CommitFailpoint, Route, WriteScope};
 pub use stream::{ByteStream, ChunkStream, StreamedBody};
@@ -130,6 +130,15 @@ pub trait Engine: Send + Sync + 'static {
     async fn revoke(&self, lease: &LeaseSpec, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
         let (_, _, _) = (lease, due, storage);
         Ok(())
+    }
+    /// Returns the TTLs that the role or configuration has now, for the renewal of a lease that a request for `path` has created. `None`
+    /// keeps those of the lease.
+    ///
+    /// # Errors
+    /// If the lease can no longer be renewed.
+    fn lease_ttls(&self, lease: &LeaseSpec, path: &str, storage: &mut Storage<'_>) -> Result<Option<LeaseTtls>, EngineError> {
+        let (_, _, _) = (lease, path, storage);
+        Ok(None)
     }
     /// Lease renewal: extends a lease of this engine in an external system until `until`. May run more than once.
     ///

@@ -194,6 +194,16 @@ pub struct LeaseSpec {
     pub internal: Map<String, Value>,
 }
 
+/// TTLs for the renewal of a lease. Zero stands for that of the mount.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LeaseTtls {
+    /// TTL of a renewal without an increment.
+    pub ttl: Ttl,
+    /// Maximum TTL, counted from the creation.
+    pub max_ttl: Ttl,
+}
+
 impl LeaseSpec {
     /// Deserializes the data that the engine has stored with the lease.
     ///

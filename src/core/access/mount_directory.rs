@@ -27,7 +27,7 @@ pub struct MountInfo {
     pub is_local: bool,
 }
 
-/// An external plugin's response to the renewal of a lease.
+/// An engine's response to the renewal of a lease.
 pub struct Renewed {
     /// The new terms.
     pub spec: LeaseSpec,
@@ -51,12 +51,12 @@ pub trait MountDirectory: Send + Sync + 'static {
         let (_, _, _) = (lease, until, txn);
         Ok(())
     }
-    /// Renews `lease` at the external plugin that issued it, which returns its new terms. `None` for built-in engines.
+    /// Returns the present terms of `lease`; `None` if they are unchanged. An external plugin renews the lease in this call.
     ///
     /// # Errors
-    /// If the plugin refuses the renewal.
-    async fn renew_at_plugin(&self, lease: &Lease, increment: Ttl) -> Result<Option<Renewed>, EngineError> {
-        let (_, _) = (lease, increment);
+    /// If the engine refuses the renewal.
+    async fn renewal_terms(&self, lease: &Lease, increment: Ttl, txn: &mut Txn) -> Result<Option<Renewed>, EngineError> {
+        let (_, _, _) = (lease, increment, txn);
         Ok(None)
     }
     /// Returns what the external plugin of this mount grants to a token now. `None` for built-in methods.

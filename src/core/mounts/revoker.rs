@@ -13,7 +13,7 @@ use crate::base::keys;
 use crate::base::portable::is_portable;
 use coffer_barrier::Txn;
 use coffer_plugin::TokenRenewal;
-use coffer_sdk::{Backend, EngineError, EngineKind, ExternalTask, Grant, PeriodicContext, RenewalRequest};
+use coffer_sdk::{Backend, EngineError, EngineKind, ExternalTask, Grant, LeaseSpec, LeaseTtls, PeriodicContext, RenewalRequest};
 use coffer_types::{Scope, Timestamp, Ttl};
 
 #[async_trait]
@@ -47,10 +47,16 @@ impl MountDirectory for MountTable {
             .await
     }
 
-    async fn renew_at_plugin(&self, lease: &Lease, increment: Ttl) -> Result<Option<Renewed>, EngineError> {
-        let Some(plugin) = self.plugin_of(&lease.mount_id)? else { return Ok(None) };
-        self.context.permit_lease_change().await?;
-        self.plugins.renew(&plugin, lease, increment).await.map(Some)
+    async fn renewal_terms(&self, lease: &Lease, increment: Ttl, txn: &mut Txn) -> Result<Option<Renewed>, EngineError> {
+        if let Some(plugin) = self.plugin_of(&lease.mount_id)? {
+            self.context.permit_lease_change().await?;
+            return self.plugins.renew(&plugin, lease, increment).await.map(Some);
+        }
+        let table = self.router()?;
+        let Some((MountedEngine { mount, .. }, (kind, engine))) = of(&table, &lease.mount_id) else { return Ok(None) };
+        let (spec, path) = (lease.spec(), lease.path.strip_prefix(&mount.path).unwrap_or_default());
+        let ttls = engine.engine().lease_ttls(&spec, path, &mut txn.storage(&mount.id, mount.scope, kind.local))?;
+        Ok(ttls.map(|LeaseTtls { ttl, max_ttl }| Renewed { spec: LeaseSpec { ttl, max_ttl, ..spec }, data: None }))
     }
 
     async fn renew_token_at_plugin(&self, mount_id: &str, renewal: TokenRenewal<'_>) -> Result<Option<Grant>, EngineError> {

@@ -43,7 +43,9 @@ use coffer_sdk::mount_identity::CloudLogin;
 use coffer_sdk::root_rotation::RootCredential;
 use coffer_sdk::root_rotation::aws::RetiredKey;
 use coffer_sdk::toolkit::{RotationLocks, name_in_path, roles_api_path};
-use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::{
+    Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, Mount, MountClass, PeriodicContext, Storage, open,
+};
 use coffer_types::Timestamp;
 
 /// Interval between two checks for keys to rotate or delete.
@@ -122,6 +124,11 @@ impl Engine for Aws {
                 static_keys::delete(&client, &username, &access_keys).await.map(|()| Map::new()).map_err(EngineError::into_retryable)
             }
         }
+    }
+
+    fn lease_ttls(&self, _: &LeaseSpec, _: &str, storage: &mut Storage<'_>) -> Result<Option<LeaseTtls>, EngineError> {
+        let times = config::LeaseTimes::load(storage)?;
+        Ok(Some(LeaseTtls { ttl: times.lease, max_ttl: times.lease_max }))
     }
 
     async fn revoke(&self, lease: &LeaseSpec, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {

@@ -34,8 +34,9 @@ use principal::Principal;
 use coffer_sdk::external::{Connector, TokenCache};
 use coffer_sdk::mount_identity::CloudLogin;
 use coffer_sdk::root_rotation::RootCredential;
-use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
-use coffer_types::Timestamp;
+use coffer_sdk::toolkit::StoredObject;
+use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, MountClass, PeriodicContext, Storage, open};
+use coffer_types::{Timestamp, Ttl};
 
 /// Interval between two checks for a rotation to complete.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -108,6 +109,13 @@ impl Engine for Azure {
             AzureTask::RemoveRootPasswords { key_id, replaced } => rotation::remove_passwords(&client, &key_id, &replaced).await?,
         }
         Ok(Map::new())
+    }
+
+    fn lease_ttls(&self, lease: &LeaseSpec, path: &str, storage: &mut Storage<'_>) -> Result<Option<LeaseTtls>, EngineError> {
+        let Some(role) = role::Role::load(storage, &path.trim_start_matches("creds/").to_lowercase())? else { return Ok(None) };
+        // The password expires at the first maximum of the lease, so the maximum can only fall.
+        let limits = [role.lease_max_ttl(), lease.max_ttl].into_iter().filter(|limit| *limit != Ttl::ZERO);
+        Ok(Some(LeaseTtls { ttl: role.ttl, max_ttl: limits.min().unwrap_or_default() }))
     }
 
     async fn revoke(&self, lease: &LeaseSpec, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {

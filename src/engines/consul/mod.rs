@@ -26,8 +26,8 @@ use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
 use coffer_sdk::toolkit::{ApiAccess, FromRequest, StoredObject};
 use coffer_sdk::{
-    Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, MountClass, PeriodicContext, Storage, WriteScope,
-    open,
+    Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, LeaseTtls, MountClass, PeriodicContext, Storage,
+    WriteScope, open,
 };
 use coffer_types::Timestamp;
 
@@ -115,6 +115,11 @@ impl Engine for Consul {
             credentials::create_token(self, task, storage).await?;
         }
         Ok(Map::new())
+    }
+
+    fn lease_ttls(&self, _: &LeaseSpec, path: &str, storage: &mut Storage<'_>) -> Result<Option<LeaseTtls>, EngineError> {
+        let role = Role::load(storage, path.trim_start_matches("creds/"))?;
+        Ok(role.map(|role| LeaseTtls { ttl: role.ttl, max_ttl: role.max_ttl }))
     }
 
     async fn revoke(&self, lease: &LeaseSpec, _: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {

@@ -10,7 +10,7 @@ use super::{Database, DatabaseTask, connection, name, password};
 use coffer_sdk::database_plugin::UserRequest;
 use coffer_sdk::toolkit::StoredObject;
 use coffer_sdk::toolkit::username_template::{self, UsernameContext};
-use coffer_sdk::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
+use coffer_sdk::{Body, Call, EngineError, LeaseSpec, LeaseTtls, Reply, Storage};
 
 use coffer_types::{Timestamp, Ttl, fields_of, object};
 
@@ -89,6 +89,11 @@ pub(super) fn create(engine: &Database, call: &Call<'_>, storage: &mut Storage<'
         needs_default_revocation: role.revocation_statements.is_empty(),
     };
     Ok(Reply::from(Body::Leased(data, lease)).with_external_task(fields_of(&DatabaseTask::CreateUser { db_name: role.db_name, user })))
+}
+
+pub(super) fn ttls(lease: &LeaseSpec, storage: &mut Storage<'_>) -> Result<Option<LeaseTtls>, EngineError> {
+    let leased: UserLease = lease.parse_internal()?;
+    Ok(Role::load(storage, &leased.role)?.map(|role| LeaseTtls { ttl: Ttl(role.default_ttl), max_ttl: Ttl(role.max_ttl) }))
 }
 
 /// Lease renewal: extends the expiration of the user.

@@ -48,7 +48,9 @@ use coffer_sdk::database_plugin::UserRequest;
 use coffer_sdk::migrate::same_lease_data;
 use coffer_sdk::root_rotation::RootCredential;
 use coffer_sdk::toolkit::{PasswordRotation, RotationLocks, name_in_path};
-use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::{
+    Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, Mount, MountClass, PeriodicContext, Storage, open,
+};
 use coffer_types::{Timestamp, object};
 
 /// Interval between two looks for static roles whose rotation is due.
@@ -119,6 +121,10 @@ impl Engine for Database {
 
     async fn renew(&self, lease: &LeaseSpec, until: Timestamp, storage: &mut Storage<'_>) -> Result<(), EngineError> {
         credentials::renew(self, lease, until, storage).await
+    }
+
+    fn lease_ttls(&self, lease: &LeaseSpec, _: &str, storage: &mut Storage<'_>) -> Result<Option<LeaseTtls>, EngineError> {
+        credentials::ttls(lease, storage)
     }
 
     async fn revoke(&self, lease: &LeaseSpec, _: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {

@@ -41,7 +41,7 @@ use credentials::KeyRequest;
 use coffer_sdk::external::{Connector, TokenCache};
 use coffer_sdk::mount_identity::CloudLogin;
 use coffer_sdk::root_rotation::RootCredential;
-use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 
 /// Interval between two checks for replaced accounts and keys.
@@ -114,6 +114,11 @@ impl Engine for Gcp {
 
     async fn renew(&self, lease: &LeaseSpec, _: Timestamp, storage: &mut Storage<'_>) -> Result<(), EngineError> {
         credentials::renew(&lease.parse_internal()?, storage)
+    }
+
+    fn lease_ttls(&self, _: &LeaseSpec, _: &str, storage: &mut Storage<'_>) -> Result<Option<LeaseTtls>, EngineError> {
+        let config = config::Config::load(storage)?;
+        Ok(Some(LeaseTtls { ttl: config.ttl, max_ttl: config.max_ttl }))
     }
 
     async fn revoke(&self, lease: &LeaseSpec, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {

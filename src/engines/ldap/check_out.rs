@@ -10,7 +10,7 @@ use super::account::Account;
 use super::library::{self, LibrarySet};
 use super::{Ldap, LdapLease, LdapTask, config, name, password};
 use coffer_crypto::entropy::random_base62;
-use coffer_sdk::{Body, Call, Caller, EngineError, LeaseSpec, PeriodicContext, Reply, Storage};
+use coffer_sdk::{Body, Call, Caller, EngineError, LeaseSpec, LeaseTtls, PeriodicContext, Reply, Storage};
 use coffer_types::{Ttl, fields_of};
 
 const ID_CHARS: usize = 20;
@@ -168,11 +168,12 @@ pub(super) async fn end(engine: &Ldap, lent: &CheckOut, due: &PeriodicContext<'_
     run_check_in(engine, std::slice::from_ref(lent), storage).await
 }
 
-/// Checks that a lease can be renewed: the account must still be checked out.
-pub(super) fn check_renewal(lent: &CheckOut, storage: &mut Storage<'_>) -> Result<(), EngineError> {
-    library::required(storage, &lent.set)?;
+/// Returns the TTLs for a renewal. The account must still be checked out.
+pub(super) fn renewal_ttls(lent: &CheckOut, storage: &mut Storage<'_>) -> Result<LeaseTtls, EngineError> {
+    let set = library::required(storage, &lent.set)?;
     let text = || format!("{} is already checked in, please call check-out to regain it", lent.username);
-    lent.load(storage)?.map(drop).ok_or_else(|| EngineError::Invalid(text()))
+    lent.load(storage)?.ok_or_else(|| EngineError::Invalid(text()))?;
+    Ok(LeaseTtls { ttl: Ttl(set.ttl), max_ttl: Ttl(set.max_ttl) })
 }
 
 /// `GET library/:name/status`.

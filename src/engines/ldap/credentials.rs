@@ -11,7 +11,7 @@ use super::template::TemplateValues;
 use super::{Ldap, LdapLease, LdapTask, config, name, password};
 use coffer_sdk::toolkit::StoredObject;
 use coffer_sdk::toolkit::username_template::UsernameContext;
-use coffer_sdk::{Body, Call, EngineError, LeaseSpec, Reply, Storage};
+use coffer_sdk::{Body, Call, EngineError, LeaseSpec, LeaseTtls, Reply, Storage};
 
 use coffer_types::{Ttl, fields_of};
 
@@ -92,9 +92,10 @@ pub(super) async fn remove(engine: &Ldap, created: &CreatedAccount, storage: &mu
     run_all(&mut session, &created.deletion_ldif, &created.values).await
 }
 
-/// Checks that a lease can be renewed: its role must exist.
-pub(super) fn check_renewal(created: &CreatedAccount, storage: &mut Storage<'_>) -> Result<(), EngineError> {
-    Role::load(storage, &created.role)?.map(drop).ok_or_else(|| EngineError::invalid("unable to renew: role does not exist"))
+/// Returns the TTLs for a renewal. The role must still exist.
+pub(super) fn renewal_ttls(created: &CreatedAccount, storage: &mut Storage<'_>) -> Result<LeaseTtls, EngineError> {
+    let role = Role::load(storage, &created.role)?.ok_or_else(|| EngineError::invalid("unable to renew: role does not exist"))?;
+    Ok(LeaseTtls { ttl: Ttl(role.default_ttl), max_ttl: Ttl(role.max_ttl) })
 }
 
 /// Makes all changes, also after one fails.

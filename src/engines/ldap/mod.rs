@@ -41,7 +41,9 @@ use check_out::CheckOut;
 use coffer_sdk::external::Connector;
 use coffer_sdk::root_rotation::RootCredential;
 use coffer_sdk::toolkit::{PasswordRotation, RotationLocks};
-use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::{
+    Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, Mount, MountClass, PeriodicContext, Storage, open,
+};
 use coffer_types::Timestamp;
 use credentials::{CreatedAccount, NewAccount};
 use static_role::StaticRole;
@@ -117,10 +119,10 @@ impl Engine for Ldap {
         done.map(|()| Map::new()).map_err(EngineError::into_retryable)
     }
 
-    async fn renew(&self, lease: &LeaseSpec, _: Timestamp, storage: &mut Storage<'_>) -> Result<(), EngineError> {
+    fn lease_ttls(&self, lease: &LeaseSpec, _: &str, storage: &mut Storage<'_>) -> Result<Option<LeaseTtls>, EngineError> {
         match lease.parse_internal()? {
-            LdapLease::Lent(lent) => check_out::check_renewal(&lent, storage),
-            LdapLease::Made(created) => credentials::check_renewal(&created, storage),
+            LdapLease::Lent(lent) => check_out::renewal_ttls(&lent, storage).map(Some),
+            LdapLease::Made(created) => credentials::renewal_ttls(&created, storage).map(Some),
         }
     }
 

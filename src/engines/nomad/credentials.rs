@@ -2,7 +2,6 @@
 
 use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::Nomad;
@@ -11,34 +10,26 @@ use super::role::Role;
 use crate::undelivered;
 use coffer_sdk::toolkit::username_template::{self, UsernameContext};
 use coffer_sdk::toolkit::{StoredObject, name_in_path};
-use coffer_sdk::{Body, Call, EngineError, ExternalTask, LeaseSpec, Reply, Storage};
-use coffer_types::{Ttl, object};
+use coffer_sdk::{Body, Call, EngineError, ExternalTask, LeaseSpec, LeaseTtls, Reply, Storage};
+use coffer_types::object;
 
 /// Prefix of the rows with a token's accessor, by its first name: a token can be renamed in Nomad.
 pub(super) const ACCESSORS: &str = "accessor/";
-const LEASE_CONFIG: &str = "config/lease";
+pub(super) const LEASE_CONFIG: &str = "config/lease";
 /// Names must be unique: a token is found by its name.
 const NAME_TEMPLATE: &str = r#"{{ printf "vault-%s-%s-%s" (.RoleName | truncate 18) (.DisplayName | truncate 18) (random 20) }}"#;
 /// Longest name of a token in old versions of Nomad, in characters.
 const NAME_MAX: usize = 64;
 
-/// TTLs of leases. Zero: the mount's default.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct LeaseConfig {
-    ttl: Ttl,
-    max_ttl: Ttl,
-}
-
 /// `GET config/lease`.
 pub(super) fn read_lease_config(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    Ok(storage.get_json::<LeaseConfig>(LEASE_CONFIG)?.map_or_else(Reply::not_found, |config| Reply::json(json!(config))))
+    Ok(storage.get_json::<LeaseTtls>(LEASE_CONFIG)?.map_or_else(Reply::not_found, |config| Reply::json(json!(config))))
 }
 
-/// `POST config/lease`. Applies to new leases.
+/// `POST config/lease`. Applies to new leases and to renewals.
 pub(super) fn write_lease_config(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let ttl = |field: &str| call.data().ttl(field).map(Option::unwrap_or_default);
-    storage.put_json(LEASE_CONFIG, &LeaseConfig { ttl: ttl("ttl")?, max_ttl: ttl("max_ttl")? });
+    storage.put_json(LEASE_CONFIG, &LeaseTtls { ttl: ttl("ttl")?, max_ttl: ttl("max_ttl")? });
     Ok(Reply::empty())
 }
 
@@ -55,7 +46,7 @@ pub(super) fn create(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
     let name = username_template::generate(NAME_TEMPLATE, NAME_MAX, UsernameContext::new(call, role_name)).map_err(EngineError::Invalid)?;
     let name = Access::shorten(storage, &name)?;
     undelivered::mark(storage, &name);
-    let LeaseConfig { ttl, max_ttl } = storage.get_json(LEASE_CONFIG)?.unwrap_or_default();
+    let LeaseTtls { ttl, max_ttl } = storage.get_json(LEASE_CONFIG)?.unwrap_or_default();
     let lease = LeaseSpec { ttl, max_ttl, renewable: true, internal: object(json!({ "name": name })) };
     let token = json!({ "Name": name, "Type": role.kind, "Policies": role.policies, "Global": role.global });
     Ok(Reply::from(Body::Leased(Map::new(), lease)).completed_by_task(object(token)))

@@ -27,8 +27,8 @@ use coffer_sdk::external::Connector;
 use coffer_sdk::migrate::same_lease_data;
 use coffer_sdk::toolkit::{ApiAccess, FromRequest, StoredObject};
 use coffer_sdk::{
-    Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, MountClass, PeriodicContext, Reply, Storage,
-    WriteScope, open,
+    Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, LeaseTtls, MountClass, PeriodicContext, Reply,
+    Storage, WriteScope, open,
 };
 use coffer_types::Timestamp;
 
@@ -135,6 +135,10 @@ impl Engine for Nomad {
         storage: &mut Storage<'_>,
     ) -> Result<Map<String, Value>, EngineError> {
         credentials::create_token(self, task, storage).await
+    }
+
+    fn lease_ttls(&self, _: &LeaseSpec, _: &str, storage: &mut Storage<'_>) -> Result<Option<LeaseTtls>, EngineError> {
+        Ok(Some(storage.get_json(credentials::LEASE_CONFIG)?.unwrap_or_default()))
     }
 
     async fn revoke(&self, lease: &LeaseSpec, _: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {

@@ -1,24 +1,16 @@
 //! `creds/:name`: dynamic credentials, a user for each lease. `config/lease`: TTL of these leases.
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::RabbitMq;
 use super::connection::ConnectionConfig;
 use super::role::Role;
 use coffer_sdk::toolkit::{StoredObject, name_in_path};
-use coffer_sdk::{Body, Call, EngineError, ExternalTask, LeaseSpec, Reply, Storage};
-use coffer_types::{Ttl, object};
+use coffer_sdk::{Body, Call, EngineError, ExternalTask, LeaseSpec, LeaseTtls, Reply, Storage};
+use coffer_types::object;
 
-const LEASE_CONFIG: &str = "config/lease";
-
-/// TTLs of leases. Zero: the mount's default.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct LeaseConfig {
-    ttl: Ttl,
-    max_ttl: Ttl,
-}
+pub(super) const LEASE_CONFIG: &str = "config/lease";
 
 /// A user to create. It has all settings, so later changes of the role don't matter.
 #[derive(Deserialize)]
@@ -30,15 +22,15 @@ pub(super) struct NewUser {
 
 /// `GET config/lease`.
 pub(super) fn read_lease_config(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    Ok(storage.get_json::<LeaseConfig>(LEASE_CONFIG)?.map_or_else(Reply::not_found, |config| Reply::json(json!(config))))
+    Ok(storage.get_json::<LeaseTtls>(LEASE_CONFIG)?.map_or_else(Reply::not_found, |config| Reply::json(json!(config))))
 }
 
-/// `POST config/lease`. Applies to new leases.
+/// `POST config/lease`. Applies to new leases and to renewals.
 pub(super) fn write_lease_config(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let data = call.data();
     storage.put_json(
         LEASE_CONFIG,
-        &LeaseConfig { ttl: data.ttl("ttl")?.unwrap_or_default(), max_ttl: data.ttl("max_ttl")?.unwrap_or_default() },
+        &LeaseTtls { ttl: data.ttl("ttl")?.unwrap_or_default(), max_ttl: data.ttl("max_ttl")?.unwrap_or_default() },
     );
     Ok(Reply::empty())
 }
@@ -48,7 +40,7 @@ pub(super) fn create(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
     let role_name = name_in_path(call, "name")?;
     let role = Role::load(storage, role_name)?.ok_or_else(|| EngineError::invalid(format!("unknown role: {role_name}")))?;
     let (username, password) = ConnectionConfig::required(storage)?.new_login(call, role_name)?;
-    let LeaseConfig { ttl, max_ttl } = storage.get_json(LEASE_CONFIG)?.unwrap_or_default();
+    let LeaseTtls { ttl, max_ttl } = storage.get_json(LEASE_CONFIG)?.unwrap_or_default();
     let lease = LeaseSpec { ttl, max_ttl, renewable: true, internal: object(json!({ "username": username })) };
     let output = object(json!({ "username": username, "password": password }));
     Ok(Reply::from(Body::Leased(output, lease))

@@ -53,13 +53,16 @@ impl LeaseManager {
                 "Secret cannot be returned; token had one use left, so leased credentials were immediately revoked.",
             ));
         }
-        let terms = TtlTerms { default_secs: new.spec.ttl.0, max_secs: new.spec.max_ttl.0, ..TtlTerms::default() };
+        let mut terms = TtlTerms { default_secs: new.spec.ttl.0, max_secs: new.spec.max_ttl.0, ..TtlTerms::default() };
         let mut given = ttl::grant(TtlLimits::from(new.mount), &terms, new.spec.ttl, now, now)
             .map_err(|past| EngineError::invalid(past.to_string()))?;
         // A secret of a batch token must not outlive the token, because no revocation of the token would revoke it (CVE-2020-25816).
-        if let Some(end) = token.expires_ms.filter(|end| token.is_batch && *end < given.expires.0) {
-            given.expires = Timestamp(end);
-            given.ttl = Ttl(end.saturating_sub(now.0) / 1000);
+        if let Some(end) = token.expires_ms.filter(|_| token.is_batch) {
+            let remaining = Ttl(end.saturating_sub(now.0) / 1000);
+            given.expires = given.expires.min(Timestamp(end));
+            given.ttl = given.ttl.min(remaining);
+            // Zero would be no limit.
+            terms.explicit_max_secs = remaining.0.max(1);
         }
         let home_mount = new.placement.home_mount(new.mount.id.as_str());
         let random = portable::new_id(&random_base62(self.ctx.entropy.as_ref(), RANDOM_CHARS), home_mount, &new.mount.namespace.id);
@@ -75,7 +78,7 @@ impl LeaseManager {
             expires_ms: given.expires.0,
             due_ms: given.expires.0,
             terms,
-            renewable: new.spec.renewable && !token.is_batch,
+            renewable: new.spec.renewable,
             internal: new.spec.internal.clone(),
             ..Lease::default()
         };

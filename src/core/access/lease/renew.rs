@@ -36,7 +36,7 @@ impl LeaseManager {
         // A request that a hanging site has delayed must not undo a later renewal at another one.
         let now = lease.renewed_ms.filter(|_| portable::is_portable(&lease.id)).map_or(now, |renewed_ms| now.max(Timestamp(renewed_ms)));
         let limits = self.mounts.limits(&lease.mount_id, &lease.path).ok_or_else(|| EngineError::invalid("lease not found"))?;
-        let data = self.mounts.renew_at_plugin(&lease, increment).await?.and_then(|Renewed { spec, data }| {
+        let data = self.mounts.renewal_terms(&lease, increment, txn).await?.and_then(|Renewed { spec, data }| {
             (lease.terms.default_secs, lease.terms.max_secs) = (spec.ttl.0, spec.max_ttl.0);
             (lease.renewable, lease.internal) = (spec.renewable, spec.internal);
             data
