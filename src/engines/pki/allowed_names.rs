@@ -1,6 +1,6 @@
 //! Names that a role allows, by the rules of Vault. Pure.
 
-use super::idna::to_ascii;
+use super::idna::{to_ascii, to_unicode};
 use super::role::Role;
 
 /// Matches `text` with a pattern, in which `*` stands for any text.
@@ -65,7 +65,8 @@ fn take_apart(name: &str) -> Option<DnsNameParts<'_>> {
     is_good.then_some(DnsNameParts { host: domain, wildcard: Some(label), is_email })
 }
 
-/// Reports whether `role` allows `name`: a host, a wildcard or an e-mail address. Internationalized names are compared in their ASCII form.
+/// Reports whether `role` allows `name`: a host, a wildcard or an e-mail address. Internationalized names are compared in their ASCII form,
+/// except by globs: `x*` would match every `xn--` label.
 pub(super) fn is_name_allowed(role: &Role, name: &str) -> bool {
     let name = &*to_ascii(name);
     let Some(DnsNameParts { host, wildcard, is_email }) = take_apart(name) else { return false };
@@ -87,7 +88,7 @@ pub(super) fn is_name_allowed(role: &Role, name: &str) -> bool {
             !domain.is_empty()
                 && (role.allow_bare_domains && (name.eq_ignore_ascii_case(domain) || is_email && host.eq_ignore_ascii_case(domain))
                     || role.allow_subdomains && (is_below(host, domain) || wildcard.is_some() && host.eq_ignore_ascii_case(domain))
-                    || role.allow_glob_domains && domain.contains('*') && matches(&domain.to_ascii_lowercase(), &name.to_ascii_lowercase()))
+                    || role.allow_glob_domains && domain.contains('*') && matches(&to_unicode(domain), &to_unicode(name)))
         })
 }
 
@@ -100,7 +101,7 @@ fn is_local(role: &Role, host: &str, wildcard: Option<&str>) -> bool {
 }
 
 /// Checks for a subdomain of `domain`.
-fn is_below(host: &str, domain: &str) -> bool {
+pub(super) fn is_below(host: &str, domain: &str) -> bool {
     let at = host.len().checked_sub(domain.len() + 1);
     at.and_then(|at| host.get(at..)).is_some_and(|end| end.starts_with('.') && end[1..].eq_ignore_ascii_case(domain))
 }

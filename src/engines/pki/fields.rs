@@ -60,6 +60,7 @@ const OF_NAMES: &[Field] = &[
     Field::new("exclude_cn_from_sans", Flag, "Whether the common name is left out of the subject alternative names.").with_default("false"),
 ];
 
+const OF_LEAF_LIFE: &[Field] = &[TTL, NOT_AFTER];
 const OF_LIFE: &[Field] = &[TTL, NOT_AFTER, NOT_BEFORE_DURATION];
 
 pub(super) const OF_ROLE: &[Field] = &[
@@ -136,8 +137,8 @@ const OF_ISSUING: &[Field] = &[
     Field::refused("cert_metadata", Text, "Not supported: certificates are stored without metadata."),
 ];
 const ROLE_ISSUER: Field = Field::new("issuer_ref", Text, "If set, it must be the issuer of the role.").with_default("default");
-pub(super) const ISSUE: Fields = Fields::Typed(&[OF_NAMES, OF_LIFE, OF_ISSUING, &[ROLE_ISSUER]]);
-pub(super) const SIGN: Fields = Fields::Typed(&[OF_NAMES, OF_LIFE, OF_ISSUING, &[CSR, ROLE_ISSUER]]);
+pub(super) const ISSUE: Fields = Fields::Typed(&[OF_NAMES, OF_LEAF_LIFE, OF_ISSUING, &[ROLE_ISSUER]]);
+pub(super) const SIGN: Fields = Fields::Typed(&[OF_NAMES, OF_LEAF_LIFE, OF_ISSUING, &[CSR, ROLE_ISSUER]]);
 pub(super) const OF_VERBATIM: &[Field] = &[
     Field::new("key_usage", List, "The key usages, if the request has none.").with_default("DigitalSignature,KeyAgreement,KeyEncipherment"),
     Field::new("ext_key_usage", List, "The extended key usages, if the request has none."),
@@ -158,7 +159,7 @@ pub(super) const VERBATIM_NAMES: &[Field] = &[
     Field::new("exclude_cn_from_sans", Flag, OF_REQUEST),
     Field::refused("other_sans", List, "Not supported: put them into the signing request."),
 ];
-pub(super) const SIGN_VERBATIM: Fields = Fields::Typed(&[OF_LIFE, OF_ISSUING, OF_VERBATIM, VERBATIM_NAMES, &[CSR]]);
+pub(super) const SIGN_VERBATIM: Fields = Fields::Typed(&[OF_LEAF_LIFE, OF_ISSUING, OF_VERBATIM, VERBATIM_NAMES, &[CSR]]);
 
 const OF_KEY: &[Field] = &[
     KEY_TYPE,
@@ -309,7 +310,7 @@ pub(super) const OF_CRL: &[Field] = &[
     Field::new("disable", Flag, "Makes all revocation lists empty. Initially false."),
     Field::new("max_crl_entries", Integer, "Revocations fail once an issuer has this many; -1 for no limit. Initially -1."),
     Field::new("ocsp_disable", Flag, "Turns OCSP off. Initially false."),
-    Field::new("ocsp_expiry", Text, "How long OCSP responses are valid. Initially 12h."),
+    Field::new("ocsp_expiry", Text, "How long OCSP responses are valid; 0 omits their next update. Initially 12h."),
     Field::new("auto_rebuild", Flag, "Rebuilds revocation lists before they expire, instead of after each revocation. Initially false."),
     Field::new("auto_rebuild_grace_period", Text, "How long before a list expires the next one is built. Initially 12h."),
     Field::new("enable_delta", Flag, "Offers delta lists. Requires auto_rebuild. Initially false."),

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use idna::punycode::encode_str;
+use idna::punycode::{decode_to_string, encode_str};
 
 /// Converts the domain of a host, a wildcard or an e-mail address to ASCII. A text that is no domain is returned unchanged, and so rejected
 /// where names are checked.
@@ -13,6 +13,13 @@ pub(super) fn to_ascii(name: &str) -> Cow<'_, str> {
     let (mailbox, domain) = name.rsplit_once('@').map_or(("", name), |(mailbox, domain)| (&name[..=mailbox.len()], domain));
     let labels: Option<Vec<Cow<'_, str>>> = domain.split('.').map(label_to_ascii).collect();
     labels.map_or(Cow::Borrowed(name), |labels| Cow::Owned(format!("{mailbox}{}", labels.join("."))))
+}
+
+/// Decodes the Punycode labels of a name, in lower case.
+pub(super) fn to_unicode(name: &str) -> String {
+    // `xn--a-` decodes to `a`, but is another label.
+    let decode = |label: &str| label.strip_prefix("xn--").and_then(decode_to_string).filter(|decoded| !decoded.is_ascii());
+    name.to_ascii_lowercase().split('.').map(|label| decode(label).unwrap_or_else(|| label.to_owned())).collect::<Vec<_>>().join(".")
 }
 
 /// Converts label by label, because a wildcard is no domain.

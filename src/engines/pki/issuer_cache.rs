@@ -8,6 +8,7 @@ use quick_cache::sync::Cache;
 
 use super::issuers::{self, Issuer, Usage};
 use super::keys;
+use super::name_constraints::ChainConstraints;
 use super::references::ISSUERS;
 use super::signer::Signer;
 use super::x509::algorithm::Algorithm;
@@ -40,6 +41,7 @@ pub(super) struct LoadedIssuer {
     pub(super) chain: Vec<Vec<u8>>,
     /// Whether the chain ends in a root.
     pub(super) ends_in_root: bool,
+    constraints: ChainConstraints,
 }
 
 impl IssuerCache {
@@ -82,13 +84,14 @@ impl LoadedIssuer {
         let key = if issuer.key_id.is_empty() { None } else { Some(keys::open(storage, &issuer.key_id, managed_keys)?) };
         let chain = issuers::certificates(storage, issuer.chain())?;
         let chain: Vec<Vec<u8>> = chain.iter().filter_map(|text| pem::find(pem::CERTIFICATE, text)).collect();
-        let last = chain.last().cloned().map(ParsedCertificate::new).transpose()?;
+        let parsed = chain.iter().cloned().map(ParsedCertificate::new).collect::<Result<Vec<_>, _>>()?;
         Ok(Self {
             revision,
             key_identifier: certificate.key_identifier(),
             key_type: KeyType::of(certificate.key()),
             key,
-            ends_in_root: last.is_some_and(|last| last.is_self_issued()),
+            ends_in_root: parsed.last().is_some_and(ParsedCertificate::is_self_issued),
+            constraints: ChainConstraints::new(&parsed),
             chain,
             certificate,
             issuer,
@@ -123,9 +126,10 @@ impl LoadedIssuer {
     /// Signs a certificate. `signature_bits` and `use_pss` are for RSA keys.
     ///
     /// # Errors
-    /// If the issuer may not issue certificates, or has no private key.
+    /// If the issuer may not issue this certificate, or has no private key.
     pub(super) async fn sign(&self, template: Template, signature_bits: i64, use_pss: bool) -> Result<Vec<u8>, EngineError> {
         let (key, key_type) = self.key(Usage::IssuingCertificates)?;
+        self.constraints.check(&template.extensions)?;
         let algorithm = key.algorithm(key_type, signature_bits, use_pss);
         key.sign(algorithm, &template.into_tbs(self.certificate.subject().clone(), algorithm)?).await
     }

@@ -8,9 +8,10 @@ use super::role::Role;
 use super::x509::alt_names::{AltNames, Utf8OtherName};
 use super::x509::extensions;
 use super::x509::request::SigningRequest;
-use super::x509::subject::{COMMON_NAME, SERIAL_NUMBER, Subject, part};
+use super::x509::subject::{COMMON_NAME, SERIAL_NUMBER, Subject, part, parts};
 use coffer_sdk::{EngineError, FieldData};
 use coffer_types::Cidr;
+use x509_cert::der::oid::db::rfc4519::UID;
 use x509_cert::ext::pkix::SubjectAltName;
 
 /// All names of a certificate.
@@ -28,7 +29,7 @@ pub(super) struct CertificateNames {
 /// With the first name that `role` does not allow.
 pub(super) fn requested_names(role: &Role, data: &FieldData, request: Option<&SigningRequest>) -> Result<CertificateNames, EngineError> {
     let message = |field: &str, oid| {
-        let is_from_request = role.use_csr_common_name && (oid == COMMON_NAME || role.serial_number_source != "json");
+        let is_from_request = if oid == COMMON_NAME { role.use_csr_common_name } else { role.serial_number_source != "json" };
         let requested = request.filter(|_| is_from_request).map(|request| part(&request.subject, oid)).filter(|text| !text.is_empty());
         requested.map_or_else(|| data.text(field).map(Option::unwrap_or_default), Ok)
     };
@@ -46,7 +47,6 @@ pub(super) fn requested_names(role: &Role, data: &FieldData, request: Option<&Si
         return refused(format!("serial_number {serial_number} not allowed by this role"));
     }
     let of_request = request.filter(|_| role.use_csr_sans);
-    let mut warnings = Vec::new();
     let mut alt_names = of_request.map_or_else(AltNames::default, |request| {
         extensions::find::<SubjectAltName>(&request.extensions).map(|names| AltNames::of(&names)).unwrap_or_default()
     });
@@ -57,24 +57,28 @@ pub(super) fn requested_names(role: &Role, data: &FieldData, request: Option<&Si
     if of_request.is_none() {
         for name in data.texts("alt_names")?.unwrap_or_default() {
             if !name.is_empty() && !add_host(&mut alt_names, to_ascii(&name).into_owned()) {
-                warnings.push(format!("the subject alternative name {name:?} is neither a host nor an e-mail address, and is left out"));
+                return refused(format!("the subject alternative name {name:?} is neither a host nor an e-mail address"));
             }
         }
         alt_names.ips = data.texts("ip_sans")?.unwrap_or_default().iter().map(|text| address(text)).collect::<Result<_, _>>()?;
         alt_names.uris = data.texts("uri_sans")?.unwrap_or_default();
-        let others = data.texts("other_sans")?.unwrap_or_default();
-        let others = others.iter().map(|text| Utf8OtherName::parse(text)).collect::<Result<_, _>>();
-        alt_names.others = others.map_err(|error| EngineError::Invalid(format!("could not parse requested other SAN: {error}")))?;
+    }
+    for text in data.texts("other_sans")?.unwrap_or_default() {
+        let invalid = |error| EngineError::Invalid(format!("could not parse requested other SAN: {error}"));
+        alt_names.others.push(Utf8OtherName::parse(&text).map_err(invalid)?);
     }
     check(role, &alt_names, source)?;
-    let user_ids = data.texts("user_ids")?.unwrap_or_default();
+    let mut user_ids = data.texts("user_ids")?.unwrap_or_default();
+    if let Some(request) = request.filter(|_| user_ids.is_empty()) {
+        user_ids = parts(&request.subject, UID).collect();
+    }
     if let Some(user) = user_ids.iter().find(|user| !matches_any(&role.allowed_user_ids, user)) {
         return refused(format!("user_id {user} is not allowed by this role"));
     }
     let Role { country, organization, ou, locality, province, street_address, postal_code, .. } = role.clone();
     let subject =
         Subject { common_name, serial_number, country, organization, ou, locality, province, street_address, postal_code, user_ids };
-    Ok(CertificateNames { subject, alt_names, warnings })
+    Ok(CertificateNames { subject, alt_names, warnings: Vec::new() })
 }
 
 /// Adds a host or an e-mail address. Returns false for other texts.

@@ -62,11 +62,12 @@ async fn respond(engine: &Pki, call: &Call<'_>, storage: &mut Storage<'_>, reque
     let Some(signer) = signer.filter(|_| is_answered) else { return Ok(OcspResponse::unauthorized()) };
     let authority = revoke::authority(&signer.certificate)?;
     let is_unified = is_unified_path || config.unifies_existing_paths();
-    let (this_update, next_update) = (time(call.now)?, time(call.now.plus(config.ocsp_expiry()))?);
+    let this_update = time(call.now)?;
+    let next_update = (config.ocsp_expiry().0 > 0).then(|| time(call.now.plus(config.ocsp_expiry()))).transpose()?;
     let mut responses = Vec::new();
     for cert_id in requested {
         let cert_status = status(storage, (&signer, &authority), &cert_id, is_unified)?;
-        responses.push(SingleResponse { cert_id, cert_status, this_update, next_update: Some(next_update), single_extensions: None });
+        responses.push(SingleResponse { cert_id, cert_status, this_update, next_update, single_extensions: None });
     }
     let nonce = |extension: &Extension| {
         extension.extn_id == rfc6960::ID_PKIX_OCSP_NONCE && extension.extn_value.as_bytes().len() <= NONCE_BYTES_MAX

@@ -35,6 +35,8 @@ pub(super) struct ValidityLimits {
     /// The limit for `not_after` in requests: `permit`, `forbid`, `ttl-limited`, or the latest time.
     not_after_bound: String,
     not_before: Ttl,
+    /// Whether a request may replace `not_before`.
+    may_backdate: bool,
 }
 
 /// A validity period, in seconds since 1970.
@@ -47,7 +49,7 @@ pub(super) struct Validity {
 impl ValidityLimits {
     /// Returns the limits for a new authority: those of the mount.
     pub(super) fn of_authority(mount: &Mount) -> Self {
-        Self::of_role(&Role::default(), mount)
+        Self { may_backdate: true, ..Self::of_role(&Role::default(), mount) }
     }
 
     pub(super) fn of_role(role: &Role, mount: &Mount) -> Self {
@@ -58,6 +60,7 @@ impl ValidityLimits {
             not_after: role.not_after.clone(),
             not_after_bound: role.not_after_bound.clone(),
             not_before: Ttl(role.not_before_duration),
+            may_backdate: false,
         }
     }
 
@@ -113,7 +116,7 @@ impl ValidityLimits {
             }
             _ => {}
         }
-        let backdated = data.ttl("not_before_duration")?.unwrap_or(self.not_before);
+        let backdated = data.ttl("not_before_duration")?.filter(|_| self.may_backdate).unwrap_or(self.not_before);
         Ok((Validity { not_before: now.secs().saturating_sub(backdated.0), not_after }, warning))
     }
 
@@ -173,6 +176,7 @@ mod tests {
             not_after: role.not_after,
             not_after_bound: role.not_after_bound,
             not_before: Ttl(role.not_before_duration),
+            may_backdate: false,
         };
         let issuer = issuer.map(|(hours, then)| (NOW.secs() + hours * HOUR, then));
         let (validity, warning) = bounds.decide(&data(requested), NOW, issuer).map_err(|error| error.to_string())?;

@@ -35,9 +35,8 @@ async fn an_intermediate_issues_certificates_that_its_root_validates() {
     openssl.write("int.pem", text(&signed, "certificate"));
     openssl.write("leaf.pem", text(&issued, "certificate"));
     openssl.run("verify -x509_strict -CAfile root.pem -untrusted int.pem leaf.pem");
-    let outside = write(&mut below, "issue/r", json!({ "common_name": "a.example.org" })).await;
-    openssl.write("leaf.pem", text(&outside, "certificate"));
-    assert!(openssl.try_run("verify -CAfile root.pem -untrusted int.pem leaf.pem").unwrap_err().contains("permitted subtree violation"));
+    let message = refused(&mut below, "issue/r", json!({ "common_name": "a.example.org" })).await;
+    assert!(message.contains("name constraints"), "{message}");
     let message = refused(&mut below, "root/sign-intermediate", json!({ "csr": csr, "common_name": "x" })).await;
     assert!(message.contains("max path length of zero"), "{message}");
 }

@@ -374,6 +374,12 @@ async fn the_status_of_one_certificate_can_be_read() {
             }
             write(&mut harness, "revoke", json!({ "serial_number": issued["serial_number"] })).await;
         }
+        for (expiry, has_next_update) in [("0", false), ("1h", true)] {
+            write(&mut harness, "config/crl", json!({ "ocsp_expiry": expiry })).await;
+            let request = base64::encode(&openssl.read_bytes("request.der")).replace('/', "_").replace('+', "-");
+            openssl.write("answer.der", raw(&mut harness, &format!("ocsp/{request}")).await);
+            assert_eq!(openssl.run("ocsp -respin answer.der -resp_text -noverify").contains("Next Update"), has_next_update);
+        }
         // An answer without a signature: to nonsense, to what another issuer knows, and where it is switched off.
         for (request, status) in [("AAAA", 1), ("", 1)] {
             let Body::Raw(response) = harness.call(Operation::Update, "ocsp", json!({ "request": request })).await.unwrap().body else {

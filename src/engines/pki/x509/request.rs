@@ -1,9 +1,10 @@
 //! Certificate signing requests (PKCS#10, RFC 2986): creates them, and parses those of clients.
 
 use x509_cert::attr::{Attribute, Attributes};
+use x509_cert::der::asn1::{Any, OctetString};
 use x509_cert::der::oid::AssociatedOid;
 use x509_cert::der::oid::db::rfc5912::ID_EXTENSION_REQ;
-use x509_cert::der::{self, Decode, Encode};
+use x509_cert::der::{self, Decode, Encode, Tag, TagNumber, Tagged as _};
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
@@ -48,10 +49,24 @@ impl SigningRequest {
         let requested = info.attributes.iter().find(|attribute| attribute.oid == ID_EXTENSION_REQ);
         let requested = requested.and_then(|attribute| attribute.values.iter().next());
         let extensions = requested.map(|value| value.decode_as::<Vec<Extension>>()).transpose().map_err(invalid)?;
-        let extensions = extensions.unwrap_or_default();
+        let mut extensions = extensions.unwrap_or_default();
+        extensions
+            .iter_mut()
+            .filter(|extension| extension.extn_id == SubjectAltName::OID)
+            .try_for_each(drop_registered_ids)
+            .map_err(invalid)?;
         check_alt_names(&extensions)?;
         Ok(Self { subject: info.subject, key: info.public_key, extensions })
     }
+}
+
+/// Removes the names of type `registeredID` that the parser rejects for their short OID. No role allows that type.
+fn drop_registered_ids(alt_names: &mut Extension) -> der::Result<()> {
+    const REGISTERED_ID: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber::N8 };
+    let mut names = Vec::<Any>::from_der(alt_names.extn_value.as_bytes())?;
+    names.retain(|name| name.tag() != REGISTERED_ID || name.to_der().is_ok_and(|der| GeneralName::from_der(&der).is_ok()));
+    alt_names.extn_value = OctetString::new(names.to_der()?)?;
+    Ok(())
 }
 
 /// Rejects names that certificates must not contain: they would be left out, or copied into a certificate that many clients cannot read.

@@ -67,8 +67,12 @@ fn string(text: &str) -> der::Result<Any> {
 
 /// Returns the first value of the attribute `oid` in `name`; empty if there is none.
 pub fn part(name: &Name, oid: ObjectIdentifier) -> String {
-    let mut all = name.0.iter().flat_map(|set| set.0.iter());
-    all.find(|part| part.oid == oid).map(|part| text(&part.value)).unwrap_or_default()
+    parts(name, oid).next().unwrap_or_default()
+}
+
+/// Returns all values of the attribute `oid` in `name`.
+pub fn parts(name: &Name, oid: ObjectIdentifier) -> impl Iterator<Item = String> {
+    name.0.iter().flat_map(|set| set.0.iter()).filter(move |part| part.oid == oid).map(|part| text(&part.value))
 }
 
 /// Returns the text of an ASN.1 string. Microsoft's tools write `BMPString` (UTF-16), old ones `TeletexString`, which is read as Latin-1 everywhere.
