@@ -16,6 +16,16 @@ pub enum BackupError {
     /// The content contradicts its checksums or its format.
     #[error("the backup is damaged: {0}")]
     Damaged(String),
+    /// A row is authentic, but has other JSON than expected.
+    #[error(
+        "row {row:?} is intact, but Coffer doesn't know its format (JSON column {column}): please report it, with the old server's version"
+    )]
+    UnknownFormat {
+        /// Key of the row.
+        row: String,
+        /// Position of the first unexpected value.
+        column: usize,
+    },
     /// A row cannot be decrypted or parsed.
     #[error("row {row:?} is damaged: {reason}")]
     Row {

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::ledger::{Ledger, RowCounts, RowOutcome};
 use super::read_rows::ReadRows;
@@ -260,7 +261,20 @@ impl Row {
 
 fn parse_json<T: DeserializeOwned>(row: &str, value: Secret<Vec<u8>>) -> Result<T, BackupError> {
     let json = compression::decompress(value).map_err(|reason| BackupError::row(row, reason))?;
-    // serde's message may quote a secret.
-    serde_json::from_slice(json.expose())
-        .map_err(|error| BackupError::row(row, format!("unexpected JSON at line {}, column {}", error.line(), error.column())))
+    serde_json::from_slice(json.expose()).or_else(|error| {
+        let parsed = serde_json::from_slice(json.expose()).and_then(|value| serde_json::from_value(without_nulls(value)));
+        // serde's message may quote a secret.
+        parsed.map_err(|_| BackupError::UnknownFormat { row: row.to_owned(), column: error.column() })
+    })
+}
+
+/// Go writes an empty list or map as `null`.
+fn without_nulls(value: Value) -> Value {
+    match value {
+        Value::Object(fields) => {
+            fields.into_iter().filter(|(_, field)| !field.is_null()).map(|(name, field)| (name, without_nulls(field))).collect()
+        }
+        Value::Array(elements) => elements.into_iter().map(without_nulls).collect(),
+        other => other,
+    }
 }

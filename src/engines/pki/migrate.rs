@@ -19,6 +19,7 @@ use super::x509::key_type::KeyType;
 use super::x509::pem;
 use super::{acme, certs, chain, crl, keys};
 use coffer_migrate::{BackupError, seconds};
+use coffer_sdk::base64;
 use coffer_sdk::migrate::{MountImport, rename};
 use coffer_types::{Secret, Timestamp, Ttl};
 
@@ -99,12 +100,15 @@ struct SourceRevocation {
     revocation_time_utc: String,
     #[serde(default)]
     issuer_id: String,
+    /// DER in base64.
+    #[serde(default)]
+    certificate_bytes: String,
 }
 
 pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
     let (backup, rows) = (import.backup, &import.entry.rows);
     let lost_keys = take_keys(import)?;
-    let authorities = take_issuers(import, &lost_keys)?;
+    let issuers = take_issuers(import, &lost_keys)?;
     for (row, references) in [("config/issuers", &ISSUERS), ("config/keys", &KEYS)] {
         if let Some(defaults) =
             backup.json::<Defaults>(&format!("{rows}{row}"))?.filter(|defaults| !lost_keys.contains_key(&defaults.default))
@@ -123,7 +127,7 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
     }
     take_roles(import)?;
     take_certificates(import)?;
-    take_revocations(import, &authorities)?;
+    take_revocations(import, &issuers)?;
     import.configure("config/auto-tidy", |stored| {
         // OpenBao's number of certificates per transaction.
         stored.remove("page_size");
@@ -178,8 +182,11 @@ fn list_algorithm(import: &mut MountImport<'_>, subject: &str, number: u8, certi
     algorithm.map_or("", Algorithm::name).to_owned()
 }
 
-/// Returns the authority of each issuer.
-fn take_issuers(import: &mut MountImport<'_>, lost_keys: &HashMap<String, String>) -> Result<HashMap<String, String>, BackupError> {
+/// Returns the certificate of each issuer.
+fn take_issuers(
+    import: &mut MountImport<'_>,
+    lost_keys: &HashMap<String, String>,
+) -> Result<HashMap<String, ParsedCertificate>, BackupError> {
     let (backup, folder) = (import.backup, format!("{}config/issuer/", import.entry.rows));
     let (mut sources, mut certificates) = (Vec::new(), Vec::new());
     for stored in backup.scan(&folder) {
@@ -189,11 +196,8 @@ fn take_issuers(import: &mut MountImport<'_>, lost_keys: &HashMap<String, String
         certificates.push(ParsedCertificate::new(der).map_err(|_| BackupError::row(&row, "its certificate is invalid"))?);
         sources.push(source);
     }
-    let mut authorities = HashMap::new();
     for (at, chain) in chain::chains(&certificates).into_iter().enumerate() {
         let (source, certificate) = (&sources[at], &certificates[at]);
-        let authority = revoke::authority(certificate).map_err(|error| BackupError::row(&folder, error))?;
-        authorities.insert(source.id.clone(), authority);
         let mut usage: BTreeSet<Usage> = USAGES.into_iter().filter(|(bit, _)| source.usage & bit != 0).map(|(_, usage)| usage).collect();
         usage.insert(Usage::ReadOnly);
         let subject = format!("issuer/{}", if source.name.is_empty() { &source.id } else { &source.name });
@@ -228,7 +232,7 @@ fn take_issuers(import: &mut MountImport<'_>, lost_keys: &HashMap<String, String
         }
         import.report.carry("issuers");
     }
-    Ok(authorities)
+    Ok(sources.into_iter().map(|source| source.id).zip(certificates).collect())
 }
 
 fn take_roles(import: &mut MountImport<'_>) -> Result<(), BackupError> {
@@ -269,20 +273,29 @@ fn take_certificates(import: &mut MountImport<'_>) -> Result<(), BackupError> {
     Ok(())
 }
 
-fn take_revocations(import: &mut MountImport<'_>, authorities: &HashMap<String, String>) -> Result<(), BackupError> {
+fn take_revocations(import: &mut MountImport<'_>, issuers: &HashMap<String, ParsedCertificate>) -> Result<(), BackupError> {
     let (backup, folder) = (import.backup, format!("{}revoked/", import.entry.rows));
     for stored in backup.scan(&folder) {
         let stored = stored?;
         let serial = stored.key[folder.len()..].replace('-', ":");
         let source: SourceRevocation = stored.json()?;
-        let Some(authority) = authorities.get(&source.issuer_id) else {
-            import.lose(&format!("cert/{serial}"), "the certificate was revoked, but its issuer is unknown, so no list contains it");
-            continue;
-        };
+
         let exact = Timestamp::parse_rfc3339(&source.revocation_time_utc).filter(|at| at.secs() == source.revocation_time);
         let at = exact.unwrap_or_else(|| Timestamp::from_secs(source.revocation_time));
-        let revoked = RevocationEntry { at_ms: at.0, authority: authority.clone() };
-        import.write(|storage| revoke::put(storage, &serial, &revoked))?;
+        let certificate = || ParsedCertificate::new(base64::decode(&source.certificate_bytes).ok()?).ok();
+        let issuer = match issuers.get(&source.issuer_id) {
+            Some(issuer) => Some(issuer),
+            // The old server finds the issuer when it builds its next list.
+            None => certificate().and_then(|certificate| issuers.values().find(|issuer| certificate.is_issued_by(issuer))),
+        };
+        let invalid = |error: &dyn std::fmt::Display| BackupError::row(&folder, error);
+        if let Some(root) = issuer.filter(|issuer| issuer.serial() == serial) {
+            import.write(|storage| revoke::put_of_issuer(storage, root, at))?.map_err(|error| invalid(&error))?;
+        } else {
+            let authority = issuer.map(revoke::authority).transpose().map_err(|error| invalid(&error))?;
+            let revoked = RevocationEntry { at_ms: at.0, authority: authority.unwrap_or_else(|| revoke::DELETED_ISSUER.to_owned()) };
+            import.write(|storage| revoke::put(storage, &serial, &revoked))?;
+        }
         import.report.carry("revocations");
     }
     Ok(())

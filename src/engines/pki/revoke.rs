@@ -234,6 +234,14 @@ pub(super) fn revoke_if_stored(storage: &mut Storage<'_>, serial: &str, now: Tim
     }
 }
 
+/// Stores the revocation of an issuer. A root is on no list.
+pub(super) fn put_of_issuer(storage: &mut Storage<'_>, certificate: &ParsedCertificate, at: Timestamp) -> Result<(), EngineError> {
+    let above = if certificate.is_self_issued() { None } else { issuer_of(storage, certificate)? };
+    let authority = above.map(|(_, above)| authority(&above)).transpose()?.unwrap_or_else(|| DELETED_ISSUER.to_owned());
+    storage.put_json(&[ISSUERS, &certificate.serial()].concat(), &RevocationEntry { at_ms: at.0, authority });
+    Ok(())
+}
+
 /// `POST issuer/:ref/revoke`: the issuer can no longer issue certificates, and is on the revocation list of the authority above it.
 pub(super) fn revoke_issuer(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let mut issuer = issuers::find(storage, call.captures.get("ref"))?;
@@ -242,11 +250,7 @@ pub(super) fn revoke_issuer(call: &Call<'_>, storage: &mut Storage<'_>) -> Resul
         issuer.revoked_ms = call.now.0;
         issuer.usage.remove(&Usage::IssuingCertificates);
         issuers::save(storage, &issuer);
-        let above = if certificate.is_self_issued() { None } else { issuer_of(storage, &certificate)? };
-        if let Some((_, above)) = above {
-            let revoked = RevocationEntry { at_ms: call.now.0, authority: authority(&above)? };
-            storage.put_json(&[ISSUERS, &certificate.serial()].concat(), &revoked);
-        }
+        put_of_issuer(storage, &certificate, call.now)?;
     }
     let reply = issuers::read(call, storage)?;
     Ok(if certificate.is_self_issued() {

@@ -140,6 +140,9 @@ fn without_damaged<T>(
     loop {
         match work(backup) {
             Err(BackupError::Row { row, reason }) if run.is("skip-damaged") => backup.leave_out(row, reason).map_err(failed)?,
+            Err(BackupError::UnknownFormat { row, .. }) if run.is("skip-damaged") => {
+                backup.leave_out(row, "its format is unknown".to_owned()).map_err(failed)?
+            }
             Err(error @ BackupError::Row { .. }) => return Err(Failure::local(format!("{error}. -skip-damaged leaves out damaged rows"))),
             result => return result.map_err(failed),
         }
