@@ -15,7 +15,7 @@ use coffer_sdk::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage}
 
 /// Key of the username in a token's metadata.
 const USERNAME: &str = "username";
-/// Key in a token's internal data: groups that the token has policies of.
+/// Key in a token's internal data: groups in the directory that the token has policies of.
 const GRANTING: &str = "groups";
 
 pub(super) async fn login(ldap: &Ldap, call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
@@ -37,8 +37,8 @@ pub(super) async fn login(ldap: &Ldap, call: &Call<'_>, storage: &mut Storage<'_
         }
     };
     let mut groups = person.groups;
-    groups.extend(PolicyMapping::load(storage, USERS, &name)?.unwrap_or_default().groups);
     let earned = earned(config, storage, &name, &groups.iter().map(|group| config.folded(group)).collect())?;
+    groups.extend(PolicyMapping::load(storage, USERS, &name)?.unwrap_or_default().groups);
     let grant = Grant {
         display_name: named(call.mount, &name),
         metadata: [(USERNAME.to_owned(), name.clone())].into(),
@@ -50,10 +50,13 @@ pub(super) async fn login(ldap: &Ldap, call: &Call<'_>, storage: &mut Storage<'_
     Ok(Body::Login(Box::new(grant)).into())
 }
 
-/// Computes the grant of a user with these groups.
+/// Computes the grant of a user with these groups in the directory.
 fn earned(config: &Config, storage: &mut Storage<'_>, name: &str, groups: &BTreeSet<String>) -> Result<Grant, EngineError> {
     let mut grant = config.token.grant();
-    let (mut policies, granting) = mapping::resolve_policies(storage, name, groups)?;
+    let local_groups = PolicyMapping::load(storage, USERS, name)?.unwrap_or_default().groups;
+    let all_groups = local_groups.iter().map(|group| config.folded(group)).chain(groups.iter().cloned()).collect();
+    let (mut policies, mut granting) = mapping::resolve_policies(storage, name, &all_groups)?;
+    granting.retain(|group| groups.contains(*group));
     policies.extend(std::mem::take(&mut grant.policies));
     grant.policies = policies.into_iter().collect();
     grant.internal = Map::from_iter([(GRANTING.to_owned(), json!(granting))]);
@@ -63,9 +66,9 @@ fn earned(config: &Config, storage: &mut Storage<'_>, name: &str, groups: &BTree
 /// Checks that the user would get the same policies now, with the groups of the login. The directory is not called, because no password is stored.
 pub(super) fn renew(holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<Grant, EngineError> {
     let config = Config::load(storage, CONFIG)?.ok_or_else(|| EngineError::invalid("ldap backend not configured"))?;
-    let name = holder.meta.get(USERNAME).map_or("", String::as_str);
+    let name = config.folded(holder.meta.get(USERNAME).map_or("", String::as_str));
     let groups = holder.internal.get(GRANTING).and_then(Value::as_array).into_iter().flatten();
-    let grant = earned(&config, storage, name, &groups.filter_map(|group| group.as_str().map(str::to_owned)).collect())?;
+    let grant = earned(&config, storage, &name, &groups.filter_map(|group| Some(config.folded(group.as_str()?))).collect())?;
     check_policies_unchanged(&grant.policies, holder)?;
     Ok(grant)
 }

@@ -74,10 +74,11 @@ async fn earned(config: &Config, api: &Api<'_>, storage: &mut Storage<'_>, usern
 pub(super) async fn ask_renewal(okta: &Okta, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
     let config = Config::required(storage)?;
     let api = Api(config.client(okta.connector.as_ref()));
-    let id = holder.internal.get(ID).and_then(Value::as_str).unwrap_or_default();
+    let username = holder.meta.get(USERNAME).map_or("", String::as_str);
+    // A token from Vault has no id. Okta finds a user by the login too.
+    let id = holder.internal.get(ID).and_then(Value::as_str).unwrap_or(username);
     if !config.api_token.is_empty() && !api.is_active(id).await? {
         return Err(EngineError::invalid("the user is no longer active in Okta"));
     }
-    let username = holder.meta.get(USERNAME).map_or("", String::as_str);
     check_policies_unchanged(&earned(&config, &api, storage, username, id).await?.policies, holder)
 }

@@ -94,14 +94,22 @@ struct SourceAlias {
 impl SourceAuth {
     /// Returns the data for renewals. `plugin_path`: the path of the login at an external plugin.
     fn into_internal(self, plugin_path: Option<String>) -> Map<String, Value> {
-        let Some(path) = plugin_path else { return self.internal_data.unwrap_or_default() };
+        let groups: Vec<String> = self.group_aliases.into_iter().flatten().map(|group| group.name).collect();
+        let Some(path) = plugin_path else {
+            let mut internal = self.internal_data.unwrap_or_default();
+            // The old server repeats such a login at each renewal. Coffer stores no password, and uses the groups of the last login.
+            if internal.remove("password").is_some() {
+                internal.insert("groups".to_owned(), groups.into());
+            }
+            return internal;
+        };
         let alias = self.alias.unwrap_or_default();
         coffer_types::fields_of(&LoginState {
             path,
             internal_data: Value::from(self.internal_data).to_string(),
             alias: alias.name,
             alias_metadata: alias.metadata.unwrap_or_default(),
-            groups: self.group_aliases.into_iter().flatten().map(|group| group.name).collect(),
+            groups,
         })
     }
 }
