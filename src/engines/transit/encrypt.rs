@@ -214,7 +214,9 @@ pub(super) async fn encrypt(engine: &Transit, call: &Call<'_>, storage: &mut Sto
     let key = match engine.keys.open(storage, name)? {
         Some(key) => key,
         None if call.operation == Operation::Create && settings::makes_keys(storage)? => {
-            manage::make(call, storage, manage::for_encryption(call.data(), with_context > 0)?).await?;
+            let is_derived =
+                batch.items.iter().any(|item| matches!(item.bytes("context"), Ok(Some(context)) if !context.expose().is_empty()));
+            manage::make(call, storage, manage::for_encryption(call.data(), is_derived)?).await?;
             engine.keys.open(storage, name)?.ok_or_else(|| EngineError::invalid(NO_KEY))?
         }
         None => return Err(EngineError::invalid(NO_KEY)),
