@@ -36,6 +36,9 @@ pub(super) struct Config {
     pub(super) next_bindpass: Option<String>,
     /// Last rotation of `bindpass`, in seconds since the epoch. Zero: never.
     pub(super) rotated: u64,
+    /// Only returned, like the next one.
+    anonymous_group_search: bool,
+    case_sensitive_names: bool,
 }
 
 /// Kind of the directory's passwords, which decides their attribute and format.

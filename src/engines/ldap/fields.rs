@@ -15,6 +15,8 @@ pub(super) const CONFIG: &[Field] = &[
     Field::new("credential_type", Text, "password, or with schema=racf phrase for password phrases.").with_default("password"),
     Field::new("password_policy", Text, "Password policy for new passwords. Default: 64 letters and digits; 8 for passwords of RACF."),
     Field::new("skip_static_role_import_rotation", Flag, "Default of skip_import_rotation for static roles."),
+    Field::new("anonymous_group_search", Flag, OF_LOGINS).with_default("false"),
+    Field::new("case_sensitive_names", Flag, OF_LOGINS).with_default("false"),
 ];
 const OF_LOGINS: &str = "Without effect, as in Vault: it is a setting of the auth method.";
 const NOT_USED: &[Field] = &[
@@ -24,8 +26,6 @@ const NOT_USED: &[Field] = &[
     Field::refused("max_ttl", Duration, "Not supported: set it in a role."),
     Field::refused("dereference_aliases", Text, "Not supported: aliases are never followed.").with_default("never"),
     Field::new("max_page_size", Integer, OF_LOGINS),
-    Field::new("anonymous_group_search", Flag, OF_LOGINS),
-    Field::new("case_sensitive_names", Flag, OF_LOGINS),
     Field::new("deny_null_bind", Flag, OF_LOGINS),
     Field::new("discoverdn", Flag, OF_LOGINS),
     Field::new("enable_samaccountname_login", Flag, OF_LOGINS),

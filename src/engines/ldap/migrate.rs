@@ -19,8 +19,7 @@ use coffer_sdk::toolkit::{PasswordRotation, StoredObject};
 use coffer_types::{fields_of, object};
 
 /// Records of the last rotation, and settings of logins, which the row has because the auth method `ldap` has the same type of row.
-const WITHOUT_EFFECT: [&str; 14] = [
-    "anonymous_group_search",
+const WITHOUT_EFFECT: [&str; 13] = [
     "deny_null_bind",
     "dereference_aliases",
     "discoverdn",
