@@ -1,40 +1,8 @@
-//! Kubernetes label selectors (`LabelSelector`) and service account files of pods, for the auth method and the secrets engine `kubernetes`.
+//! Kubernetes label selectors (`LabelSelector`), for the auth method and the secrets engine `kubernetes`.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::path::Path;
 
 use serde::Deserialize;
-
-use super::external::ExternalError;
-
-/// Folder with the service account's token and certificate authority in a pod.
-const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-
-/// Reads the certificate authority of the Kubernetes API from this node's pod, as PEM.
-///
-/// # Errors
-/// If this node does not run in a pod.
-pub async fn authority_of_pod() -> Result<String, ExternalError> {
-    file(Path::new(ACCOUNT), "ca.crt").await
-}
-
-/// Reads the token of this node's service account. Kubernetes rotates the token.
-///
-/// # Errors
-/// If this node does not run in a pod.
-pub async fn token_of_pod() -> Result<String, ExternalError> {
-    file(Path::new(ACCOUNT), "token").await.map(|token| token.trim().to_owned())
-}
-
-async fn file(folder: &Path, name: &str) -> Result<String, ExternalError> {
-    let path = folder.join(name);
-    let why = |error: std::io::Error| match error.kind() {
-        ErrorKind::NotFound => "no such file or directory".to_owned(),
-        _ => error.to_string(),
-    };
-    tokio::fs::read_to_string(&path).await.map_err(|error| ExternalError(format!("open {}: {}", path.display(), why(error))))
-}
 
 /// Kubernetes labels.
 pub type Labels = BTreeMap<String, String>;
@@ -92,15 +60,6 @@ impl Selector {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test]
-    async fn a_pod_has_what_its_node_needs() {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("token"), "a.b.c\n").unwrap();
-        assert_eq!(file(folder.path(), "token").await, Ok("a.b.c\n".to_owned()));
-        let missing = file(folder.path(), "ca.crt").await.unwrap_err().0;
-        assert!(missing.ends_with("/ca.crt: no such file or directory"), "{missing}");
-    }
 
     #[track_caller]
     fn check(selector: &str, expected: Option<bool>) {

@@ -22,6 +22,7 @@ mod fields;
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod harness;
 pub mod help;
+mod host;
 pub mod kms;
 pub mod kubernetes;
 mod listing;
@@ -59,6 +60,7 @@ pub use endpoint::{EndpointOf, HandlerFuture, HasRoute, RouteError, find_endpoin
 pub use entity::Entity;
 pub use error::EngineError;
 pub use fields::{Field, FieldType, Fields, field_warnings, reject_unknown_fields};
+pub use host::Host;
 pub use listing::PAGE_FIELDS;
 pub use mount::{EngineKind, LoginRules, Mount, MountClass};
 pub use nulls::replace_nulls;

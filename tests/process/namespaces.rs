@@ -2,6 +2,7 @@
 
 mod api;
 mod deletion;
+mod host;
 mod tenants;
 
 use std::time::Duration;

@@ -157,6 +157,20 @@ fn no_leftovers_of_development() {
     assert!(violations.is_empty(), "\n{}", violations.join("\n"));
 }
 
+/// A tenant configures engines, and must not make them use the operator's files and environment.
+#[test]
+fn engines_reach_the_machine_only_through_host() {
+    const ACCESS: [&str; 6] = ["fs::", "::fs;", "env::var", "File::", "OpenOptions", "process::Command"];
+    // Test support, a socket with a random name, and token files that only `ServerIdentity` names.
+    const EXEMPT: [&str; 7] =
+        ["sdk/host.rs", "tests", "test_backup.rs", "sdk/openssl.rs", "sdk/conformance", "mongodb/relay.rs", "credentials/local.rs"];
+    let files = ["src/sdk", "src/auth", "src/engines", "src/kerberos"].into_iter().flat_map(sources);
+    let files = files.filter(|file| !EXEMPT.iter().any(|part| file.name().contains(part)));
+    let violations: Vec<String> =
+        files.filter(|file| ACCESS.iter().any(|call| file.code().contains(call))).map(|file| file.name()).collect();
+    assert!(violations.is_empty(), "use `coffer_sdk::Host` in:\n{}", violations.join("\n"));
+}
+
 /// Errors of these parsers contain their input, which may be a private key. Errors of `types::pem` don't.
 #[test]
 fn pem_is_decoded_in_one_place() {

@@ -10,19 +10,20 @@ use super::config::Config;
 use crate::verification_error::VerificationError;
 use coffer_crypto::jws::JwtError;
 use coffer_sdk::external::rest::encode;
-use coffer_sdk::external::{self, Connector, ExternalError, ExternalRequest};
+use coffer_sdk::external::{self, ExternalError, ExternalRequest};
 use coffer_sdk::kubernetes::Labels;
+use coffer_sdk::{Host, Mount};
 
 /// Client of the Kubernetes API for one login.
 pub(super) struct Api<'a> {
     pub(super) config: &'a Config,
-    pub(super) connector: &'a dyn Connector,
+    pub(super) mount: &'a Mount,
     pub(super) token: &'a str,
 }
 
 impl Api<'_> {
     async fn ask(&self, method: Method, path: &str, body: Value) -> Result<Value, VerificationError> {
-        let bearer = self.config.reviewer(self.token).await;
+        let bearer = self.config.reviewer(Host::of(self.mount), self.token);
         let authorization = HeaderValue::from_str(&format!("Bearer {}", bearer.expose()));
         let mut authorization = authorization.map_err(|_| JwtError::new("the token for the Kubernetes API contains invalid characters"))?;
         authorization.set_sensitive(true);
@@ -34,7 +35,7 @@ impl Api<'_> {
             body: if body.is_null() { Bytes::new() } else { body.to_string().into() },
             ..ExternalRequest::default()
         };
-        let response = external::call(self.connector, call, &self.config.trust().await?).await?;
+        let response = external::call(self.mount.connector.as_ref(), call, &self.config.trust()?).await?;
         match response.status {
             200..=202 => {
                 serde_json::from_slice(&response.body).map_err(|_| ExternalError::new("the Kubernetes API did not return JSON").into())

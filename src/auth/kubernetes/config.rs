@@ -8,8 +8,7 @@ use serde_json::json;
 
 use coffer_crypto::jws::VerificationKey;
 use coffer_sdk::external::{ExternalError, TlsTrust};
-use coffer_sdk::kubernetes::{authority_of_pod, token_of_pod};
-use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Field, FieldData, FieldType, Host, Reply, Storage};
 use coffer_types::Secret;
 
 /// Row of the configuration.
@@ -21,7 +20,7 @@ pub(super) const FIELDS: &[Field] = &[
     Field::new(
         "token_reviewer_jwt",
         FieldType::Text,
-        "Token for calls to the API. The account needs the permission to review tokens. Default: the token in the files of the server's pod. Never returned.",
+        "Token for calls to the API. The account needs the permission to review tokens. Default: that of the server's pod if the namespace may use it, else that of the login. Never returned.",
     ),
     Field::new(
         "pem_keys",
@@ -117,17 +116,17 @@ impl Config {
     ///
     /// # Errors
     /// If the authority is in a file that cannot be read.
-    pub(super) async fn trust(&self) -> Result<TlsTrust, ExternalError> {
-        let authorities = if self.ca_cert.is_empty() && self.uses_pod { authority_of_pod().await? } else { self.ca_cert.clone() };
+    pub(super) fn trust(&self) -> Result<TlsTrust, ExternalError> {
+        let authorities = if self.ca_cert.is_empty() && self.uses_pod { Host::pod_authority()? } else { self.ca_cert.clone() };
         Ok(TlsTrust { authorities, ..TlsTrust::default() })
     }
 
     /// Returns the token for calls to the API: the configured one, that of this server's pod, or the token under review.
-    pub(super) async fn reviewer(&self, asked_about: &str) -> Secret<String> {
+    pub(super) fn reviewer(&self, host: Host, asked_about: &str) -> Secret<String> {
         if !self.reviewer.is_empty() {
             return Secret::new(self.reviewer.clone());
         }
-        let own = if self.uses_pod { token_of_pod().await.ok() } else { None };
+        let own = if self.uses_pod { host.pod_token().ok() } else { None };
         Secret::new(own.unwrap_or_else(|| asked_about.to_owned()))
     }
 }
@@ -147,9 +146,9 @@ pub(super) fn read(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
 }
 
 /// Replaces the configuration, without calling the API, which may not be reachable yet.
-pub(super) async fn write(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
+pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let config = Config::new(call.data())?;
-    config.trust().await.map_err(|error| EngineError::Invalid(error.0))?;
+    config.trust().map_err(|error| EngineError::Invalid(error.0))?;
     storage.put_json(ROW, &config);
     Ok(Reply::empty())
 }

@@ -16,8 +16,7 @@ use crate::validity::{Leeways, audiences, check_audience, check_is, check_times}
 use crate::verification_error::VerificationError;
 use coffer_crypto::jws::{Claims, JwtError, UnverifiedToken};
 use coffer_sdk::entity::check_metadata;
-use coffer_sdk::external::Connector;
-use coffer_sdk::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage};
+use coffer_sdk::{Body, Call, EngineError, Grant, Mount, RenewalRequest, Reply, Storage};
 use coffer_types::Timestamp;
 
 const UNREACHABLE: &str = "the Kubernetes API cannot be reached; see the server's log";
@@ -52,11 +51,11 @@ pub(super) async fn login(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<
     let jwt = call.data().required_text(JWT)?.trim().to_owned();
     let (name, role): (String, Role) = load_from_login_request(call, storage)?;
     let config = Config::load(storage)?;
-    let account = verify(&config, &role, call.mount.connector.as_ref(), &jwt, call.now).await;
+    let account = verify(&config, &role, call.mount, &jwt, call.now).await;
     let account = account.map_err(|rejection| rejection.into_client_error(&call.mount.path, &name))?;
     let mut alias_metadata = BTreeMap::new();
     if config.uses_annotations {
-        let annotations = Api { config: &config, connector: call.mount.connector.as_ref(), token: &jwt }.alias_annotations(&account).await;
+        let annotations = Api { config: &config, mount: call.mount, token: &jwt }.alias_annotations(&account).await;
         alias_metadata = annotations.map_err(|error| Rejection::from(error).into_client_error(&call.mount.path, &name))?;
         check_metadata("annotations", &alias_metadata)?;
     }
@@ -79,21 +78,16 @@ pub(super) async fn login(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<
 /// Verifies the service account's token again, so that a token can't be renewed after the account or its pod was deleted.
 ///
 /// Earlier versions did not store the service account's token. Their tokens are renewed while the role exists.
-pub(super) async fn check_renewal(
-    mount_path: &str,
-    connector: &dyn Connector,
-    holder: &RenewalRequest<'_>,
-    storage: &mut Storage<'_>,
-) -> Result<(), EngineError> {
+pub(super) async fn check_renewal(mount: &Mount, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
     let Some(jwt) = holder.internal.get(JWT).and_then(Value::as_str) else { return Ok(()) };
     let name = holder.meta.get(ROLE).map_or("", String::as_str);
     let (config, role): (_, Role) = (Config::load(storage)?, load(storage, name)?.unwrap_or_default());
-    let account = verify(&config, &role, connector, jwt, holder.now).await;
-    account.map(drop).map_err(|rejection| rejection.into_client_error(mount_path, name))
+    let account = verify(&config, &role, mount, jwt, holder.now).await;
+    account.map(drop).map_err(|rejection| rejection.into_client_error(&mount.path, name))
 }
 
 /// Returns the account that `jwt` belongs to, if the role is bound to the account and the Kubernetes API accepts the token.
-async fn verify(config: &Config, role: &Role, connector: &dyn Connector, jwt: &str, now: Timestamp) -> Result<Account, Rejection> {
+async fn verify(config: &Config, role: &Role, mount: &Mount, jwt: &str, now: Timestamp) -> Result<Account, Rejection> {
     let claims = claims(config, role, jwt, now)?;
     let account = Account::of(&claims)?;
     if !role.names(&account) {
@@ -103,7 +97,7 @@ async fn verify(config: &Config, role: &Role, connector: &dyn Connector, jwt: &s
     if selector.is_none() && !role.names_namespace(&account) {
         return Err(Rejection::NotBound("namespace"));
     }
-    let api = Api { config, connector, token: jwt };
+    let api = Api { config, mount, token: jwt };
     let accepted_audiences = if role.audience.is_empty() { audiences(&claims) } else { vec![role.audience.as_str()] };
     api.review(&accepted_audiences, &account).await?;
     match selector {

@@ -17,15 +17,12 @@ mod role;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
-
 use async_trait::async_trait;
 
 use super::{roles, token_fields};
 use crate::roles::{LOGIN_ROLE, ROLE, role_in};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Read, Update};
-use coffer_sdk::external::Connector;
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, Mount, MountClass, RenewalRequest, Storage,
     WriteScope, open,
@@ -51,7 +48,7 @@ static ENDPOINTS: &[Endpoint<Kubernetes>] = &[
         "config",
         &[Update],
         "Configures the access to the Kubernetes API.",
-        AsyncHandler(|_, call, storage| Box::pin(config::write(call, storage))),
+        SyncHandler(|_, call, storage| config::write(call, storage)),
     )
     .fields(Fields::Typed(&[config::FIELDS]))
     .id("kubernetes-configure-auth"),
@@ -72,13 +69,12 @@ static ENDPOINTS: &[Endpoint<Kubernetes>] = &[
 ];
 
 struct Kubernetes {
-    mount_path: String,
-    connector: Arc<dyn Connector>,
+    mount: Mount,
 }
 
 impl Kubernetes {
     fn new(mount: &Mount) -> Self {
-        Self { mount_path: mount.path.clone(), connector: mount.connector.clone() }
+        Self { mount: mount.clone() }
     }
 }
 
@@ -95,6 +91,6 @@ impl Engine for Kubernetes {
     }
 
     async fn check_renewal_external(&self, holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
-        login::check_renewal(&self.mount_path, self.connector.as_ref(), holder, storage).await
+        login::check_renewal(&self.mount, holder, storage).await
     }
 }

@@ -13,7 +13,7 @@ use super::plugin::{self, Plugin};
 use coffer_sdk::database_plugin::DatabasePlugins;
 use coffer_sdk::external::Connector;
 use coffer_sdk::toolkit::StoredObject;
-use coffer_sdk::{EngineError, Mount, Storage};
+use coffer_sdk::{EngineError, Host, Mount, Storage};
 use coffer_types::Revision;
 
 /// Most databases of one mount in the cache.
@@ -22,12 +22,18 @@ const OPEN_MAX: usize = 1024;
 pub(super) struct OpenPlugins {
     cache: Cache<Box<str>, (Revision, Arc<dyn Plugin>)>,
     connector: Arc<dyn Connector>,
+    host: Host,
     catalog: Option<Arc<dyn DatabasePlugins>>,
 }
 
 impl OpenPlugins {
     pub(super) fn new(mount: &Mount) -> Self {
-        Self { cache: Cache::new(OPEN_MAX), connector: mount.connector.clone(), catalog: mount.database_plugins.clone() }
+        Self {
+            cache: Cache::new(OPEN_MAX),
+            connector: mount.connector.clone(),
+            host: Host::of(mount),
+            catalog: mount.database_plugins.clone(),
+        }
     }
 
     /// Returns the database of the connection `name`.
@@ -48,7 +54,8 @@ impl OpenPlugins {
         if connection.is_external {
             return Ok(Arc::new(self.external(connection)?));
         }
-        let opened = plugin::find(&connection.plugin_name).and_then(|product| (product.open)(connection, self.connector.clone()));
+        let opened =
+            plugin::find(&connection.plugin_name).and_then(|product| (product.open)(connection, self.connector.clone(), self.host));
         opened.map_err(|error| error.of(name))
     }
 

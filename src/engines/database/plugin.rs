@@ -12,7 +12,7 @@ use super::connection::ConnectionConfig;
 use super::{cassandra, elasticsearch, mongodb, mssql, mysql, postgres, redis};
 use coffer_sdk::database_plugin::UserRequest;
 use coffer_sdk::external::Connector;
-use coffer_sdk::{EngineError, FieldData, FieldError};
+use coffer_sdk::{EngineError, FieldData, FieldError, Host};
 use coffer_types::{Secret, Timestamp};
 
 /// Time limit of one operation, including the wait for a free connection.
@@ -30,7 +30,7 @@ pub(super) struct Product {
     /// Default of `creation_statements`. `None`: a role must have them.
     pub(super) usual_creation: Option<&'static str>,
     /// Reads the settings of a connection, without connecting.
-    pub(super) open: fn(&ConnectionConfig, Arc<dyn Connector>) -> Result<Arc<dyn Plugin>, DatabaseError>,
+    pub(super) open: fn(&ConnectionConfig, Arc<dyn Connector>, Host) -> Result<Arc<dyn Plugin>, DatabaseError>,
 }
 
 static ALL: &[&[Product]] = &[

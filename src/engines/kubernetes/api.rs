@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 use super::config::Config;
 use super::objects::TokenRequest;
-use coffer_sdk::EngineError;
-use coffer_sdk::external::{self, Connector};
+use coffer_sdk::external;
 use coffer_sdk::kubernetes::Labels;
+use coffer_sdk::{EngineError, Host, Mount};
 
 /// A created token.
 #[derive(Deserialize)]
@@ -21,18 +21,18 @@ pub(super) struct Token {
 /// Client that uses the configured service account.
 pub(super) struct Api<'a> {
     pub(super) config: &'a Config,
-    pub(super) connector: &'a dyn Connector,
+    pub(super) mount: &'a Mount,
 }
 
 impl Api<'_> {
     /// Sends a request and returns the response. `None`: the status is `fine`, which is no failure here.
     async fn ask(&self, method: Method, path: &str, body: Value, fine: u16) -> Result<Option<Value>, EngineError> {
-        let (mut call, trust) = self.config.call(path).await?;
+        let (mut call, trust) = self.config.call(Host::of(self.mount), path)?;
         call.method = method;
         if !body.is_null() {
             call.body = body.to_string().into();
         }
-        let response = external::call(self.connector, call, &trust).await?;
+        let response = external::call(self.mount.connector.as_ref(), call, &trust).await?;
         let message: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         match response.status {
             200..=202 => Ok(Some(message)),

@@ -6,8 +6,7 @@ use serde_json::json;
 use url::Url;
 
 use coffer_sdk::external::{ExternalError, ExternalRequest, TlsTrust};
-use coffer_sdk::kubernetes::{authority_of_pod, token_of_pod};
-use coffer_sdk::{Call, EngineError, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Host, Reply, Storage};
 
 const ROW: &str = "config";
 /// Address of the API within its cluster.
@@ -31,13 +30,13 @@ impl Config {
     ///
     /// # Errors
     /// If a field is empty and the node runs in no pod.
-    pub(super) async fn call(&self, path: &str) -> Result<(ExternalRequest, TlsTrust), ExternalError> {
+    pub(super) fn call(&self, host: Host, path: &str) -> Result<(ExternalRequest, TlsTrust), ExternalError> {
         let unset = |error: ExternalError| {
             ExternalError(format!("{error}; outside of a cluster, config needs kubernetes_ca_cert and service_account_jwt"))
         };
         let authorities =
-            if self.ca_cert.is_empty() && !self.avoids_pod { authority_of_pod().await.map_err(unset)? } else { self.ca_cert.clone() };
-        let token = if self.jwt.is_empty() { token_of_pod().await.map_err(unset)? } else { self.jwt.clone() };
+            if self.ca_cert.is_empty() && !self.avoids_pod { Host::pod_authority().map_err(unset)? } else { self.ca_cert.clone() };
+        let token = if self.jwt.is_empty() { host.pod_token().map_err(unset)? } else { self.jwt.clone() };
         let bearer = HeaderValue::from_str(&format!("Bearer {token}"));
         let mut bearer = bearer.map_err(|_| ExternalError::new("service_account_jwt is no token"))?;
         bearer.set_sensitive(true);

@@ -32,7 +32,7 @@ pub(super) async fn create(engine: &Kubernetes, call: &Call<'_>, storage: &mut S
     let missing = || EngineError::invalid("'kubernetes_namespace' is required unless the Vault role has a single namespace specified");
     let namespace = namespace.or_else(|| role.namespace().map(str::to_owned)).ok_or_else(missing)?;
     let config = Config::load(storage)?;
-    let api = Api { config: &config, connector: engine.connector.as_ref() };
+    let api = Api { config: &config, mount: &engine.mount };
     if !is_object_name(&namespace) || !is_allowed(&role, &namespace, &api).await? {
         let fields = "allowed_kubernetes_namespaces or does not match role's label selector allowed_kubernetes_namespace_selector";
         return Err(EngineError::invalid(format!("kubernetes_namespace '{namespace}' is not present in role's {fields}")));

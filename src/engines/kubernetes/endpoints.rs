@@ -6,7 +6,7 @@ use coffer_sdk::FieldType::{Duration, Flag, List as Texts, Map, Text};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::{FromRequest, StoredObject};
-use coffer_sdk::{Endpoint, Field, Fields, WriteScope};
+use coffer_sdk::{Endpoint, Field, Fields, Host, WriteScope};
 
 const CONFIG: Fields = Fields::Typed(&[&[
     Field::new("kubernetes_host", Text, "URL of the cluster's API. Default: the cluster that this node runs in."),
@@ -56,7 +56,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Kubernetes>] = &[
         "check",
         &[Read],
         "Checks whether this node runs in a pod, and so needs no kubernetes_host.",
-        SyncHandler(|_, _, _| config::check(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()))),
+        SyncHandler(|_, call, _| config::check(|name| Host::of(call.mount).has_variable(name))),
     )
     .id("kubernetes-check-configuration"),
     Endpoint::new("roles", &[List], "Lists roles.", SyncHandler(Role::list)),

@@ -15,8 +15,6 @@ mod role;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
-
 use async_trait::async_trait;
 use serde_json::{Map, Value};
 
@@ -24,9 +22,8 @@ use api::Api;
 use config::Config;
 use objects::{CreatedObjects, ObjectSpec};
 
-use coffer_sdk::external::Connector;
 use coffer_sdk::toolkit::{name_in_path, roles_api_path};
-use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, MountClass, PeriodicContext, Storage, open};
+use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 
 /// Engine type `kubernetes`.
@@ -34,11 +31,11 @@ pub static KIND: EngineKind = EngineKind {
     api_path: roles_api_path,
     migrate: Some(migrate::migrate),
     migrate_lease: Some(migrate::migrate_lease),
-    ..EngineKind::new("kubernetes", MountClass::Secret, |mount| open(Kubernetes { connector: mount.connector }, endpoints::ENDPOINTS))
+    ..EngineKind::new("kubernetes", MountClass::Secret, |mount| open(Kubernetes { mount }, endpoints::ENDPOINTS))
 };
 
 struct Kubernetes {
-    connector: Arc<dyn Connector>,
+    mount: Mount,
 }
 
 #[async_trait]
@@ -55,7 +52,7 @@ impl Engine for Kubernetes {
         storage: &mut Storage<'_>,
     ) -> Result<Map<String, Value>, EngineError> {
         let objects: ObjectSpec = intent.parse()?;
-        objects.ensure(&Api { config: &Config::load(storage)?, connector: self.connector.as_ref() }).await
+        objects.ensure(&Api { config: &Config::load(storage)?, mount: &self.mount }).await
     }
 
     async fn revoke(&self, lease: &LeaseSpec, _: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
@@ -64,7 +61,7 @@ impl Engine for Kubernetes {
             return Ok(());
         }
         let created: CreatedObjects = lease.parse_internal()?;
-        created.remove(&Api { config: &Config::load(storage)?, connector: self.connector.as_ref() }).await
+        created.remove(&Api { config: &Config::load(storage)?, mount: &self.mount }).await
     }
 }
 

@@ -1,6 +1,5 @@
 //! Google Cloud Key Management Service, and managed keys of type `gcpckms`.
 
-use std::io::Read;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -12,10 +11,9 @@ use crate::external::Connector;
 use crate::external::credentials::{CredentialCache, GoogleSource};
 use crate::external::oauth::ServiceAccount;
 use crate::external::rest::{RestError, required, retry};
-use crate::{Field, base64};
+use crate::{Field, Host, base64};
 use coffer_types::{Secret, Timestamp, pem};
 
-const KEY_FILE_BYTES_MAX: u64 = 64 * 1024;
 const ALGORITHMS: [(&str, Mechanism); 11] = [
     ("EC_SIGN_P256_SHA256", Mechanism::Ecdsa),
     ("EC_SIGN_P384_SHA384", Mechanism::Ecdsa),
@@ -80,7 +78,12 @@ fn open(entry: &KeyEntry, context: &DeviceContext) -> Result<Arc<dyn Device>, St
     let source = match entry.text("credentials").trim() {
         "" => context.identity.clone()?.google()?,
         text if text.starts_with('{') || !context.is_root => parse(text)?,
-        path => parse(read_key_file(path).ok_or("credentials is neither JSON nor the path of a readable file")?.expose())?,
+        path => parse(
+            Host { is_permitted: context.is_root }
+                .read(path)
+                .map_err(|_| "credentials is neither JSON nor the path of a readable file")?
+                .expose(),
+        )?,
     };
     Ok(Arc::new(GcpKey {
         context: context.clone(),
@@ -96,12 +99,6 @@ fn open(entry: &KeyEntry, context: &DeviceContext) -> Result<Arc<dyn Device>, St
         algorithm: entry.text("algorithm").to_uppercase(),
         mechanism: entry.choice("algorithm", &ALGORITHMS)?,
     }))
-}
-
-fn read_key_file(path: &str) -> Option<Secret<String>> {
-    // Opening a pipe would block.
-    let file = std::path::Path::new(path).is_file().then(|| std::fs::File::open(path))?.ok()?;
-    std::io::read_to_string(file.take(KEY_FILE_BYTES_MAX)).ok().map(Secret::new)
 }
 
 impl GcpKey {

@@ -20,7 +20,7 @@ pub(super) static PRODUCTS: [Product; 1] = [Product {
     username_template: r#"{{ printf "v_%s_%s_%s_%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time) | truncate 100 | replace "-" "_" | lowercase }}"#,
     username_max: 100,
     usual_creation: Some("CREATE USER '{{username}}' WITH PASSWORD '{{password}}' NOSUPERUSER"),
-    open: |connection, connector| {
+    open: |connection, connector, _| {
         let (settings, limits) = (Settings::read(connection)?, Limits::read(&connection.details())?);
         Ok(Arc::new(Cassandra(Pool::new(settings, limits, connector))))
     },

@@ -23,7 +23,7 @@ pub(super) static PRODUCTS: [Product; 1] = [Product {
     username_template: r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time) | truncate 100 }}"#,
     username_max: 100,
     usual_creation: None,
-    open: |connection, connector| Ok(Arc::new(Elasticsearch(SecurityApi::new(connection, connector)?))),
+    open: |connection, connector, _| Ok(Arc::new(Elasticsearch(SecurityApi::new(connection, connector)?))),
 }];
 
 struct Elasticsearch(SecurityApi);

@@ -27,7 +27,7 @@ pub(super) static PRODUCTS: [Product; 1] = [Product {
     username_template: r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time) | replace "." "-" | truncate 100 }}"#,
     username_max: 100,
     usual_creation: None,
-    open: |connection, connector| {
+    open: |connection, connector, _| {
         let (settings, limits) = (Settings::read(connection)?, Limits::read(&connection.details())?);
         Ok(Arc::new(MongoDb(Pool::new(settings, limits, connector))))
     },

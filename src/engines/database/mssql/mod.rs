@@ -26,7 +26,7 @@ pub(super) static PRODUCTS: [Product; 1] = [Product {
     username_template: r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 20) (.RoleName | truncate 20) (random 20) (unix_time) | truncate 128 }}"#,
     username_max: 128,
     usual_creation: None,
-    open: |connection, connector| {
+    open: |connection, connector, _| {
         let (settings, limits) = (Settings::read(connection)?, Limits::read(&connection.details())?);
         let dialect = if connection.details().flag("contained_db")?.unwrap_or(false) { &CONTAINED_USERS } else { &LOGINS };
         Ok(Arc::new(MsSql { pool: Pool::new(settings, limits, connector), dialect }))

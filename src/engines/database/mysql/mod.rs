@@ -38,7 +38,7 @@ const fn product(name: &'static str, username_template: &'static str, username_m
         username_template,
         username_max,
         usual_creation: None,
-        open: |connection, connector| {
+        open: |connection, connector, _| {
             let (settings, limits) = (Settings::read(connection)?, Limits::read(&connection.details())?);
             Ok(Arc::new(MySql(Pool::new(settings, limits, connector))))
         },

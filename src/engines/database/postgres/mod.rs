@@ -27,8 +27,8 @@ pub(super) static PRODUCTS: [Product; 1] = [Product {
     username_template: r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time) | truncate 63 }}"#,
     username_max: 63,
     usual_creation: None,
-    open: |connection, connector| {
-        let (settings, limits) = (Settings::read(connection)?, Limits::read(&connection.details())?);
+    open: |connection, connector, host| {
+        let (settings, limits) = (Settings::read(connection, host)?, Limits::read(&connection.details())?);
         Ok(Arc::new(Postgres(Pool::new(settings, limits, connector))))
     },
 }];

@@ -1,17 +1,15 @@
 //! Settings of a connection to PostgreSQL.
 
 use tokio_postgres::Config;
-use tokio_postgres::config::{Host, SslMode};
+use tokio_postgres::config::{self, SslMode};
 
 use super::super::connection::ConnectionConfig;
 use super::super::connection_url;
 use super::super::plugin::DatabaseError;
 use super::parameters::Parameters;
+use coffer_sdk::Host;
 use coffer_sdk::external::TlsTrust;
 use coffer_types::Secret;
-
-/// Largest file that `connection_url` may name.
-const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 #[derive(Clone)]
 pub(super) struct Settings {
@@ -29,7 +27,7 @@ fn wrong(text: impl Into<String>) -> DatabaseError {
 }
 
 impl Settings {
-    pub(super) fn read(connection: &ConnectionConfig) -> Result<Self, DatabaseError> {
+    pub(super) fn read(connection: &ConnectionConfig, host: Host) -> Result<Self, DatabaseError> {
         let details = connection.details();
         let text = |field: &str| details.text(field).map(Option::unwrap_or_default);
         let url = text("connection_url")?;
@@ -38,7 +36,7 @@ impl Settings {
         }
         let parameters = Parameters::read(&url)?;
         let file = |field: &str, name: &str, path: &Option<String>| match (text(field)?, path) {
-            (pem, Some(path)) if pem.is_empty() => pem_file(name, path),
+            (pem, Some(path)) if pem.is_empty() => pem_file(host, name, path),
             (pem, _) => Ok(pem),
         };
         // With libpq, `system` stands for the authorities of the system, which are also used if none are named here.
@@ -107,14 +105,9 @@ impl Settings {
 }
 
 /// Reads a file that a parameter of `connection_url` names. No error shows what the file holds.
-fn pem_file(parameter: &str, path: &str) -> Result<String, DatabaseError> {
-    let failed = |why: &dyn std::fmt::Display| wrong(format!("connection_url: {parameter}={path}: {why}"));
-    let about = std::fs::metadata(path).map_err(|error| failed(&error))?;
-    if !about.is_file() || about.len() > FILE_BYTES_MAX {
-        return Err(failed(&format!("must be a file of at most {FILE_BYTES_MAX} bytes")));
-    }
-    let text = std::fs::read_to_string(path).map_err(|error| failed(&error))?;
-    if text.contains("-----BEGIN ") { Ok(text) } else { Err(failed(&"has no PEM block")) }
+fn pem_file(host: Host, parameter: &str, path: &str) -> Result<String, DatabaseError> {
+    let text = host.read(path).map_err(|error| wrong(format!("connection_url: {parameter}: {error}")))?.expose().clone();
+    if text.contains("-----BEGIN ") { Ok(text) } else { Err(wrong(format!("connection_url: {parameter}={path}: has no PEM block"))) }
 }
 
 /// Returns hosts with their ports.
@@ -122,8 +115,8 @@ fn servers(config: &Config) -> Result<Vec<(String, u16)>, DatabaseError> {
     let ports = config.get_ports();
     let port = |n: usize| ports.get(n).or(ports.first()).copied().unwrap_or(5432);
     let named = config.get_hosts().iter().enumerate().map(|(n, host)| match host {
-        Host::Tcp(name) => Ok((name.clone(), port(n))),
-        Host::Unix(_) => Err(wrong("connection_url must name a host and a port: sockets in folders are not used")),
+        config::Host::Tcp(name) => Ok((name.clone(), port(n))),
+        config::Host::Unix(_) => Err(wrong("connection_url must name a host and a port: sockets in folders are not used")),
     });
     let servers = named.collect::<Result<Vec<_>, _>>()?;
     if servers.is_empty() { Err(wrong("connection_url names no host")) } else { Ok(servers) }
@@ -148,7 +141,10 @@ mod tests {
 
     fn read(url: &str) -> Result<Settings, DatabaseError> {
         let stored = json!({"details": {"connection_url": url, "username": "me", "password": "hunter2"}});
-        Settings::read(&serde_json::from_value(stored).unwrap())
+        Settings::read(
+            &serde_json::from_value(stored).unwrap(),
+            Host::of(&coffer_sdk::harness::Harness::new(&crate::database::KIND, &[]).mount),
+        )
     }
 
     #[test]

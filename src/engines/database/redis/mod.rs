@@ -28,7 +28,7 @@ const fn product(name: &'static str) -> Product {
         username_template: TEMPLATE,
         username_max: 200,
         usual_creation: Some(r#"["~*", "+@read"]"#),
-        open: |connection, connector| {
+        open: |connection, connector, _| {
             let (settings, limits) = (Settings::read(connection)?, Limits::read(&connection.details())?);
             Ok(Arc::new(Redis(Pool::new(settings, limits, connector))))
         },

@@ -1,0 +1,65 @@
+//! Files and environment of the server's machine. They belong to its operator, so engines reach them only through this module.
+
+use std::io::{ErrorKind, Read as _};
+use std::{env, fs};
+
+use crate::Mount;
+use crate::external::ExternalError;
+use coffer_types::Secret;
+
+const FILE_BYTES_MAX: u64 = 1024 * 1024;
+const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+
+/// The access of one namespace to the machine.
+#[derive(Clone, Copy, Debug)]
+pub struct Host {
+    pub(crate) is_permitted: bool,
+}
+
+#[allow(clippy::missing_errors_doc, reason = "the same for all methods: the namespace has no permission, or the file is unreadable")]
+impl Host {
+    /// Permits the root namespace, and those that may use the server's identity.
+    pub fn of(mount: &Mount) -> Self {
+        let has_identity = mount.identity.0.as_ref().is_some_and(|provider| provider.server_identity().is_ok());
+        Self { is_permitted: mount.namespace.is_root() || has_identity }
+    }
+
+    fn check(self) -> Result<(), ExternalError> {
+        let refusal = "this namespace may not use the server's files and identities: see cloud_identity_namespaces";
+        if self.is_permitted { Ok(()) } else { Err(ExternalError::new(refusal)) }
+    }
+
+    /// Reads a small text file.
+    pub fn read(self, path: &str) -> Result<Secret<String>, ExternalError> {
+        self.check()?;
+        read(path).map(Secret::new)
+    }
+
+    /// Reports whether an environment variable has a value that the namespace may use.
+    pub fn has_variable(self, name: &str) -> bool {
+        self.is_permitted && env::var_os(name).is_some_and(|value| !value.is_empty())
+    }
+
+    /// Reads the token of the pod's service account, which Kubernetes rotates.
+    pub fn pod_token(self) -> Result<String, ExternalError> {
+        Ok(self.read(&format!("{SERVICE_ACCOUNT}/token"))?.expose().trim().to_owned())
+    }
+
+    /// Reads the certificate authority of the Kubernetes API. Needs no permission, because every pod has it.
+    pub fn pod_authority() -> Result<String, ExternalError> {
+        read(&format!("{SERVICE_ACCOUNT}/ca.crt"))
+    }
+}
+
+fn read(path: &str) -> Result<String, ExternalError> {
+    let describe = |error: std::io::Error| match error.kind() {
+        ErrorKind::NotFound => ExternalError(format!("open {path}: no such file or directory")),
+        _ => ExternalError(format!("open {path}: {error}")),
+    };
+    let metadata = fs::metadata(path).map_err(describe)?;
+    // Opening a pipe would block.
+    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
+        return Err(ExternalError(format!("{path} must be a file of at most {FILE_BYTES_MAX} bytes")));
+    }
+    fs::File::open(path).and_then(|file| std::io::read_to_string(file.take(FILE_BYTES_MAX))).map_err(describe)
+}
