@@ -1,4 +1,4 @@
-//! Schedule of a rotation: a period, or a cron expression in UTC.
+//! Schedule of a rotation: a period, or a cron expression. Time zones are bundled, so that all nodes have the same ones.
 
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
@@ -34,17 +34,24 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-fn cron(text: &str) -> Result<Cron, EngineError> {
-    let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).build();
-    let help = "it has minute, hour, day, month and day of the week, such as 0 3 * * SAT";
-    parser.parse(text).map_err(|error| EngineError::invalid(format!("could not parse rotation_schedule: {error}; {help}")))
+/// Parses an expression, which is in UTC unless it begins with `CRON_TZ=` or `TZ=`.
+fn cron(text: &str) -> Result<(Cron, TimeZone), EngineError> {
+    let help = "it has minute, hour, day, month and day of the week, such as 0 3 * * SAT or CRON_TZ=Europe/Berlin 0 3 * * *";
+    let invalid = |error: &dyn std::fmt::Display| EngineError::invalid(format!("could not parse rotation_schedule: {error}; {help}"));
+    let with_zone = text.strip_prefix("CRON_TZ=").or(text.strip_prefix("TZ=")).and_then(|rest| rest.split_once(' '));
+    let (zone, fields) = match with_zone {
+        Some((name, fields)) => (TimeZone::get(name).map_err(|error| invalid(&error))?, fields),
+        None => (TimeZone::UTC, text),
+    };
+    let parser = CronParser::builder().seconds(Seconds::Disallowed).year(Year::Disallowed).sloppy_ranges(true).build();
+    Ok((parser.parse(fields).map_err(|error| invalid(&error))?, zone))
 }
 
 /// Returns the first time of a schedule after `time`, in seconds since the epoch.
-fn next(cron: &Cron, time: u64) -> Option<u64> {
+fn next((cron, zone): &(Cron, TimeZone), time: u64) -> Option<u64> {
     let time = Timestamp::from_second(i64::try_from(time).ok()?).ok()?;
-    let next = cron.find_next_occurrence(&TimeZone::UTC.to_datetime(time), false).ok()?;
-    u64::try_from(TimeZone::UTC.to_timestamp(next).ok()?.as_second()).ok()
+    let next = cron.find_next_occurrence(&time.to_zoned_datetime(zone.clone()), false).ok()?;
+    u64::try_from(next.timestamp().as_second()).ok()
 }
 
 impl Schedule {
@@ -186,5 +193,20 @@ mod tests {
             (schedule.end_of_window(NOW), schedule.to_response_data()),
             (None, json!({"rotation_period": 60}).as_object().cloned().unwrap())
         );
+    }
+
+    #[test]
+    fn steps_and_time_zones_are_those_of_vault() {
+        let seconds = |time: &str| u64::try_from(time.parse::<Timestamp>().unwrap().as_second()).unwrap();
+        for (expression, expected) in [
+            ("0 0/6 * * *", "2026-07-02T06:00:00Z"),
+            ("30 2/12 * * *", "2026-07-02T14:30:00Z"),
+            ("0 3 1/7 * *", "2026-07-08T03:00:00Z"),
+            ("CRON_TZ=Europe/Berlin 0 3 * * *", "2026-07-03T01:00:00Z"),
+            ("TZ=UTC 0 3 * * *", "2026-07-03T03:00:00Z"),
+        ] {
+            assert_eq!(next(&cron(expression).unwrap(), seconds("2026-07-02T04:00:00Z")), Some(seconds(expected)), "{expression}");
+        }
+        assert!(cron("TZ=Nowhere 0 3 * * *").is_err());
     }
 }
