@@ -128,6 +128,15 @@ impl<'t> Storage<'t> {
         self.txn.get_json(&key)
     }
 
+    /// Like [`Self::get_json`], but a concurrent change of the row is no conflict.
+    ///
+    /// # Errors
+    /// Those of [`Self::get_json`].
+    pub fn peek_json<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, BarrierError> {
+        let key = self.key(name);
+        self.txn.peek_json(&key)
+    }
+
     /// Writes `value` at `name`.
     pub fn put(&mut self, name: &str, value: Secret<Vec<u8>>) {
         let key = self.key(name);

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::endpoint::{find_endpoint, ready, routes};
-use super::root_rotation::{EngineHandler, handle_config};
+use super::root_rotation::{EngineHandler, handle_config, handle_rotation};
 use super::{Call, Captures, EndpointOf, Engine, EngineError, HandlerFuture, Operation, Reply, Route, RouteError, Storage};
 
 /// Handler of an engine `E`. May run more than once for one request, so its only effect is what it writes to the `Storage`.
@@ -96,9 +96,12 @@ impl<E: Engine> EndpointTable<MountRows> for BackendInstance<E> {
     }
 
     fn handle<'a>(&'a self, call: &'a Call<'a>, storage: &'a mut Storage<'_>) -> HandlerFuture<'a> {
-        match self.engine.root_credential().filter(|credential| credential.config_pattern() == call.route.pattern) {
-            None => self.run(call, storage),
-            Some(credential) => Box::pin(handle_config(credential, self, call, storage)),
+        match self.engine.root_credential() {
+            Some(credential) if credential.config_pattern() == call.route.pattern => {
+                Box::pin(handle_config(credential, self, call, storage))
+            }
+            Some(credential) if call.route.pattern.contains("rotate-root") => Box::pin(handle_rotation(credential, self, call, storage)),
+            _ => self.run(call, storage),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Scheduled rotations in PostgreSQL and OpenLDAP, with `kill -9` just before and just after the password changes.
 
+mod on_request;
+
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};

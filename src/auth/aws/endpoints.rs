@@ -42,6 +42,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Aws>] = &[
         "Replaces Coffer's access key with one that only Coffer knows.",
         AsyncHandler(|aws, call, storage| Box::pin(rotation::rotate(aws, call.now, storage))),
     )
+    .fields(root_rotation::ROTATE)
     .id("aws-rotate-root-credentials"),
     Endpoint::new(
         "config/identity",

@@ -73,6 +73,7 @@ static ENDPOINTS: &[Endpoint<Azure>] = &[
         "Replaces all client secrets of the application by one that only Coffer knows.",
         AsyncHandler(|azure: &Azure, call, storage| azure.rotate(call.now, storage)),
     )
+    .fields(root_rotation::ROTATE)
     .id("azure-rotate-root-credentials"),
     roles::list_endpoint("role", "azure-list-auth-roles"),
     roles::read_endpoint::<_, Role>("azure-read-auth-role"),

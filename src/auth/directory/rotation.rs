@@ -127,6 +127,8 @@ impl DirectoryCache {
             }
         }
         (config.bindpass, config.next_bindpasses) = (next, Vec::new());
+        // The former password is kept unless the new one works.
+        in_time(&config, bind_account(&mut connection, &config)).await?;
         storage.put_json(self.row, &config);
         Ok(())
     }

@@ -82,6 +82,7 @@ static ENDPOINTS: &[Endpoint<Gcp>] = &[
         "Replaces the key of the service account by one that only Coffer knows.",
         AsyncHandler(|gcp: &Gcp, call, storage| gcp.rotate(call.now, storage)),
     )
+    .fields(root_rotation::ROTATE)
     .id("google-cloud-rotate-auth-root-credentials"),
     roles::list_endpoint("role", "google-cloud-list-roles"),
     roles::list_endpoint("roles", "google-cloud-list-roles2"),

@@ -69,6 +69,7 @@ static ENDPOINTS: &[Endpoint<Ldap>] = &[
         "Changes the password of binddn to one that only Coffer knows.",
         AsyncHandler(|ldap: &Ldap, call, storage| Box::pin(ldap.directory.rotate(call.mount, storage))),
     )
+    .fields(root_rotation::ROTATE)
     .id("ldap-rotate-root-credentials"),
     Endpoint::new(
         "users",

@@ -26,7 +26,6 @@ const RUNNING_MAX: usize = 256;
 /// Lower than [`RUNNING_MAX`], so that one mount with unreachable servers doesn't delay the others.
 const RUNNING_PER_MOUNT_MAX: usize = 16;
 const DELAY: &str = "coffer_root_rotation_delay_seconds";
-const NO_SECONDARY: &str = "no secondary is in sync, so a failover would lose the new credential: bring one back, or revoke it";
 
 /// Runs the rotations that are due.
 pub struct RootRotationScheduler {
@@ -127,11 +126,7 @@ async fn attempt(context: &NodeContext, mounted: &MountedEngine, entry: (u64, &s
         let mut txn = context.begin().map_err(WriteError::from)?;
         // The read view may have the next password, which must survive a failover before the external system receives it.
         context.confirm_task(mount.scope, true).await?;
-        if let Some(gate) = context.gate()
-            && !gate.is_replicated(mount.scope).await
-        {
-            return Err(EngineError::Unavailable(NO_SECONDARY.to_owned()));
-        }
+        context.confirm_rotation(mount.scope).await?;
         context.permit_external_change(mount.scope).await?;
         // A deposed leader would set a password that its successor has already replaced.
         context.raft.read_barrier().await.map_err(|error| EngineError::Unavailable(error.to_string()))?;

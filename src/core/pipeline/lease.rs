@@ -4,7 +4,7 @@ use super::Pipeline;
 use super::external_task::{PendingTask, TaskMode};
 use super::login::LoginToken;
 use super::permit::AuthorizedRequest;
-use crate::access::lease::{NewLease, TaskOwner};
+use crate::access::lease::{NewLease, TaskOptions, TaskOwner};
 use crate::base::{Hold, Response, portable};
 use coffer_barrier::Txn;
 use coffer_sdk::{Body, EngineError, MountClass, Reply, WriteScope};
@@ -24,7 +24,9 @@ impl Pipeline {
         if reply.needs_identity_key {
             self.mounts.prepare_identity_key(txn, &request.target.mounted, &request.ctx.request.data)?;
         }
-        let timeout = reply.task_timeout;
+        let is_rotation = task.is_some() && request.target.route.pattern.contains("rotate");
+        let needs_replica = is_rotation && request.ctx.request.data.flag("force")? != Some(true);
+        let options = TaskOptions { timeout: reply.task_timeout, needs_replica };
         let response = self.build_response(request, reply, login, txn)?;
         let mounted = &request.target.mounted;
         let changes_accounts = mounted.class == MountClass::Secret || request.target.path.ends_with("rotate-root");
@@ -39,7 +41,7 @@ impl Pipeline {
                 true if is_shared || portable::writes_primary_rows(txn) => TaskOwner::Primary,
                 true => TaskOwner::Cluster,
             };
-            let id = self.leases.add_task(txn, &mounted.mount, owner, task, timeout, request.ctx.now);
+            let id = self.leases.add_task(txn, &mounted.mount, owner, task, options, request.ctx.now);
             PendingTask { id, mode }
         });
         Ok((response, task))

@@ -85,6 +85,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Aws>] = &[
         "Replaces the access key by one that only Coffer knows.",
         AsyncHandler(|engine, call, storage| Box::pin(rotation::rotate(engine, call.now, storage))),
     )
+    .fields(root_rotation::ROTATE)
     .id("aws-rotate-root-iam-credentials"),
     Endpoint::new("config/lease", &[Read], "Reads the TTLs of new users.", SyncHandler(|_, _, storage| config::read_lease(storage)))
         .id("aws-read-lease-configuration"),

@@ -54,6 +54,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Azure>] = &[
         "Replaces all passwords of Coffer's application by one that only Coffer has.",
         AsyncHandler(|engine, call, storage| Box::pin(rotation::rotate(engine, call.mount, call.now, storage))),
     )
+    .fields(root_rotation::ROTATE)
     .id("azure-rotate-root"),
     Endpoint::new("roles", &[List], "Lists roles.", SyncHandler(Role::list)).id("azure-list-roles"),
     Endpoint::new("roles/:name", &[Read], "Reads a role.", SyncHandler(Role::read)).id("azure-read-role"),

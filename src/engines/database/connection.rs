@@ -89,6 +89,24 @@ impl ConnectionConfig {
         !self.skips_verification && !self.is_self_managed()
     }
 
+    /// Returns whether both connections log in to the same server as the same user.
+    pub(super) fn has_account_of(&self, other: &Self) -> bool {
+        let is_same = |field| self.details.get(field) == other.details.get(field);
+        ["username", "password", "host", "hosts", "port", "url"].into_iter().all(is_same) && self.server_in_url() == other.server_in_url()
+    }
+
+    /// Returns `connection_url` without the database, where users belong to the server.
+    fn server_in_url(&self) -> Vec<&str> {
+        let url = self.text("connection_url");
+        if url.starts_with("mongodb") || self.plugin_name.starts_with("mssql") || self.is_external {
+            return vec![url];
+        }
+        match url.rsplit_once('@') {
+            Some((_, rest)) => rest.split(['/', '?']).take(1).collect(),
+            None => url.split(' ').filter(|setting| !setting.starts_with("dbname=")).collect(),
+        }
+    }
+
     /// Returns the same connection for another user.
     pub(super) fn as_user(&self, username: &str, password: &str, next_password: Option<String>) -> Self {
         let mut other = Self { next_password, ..self.clone() };

@@ -7,7 +7,7 @@ use super::{Database, credentials, fields, reset, rotation};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::{FromRequest, PasswordRotation, StoredObject};
-use coffer_sdk::{Endpoint, WriteScope};
+use coffer_sdk::{Endpoint, WriteScope, root_rotation};
 
 pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
     Endpoint::new("config", &[List], "Lists connections.", SyncHandler(ConnectionConfig::list)).fields(fields::LIST),
@@ -42,7 +42,8 @@ pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
         &[Update],
         "Rotates the password that Coffer logs in with.",
         SyncHandler(|_, call, storage| rotation::rotate_root(super::name(call)?, call.mount, storage)),
-    ),
+    )
+    .fields(root_rotation::ROTATE),
     Endpoint::new("roles", &[List], "Lists roles.", SyncHandler(Role::list)).fields(fields::LIST),
     Endpoint::new("roles/:name", &[Read], "Reads a role.", SyncHandler(Role::read)),
     Endpoint::new("roles/:name", &[Update], "Creates or updates a role.", SyncHandler(Role::write))
@@ -78,5 +79,6 @@ pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
         &[Update],
         "Rotates the password of a static role now.",
         SyncHandler(|_, call, storage| StaticRole::rotate_now(call, storage, |_| "no static role found for role name".to_owned())),
-    ),
+    )
+    .fields(root_rotation::ROTATE),
 ];

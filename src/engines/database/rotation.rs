@@ -37,6 +37,14 @@ async fn is_unchanged(engine: &Database, connection: &ConnectionConfig, role: &S
     }
 }
 
+/// Logs in before the former password is dropped: statements can succeed, and change another account.
+async fn verify_new_password(engine: &Database, name: &str, connection: &ConnectionConfig) -> Result<(), EngineError> {
+    engine.plugins.open_new(name, connection)?.verify().await.map_err(|error| {
+        let advice = "Both passwords are kept, and the rotation is retried: check that its statements change this account";
+        EngineError::AsFailure(format!("database {name:?}: the login with the new password failed: {error}. {advice}"))
+    })
+}
+
 /// External task: sets the next password of a static role.
 pub(super) async fn run_role_rotation(engine: &Database, name: &str, now: Timestamp, storage: &mut Storage<'_>) -> Result<(), EngineError> {
     let Some(role) = StaticRole::load(storage, name)? else { return Ok(()) };
@@ -51,6 +59,9 @@ pub(super) async fn run_role_rotation(engine: &Database, name: &str, now: Timest
         let plugin = plugin(engine, &connection, &role, storage)?;
         let changed = plugin.set_password(&role.username, &next, &role.rotation_statements).await;
         changed.map_err(|error| error.of(&role.db_name).into_retryable())?;
+        if connection.is_self_managed() {
+            verify_new_password(engine, &role.db_name, &connection.as_user(&role.username, &next, None)).await?;
+        }
         (after.password, after.rotated) = (next, now.secs());
     }
     after.store(storage, name, Some(&role));
@@ -92,6 +103,13 @@ fn rotatable(storage: &mut Storage<'_>, name: &str) -> Result<ConnectionConfig, 
         let text = "unable to rotate root credentials: connection_url lacks the placeholder {{password}}";
         return Err(EngineError::invalid(text));
     }
+    for other in storage.list_all(ConnectionConfig::PREFIX)?.iter().filter(|other| *other != name) {
+        if storage.peek_json::<ConnectionConfig>(&ConnectionConfig::row(other))?.is_some_and(|other| other.has_account_of(&connection)) {
+            return Err(EngineError::Invalid(format!(
+                "unable to rotate root credentials: the connection {other:?} uses the same account, and would be locked out. Give each its own"
+            )));
+        }
+    }
     Ok(connection)
 }
 
@@ -115,6 +133,7 @@ pub(super) async fn run_root_rotation(engine: &Database, name: &str, storage: &m
     let changed = plugin.set_password(connection.text("username"), &next, &connection.root_rotation_statements).await;
     changed.map_err(|error| error.of(name).into_retryable())?;
     connection.take_next_password();
+    verify_new_password(engine, name, &connection).await?;
     storage.put_json(&row, &connection);
     Ok(())
 }

@@ -50,6 +50,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Gcp>] = &[
         "Replaces Coffer's key by one that only Coffer has.",
         AsyncHandler(|engine, call, storage| Box::pin(config::rotate(engine, call.now, storage))),
     )
+    .fields(root_rotation::ROTATE)
     .id("google-cloud-rotate-root-credentials"),
     Endpoint::new("rolesets", &[List], "Lists rolesets.", SyncHandler(account::list)).id("google-cloud-list-rolesets"),
     Endpoint::new("roleset", &[List], "Lists rolesets.", SyncHandler(account::list)),
@@ -65,8 +66,9 @@ pub(super) static ENDPOINTS: &[Endpoint<Gcp>] = &[
         "Replaces the service account of a roleset.",
         AsyncHandler(|engine, call, storage| Box::pin(account::rotate(engine, call, storage))),
     )
+    .fields(root_rotation::ROTATE)
     .id("google-cloud-rotate-roleset"),
-    rotate_key("roleset/:name/rotate-key").id("google-cloud-rotate-roleset-key"),
+    rotate_key("roleset/:name/rotate-key").fields(root_rotation::ROTATE).id("google-cloud-rotate-roleset-key"),
     token("roleset/:name/token"),
     key("roleset/:name/key"),
     token("token/:name"),
@@ -85,7 +87,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Gcp>] = &[
         SyncHandler(account::delete),
     )
     .id("google-cloud-delete-static-account"),
-    rotate_key("static-account/:name/rotate-key").id("google-cloud-rotate-static-account-key"),
+    rotate_key("static-account/:name/rotate-key").fields(root_rotation::ROTATE).id("google-cloud-rotate-static-account-key"),
     token("static-account/:name/token"),
     key("static-account/:name/key"),
     Endpoint::new("impersonated-accounts", &[List], "Lists impersonated accounts.", SyncHandler(ImpersonatedAccount::list))

@@ -7,7 +7,7 @@ use super::{Ldap, check_out, config, credentials, fields, rotation};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::{FromRequest, PasswordRotation, StoredObject};
-use coffer_sdk::{Endpoint, Fields, WriteScope};
+use coffer_sdk::{Endpoint, Fields, WriteScope, root_rotation};
 
 pub(super) static ENDPOINTS: &[Endpoint<Ldap>] = &[
     Endpoint::new(
@@ -30,7 +30,8 @@ pub(super) static ENDPOINTS: &[Endpoint<Ldap>] = &[
         &[Update],
         "Rotates the password that Coffer logs in with.",
         SyncHandler(|_, call, storage| rotation::rotate_root(call.mount, storage)),
-    ),
+    )
+    .fields(root_rotation::ROTATE),
     Endpoint::new("static-role/*path", &[List], "Lists the static roles in a folder.", SyncHandler(StaticRole::list_folder)),
     Endpoint::new("static-role/*name", &[Read], "Reads a static role.", SyncHandler(StaticRole::read)),
     Endpoint::new(

@@ -40,6 +40,7 @@ const NOT_USED: &[Field] = &[
 pub(super) const ALL_OF_CONFIG: Fields = Fields::Typed(&[ldap::FIELDS, CONFIG, NOT_USED, root_rotation::FIELDS]);
 
 pub(super) const ROTATE_ROLE: Fields = Fields::Typed(&[&[
+    coffer_sdk::root_rotation::FORCE,
     Field::refused("dn", Text, "Not supported: the role names the account."),
     Field::refused("username", Text, "Not supported: the role names the account."),
 ]]);

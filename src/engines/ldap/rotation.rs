@@ -77,6 +77,8 @@ pub(super) async fn run_root_rotation(engine: &Ldap, now: Timestamp, storage: &m
     if has_it || own_account(&config).change_password(engine, &mut session, config::ROW, storage).await?.is_some() {
         (config.bindpass, config.next_bindpass, config.rotated) = (next, None, now.secs());
         storage.put_json(config::ROW, &config);
+        // An error discards that write, so the former password is kept unless the new one works.
+        engine.log_in(storage).await?;
     }
     Ok(())
 }

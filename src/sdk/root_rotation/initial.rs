@@ -54,8 +54,11 @@ impl CredentialFields {
     }
 
     pub(super) fn stored(&self, storage: &mut Storage<'_>, path: &str) -> Result<Option<Fingerprint>, BarrierError> {
-        let config: Value = storage.get_json(path)?.unwrap_or_default();
-        Ok(config.pointer(self.stored_at).and_then(Value::as_object).and_then(|fields| self.fingerprint(&FieldData(fields.clone()))))
+        Ok(self.in_row(&storage.get_json(path)?.unwrap_or_default()))
+    }
+
+    pub(super) fn in_row(&self, row: &Value) -> Option<Fingerprint> {
+        self.fingerprint(&FieldData(row.pointer(self.stored_at)?.as_object()?.clone()))
     }
 
     /// Returns the other fields of a write that repeats a replaced credential. A password without other fields is a deliberate reset.

@@ -32,6 +32,9 @@ pub(super) struct RotationJob {
     failures: u32,
     error: Option<String>,
     pub(super) initial: Option<Fingerprint>,
+    /// Whether a client has requested a rotation.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) was_requested: bool,
 }
 
 /// The queue is flat, so that one listing returns all entries that are due.
@@ -61,9 +64,17 @@ impl RotationJob {
         if self.is_active() {
             storage.put_json(&queue_row(self.due, path), &true);
         }
-        if self.is_active() || self.is_disabled || self.rotated.is_some() {
+        if self.is_active() || self.is_disabled || self.has_rotated() {
             storage.put_json(&[JOBS, path].concat(), self);
         }
+    }
+
+    pub(super) fn has_rotated(&self) -> bool {
+        self.was_requested || self.rotated.is_some()
+    }
+
+    pub(super) fn rows(&self, path: &str) -> [String; 2] {
+        [[JOBS, path].concat(), queue_row(self.due, path)]
     }
 
     fn is_active(&self) -> bool {

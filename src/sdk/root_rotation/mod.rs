@@ -15,7 +15,7 @@ pub use initial::CredentialFields;
 pub use job::{Progress, advance, api_path, due_paths, record_failure};
 
 use crate::FieldType::{Duration, Flag, Text};
-use crate::{BarrierError, Body, Call, Engine, EngineError, Field, HandlerFuture, Mount, Operation, Reply, Request, Storage};
+use crate::{BarrierError, Body, Call, Engine, EngineError, Field, Fields, HandlerFuture, Mount, Operation, Reply, Request, Storage};
 use coffer_types::{Timestamp, Ttl};
 use job::RotationJob;
 
@@ -32,6 +32,11 @@ pub const FIELDS: &[Field] = &[
     Field::new("disable_automated_rotation", Flag, "Suspends the schedule.").with_default("false"),
     Field::refused("rotation_policy", Text, "Not supported: a failed rotation is retried until it succeeds."),
 ];
+
+/// Field of the endpoints that rotate a credential in an external system. The core reads it.
+pub const FORCE: Field = Field::new("force", Flag, "Rotates although no secondary has confirmed it. A failover then loses the credential.");
+/// [`FORCE`] alone.
+pub const ROTATE: Fields = Fields::Typed(&[&[FORCE]]);
 
 /// Root credentials of an engine. `path` is the API path of a configuration below the mount, and also its row.
 #[async_trait]
@@ -72,6 +77,23 @@ pub fn holds_credential(engine: &dyn Engine, row: &str, storage: &mut Storage<'_
 /// Runs the engine's own handler of a call.
 pub(crate) trait EngineHandler: Sync {
     fn run<'a>(&'a self, call: &'a Call<'a>, storage: &'a mut Storage<'_>) -> HandlerFuture<'a>;
+}
+
+/// Serves `rotate-root`, and records the credential that it replaces.
+pub(crate) async fn handle_rotation(
+    credential: &dyn RootCredential,
+    handler: &dyn EngineHandler,
+    call: &Call<'_>,
+    storage: &mut Storage<'_>,
+) -> Result<Reply, EngineError> {
+    let path = credential.config_pattern().replace(":name", call.captures.get("name"));
+    let previous = credential.fields().stored(storage, &path)?;
+    let reply = handler.run(call, storage).await?;
+    let mut job = RotationJob::take(storage, &path)?.unwrap_or_default();
+    job.initial = job.initial.or(previous);
+    job.was_requested = true;
+    job.store(storage, &path);
+    Ok(reply)
 }
 
 /// Serves a request for a configuration.

@@ -74,7 +74,8 @@ async fn the_old_key_is_used_again_if_the_new_one_is_lost() {
 #[tokio::test]
 async fn a_key_that_is_configured_again_is_not_deleted() {
     let (mut harness, keys) = configured().await;
-    harness.call(Update, "config/client", json!({ "access_key": "KEY0" })).await.unwrap();
+    // A write that only repeats the initial key would keep the rotated one.
+    harness.call(Update, "config/client", json!({ "access_key": "KEY0", "secret_key": "written-again" })).await.unwrap();
     assert_eq!(a_minute_later(&mut harness).await, "KEY0");
     assert!(keys.lock().unwrap()[0]);
 }

@@ -25,6 +25,8 @@ async fn a_rotation_invalidates_the_old_password() {
     assert!(can_log_in(&mut harness).await);
     assert_eq!(harness.data(Read, "config", Value::Null).await["rotation_url"], "ldap://primary.example");
     set(&mut harness, "config", config(json!({}))).await;
+    assert!(can_log_in(&mut harness).await, "a repeated configuration keeps the rotated password");
+    set(&mut harness, "config", json!({ "bindpass": config(json!({}))["bindpass"] })).await;
     assert!(!can_log_in(&mut harness).await);
     assert!(harness.call(Update, ROTATE, Value::Null).await.unwrap_err().to_string().contains("InvalidCredentials"));
 }

@@ -45,6 +45,18 @@ struct StoredExternalTask {
     /// See [`TaskOwner::Primary`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     needs_primary: bool,
+    /// Whether the task waits until a secondary has the rows, at every durability level.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    needs_replica: bool,
+}
+
+/// Options of an external task.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TaskOptions {
+    /// Timeout of one attempt, instead of the default.
+    pub timeout: Option<Duration>,
+    /// Whether the task replaces a credential, which a failover must not lose.
+    pub needs_replica: bool,
 }
 
 /// Owner of an external task.
@@ -72,7 +84,7 @@ impl LeaseManager {
         mount: &Mount,
         owner: TaskOwner<'_>,
         intent: ExternalTask,
-        timeout: Option<Duration>,
+        TaskOptions { timeout, needs_replica }: TaskOptions,
         now: Timestamp,
     ) -> String {
         let (id, is_leased) = match owner {
@@ -88,6 +100,7 @@ impl LeaseManager {
             failures: 0,
             timeout_secs: timeout.map(|timeout| timeout.as_secs()),
             needs_primary: owner == TaskOwner::Primary,
+            needs_replica,
         };
         Self::write_intent(txn, &id, &stored);
         id
@@ -97,7 +110,14 @@ impl LeaseManager {
     pub fn schedule_task(&self, txn: &mut Txn, mount: &Mount, intent: ExternalTask, now: Timestamp) {
         let id = random_base62(self.ctx.entropy.as_ref(), ID_CHARS);
         let (mount_id, needs_primary) = (mount.id.to_string(), txn.writes(Scope::Shared));
-        let stored = StoredExternalTask { mount_id, intent, due_ms: now.0, needs_primary, ..StoredExternalTask::default() };
+        let stored = StoredExternalTask {
+            mount_id,
+            intent,
+            due_ms: now.0,
+            needs_primary,
+            needs_replica: needs_primary,
+            ..StoredExternalTask::default()
+        };
         Self::write_intent(txn, &id, &stored);
     }
 
@@ -172,6 +192,9 @@ impl LeaseManager {
                 txn.mark_critical();
             }
             self.ctx.confirm_task(scope, txn.is_critical()).await?;
+            if stored.needs_replica {
+                self.ctx.confirm_rotation(scope).await?;
+            }
             // This cluster may have been demoted during that wait.
             self.permit_task(&stored, scope).await?;
             let mut data = self.mounts.run_external_task(&stored.mount_id, id, &stored.intent, now, &mut txn).await?;

@@ -32,7 +32,7 @@ use tokio::task::JoinSet;
 
 pub(crate) use bulk::OnFailure;
 pub use expiration::ExpirationWorker;
-pub use external_tasks::TaskOwner;
+pub use external_tasks::{TaskOptions, TaskOwner};
 pub use register::{NewLease, RegisteredLease};
 
 use super::MountDirectory;

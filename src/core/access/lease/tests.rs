@@ -92,7 +92,9 @@ async fn a_batch_token_outlives_none_of_its_leases() {
     let world = TokenFixture::new().await;
     let batch = world.token(&world.root, "auth/token/create", json!({"policies": ["a"], "type": "batch", "ttl": 60})).await;
     let made = lease(&world, &batch, "db/creds/a", 1000).await;
-    assert_eq!((made.ttl, made.renewable), (Ttl(60), false));
+    assert_eq!(made.ttl, Ttl(60));
+    let renewed = world.call(Some(&world.root), Update, "sys/leases/renew", json!({"lease_id": made.id, "increment": 1000})).await.unwrap();
+    assert!(matches!(renewed.body, coffer_sdk::Body::Renewed { lease_duration: 60, .. }));
 }
 
 #[tokio::test]
@@ -150,7 +152,7 @@ async fn intended(world: &TokenFixture, what: serde_json::Value) -> String {
             NewLease { placement: Placement::Local, path: "db/creds/a", mount: &mount, spec: &spec, token: &token },
             world.now(),
         )?;
-        Ok(world.leases.add_task(txn, &mount, TaskOwner::Lease(&lease.id), intent.clone(), None, world.now()))
+        Ok(world.leases.add_task(txn, &mount, TaskOwner::Lease(&lease.id), intent.clone(), Default::default(), world.now()))
     });
     written.await.unwrap()
 }
@@ -209,7 +211,10 @@ async fn an_intent_without_a_lease_is_tried_until_it_is_done_or_never_can_be() {
     let mount = world.mount("db/");
     let intend = async |what: serde_json::Value| {
         let intent = ExternalTask(what.as_object().unwrap().clone());
-        world.write(|txn| Ok(world.leases.add_task(txn, &mount, TaskOwner::Cluster, intent.clone(), None, world.now()))).await.unwrap()
+        world
+            .write(|txn| Ok(world.leases.add_task(txn, &mount, TaskOwner::Cluster, intent.clone(), Default::default(), world.now())))
+            .await
+            .unwrap()
     };
     let impossible = intend(json!({"impossible": true})).await;
     assert!(world.leases.run_task(&impossible).await.is_err());

@@ -5,6 +5,9 @@ use coffer_sdk::EngineError;
 use coffer_sites::{Action, PermitError, SiteConditions};
 use coffer_types::Scope;
 
+const NO_SECONDARY: &str = "no secondary is in sync, so a failover would lose the new credential. The rotation is retried: bring a \
+    secondary back, revoke it, or rotate with force=true";
+
 impl NodeContext {
     /// Decides whether this cluster may take `action` for rows of `scope` now.
     ///
@@ -31,6 +34,15 @@ impl NodeContext {
     pub async fn permit_external_change(&self, scope: Scope) -> Result<(), EngineError> {
         self.until_resumed(|paused| paused.has(scope)).await?;
         self.permits(Action::CallExternal, scope).map_err(|refusal| EngineError::Unavailable(refusal.to_string()))
+    }
+
+    /// Waits until a secondary has the committed rows of `scope`, before a credential in them takes effect.
+    ///
+    /// # Errors
+    /// If this cluster has secondaries, and none has confirmed the rows.
+    pub async fn confirm_rotation(&self, scope: Scope) -> Result<(), EngineError> {
+        let Some(gate) = self.gate() else { return Ok(()) };
+        if gate.is_replicated(scope).await { Ok(()) } else { Err(EngineError::Unavailable(NO_SECONDARY.to_owned())) }
     }
 
     /// Checks that this cluster may revoke or renew the external credential of a lease, which a successor may have renewed.

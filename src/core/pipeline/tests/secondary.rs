@@ -76,7 +76,9 @@ async fn a_demoted_cluster_runs_no_external_task_of_shared_data() {
     let mut ids = Vec::new();
     for owner in [TaskOwner::Primary, TaskOwner::Cluster] {
         let task = ExternalTask(coffer_types::object(json!({ "name": if owner == TaskOwner::Primary { "x" } else { "seen/x" } })));
-        ids.push(context.write(|txn| Ok(leases.add_task(txn, mount, owner, task.clone(), None, context.now()))).await.unwrap());
+        ids.push(
+            context.write(|txn| Ok(leases.add_task(txn, mount, owner, task.clone(), Default::default(), context.now()))).await.unwrap(),
+        );
     }
     test.take_role(secondary()).await;
     assert!(leases.run_task(&ids[0]).await.unwrap_err().to_string().contains("no longer the primary"));

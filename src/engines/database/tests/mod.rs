@@ -206,7 +206,7 @@ async fn passwords_rotate_and_are_only_in_storage() {
     assert_eq!((&output["ttl"], &output["last_vault_rotation"]), (&json!(3600), &json!("2026-01-01T01:00:00.000Z")));
     assert!(server.sql_as("legacy", output["password"].as_str().unwrap(), "SELECT 1").is_ok());
     harness.call(Delete, "static-roles/app", Value::Null).await.unwrap();
-    assert_eq!(harness.rows(), 1, "the connection");
+    assert_eq!(harness.rows(), 2, "the connection, and the record of its rotation");
 }
 
 #[tokio::test]

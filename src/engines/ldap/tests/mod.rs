@@ -62,7 +62,7 @@ async fn passwords_rotate_and_are_only_in_storage() {
     assert_eq!(harness.data(Read, "static-cred/app", Value::Null).await["ttl"], 7200);
     assert_eq!(harness.data(List, "static-role", Value::Null).await, json!({ "keys": ["app"] }));
     harness.call(Delete, "static-role/app", Value::Null).await.unwrap();
-    assert_eq!(harness.rows(), 1, "the configuration");
+    assert_eq!(harness.rows(), 2, "the configuration, and the record of its rotation");
 }
 
 #[tokio::test]

@@ -1,0 +1,62 @@
+//! `rotate-root` never drops the last password that works.
+
+use super::*;
+
+pub const ROTATE: &str = "database/rotate-root/pg";
+
+pub fn start_database(cluster: &Cluster) -> Postgres {
+    let server = Postgres::start();
+    server.create_manager();
+    set_up(cluster.active(), &cluster.token, &server);
+    server
+}
+
+/// Checks that the stored password works for a new connection.
+#[track_caller]
+pub fn check_login(node: &Node, token: &str) {
+    node.put_ok("database/reset/pg", token, &json!({}));
+    new_user(node, token);
+}
+
+fn rotation_error(cluster: &Cluster) -> String {
+    cluster.active().must("PUT", ROTATE, &cluster.root, &json!({})).unwrap_err().to_string()
+}
+
+#[test]
+fn a_rotation_without_a_secondary_needs_force() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, mut second] = Set::new(folder.path()).secondary("second").start();
+    let server = start_database(&second);
+    crate::switchover::wait_until_healthy(first.active(), &first.root, "performance", 2);
+    second.nodes[0].kill();
+    let error = rotation_error(&first);
+    assert!(error.contains("503") && error.contains("no secondary is in sync"), "{error}");
+    server.sql_as("manager", "first", "SELECT 1").unwrap();
+    first.active().put_ok(ROTATE, &first.root, &json!({"force": true}));
+    server.sql_as("manager", "first", "SELECT 1").unwrap_err();
+    check_login(first.active(), &first.root);
+}
+
+#[test]
+fn wrong_statements_a_shared_account_and_a_repeated_configuration_lock_nothing_out() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "rotation", 1);
+    let (node, root, server) = (cluster.active(), &cluster.root, start_database(&cluster));
+    let url = format!("postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{}/template1", server.port);
+    let twin = json!({"plugin_name": "postgresql-database-plugin", "connection_url": url, "username": "manager", "password": "first"});
+    node.put_ok("database/config/twin", root, &twin);
+    assert!(rotation_error(&cluster).contains("the same account"));
+    assert_eq!(node.put(DATABASE, root, &json!({"rotation_period": 60})).unwrap().0, 400);
+    node.must("DELETE", "database/config/twin", root, &json!({})).unwrap();
+
+    server.sql_as("manager", "first", "CREATE ROLE other").unwrap();
+    node.put_ok(DATABASE, root, &json!({"root_rotation_statements": "ALTER ROLE other PASSWORD '{{password}}'"}));
+    assert!(rotation_error(&cluster).contains("Both passwords are kept"));
+    check_login(node, root);
+
+    node.put_ok(DATABASE, root, &json!({"root_rotation_statements": []}));
+    node.put_ok(ROTATE, root, &json!({}));
+    let response = node.put_ok(DATABASE, root, &json!({"password": "first", "rotation_period": "24h", "verify_connection": false}));
+    assert!(response["warnings"].to_string().contains("the rotated one is kept"), "{response}");
+    check_login(node, root);
+}
