@@ -35,7 +35,7 @@ pub struct SiteConditions {
     pub lacks_lease: bool,
     /// Whether the level is `sync-strict`, and no secondary would confirm a write.
     pub lacks_confirmation: bool,
-    /// Whether the cluster is held after a move, so that its source still owns the external systems.
+    /// Whether the cluster is held after a move or a restore, because its source may still use the external systems.
     pub is_held: bool,
 }
 
@@ -56,7 +56,7 @@ pub enum PermitError {
     NoLease,
     #[error("no secondary is in sync")]
     NoConfirmation,
-    #[error("this cluster is held after a move")]
+    #[error("this cluster is held after a move or a restore")]
     Held,
 }
 

@@ -1,6 +1,7 @@
 //! Scheduled rotations in PostgreSQL and OpenLDAP, with `kill -9` just before and just after the password changes.
 
 mod on_request;
+mod restore;
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -219,7 +220,7 @@ fn a_filtered_secondary_uses_rotated_passwords_and_a_strict_primary_reports_its_
 }
 
 #[test]
-fn a_promoted_dr_secondary_completes_a_rotation_and_a_restored_cluster_reports_its_stale_password() {
+fn a_promoted_dr_secondary_completes_a_rotation_and_keeps_its_password_in_a_restore() {
     let (server, folder) = (Postgres::start(), tempfile::tempdir().unwrap());
     let [mut first, second] = ["first", "second"].map(|name| Cluster::start(folder.path(), name, 1));
     let (root, node, backup) = (&first.root.clone(), &second.nodes[0], folder.path().join("backup").display().to_string());
@@ -237,10 +238,7 @@ fn a_promoted_dr_secondary_completes_a_rotation_and_a_restored_cluster_reports_i
     snapshot("save");
     (0..2).for_each(|_| wait_for_rotation(node, root, DATABASE));
     snapshot("restore");
-    wait_until("the rotation fails", TIMEOUT, || read(node, root, DATABASE, "last_rotation_error").to_string().contains("password"));
-    server.sql("ALTER ROLE manager PASSWORD 'first'").unwrap();
-    node.put_ok(DATABASE, root, &json!({ "password": "first" }));
-    wait_for_rotation(node, root, DATABASE);
+    (0..2).for_each(|_| wait_for_rotation(node, root, DATABASE));
 }
 
 #[test]

@@ -13,7 +13,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("mounts", &["base", "jobs", "access"]),
     ("maintenance", &["base", "jobs", "access", "mounts"]),
     ("node", &["base"]),
-    ("snapshots", &["base", "jobs", "node"]),
+    ("snapshots", &["base", "jobs", "mounts", "node"]),
     ("migrate", &["base", "jobs", "access", "audit", "mounts", "node", "snapshots"]),
     ("replication", &["base", "jobs", "access", "mounts", "node", "snapshots"]),
     ("audit", &["base", "mounts", "replication"]),

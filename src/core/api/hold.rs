@@ -32,7 +32,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(
         "hold",
         &[Read],
-        "Returns whether this cluster is held after a move from another server, and how many leases are due.",
+        "Returns whether this cluster is held after a move or a restore, and how many leases are due.",
         SyncHandler(read),
     )
     .access(Access::Sudo)
@@ -40,7 +40,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new(
         "hold",
         &[Delete],
-        "Ends the hold after a move: the cluster revokes expired leases and rotates credentials from now on.",
+        "Ends the hold after a move or a restore: the cluster revokes expired leases and rotates credentials from now on.",
         SyncHandler(end),
     )
     .access(Access::Sudo)
@@ -93,15 +93,22 @@ impl HoldApi {
     }
 }
 
-fn read(_: &HoldApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let Some(hold) = txn.get_json::<Hold>(&keys::hold())? else { return Ok(Reply::json(json!({ "held": false }))) };
-    Ok(Reply::json(json!({ "held": true, "since": Timestamp(hold.since_ms).rfc3339(), "due_leases": count_due(txn, call.now)? })))
+fn read(api: &HoldApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    let moved_ms = txn.get_json::<Hold>(&keys::hold())?.map(|hold| hold.since_ms);
+    let restored_ms = txn.get_raw(&keys::restore_hold())?.and_then(|bytes| bytes[..].try_into().ok()).map(u64::from_be_bytes);
+    Ok(Reply::json(match moved_ms.or(restored_ms).map(Timestamp) {
+        Some(since) => json!({ "held": true, "since": since.rfc3339(), "due_leases": count_due(txn, call.now)? }),
+        None if api.context.are_rotations_held() => json!({ "held": false, "rotations_held": true }),
+        None => json!({ "held": false }),
+    }))
 }
 
 fn end(_: &HoldApi, _: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    if txn.exists(&keys::hold())? {
-        txn.delete(keys::hold());
-        tracing::info!("the hold after the move ends");
+    for key in [keys::hold(), keys::restore_hold(), keys::rotation_hold()] {
+        if txn.exists(&key)? {
+            tracing::info!(row = %key.path, "ending a hold");
+            txn.delete(key);
+        }
     }
     Ok(Reply::empty())
 }

@@ -10,7 +10,7 @@ use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::node::autopilot::{Autopilot, settings};
 use crate::node::seal::join::JoinHandler;
 use crate::replication::dr::operation_token;
-use crate::snapshots::{LoadedSnapshots, Snapshots};
+use crate::snapshots::{LoadedSnapshots, RestoreOptions, Snapshots};
 use coffer_barrier::Txn;
 use coffer_raft::{Member, MembershipError, RaftStatus};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
@@ -110,7 +110,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "storage/raft/snapshot",
         &[Update],
         "Replaces all data of the cluster by a snapshot of this cluster.",
-        AsyncHandler(|api, call, _| Box::pin(api.restore(call, false))),
+        AsyncHandler(|api, call, _| Box::pin(api.restore(call))),
     )
     .writes(WriteScope::Cluster)
     .takes_snapshot(),
@@ -118,7 +118,23 @@ static ENDPOINTS: &[Endpoint] = &[
         "storage/raft/snapshot-force",
         &[Update],
         "Replaces all data of the cluster by a snapshot, which may be of another cluster.",
-        AsyncHandler(|api, call, _| Box::pin(api.restore(call, true))),
+        AsyncHandler(|api, call, _| Box::pin(api.restore(call))),
+    )
+    .writes(WriteScope::Cluster)
+    .takes_snapshot(),
+    Endpoint::new(
+        "storage/raft/snapshot/hold",
+        &[Update],
+        "Restores a snapshot, and holds the cluster: it revokes and rotates nothing.",
+        AsyncHandler(|api, call, _| Box::pin(api.restore(call))),
+    )
+    .writes(WriteScope::Cluster)
+    .takes_snapshot(),
+    Endpoint::new(
+        "storage/raft/snapshot-force/hold",
+        &[Update],
+        "Restores a snapshot of any cluster, and holds the cluster: it revokes and rotates nothing.",
+        AsyncHandler(|api, call, _| Box::pin(api.restore(call))),
     )
     .writes(WriteScope::Cluster)
     .takes_snapshot(),
@@ -235,8 +251,10 @@ impl RaftApi {
         Ok(Body::Streamed(self.snapshots.take(txn.reader().clone())?).into())
     }
 
-    async fn restore(&self, call: &Call<'_>, is_forced: bool) -> Result<Reply, EngineError> {
-        self.snapshots.restore(call.request.upload.as_ref(), is_forced).await
+    async fn restore(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
+        // Paths instead of parameters, which an earlier version would ignore.
+        let options = RestoreOptions { is_forced: call.route.pattern.contains("-force"), is_held: call.route.pattern.ends_with("/hold") };
+        self.snapshots.restore(call.request.upload.as_ref(), options).await
     }
 
     async fn load(&self, call: &Call<'_>) -> Result<Reply, EngineError> {

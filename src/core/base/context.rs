@@ -134,6 +134,8 @@ pub struct NodeContext {
     sites: OnceLock<Weak<dyn SiteSet>>,
     /// Commits of portable rows hold it for reading, and a restore for writing.
     portable_writes: RwLock<()>,
+    /// A rotation holds it for reading while it changes an external system, and a restore for writing.
+    pub(crate) rotations: RwLock<()>,
 }
 
 /// Writes that wait: shared ones for performance replication, all for disaster recovery replication.
@@ -198,6 +200,7 @@ impl NodeContext {
             gate: OnceLock::new(),
             sites: OnceLock::new(),
             portable_writes: RwLock::default(),
+            rotations: RwLock::default(),
         }
     }
 

@@ -1,6 +1,6 @@
-//! Hold: after a move from another server, the cluster changes no accounts in external systems, because the old server may still use them.
+//! Hold: a cluster with the data of another server changes no accounts in external systems, because that server may still use them.
 //!
-//! The row is replicated, so the hold outlasts restarts and failovers, and applies to secondaries too.
+//! The row of a move is shared, so it applies to secondaries too. A restore has no key for the new data, and writes a row of its cluster.
 //! Not here: the API that ends the hold (`api::hold`), the rest of the move (`migrate`).
 
 use serde::{Deserialize, Serialize};
@@ -9,8 +9,13 @@ use super::{NodeContext, keys};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
 
-/// Warning of `sys/seal-status`.
-pub const HOLD_WARNING: &str = "this cluster is held after a move: it revokes no leases and rotates no credentials until \
+/// Warning after `restore -hold`.
+pub const RESTORE_HOLD_WARNING: &str = "this cluster is held after a restore: it revokes no leases and rotates no credentials until \
+    coffer delete sys/hold";
+/// Warning after the restore of another cluster's snapshot.
+pub const ROTATION_HOLD_WARNING: &str = "scheduled rotations wait, because they would lock out the cluster that the snapshot came from. \
+    Once that cluster is gone, run coffer delete sys/hold";
+const MOVE_HOLD_WARNING: &str = "this cluster is held after a move: it revokes no leases and rotates no credentials until \
                                 coffer operator migrate -go-live";
 
 /// Row of a held cluster.
@@ -32,6 +37,9 @@ impl Hold {
                 "{operation} must wait: this cluster is held after a move until coffer operator migrate -go-live"
             )));
         }
+        if txn.exists(&keys::restore_hold())? {
+            return Err(EngineError::Unavailable(format!("{operation} must wait: {RESTORE_HOLD_WARNING}")));
+        }
         Ok(())
     }
 }
@@ -42,6 +50,29 @@ impl NodeContext {
     /// # Errors
     /// If storage cannot be read.
     pub fn is_held(&self) -> Result<bool, BarrierError> {
-        Ok(self.store.get(&keys::hold())?.is_some())
+        Ok(self.store.get(&keys::hold())?.is_some() || self.store.get(&keys::restore_hold())?.is_some())
+    }
+
+    /// Returns the reason why scheduled rotations wait for an operator.
+    ///
+    /// # Errors
+    /// If storage cannot be read.
+    pub fn hold_warning(&self) -> Result<Option<&'static str>, BarrierError> {
+        let holds = [
+            (keys::hold(), MOVE_HOLD_WARNING),
+            (keys::restore_hold(), RESTORE_HOLD_WARNING),
+            (keys::rotation_hold(), ROTATION_HOLD_WARNING),
+        ];
+        for (key, warning) in holds {
+            if self.store.get(&key)?.is_some() {
+                return Ok(Some(warning));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reports whether scheduled rotations wait for an operator. True if that is unknown.
+    pub fn are_rotations_held(&self) -> bool {
+        !matches!(self.hold_warning(), Ok(None))
     }
 }

@@ -422,6 +422,14 @@ pub fn left_set() -> RowKey {
 pub fn foreign_restore() -> RowKey {
     RowKey::node("sys/cluster/foreign-restore")
 }
+/// *Raw*, and a plain number: time in milliseconds of a restore that has left this cluster held.
+pub fn restore_hold() -> RowKey {
+    RowKey::node("sys/cluster/restore-hold")
+}
+/// *Raw*, and a plain number: time in milliseconds since which scheduled rotations wait, because the data are another cluster's.
+pub fn rotation_hold() -> RowKey {
+    RowKey::node("sys/cluster/rotation-hold")
+}
 /// After a move from Vault: the key that signed the tokens of its clients.
 pub fn former_token_key() -> RowKey {
     RowKey::local("sys/token/former-key")

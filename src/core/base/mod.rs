@@ -37,7 +37,7 @@ pub use combining::{Combining, ProposedView};
 pub use context::{NodeContext, RootKey, SealedError, SiteSet, UnsealedKeys, WriteBlockGuard, WriteError};
 pub use durability::{Durability, DurabilityGate};
 pub use footprint::{Footprint, FootprintState, LogMark, ReadSet};
-pub use hold::{HOLD_WARNING, Hold};
+pub use hold::{Hold, RESTORE_HOLD_WARNING, ROTATION_HOLD_WARNING};
 pub use host_access::{HostAccess, KmsLibrary};
 pub use namespaces::{NamespaceRow, Namespaces, hash_unlock_key, namespace_label};
 pub use node_state::NodeState;

@@ -132,6 +132,9 @@ impl PeriodicRun {
             let placement = self.context.placement(txn, mount);
             let has_more =
                 engine.engine().periodic(&due, &mut txn.storage(&mount.id, mount.scope, kind.local).with_placement(placement))?;
+            if self.mounted.class == MountClass::Secret && self.context.are_rotations_held() {
+                return Ok(has_more);
+            }
             let Some(task) = engine.engine().next_external_task(&due, &mut txn.storage(&mount.id, mount.scope, kind.local))? else {
                 return Ok(has_more);
             };

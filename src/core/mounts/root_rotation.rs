@@ -25,6 +25,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(90);
 const RUNNING_MAX: usize = 256;
 /// Lower than [`RUNNING_MAX`], so that one mount with unreachable servers doesn't delay the others.
 const RUNNING_PER_MOUNT_MAX: usize = 16;
+const HELD: &str = "coffer_rotations_held";
 const DELAY: &str = "coffer_root_rotation_delay_seconds";
 
 /// Runs the rotations that are due.
@@ -54,6 +55,7 @@ impl ActiveNodeService for RootRotationScheduler {
     async fn stop(&self) {
         self.task.stop().await;
         metrics::gauge!(DELAY).set(0);
+        metrics::gauge!(HELD).set(0);
     }
 }
 
@@ -92,6 +94,7 @@ async fn run(mounts: Arc<MountTable>) {
             }
         }
         metrics::gauge!(DELAY).set(delay);
+        metrics::gauge!(HELD).set(u8::from(context.are_rotations_held()));
     }
 }
 
@@ -122,6 +125,7 @@ async fn rotate(context: Arc<NodeContext>, mounted: Arc<MountedEngine>, due: u64
 
 async fn attempt(context: &NodeContext, mounted: &MountedEngine, entry: (u64, &str)) -> Result<Progress, EngineError> {
     let (mount, (_, backend)) = (&mounted.mount, mounted.engine().ok_or(EngineError::Unsupported)?);
+    let _rotation_guard = context.rotations.read().await;
     for _ in 0..CONFLICT_RETRIES_MAX {
         let mut txn = context.begin().map_err(WriteError::from)?;
         // The read view may have the next password, which must survive a failover before the external system receives it.

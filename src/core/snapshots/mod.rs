@@ -3,6 +3,7 @@
 //! Not here: the file format (`snapshot`), Raft's snapshots (`raft`), replacing the state of all nodes (`storage::restore`).
 
 pub mod auto;
+mod credentials;
 mod loaded;
 mod portable;
 mod restore;
@@ -19,10 +20,12 @@ use async_trait::async_trait;
 use tokio::sync::Semaphore;
 
 pub use loaded::{LoadedSnapshots, LoadedSnapshotsPart};
+pub use restore::RestoreOptions;
 pub use safety_snapshot::SafetySnapshotConfig;
 pub use save::REACHED_HEADER;
 
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError};
+use crate::mounts::MountTable;
 use crate::node::seal::UnsealerSet;
 
 /// Most snapshots that a node sends at one time: each prevents old rows from being removed.
@@ -33,6 +36,7 @@ pub(crate) const SEALED_CONTEXT: &[u8] = b"coffer snapshot v1";
 /// The snapshots that this node sends and receives.
 pub struct Snapshots {
     ctx: Arc<NodeContext>,
+    mounts: Arc<MountTable>,
     keep: Option<SafetySnapshotConfig>,
     seals: UnsealerSet,
     room: Arc<Semaphore>,
@@ -49,9 +53,9 @@ impl fmt::Debug for Snapshots {
 
 impl Snapshots {
     /// Creates the service. `keep` configures the safety snapshots.
-    pub fn new(ctx: Arc<NodeContext>, keep: Option<SafetySnapshotConfig>, seals: UnsealerSet) -> Arc<Self> {
+    pub fn new(ctx: Arc<NodeContext>, mounts: Arc<MountTable>, keep: Option<SafetySnapshotConfig>, seals: UnsealerSet) -> Arc<Self> {
         let room = Arc::new(Semaphore::new(SNAPSHOTS_MAX));
-        Arc::new(Self { ctx, keep, seals, room, restoring: tokio::sync::Mutex::default(), clearing: BackgroundTask::default() })
+        Arc::new(Self { ctx, mounts, keep, seals, room, restoring: tokio::sync::Mutex::default(), clearing: BackgroundTask::default() })
     }
 }
 

@@ -42,6 +42,18 @@ impl<'a> OverlayUpload<'a> {
         if self.row_bytes >= PIECE_BYTES { self.flush().await } else { Ok(()) }
     }
 
+    /// Adds the present values of `keys`, encrypted with `keyring`.
+    async fn keep(&mut self, keys: Vec<RowKey>, keyring: &Keyring) -> Result<(), EngineError> {
+        let ctx = &self.snapshots.ctx;
+        let mut txn = ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
+        for key in keys {
+            let Some(plaintext) = txn.get(&key)? else { continue };
+            let value = encrypt_value(keyring, ctx.entropy.as_ref(), &key, plaintext.expose());
+            self.push(key, value).await?;
+        }
+        Ok(())
+    }
+
     async fn flush(&mut self) -> Result<(), EngineError> {
         let encoded = self.writer.rows(&std::mem::take(&mut self.rows));
         self.row_bytes = 0;
@@ -77,11 +89,11 @@ pub(super) struct OverlayPlan {
 
 impl Snapshots {
     /// Stores the overlay of `upload`, if it needs one. Portable rows must not change until the restore is applied.
-    pub(super) async fn upload_overlay(&self, upload: &str, plan: OverlayPlan) -> Result<(), EngineError> {
+    pub(super) async fn upload_overlay(&self, upload: &str, plan: OverlayPlan, credentials: Vec<RowKey>) -> Result<(), EngineError> {
         let mut folders = self.ctx.portable_folders()?;
         folders.extend([PORTABLE_ROWS, &keys::shared_batch_token_key().path].map(|path| KeyPrefix::new(Scope::Shared, path)));
         folders.retain(|folder| !matches!(self.ctx.has_rows(folder), Ok(false)));
-        if folders.is_empty() && plan.outdated.is_empty() {
+        if folders.is_empty() && plan.outdated.is_empty() && credentials.is_empty() {
             return Ok(());
         }
         self.ctx.raft.require_feature(coffer_raft::PORTABLE).await.map_err(EngineError::Unavailable)?;
@@ -92,14 +104,10 @@ impl Snapshots {
         for folder in &folders {
             let mut scan = PagedScan::new(&self.ctx, folder);
             while let Some(page) = scan.next_page().await? {
-                let mut txn = self.ctx.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
-                for key in page {
-                    let Some(plaintext) = txn.get(&key)? else { continue };
-                    let value = encrypt_value(&plan.keyring, self.ctx.entropy.as_ref(), &key, plaintext.expose());
-                    overlay.push(key, value).await?;
-                }
+                overlay.keep(page, &plan.keyring).await?;
             }
         }
+        overlay.keep(credentials, &plan.keyring).await?;
         overlay.finish().await
     }
 }

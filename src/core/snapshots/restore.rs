@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
+use tokio::sync::RwLockWriteGuard;
 
 use super::portable::{OverlayPlan, is_outdated};
 use super::upload::drain;
 use super::{SEALED_CONTEXT, Snapshots};
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::base::{CommitError, RootKey, UnsealedKeys, keys};
+use crate::base::{CommitError, RESTORE_HOLD_WARNING, ROTATION_HOLD_WARNING, RootKey, UnsealedKeys, keys};
 use coffer_barrier::{BarrierError, Keyring, Txn};
 use coffer_crypto::entropy::random_uuid;
 use coffer_pool::run_blocking;
@@ -23,7 +24,7 @@ use coffer_snapshot::{SnapshotError, Summary};
 use coffer_state_machine::{ApplyOutcome, Batch, Command, KeyTerm, KeyUse, Op, PrimaryState, ReplicationRole, Restore};
 use coffer_storage::restore::{ChunkReader, PIECE_BYTES, upload_chunk_key, upload_chunks};
 use coffer_types::limits::BATCH_OPS_MAX;
-use coffer_types::{KeyPrefix, Revision, RowKey, Scope};
+use coffer_types::{KeyPrefix, Revision, RowKey, Scope, Timestamp};
 
 /// How long this node waits until the snapshot is applied, and how often it checks.
 const IN_PLACE_MAX: Duration = Duration::from_secs(3600);
@@ -40,6 +41,15 @@ const SEALED: &str = "The snapshot comes from a cluster with other keys. All nod
 
 const AUTO_UNSEALED: &str = "The snapshot comes from a cluster with other keys, which this cluster's seal has decrypted. All nodes unseal \
                              themselves again. The tokens and recovery keys of the snapshot are valid now, and the previous ones are deleted.";
+
+/// Options of a restore.
+#[derive(Clone, Copy, Debug)]
+pub struct RestoreOptions {
+    /// Accepts a snapshot with other keys, and the loss of rotated credentials.
+    pub is_forced: bool,
+    /// Leaves the cluster held.
+    pub is_held: bool,
+}
 
 /// Contents of a verified snapshot.
 struct SnapshotContents {
@@ -66,8 +76,16 @@ impl SnapshotContents {
 struct Plan {
     ops: Vec<Op>,
     uses: Vec<KeyUse>,
-    remark: Option<&'static str>,
+    warnings: Vec<String>,
     overlay: Option<OverlayPlan>,
+}
+
+impl Plan {
+    fn hold(&mut self, key: RowKey, warning: &str, now: Timestamp) {
+        self.ops.retain(|op| *op.key() != key);
+        self.ops.push(Op::Put { key, value: Bytes::copy_from_slice(&now.0.to_be_bytes()) });
+        self.warnings.push(warning.to_owned());
+    }
 }
 
 fn unavailable(error: &dyn std::fmt::Display) -> EngineError {
@@ -80,7 +98,11 @@ impl Snapshots {
     ///
     /// # Errors
     /// With a text for the operator. Nothing was changed, unless the text says that the outcome is unknown.
-    pub async fn restore(&self, upload: Option<&ByteStream>, is_forced: bool) -> Result<Reply, EngineError> {
+    pub async fn restore(
+        &self,
+        upload: Option<&ByteStream>,
+        RestoreOptions { is_forced, is_held }: RestoreOptions,
+    ) -> Result<Reply, EngineError> {
         match self.ctx.store.role() {
             ReplicationRole::Secondary { .. } => {
                 return Err(EngineError::invalid("this cluster is a replication secondary: restore the snapshot on its primary"));
@@ -104,10 +126,12 @@ impl Snapshots {
         let prepare = async {
             self.receive(&id, upload).await?;
             let mut plan = self.plan(&id, is_forced).await?;
-            let freeze_guard = self.ctx.freeze_portable_rows().await;
-            if let Some(overlay) = plan.overlay.take() {
-                self.upload_overlay(&id, overlay).await?;
+            if is_held {
+                plan.hold(keys::restore_hold(), RESTORE_HOLD_WARNING, self.ctx.now());
+            } else if plan.overlay.is_none() {
+                plan.hold(keys::rotation_hold(), ROTATION_HOLD_WARNING, self.ctx.now());
             }
+            let freeze_guard = self.keep_present_rows(&id, &mut plan, is_forced).await?;
             Ok((plan, freeze_guard))
         };
         let (plan, _freeze_guard) = match prepare.await {
@@ -119,10 +143,24 @@ impl Snapshots {
                 return Err(error);
             }
         };
-        let remark = plan.remark;
+        let warnings = plan.warnings.clone();
         self.put_in_place(&id, plan).await?;
         tracing::warn!(upload = id, "restored a snapshot");
-        Ok(remark.map_or_else(Reply::empty, |remark| Reply::empty().warn(remark)))
+        Ok(Reply { warnings, ..Reply::empty() })
+    }
+
+    /// Uploads the overlay. Its rows don't change until the guards are dropped.
+    async fn keep_present_rows(&self, id: &str, plan: &mut Plan, is_forced: bool) -> Result<Vec<RwLockWriteGuard<'_, ()>>, EngineError> {
+        let Some(overlay) = plan.overlay.take() else { return Ok(Vec::new()) };
+        let rotation_guard = self.ctx.rotations.write().await;
+        let credentials = self.newer_credentials(id, &overlay.keyring).await?;
+        if !is_forced {
+            credentials.check_none_dropped()?;
+        }
+        plan.warnings.extend(credentials.warning());
+        let portable_guard = self.ctx.freeze_portable_rows().await;
+        self.upload_overlay(id, overlay, credentials.rows).await?;
+        Ok(vec![rotation_guard, portable_guard])
     }
 
     /// Removes all stored parts.
@@ -211,7 +249,7 @@ impl Snapshots {
         let mut txn = Txn::new(self.ctx.store.reader(), Arc::new(keyring), self.ctx.entropy.clone());
         self.seals.write_auto_seal(&self.ctx, &mut txn, root).await.map_err(EngineError::Unavailable)?;
         plan.ops.extend(txn.into_batch(self.ctx.now()).ops);
-        Ok(Plan { remark: Some(AUTO_UNSEALED), ..plan })
+        Ok(Plan { warnings: vec![AUTO_UNSEALED.to_owned()], ..plan })
     }
 
     /// Keeps the cluster's own rows, and the keys that encrypt them.
@@ -240,7 +278,7 @@ impl Snapshots {
         Ok(Plan {
             ops: vec![Op::Put { key: keys::former_keys(), value: all.into() }],
             uses: uses.collect(),
-            remark: is_rekeyed.then_some(OTHER_SHARES),
+            warnings: Vec::from_iter(is_rekeyed.then(|| OTHER_SHARES.to_owned())),
             overlay: Some(OverlayPlan { keyring: restored, outdated: found.outdated.clone(), lease_counts: found.lease_counts.clone() }),
         })
     }
@@ -274,7 +312,7 @@ impl Snapshots {
         if let Some(former) = &found.former_keys {
             ops.push(Op::Put { key: keys::former_keys(), value: former.clone() });
         }
-        Ok(Plan { ops, uses: uses_of(&found.summary).collect(), remark: Some(SEALED), overlay: None })
+        Ok(Plan { ops, uses: uses_of(&found.summary).collect(), warnings: vec![SEALED.to_owned()], overlay: None })
     }
 
     async fn put_in_place(&self, id: &str, plan: Plan) -> Result<(), EngineError> {

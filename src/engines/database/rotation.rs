@@ -78,6 +78,10 @@ impl RootCredential for Database {
         CredentialFields::new("username", "password").stored_at("/details")
     }
 
+    fn static_roles(&self) -> Option<&'static str> {
+        Some(StaticRole::PREFIX)
+    }
+
     fn check_rotation(&self, path: &str, _: Ttl, storage: &mut Storage<'_>) -> Result<(), EngineError> {
         rotatable(storage, path.trim_start_matches(ConnectionConfig::PREFIX)).map(drop).map_err(|error| match error {
             EngineError::AsFailure(text) => EngineError::Invalid(text),

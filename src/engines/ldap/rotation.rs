@@ -29,6 +29,10 @@ impl RootCredential for Ldap {
         CredentialFields::LDAP
     }
 
+    fn static_roles(&self) -> Option<&'static str> {
+        Some(StaticRole::PREFIX)
+    }
+
     fn check_rotation(&self, _: &str, _: Ttl, storage: &mut Storage<'_>) -> Result<(), EngineError> {
         rotatable(storage).map(drop)
     }

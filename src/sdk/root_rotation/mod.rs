@@ -5,6 +5,7 @@
 
 pub mod aws;
 mod initial;
+mod inventory;
 mod job;
 #[cfg(test)]
 mod tests;
@@ -12,6 +13,7 @@ mod tests;
 use async_trait::async_trait;
 
 pub use initial::CredentialFields;
+pub use inventory::{StoredCredential, stored_credentials};
 pub use job::{Progress, advance, api_path, due_paths, record_failure};
 
 use crate::FieldType::{Duration, Flag, Text};
@@ -47,6 +49,10 @@ pub trait RootCredential: Send + Sync {
     }
     /// Location of the credential in a configuration.
     fn fields(&self) -> CredentialFields;
+    /// Folder of the static roles, whose rows have a `username` and a `password`.
+    fn static_roles(&self) -> Option<&'static str> {
+        None
+    }
     /// Shortest time between two rotations.
     fn interval_min(&self) -> Ttl {
         Ttl::ZERO

@@ -72,6 +72,7 @@ pub const REQUESTS: &[Metric] = &[
         "attempts",
         "Scheduled rotations of root credentials, by `outcome`: rotated, failed or missed_window.",
     ),
+    gauge("coffer_rotations_held", "0 or 1", "Whether scheduled rotations wait for an operator, after a move or a restore."),
     gauge("coffer_root_rotation_delay_seconds", "s", "Time for which the oldest attempt of a scheduled rotation has been due."),
     counter(
         "coffer_intent_failures_total",

@@ -52,7 +52,7 @@ async fn namespaces(ctx: &PageContext<'_>) -> Vec<String> {
 
 /// Notice on all pages after a move from another server.
 const HELD: &str =
-    "This cluster is held after a move: it revokes no leases and rotates no credentials until you run coffer operator migrate -go-live.";
+    "This cluster is held after a move or a restore: it revokes no leases and rotates no credentials. coffer status shows how to end that.";
 
 /// Renders the complete page.
 pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) -> Markup {

@@ -32,8 +32,11 @@ pub const COMMANDS: &[Command] = &[
         name: "operator raft snapshot restore",
         summary: "Restore a snapshot from a file",
         arguments: "FILE",
-        examples: &["operator raft snapshot restore raft.snap", "operator raft snapshot restore -force raft.snap"],
-        flags: &[Flag::switch("force", "Permit a snapshot of another cluster. Afterwards, the unseal keys of that cluster apply.").or("f")],
+        examples: &["operator raft snapshot restore raft.snap", "operator raft snapshot restore -force -hold raft.snap"],
+        flags: &[
+            Flag::switch("force", "Permit a snapshot of another cluster. Afterwards, the unseal keys of that cluster apply.").or("f"),
+            Flag::switch("hold", "Revoke no leases and rotate no credentials afterwards, for a rehearsal or an inspection."),
+        ],
         prints: OutputKind::Text,
         run: restore,
     },
@@ -173,9 +176,10 @@ fn restore(run: &mut Invocation) -> Outcome {
         }
     }
     let target = if run.is("force") { "sys/storage/raft/snapshot-force" } else { "sys/storage/raft/snapshot" };
+    let target = [target, if run.is("hold") { "/hold" } else { "" }].concat();
     let source =
         || -> io::Result<Box<dyn Read>> { Ok(Box::new(ProgressReader { source: File::open(&path)?, progress: Progress::new("sent") })) };
-    let response = client.upload(target, &source).map_err(|error| error.during("Error installing the snapshot"))?;
+    let response = client.upload(&target, &source).map_err(|error| error.during("Error installing the snapshot"))?;
     run.warn_of(&response.json().unwrap_or_default());
     Ok(0)
 }

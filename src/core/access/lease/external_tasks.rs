@@ -177,6 +177,8 @@ impl LeaseManager {
     }
 
     async fn try_intent(&self, id: &str) -> Result<Map<String, Value>, EngineError> {
+        let may_rotate = !self.begin()?.exists(&keys::lease(id))?;
+        let _rotation_guard = if may_rotate { Some(self.ctx.rotations.read().await) } else { None };
         let mut row_lock = RowLockGuard::default();
         for _ in 0..CONFLICT_RETRIES_MAX {
             let (mut txn, now) = (self.begin()?, self.ctx.now());
@@ -267,6 +269,9 @@ impl LeaseManager {
             return self.settle(txn, self.ctx.now()).await;
         }
         drop(txn);
+        if let Some(warning) = self.ctx.hold_warning()?.filter(|_| stored.needs_primary) {
+            return self.revoke_or_retry(id, &EngineError::Unavailable(warning.to_owned())).await;
+        }
         let tried = timeout(stored.timeout(), self.try_intent(id)).await;
         let Err(error) = tried.unwrap_or_else(|_| Err(EngineError::Unavailable("no response in time".to_owned()))) else { return Ok(()) };
         metrics::intent_failed();

@@ -21,7 +21,7 @@ impl NodeContext {
             is_returning: self.are_writes_paused(scope),
             lacks_lease: gate.as_ref().is_some_and(|gate| gate.lacks_lease(scope)),
             lacks_confirmation: gate.as_ref().is_some_and(|gate| gate.lacks_confirmation(scope)),
-            is_held: self.is_held().unwrap_or(true),
+            is_held: self.are_rotations_held(),
         };
         coffer_sites::permits(&conditions, action)
     }

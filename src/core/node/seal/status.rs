@@ -5,7 +5,6 @@ use serde::Serialize;
 use super::first_shares::NO_SHARES;
 use super::unsealer::SHAMIR;
 use super::{Seal, SealError, SelfInitStatus};
-use crate::base::HOLD_WARNING;
 use crate::base::cluster_identity::ClusterIdentity;
 use coffer_types::{BUILD_DATE, Timestamp};
 
@@ -85,7 +84,7 @@ impl Seal {
             )
         });
         let held = self.ctx.is_held().map_err(|error| SealError::failed(error.to_string()))?;
-        let hold = held.then(|| HOLD_WARNING.to_owned());
+        let hold = self.ctx.hold_warning().map_err(|error| SealError::failed(error.to_string()))?.map(str::to_owned);
         let (progress, nonce) = {
             let progress = self.progress();
             (progress.unseal.progress(), progress.unseal.nonce().to_owned())

@@ -1,0 +1,106 @@
+//! A restore keeps the present credentials for external systems. Those of the snapshot may no longer be valid.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde_json::Value;
+
+use super::Snapshots;
+use crate::base::WriteError;
+use coffer_barrier::{Keyring, decrypt_value};
+use coffer_pool::run_blocking;
+use coffer_sdk::EngineError;
+use coffer_sdk::root_rotation::stored_credentials;
+use coffer_snapshot::SnapshotError;
+use coffer_storage::restore::ChunkReader;
+use coffer_types::RowKey;
+
+/// Maximum number of paths in a message.
+const NAMED_MAX: usize = 20;
+
+/// The credentials that a snapshot lacks.
+#[derive(Default)]
+pub(super) struct NewerCredentials {
+    /// Rows that replace those of the snapshot.
+    pub rows: Vec<RowKey>,
+    kept: Vec<String>,
+    /// Paths of irreplaceable credentials whose configuration the snapshot doesn't have.
+    dropped: Vec<String>,
+}
+
+fn list(paths: &[String]) -> String {
+    match paths.split_at_checked(NAMED_MAX) {
+        Some((named, others)) if !others.is_empty() => format!("{}, and {} more", named.join(", "), others.len()),
+        _ => paths.join(", "),
+    }
+}
+
+impl NewerCredentials {
+    pub fn check_none_dropped(&self) -> Result<(), EngineError> {
+        if self.dropped.is_empty() {
+            return Ok(());
+        }
+        Err(EngineError::Invalid(format!(
+            "the restore would delete the only copy of the rotated credentials of {}: make sure that you can reset them, then use -force",
+            list(&self.dropped)
+        )))
+    }
+
+    pub fn warning(&self) -> Option<String> {
+        let advice = "To get one from the snapshot, delete it and restore again.";
+        (!self.kept.is_empty())
+            .then(|| format!("These keep their present settings, because their credentials are newer: {}. {advice}", list(&self.kept)))
+    }
+}
+
+impl Snapshots {
+    /// Compares the present credentials with those of `upload`. No rotation may run until the restore is applied.
+    pub(super) async fn newer_credentials(&self, upload: &str, keyring: &Keyring) -> Result<NewerCredentials, EngineError> {
+        let router = self.mounts.router()?;
+        let mut present = BTreeMap::new();
+        for mounted in router.scheduled() {
+            let Some((kind, backend)) = mounted.engine() else { continue };
+            let Some(engine) = backend.engine().root_credential() else { continue };
+            let (mount, mut txn) = (&mounted.mount, self.ctx.begin().map_err(WriteError::from)?);
+            let key = |row: &String| RowKey::new(mount.scope, format!("{}/{row}", mount.id));
+            for credential in stored_credentials(engine, &mut txn.storage(&mount.id, mount.scope, kind.local))? {
+                let job_keys: Vec<RowKey> = credential.job_rows.iter().map(key).collect();
+                present.insert(key(&credential.row), (format!("{}{}", mount.path, credential.row), credential, job_keys));
+            }
+        }
+        let earlier = self.read_rows(upload, present.keys().cloned().collect()).await?;
+        let mut newer = NewerCredentials::default();
+        for (key, (path, credential, job_keys)) in present {
+            let Some(ciphertext) = earlier.get(&key) else {
+                newer.dropped.extend(credential.is_irreplaceable.then_some(path));
+                continue;
+            };
+            let row: Value = serde_json::from_slice(decrypt_value(keyring, &key, ciphertext)?.expose()).unwrap_or_default();
+            if !credential.is_in(&row) {
+                newer.kept.push(path);
+                newer.rows.push(key);
+                newer.rows.extend(job_keys);
+            }
+        }
+        Ok(newer)
+    }
+
+    /// Returns the ciphertexts that `upload` has for the sorted `keys`.
+    async fn read_rows(&self, upload: &str, keys: Vec<RowKey>) -> Result<BTreeMap<RowKey, Bytes>, EngineError> {
+        let mut rows = BTreeMap::new();
+        if keys.is_empty() {
+            return Ok(rows);
+        }
+        let chunks = ChunkReader::new(self.ctx.store.reader(), upload);
+        let read = run_blocking(move || {
+            let summary = coffer_snapshot::read(chunks, |row| {
+                if keys.binary_search(&row.key).is_ok() {
+                    rows.insert(row.key, row.value);
+                }
+                Ok::<(), SnapshotError>(())
+            });
+            summary.map(|_| rows).map_err(|error| EngineError::Invalid(error.to_string()))
+        });
+        read.await.map_err(|error| EngineError::Internal(error.to_string()))?
+    }
+}
