@@ -94,10 +94,8 @@ fn check_storage(storage: &StorageConfig) -> CheckReport {
         return report("storage", CheckStatus::Warning, "inmem: all data is lost when the server stops");
     }
     let name = format!("storage {}", storage.path.display());
-    if storage.path.join(LOCK_FILE).exists()
-        && let Err(error) = super::self_init::check_complete(&storage.path)
-    {
-        return report(name, CheckStatus::Failure, format!("{error:#}"));
+    if let Ok(Some(reason)) = super::self_init::failure(&storage.path) {
+        return report(name, CheckStatus::Warning, format!("self-initialization is incomplete, and the next start repeats it: {reason}"));
     }
     // Don't create the folder or the lock file: they would belong to the user of this command and not to the server's.
     if !storage.path.exists() {

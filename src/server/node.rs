@@ -83,7 +83,7 @@ impl Node {
         }
 
         let folder = DataFolder::take(&storage.path)?;
-        super::self_init::check_complete(folder.path())?;
+        super::self_init::discard_incomplete(folder.path()).context("discard an incomplete self-initialization")?;
         let name = folder.node_name(storage.node_id.as_deref())?;
         let me = raft::Member { name: name.clone(), cluster_addr: addresses.cluster.clone(), api_addr: addresses.api.clone() };
         let state: PathBuf = folder.path().join("state");

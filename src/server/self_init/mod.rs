@@ -1,7 +1,7 @@
 //! Self-initialization: one node, the *founder*, creates the cluster and runs the requests of the `initialize` stanzas.
 //!
 //! The founder serves neither clients nor joining nodes until all requests have succeeded and the root token is revoked. A marker file
-//! exists during that time, so that a node with an incomplete cluster refuses to start.
+//! exists during that time, so that the next start discards an incomplete cluster.
 
 mod evaluate;
 mod founder;
@@ -9,8 +9,9 @@ mod redact;
 mod requests;
 
 use std::path::Path;
+use std::{fs, io};
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, bail, ensure};
 
 pub use founder::wait_until_founder;
 
@@ -24,24 +25,38 @@ use requests::Runner;
 /// File in the data folder. Contains the reason why the cluster is incomplete.
 const MARKER: &str = "self-init-incomplete";
 
-/// Checks that `folder` doesn't contain an incomplete cluster.
-///
-/// # Errors
-/// With the reason and the remedy.
-pub fn check_complete(folder: &Path) -> anyhow::Result<()> {
-    match std::fs::read_to_string(folder.join(MARKER)) {
-        Ok(reason) => Err(incomplete(folder, &reason)),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error).with_context(|| format!("cannot read {}", folder.join(MARKER).display())),
-    }
+/// Entries of the data folder that belong to a cluster.
+const CLUSTER_ENTRIES: [&str; 3] = ["state", "raft", "node-identity.json"];
+
+fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    result.map(Some).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(None) } else { Err(error) })
 }
 
-fn incomplete(folder: &Path, reason: &str) -> anyhow::Error {
-    anyhow!(
-        "self-initialization is incomplete: {reason}\nThis cluster has served no client and cannot be used. Correct the cause, empty the \
-         data folder {}, and start this node again.",
-        folder.display()
-    )
+/// Returns the reason why `folder` contains an incomplete cluster.
+///
+/// # Errors
+/// If the folder cannot be read.
+pub fn failure(folder: &Path) -> io::Result<Option<String>> {
+    if_found(fs::read_to_string(folder.join(MARKER)))
+}
+
+/// Deletes an incomplete cluster, which has served no client.
+///
+/// # Errors
+/// If a file cannot be removed.
+pub fn discard_incomplete(folder: &Path) -> io::Result<()> {
+    let Some(reason) = failure(folder)? else { return Ok(()) };
+    tracing::warn!(reason, "discarding the cluster of an incomplete self-initialization");
+    for path in CLUSTER_ENTRIES.map(|name| folder.join(name)) {
+        if_found(if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) })?;
+    }
+    fs::File::open(folder)?.sync_all()?;
+    remove_marker(folder)
+}
+
+fn remove_marker(folder: &Path) -> io::Result<()> {
+    fs::remove_file(folder.join(MARKER))?;
+    fs::File::open(folder)?.sync_all()
 }
 
 /// Initializes a new single node, or publishes that a new node with `retry_join` waits for the founder. Runs before the node serves.
@@ -87,7 +102,7 @@ async fn create_cluster(node: &Node, config: &Config) -> anyhow::Result<()> {
     write_whole(&marker, b"the process was stopped").with_context(|| format!("cannot write {}", marker.display()))?;
     let steps = async {
         let root_token = seal.begin_self_init().await?;
-        Runner { node, root_token, evaluator }.run(&config.initialize).await?;
+        Runner { node, root_token, evaluator, has_access: false }.run(&config.initialize).await?;
         seal.commit_self_init(auto_seal).await.context("store the auto-unseal key")
     };
     if let Err(error) = steps.await {
@@ -96,11 +111,10 @@ async fn create_cluster(node: &Node, config: &Config) -> anyhow::Result<()> {
         if let Err(error) = write_whole(&marker, reason.as_bytes()) {
             tracing::warn!(%error, "failed to store the error of self-initialization");
         }
-        return Err(incomplete(folder, &reason));
+        bail!("self-initialization is incomplete: {reason}\nNo client was served. Correct the cause, and start this node again.");
     }
-    // The removal must be durable before a client writes: the marker's remedy is to empty the folder.
-    let removed = std::fs::remove_file(&marker).and_then(|()| std::fs::File::open(folder)?.sync_all());
-    removed.with_context(|| format!("cannot remove {}", marker.display()))?;
+    // The removal must be durable before a client writes: with the marker, the next start deletes the data.
+    remove_marker(folder).with_context(|| format!("cannot remove {}", marker.display()))?;
     tracing::info!("self-initialization complete, root token revoked");
     Ok(())
 }

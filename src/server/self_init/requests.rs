@@ -24,6 +24,8 @@ pub struct Runner<'n> {
     pub root_token: Secret<String>,
     /// Evaluator with the inputs.
     pub evaluator: Evaluator,
+    /// Whether a request has created access that outlasts the root token.
+    pub has_access: bool,
 }
 
 impl Runner<'_> {
@@ -38,6 +40,7 @@ impl Runner<'_> {
                 self.run_request(&stanza.name, request).await.with_context(|| format!("{stanza:?}, request {:?}", request.name))?;
             }
         }
+        ensure!(self.has_access, "no client could ever log in: no request has enabled an auth method or created an orphan token");
         let (status, _) = self.send(&json!({ "operation": "update", "path": "auth/token/revoke-self" })).await?;
         // 403: a request has revoked the token already.
         let is_revoked = matches!(status, 204 | 403) && !self.node.core.is_token_valid(&self.root_token);
@@ -54,7 +57,11 @@ impl Runner<'_> {
         tracing::info!(initialize, request = request.name, "self-initialization runs a request");
         let (status, response) = self.send(&fields).await?;
         let mut redactor = self.evaluator.redactor.clone();
-        redactor.add(&json!([fields["data"], fields["token"], fields["headers"]]));
+        let mut data = fields["data"].clone();
+        if let Some(data) = data.as_object_mut().filter(|_| writes_below(&fields, &["sys/auth/", "sys/mounts/", "sys/audit/"])) {
+            data.remove("type");
+        }
+        redactor.add(&json!([data, fields["token"], fields["headers"]]));
         let messages = |key: &str| redactor.redact(&texts(&response[key]).join("; "));
         let (errors, warnings) = (messages("errors"), messages("warnings"));
         if !warnings.is_empty() {
@@ -66,6 +73,7 @@ impl Runner<'_> {
             ensure!(fields["allow_failure"] == true, "status {status}: {errors}");
             tracing::warn!(initialize, request = request.name, status, errors, "a request with allow_failure failed");
         }
+        self.has_access |= is_success && grants_access(&fields, &response);
         self.evaluator.record(initialize, &request.name, fields, is_success.then_some(response));
         Ok(())
     }
@@ -80,6 +88,19 @@ impl Runner<'_> {
         }
         bail!("the node is not active")
     }
+}
+
+fn writes_below(fields: &Value, prefixes: &[&str]) -> bool {
+    let path = fields["path"].as_str().unwrap_or_default();
+    !is_read(fields) && fields["operation"] != "delete" && prefixes.iter().any(|prefix| path.contains(prefix))
+}
+
+/// Recovery keys generate a root token, and a secondary gets the auth methods of its primary.
+fn grants_access(fields: &Value, response: &Value) -> bool {
+    let enables_auth_method = writes_below(fields, &["sys/auth/"]) && fields["data"]["type"].is_string();
+    enables_auth_method
+        || response["auth"]["orphan"] == true
+        || writes_below(fields, &["secondary/enable", "sys/rotate/recovery", "sys/rekey-recovery-key"])
 }
 
 fn is_read(fields: &Value) -> bool {

@@ -42,7 +42,7 @@ fn missing_requirements_initialize_nothing() {
 }
 
 #[test]
-fn a_failed_request_stops_the_founder_until_its_folder_is_emptied() {
+fn a_failed_request_stops_the_founder_until_it_is_corrected() {
     let folder = tempfile::tempdir().unwrap();
     let stanza =
         format!(r#"initialize "a" {{ request "b" {{ operation = "update" path = "sys/mounts/a" data = {{ type = "{PASSWORD}" }} }} }}"#);
@@ -52,17 +52,17 @@ fn a_failed_request_stops_the_founder_until_its_folder_is_emptied() {
     nodes[1..].iter_mut().for_each(Node::start);
     let reason = r#"incomplete: initialize "a", request "b": status 400"#;
     assert!(check_failure(&mut nodes[0], reason).contains("***"));
-    nodes[0].configure(&stanza, "");
-    assert!(check_failure(&mut nodes[0], reason).contains("empty the data folder"));
+    nodes[0].configure(PASSWORD, "tranzit");
+    assert!(check_failure(&mut nodes[0], reason).contains("tranzit"));
     check_waiting(&nodes[1], "must respond");
 
-    fs::remove_dir_all(nodes[0].folder()).unwrap();
+    nodes[0].configure("tranzit", "transit");
     nodes[0].spawn();
     nodes.iter().for_each(|node| drop(login(node)));
 }
 
 #[test]
-fn a_killed_founder_has_served_no_client_and_cannot_be_unsealed() {
+fn a_killed_founder_has_served_no_client_and_starts_again() {
     let folder = tempfile::tempdir().unwrap();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     silent.set_nonblocking(true).unwrap();
@@ -81,10 +81,30 @@ fn a_killed_founder_has_served_no_client_and_cannot_be_unsealed() {
     let health = ureq::get(url).config().timeout_global(Some(Duration::from_secs(2))).build().call();
     assert!(matches!(health, Err(ureq::Error::Timeout(_))), "{health:?}");
     nodes[0].kill();
-    check_failure(&mut nodes[0], "incomplete: the process was stopped");
 
-    fs::remove_file(nodes[0].folder().join("self-init-incomplete")).unwrap();
+    // Even without its marker, the incomplete cluster can't be unsealed.
+    let marker = nodes[0].folder().join("self-init-incomplete");
+    fs::rename(&marker, folder.path().join("marker")).unwrap();
     nodes[0].start();
     nodes[1..].iter().for_each(|node| check_waiting(node, "has a cluster"));
     assert_eq!(nodes[0].health(), 503);
+    nodes[0].kill();
+
+    fs::rename(folder.path().join("marker"), &marker).unwrap();
+    nodes[0].configure(r#"request "hangs" {"#, r#"request "hangs" { when = false"#);
+    nodes[0].spawn();
+    nodes.iter().for_each(|node| drop(login(node)));
+}
+
+#[test]
+fn a_cluster_without_a_login_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = single(folder.path(), r#"initialize  "a" { request "b" { operation = "read" path = "sys/mounts" } }"#);
+    let complete = fs::read_to_string(node.config()).unwrap();
+    let of_chart = &complete[complete.find("initialize \"").unwrap()..complete.find("initialize  \"a").unwrap()];
+    node.configure(of_chart, "");
+    check_failure(&mut node, "no client could ever log in");
+    fs::write(node.config(), complete).unwrap();
+    node.start();
+    login(&node);
 }
