@@ -7,12 +7,13 @@ use http::{HeaderName, header};
 use serde_json::{Value, json};
 
 use super::entry::{CURVE, KEY_BITS};
-use super::{Device, DeviceContext, KeyEntry, KeyError, KeySpec, KeyType, Mechanism, SignInput, base64_field, send};
+use super::transport::{is_missing, is_throttled, is_transient, send};
+use super::{Device, DeviceContext, KeyEntry, KeyError, KeySpec, KeyType, Mechanism, SignInput, base64_field};
 use crate::FieldType::Text;
 use crate::external::aws::{AwsService, endpoint_in};
 use crate::external::credentials::{AwsCredentials, AwsSource, CredentialCache};
 use crate::external::json_api::secret_header;
-use crate::external::rest::{RestError, required};
+use crate::external::rest::{RestError, required, retry};
 use crate::external::{Connector, ExternalError};
 use crate::{Field, FieldData, base64};
 use coffer_crypto::aws_signature::{AwsSigner, amz_date};
@@ -45,7 +46,8 @@ pub async fn call(
     for (name, value) in signed {
         headers.push(secret_header(HeaderName::from_static(name), name, value)?);
     }
-    send(connector.as_ref(), &format!("{endpoint}/"), headers, Some(body)).await.inspect_err(|_| credentials.invalidate())
+    let may_retry = if action.starts_with("Create") { is_throttled } else { is_transient };
+    send(connector.as_ref(), credentials, &format!("{endpoint}/"), headers, Some(body), may_retry).await
 }
 
 /// The type `awskms`.
@@ -138,7 +140,10 @@ impl Device for AwsKey {
         let created = self
             .call("CreateKey", json!({ "KeySpec": spec, "KeyUsage": usage, "Description": format!("Coffer: {}", self.key_id) }))
             .await?;
-        self.call("CreateAlias", json!({ "AliasName": self.key_id, "TargetKeyId": required(&created["KeyMetadata"], "KeyId")? })).await?;
+        let alias = json!({ "AliasName": self.key_id, "TargetKeyId": required(&created["KeyMetadata"], "KeyId")? });
+        // The service is eventually consistent.
+        retry(is_missing, || self.call("CreateAlias", alias.clone())).await?;
+        retry(is_missing, || self.call("GetPublicKey", json!({ "KeyId": self.key_id }))).await?;
         Ok(())
     }
 

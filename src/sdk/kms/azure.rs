@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use super::entry::KEY_BITS;
 use super::public_key::rsa_spki;
-use super::{Device, DeviceContext, KeyEntry, KeyError, KeySpec, KeyType, Mechanism, SignInput, send_with_token};
+use super::transport::send_with_token;
+use super::{Device, DeviceContext, KeyEntry, KeyError, KeySpec, KeyType, Mechanism, SignInput};
 use crate::Field;
 use crate::FieldType::Text;
 use crate::external::Connector;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use serde_json::{Value, json};
 
-use super::{Device, DeviceContext, KeyEntry, KeyError, KeyType, Mechanism, SignInput, base64_field, send_with_token};
+use super::transport::send_with_token;
+use super::{Device, DeviceContext, KeyEntry, KeyError, KeyType, Mechanism, SignInput, base64_field};
 use crate::FieldType::Text;
 use crate::external::Connector;
 use crate::external::credentials::{CredentialCache, GoogleSource};

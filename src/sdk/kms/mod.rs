@@ -11,22 +11,20 @@ pub mod pkcs11;
 mod public_key;
 #[cfg(test)]
 mod tests;
+mod transport;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use http::{HeaderName, HeaderValue, Method, header};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::EngineError;
-use crate::external::credentials::{CredentialCache, CredentialSource, ServerIdentity};
-use crate::external::json_api::bearer;
-use crate::external::rest::RestError;
-use crate::external::{Connector, ExternalError, ExternalRequest, TlsTrust, call};
+use crate::external::Connector;
+use crate::external::credentials::ServerIdentity;
 pub use client::KeyClient;
 use coffer_crypto::hash::Hash;
-use coffer_types::{Clock, Secret, Timestamp};
+use coffer_types::{Clock, Secret};
 pub use entry::{COMMON_FIELDS, KEY_TYPES, KeyEntry, KeyType, Usage};
 pub use public_key::{KeySpec, fixed_signature};
 
@@ -104,17 +102,6 @@ impl From<String> for KeyError {
     }
 }
 
-impl From<RestError> for KeyError {
-    fn from(error: RestError) -> Self {
-        match error {
-            _ if error.is(404) || error.text.contains("NotFoundException") => Self::Missing(error.text),
-            // AWS throttles with status 400.
-            _ if error.is_refusal() && !error.text.contains("ThrottlingException") => Self::Invalid(error.text),
-            _ => Self::Unavailable(error.text),
-        }
-    }
-}
-
 impl KeyError {
     /// Returns the error of a request that needs the managed key `name`.
     pub fn for_key(&self, name: &str) -> EngineError {
@@ -156,36 +143,6 @@ trait Device: Send + Sync {
         Err(KeyError::Invalid("symmetric keys are supported in PKCS #11 modules only".to_owned()))
     }
     async fn decrypt(&self, mechanism: Mechanism, ciphertext: Vec<u8>, associated: Vec<u8>) -> Result<Secret<Vec<u8>>, KeyError>;
-}
-
-async fn send(
-    connector: &dyn Connector,
-    url: &str,
-    headers: Vec<(HeaderName, HeaderValue)>,
-    body: Option<String>,
-) -> Result<Value, RestError> {
-    let method = if body.is_some() { Method::POST } else { Method::GET };
-    let request =
-        ExternalRequest { method, url: url.to_owned(), headers, body: body.unwrap_or_default().into(), ..ExternalRequest::default() };
-    let response = call(connector, request, &TlsTrust::default()).await?;
-    match response.status {
-        200..300 if response.body.is_empty() => Ok(Value::Null),
-        200..300 => serde_json::from_slice(&response.body).map_err(|_| ExternalError(format!("the response of {url} is not JSON")).into()),
-        _ => Err(RestError::of(url, &response)),
-    }
-}
-
-/// Posts `body`, or reads `url` without one.
-async fn send_with_token<S: CredentialSource<Credentials = Secret<String>>>(
-    connector: &Arc<dyn Connector>,
-    credentials: &CredentialCache<S>,
-    now: Timestamp,
-    url: &str,
-    body: Option<&Value>,
-) -> Result<Value, RestError> {
-    let headers =
-        vec![bearer(&credentials.get(connector, now).await?)?, (header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
-    send(connector.as_ref(), url, headers, body.map(Value::to_string)).await.inspect_err(|_| credentials.invalidate())
 }
 
 fn base64_field(response: &Value, field: &str) -> Result<Vec<u8>, KeyError> {

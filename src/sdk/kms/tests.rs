@@ -52,7 +52,12 @@ async fn each_cloud_generates_one_key_and_signs_long_messages() {
         for login in ["login.microsoftonline.com", "token.example"] {
             web::serve(&connector, login, 443, |_| (200, json!({ "access_token": "t" })));
         }
-        web::serve(&connector, host, 443, move |request| respond(&key, &exists, request));
+        let failures = Arc::new(std::sync::Mutex::new(Vec::new()));
+        let queued = failures.clone();
+        web::serve(&connector, host, 443, move |request| match queued.lock().unwrap().pop() {
+            Some((status, code)) => (status, json!({ "__type": code })),
+            None => respond(&key, &exists, request),
+        });
         let fields = json!({
             "key_type": "RSA", "key_bits": 2048, "region": "l", "kms_key": "alias/k", "access_key": "a", "secret_key": "s",
             "vault_name": "v", "key_name": "k", "tenant_id": "t", "client_id": "c", "client_secret": "s",
@@ -72,6 +77,13 @@ async fn each_cloud_generates_one_key_and_signs_long_messages() {
         assert!(matches!(client.bind(false).await, Err(KeyError::Missing(_))), "{kind}");
         let (first, second) = tokio::join!(client.bind(true), client.bind(true));
         assert_eq!(first, second);
-        assert_eq!(client.test(&first.unwrap(), SignInput::of_message(Hash::Sha2_256, false, &[0; 5000])).await, Ok(()), "{kind}");
+        let key = first.unwrap();
+        let sign = || client.test(&key, SignInput::of_message(Hash::Sha2_256, false, &[0; 5000]));
+        *failures.lock().unwrap() = vec![(400, "ThrottlingException"), (503, "")];
+        assert_eq!(sign().await, Ok(()), "{kind}");
+        for failure in [(400, "ExpiredTokenException"), (400, "DisabledException"), (403, "")] {
+            *failures.lock().unwrap() = vec![failure];
+            assert!(matches!(sign().await, Err(KeyError::Unavailable(_))), "{kind}: {failure:?}");
+        }
     }
 }

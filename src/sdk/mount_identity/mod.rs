@@ -15,7 +15,7 @@ pub use federation::{AWS, AZURE, CloudFields, Federation, GOOGLE};
 
 use crate::EngineError;
 use crate::external::aws::AwsService;
-use crate::external::credentials::{AwsCredentials, AwsRole, AzureIdentity, CredentialSource, ServerIdentity, fetch_from, renewal_time};
+use crate::external::credentials::{AwsCredentials, AwsRole, AzureIdentity, CredentialSlot, CredentialSource, ServerIdentity, fetch_from};
 use crate::external::json_api::{bearer, post_json};
 use crate::external::oauth::{self, AccessToken, ClientCredentials, GOOGLE_SCOPE};
 use crate::external::rest::{encode, required};
@@ -63,7 +63,7 @@ pub struct CloudLogin {
     identity: MountIdentity,
     connector: Arc<dyn Connector>,
     accessor: String,
-    aws_sessions: Cache<String, (AwsCredentials, Timestamp)>,
+    aws_sessions: Cache<String, Arc<CredentialSlot<AwsCredentials>>>,
 }
 
 #[allow(clippy::missing_errors_doc, reason = "the same for all methods: the mount has no identity, or the cloud issues no credentials")]
@@ -106,17 +106,16 @@ impl CloudLogin {
     /// Returns temporary credentials for AWS, which are cached until shortly before they expire.
     pub async fn aws(&self, federation: &Federation, sts: AwsService, now: Timestamp) -> Result<AwsCredentials, ExternalError> {
         let key = json!([federation, sts.url, sts.region]).to_string();
-        self.aws_sessions.remove_if(&key, |(_, renew_at)| *renew_at <= now);
+        let slot = self.aws_sessions.get_or_insert_with(&key, || Ok::<_, ExternalError>(Arc::default()))?;
         let fetch = async {
-            let (credentials, expiration) = if federation.is_enabled() {
+            if federation.is_enabled() {
                 let role = AwsRole { arn: federation.principal.clone(), session_name: format!("vault-{}", self.accessor), sts };
-                role.assume_with_token(self.connector.as_ref(), &self.identity_token(federation)?, now).await?
+                role.assume_with_token(self.connector.as_ref(), &self.identity_token(federation)?, now).await
             } else {
-                fetch_from(&self.server()?.aws(&sts.region).map_err(ExternalError)?, &self.connector, now).await?
-            };
-            Ok::<_, ExternalError>((credentials, renewal_time(expiration, now)))
+                fetch_from(&self.server()?.aws(&sts.region).map_err(ExternalError)?, &self.connector, now).await
+            }
         };
-        Ok(self.aws_sessions.get_or_insert_async(&key, Box::pin(fetch)).await?.0)
+        slot.get(now, Box::pin(fetch)).await
     }
 
     /// Requests an access token for the service of Azure with the URL `resource`.

@@ -22,8 +22,9 @@ const RETRIES: u32 = 3;
 const RETRIES_MAX: u32 = 10;
 /// Header with the token of temporary credentials.
 const SESSION_TOKEN: &str = "x-amz-security-token";
-/// Error codes of AWS for too many requests.
-const TOO_OFTEN: [&str; 4] = ["Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequestsException"];
+/// Error codes of AWS for temporary failures with status 400.
+const TRANSIENT: [&str; 5] =
+    ["IDPCommunicationError", "Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequestsException"];
 
 /// An action with its parameters.
 pub struct AwsRequest {
@@ -54,7 +55,7 @@ impl AwsRequest {
         format!("Action={}&Version={version}", self.action) + &parameters.collect::<String>()
     }
 
-    /// Sends the request once, without a signature: for actions whose parameters contain the credentials.
+    /// Sends the request without a signature, and retries while AWS is busy: for actions whose parameters contain the credentials.
     ///
     /// # Errors
     /// If AWS refuses the request or cannot be reached.
@@ -66,7 +67,8 @@ impl AwsRequest {
             body: self.form(service.version).into(),
             ..ExternalRequest::default()
         };
-        exchange(connector, service, self.action, request).await
+        let is_busy = |error: &AwsError| matches!(error, AwsError::Busy(..));
+        Backoff::new(RETRIES).retry(is_busy, || exchange(connector, service, self.action, request.clone())).await
     }
 
     /// Adds tags.
@@ -196,7 +198,7 @@ async fn exchange(
     }
     let reply_text = |name| xml::texts(&text, name).into_iter().next().unwrap_or_default();
     let (code, message) = (reply_text("Code"), reply_text("Message"));
-    if response.status >= 500 || code.is_empty() || TOO_OFTEN.contains(&code.as_str()) {
+    if response.status >= 500 || code.is_empty() || TRANSIENT.contains(&code.as_str()) {
         let text = format!("{} answered {action} with status {} {code}", service.url, response.status);
         return Err(AwsError::Busy(text, response.headers.retry_after()));
     }

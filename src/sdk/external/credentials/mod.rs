@@ -8,25 +8,22 @@ mod azure;
 mod google;
 mod local;
 pub mod metadata;
+mod slot;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 
 pub use aws::{AwsCredentials, AwsRole, AwsSource, ContainerToken};
 pub use azure::{AzureIdentity, AzureSource};
 pub use google::GoogleSource;
+pub(crate) use slot::CredentialSlot;
 
 use super::{Connector, ExternalError};
-use coffer_types::{Timestamp, Ttl};
-
-/// Credentials are renewed this long before they expire, which covers a request and the skew of clocks.
-const RENEWAL_MARGIN: Ttl = Ttl(5 * 60);
-/// Maximum time in the cache. Some tokens are valid for a day, and would hide that their source has stopped working.
-const CACHED_MAX: Ttl = Ttl(60 * 60);
+use coffer_types::Timestamp;
 
 /// Selects the identity of this pod or machine, as the clouds' SDKs do. Opens no connection. Errors name an invalid environment variable.
 #[allow(clippy::missing_errors_doc, reason = "the same for all methods")]
@@ -43,7 +40,7 @@ pub trait ServerIdentity: fmt::Debug + Send + Sync {
 #[async_trait]
 pub trait CredentialSource: fmt::Debug + Send + Sync {
     /// An access key or an access token.
-    type Credentials: Clone + Send;
+    type Credentials: Clone + Send + Sync;
 
     /// Describes the source for errors. A default source also names the sources that are not configured.
     fn describe(&self) -> String;
@@ -67,15 +64,10 @@ pub async fn fetch_from<S: CredentialSource>(
     source.fetch(connector, now).await.map_err(|error| ExternalError(format!("no credentials from {}: {error}", source.describe())))
 }
 
-pub(crate) fn renewal_time(expiration: Timestamp, now: Timestamp) -> Timestamp {
-    Timestamp::from_secs(expiration.secs().saturating_sub(RENEWAL_MARGIN.0)).min(now.plus(CACHED_MAX))
-}
-
 /// Caches the credentials of a source until shortly before they expire.
 pub struct CredentialCache<S: CredentialSource> {
     source: S,
-    /// Credentials, and the time to renew them.
-    cached: Mutex<Option<(S::Credentials, Timestamp)>>,
+    slot: CredentialSlot<S::Credentials>,
 }
 
 impl<S: CredentialSource> fmt::Debug for CredentialCache<S> {
@@ -87,7 +79,7 @@ impl<S: CredentialSource> fmt::Debug for CredentialCache<S> {
 impl<S: CredentialSource> CredentialCache<S> {
     /// Creates an empty cache. Opens no connection.
     pub fn new(source: S) -> Self {
-        Self { source, cached: Mutex::new(None) }
+        Self { source, slot: CredentialSlot::default() }
     }
 
     /// Returns the source.
@@ -100,21 +92,11 @@ impl<S: CredentialSource> CredentialCache<S> {
     /// # Errors
     /// With a text for the operator that names the source.
     pub async fn get(&self, connector: &Arc<dyn Connector>, now: Timestamp) -> Result<S::Credentials, ExternalError> {
-        let cached = self.cached().clone();
-        if let Some((credentials, _)) = cached.filter(|(_, renew_at)| now < *renew_at) {
-            return Ok(credentials);
-        }
-        let (credentials, expiration) = fetch_from(&self.source, connector, now).await?;
-        *self.cached() = Some((credentials.clone(), renewal_time(expiration, now)));
-        Ok(credentials)
+        self.slot.get(now, fetch_from(&self.source, connector, now)).await
     }
 
-    /// Clears the cache after a failed call: the credentials may be revoked, or lack a permission that new ones have.
+    /// Clears the cache after the service has rejected them: the credentials may be revoked, or lack a permission that new ones have.
     pub fn invalidate(&self) {
-        *self.cached() = None;
-    }
-
-    fn cached(&self) -> MutexGuard<'_, Option<(S::Credentials, Timestamp)>> {
-        self.cached.lock().expect("no holder of this lock panics")
+        self.slot.clear();
     }
 }

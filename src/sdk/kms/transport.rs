@@ -1,0 +1,92 @@
+//! Calls of cloud key services: one retry policy, and one reading of their errors. AWS sends most errors with status 400.
+
+use std::sync::Arc;
+
+use http::{HeaderName, HeaderValue, Method, header};
+use serde_json::Value;
+
+use super::KeyError;
+use crate::external::credentials::{CredentialCache, CredentialSource};
+use crate::external::json_api::bearer;
+use crate::external::rest::RestError;
+use crate::external::{Backoff, Connector, ExternalError, ExternalRequest, TlsTrust, call_once};
+use coffer_types::{Secret, Timestamp};
+
+const RETRIES: u32 = 3;
+
+fn has_code(error: &RestError, codes: &[&str]) -> bool {
+    codes.iter().any(|code| error.text.contains(code))
+}
+
+/// Reports whether the service has not run the call.
+pub(super) fn is_throttled(error: &RestError) -> bool {
+    error.is(429) || has_code(error, &["ThrottlingException"])
+}
+
+pub(super) fn is_transient(error: &RestError) -> bool {
+    is_throttled(error) || error.is_overloaded() || has_code(error, &["KMSInternalException", "DependencyTimeout", "KeyUnavailable"])
+}
+
+pub(super) fn is_missing(error: &RestError) -> bool {
+    error.is(404) || has_code(error, &["NotFoundException"])
+}
+
+fn rejects_credentials(error: &RestError) -> bool {
+    let codes = ["AccessDenied", "ExpiredToken", "InvalidClientTokenId", "InvalidSignatureException", "UnrecognizedClient"];
+    error.is(401) || error.is(403) || has_code(error, &codes)
+}
+
+impl From<RestError> for KeyError {
+    fn from(error: RestError) -> Self {
+        let is_disabled = has_code(&error, &["DisabledException", "KMSInvalidState", "is not enabled"]);
+        if is_missing(&error) {
+            Self::Missing(error.text)
+        } else if !error.is_refusal() || is_transient(&error) || rejects_credentials(&error) || is_disabled {
+            Self::Unavailable(error.text)
+        } else {
+            Self::Invalid(error.text)
+        }
+    }
+}
+
+/// Posts `body`, or reads `url` without one. `headers` are made from `credentials`.
+pub(super) async fn send<S: CredentialSource>(
+    connector: &dyn Connector,
+    credentials: &CredentialCache<S>,
+    url: &str,
+    headers: Vec<(HeaderName, HeaderValue)>,
+    body: Option<String>,
+    may_retry: fn(&RestError) -> bool,
+) -> Result<Value, RestError> {
+    let method = if body.is_some() { Method::POST } else { Method::GET };
+    let request =
+        &ExternalRequest { method, url: url.to_owned(), headers, body: body.unwrap_or_default().into(), ..ExternalRequest::default() };
+    let attempt = || async move {
+        let response = call_once(connector, request.clone(), &TlsTrust::default()).await?;
+        match response.status {
+            200..300 if response.body.is_empty() => Ok(Value::Null),
+            200..300 => {
+                serde_json::from_slice(&response.body).map_err(|_| ExternalError(format!("the response of {url} is not JSON")).into())
+            }
+            _ => Err(RestError::of(url, &response)),
+        }
+    };
+    let result = Backoff::new(RETRIES).retry_within(request.patience, may_retry, attempt).await;
+    if result.as_ref().is_err_and(rejects_credentials) {
+        credentials.invalidate();
+    }
+    result
+}
+
+/// Like [`send`], with a bearer token.
+pub(super) async fn send_with_token<S: CredentialSource<Credentials = Secret<String>>>(
+    connector: &Arc<dyn Connector>,
+    credentials: &CredentialCache<S>,
+    now: Timestamp,
+    url: &str,
+    body: Option<&Value>,
+) -> Result<Value, RestError> {
+    let headers =
+        vec![bearer(&credentials.get(connector, now).await?)?, (header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
+    send(connector.as_ref(), credentials, url, headers, body.map(Value::to_string), is_transient).await
+}
