@@ -30,6 +30,9 @@ pub struct ManagedKey {
     /// The `SubjectPublicKeyInfo`; for a symmetric key, a ciphertext that it has created.
     #[serde(with = "base64::bytes")]
     pub pinned: Vec<u8>,
+    /// Version of the key, if its service rotates it under its name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 impl ManagedKey {

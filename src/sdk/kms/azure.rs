@@ -15,7 +15,7 @@ use crate::Field;
 use crate::FieldType::Text;
 use crate::external::Connector;
 use crate::external::credentials::{AzureIdentity, AzureSource, CredentialCache};
-use crate::external::rest::RestError;
+use crate::external::rest::{RestError, encode};
 use coffer_types::{Secret, Timestamp};
 
 /// Clouds, with the host for logins and the domain of vaults.
@@ -57,9 +57,12 @@ pub const TYPE: KeyType = KeyType {
     open,
 };
 
+#[derive(Clone)]
 struct AzureKey {
+    /// Empty for the newest one.
+    version: String,
     context: DeviceContext,
-    credentials: CredentialCache<AzureIdentity>,
+    credentials: Arc<CredentialCache<AzureIdentity>>,
     url: String,
     key_type: &'static str,
     mechanism: Mechanism,
@@ -83,7 +86,8 @@ fn open(entry: &KeyEntry, context: &DeviceContext) -> Result<Arc<dyn Device>, St
     };
     Ok(Arc::new(AzureKey {
         context: context.clone(),
-        credentials: CredentialCache::new(AzureIdentity { source, resource: format!("https://{resource}") }),
+        version: String::new(),
+        credentials: Arc::new(CredentialCache::new(AzureIdentity { source, resource: format!("https://{resource}") })),
         url: format!("https://{}.{resource}/keys/{}", entry.word("vault_name")?, entry.word("key_name")?),
         key_type: entry.choice("key_type", &[("RSA-HSM", "RSA-HSM"), ("RSA", "RSA")])?,
         mechanism: entry.rsa_mechanism(),
@@ -100,10 +104,10 @@ impl AzureKey {
         call(&self.context.connector, &self.credentials, self.context.clock.now(), &format!("{}/{path}", self.url), body.as_ref()).await
     }
 
-    /// The empty version in the path stands for the newest one.
     async fn operate(&self, operation: &str, algorithm: &str, input: &[u8]) -> Result<Vec<u8>, KeyError> {
-        let response =
-            self.call(&format!("/{operation}"), Some(json!({ "alg": algorithm, "value": URL_SAFE_NO_PAD.encode(input) }))).await?;
+        let response = self
+            .call(&format!("{}/{operation}", self.version), Some(json!({ "alg": algorithm, "value": URL_SAFE_NO_PAD.encode(input) })))
+            .await?;
         decode(&response["value"]).ok_or_else(|| KeyError::malformed("value"))
     }
 }
@@ -115,11 +119,20 @@ impl Device for AzureKey {
     }
 
     async fn public_key(&self) -> Result<Vec<u8>, KeyError> {
-        let key = &self.call("", None).await?["key"];
+        let key = &self.call(&self.version, None).await?["key"];
         decode(&key["n"])
             .zip(decode(&key["e"]))
             .and_then(|(modulus, exponent)| rsa_spki(&modulus, &exponent))
             .ok_or_else(|| KeyError::malformed("RSA key"))
+    }
+
+    async fn newest_version(&self) -> Result<Option<String>, KeyError> {
+        let response = self.call("", None).await?;
+        Ok(response["key"]["kid"].as_str().and_then(|url| url.rsplit('/').next()).map(encode))
+    }
+
+    fn at_version(&self, version: &str) -> Option<Arc<dyn Device>> {
+        Some(Arc::new(Self { version: version.to_owned(), ..self.clone() }))
     }
 
     async fn generate(&self) -> Result<(), KeyError> {

@@ -83,10 +83,15 @@ impl KeyClient {
                 }
                 public_key => public_key?,
             };
-            pin(device.as_ref(), public_key).await
+            let version = device.newest_version().await?;
+            let pinned = match version.as_ref().and_then(|version| device.at_version(version)) {
+                Some(device) => pin(device.as_ref(), device.public_key().await?).await?,
+                None => pin(device.as_ref(), public_key).await?,
+            };
+            Ok((pinned, version))
         });
-        let (mechanism, pinned) = pinned.await?;
-        Ok(ManagedKey { id: self.entry.id.clone(), name: self.entry.name.clone(), mechanism, pinned })
+        let ((mechanism, pinned), version) = pinned.await?;
+        Ok(ManagedKey { id: self.entry.id.clone(), name: self.entry.name.clone(), mechanism, pinned, version })
     }
 
     /// Runs an operation with the pinned `key`.
@@ -94,7 +99,8 @@ impl KeyClient {
     /// # Errors
     /// If the key doesn't support the operation, or the device fails.
     pub async fn run(&self, key: &ManagedKey, operation: KeyOperation) -> Result<Secret<Vec<u8>>, KeyError> {
-        let (device, key) = (self.device.clone(), key.clone());
+        let device = key.version.as_ref().and_then(|version| self.device.at_version(version)).unwrap_or_else(|| self.device.clone());
+        let key = key.clone();
         match self.bounded(async move { run(device.as_ref(), &key, operation).await }).await {
             // The device had the key.
             Err(KeyError::Missing(text)) => Err(KeyError::Unavailable(text)),

@@ -15,15 +15,17 @@ use crate::external::rest::{RestError, required, retry};
 use crate::{Field, Host, base64};
 use coffer_types::{Secret, Timestamp, pem};
 
-const ALGORITHMS: [(&str, Mechanism); 11] = [
+const ALGORITHMS: [(&str, Mechanism); 13] = [
     ("EC_SIGN_P256_SHA256", Mechanism::Ecdsa),
     ("EC_SIGN_P384_SHA384", Mechanism::Ecdsa),
     ("RSA_SIGN_PKCS1_2048_SHA256", Mechanism::RsaPkcs1),
     ("RSA_SIGN_PKCS1_3072_SHA256", Mechanism::RsaPkcs1),
     ("RSA_SIGN_PKCS1_4096_SHA256", Mechanism::RsaPkcs1),
+    ("RSA_SIGN_PKCS1_4096_SHA512", Mechanism::RsaPkcs1),
     ("RSA_SIGN_PSS_2048_SHA256", Mechanism::RsaPss),
     ("RSA_SIGN_PSS_3072_SHA256", Mechanism::RsaPss),
     ("RSA_SIGN_PSS_4096_SHA256", Mechanism::RsaPss),
+    ("RSA_SIGN_PSS_4096_SHA512", Mechanism::RsaPss),
     ("RSA_DECRYPT_OAEP_2048_SHA256", Mechanism::RsaOaep),
     ("RSA_DECRYPT_OAEP_3072_SHA256", Mechanism::RsaOaep),
     ("RSA_DECRYPT_OAEP_4096_SHA256", Mechanism::RsaOaep),

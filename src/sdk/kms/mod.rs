@@ -134,6 +134,14 @@ trait Device: Send + Sync {
     fn mechanism(&self) -> Mechanism;
     /// Returns the `SubjectPublicKeyInfo`; empty for a symmetric key.
     async fn public_key(&self) -> Result<Vec<u8>, KeyError>;
+    /// Returns the present version, if the service rotates the key under its name.
+    async fn newest_version(&self) -> Result<Option<String>, KeyError> {
+        Ok(None)
+    }
+    /// Returns the device for a result of [`Self::newest_version`].
+    fn at_version(&self, _version: &str) -> Option<Arc<dyn Device>> {
+        None
+    }
     /// Creates the missing key, so that it can't be extracted.
     async fn generate(&self) -> Result<(), KeyError>;
     /// Returns ECDSA signatures in DER.

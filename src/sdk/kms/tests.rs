@@ -31,8 +31,10 @@ fn respond(key: &KeyPair, exists: &AtomicBool, request: &web::RecordedRequest) -
         _ if !exists.load(Ordering::Relaxed) => return (404, json!({})),
         "TrentService.GetPublicKey" => json!({ "PublicKey": STANDARD.encode(spki.as_ref()) }),
         "TrentService.Sign" if body["MessageType"] == "DIGEST" => json!({ "Signature": sign(&STANDARD, &body["Message"]) }),
-        "/keys/k/" => json!({ "key": { "n": URL_SAFE_NO_PAD.encode(modulus), "e": URL_SAFE_NO_PAD.encode(exponent) } }),
-        "/keys/k//sign" if body["alg"] == "RS256" => json!({ "value": sign(&URL_SAFE_NO_PAD, &body["value"]) }),
+        "/keys/k/" | "/keys/k/v1" => {
+            json!({ "key": { "kid": "https://v/keys/k/v1", "n": URL_SAFE_NO_PAD.encode(modulus), "e": URL_SAFE_NO_PAD.encode(exponent) } })
+        }
+        "/keys/k/v1/sign" if body["alg"] == "RS256" => json!({ "value": sign(&URL_SAFE_NO_PAD, &body["value"]) }),
         "/k/cryptoKeyVersions/1/publicKey" => {
             json!({ "algorithm": "RSA_SIGN_PKCS1_2048_SHA256", "pem": der::pem("PUBLIC KEY", spki.as_ref()) })
         }
