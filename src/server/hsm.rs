@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use coffer_core::node::seal::{Unsealer, WrappedKey};
 use coffer_crypto::{OsEntropy, entropy};
 use coffer_sdk::kms::KeyError;
-use coffer_sdk::kms::pkcs11::{Token, TokenUser, failed};
+use coffer_sdk::kms::pkcs11::{SessionMode, Token, TokenUser, failed};
 use coffer_types::Secret;
 
 const CONTEXT: &[u8] = b"coffer pkcs11 seal v1";
@@ -71,7 +71,7 @@ impl Hsm {
         let (key, user) = (self.key.clone(), self.user.clone());
         let call = async move {
             let user = user.lock_owned().await;
-            let call = tokio::task::spawn_blocking(move || user.with_session(true, |session| Ok(run(&key, session)?)));
+            let call = tokio::task::spawn_blocking(move || user.with_session(SessionMode::NewLogin, |session| Ok(run(&key, session)?)));
             call.await.map_err(|error| error.to_string())?.map_err(|error| match error {
                 KeyError::WrongPin(text) => format!("{text}: correct the PIN and restart this node"),
                 other => other.to_string(),

@@ -221,3 +221,34 @@ fn all_nodes_sign_with_a_key_in_aws_kms() {
     assert_eq!(tested["data"]["nodes"].as_object().unwrap().values().collect::<Vec<_>>(), ["ok"; 3]);
     check_authority(api, folder.path(), "ca");
 }
+
+#[test]
+fn the_keys_of_a_token_share_one_login_and_one_rejection() {
+    let hsm = SoftHsm::new();
+    let folder = hsm.folder.path();
+    let import = format!("SOFTHSM2_CONF=softhsm2.conf pkcs11-tool --module {LIBRARY} --pin 1234 --id 01 --write-object");
+    shell(
+        folder,
+        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a -keyout key.pem -outform DER -out a.der",
+    );
+    let output = shell(folder, &format!("{import} key.pem --type privkey --label imported && {import} a.der --type cert"));
+    assert!(output.contains("Created certificate"), "{output}");
+    let cluster = Cluster::start_with(folder, "pool", 1, |node| attach(&hsm, node));
+    let api = Api::of(&cluster);
+    let last_login = || fs::metadata(hsm.token.join("token.object")).unwrap().modified().unwrap();
+    let names = ["a", "b", "c"];
+    for name in names {
+        api.put(&format!("{KEYS}/{name}"), entry("imported", "0x1041", "P256"));
+    }
+    check_error(api, &format!("PUT {KEYS}/a"), json!({ "pin": "1234\n" }), 400, "line break");
+    for (pin, is_valid) in [("1234", true), ("wrong-pin", false), ("1234", true)] {
+        let before = last_login();
+        let logins = names.map(|name| {
+            api.put(&format!("{KEYS}/{name}"), json!({ "pin": pin }));
+            let (status, body) = api.text("PUT", &format!("{KEYS}/{name}/test/sign"), "").unwrap();
+            assert_eq!(status < 300, is_valid, "{body}");
+            last_login()
+        });
+        assert!(logins[0] > before && logins == [logins[0]; 3], "{pin}: {logins:?}");
+    }
+}

@@ -49,6 +49,11 @@ impl KeyClient {
         })
     }
 
+    /// Allows one more login with a rejected PIN.
+    pub fn allow_login(&self) {
+        self.device.allow_login();
+    }
+
     /// Returns the number of calls that wait or run.
     pub fn queue_length(&self) -> usize {
         CALLS_MAX - self.calls.available_permits()

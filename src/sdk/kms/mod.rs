@@ -132,6 +132,8 @@ pub struct DeviceContext {
 #[async_trait]
 trait Device: Send + Sync {
     fn mechanism(&self) -> Mechanism;
+    /// Allows one more login with a rejected PIN.
+    fn allow_login(&self) {}
     /// Returns the `SubjectPublicKeyInfo`; empty for a symmetric key.
     async fn public_key(&self) -> Result<Vec<u8>, KeyError>;
     /// Returns the present version, if the service rotates the key under its name.

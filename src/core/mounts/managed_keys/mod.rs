@@ -111,7 +111,7 @@ impl KeyRegistry {
     /// Allows one more login after a rejected PIN.
     pub(crate) async fn reset_login(&self, namespace: &Namespace, entry: &KeyEntry) -> Result<(), EngineError> {
         if self.login_result(namespace, entry)?.is_some_and(|login| login.rejection.is_some()) {
-            self.evict(namespace, &entry.name);
+            self.client(namespace, entry)?.allow_login();
             let deleted = self.context.write(|txn| {
                 txn.delete(keys::managed_key_login(&namespace.id, &entry.name));
                 Ok(())
@@ -200,7 +200,7 @@ impl KeyRegistry {
         let namespace = self.context.namespaces()?.of_path(namespace).clone();
         let entry =
             self.begin()?.get_json(&keys::managed_key(&namespace.id, name))?.ok_or_else(|| EngineError::invalid("the entry is gone"))?;
-        self.evict(&namespace, name);
+        self.client(&namespace, &entry)?.allow_login();
         Ok(fingerprint(self.test(&namespace, &entry, test.hash()?, *use_pss).await?.public_key()))
     }
 

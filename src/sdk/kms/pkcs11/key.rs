@@ -11,7 +11,7 @@ use cryptoki::object::Attribute;
 use cryptoki::session::Session;
 
 use super::objects::KeyObjects;
-use super::{Token, TokenUser, failed};
+use super::{SessionMode, Token, TokenUser, failed};
 use crate::Field;
 use crate::FieldType::{Integer, Text};
 use crate::kms::entry::{CURVE, KEY_BITS};
@@ -86,6 +86,9 @@ fn open(entry: &KeyEntry, context: &DeviceContext) -> Result<Arc<dyn Device>, St
     if names.is_empty() {
         return Err("key_label or key_id is required".to_owned());
     }
+    if entry.text("pin").contains(['\r', '\n']) {
+        return Err("pin contains a line break, as from the end of a file: remove it, because each wrong PIN costs an attempt".to_owned());
+    }
     Ok(Arc::new(ModuleKey {
         user: Arc::new(TokenUser::new(library.clone(), token, Secret::new(entry.required("pin")?.to_owned()))),
         objects: Arc::new(KeyObjects { names, mechanism, spec: entry.key_spec(mechanism)? }),
@@ -102,8 +105,9 @@ impl ModuleKey {
         writes: bool,
         call: impl FnOnce(&KeyObjects, &Session) -> Result<T, KeyError> + Send + 'static,
     ) -> Result<T, KeyError> {
-        let (user, objects, is_read_write) = (self.user.clone(), self.objects.clone(), writes || self.force_rw_session);
-        tokio::task::spawn_blocking(move || user.with_session(is_read_write, |session| call(&objects, session)))
+        let (user, objects) = (self.user.clone(), self.objects.clone());
+        let mode = if writes || self.force_rw_session { SessionMode::ReadWrite } else { SessionMode::ReadOnly };
+        tokio::task::spawn_blocking(move || user.with_session(mode, |session| call(&objects, session)))
             .await
             .map_err(|error| error.to_string())?
     }
@@ -138,6 +142,10 @@ fn decryption_error(error: Error) -> KeyError {
 impl Device for ModuleKey {
     fn mechanism(&self) -> Mechanism {
         self.objects.mechanism
+    }
+
+    fn allow_login(&self) {
+        self.user.allow_login();
     }
 
     async fn public_key(&self) -> Result<Vec<u8>, KeyError> {

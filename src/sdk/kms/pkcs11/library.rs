@@ -10,19 +10,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
 
-use super::failed;
+use super::sessions::SessionPool;
+use super::{Token, failed};
 use crate::kms::KeyError;
 
 /// Libraries by their canonical path. They are never unloaded, because they may have started threads.
 static LIBRARIES: Mutex<BTreeMap<PathBuf, Arc<Mutex<Library>>>> = Mutex::new(BTreeMap::new());
 
-/// By slot: the hash of the PIN of the last login.
-pub(super) type Logins = Mutex<BTreeMap<u64, Arc<Mutex<Vec<u8>>>>>;
+/// The pool of each token, under all of its names.
+pub(super) type Pools = Mutex<BTreeMap<Token, Arc<SessionPool>>>;
 
 #[derive(Default)]
 struct Library {
     context: Option<Pkcs11>,
-    logins: Arc<Logins>,
+    pools: Arc<Pools>,
     /// Number of running calls.
     calls: usize,
     /// Whether a call has failed since the library was initialized.
@@ -30,12 +31,12 @@ struct Library {
 }
 
 /// Runs `call` with the initialized library at `path`. Blocks.
-pub(super) fn with_library<T>(path: &str, call: impl FnOnce(&Pkcs11, &Logins) -> Result<T, KeyError>) -> Result<T, KeyError> {
+pub(super) fn with_library<T>(path: &str, call: impl FnOnce(&Pkcs11, &Pools) -> Result<T, KeyError>) -> Result<T, KeyError> {
     let canonical = Path::new(path).canonicalize().unwrap_or_else(|_| path.into());
     let library = locked(&LIBRARIES).entry(canonical).or_default().clone();
     let context = locked(&library).begin_call(path)?;
-    let logins = locked(&library).logins.clone();
-    let result = call(&context, &logins);
+    let pools = locked(&library).pools.clone();
+    let result = call(&context, &pools);
     locked(&library).end_call(context, matches!(result, Err(KeyError::Missing(_) | KeyError::Unavailable(_))));
     result
 }
@@ -57,6 +58,7 @@ impl Library {
         self.calls -= 1;
         self.has_failed |= has_failed;
         if self.calls == 0 && std::mem::take(&mut self.has_failed) {
+            locked(&self.pools).clear();
             // The error of the call is reported. If the library stays initialized, the next failure finalizes it.
             let _ = context.finalize();
         }

@@ -1,10 +1,12 @@
-//! PKCS #11 modules. `cryptoki` calls the vendor's library. Each call has its own session, so none outlives a restart of the module.
+//! PKCS #11 modules. `cryptoki` calls the vendor's library. Seals and managed keys share the sessions and the PIN state of a token.
 
 mod key;
 mod library;
 mod objects;
+mod sessions;
 
-use std::sync::OnceLock;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 
 use cryptoki::context::Pkcs11;
 use cryptoki::error::{Error, RvError};
@@ -16,10 +18,15 @@ use super::KeyError;
 use coffer_crypto::mac::sha256;
 use coffer_types::Secret;
 pub use key::TYPE;
-use library::{locked, with_library};
+use library::{Pools, locked, with_library};
+pub use sessions::SessionMode;
+use sessions::{PinHash, SessionPool};
+
+/// Errors of rejected logins, by the PIN, and the serial number and label of the token. Modules lock the user after a few of them.
+static REJECTIONS: Mutex<BTreeMap<(PinHash, [String; 2]), String>> = Mutex::new(BTreeMap::new());
 
 /// Slot of the module.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Token {
     /// Number of the slot.
     Slot(u64),
@@ -28,6 +35,17 @@ pub enum Token {
 }
 
 impl Token {
+    fn pool(&self, library: &Pkcs11, pools: &Pools) -> Result<Arc<SessionPool>, String> {
+        if let Some(pool) = locked(pools).get(self) {
+            return Ok(pool.clone());
+        }
+        let slot = self.slot(library)?;
+        let mut pools = locked(pools);
+        let pool = pools.entry(Self::Slot(slot.id())).or_insert_with(|| Arc::new(SessionPool::new(slot))).clone();
+        pools.insert(self.clone(), pool.clone());
+        Ok(pool)
+    }
+
     fn slot(&self, library: &Pkcs11) -> Result<Slot, String> {
         let error = failed("failed to log in to the module");
         match self {
@@ -51,50 +69,55 @@ pub struct TokenUser {
     library: String,
     token: Token,
     pin: Secret<String>,
-    rejection: OnceLock<String>,
 }
 
 impl TokenUser {
     /// Doesn't load the library at this path yet.
     pub fn new(library: String, token: Token, pin: Secret<String>) -> Self {
-        Self { library, token, pin, rejection: OnceLock::new() }
+        Self { library, token, pin }
     }
 
-    /// Runs `call` in a new session. Blocks.
+    /// Runs `call` in a session. Blocks.
     ///
     /// # Errors
     /// If the login or the call fails.
-    pub fn with_session<T>(&self, is_read_write: bool, call: impl FnOnce(&Session) -> Result<T, KeyError>) -> Result<T, KeyError> {
-        with_library(&self.library, |library, logins| {
-            let slot = self.token.slot(library)?;
-            let session = if is_read_write { library.open_rw_session(slot) } else { library.open_ro_session(slot) };
-            let session = session.map_err(failed("failed to log in to the module"))?;
-            let login = locked(logins).entry(slot.id()).or_default().clone();
-            self.log_in(&session, &mut locked(&login))?;
-            call(&session)
+    pub fn with_session<T>(&self, mode: SessionMode, call: impl FnOnce(&Session) -> Result<T, KeyError>) -> Result<T, KeyError> {
+        with_library(&self.library, |library, pools| {
+            let pool = self.token.pool(library, pools)?;
+            pool.run(library, mode, &self.pin_hash(), |session| self.log_in(library, pool.slot, session), call)
         })
     }
 
-    /// A login applies to all sessions of the token, and the module checks no PIN while it lasts.
-    fn log_in(&self, session: &Session, accepted_hash: &mut Vec<u8>) -> Result<(), KeyError> {
-        if let Some(rejection) = self.rejection.get() {
+    /// Allows one more login with a rejected PIN.
+    fn allow_login(&self) {
+        let own = self.pin_hash();
+        locked(&REJECTIONS).retain(|(pin, _), _| *pin != own);
+    }
+
+    fn pin_hash(&self) -> PinHash {
+        sha256(self.pin.expose().as_bytes()).to_vec()
+    }
+
+    fn log_in(&self, library: &Pkcs11, slot: Slot, session: &Session) -> Result<(), KeyError> {
+        let error = failed("failed to log in to the module");
+        let token = library.get_token_info(slot).map_err(&error)?;
+        if matches!(&self.token, Token::Label(label) if label != token.label()) {
+            return Err("the slot has another token now".to_owned().into());
+        }
+        let attempt = (self.pin_hash(), [token.serial_number(), token.label()].map(str::to_owned));
+        if let Some(rejection) = locked(&REJECTIONS).get(&attempt) {
             return Err(KeyError::WrongPin(rejection.clone()));
         }
-        let (error, hash) = (failed("failed to log in to the module"), sha256(self.pin.expose().as_bytes()).to_vec());
-        let rejection = match session.login(UserType::User, Some(&AuthPin::from(self.pin.expose().clone()))) {
-            Ok(()) => {
-                *accepted_hash = hash;
-                return Ok(());
-            }
-            // Some modules are logged in by other means.
-            Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) if accepted_hash.is_empty() || *accepted_hash == hash => return Ok(()),
-            Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => "the token has accepted another PIN".to_owned(),
+        match session.login(UserType::User, Some(&AuthPin::from(self.pin.expose().clone()))) {
+            // This is the only session, so the module was logged in by other means.
+            Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(()),
             Err(reason @ Error::Pkcs11(RvError::PinIncorrect | RvError::PinLocked | RvError::PinInvalid | RvError::PinLenRange, _)) => {
-                error(reason)
+                let rejection = format!("{}; logins are stopped to avoid a lockout", error(reason));
+                locked(&REJECTIONS).insert(attempt, rejection.clone());
+                Err(KeyError::WrongPin(rejection))
             }
-            Err(reason) => return Err(error(reason).into()),
-        };
-        Err(KeyError::WrongPin(self.rejection.get_or_init(|| format!("{rejection}; logins are stopped to avoid a lockout")).clone()))
+            Err(reason) => Err(error(reason).into()),
+        }
     }
 }
 

@@ -22,6 +22,15 @@ pub(super) struct KeyObjects {
     pub(super) spec: Option<KeySpec>,
 }
 
+/// Returns the public key in the certificate that has the id of a private key.
+fn key_of_certificate(session: &Session, private: ObjectHandle) -> Option<Vec<u8>> {
+    let id =
+        session.get_attributes(private, &[AttributeType::Id]).ok()?.pop().filter(|id| !matches!(id, Attribute::Id(id) if id.is_empty()))?;
+    let certificate = session.find_objects(&[id, Attribute::Class(ObjectClass::CERTIFICATE)]).ok()?.pop()?;
+    let Attribute::Value(der) = session.get_attributes(certificate, &[AttributeType::Value]).ok()?.pop()? else { return None };
+    x509_cert::Certificate::from_der(&der).ok()?.tbs_certificate.subject_public_key_info.to_der().ok()
+}
+
 impl KeyObjects {
     fn find(&self, session: &Session, class: ObjectClass) -> Result<ObjectHandle, KeyError> {
         let handles =
@@ -42,7 +51,10 @@ impl KeyObjects {
         let private = self.private(session)?;
         let (object, attributes) = match self.mechanism {
             Mechanism::AesGcm => return Ok(Vec::new()),
-            Mechanism::Ecdsa => (self.find(session, ObjectClass::PUBLIC_KEY)?, [AttributeType::EcParams, AttributeType::EcPoint]),
+            Mechanism::Ecdsa => match self.find(session, ObjectClass::PUBLIC_KEY) {
+                Ok(public) => (public, [AttributeType::EcParams, AttributeType::EcPoint]),
+                Err(error) => return key_of_certificate(session, private).ok_or(error),
+            },
             _ => (private, [AttributeType::Modulus, AttributeType::PublicExponent]),
         };
         let spki = match &session.get_attributes(object, &attributes).map_err(failed("failed to read the public key"))?[..] {
