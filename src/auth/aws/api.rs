@@ -13,6 +13,7 @@ use super::instance::{Instance, InstanceId};
 use crate::CLOUD_PATIENCE;
 use coffer_sdk::external::aws::{AwsClient, AwsError, AwsRequest, AwsResponse, AwsService};
 use coffer_sdk::external::credentials::AwsCredentials;
+use coffer_sdk::root_rotation::aws::signing_key;
 use coffer_sdk::toolkit::StoredObject;
 use coffer_sdk::{BarrierError, EngineError, Storage};
 use coffer_types::Timestamp;
@@ -139,7 +140,7 @@ impl<'a> AwsApi<'a> {
     async fn credentials(&self, region: &str) -> Result<AwsCredentials, LookupError> {
         let Config { access_key, secret_key, federation, .. } = &self.config;
         if self.config.has_key() {
-            return Ok(AwsCredentials::of_user(access_key, secret_key));
+            return Ok(signing_key(access_key, secret_key, self.config.retired.as_ref(), self.now));
         }
         let error = match timeout(CLOUD_PATIENCE, self.aws.login.aws(federation, self.sts(region), self.now)).await {
             Ok(Ok(credentials)) => return Ok(credentials),

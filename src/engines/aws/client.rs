@@ -8,6 +8,7 @@ use coffer_sdk::EngineError;
 use coffer_sdk::external::Connector;
 use coffer_sdk::external::aws::AwsClient;
 use coffer_sdk::external::credentials::AwsCredentials;
+use coffer_sdk::root_rotation::aws::signing_key;
 use coffer_types::Timestamp;
 
 /// Client that signs requests with the stored key, or with the identity of the mount.
@@ -21,7 +22,7 @@ pub(super) struct Client<'c> {
 impl<'c> Client<'c> {
     pub(super) async fn new(engine: &'c Aws, root: &'c Root, now: Timestamp) -> Result<Self, EngineError> {
         let credentials = if root.has_key() {
-            AwsCredentials::of_user(&root.access_key, &root.secret_key)
+            signing_key(&root.access_key, &root.secret_key, root.retired.as_ref(), now)
         } else {
             let mut result = engine.login.aws(&root.federation, root.sts(), now).await;
             for fallback in root.sts_fallbacks() {

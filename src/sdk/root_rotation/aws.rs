@@ -7,10 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::external::Connector;
 use crate::external::aws::{AwsClient, AwsError, AwsRequest, AwsResponse, AwsService};
+use crate::external::credentials::AwsCredentials;
 use crate::{EngineError, PeriodicContext};
 use coffer_types::{Timestamp, Ttl};
 
 const OLD_KEY_TTL: Ttl = Ttl(60);
+/// Time for which the old key signs. The rest of its TTL covers calls in flight.
+const OLD_KEY_USE: Ttl = Ttl(30);
 /// Time after which an unfinished deletion of the old key starts again: a promoted cluster lacks its task.
 const DELETE_AGAIN_AFTER: Ttl = Ttl(3600);
 
@@ -24,6 +27,15 @@ pub struct RetiredKey {
     successor: String,
     /// Time of the next attempt to delete it.
     until_ms: u64,
+    signs_until_ms: u64,
+}
+
+/// Returns the configured key, or the one that it has replaced while AWS may not know the new one yet.
+pub fn signing_key(access_key: &str, secret_key: &str, retired: Option<&RetiredKey>, now: Timestamp) -> AwsCredentials {
+    match retired.filter(|retired| retired.successor == access_key && now.0 < retired.signs_until_ms) {
+        Some(retired) => AwsCredentials::of_user(&retired.access_key, &retired.secret_key),
+        None => AwsCredentials::of_user(access_key, secret_key),
+    }
 }
 
 impl RetiredKey {
@@ -94,6 +106,7 @@ impl AccessKeys<'_> {
             secret_key: std::mem::replace(self.secret_key, created.one("SecretAccessKey")?),
             successor,
             until_ms: self.now.plus(OLD_KEY_TTL).0,
+            signs_until_ms: self.now.plus(OLD_KEY_USE).0,
         });
         Ok(())
     }
@@ -132,5 +145,18 @@ impl AccessKeys<'_> {
         self.others().await?;
         tracing::warn!(rejected = retired.successor, "AWS rejects the rotated access key, returning to the previous one");
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_old_key_signs_until_aws_has_distributed_its_successor() {
+        let retired = RetiredKey { access_key: "old".into(), successor: "new".into(), signs_until_ms: 10, ..RetiredKey::default() };
+        for (configured, now, expected) in [("new", 9, "old"), ("new", 10, "new"), ("written", 9, "written")] {
+            assert_eq!(signing_key(configured, "secret", Some(&retired), Timestamp(now)).access_key, expected);
+        }
     }
 }
