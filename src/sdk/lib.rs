@@ -46,6 +46,7 @@ pub mod task_page;
 pub mod toolkit;
 pub mod tools;
 pub mod totp;
+mod version_change;
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod x509_v1;
 
@@ -71,6 +72,7 @@ pub use reply::{AuthInfo, Body, ExternalTask, Grant, LeaseSpec, LeaseTtls, RawBo
 pub use request::{Call, Caller, ClientConnection, FieldData, FieldError, Operation, Permissions, Request, SnapshotSource, union};
 pub use route::{Access, CommitFailpoint, Route, WriteScope};
 pub use stream::{ByteStream, ChunkStream, StreamedBody};
+pub use version_change::VersionChange;
 
 pub use coffer_barrier::{BarrierError, Page, Placement, Storage};
 use coffer_types::{RowKey, Timestamp};

@@ -40,9 +40,12 @@ fn a_secondary_reports_changes_of_shared_secrets() {
     b.put_ok("v2/data/app/db", token, &json!({"data": {"v": 2}}));
     check("kv-v2/data-write", "v2/data/app/db", Some("2"));
     delete("v2/data/app/db");
+    check("kv-v2/data-delete", "v2/data/app/db", Some("2"));
+    a.put_ok("v2/metadata/app/db", root, &json!({"max_versions": 3}));
     check("kv-v2/metadata-write", "v2/data/app/db", None);
     delete("v2/metadata/app/db");
     check("kv-v2/metadata-delete", "v2/data/app/db", None);
+    check("kv-v2/data-delete", "v2/data/app/db", None);
     a.put_ok("v1/app", root, &json!({"v": 1}));
     check("kv-v1/write", "v1/app", None);
     delete("v1/app");

@@ -19,6 +19,7 @@ mod bucket;
 mod cert;
 mod cli;
 mod completion;
+mod consumers;
 mod contention;
 mod control_groups;
 mod crossings;

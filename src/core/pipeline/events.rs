@@ -9,18 +9,22 @@ use super::permit::AuthorizedRequest;
 use crate::api::Event;
 use crate::base::Response;
 use crate::mounts::{MountBackend, MountedEngine};
+use coffer_barrier::{Txn, decrypt_value};
 use coffer_sdk::Operation::{self, Create, Delete, Patch, Read, Update};
-use coffer_sdk::{Caller, Mount};
-use coffer_state_machine::AppliedEntry;
-use coffer_types::{Namespace, Scope};
+use coffer_sdk::{Caller, Mount, VersionChange};
+use coffer_state_machine::{AppliedEntry, RowWrite};
+use coffer_types::{Namespace, RowKey, Scope};
 
 /// Returns the event of a completed request, if it has one.
-pub(super) fn event_of(request: &AuthorizedRequest<'_>, response: &Response) -> Option<Event> {
+fn event_of(request: &AuthorizedRequest<'_>, response: &Response, change: Option<&VersionChange>) -> Option<Event> {
     if matches!(request.target.mounted.opened, MountBackend::System) {
         return verdict_event(request, response);
     }
     if request.target.mounted.row.kind == "database" {
         return database_event(&request.target.mounted, request.target.path, request.operation);
+    }
+    if let Some((change, (_, secret))) = change.zip(operation_of_v2(request.target.path, request.operation)) {
+        return version_event(&request.target.mounted, secret, change);
     }
     let version = response.data.as_ref().and_then(|data| data.get("version")).and_then(Value::as_u64);
     event(&request.target.mounted, request.target.path, request.operation, version)
@@ -55,6 +59,30 @@ pub(super) fn control_group_event(operation: &str, namespace: &Namespace, caller
 }
 
 impl Pipeline {
+    /// Sends the events of a completed request.
+    pub(super) fn publish_request(&self, request: &AuthorizedRequest<'_>, response: &Response, change: Option<&VersionChange>) {
+        self.events.publish(|| event_of(request, response, change));
+        if request.operation == Delete {
+            self.events.publish(|| erased_data_event(&request.target.mounted, request.target.path));
+        }
+    }
+
+    /// Returns the change of versions that `txn` writes, if a client may receive its event.
+    pub(super) fn version_change(&self, request: &AuthorizedRequest<'_>, txn: &mut Txn) -> Option<Box<VersionChange>> {
+        let mounted = &request.target.mounted;
+        if !self.events.has_clients() || mounted.row.kind != "kv" {
+            return None;
+        }
+        let (_, secret) = operation_of_v2(request.target.path, request.operation)?;
+        let key = RowKey::new(mounted.mount.scope, format!("{}/metadata/{secret}", mounted.mount.id));
+        txn.written_rows().find(|(written, _)| **written == key)?;
+        VersionChange::in_row(txn.get(&key).ok()??.expose()).map(Box::new)
+    }
+
+    fn replicated_change(&self, row: &RowWrite) -> Option<VersionChange> {
+        VersionChange::in_row(decrypt_value(&self.context.keys().ok()?.keyring, &row.key, row.value.as_ref()?).ok()?.expose())
+    }
+
     /// Sends events about the key-value secrets that a secondary has received from its primary.
     pub(crate) fn publish_replicated_secrets(&self, applied: &AppliedEntry) {
         if !self.events.has_clients() || !self.context.store.role().is_secondary() {
@@ -62,21 +90,29 @@ impl Pipeline {
         }
         let Ok(router) = self.mounts.router() else { return };
         let rows = applied.rows.iter().filter(|row| row.key.scope == Scope::Shared);
-        let rows = rows.filter_map(|row| Some((row.key.path.split_once('/')?, row.value.is_some())));
+        let rows = rows.filter_map(|row| Some((row.key.path.split_once('/')?, row)));
         let written: HashSet<(&str, &str)> =
-            rows.clone().filter(|(_, exists)| *exists).filter_map(|((id, name), _)| Some((id, version_row(name)?.0))).collect();
-        for ((id, name), exists) in rows {
+            rows.clone().filter(|(_, row)| row.value.is_some()).filter_map(|((id, name), _)| Some((id, version_row(name)?.0))).collect();
+        for ((id, name), row) in rows {
+            let exists = row.value.is_some();
             self.events.publish(|| {
                 let mounted = router.by_id(id).filter(|mounted| mounted.plugin.is_none())?;
+                if let Some(secret) = name.strip_prefix("metadata/")
+                    && let Some(change) = self.replicated_change(row)
+                {
+                    return version_event(mounted, secret, &change);
+                }
                 let (path, version) = request_of_row(is_version_2(&mounted.mount), name, exists, |secret| written.contains(&(id, secret)))?;
                 event(mounted, &path, if exists { Update } else { Delete }, version)
             });
+            if !exists {
+                self.events.publish(|| erased_data_event(router.by_id(id)?, name));
+            }
         }
     }
 }
 
-/// Returns the path of a request that changes this row of a key-value store, and the version that it writes. Rows don't show what has
-/// changed in the metadata, so deleting a version counts as a write of the metadata.
+/// Returns the path of a request that changes this row of a key-value store, and the version that it writes.
 fn request_of_row(is_version_2: bool, name: &str, exists: bool, has_new_version: impl Fn(&str) -> bool) -> Option<(String, Option<u64>)> {
     if !is_version_2 {
         return Some((name.strip_prefix("plain/")?.to_owned(), None));
@@ -120,6 +156,25 @@ fn event(mounted: &MountedEngine, path: &str, operation: Operation, current_vers
         metadata.insert("current_version".to_owned(), current.to_string().into());
     }
     Some(of_mount(mounted, format!("kv-{version}/{operation}"), &data_path, metadata))
+}
+
+/// Follows a `metadata-delete`, on which Vault's proxy evicts no data.
+fn erased_data_event(mounted: &MountedEngine, path: &str) -> Option<Event> {
+    let secret = path.strip_prefix("metadata/").filter(|_| is_version_2(&mounted.mount))?;
+    event(mounted, &format!("data/{secret}"), Delete, None)
+}
+
+/// Vault's proxy evicts only the versions that the event names.
+fn version_event(mounted: &MountedEngine, secret: &str, change: &VersionChange) -> Option<Event> {
+    let (endpoint, field, versions) = match change {
+        VersionChange::DeleteNewest(version) => return event(mounted, &format!("data/{secret}"), Delete, Some(*version)),
+        VersionChange::Delete(versions) => ("delete", "deleted_versions", versions),
+        VersionChange::Undelete(versions) => ("undelete", "undeleted_versions", versions),
+        VersionChange::Destroy(versions) => ("destroy", "destroyed_versions", versions),
+    };
+    let mut event = event(mounted, &format!("{endpoint}/{secret}"), Update, None)?;
+    event.metadata.insert(field.to_owned(), json!(versions).to_string().into());
+    Some(event)
 }
 
 fn database_event(mounted: &MountedEngine, path: &str, operation: Operation) -> Option<Event> {

@@ -3,7 +3,6 @@
 //! Futures of rare stages are boxed: they would make the future of every request larger.
 
 use super::attempt::Attempt;
-use super::events::event_of;
 use super::mount_metrics::NewToken;
 use super::permit::AuthorizedRequest;
 use super::wrap::WrapRequest;
@@ -59,6 +58,7 @@ impl Pipeline {
         if !task.as_ref().is_some_and(|task| task.completes_response()) {
             self.wrap(request, wrapping, &mut response, &mut txn)?;
         }
+        let version_change = self.version_change(request, &mut txn);
         match self.commit(request, &mut response, txn, row_lock).await? {
             Attempt::Done(()) => {}
             Attempt::Conflict => return Ok(Attempt::Conflict),
@@ -75,7 +75,7 @@ impl Pipeline {
             row_lock.release();
             response.warnings.extend(Box::pin(self.gate.confirm(&footprint)).await?);
         }
-        self.events.publish(|| event_of(request, &response));
+        self.publish_request(request, &response, version_change.as_deref());
         Ok(Attempt::Done(response))
     }
 

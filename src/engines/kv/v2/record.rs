@@ -2,12 +2,13 @@
 //!
 //! The record and the version it describes are written in one transaction, so neither is ever seen without the other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::attribution::Attribution;
+use coffer_sdk::VersionChange;
 use coffer_types::{Timestamp, Ttl};
 
 /// Maximum number of versions if neither mount nor key has a setting.
@@ -96,6 +97,9 @@ pub(super) struct KeyRecord<A = Attribution> {
     /// Client of the last change of the versions.
     #[serde(rename = "ub", default, skip_serializing_if = "Option::is_none")]
     pub(super) last_updated_by: Option<A>,
+    /// Not loaded, so each write describes only itself.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    pub(super) last_change: Option<VersionChange>,
 }
 
 fn show_time(ms: Option<u64>) -> String {
@@ -188,6 +192,7 @@ impl KeyRecord {
         });
         if changed {
             self.last_updated_by = by;
+            self.last_change = Some(VersionChange::Delete(self.existing(numbers)));
         }
         changed
     }
@@ -195,6 +200,7 @@ impl KeyRecord {
     /// Undeletes versions that are not destroyed. Their `delete_version_after` starts again. Returns whether anything changed.
     pub(super) fn undelete(&mut self, numbers: &[u64], config: &Config, now: Timestamp) -> bool {
         let delete_after = self.delete_after(config);
+        self.last_change = Some(VersionChange::Undelete(self.existing(numbers)));
         self.change(numbers, |version| {
             if !version.destroyed {
                 version.deletion_ms = delete_after.map(|secs| now.plus(Ttl(secs)).0);
@@ -207,7 +213,8 @@ impl KeyRecord {
 
     /// Marks versions as destroyed. Returns those whose data must be deleted.
     pub(super) fn destroy(&mut self, numbers: &[u64]) -> Vec<u64> {
-        let known: Vec<u64> = numbers.iter().copied().filter(|number| self.versions.contains_key(number)).collect();
+        let known = self.existing(numbers);
+        self.last_change = Some(VersionChange::Destroy(known.clone()));
         self.change(&known, |version| !std::mem::replace(&mut version.destroyed, true));
         known
     }
@@ -226,6 +233,11 @@ impl KeyRecord {
             _ if *number == self.current && is_there => PastState::Same,
             _ => PastState::Version(*number),
         }
+    }
+
+    fn existing(&self, numbers: &[u64]) -> Vec<u64> {
+        let distinct: BTreeSet<u64> = numbers.iter().copied().filter(|number| self.versions.contains_key(number)).collect();
+        distinct.into_iter().collect()
     }
 
     fn change(&mut self, numbers: &[u64], mut change: impl FnMut(&mut Version) -> bool) -> bool {

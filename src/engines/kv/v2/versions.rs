@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::attribution::Attribution;
 use super::{load, load_config, save, value_name};
-use coffer_sdk::{Call, EngineError, Reply, Storage};
+use coffer_sdk::{Call, EngineError, Reply, Storage, VersionChange};
 
 fn asked_versions(call: &Call<'_>, missing: &str) -> Result<Vec<u64>, EngineError> {
     let error = || EngineError::invalid("Field validation failed: versions must be a list of version numbers");
@@ -31,6 +31,7 @@ pub(super) fn delete_newest(call: &Call<'_>, storage: &mut Storage<'_>, path: &s
     if let Some(mut record) = load(storage, path)?
         && record.delete(&[record.current], call.now, Some(Attribution::new(call, "delete")))
     {
+        record.last_change = Some(VersionChange::DeleteNewest(record.current));
         save(storage, path, &record);
     }
     Ok(Reply::empty())

@@ -1,0 +1,3 @@
+//! Real programs that consume events and metrics.
+
+mod vault;
