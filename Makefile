@@ -94,10 +94,11 @@ lint: setup
 	cargo clippy --all-features --all-targets --quiet -- -D warnings
 	@deploy/lint.sh
 
-clients: setup ## Run the test suites of third-party client libraries, and Terraform, against this build (ARGS="hvac -k transit")
+clients: setup ## Run the test suites of client libraries, Terraform, Vault's proxy and agent, Prometheus and HAProxy against this build (ARGS="hvac -k transit")
 	@deploy/build.sh
 	@deploy/build.sh --examples
 	@deploy/clients.sh $(ARGS)
+	@$(if $(ARGS),true,COFFER_TEST_SKIP= deploy/test.sh --test process consumers:: behind_haproxy)
 
 cold-build: setup ## Measure a build from scratch, and list its slowest steps
 	@deploy/build.sh --cold

@@ -26,6 +26,7 @@ done <<'EOF'
 /usr/bin/kinit krb5-user
 /usr/bin/curl curl
 /usr/sbin/haproxy haproxy
+/usr/bin/prometheus prometheus
 /usr/bin/pkcs11-tool opensc
 /usr/bin/gpg gnupg
 /usr/bin/tsql freetds-bin

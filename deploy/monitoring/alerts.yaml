@@ -1,14 +1,15 @@
 # Alert rules for Prometheus. docs/monitoring.md explains the metrics and what to do.
+# A node that is sealed or down fails its scrape. The first two rules recognize it by its job, whose name must contain `coffer`.
 groups:
   - name: coffer
     rules:
       - alert: CofferNodeSealed
-        expr: vault_core_unsealed == 0
+        expr: vault_core_unsealed == 0 or on (job, instance) up{job=~".*coffer.*"} == 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} is sealed: unseal it" }
+        annotations: { summary: "{{ $labels.instance }} is sealed or down, or rejects the token of the scrape" }
       - alert: CofferNoActiveNode
-        expr: sum by (job) (vault_core_active) == 0
+        expr: sum by (job) (vault_core_active or on (job, instance) up{job=~".*coffer.*"} * 0) == 0
         for: 1m
         labels: { severity: critical }
         annotations: { summary: "{{ $labels.job }} has no active node, so requests fail: start and unseal a majority of its nodes" }
@@ -42,6 +43,16 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations: { summary: "{{ $value }} leases can't be revoked, so their credentials may still be valid" }
+      - alert: CofferRotationsHeld
+        expr: coffer_rotations_held == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} rotates no credentials since a restore or a move: `coffer status` shows how to resume" }
+      - alert: CofferRotationFailing
+        expr: increase(coffer_root_rotations_total{outcome!="rotated"}[15m]) > 0
+        for: 20m
+        labels: { severity: warning }
+        annotations: { summary: "A root credential of {{ $labels.job }} is not rotated: the log names its configuration" }
       - alert: CofferJobFailing
         expr: coffer_jobs{state=~"retrying|failed"} > 0
         for: 15m

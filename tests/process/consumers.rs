@@ -1,3 +1,4 @@
 //! Real programs that consume events and metrics.
 
+mod prometheus;
 mod vault;
