@@ -3,10 +3,12 @@
 use std::iter::Peekable;
 use std::vec::IntoIter;
 
-use regex::Regex;
+use regex::{Regex, RegexBuilder};
 
 /// Maximum length of a filter, in bytes.
 const FILTER_BYTES_MAX: usize = 4096;
+/// Maximum compiled size of all patterns of a filter together.
+const PATTERN_BYTES_MAX: usize = 16 << 20;
 /// Maximum nesting of parentheses and negations, which the parser follows by recursion.
 const DEPTH_MAX: usize = 32;
 
@@ -56,7 +58,9 @@ impl<const N: usize> Filter<N> {
         if text.len() > FILTER_BYTES_MAX {
             return Err(format!("it is longer than {FILTER_BYTES_MAX} bytes"));
         }
-        let mut parser = Parser { tokens: tokens(text)?.into_iter().peekable(), fields };
+        let tokens = tokens(text)?;
+        let pattern_bytes_max = PATTERN_BYTES_MAX / tokens.iter().filter(|token| **token == "matches").count().max(1);
+        let mut parser = Parser { tokens: tokens.into_iter().peekable(), fields, pattern_bytes_max };
         let expression = parser.any(0)?;
         parser.tokens.next().map_or(Ok(Self(expression)), |token| Err(format!("unexpected {token}")))
     }
@@ -86,6 +90,7 @@ fn value(token: &str) -> Result<String, String> {
 struct Parser<'t> {
     tokens: Peekable<IntoIter<&'t str>>,
     fields: &'t [&'t str],
+    pattern_bytes_max: usize,
 }
 
 impl<'t> Parser<'t> {
@@ -93,7 +98,14 @@ impl<'t> Parser<'t> {
         self.tokens.next().ok_or_else(|| "the expression is incomplete".to_owned())
     }
 
-    fn field(&self, name: &str) -> Result<usize, String> {
+    fn pattern(&mut self) -> Result<Regex, String> {
+        let limit = self.pattern_bytes_max;
+        RegexBuilder::new(&value(self.take()?)?).size_limit(limit).dfa_size_limit(limit / 8).build().map_err(|error| error.to_string())
+    }
+
+    /// A field is a name, or a JSON pointer in quotes.
+    fn field(&self, token: &str) -> Result<usize, String> {
+        let name = token.strip_prefix("\"/").and_then(|rest| rest.strip_suffix('"')).unwrap_or(token);
         self.fields.iter().position(|field| *field == name).ok_or_else(|| format!("unknown field {name}: use {}", self.fields.join(", ")))
     }
 
@@ -135,7 +147,7 @@ impl<'t> Parser<'t> {
             }
             "contains" => Expression::Contains(self.field(left)?, value(self.take()?)?),
             "in" => Expression::Contains(self.take().and_then(|name| self.field(name))?, value(left)?),
-            "matches" => Expression::Matches(self.field(left)?, Regex::new(&value(self.take()?)?).map_err(|error| error.to_string())?),
+            "matches" => Expression::Matches(self.field(left)?, self.pattern()?),
             "is" if !is_negated => {
                 let empty = Expression::Equals(self.field(left)?, String::new()).negated_if(self.skip("not"));
                 self.skip("empty").then_some(empty).ok_or("`is` needs `empty` or `not empty`")?
@@ -157,6 +169,7 @@ mod tests {
             (r#"namespace=="team/""#, true),
             ("namespace != `team/`", false),
             ("namespace is not empty", true),
+            (r#""/mount_type" == kv"#, true),
             (r#"mount_point matches "^team/""#, true),
             (r#"path not matches "^kv/\\w""#, false),
             (r#""v/" in path and "x" not in mount_type and path contains kv"#, true),
@@ -175,6 +188,7 @@ mod tests {
             ("path = a", "unexpected = a"),
             ("path == \"a", "unexpected \"a"),
             ("path ==", "incomplete"),
+            (&[r"path matches `\w{50}`"; 150].join(" or "), "size limit"),
             ("path == a b", "unexpected b"),
             ("path not == a", "unknown operator"),
             ("(path == a", "not closed"),
