@@ -3,6 +3,7 @@
 use super::snapshot_sink::SnapshotSink;
 use crate::audit::AuditRow;
 use crate::base::keys;
+use coffer_audit::{Options, Selection};
 use coffer_migrate::{BackupError, MigrationReport, MountTable, Namespace, UnsealedBackup};
 use coffer_types::Scope;
 
@@ -18,12 +19,12 @@ pub(super) fn migrate(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, repo
             report.lose(subject, "the backup has no salt of the device, so the device receives no records: enable it again");
             continue;
         };
-        let row = AuditRow {
-            kind: device.kind,
-            description: device.description,
-            options: device.options.unwrap_or_default(),
-            salt: hex::encode(salt.expose()),
-        };
+        let options = device.options.unwrap_or_default();
+        if let Err(error) = Options::parse(&options).and_then(|_| Selection::parse(&options)) {
+            report.lose(subject, format!("{error}, so the device receives no records: enable it again with other options"));
+            continue;
+        }
+        let row = AuditRow { kind: device.kind, description: device.description, options, salt: hex::encode(salt.expose()) };
         let scope = if device.local { Scope::Local } else { Scope::Shared };
         sink.write(|txn| txn.put_json(keys::audit_device(scope, device.path.trim_end_matches('/')), &row))?;
         report.carry("audit devices");

@@ -108,3 +108,13 @@ fn check_digits(node: &Node, root: &str) {
     run("kv rollback -version=3 secret/same");
     check("kv get secret/same");
 }
+
+#[test]
+fn an_audit_device_that_coffer_cannot_open_needs_a_decision() {
+    let folder = tempfile::tempdir().unwrap();
+    let vault = Vault::start(folder.path());
+    vault.api().put("sys/audit/xml", json!({"type": "file", "options": {"file_path": "discard", "format": "jsonx"}}));
+    vault.api().get("sys/audit");
+    let node = move_in(&vault, folder.path(), &["-accept=sys/audit/xml/"]);
+    assert_eq!(node.get("sys/audit", &vault.root).unwrap().1["data"], json!({}));
+}
