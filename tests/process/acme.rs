@@ -1,8 +1,7 @@
 //! ACME certificates with certbot. The test runs in a separate network namespace, where port 80 is free.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
@@ -48,25 +47,21 @@ impl Drop for KillOnDrop {
     }
 }
 
-/// Starts a DNS server that resolves all names to this machine, and returns the contents of `file` as TXT records. Returns the port.
+/// Starts a DNS server without TCP that resolves all names to this machine, and returns the contents of `file` as TXT records. Returns the port.
 fn resolver(file: PathBuf) -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
+    let port = coffer_testkit::free_ports();
+    let socket = UdpSocket::bind(("127.0.0.1", port)).unwrap();
     thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            // The client retries if it has disconnected.
-            let _ = answer_query(stream, &fs::read_to_string(&file).unwrap_or_default());
+        let mut question = [0; 512];
+        while let Ok((len, client)) = socket.recv_from(&mut question) {
+            socket.send_to(&respond(&question[..len], &fs::read_to_string(&file).unwrap_or_default()), client).unwrap();
         }
     });
     port
 }
 
-fn answer_query(mut stream: TcpStream, text: &str) -> std::io::Result<()> {
-    let mut len = [0; 2];
-    stream.read_exact(&mut len)?;
-    let mut question = vec![0; usize::from(u16::from_be_bytes(len))];
-    stream.read_exact(&mut question)?;
-    let query = Packet::parse(&question).unwrap();
+fn respond(question: &[u8], text: &str) -> Vec<u8> {
+    let query = Packet::parse(question).unwrap();
     let data = match query.questions[0].qtype {
         QTYPE::TYPE(TYPE::A) => Some(RData::A(A { address: Ipv4Addr::LOCALHOST.to_bits() })),
         QTYPE::TYPE(TYPE::TXT) => Some(RData::TXT(TXT::new().with_string(text.trim()).unwrap())),
@@ -75,8 +70,7 @@ fn answer_query(mut stream: TcpStream, text: &str) -> std::io::Result<()> {
     let name = query.questions[0].qname.clone();
     let mut packet = query.clone().into_reply();
     packet.answers.extend(data.map(|data| ResourceRecord::new(name, CLASS::IN, 60, data)));
-    let bytes = packet.build_bytes_vec().unwrap();
-    stream.write_all(&[&u16::try_from(bytes.len()).unwrap().to_be_bytes()[..], &bytes].concat())
+    packet.build_bytes_vec().unwrap()
 }
 
 /// Runs certbot with all its files in `folder`.

@@ -1,22 +1,26 @@
 //! `dns-01` (RFC 8555, 8.4): a TXT record has the digest of the key authorization. Also resolves hosts with a configured resolver.
 //!
-//! Queries use TCP (RFC 7766): all resolvers support it, and responses cannot be forged off-path.
+//! Queries use TCP (RFC 7766), whose responses cannot be forged off-path, and UDP if a firewall blocks that.
 
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, SimpleDnsError, TYPE};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::timeout;
 
 use super::Check;
 use crate::pki::acme::problem::{DNS, INCORRECT_RESPONSE, Problem};
+use coffer_crypto::entropy::{OsEntropy, random};
 use coffer_crypto::mac::sha256;
 use coffer_sdk::external::{Connector, ExternalError};
 
-/// Id of the query. A connection has only one.
-const ID: u16 = 1;
+/// Timeout of a TCP connection attempt, and of a query over UDP.
+const TIMEOUT: Duration = Duration::from_secs(3);
+const DATAGRAM_BYTES_MAX: usize = 4096;
 
 /// A record of a name.
 #[derive(PartialEq, Eq, Debug)]
@@ -25,18 +29,21 @@ enum Record {
     Text(String),
 }
 
-fn question(name: &str, of: TYPE) -> Result<Vec<u8>, SimpleDnsError> {
-    let mut packet = Packet::new_query(ID);
+fn question(id: u16, name: &str, of: TYPE) -> Result<Vec<u8>, SimpleDnsError> {
+    let mut packet = Packet::new_query(id);
     packet.set_flags(PacketFlag::RECURSION_DESIRED);
     packet.questions.push(Question::new(Name::new(name)?, of.into(), CLASS::IN.into(), false));
     packet.build_bytes_vec()
 }
 
 /// Parses a response. An unknown name has no records.
-fn answer(bytes: &[u8]) -> Result<Vec<Record>, String> {
+fn answer(id: u16, bytes: &[u8]) -> Result<Vec<Record>, String> {
     let packet = Packet::parse(bytes).map_err(|error| error.to_string())?;
-    if packet.id() != ID || !packet.has_flags(PacketFlag::RESPONSE) {
+    if packet.id() != id || !packet.has_flags(PacketFlag::RESPONSE) {
         return Err("the answer is one to another question".to_owned());
+    }
+    if packet.has_flags(PacketFlag::TRUNCATION) {
+        return Err("the response is too long for UDP: allow TCP to the resolver".to_owned());
     }
     match packet.rcode() {
         RCODE::NoError | RCODE::NameError => {}
@@ -53,14 +60,22 @@ fn answer(bytes: &[u8]) -> Result<Vec<Record>, String> {
 
 async fn ask(connector: &dyn Connector, server: SocketAddr, name: &str, of: TYPE) -> Result<Vec<Record>, ExternalError> {
     let failed = |error: &dyn std::fmt::Display| ExternalError::new(format!("asking {server} for {name}: {error}"));
-    let question = question(name, of).map_err(|error| failed(&error))?;
+    let (id, host) = (u16::from_le_bytes(random(&OsEntropy)), server.ip().to_string());
+    let question = question(id, name, of).map_err(|error| failed(&error))?;
     let len = u16::try_from(question.len()).map_err(|error| failed(&error))?;
-    let mut stream = connector.connect(&server.ip().to_string(), server.port()).await?;
+    let Ok(Ok(mut stream)) = timeout(TIMEOUT, connector.connect(&host, server.port())).await else {
+        let socket = connector.connect_udp(&host, server.port()).await?;
+        socket.send(&question).await.map_err(|error| failed(&error))?;
+        let mut bytes = vec![0; DATAGRAM_BYTES_MAX];
+        let received = timeout(TIMEOUT, socket.recv(&mut bytes)).await.map_err(|_| failed(&"no response over TCP or UDP"))?;
+        bytes.truncate(received.map_err(|error| failed(&error))?);
+        return answer(id, &bytes).map_err(|error| failed(&error));
+    };
     stream.write_all(&[&len.to_be_bytes()[..], &question].concat()).await.map_err(|error| failed(&error))?;
     let len = stream.read_u16().await.map_err(|error| failed(&error))?;
     let mut bytes = vec![0; usize::from(len)];
     stream.read_exact(&mut bytes).await.map_err(|error| failed(&error))?;
-    answer(&bytes).map_err(|error| failed(&error))
+    answer(id, &bytes).map_err(|error| failed(&error))
 }
 
 impl Check<'_> {
