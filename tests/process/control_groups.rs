@@ -174,8 +174,10 @@ fn approved_database_credentials_are_announced_and_created_once() {
 
 #[test]
 fn a_secondary_collects_approvals_in_the_namespace_of_the_policy() {
-    let pair = start_pair_with(1, |_| {});
-    let (primary, secondary) = (Api::of(&pair.primary), Api { port: pair.secondary.nodes[0].port, token: &pair.tester });
+    let mut pair = start_pair_with(1, |_| {});
+    let (root, keys) = (pair.primary.root.clone(), pair.primary.keys.clone());
+    let (primary, secondary) =
+        (Api { port: pair.primary.nodes[0].port, token: &root }, Api { port: pair.secondary.nodes[0].port, token: &pair.tester });
     primary.fill("sys/namespaces/team");
     let ids = set_up(primary, "team/");
     primary.fill("team/sys/namespaces/child");
@@ -186,6 +188,10 @@ fn a_secondary_collects_approvals_in_the_namespace_of_the_policy() {
     let (accessor, token) = defer(a, "PUT", "team/kv/data/x");
     check_error(d, AUTHORIZE, accessor.clone(), 403, "not an approver");
     assert!(approve(b, &accessor));
+    pair.primary.nodes[0].kill();
+    check_error(a, UNWRAP, token.clone(), 503, "keeps its approvals");
+    pair.primary.restart(0, &keys);
+    crate::sync_replication::put_eventually(&pair.secondary.nodes[0], &pair.tester, "secret/data/sync", &json!({"data": {}}));
     a.put("sys/wrapping/unwrap", token.clone());
     check_error(a, UNWRAP, token, 400, "not valid");
     assert_eq!(primary.get("team/kv/metadata/x")["current_version"], 2);

@@ -58,6 +58,13 @@ impl Pipeline {
     /// Returns the response of the primary, once the write is replicated or a timeout has expired.
     pub(in crate::pipeline) async fn response_of_primary(&self, request: &AuthorizedRequest<'_>) -> Result<Response, RequestError> {
         request.leadership.confirm(&*self.context.raft).await?;
+        // Approvals are spent before the request is sent, so the primary must respond first.
+        if request.ctx.approvals.resumed().is_some()
+            && let Err(reason) = self.catch_up_with_primary().await
+        {
+            let text = format!("the request has not run and keeps its approvals, because it needs the primary: {reason}");
+            return Err(RequestError::UpstreamUnreachable { text, may_have_happened: false });
+        }
         // The transaction of this request, which may contain the last use, is not committed.
         let has_limited_token = self.commit_token_use(request).await?.is_some();
         self.send_to_primary(request, !has_limited_token && request.ctx.approvals.resumed().is_none()).await
