@@ -89,6 +89,9 @@ impl InternalUiApi {
             return Err(EngineError::Denied);
         }
         let (acl, namespaces, own) = (self.policies.acl_for_caller(call.caller)?, self.mounts.namespaces()?, &call.mount.namespace);
+        if !own.is_root() && call.caller.namespace != own.id && !acl.reaches(&own.path) {
+            return Err(EngineError::Denied);
+        }
         let children = namespaces.below(&own.path).map(|entry| &entry.namespace).filter(|child| own.is_parent_of(child));
         let keys: Vec<&str> = children.filter(|child| acl.reaches(&child.path)).map(|child| own.relative(&child.path)).collect();
         Ok(Reply::json(if keys.is_empty() { json!({}) } else { json!({ "keys": keys }) }))

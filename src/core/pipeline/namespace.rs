@@ -52,6 +52,13 @@ impl Pipeline {
         self.context.namespaces().map(|namespaces| namespaces.of_path(path).path.clone()).unwrap_or_default()
     }
 
+    /// Reports whether the request has a token, but none of its own namespace or of one above.
+    pub(super) fn is_of_other_tenant(&self, request: &Request, namespaces: &Namespaces) -> bool {
+        let Some(token) = &request.token else { return false };
+        let token = self.context.begin().ok().and_then(|mut txn| self.tokens.find(&mut txn, token, self.context.now()).ok());
+        token.and_then(|token| namespaces.by_id(&token.entry.namespace)).is_none_or(|own| !request.path.as_str().starts_with(&own.path))
+    }
+
     /// Moves a request to the namespace of the token, the lease or the wrapped response that it is about.
     pub(super) fn move_to_own_namespace(&self, request: &mut Request) {
         if let Some(path) = self.path_in_own_namespace(request) {

@@ -206,7 +206,15 @@ impl Pipeline {
         let path = request.path.as_str();
         let namespace = namespaces.of_path(path).clone();
         check_chroot(request, &namespace)?;
-        check_lock(&namespaces, &namespace, path)?;
+        if let Err(error) = check_lock(&namespaces, &namespace, path) {
+            // Other tenants get the response for a missing namespace.
+            let target = Err(NotFound::NoMount(path.to_owned()));
+            return if self.is_of_other_tenant(request, &namespaces) {
+                Ok(RoutedRequest { namespace, mounted: None, target })
+            } else {
+                Err(error)
+            };
+        }
         let path = namespace.relative(path);
         // A header that names a missing namespace isn't the beginning of a path.
         let is_known = namespace.path.len() >= request.namespace.len();

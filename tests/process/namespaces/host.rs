@@ -1,4 +1,4 @@
-//! A tenant can't make the server use the operator's files.
+//! A tenant can't make the server use the operator's files, or find its neighbours.
 
 use serde_json::json;
 
@@ -34,4 +34,21 @@ fn only_listed_namespaces_use_the_files_and_the_pod_of_the_server() {
         let error = node.must("PUT", path, root, &body).unwrap_err().to_string();
         assert!(error.contains("may not use the server's files"), "{error}");
     }
+}
+
+#[test]
+fn a_token_gets_the_same_status_in_a_foreign_a_locked_and_a_missing_namespace() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "tenants", 1);
+    let (node, root) = (cluster.active(), &cluster.root);
+    for path in ["own", "foreign", "locked", "api-lock/lock/locked"] {
+        node.put_ok(&format!("sys/namespaces/{path}"), root, &json!({}));
+    }
+    let token = node.put_ok("own/auth/token/create", root, &json!({"policies": ["default"]}))["auth"]["client_token"].take();
+    for namespace in ["foreign", "locked", "missing"] {
+        for path in ["sys/internal/ui/namespaces", "sys/mounts"] {
+            assert_eq!(node.get(&format!("{namespace}/{path}"), token.as_str().unwrap()).unwrap().0, 403, "{namespace}/{path}");
+        }
+    }
+    assert_eq!(node.get("locked/sys/mounts", root).unwrap().0, 503);
 }
