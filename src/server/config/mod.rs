@@ -53,7 +53,7 @@ const SHAPE: Shape = Shape {
 };
 
 /// Keys of stanzas with arbitrary data.
-const UNPARSED: &[&str] = &["initialize"];
+const UNPARSED: &[&str] = &["audit", "initialize"];
 
 /// Stanza `replication`.
 #[derive(Clone, Debug, PartialEq, Eq)]

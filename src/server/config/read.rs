@@ -44,7 +44,15 @@ pub fn merge(config: &mut Config, file: &str, root: &Stanza) -> Result<(), Confi
     fields.accept(&["disable_mlock", "disable_cache", "cache_size", "disable_sealwrap", "disable_indexing", "license_path"]);
     fields.finish(&mut config.warnings);
     for item in &root.unparsed {
-        initialize::read(&mut config.initialize, file, item)?;
+        match &item.keys[..] {
+            [key, kind, name] if key == "audit" => {
+                let request =
+                    format!(r#"operation = "update", path = "sys/audit/{name}", data = {{ type = "{kind}", options = {{ … }} }}"#);
+                return Err(ConfigError::at(file, item.line, format!("replace the stanza audit with a request in initialize: {request}")));
+            }
+            [key, ..] if key == "audit" => config.warnings.push(format!("{file}: audit has no effect: enable devices through sys/audit")),
+            _ => initialize::read(&mut config.initialize, file, item)?,
+        }
     }
     let mut has_storage = false;
     for block in &root.blocks {

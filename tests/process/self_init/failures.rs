@@ -21,6 +21,7 @@ fn missing_requirements_initialize_nothing() {
     let mut node = single(folder.path(), &format!(r#"initialize "a" {{ request "b" {{ operation = "read" path = {path} }} }}"#));
     for (valid, invalid, expected) in [
         ("seal \"static\"", "no_seal", "requires auto-unseal"),
+        ("storage ", "audit \"file\" \"main\" {}\nstorage ", "sys/audit/main"),
         ("/password", "/missing", "cannot read"),
         ("\"env\"", "\"cel\"", "\"cel\" is not supported"),
         ("node_id", "retry_join { auto_join = \"provider=k8s\" } node_id", "cannot be used with auto_join"),
