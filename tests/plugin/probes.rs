@@ -68,8 +68,18 @@ fn reply(fields: &Value) -> CallReply {
     CallReply { response: fields.get("data").map(response), error: fields["kind"].as_i64().map(error) }
 }
 
+/// Sends a job in field 1, as the SDK does. Coffer doesn't read it, but Vault requires it.
+async fn deregister_rotation_job(mount: &Mount) -> Result<Empty> {
+    let job = Text { value: String::from_utf8(prost::Message::encode_to_vec(&Text { value: "example/".to_owned() }))? };
+    let mut host = tonic::client::Grpc::new(mount.host.clone());
+    host.ready().await?;
+    let path = "/pb.SystemView/DeregisterRotationJob".parse()?;
+    Ok(host.unary(tonic::Request::new(job), path, tonic_prost::ProstCodec::default()).await?.into_inner())
+}
+
 async fn system_view(mount: &Mount, entity_id: &str) -> Result<Value> {
     let (mut host, text) = (SystemViewClient::new(mount.host.clone()), |value: &str| Text { value: value.to_owned() });
+    deregister_rotation_job(mount).await?;
     let entity = host.entity_info(text(entity_id)).await?.into_inner().entity.unwrap_or_default();
     let groups = host.groups_for_entity(text(entity_id)).await?.into_inner().groups;
     Ok(json!({

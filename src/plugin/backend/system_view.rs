@@ -42,6 +42,11 @@ impl SystemView for InstanceServices {
         self.query(|server| Ok(Number { value: nanos(server.mount().max_ttl) }))
     }
 
+    /// Plugins call this at each write of a configuration without a schedule, and fail the write after an error.
+    async fn deregister_rotation_job(&self, _: Request<Empty>) -> Reply<Empty> {
+        Ok(Empty {}.into())
+    }
+
     async fn tainted(&self, _: Request<Empty>) -> Reply<Flag> {
         Ok(Flag { value: self.closed.is_cancelled() }.into())
     }
