@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::cidr;
-use coffer_sdk::{EngineError, Field, FieldData, FieldType, Grant, RenewalRequest, TokenKind};
+use coffer_sdk::{EngineError, Field, FieldData, FieldType, Grant, RenewalRequest, TokenKind, TokenScope};
 use coffer_types::{Cidr, Ttl};
 
 /// `token_policies`.
@@ -45,6 +45,11 @@ pub(super) const ALL: &[Field] = &[
     NUM_USES,
     Field::new("token_no_default_policy", FieldType::Flag, "Omits the policy default from the issued tokens."),
     Field::new("token_type", FieldType::Text, "Type of the issued tokens: service, batch, or default, which is the mount's type."),
+    Field::new(
+        "token_scope",
+        FieldType::Text,
+        "Sites that accept the issued tokens: local, or portable, which never falls back to local. Empty: as for the mount.",
+    ),
     Field::new("alias_metadata", FieldType::Map, "Custom metadata that each login sets in its entity alias, for templated policies."),
 ];
 /// Deprecated name of [`POLICIES`].
@@ -77,6 +82,8 @@ pub(super) struct TokenFields {
     spelled_policies: Option<Vec<String>>,
     bound_cidrs: Vec<String>,
     kind: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    scope: Option<TokenScope>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     alias_metadata: BTreeMap<String, String>,
     /// Deprecated names that were used. Responses contain the fields under these names too.
@@ -167,6 +174,13 @@ impl TokenFields {
             }
             self.kind = value;
         }
+        match data.text("token_scope")?.as_deref() {
+            None => {}
+            Some("") => self.scope = None,
+            Some("local") => self.scope = Some(TokenScope::Local),
+            Some("portable") => self.scope = Some(TokenScope::Portable),
+            Some(other) => return Err(EngineError::invalid(format!("token_scope must be local, portable or empty, not {other:?}"))),
+        }
         self.check()
     }
 
@@ -238,6 +252,7 @@ impl TokenFields {
         }) else {
             return Map::new();
         };
+        fields.extend(self.scope.map(|scope| ("token_scope".to_owned(), json!(scope))));
         for name in &self.by_older_names {
             let value = fields[&format!("token_{name}")].clone();
             fields.insert(name.clone(), value);
@@ -299,6 +314,7 @@ impl TokenFields {
                 _ => None,
             },
             bound_cidrs: self.bound_cidrs.clone(),
+            scope: self.scope,
             custom_metadata: self.alias_metadata.clone(),
             ..Grant::default()
         }

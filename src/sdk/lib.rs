@@ -68,7 +68,7 @@ pub use nulls::replace_nulls;
 pub use passwords::PasswordGenerator;
 pub use passwords::TestPasswords;
 pub use path_pattern::Captures;
-pub use reply::{AuthInfo, Body, ExternalTask, Grant, LeaseSpec, LeaseTtls, RawBody, Reply, TokenKind, WrapInfo};
+pub use reply::{AuthInfo, Body, ExternalTask, Grant, LeaseSpec, LeaseTtls, RawBody, Reply, TokenKind, TokenScope, WrapInfo};
 pub use request::{Call, Caller, ClientConnection, FieldData, FieldError, Operation, Permissions, Request, SnapshotSource, union};
 pub use route::{Access, CommitFailpoint, Route, WriteScope};
 pub use stream::{ByteStream, ChunkStream, StreamedBody};

@@ -265,6 +265,19 @@ pub struct Grant {
     pub groups: Vec<String>,
     /// Data that the auth method needs for renewals.
     pub internal: Map<String, Value>,
+    /// Sites that accept the token; `None` leaves that to the mount.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scope: Option<TokenScope>,
+}
+
+/// The sites that accept the tokens of a role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TokenScope {
+    /// Only the site of the login.
+    Local,
+    /// All sites. A login fails instead of getting a local token.
+    Portable,
 }
 
 impl Reply {

@@ -97,6 +97,13 @@ fn a_site_that_is_cut_off_stops_accepting_portable_tokens_and_issues_local_ones(
     let [mut first, mut second] = start_pair(folder.path());
     put_eventually(first.active(), &first.root, CONFIG, &json!({"portable_max_staleness": "10s"}));
     let known = log_in(second.active());
+    let password = json!({"password": "changeme"});
+    for (scope, status_at_primary) in [("local", 403), ("portable", 200)] {
+        let user = json!({"password": "changeme", "token_scope": scope});
+        put_eventually(second.active(), &known, &format!("auth/userpass/users/{scope}"), &user);
+        let token = token_in(&second.active().put_ok(&format!("auth/userpass/login/{scope}"), "", &password));
+        assert_eq!(lookup(first.active(), &token).0, status_at_primary);
+    }
     second.nodes[0].kill();
     let unknown = log_in(first.active());
     first.nodes[0].kill();
@@ -108,7 +115,8 @@ fn a_site_that_is_cut_off_stops_accepting_portable_tokens_and_issues_local_ones(
     check(Some(lookup(b, &known)), 503, "portable_max_staleness is 10s");
     check(b.get("sys/ready/portable", ""), 503, "has no primary");
     check(b.get("sys/ready", ""), 200, "true");
-    let response = b.put_ok("auth/userpass/login/tester", "", &json!({"password": "changeme"}));
+    check(b.put("auth/userpass/login/portable", "", &password), 503, "token_scope is portable");
+    let response = b.put_ok("auth/userpass/login/tester", "", &password);
     assert!(response["warnings"].to_string().contains("local to this site"), "{response}");
     check(b.get("shared/old", &token_in(&response)), 200, "old");
 

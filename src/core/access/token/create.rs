@@ -10,7 +10,7 @@ use crate::access::ttl;
 use crate::access::ttl::{TtlLimits, TtlTerms};
 use crate::base::{Placement, keys, portable};
 use coffer_barrier::Txn;
-use coffer_sdk::{EngineError, Grant, Mount, TokenKind};
+use coffer_sdk::{EngineError, Grant, Mount, TokenKind, TokenScope};
 use coffer_types::limits::TOKEN_ROW_BYTES_MAX;
 use coffer_types::{Secret, Timestamp, Ttl};
 
@@ -108,6 +108,24 @@ impl TokenStore {
         placement.warning("token")
     }
 
+    /// Decides where the token of a login is stored.
+    ///
+    /// # Errors
+    /// If the token can't have the `scope` of its role.
+    pub fn login_placement(&self, txn: &Txn, mount: &Mount, kind: TokenKind, scope: Option<TokenScope>) -> Result<Placement, EngineError> {
+        match (kind, scope, self.ctx.placement(txn, mount)) {
+            (TokenKind::Batch, Some(_), _) => Err(EngineError::invalid("token_scope applies to service tokens, and this is a batch token")),
+            (TokenKind::Batch, ..) | (_, Some(TokenScope::Local), _) => Ok(Placement::Local),
+            (_, Some(TokenScope::Portable), Placement::Local) => {
+                Err(EngineError::invalid("token_scope is portable, but this mount is not: see sys/replication/config"))
+            }
+            (_, Some(TokenScope::Portable), Placement::Fallback) => {
+                Err(EngineError::Unavailable("token_scope is portable, and this site has no primary: use another site".to_owned()))
+            }
+            (.., placement) => Ok(placement),
+        }
+    }
+
     /// Creates the token of a login. `path` is the complete path of the login. A portable token gets the id `repeatable_id`.
     ///
     /// # Errors
@@ -142,7 +160,7 @@ impl TokenStore {
         }
         let given =
             ttl::grant(TtlLimits::from(mount), &terms, Ttl::ZERO, now, now).map_err(|past| EngineError::invalid(past.to_string()))?;
-        let placement = if kind == TokenKind::Service { self.ctx.placement(txn, mount) } else { Placement::Local };
+        let placement = self.login_placement(txn, mount, kind, grant.scope)?;
         let spec = TokenSpec {
             id: repeatable_id.filter(|_| placement == Placement::Portable),
             home_mount: placement.home_mount(mount.id.as_str()).map(str::to_owned),

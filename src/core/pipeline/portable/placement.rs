@@ -5,7 +5,7 @@ use crate::base::{Placement, Response, keys, portable};
 use crate::pipeline::Pipeline;
 use crate::pipeline::permit::AuthorizedRequest;
 use coffer_barrier::{Storage, Txn};
-use coffer_sdk::{Body, Caller, EngineKind, Mount, Reply, TokenKind};
+use coffer_sdk::{Body, Caller, EngineKind, Mount, Reply};
 
 impl Pipeline {
     /// Returns the storage of an engine for a request. A cubbyhole has the scope of its token.
@@ -39,7 +39,7 @@ impl Pipeline {
         let Body::Login(grant) = &reply.body else { return false };
         let mounted = &request.target.mounted;
         let kind = TokenType::parse(&mounted.row.config.token_type).unwrap_or_default().resolve(grant.kind);
-        kind == TokenKind::Service && self.context.placement(txn, &mounted.mount) == Placement::Portable
+        matches!(self.tokens.login_placement(txn, &mounted.mount, kind, grant.scope), Ok(Placement::Portable))
     }
 
     /// Returns the home mount of the token that wraps `response`. A response goes only to sites that have its source.
