@@ -34,7 +34,10 @@ pub fn read(root: &Path, rows: &mut RowFileWriter<'_>) -> Result<(), BackupError
             if kind.is_dir() {
                 folders.push((entry.path(), format!("{prefix}{name}/")));
             } else if let (true, Some(name)) = (kind.is_file(), name.strip_prefix('_')) {
-                keys.push(format!("{prefix}{name}"));
+                let key = format!("{prefix}{name}");
+                // A file's name lacks the final slash of this key, which the ciphertext is bound to.
+                let is_issuer_config = key.ends_with("/oidc_tokens/config") && key.rsplit('/').nth(3) == Some("logical");
+                keys.push(if is_issuer_config { key + "/" } else { key });
             }
         }
     }
@@ -46,7 +49,7 @@ pub fn read(root: &Path, rows: &mut RowFileWriter<'_>) -> Result<(), BackupError
 }
 
 fn file_of(root: &Path, key: &str) -> PathBuf {
-    match key.rsplit_once('/') {
+    match key.trim_end_matches('/').rsplit_once('/') {
         Some((folder, name)) => root.join(folder).join(format!("_{name}")),
         None => root.join(format!("_{key}")),
     }
