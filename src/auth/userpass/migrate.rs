@@ -18,7 +18,12 @@ pub(super) fn migrate(import: &mut MountImport<'_>) -> Result<(), BackupError> {
     let (backup, folder) = (import.backup, format!("{}{USERS}", import.entry.rows));
     for stored in backup.scan(&folder) {
         let stored = stored?;
-        let name = stored.key[folder.len()..].to_lowercase();
+        let name = stored.key[folder.len()..].to_owned();
+        // A change of the password or policies of `Ann` leaves such a copy of `ann`, which outlives that user.
+        if name != name.to_lowercase() {
+            import.report.change(format!("{}users/{name}", import.path), "not carried: the old server reads only names in lower case");
+            continue;
+        }
         match user(&stored.json()?) {
             Ok(user) => {
                 import.write(|storage| storage.put_json(&row(&name), &user))?;
