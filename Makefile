@@ -11,7 +11,7 @@ export RUST_TEST_THREADS ?= $(shell echo $$((3 * $$(nproc))))
 WITH_FAULTS := CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/faults
 ARGS ?=
 
-.PHONY: help demo dev release package test quick surface upgrade-test fuzz sim failpoints jepsen smoke check lint mutants transcripts bench clients cold-build docs proto fmt setup stop
+.PHONY: help demo dev release package test quick surface walks upgrade-test fuzz sim failpoints jepsen smoke check lint mutants transcripts bench clients cold-build docs proto fmt setup stop
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 13
@@ -42,6 +42,9 @@ quick: lint ## Before a commit: format, lints, and the tests of the crates that 
 VAULT_HOME := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/coffer/vault
 surface: setup ## Check that each operation and request field of Vault is implemented or refused (installs Vault with micromamba)
 	@COFFER_TEST_SKIP= deploy/test.sh --test process surface::
+
+walks: setup ## Send random requests to Coffer and to Vault, and compare the effects (SEEDS=1..20 ARGS=tokens; SURVEY=1 lists all differences)
+	@WALK_SEEDS=$(or $(SEEDS),1..20) $(if $(SURVEY),WALK_SURVEY=1) COFFER_TEST_SKIP= deploy/test.sh --test process --success-output=final beside_vault::$(ARGS)
 
 upgrade-test: setup ## Test rolling upgrades from an earlier release, which is built from git (RELEASED=COMMIT)
 	@deploy/build.sh

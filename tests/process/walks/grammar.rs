@@ -13,7 +13,7 @@ static SYMBOL: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"<(\w+)>").unwrap(
 
 #[derive(Clone, Debug)]
 pub enum Step {
-    Send(Request),
+    Send(Box<Request>),
     /// Replaces Coffer with a cluster that has Vault's data.
     MoveIn,
 }
@@ -39,9 +39,8 @@ impl fmt::Display for Request {
     }
 }
 
+#[derive(Clone)]
 struct Rule {
-    /// Zero for the set-up.
-    weight: usize,
     request: String,
     /// The indented lines.
     clauses: Vec<String>,
@@ -52,6 +51,10 @@ pub struct Grammar {
     symbols: BTreeMap<String, String>,
     /// Clauses that several rules use.
     groups: BTreeMap<String, Vec<String>>,
+    setup: Vec<Rule>,
+    /// The first steps of every walk.
+    regressions: Vec<Rule>,
+    /// Has each rule as often as its weight.
     rules: Vec<Rule>,
     /// Fields whose values are random.
     pub random: Vec<Regex>,
@@ -75,9 +78,10 @@ impl Grammar {
                 "random" => grammar.random.push(Regex::new(rest).unwrap()),
                 "service" => grammar.services.push(rest.to_owned()),
                 "group" => drop(grammar.groups.insert(rest.to_owned(), clauses)),
-                "setup" => grammar.rules.push(Rule { weight: 0, request: rest.to_owned(), clauses }),
+                "setup" => grammar.setup.push(Rule { request: rest.to_owned(), clauses }),
+                "first" => grammar.regressions.push(Rule { request: rest.to_owned(), clauses }),
                 _ if rest.starts_with("= ") => drop(grammar.symbols.insert(keyword.to_owned(), rest[2..].to_owned())),
-                weight => grammar.rules.push(Rule { weight: weight.parse().expect(line), request: rest.to_owned(), clauses }),
+                weight => grammar.rules.extend(vec![Rule { request: rest.to_owned(), clauses }; weight.parse().expect(line)]),
             }
         }
         grammar
@@ -85,13 +89,16 @@ impl Grammar {
 
     pub fn setup(&self) -> Vec<Request> {
         let mut generator = Generator::new(self, 0);
-        self.rules.iter().filter(|rule| rule.weight == 0).map(|rule| generator.request(rule)).collect()
+        self.setup.iter().map(|rule| generator.request(rule)).collect()
     }
 
     pub fn generate(&self, seed: u64, count: usize) -> Vec<Step> {
         let mut generator = Generator::new(self, seed);
-        let weighted: Vec<&Rule> = self.rules.iter().flat_map(|rule| std::iter::repeat_n(rule, rule.weight)).collect();
-        (0..count).map(|_| Step::Send(generator.request(weighted[generator.below(weighted.len())]))).collect()
+        let step = |at: usize| {
+            let rule = self.regressions.get(at).unwrap_or_else(|| &self.rules[generator.below(self.rules.len())]);
+            Step::Send(Box::new(generator.request(rule)))
+        };
+        (0..count).map(step).collect()
     }
 }
 

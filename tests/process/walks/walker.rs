@@ -36,7 +36,7 @@ impl fmt::Display for Difference {
 
 #[derive(Default)]
 pub struct Walk {
-    /// Those that aren't intended.
+    /// Excludes the intended differences.
     pub differences: Vec<Difference>,
     /// In the format of `tests/transcripts`.
     pub transcript: String,
@@ -182,6 +182,8 @@ impl Run<'_> {
         self.walk.transcript.push_str("# operator migrate\n");
         match moved {
             Ok(node) => {
+                // A move carries no batch tokens.
+                self.vault.variables.retain(|_, value| !value.starts_with("hvb."));
                 self.coffer = Session { client: Client::new(&node.address), ..self.vault.clone() };
                 ControlFlow::Continue(node)
             }
@@ -233,8 +235,11 @@ impl Run<'_> {
 
     fn compare(&mut self, request: &Request, expected: &Value, actual: &Value, step: usize) -> Vec<String> {
         self.walk.successes += 1;
-        self.vault.bind(request, expected, step);
-        self.coffer.bind(request, actual, step);
+        // A variable must name the same object on both servers.
+        if expected.is_null() == actual.is_null() {
+            self.vault.bind(request, expected, step);
+            self.coffer.bind(request, actual, step);
+        }
         let random = &self.walker.grammar.random;
         Facts::compare(&Facts::new(expected, &self.vault.names, random), &Facts::new(actual, &self.coffer.names, random))
     }
