@@ -37,6 +37,7 @@ impl Pipeline {
                 return Box::pin(self.reject(request, txn, error)).await;
             }
         };
+        self.check_repeatable(request, &reply, &txn)?;
         if txn.reader().role().is_secondary() && portable::writes_primary_rows(&txn) && !self.is_portable_login(request, &reply, &txn) {
             // What the primary returns is stored in transactions of their own: release the locks first, to avoid a deadlock.
             row_lock.release();
@@ -82,7 +83,7 @@ impl Pipeline {
     /// Counts a failed login before it waits for the primary, so that the wait allows no further guesses.
     async fn reject(&self, request: &AuthorizedRequest<'_>, txn: Txn, error: RequestError) -> Result<Attempt<Response>, RequestError> {
         let error = self.record_failed_login(request, error).await;
-        if self.was_login_behind(request, txn, &error).await { Ok(Attempt::Conflict) } else { Err(error) }
+        if self.was_login_behind(request, txn, &error).await? { Ok(Attempt::Conflict) } else { Err(error) }
     }
 
     /// Reports whether the request replaced the state of the cluster, by the state of a primary or of a snapshot. Rows that the request

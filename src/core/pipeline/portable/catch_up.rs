@@ -69,19 +69,28 @@ impl Pipeline {
     }
 
     /// Catches up after a rejected login at a portable mount. Reports whether that has changed a shared row that `txn` has read.
-    pub(in crate::pipeline) async fn was_login_behind(&self, request: &AuthorizedRequest<'_>, mut txn: Txn, error: &RequestError) -> bool {
+    pub(in crate::pipeline) async fn was_login_behind(
+        &self,
+        request: &AuthorizedRequest<'_>,
+        mut txn: Txn,
+        error: &RequestError,
+    ) -> Result<bool, RequestError> {
         let is_rejection =
             matches!(error, RequestError::Engine(EngineError::BadLogin { .. } | EngineError::Invalid(_) | EngineError::Denied));
         let may_be_behind = is_rejection
             && is_login(&request.target)
             && txn.reader().role().is_secondary()
             && self.context.placement(&txn, &request.target.mounted.mount) != Placement::Local;
-        if !may_be_behind || self.until_current().await.is_err() {
-            return false;
+        if !may_be_behind {
+            return Ok(false);
+        }
+        if let Err(behind) = self.until_current().await {
+            // A site that is cut off decides with the data that it has.
+            return if self.is_cut_off() { Ok(false) } else { Err(behind) };
         }
         let revision = |view: &dyn ReadView, key: &RowKey| view.get(key).ok().flatten().map(|stored| stored.revision);
         let current = self.context.store.reader();
-        txn.take_shared().read.iter().any(|key| revision(&**txn.reader(), key) != revision(&*current, key))
+        Ok(txn.take_shared().read.iter().any(|key| revision(&**txn.reader(), key) != revision(&*current, key)))
     }
 
     /// Waits until this site has all acknowledged writes, also across a failover.

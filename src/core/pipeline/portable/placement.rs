@@ -5,7 +5,7 @@ use crate::base::{Placement, Response, keys, portable};
 use crate::pipeline::Pipeline;
 use crate::pipeline::permit::AuthorizedRequest;
 use coffer_barrier::{Storage, Txn};
-use coffer_sdk::{Body, Caller, EngineKind, Mount, Reply};
+use coffer_sdk::{Body, Caller, EngineError, EngineKind, Mount, Reply};
 
 impl Pipeline {
     /// Returns the storage of an engine for a request. A cubbyhole has the scope of its token.
@@ -36,10 +36,20 @@ impl Pipeline {
 
     /// Reports whether `reply` is a login whose shared writes are committed together with its token.
     pub(in crate::pipeline) fn is_portable_login(&self, request: &AuthorizedRequest<'_>, reply: &Reply, txn: &Txn) -> bool {
-        let Body::Login(grant) = &reply.body else { return false };
+        matches!(self.login_placement(request, reply, txn), Ok(Some(Placement::Portable)))
+    }
+
+    /// `None` unless `reply` is a login.
+    pub(super) fn login_placement(
+        &self,
+        request: &AuthorizedRequest<'_>,
+        reply: &Reply,
+        txn: &Txn,
+    ) -> Result<Option<Placement>, EngineError> {
+        let Body::Login(grant) = &reply.body else { return Ok(None) };
         let mounted = &request.target.mounted;
         let kind = TokenType::parse(&mounted.row.config.token_type).unwrap_or_default().resolve(grant.kind);
-        matches!(self.tokens.login_placement(txn, &mounted.mount, kind, grant.scope), Ok(Placement::Portable))
+        self.tokens.login_placement(txn, &mounted.mount, kind, grant.scope).map(Some)
     }
 
     /// Returns the home mount of the token that wraps `response`. A response goes only to sites that have its source.

@@ -7,10 +7,10 @@ use serde_json::json;
 
 use crate::access::token::TokenError;
 use crate::access::token::spec::auth_block;
-use crate::base::SiteSet as _;
-use crate::pipeline::Pipeline;
+use crate::base::{Placement, SiteSet as _, portable};
 use crate::pipeline::permit::AuthorizedRequest;
 use crate::pipeline::repetition::is_login;
+use crate::pipeline::{Pipeline, RequestOrigin};
 use coffer_barrier::Txn;
 use coffer_sdk::{Body, EngineError, Reply};
 use coffer_types::site_headers::IDEMPOTENCY_KEY;
@@ -37,6 +37,24 @@ impl Pipeline {
         let certificate = sent.connection.certificates.first().map(hex::encode);
         let login = Secret::new(json!([key, sent.path.as_str(), sent.data.0, certificate]).to_string());
         Ok(self.tokens.repeatable_id(&mounted.mount, login.expose().as_bytes())?)
+    }
+
+    /// Refuses to spend a secret ID on a local token if the client may repeat the login: the repetition would find neither.
+    pub(in crate::pipeline) fn check_repeatable(
+        &self,
+        request: &AuthorizedRequest<'_>,
+        reply: &Reply,
+        txn: &Txn,
+    ) -> Result<(), EngineError> {
+        // The secondary that has forwarded a login places its token.
+        if !matches!(request.ctx.origin, RequestOrigin::Client) {
+            return Ok(());
+        }
+        let falls_back = self.login_placement(request, reply, txn)? == Some(Placement::Fallback);
+        if falls_back && portable::writes_primary_rows(txn) && self.repeatable_id(request)?.is_some() {
+            return Err(EngineError::Unavailable("this login needs a primary, and has spent nothing: try again".to_owned()));
+        }
+        Ok(())
     }
 
     /// Returns the token of an earlier run of this login.
