@@ -65,6 +65,12 @@ fn mentions(response: &ProxiedResponse, text: &str) -> bool {
     String::from_utf8_lossy(&response.body).contains(text)
 }
 
+/// Reports whether a change of the active node or of the primary has caused a response with status 500.
+fn is_of_failover(response: &ProxiedResponse) -> bool {
+    let texts = ["local node not active", "may or may not"];
+    texts.iter().any(|text| mentions(response, text))
+}
+
 impl Sites {
     pub(crate) fn send(&self, client: &Client, mut request: SiteRequest) -> Outcome {
         // Probes report the state of a site with error statuses.
@@ -141,7 +147,9 @@ impl Failover<'_> {
                 }
                 self.refusals += u32::from(site.health(self.client) == Health::Ready);
             }
-            Ok(response) if matches!(response.status, 502..=504) || response.status == 500 && !self.is_repeated => {
+            Ok(response)
+                if matches!(response.status, 502..=504) || response.status == 500 && (!self.is_repeated || is_of_failover(response)) =>
+            {
                 site.suspect();
                 let is_ready = site.health(self.client) == Health::Ready;
                 // At a healthy site, an external system may have failed after the commit.
