@@ -162,6 +162,7 @@ impl TransitKey {
             Ok(0) => Ok(self.latest),
             Ok(requested) if requested > self.latest => Err("higher than the latest key version"),
             Ok(requested) if requested < self.min_encryption.max(self.first()) => Err("less than the minimum encryption key version"),
+            Ok(requested) if requested < self.min_decryption => Err("less than the minimum decryption key version"),
             Ok(requested) => Ok(requested),
             Err(_) if requested < 0 => Err("negative"),
             Err(_) => Err("higher than the latest key version"),
