@@ -63,3 +63,21 @@ fn read(path: &str) -> Result<String, ExternalError> {
     }
     fs::File::open(path).and_then(|file| std::io::read_to_string(file.take(FILE_BYTES_MAX))).map_err(describe)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_permitted_namespace_reads_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name| folder.path().join(name).display().to_string();
+        fs::write(path("token"), "a.b.c\n").unwrap();
+        let (permitted, tenant) = (Host { is_permitted: true }, Host { is_permitted: false });
+        assert_eq!(permitted.read(&path("token")).unwrap().expose(), "a.b.c\n");
+        let missing = permitted.read(&path("ca.crt")).unwrap_err().0;
+        assert!(missing.ends_with("/ca.crt: no such file or directory"), "{missing}");
+        let refusal = tenant.read(&path("token")).unwrap_err().0;
+        assert!(refusal.contains("cloud_identity_namespaces"), "{refusal}");
+    }
+}
