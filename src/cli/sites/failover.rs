@@ -66,7 +66,7 @@ fn mentions(response: &ProxiedResponse, text: &str) -> bool {
 }
 
 /// Reports whether a change of the active node or of the primary has caused a response with status 500.
-fn is_of_failover(response: &ProxiedResponse) -> bool {
+fn is_failover_error(response: &ProxiedResponse) -> bool {
     let texts = ["local node not active", "may or may not"];
     texts.iter().any(|text| mentions(response, text))
 }
@@ -148,7 +148,7 @@ impl Failover<'_> {
                 self.refusals += u32::from(site.health(self.client) == Health::Ready);
             }
             Ok(response)
-                if matches!(response.status, 502..=504) || response.status == 500 && (!self.is_repeated || is_of_failover(response)) =>
+                if matches!(response.status, 502..=504) || response.status == 500 && (!self.is_repeated || is_failover_error(response)) =>
             {
                 site.suspect();
                 let is_ready = site.health(self.client) == Health::Ready;

@@ -32,7 +32,12 @@ fn rows_below(folder: &str, storage: &mut Storage<'_>) -> Result<Vec<String>, Ba
     let (mut rows, mut folders) = (Vec::new(), vec![folder.to_owned()]);
     while let Some(folder) = folders.pop() {
         for name in storage.list_all(&folder)? {
-            if name.ends_with('/') { &mut folders } else { &mut rows }.push(format!("{folder}{name}"));
+            let path = format!("{folder}{name}");
+            if name.ends_with('/') {
+                folders.push(path);
+            } else {
+                rows.push(path);
+            }
         }
     }
     Ok(rows)

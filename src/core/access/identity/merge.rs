@@ -60,7 +60,8 @@ fn move_mfa_keys(txn: &mut Txn, merge: &Merge, from: &str) -> Result<(), EngineE
     for method in txn.children(&keys::mfa_keys(from), None, usize::MAX)? {
         let target = keys::mfa_key(&merge.into, &method);
         if !txn.exists(&target)? {
-            txn.get(&keys::mfa_key(from, &method))?.into_iter().for_each(|key| txn.put(target.clone(), key));
+            let Some(key) = txn.get(&keys::mfa_key(from, &method))? else { continue };
+            txn.put(target, key);
         } else if !merge.force {
             return Err(EngineError::Invalid(format!(
                 "both entities have a key for the MFA method {method}: force=true keeps that of to_entity_id"

@@ -95,7 +95,7 @@ impl<S: CredentialSource> CredentialCache<S> {
         self.slot.get(now, fetch_from(&self.source, connector, now)).await
     }
 
-    /// Clears the cache after the service has rejected them: the credentials may be revoked, or lack a permission that new ones have.
+    /// Clears the cache after the service has rejected the credentials: they may be revoked, or lack a permission that new ones have.
     pub fn invalidate(&self) {
         self.slot.clear();
     }
