@@ -176,7 +176,8 @@ impl Api {
         if redaction::hides_endpoint(&self.redactions, &head, &raw) && !self.is_known(&raw) {
             return HttpResponse::error(404, "unsupported path").into_raw();
         }
-        let deadline = Instant::now() + FAILOVER_WAIT_MAX;
+        // Set after the first attempt, which may itself have waited for the failover of another site.
+        let mut deadline = None;
         let mut is_counted = false;
         loop {
             let lasts;
@@ -216,7 +217,8 @@ impl Api {
             };
             // Nothing has happened yet. During a failover the request waits here, so that the client needn't retry; not if there has been
             // no active node for longer than a failover takes.
-            if lasts || Instant::now() >= deadline {
+            let now = Instant::now();
+            if lasts || now >= *deadline.get_or_insert(now + FAILOVER_WAIT_MAX) {
                 return not_yet;
             }
             tokio::time::sleep(FAILOVER_POLL_INTERVAL).await;

@@ -214,3 +214,34 @@ fn vaults_command_line_behind_haproxy_and_ours_with_a_list_survive_the_loss_of_t
     run(&vault, &url, &token, &["lease", "revoke", "-sync", &lease_id]);
     assert_eq!(deployment.database.user_count(), 0);
 }
+
+/// A promotion restarts the services of the active node, and so interrupts the requests that have waited for it.
+#[test]
+fn requests_that_wait_for_a_failover_succeed_without_a_retry_of_the_client() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut deployment = Deployment::start(folder.path());
+    let primary = deployment.sites[0].active();
+    let mut requests = Vec::new();
+    for site in [1, 2, 1, 2] {
+        let token = log_in(primary);
+        let [renewed, ..] = new_user(primary, &token);
+        let [revoked, ..] = new_user(primary, &token);
+        requests.extend([
+            (site, "sys/leases/renew", token.clone(), json!({ "lease_id": renewed })),
+            (site, "sys/leases/revoke", token.clone(), json!({ "lease_id": revoked, "sync": true })),
+            (site, "auth/token/renew-self", token, json!({})),
+            (site, "auth/approle/login", String::new(), new_secret_id(&deployment.sites[0])),
+        ]);
+    }
+    deployment.sites[0].nodes[0].kill();
+    for site in &deployment.sites[1..] {
+        wait_until("the link has closed", TIMEOUT, || site.nodes[0].process.log_tail().contains("lost the link to the primary"));
+    }
+    thread::scope(|scope| {
+        for (site, path, token, body) in &requests {
+            let client: &Client = &deployment.sites[*site].nodes[0];
+            scope.spawn(move || client.must("PUT", path, token, body).unwrap());
+        }
+    });
+    assert_eq!(deployment.database.user_count(), 4);
+}

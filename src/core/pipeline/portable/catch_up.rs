@@ -95,18 +95,19 @@ impl Pipeline {
 
     /// Waits until this site has all acknowledged writes, also across a failover.
     pub(in crate::pipeline) async fn until_current(&self) -> Result<(), RequestError> {
-        let is_current = async {
-            while !self.is_cut_off() && self.lifecycle.node_state() == NodeState::Active {
+        let caught_up = async {
+            while !self.is_cut_off() {
+                // A promotion restarts the services of this node. The request begins again afterwards.
+                if self.lifecycle.node_state() != NodeState::Active {
+                    return Err(RequestError::NoActive);
+                }
                 if self.catch_up_with_primary().await.is_ok() {
-                    return true;
+                    return Ok(());
                 }
                 sleep(FAILOVER_POLL_INTERVAL).await;
             }
-            false
+            Err(RequestError::BehindSet)
         };
-        match tokio::time::timeout(super::CUT_OFF_AGE, is_current).await {
-            Ok(true) => Ok(()),
-            Ok(false) | Err(_) => Err(RequestError::BehindSet),
-        }
+        tokio::time::timeout(super::CUT_OFF_AGE, caught_up).await.unwrap_or(Err(RequestError::BehindSet))
     }
 }
