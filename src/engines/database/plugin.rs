@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::connection::ConnectionConfig;
 use super::{cassandra, elasticsearch, mongodb, mssql, mysql, postgres, redis};
 use coffer_sdk::database_plugin::UserRequest;
-use coffer_sdk::external::Connector;
+use coffer_sdk::external::{Connector, RetryAfter};
 use coffer_sdk::{EngineError, FieldData, FieldError, Host};
 use coffer_types::{Secret, Timestamp};
 
@@ -125,6 +125,8 @@ pub(super) enum DatabaseError {
     #[error("{0}")]
     PluginDown(String),
 }
+
+impl RetryAfter for DatabaseError {}
 
 /// Names the required cipher suites after an alert that servers send if they have none of them.
 fn tls_advice(text: &str) -> &'static str {

@@ -9,6 +9,7 @@ mod settings;
 mod wire;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use postgres_protocol::escape::escape_literal;
@@ -17,6 +18,7 @@ use postgres_protocol::password::scram_sha_256;
 use super::plugin::{DatabaseError, NewUser, Plugin, Product, with_timeout};
 use super::pool::{self, Limits, Pool};
 use super::statement::{self, or_default};
+use coffer_sdk::external::Backoff;
 use coffer_types::Timestamp;
 use session::Session;
 use settings::Settings;
@@ -35,6 +37,8 @@ pub(super) static PRODUCTS: [Product; 1] = [Product {
 
 const SET_PASSWORD: &str = r#"ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'"#;
 const SET_EXPIRATION: &str = r#"ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'"#;
+
+const CONFLICT_BACKOFF: Backoff = Backoff { retries: 12, first_delay: Duration::from_millis(10), max_delay: Duration::from_millis(250) };
 
 struct Postgres(Pool<Session>);
 
@@ -76,15 +80,25 @@ impl Postgres {
     }
 
     async fn change(&self, username: &str, statements: &[String], value: (&str, &str)) -> Result<(), DatabaseError> {
-        let transaction = self.0.begin().await?;
-        run(&transaction, statements, &[("name", username), ("username", username), value]).await?;
-        transaction.commit().await
+        let attempt = || async {
+            let transaction = self.0.begin().await?;
+            run(&transaction, statements, &[("name", username), ("username", username), value]).await?;
+            transaction.commit().await
+        };
+        retry_conflicts(attempt).await
     }
 }
 
 async fn user_exists(transaction: &Transaction<'_>, username: &str) -> Result<bool, DatabaseError> {
     let query = format!("SELECT 1 FROM pg_catalog.pg_roles WHERE rolname = {}", escape_literal(username));
     Ok(!transaction.rows(&query).await?.is_empty())
+}
+
+/// Repeats a transaction that has lost against another one. PostgreSQL doesn't queue writers of one catalog row, such as the rights on a
+/// table, and all sites share the server.
+async fn retry_conflicts<T, F: Future<Output = Result<T, DatabaseError>>>(attempt: impl Fn() -> F) -> Result<T, DatabaseError> {
+    let is_conflict = |error: &DatabaseError| matches!(error, DatabaseError::Refused(text) if text.contains("tuple concurrently"));
+    CONFLICT_BACKOFF.retry(is_conflict, attempt).await
 }
 
 #[async_trait]
@@ -103,7 +117,7 @@ impl Plugin for Postgres {
     }
 
     async fn create_user(&self, user: &NewUser) -> Result<(), DatabaseError> {
-        let created = with_timeout(self.create(user)).await;
+        let created = with_timeout(retry_conflicts(|| self.create(user))).await;
         if let (Err(DatabaseError::Refused(_)), false) = (&created, user.rollback.is_empty()) {
             // Report the first error, not one of the cleanup.
             let _ = with_timeout(self.change(&user.username, &user.rollback, ("expiration", ""))).await;
@@ -116,20 +130,14 @@ impl Plugin for Postgres {
     }
 
     async fn set_expiration(&self, username: &str, until: Timestamp, statements: &[String]) -> Result<(), DatabaseError> {
-        let (statements, until) = (or_default(statements, SET_EXPIRATION), expiration(until));
-        let renew = || with_timeout(self.change(username, &statements, ("expiration", &until)));
-        match renew().await {
-            // A client has repeated the renewal at another site.
-            Err(DatabaseError::Refused(text)) if text.contains("tuple concurrently updated") => renew().await,
-            result => result,
-        }
+        with_timeout(self.change(username, &or_default(statements, SET_EXPIRATION), ("expiration", &expiration(until)))).await
     }
 
     async fn delete_user(&self, username: &str, statements: &[String]) -> Result<(), DatabaseError> {
         // Each step has its own time limit: a user that is locked out stays so if the rest takes too long.
-        let locked_out = with_timeout(self.lock_out(username)).await;
+        let locked_out = with_timeout(retry_conflicts(|| self.lock_out(username))).await;
         if statements.is_empty() {
-            return if locked_out? { with_timeout(self.drop_user(username)).await } else { Ok(()) };
+            return if locked_out? { with_timeout(retry_conflicts(|| self.drop_user(username))).await } else { Ok(()) };
         }
         // Coffer's user may be allowed nothing but the operator's statements.
         if let Err(error @ (DatabaseError::Unreachable(_) | DatabaseError::Settings(_))) = locked_out {
