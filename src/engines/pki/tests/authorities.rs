@@ -37,6 +37,8 @@ async fn an_intermediate_issues_certificates_that_its_root_validates() {
     openssl.run("verify -x509_strict -CAfile root.pem -untrusted int.pem leaf.pem");
     let message = refused(&mut below, "issue/r", json!({ "common_name": "a.example.org" })).await;
     assert!(message.contains("name constraints"), "{message}");
+    let constraints = openssl.run("x509 -in int.pem -noout -ext nameConstraints");
+    assert!(constraints.contains("Permitted:") && constraints.contains("DNS:example.com"), "{constraints}");
     let message = refused(&mut below, "root/sign-intermediate", json!({ "csr": csr, "common_name": "x" })).await;
     assert!(message.contains("max path length of zero"), "{message}");
 }
