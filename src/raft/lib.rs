@@ -62,6 +62,8 @@ pub const NAMESPACES: &str = "namespaces";
 pub const BULK_CHANGES: &str = "bulk changes";
 /// Feature: portable tokens, leases and certificates, and the shared key of batch tokens.
 pub const PORTABLE: &str = "portable tokens";
+/// Feature: a `rotation_schedule` with a time zone, or with a step after a single value.
+pub const EXTENDED_SCHEDULES: &str = "time zones and steps in rotation_schedule";
 /// Feature: policy rules with `control_group`.
 pub const CONTROL_GROUPS: &str = "control groups";
 

@@ -16,7 +16,7 @@ pub struct FeatureGate {
 }
 
 impl FeatureGate {
-    pub(super) async fn require(&self, feature: &str) -> Result<(), EngineError> {
+    pub(crate) async fn require(&self, feature: &str) -> Result<(), EngineError> {
         self.context.raft.require_feature(feature).await.map_err(EngineError::Unavailable)?;
         self.replication.iter().try_for_each(|replication| replication.require_feature_of_secondaries(feature))
     }

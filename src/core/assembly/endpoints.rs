@@ -24,8 +24,7 @@ impl Services {
             api::MountsApi::new(MountClass::Auth, self.context.clone(), self.mounts.clone(), self.leases.clone(), self.jobs.clone());
         let share_operations =
             (self.seal.clone(), [self.replication.clone(), self.dr_replication.clone()], self.unauthenticated_access.clone());
-        let features =
-            api::FeatureGate { context: self.context.clone(), replication: vec![self.replication.clone(), self.dr_replication.clone()] };
+        let features = self.features();
         let system: Vec<Arc<dyn SystemBackend>> = vec![
             Arc::new(api::InternalUiApi { mounts: self.mounts.clone(), policies: self.policies.clone() }),
             Arc::new(api::NamespacesApi {

@@ -17,7 +17,7 @@ use super::access::policy::PolicyStore;
 use super::access::quota::QuotaManager;
 use super::access::token::TokenStore;
 use super::access::wrapping::ResponseWrapper;
-use super::api::{CoreEndpoints, CoreOptions, EventsApi, InFlightApi, UnauthenticatedAccessSwitch};
+use super::api::{CoreEndpoints, CoreOptions, EventsApi, FeatureGate, InFlightApi, UnauthenticatedAccessSwitch};
 use super::audit::{AuditTable, AuditTrials};
 use super::base::{NodeContext, RequestError, RowValue, SiteSet, keys};
 use super::jobs::JobStore;
@@ -240,6 +240,10 @@ impl Services {
         }
     }
 
+    fn features(&self) -> FeatureGate {
+        FeatureGate { context: self.context.clone(), replication: vec![self.replication.clone(), self.dr_replication.clone()] }
+    }
+
     fn pipeline(
         &self,
         endpoints: Arc<CoreEndpoints>,
@@ -251,6 +255,7 @@ impl Services {
             lifecycle: self.lifecycle.clone(),
             mounts: self.mounts.clone(),
             endpoints,
+            features: self.features(),
             audit: self.audit.clone(),
             settings: self.settings.clone(),
             tokens: self.tokens.clone(),

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use super::Pipeline;
+use super::features::required_feature;
 use super::mount_metrics::record_handler;
 use super::permit::AuthorizedRequest;
 use super::route::TargetHandler;
@@ -29,6 +30,9 @@ impl Pipeline {
             && let Some(reply) = check_ids(&call)?
         {
             return Ok(reply);
+        }
+        if let Some(feature) = required_feature(request) {
+            Box::pin(self.features.require(feature)).await?;
         }
         let mount = &target.mounted.mount;
         let began = Instant::now();

@@ -29,6 +29,7 @@ mod control_group;
 mod durability;
 mod events;
 mod external_task;
+mod features;
 mod handle;
 mod help;
 mod identify;
@@ -75,7 +76,7 @@ use super::access::policy::PolicyStore;
 use super::access::quota::QuotaManager;
 use super::access::token::TokenStore;
 use super::access::wrapping::ResponseWrapper;
-use super::api::{CoreEndpoints, EventsApi, InFlightApi, StandbyReads};
+use super::api::{CoreEndpoints, EventsApi, FeatureGate, InFlightApi, StandbyReads};
 use super::audit::AuditTable;
 use super::base::{NodeContext, RequestError, Response, RowValue};
 use super::mounts::{MountConfig, MountTable, RuntimeSettings};
@@ -97,6 +98,8 @@ pub struct Pipeline {
     pub mounts: Arc<MountTable>,
     /// Endpoints of the core.
     pub endpoints: Arc<CoreEndpoints>,
+    /// Checks the versions of nodes and secondaries.
+    pub features: FeatureGate,
     /// Audit devices.
     pub audit: Arc<AuditTable>,
     /// Settings that are changed through the API.

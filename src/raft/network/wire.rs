@@ -45,6 +45,7 @@ pub const FEATURES: &[&str] = &[
     crate::CONTROL_GROUPS,
     crate::BULK_CHANGES,
     crate::PORTABLE,
+    crate::EXTENDED_SCHEDULES,
 ];
 
 /// Response to a candidate that was removed from the group by an entry that its log lacks, instead of a vote.

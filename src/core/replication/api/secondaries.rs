@@ -10,6 +10,7 @@ use crate::replication::site::cannot;
 use crate::replication::{Replication, dry_run};
 use coffer_barrier::Txn;
 use coffer_crypto::cert::{ClusterCa, SECONDARY_LIFE};
+use coffer_raft::{CONTROL_GROUPS, NAMESPACES, PATHS_FILTERS, PLUGINS};
 use coffer_sdk::{Body, Call, EngineError, Reply};
 use coffer_state_machine::{PrimaryState, ReplicationRole};
 use coffer_types::limits::SECONDARIES_MAX;
@@ -119,10 +120,11 @@ impl Replication {
     /// # Errors
     /// With a text for the operator that names one that has not reported it.
     pub(crate) fn require_feature_of_secondaries(&self, feature: &str) -> Result<(), EngineError> {
-        // Versions that report their site support all features before `BULK_CHANGES`. For that one, only a heartbeat is evidence.
+        // Versions that report their site support these features. For later ones, only a heartbeat is evidence.
+        let is_early = [NAMESPACES, PATHS_FILTERS, PLUGINS, CONTROL_GROUPS].contains(&feature);
         let members = members(&mut self.site.begin()?, self.log)?;
-        let has_sent_features = |id: &str| self.streams.has_feature(id, coffer_raft::NAMESPACES);
-        let is_assumed = |id: &str| members.contains_key(id) && !(feature == coffer_raft::BULK_CHANGES && has_sent_features(id));
+        let has_sent_features = |id: &str| self.streams.has_feature(id, NAMESPACES);
+        let is_assumed = |id: &str| members.contains_key(id) && (is_early || !has_sent_features(id));
         let lacks_feature = |id: &&String| self.site.role().is_primary() && !is_assumed(id) && !self.streams.has_feature(id, feature);
         match self.site.known_secondaries().iter().find(lacks_feature) {
             Some(id) => Err(EngineError::Unavailable(format!(
