@@ -64,6 +64,8 @@ pub const BULK_CHANGES: &str = "bulk changes";
 pub const PORTABLE: &str = "portable tokens";
 /// Feature: a `rotation_schedule` with a time zone, or with a step after a single value.
 pub const EXTENDED_SCHEDULES: &str = "time zones and steps in rotation_schedule";
+/// Feature: mounts and namespaces that can't be deleted.
+pub const DELETION_PROTECTION: &str = "deletion protection";
 /// Feature: policy rules with `control_group`.
 pub const CONTROL_GROUPS: &str = "control groups";
 

@@ -322,6 +322,12 @@ pub fn union<'p>(one: &'p [String], other: &'p [String]) -> Cow<'p, [String]> {
 pub trait Permissions: std::fmt::Debug + Sync {
     /// Reports whether the caller may do `operation` on `path`, which begins with the mount's path.
     fn allow(&self, operation: Operation, path: &str) -> bool;
+
+    /// Reports whether the caller has `sudo` on the path of `call`.
+    fn has_sudo(&self, call: &Call<'_>) -> bool {
+        let _ = call;
+        false
+    }
 }
 
 /// Call of an engine: a request with its route, mount and caller.
@@ -361,6 +367,11 @@ impl Call<'_> {
     /// Reports whether the caller may do `operation` on `path`, which is relative to the mount.
     pub fn is_allowed(&self, operation: Operation, path: &str) -> bool {
         self.permissions.allow(operation, &[self.mount.path.as_str(), path].concat())
+    }
+
+    /// Reports whether the caller has `sudo` on the path of the request.
+    pub fn has_sudo(&self) -> bool {
+        self.permissions.has_sudo(self)
     }
 }
 

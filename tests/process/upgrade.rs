@@ -180,6 +180,11 @@ fn new_features_are_refused_until_the_secondary_is_upgraded() {
             primary.text("GET", "sys/replication/performance/status", "").unwrap().1.contains("\"connected\"")
         });
         wait_until(expected, TIMEOUT, || primary.text("PUT", "sys/policies/acl/controlled", &policy).unwrap().1.contains(expected));
+        let is_refused = |path, body| primary.text("PUT", path, body).unwrap().1.contains("upgrade it first");
+        primary.text("PUT", "sys/mounts/directory", r#"{"type":"ldap"}"#).unwrap();
+        assert_eq!(is_refused("sys/mounts/directory/tune", r#"{"deletion_protection":true}"#), expected != "warnings");
+        assert_eq!(is_refused("directory/config", r#"{"rotation_schedule":"CRON_TZ=Europe/Berlin 0 3 * * *"}"#), expected != "warnings");
+        assert!(!is_refused("directory/config", r#"{"rotation_schedule":"0 3 * * *"}"#));
         let expected = if expected == "warnings" { "round trip" } else { "Upgrade, start or revoke it" };
         wait_until(expected, TIMEOUT, || {
             primary.text("PUT", "sys/replication/config", r#"{"portable":true}"#).unwrap().1.contains(expected)

@@ -30,6 +30,8 @@ pub const DELEGATED_AUTH: Flag =
     Flag::list("delegated-auth-accessors", "Accessor of an auth method that the engine may log in with. Repeatable.");
 pub const IDENTITY_TOKEN_KEY: Flag = Flag::text("identity-token-key", "Key that signs the identity tokens of the plugin.");
 pub const OVERRIDE_PIN: Flag = Flag::switch("override-pinned-version", "Use -plugin-version although another version is pinned.");
+pub const DELETION_PROTECTION: Flag =
+    Flag::switch("deletion-protection", "Refuse its deletion until this is set to false, which needs sudo.");
 pub const TRIM_SLASHES: Flag = Flag::switch("trim-request-trailing-slashes", "Remove a final slash from the paths of requests.");
 
 /// Returns the configuration from the specified flags.
@@ -59,7 +61,7 @@ pub fn config_of(run: &Invocation) -> Map<String, Value> {
             config.insert(flag.replace('-', "_"), text.into());
         }
     }
-    for flag in ["force-no-cache", "trim-request-trailing-slashes", "override-pinned-version"] {
+    for flag in ["force-no-cache", "trim-request-trailing-slashes", "override-pinned-version", "deletion-protection"] {
         if run.parsed.has(flag) {
             config.insert(flag.replace('-', "_"), run.is(flag).into());
         }

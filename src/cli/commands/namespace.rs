@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
+use super::mount_flags::DELETION_PROTECTION;
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
@@ -17,7 +18,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Create a namespace below the current one",
         arguments: "NAME",
         examples: &["namespace create team", "namespace create -namespace=team -custom-metadata=owner=ann dev"],
-        flags: &[METADATA],
+        flags: &[METADATA, DELETION_PROTECTION],
         prints: OutputKind::Field,
         run: create,
     },
@@ -41,10 +42,10 @@ pub const COMMANDS: &[Command] = &[
     },
     Command {
         name: "namespace patch",
-        summary: "Change the custom metadata of a namespace",
+        summary: "Change the custom metadata or the protection of a namespace",
         arguments: "NAME",
         examples: &["namespace patch -custom-metadata=owner=bob -remove-custom-metadata=old team"],
-        flags: &[METADATA, Flag::list("remove-custom-metadata", "Key of the custom metadata to remove. Repeatable.")],
+        flags: &[METADATA, DELETION_PROTECTION, Flag::list("remove-custom-metadata", "Key of the custom metadata to remove. Repeatable.")],
         prints: OutputKind::Field,
         run: patch,
     },
@@ -85,9 +86,17 @@ fn metadata(run: &Invocation) -> Map<String, Value> {
     run.parsed.pairs("custom-metadata").into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect()
 }
 
+fn body(run: &Invocation, metadata: Map<String, Value>) -> Value {
+    let mut body = json!({ "custom_metadata": metadata });
+    if run.parsed.has("deletion-protection") {
+        body["deletion_protection"] = run.is("deletion-protection").into();
+    }
+    body
+}
+
 fn create(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
-    let call = ApiCall::put(path(run), json!({ "custom_metadata": metadata(run) }));
+    let call = ApiCall::put(path(run), body(run, metadata(run)));
     let created = run.run_call(&call, "Error creating namespace")?.unwrap_or_default();
     run.show_secret(&created)
 }
@@ -127,10 +136,10 @@ fn patch(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let mut changes = metadata(run);
     changes.extend(run.parsed.list("remove-custom-metadata").iter().map(|name| (name.clone(), Value::Null)));
-    if changes.is_empty() {
+    if changes.is_empty() && !run.parsed.has("deletion-protection") {
         return Err(Failure::local("Must supply at least one of -custom-metadata or -remove-custom-metadata"));
     }
-    let changed = run.client()?.find(&ApiCall::patch(path(run), json!({ "custom_metadata": changes })));
+    let changed = run.client()?.find(&ApiCall::patch(path(run), body(run, changes)));
     let changed = changed.map_err(|error| error.during("Error patching namespace"))?;
     run.show_secret(&changed.ok_or_else(|| Failure::remote("Namespace not found"))?)
 }

@@ -9,6 +9,7 @@ mod capabilities;
 mod config;
 mod control_group;
 mod counters;
+pub(crate) mod deletion_protection;
 mod dr_replication;
 mod endpoints;
 mod events;

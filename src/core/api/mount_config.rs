@@ -4,6 +4,7 @@
 
 use serde_json::Value;
 
+use super::deletion_protection;
 use crate::access::oidc::key_store;
 use crate::access::oidc::rows::DEFAULT;
 use crate::mounts::{MountConfig, MountEntry, SystemTtls};
@@ -20,6 +21,7 @@ const REFUSED: &[Field] =
 const CREATION: &[Field] = &[
     DESCRIPTION,
     OPTIONS,
+    deletion_protection::FIELD,
     Field::new(MountConfig::IDENTITY_TOKEN_KEY, FieldType::Text, "Key at identity/oidc/key that signs for workload identity federation.")
         .with_default("default"),
     Field::new("plugin_version", FieldType::Text, "Version of an external plugin. A change takes effect at the next reload."),

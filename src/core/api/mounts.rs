@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::{mount_config, mount_plugin, mount_view, tune};
+use super::{deletion_protection, mount_config, mount_plugin, mount_view, tune};
 use crate::access::lease::LeaseManager;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
@@ -186,7 +186,7 @@ impl MountsApi {
     async fn enable(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let (path, data) = (path_of(call)?, call.data());
         check_path(path)?;
-        if self.class == MountClass::Secret && is_protected(path) {
+        if self.class == MountClass::Secret && is_reserved(path) {
             return Err(EngineError::invalid(format!("cannot mount \"{path}/\"")));
         }
         let (mut row, plugin) = self.requested_row(call, txn)?;
@@ -196,6 +196,7 @@ impl MountsApi {
         [data, config].into_iter().try_for_each(|sent| mount_config::change_identity_key(txn, &call.mount.namespace.id, &mut row, sent))?;
         mount_config::check_new_ttls(&row.config, self.mounts.system_ttls())?;
         let scope = if data.flag("local")?.unwrap_or(false) { Scope::Local } else { Scope::Shared };
+        deletion_protection::update_mount(call, scope, &mut row)?;
         let (namespace, router) = (&call.mount.namespace, self.router()?);
         change_epoch(txn, scope, &namespace.id)?;
         let full = mounts::full_path(self.class, path);
@@ -285,11 +286,12 @@ impl MountsApi {
         if self.class == MountClass::Auth && path == "token" {
             return Err(EngineError::invalid("token credential backend cannot be disabled"));
         }
-        if self.class == MountClass::Secret && is_protected(path) {
+        if self.class == MountClass::Secret && is_reserved(path) {
             return Err(EngineError::invalid(format!("cannot unmount \"{path}/\"")));
         }
         let at = MountPath { namespace: &call.mount.namespace, class: self.class, path };
         let Some((scope, row)) = at.find_row(txn)? else { return Ok(Reply::empty()) };
+        at.check_unprotected(&row)?;
         // Revoking the caller's token now would interrupt the request. The cleanup then revokes all tokens of the mount.
         if !self.leases.is_revoked_with_mount(txn, call.caller, &row.uuid)? {
             self.revoke_leases(&at, scope, JobKind::DisableMount { mount_id: row.uuid.clone() }).await?;
@@ -316,7 +318,7 @@ pub(super) fn shown_path(mounted: &MountedEngine) -> &str {
 }
 
 /// Reports whether `path` is reserved for the core.
-pub(super) fn is_protected(path: &str) -> bool {
+pub(super) fn is_reserved(path: &str) -> bool {
     let first = path.split('/').next().unwrap_or(path);
     ["sys", "auth", "cubbyhole", "identity", "audit"].contains(&first)
 }

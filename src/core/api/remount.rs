@@ -5,7 +5,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::mounts::{MountsApi, is_protected};
+use super::deletion_protection;
+use super::mounts::{MountsApi, is_reserved};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, keys};
 use crate::jobs::JobKind;
@@ -82,10 +83,10 @@ impl RemountApi {
         let from = MountPath::parse(&namespaces, &complete_from);
         let to = MountPath::parse(&namespaces, &complete_to);
         let (full_from, full_to) = (from.full(), to.full());
-        if from.class == MountClass::Secret && is_protected(from.path) || (from.class, from.path) == (MountClass::Auth, "token") {
+        if from.class == MountClass::Secret && is_reserved(from.path) || (from.class, from.path) == (MountClass::Auth, "token") {
             return Err(EngineError::invalid(format!("cannot remount \"{full_from}\"")));
         }
-        if to.class == MountClass::Secret && is_protected(to.path) && to.path != "auth" {
+        if to.class == MountClass::Secret && is_reserved(to.path) && to.path != "auth" {
             return Err(EngineError::invalid(format!("cannot remount to destination \"{full_to}\"")));
         }
         match (from.class, to.class) {
@@ -114,6 +115,7 @@ impl RemountApi {
                 "moving \"{full_from}\" revokes its tokens, including that of this request: log in with another auth method"
             )));
         }
+        deletion_protection::check_location(to.namespace, scope, &row)?;
         let job = JobKind::MoveMount { mount_id: row.uuid.clone(), to_namespace: to.namespace.id.clone(), to: to.complete() };
         self.0.revoke_leases(&from, scope, job).await?;
         from.move_to(txn, &to, scope, &row)?;

@@ -1,7 +1,7 @@
 //! `sys/mounts/PATH/tune` and `sys/auth/PATH/tune`: settings of one mount.
 
-use super::mounts::{MountsApi, is_protected};
-use super::{mount_config, mount_plugin, mount_view};
+use super::mounts::{MountsApi, is_reserved};
+use super::{deletion_protection, mount_config, mount_plugin, mount_view};
 use crate::base::{NamespaceRow, keys};
 use crate::mounts;
 use crate::mounts::MountEntry;
@@ -41,8 +41,11 @@ pub(super) fn read(api: &MountsApi, call: &Call<'_>, _: &mut Txn) -> Result<Repl
 pub(super) fn write(api: &MountsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let (class, path) = mount_of(api, call);
     let (namespace, full) = (&call.mount.namespace, mounts::full_path(class, path));
-    if class == MountClass::Secret && is_protected(path) {
+    if class == MountClass::Secret && is_reserved(path) {
         return Err(EngineError::invalid(format!("cannot tune \"{full}\"")));
+    }
+    if full == "auth/token/" && deletion_protection::requested(call.data())? == Some(true) {
+        return Err(EngineError::invalid("auth/token/ cannot be disabled, and has no deletion_protection"));
     }
     if !namespace.is_root() && full == "auth/token/" {
         return tune_token_mount(api, call, txn);
@@ -50,6 +53,7 @@ pub(super) fn write(api: &MountsApi, call: &Call<'_>, txn: &mut Txn) -> Result<R
     let Some((scope, mut row)) = find_row(txn, &namespace.id, class, path)? else {
         return Err(EngineError::invalid(format!("tune of path \"{full}\" failed: no mount entry found")));
     };
+    deletion_protection::update_mount(call, scope, &mut row)?;
     mount_plugin::tune(txn, class, &mut row, call.data())?;
     mount_config::change_identity_key(txn, &namespace.id, &mut row, call.data())?;
     let reply = change(api, &mut row, class, scope, call.data())?;

@@ -27,12 +27,7 @@ impl Services {
         let features = self.features();
         let system: Vec<Arc<dyn SystemBackend>> = vec![
             Arc::new(api::InternalUiApi { mounts: self.mounts.clone(), policies: self.policies.clone() }),
-            Arc::new(api::NamespacesApi {
-                context: self.context.clone(),
-                mounts: self.mounts.clone(),
-                policies: self.policies.clone(),
-                features: features.clone(),
-            }),
+            Arc::new(api::NamespacesApi { context: self.context.clone(), mounts: self.mounts.clone(), features: features.clone() }),
             Arc::new(api::RemountApi(secret_mounts.clone())),
             Arc::new(secret_mounts),
             Arc::new(auth_mounts),

@@ -34,6 +34,9 @@ pub struct NamespaceRow {
     /// Mount entry of `auth/token/`, once it is tuned. In this row, it is replicated wherever the namespace is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token_mount: Option<serde_json::Value>,
+    /// Whether the deletion of the namespace, and of those above it, is refused.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub deletion_protection: bool,
 }
 
 /// Returns the stored form of the key that unlocks the API of a namespace.

@@ -33,7 +33,7 @@ pub(super) fn migrate(
                 id: id_of(&namespace),
                 custom_metadata: namespace.custom_metadata.clone().unwrap_or_default(),
                 unlock_key_hash: Some(&namespace.unlock_key).filter(|key| !key.is_empty()).map(|key| hash_unlock_key(key)),
-                token_mount: None,
+                ..NamespaceRow::default()
             };
             sink.write(|txn| txn.put_json(keys::namespace(namespace.path.trim_end_matches('/')), &row))?;
             report.carry("namespaces");

@@ -41,8 +41,19 @@ impl<'a> MountPath<'a> {
         find_row(txn, &self.namespace.id, self.class, self.path)
     }
 
+    pub fn check_unprotected(&self, row: &MountEntry) -> Result<(), EngineError> {
+        if row.config.is_protected() {
+            return Err(EngineError::Invalid(format!(
+                "{:?} has deletion protection: tune it with deletion_protection=false first",
+                self.full()
+            )));
+        }
+        Ok(())
+    }
+
     /// Replaces the row of the mount by a tombstone.
     pub fn disable(&self, txn: &mut Txn, scope: Scope, row: MountEntry) -> Result<(), EngineError> {
+        self.check_unprotected(&row)?;
         change_epoch(txn, scope, &self.namespace.id)?;
         txn.delete(self.key(scope));
         quota::mount_moved(txn, &self.complete(), None)?;

@@ -81,6 +81,8 @@ impl MountConfig {
     pub const FLAGS: &str = "flags";
     /// Flag: a write to a path that ends in a slash is one to the path without it.
     pub const TRIM_SLASHES: &str = "trim_request_trailing_slashes";
+    /// Flag: the mount can't be disabled, and its namespace can't be deleted.
+    pub const DELETION_PROTECTION: &str = "deletion_protection";
     /// The list with the name of the key that signs the mount's identity tokens. Earlier releases keep unknown lists when they tune.
     pub const IDENTITY_TOKEN_KEY: &str = "identity_token_key";
 
@@ -98,6 +100,11 @@ impl MountConfig {
     /// Reports whether a flag is set.
     pub fn has_flag(&self, name: &str) -> bool {
         self.list(Self::FLAGS).iter().any(|flag| flag == name)
+    }
+
+    /// Reports whether [`Self::DELETION_PROTECTION`] is set.
+    pub fn is_protected(&self) -> bool {
+        self.has_flag(Self::DELETION_PROTECTION)
     }
 
     /// Sets or clears a flag.

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::access::policy::{Acl, Factor, PolicyStore};
 use crate::base::{RequestError, Response};
 use coffer_barrier::Txn;
-use coffer_sdk::{Access, Caller, FieldData, Operation, Permissions};
+use coffer_sdk::{Access, Call, Caller, FieldData, Operation, Permissions};
 
 use super::control_group::ApprovalSource;
 use super::identify::RequestIdentity;
@@ -90,6 +90,10 @@ pub(super) struct CallerPermissions<'a> {
 impl Permissions for CallerPermissions<'_> {
     fn allow(&self, operation: Operation, path: &str) -> bool {
         self.policies.acl_for_caller(self.caller).is_ok_and(|acl| acl.decide(operation, path, &FieldData::default(), None).is_allowed)
+    }
+
+    fn has_sudo(&self, call: &Call<'_>) -> bool {
+        self.policies.acl_for_caller(self.caller).is_ok_and(|acl| acl.has_sudo(call))
     }
 }
 

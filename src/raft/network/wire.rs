@@ -46,6 +46,7 @@ pub const FEATURES: &[&str] = &[
     crate::BULK_CHANGES,
     crate::PORTABLE,
     crate::EXTENDED_SCHEDULES,
+    crate::DELETION_PROTECTION,
 ];
 
 /// Response to a candidate that was removed from the group by an entry that its log lacks, instead of a vote.

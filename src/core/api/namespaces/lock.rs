@@ -47,7 +47,7 @@ impl NamespacesApi {
             Some(key) if hash_unlock_key(&key) == *expected => Reply::empty(),
             Some(_) => return Err(EngineError::invalid("incorrect unlock key")),
             // A lock must hold against the administrators of its own namespace.
-            None if is_above && self.is_sudo(call)? => Reply::empty().warn(format!("namespace {path:?} was unlocked without its key")),
+            None if is_above && call.has_sudo() => Reply::empty().warn(format!("namespace {path:?} was unlocked without its key")),
             None => return Err(EngineError::invalid("provided unlock key is empty")),
         };
         txn.put_json(keys::namespace(path.trim_end_matches('/')), &NamespaceRow { unlock_key_hash: None, ..row });

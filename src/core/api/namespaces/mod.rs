@@ -10,8 +10,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::FeatureGate;
-use crate::access::policy::PolicyStore;
+use super::{FeatureGate, deletion_protection};
 use crate::access::quota;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{NamespaceRow, NodeContext, SystemApi, SystemEndpoint, keys};
@@ -25,7 +24,8 @@ use coffer_types::{Namespace, NamespaceId, Scope};
 
 type Endpoint = SystemEndpoint<NamespacesApi>;
 
-const METADATA: &[Field] = &[Field::new("custom_metadata", FieldType::Json, "Custom metadata as key-value pairs.")];
+const SETTINGS: &[Field] =
+    &[deletion_protection::FIELD, Field::new("custom_metadata", FieldType::Json, "Custom metadata as key-value pairs.")];
 const KEY: &[Field] = &[Field::new("unlock_key", FieldType::Text, "Key that the lock has returned. Not needed with sudo.")];
 const DELETE: &[Field] = &[
     Field::new("recursive", FieldType::Flag, "Whether to delete all namespaces below it too. Requires sudo.").with_default("false"),
@@ -58,15 +58,15 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("namespaces/*path", &[Read], "Returns a namespace.", SyncHandler(|api, call, _| api.read(call)))
         .id("namespaces-read-namespace"),
     Endpoint::new("namespaces/*path", &[Update], "Creates a namespace.", AsyncHandler(|api, call, txn| Box::pin(api.create(call, txn))))
-        .fields(Fields::Typed(&[METADATA]))
+        .fields(Fields::Typed(&[SETTINGS]))
         .id("namespaces-write-namespace"),
     Endpoint::new(
         "namespaces/*path",
         &[Patch],
-        "Changes the custom metadata of a namespace. A null value removes a key.",
+        "Changes the custom metadata or the protection of a namespace. A null value removes a key.",
         SyncHandler(|api, call, txn| api.patch(call, txn)),
     )
-    .fields(Fields::Typed(&[METADATA]))
+    .fields(Fields::Typed(&[SETTINGS]))
     .id("namespaces-patch-namespace"),
     Endpoint::new(
         "namespaces/*path",
@@ -94,8 +94,6 @@ pub struct NamespacesApi {
     pub context: Arc<NodeContext>,
     /// Mounts, whose paths a namespace must not hide.
     pub mounts: Arc<MountTable>,
-    /// Decides who may unlock without the key.
-    pub policies: Arc<PolicyStore>,
     /// Checks the versions of nodes and secondaries.
     pub features: FeatureGate,
 }
@@ -107,12 +105,16 @@ impl SystemApi for NamespacesApi {
 }
 
 fn info(namespace: &Namespace, row: &NamespaceRow) -> Map<String, Value> {
-    coffer_types::object(json!({
+    let mut info = coffer_types::object(json!({
         "id": namespace.id,
         "path": namespace.path,
         "custom_metadata": row.custom_metadata,
         "locked": row.unlock_key_hash.is_some(),
-    }))
+    }));
+    if row.deletion_protection {
+        info.insert(deletion_protection::FIELD.name.to_owned(), true.into());
+    }
+    info
 }
 
 /// Returns the requested name.
@@ -187,7 +189,12 @@ impl NamespacesApi {
         if self.context.namespaces()?.by_id(&id).is_some() || txn.exists(&keys::namespace_tombstone(&id))? {
             return Err(EngineError::Unavailable("the generated id is in use: try again".to_owned()));
         }
-        let row = NamespaceRow { id: id.clone(), custom_metadata: metadata(call, BTreeMap::new())?, ..NamespaceRow::default() };
+        let row = NamespaceRow {
+            id: id.clone(),
+            custom_metadata: metadata(call, BTreeMap::new())?,
+            deletion_protection: deletion_protection::updated(call, false)?,
+            ..NamespaceRow::default()
+        };
         change_epoch(txn, Scope::Shared, &parent.id)?;
         txn.put_json(keys::namespace(path.trim_end_matches('/')), &row);
         Ok(Reply::data(info(&Namespace { id, path }, &row)))
@@ -196,7 +203,11 @@ impl NamespacesApi {
     fn patch(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let path = complete(call, name(call)?);
         let Some(row) = stored(txn, &path)? else { return Ok(Reply::not_found()) };
-        let row = NamespaceRow { custom_metadata: metadata(call, row.custom_metadata.clone())?, ..row };
+        let row = NamespaceRow {
+            custom_metadata: metadata(call, row.custom_metadata.clone())?,
+            deletion_protection: deletion_protection::updated(call, row.deletion_protection)?,
+            ..row
+        };
         txn.put_json(keys::namespace(path.trim_end_matches('/')), &row);
         Ok(Reply::data(info(&Namespace { id: row.id.clone(), path }, &row)))
     }
@@ -212,8 +223,12 @@ impl NamespacesApi {
         if children.peek().is_some() && !is_recursive {
             return Err(EngineError::Invalid(format!("child namespaces exist under path {path:?}, cannot remove")));
         }
-        if is_recursive && !self.is_sudo(call)? {
+        if is_recursive && !call.has_sudo() {
             return Err(EngineError::Denied);
+        }
+        self.check_unprotected(call, txn, &path)?;
+        for child in namespaces.below(&path) {
+            self.check_unprotected(call, txn, &child.namespace.path)?;
         }
         if call.data().flag("dry_run")?.unwrap_or(false) {
             let ids: Vec<&NamespaceId> = children.map(|child| &child.row.id).chain([&row.id]).collect();
@@ -234,9 +249,18 @@ impl NamespacesApi {
         Ok(Reply::json(json!({ "status": "in-progress" })).warn(QUEUED))
     }
 
-    fn is_sudo(&self, call: &Call<'_>) -> Result<bool, EngineError> {
-        let acl = self.policies.acl_for_caller(call.caller)?;
-        Ok(acl.has_sudo(call))
+    fn check_unprotected(&self, call: &Call<'_>, txn: &mut Txn, path: &str) -> Result<(), EngineError> {
+        let Some(row) = stored(txn, path)? else { return Ok(()) };
+        // A mount that is protected concurrently causes a conflict.
+        txn.exists(&keys::mount_epoch(Scope::Shared, &row.id))?;
+        let router = self.mounts.router()?;
+        let protected_path = match router.in_namespace(&row.id).find(|mounted| mounted.row.config.is_protected()) {
+            _ if row.deletion_protection => path,
+            Some(mounted) => &mounted.mount.path,
+            None => return Ok(()),
+        };
+        let protected_path = call.mount.namespace.relative(protected_path);
+        Err(EngineError::Invalid(format!("{protected_path:?} has deletion protection: set its deletion_protection=false first")))
     }
 }
 
