@@ -20,6 +20,7 @@ mod namespace;
 mod number;
 mod path;
 pub mod pem;
+pub mod point_in_time;
 mod position;
 #[cfg(any(test, fuzzing))]
 pub mod properties;
