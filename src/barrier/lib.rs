@@ -5,12 +5,14 @@
 //!
 //! Not here: authorization (`core`), order (`raft`), root key and unseal key (`core::node::seal`).
 
+mod history_notes;
 mod keyring;
 mod mount_storage;
 mod placement;
 mod txn;
 mod value;
 
+pub use history_notes::{Author, HistoryNotes};
 pub use keyring::{Keyring, KeyringError, TermInfo};
 pub use mount_storage::{PORTABLE_ROWS, Page, Storage};
 pub use placement::Placement;

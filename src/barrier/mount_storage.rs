@@ -155,6 +155,12 @@ impl<'t> Storage<'t> {
         self.txn.delete(key);
     }
 
+    /// Removes the former values of `name` from the history, so that its deletion is final.
+    pub fn purge(&mut self, name: &str) {
+        let key = self.key(name);
+        self.txn.history_notes().purged.insert(key);
+    }
+
     /// Marks the writes of the request as new key material or a revocation: see [`Txn::mark_critical`].
     pub fn mark_critical(&mut self) {
         self.txn.mark_critical();

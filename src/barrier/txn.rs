@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Keyring, Storage, decrypt_value, encrypt_value};
+use super::{HistoryNotes, Keyring, Storage, decrypt_value, encrypt_value};
 use coffer_crypto::Entropy;
 use coffer_state_machine::{Batch, Ciphertext, KeyTerm, KeyUse, Op, Precondition, StoredRow};
 use coffer_storage::{ReadView, StorageError};
@@ -54,6 +54,7 @@ pub struct Txn {
     is_critical: bool,
     needs_confirmation: bool,
     allows_portable: bool,
+    history_notes: Option<Box<HistoryNotes>>,
 }
 
 /// The shared rows that a transaction has read and written.
@@ -78,6 +79,7 @@ impl Txn {
             is_critical: false,
             needs_confirmation: false,
             allows_portable: false,
+            history_notes: None,
         }
     }
 
@@ -144,7 +146,11 @@ impl Txn {
         self.is_shared_only && scope == Scope::Local
     }
 
-    fn stored(&mut self, key: &RowKey) -> Result<Option<StoredRow>, BarrierError> {
+    /// Returns the row at `key` without the writes of this transaction, and makes it a precondition.
+    ///
+    /// # Errors
+    /// If the store cannot be read.
+    pub fn stored(&mut self, key: &RowKey) -> Result<Option<StoredRow>, BarrierError> {
         if self.hides(key.scope) {
             return Ok(None);
         }
@@ -299,6 +305,46 @@ impl Txn {
     /// See [`Self::set_allows_portable`].
     pub fn allows_portable(&self) -> bool {
         self.allows_portable
+    }
+
+    /// Returns the notes for the history of changes.
+    pub fn history_notes(&mut self) -> &mut HistoryNotes {
+        self.history_notes.get_or_insert_default()
+    }
+
+    /// Reports whether there are such notes.
+    pub fn has_history_notes(&self) -> bool {
+        self.history_notes.is_some()
+    }
+
+    /// Removes those notes.
+    pub fn take_history_notes(&mut self) -> Option<Box<HistoryNotes>> {
+        self.history_notes.take()
+    }
+
+    /// Starts an empty transaction on the same read view.
+    #[must_use]
+    pub fn fork(&self) -> Self {
+        self.fork_on(self.reader.clone())
+    }
+
+    /// Starts an empty transaction with the same keys on `reader`.
+    #[must_use]
+    pub fn fork_on(&self, reader: Arc<dyn ReadView>) -> Self {
+        Self { is_shared_only: self.is_shared_only, ..Self::new(reader, self.keyring.clone(), self.entropy.clone()) }
+    }
+
+    /// Reports whether `fork` has read a row that this transaction writes.
+    pub fn invalidates(&self, fork: &Self) -> bool {
+        fork.read.keys().any(|key| self.written.contains_key(key))
+    }
+
+    /// Adds the reads and writes of a [fork](Self::fork).
+    pub fn merge(&mut self, fork: Self) {
+        self.read.extend(fork.read);
+        self.written.extend(fork.written);
+        self.bytes_written += fork.bytes_written;
+        self.is_critical |= fork.is_critical;
     }
 
     /// Removes the shared reads and writes, which another cluster commits.

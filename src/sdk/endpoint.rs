@@ -71,6 +71,13 @@ impl<H, X: Copy> EndpointOf<H, X> {
         self.route.is_never_wrapped = true;
         self
     }
+
+    /// Marks a read that exports or generates a credential. At an earlier time, it would bypass today's restrictions.
+    #[must_use]
+    pub const fn present_only(mut self) -> Self {
+        self.route.is_present_only = true;
+        self
+    }
     /// Marks an endpoint whose request body is a snapshot instead of JSON.
     #[must_use]
     pub const fn takes_snapshot(mut self) -> Self {

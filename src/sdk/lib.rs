@@ -46,6 +46,7 @@ pub mod task_page;
 pub mod toolkit;
 pub mod tools;
 pub mod totp;
+pub mod undo;
 mod version_change;
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub mod x509_v1;

@@ -11,6 +11,7 @@ use super::managed_key::{ManagedKey, ManagedKeys};
 use super::migrate::{MigrateFn, MigrateLeaseFn};
 use super::mount_identity::MountIdentity;
 use super::task_page::TaskPage;
+use super::undo::HistoryRows;
 use super::{Backend, EngineError, FieldData, PasswordGenerator, Storage};
 use coffer_crypto::Entropy;
 use coffer_types::Secret;
@@ -60,6 +61,8 @@ pub struct EngineKind {
     pub deletion_wins: fn(row: &str) -> bool,
     /// Updates derived rows, in the transaction that writes a row which another cluster has handed over.
     pub after_hand_over: fn(row: &str, &mut crate::Storage<'_>, coffer_types::Timestamp),
+    /// Rows with history. None may hold a credential of an external system.
+    pub history: HistoryRows,
     /// Login rules for the user lockout; `None` if the engine has no logins with guessable secrets.
     pub login: Option<LoginRules>,
     /// Returns the role of a login with these fields, for quotas that apply to one role.
@@ -100,6 +103,7 @@ impl EngineKind {
             merge: |_, _, _| None,
             deletion_wins: |_| false,
             after_hand_over: |_, _, _| {},
+            history: &[],
             login: None,
             login_role: None,
             accessor_field: None,

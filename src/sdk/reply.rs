@@ -307,6 +307,13 @@ impl Reply {
     pub fn not_found() -> Self {
         Body::Missing(None).into()
     }
+
+    /// Reports whether the core would write for this reply: a lease, a token, a wrapped response or an external task.
+    pub fn has_effects(&self) -> bool {
+        let is_plain =
+            matches!(self.body, Body::Empty | Body::Data(_) | Body::Partial { .. } | Body::Bare(_) | Body::Missing(_) | Body::Raw(_));
+        self.intent.is_some() || !is_plain
+    }
     /// Creates a listing; an empty one is a 404, as clients expect.
     pub fn keys(keys: Vec<String>) -> Self {
         if keys.is_empty() { Self::not_found() } else { Self::data(Map::from_iter([("keys".to_owned(), keys.into())])) }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::{ByteStream, Captures, Entity, Mount, Route};
+use coffer_types::point_in_time::AT_HEADER;
 use coffer_types::{Accessor, ApiPath, NamespaceId, RequestId, Secret, Timestamp, Ttl, parse_lenient_bool};
 
 /// Operation of a request. `Update` becomes `Create` if the existence check reports that the object does not exist.
@@ -272,6 +273,18 @@ pub struct Request {
     pub upload: Option<ByteStream>,
     /// Loaded snapshot that the request refers to.
     pub snapshot: Option<SnapshotSource>,
+}
+
+impl Request {
+    /// Returns the earlier time that the request reads, as it was sent.
+    pub fn read_time(&self) -> Option<&str> {
+        self.headers.get(AT_HEADER)?.last().map(String::as_str)
+    }
+
+    /// Reports whether the request names an earlier time or a loaded snapshot.
+    pub fn reads_past(&self) -> bool {
+        self.snapshot.is_some() || self.read_time().is_some()
+    }
 }
 
 /// Caller of a request, as far as engines need it.

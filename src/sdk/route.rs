@@ -68,6 +68,8 @@ pub struct Route {
     pub last_resort: bool,
     /// Whether the response is about a wrapped response, and is therefore never wrapped itself.
     pub is_never_wrapped: bool,
+    /// Whether a read returns a credential, and so is refused at an earlier time.
+    pub is_present_only: bool,
     /// Whether the request body is a snapshot: not JSON, and too large for memory.
     pub takes_snapshot: bool,
     /// Whether the handler checks the declared fields itself, because they don't apply to all requests.
@@ -90,6 +92,7 @@ impl Route {
             has_existence_check: false,
             last_resort: false,
             is_never_wrapped: false,
+            is_present_only: false,
             takes_snapshot: false,
             defers_field_check: false,
             failpoint: None,

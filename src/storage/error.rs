@@ -1,6 +1,6 @@
 //! Errors of the state store.
 
-/// Error of the state store. Never caused by a client; the text is for the log.
+/// Error of the state store. Its text is for the log, unless the variant states otherwise.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     /// RocksDB reports an error.
@@ -24,6 +24,9 @@ pub enum StorageError {
     /// Stored data is damaged.
     #[error("stored data is damaged: {0}")]
     Corrupt(&'static str),
+    /// A view of an earlier time lacks the row. The text is for the client.
+    #[error("{0}")]
+    NotRetained(String),
 }
 
 /// Text of ENOSPC in errors of RocksDB.
@@ -36,7 +39,7 @@ impl StorageError {
         match self {
             Self::Rocks { source, .. } => source.kind() == rocksdb::ErrorKind::IOError && source.as_ref().contains(NO_SPACE),
             Self::Io { source, .. } => source.kind() == std::io::ErrorKind::StorageFull,
-            Self::Corrupt(_) => false,
+            Self::Corrupt(_) | Self::NotRetained(_) => false,
         }
     }
     /// Adds the failed action to an error of RocksDB, for `map_err`.
