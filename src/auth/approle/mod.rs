@@ -34,6 +34,7 @@ use std::time::Duration;
 use super::token_fields;
 use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::undo::{Phase, RowKind};
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, PeriodicContext,
     RenewalRequest, Storage, WriteScope, open,
@@ -47,6 +48,7 @@ const TIDY_EVERY: Duration = Duration::from_secs(60);
 
 /// Auth method `approle`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[("role/", RowKind::Object(Phase::Access, role::undo))],
     page: Some(&page::PAGE),
     api_path: |_, row| hand_over::api_path(row),
     merge: hand_over::merge,

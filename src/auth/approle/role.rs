@@ -10,7 +10,9 @@ use crate::roles::{name_in_path, row};
 use crate::token_fields::{self, TokenFields};
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_uuid;
+use coffer_sdk::undo::{Undo, UndoOutcome};
 use coffer_sdk::{BarrierError, Call, EngineError, FieldData, Mount, Reply, Storage};
+use coffer_types::{Timestamp, fields_of};
 
 /// Stored role.
 #[derive(Clone, Serialize, Deserialize)]
@@ -180,15 +182,45 @@ pub(super) fn write(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply,
     Ok(Reply { warnings, ..Reply::empty() })
 }
 
-/// Deletes a role. Its secret IDs are invalid at once and deleted later, because there can be many.
 pub(super) fn delete(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let name = name(call)?;
     if let Some(role) = Role::load(storage, &name)? {
-        if let Some(hashes) = Hashes::load(storage)? {
-            storage.delete(&id_row(&hashes, &role.role_id));
-        }
-        storage.delete(&row(&name));
-        sweep::mark_role_deleted(storage, &role, call.now);
+        remove(storage, &name, &role, call.now)?;
     }
     Ok(Reply::empty())
+}
+
+/// The role's secret IDs are invalid at once and deleted later, because there can be many.
+fn remove(storage: &mut Storage<'_>, name: &str, role: &Role, now: Timestamp) -> Result<(), EngineError> {
+    if let Some(hashes) = Hashes::load(storage)? {
+        storage.delete(&id_row(&hashes, &role.role_id));
+    }
+    storage.delete(&row(name));
+    sweep::mark_role_deleted(storage, role, now);
+    Ok(())
+}
+
+pub(super) fn undo(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
+    let (mut role, current) = match undo.load::<Role>()? {
+        (None, None) => return Ok(UndoOutcome::Unchanged),
+        (None, Some(current)) => return remove(&mut undo.current, undo.name, &current, undo.call.now).map(|()| UndoOutcome::Deleted),
+        (Some(former), current) => (former, current),
+    };
+    if let Some(latest) = Role::load(&mut undo.latest, undo.name)? {
+        role.role_id = undo.credential("role ID", role.role_id, latest.role_id);
+    }
+    if current.as_ref().is_none_or(|current| current.uid != role.uid) {
+        undo.note("its former secret IDs stay destroyed");
+        role.uid = random_uuid(undo.mount.entropy.as_ref());
+        role.former_key.clear();
+    }
+    if let Some(current) = &current {
+        role.uid.clone_from(&current.uid);
+        role.local_secret_ids = current.local_secret_ids;
+        if fields_of(current) == fields_of(&role) {
+            return Ok(UndoOutcome::Unchanged);
+        }
+    }
+    role.save(undo.call, &mut undo.current, undo.name, current.as_ref())?;
+    Ok(UndoOutcome::Restored)
 }

@@ -63,6 +63,7 @@ const FULL_ARNS_MAX: usize = 4096;
 
 /// Auth method `aws`.
 pub static KIND: EngineKind = EngineKind {
+    history: crate::roles::HISTORY,
     local: &[access_list::ENTRIES, access_list::EXPIRATIONS],
     api_path: |_, row| deny_list::api_path(row),
     interval: Some(Duration::from_secs(60)),

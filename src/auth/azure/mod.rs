@@ -44,6 +44,7 @@ use role::Role;
 
 /// Auth method `azure`.
 pub static KIND: EngineKind = EngineKind {
+    history: crate::roles::HISTORY,
     interval: Some(Duration::from_secs(10)),
     login_role: Some(role_in),
     migrate: Some(migrate::migrate),

@@ -37,6 +37,7 @@ use super::token_fields;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
+use coffer_sdk::undo::{Phase, RowKind};
 use coffer_sdk::{
     Access, Call, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, FieldType, Fields, Grant, Mount, MountClass,
     PeriodicContext, RenewalRequest, Storage, WriteScope, open,
@@ -49,6 +50,7 @@ const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Auth method `cert`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[("cert/", RowKind::Object(Phase::Access, role::undo))],
     api_path: |_, row| api_path(row),
     interval: Some(INTERVAL),
     migrate: Some(migrate::migrate),

@@ -13,6 +13,7 @@ use super::ocsp::SERVERS_MAX;
 use crate::token_fields::TokenFields;
 use coffer_crypto::hash::Hash;
 use coffer_sdk::certificate_path::is_for_clients;
+use coffer_sdk::undo::{Undo, UndoOutcome, restore_row};
 use coffer_sdk::{BarrierError, Call, EngineError, FieldData, Reply, Storage};
 use coffer_types::pem;
 
@@ -176,6 +177,17 @@ pub(super) fn delete(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
         storage.delete(&row(&name));
     }
     Ok(Reply::empty())
+}
+
+pub(super) fn undo(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
+    let (former, current) = undo.load::<Role>()?;
+    if let Some(current) = current {
+        forget(&mut undo.current, undo.name, &current)?;
+    }
+    if let Some(former) = former {
+        hashes(&certificates(&former.certificate)?).iter().for_each(|hash| undo.current.put_json(&trust_row(hash, undo.name), &true));
+    }
+    restore_row(undo)
 }
 
 fn forget(storage: &mut Storage<'_>, name: &str, role: &Role) -> Result<(), EngineError> {

@@ -24,6 +24,7 @@ use super::token_fields;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
+use coffer_sdk::undo::PLAIN_ROLE;
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, MountClass, RenewalRequest, Storage, WriteScope,
     open,
@@ -31,6 +32,7 @@ use coffer_sdk::{
 
 /// Auth method `github`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[(map::TEAMS, PLAIN_ROLE), (map::USERS, PLAIN_ROLE)],
     api_path: |_, row| if row == "config" { row.to_owned() } else { format!("map/{row}") },
     migrate: Some(migrate::migrate),
     ..EngineKind::new("github", MountClass::Auth, |mount| open(GitHub { connector: mount.connector.clone() }, ENDPOINTS))

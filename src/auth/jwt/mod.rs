@@ -41,6 +41,7 @@ use role::Role;
 
 /// Auth method `jwt`.
 pub static KIND: EngineKind = EngineKind {
+    history: crate::roles::HISTORY,
     local: &[oidc::LOCAL],
     login_role: Some(role_in),
     migrate: Some(migrate::migrate),
@@ -49,6 +50,7 @@ pub static KIND: EngineKind = EngineKind {
 
 /// Auth method `oidc`.
 pub static OIDC: EngineKind = EngineKind {
+    history: crate::roles::HISTORY,
     local: &[oidc::LOCAL],
     login_role: Some(role_in),
     page: Some(&page::PAGE),

@@ -25,6 +25,7 @@ use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::ldap;
 use coffer_sdk::migrate::MountImport;
+use coffer_sdk::undo::PLAIN_ROLE;
 use coffer_sdk::{Access, Endpoint, Engine, EngineError, EngineKind, Fields, MountClass, PeriodicContext, Storage, WriteScope, open};
 use coffer_types::RowKey;
 
@@ -33,6 +34,7 @@ const DIRECTORY: &str = "config/ldap";
 
 /// Auth method `kerberos`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[(GROUPS, PLAIN_ROLE)],
     local: &[replay::FOLDER],
     api_path: |_, row| mapping::api_path(row),
     interval: Some(Duration::from_secs(300)),

@@ -31,6 +31,7 @@ use role::Role;
 
 /// Auth method `kubernetes`.
 pub static KIND: EngineKind = EngineKind {
+    history: crate::roles::HISTORY,
     page: Some(&page::PAGE),
     login_role: Some(role_in),
     migrate: Some(migrate::migrate),

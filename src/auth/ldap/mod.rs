@@ -38,6 +38,7 @@ const LOGIN: LoginRules = LoginRules { alias: "username", refusal: "ldap operati
 
 /// Auth method `ldap`.
 pub static KIND: EngineKind = EngineKind {
+    history: mapping::HISTORY,
     page: Some(&page::PAGE),
     api_path: |_, row| mapping::api_path(row),
     login: Some(LOGIN),

@@ -40,6 +40,7 @@ const APPROVALS_MAX: usize = 1000;
 
 /// Auth method `okta`.
 pub static KIND: EngineKind = EngineKind {
+    history: mapping::HISTORY,
     api_path: |_, row| mapping::api_path(row),
     login: Some(LOGIN),
     migrate: Some(migrate::migrate),

@@ -22,6 +22,7 @@ use super::token_fields;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
+use coffer_sdk::undo::PLAIN_ROLE;
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest, Storage,
     WriteScope, open,
@@ -31,6 +32,7 @@ const LOGIN: LoginRules = LoginRules { alias: "username", refusal: "access denie
 
 /// Auth method `radius`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[(USERS, PLAIN_ROLE)],
     api_path: |_, row| mapping::api_path(row),
     login: Some(LOGIN),
     migrate: Some(migrate::migrate),

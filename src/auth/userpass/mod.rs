@@ -14,16 +14,19 @@ use serde::{Deserialize, Serialize};
 use super::token_fields::{self, TokenFields};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::undo::{Phase, RowKind, Undo, UndoOutcome, restore_row};
 use coffer_sdk::{
     Access, Body, Call, Endpoint, Engine, EngineError, EngineKind, Field, FieldType, Fields, Grant, LoginRules, MountClass, RenewalRequest,
     Reply, Storage, WriteScope, open,
 };
+use coffer_types::fields_of;
 use coffer_types::limits::LOGIN_NAME_BYTES_MAX;
 
 const LOGIN: LoginRules = LoginRules { alias: "username", refusal: "invalid username or password" };
 
 /// Auth method `userpass`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[("user/", RowKind::Object(Phase::Access, undo_user))],
     page: Some(&page::PAGE),
     api_path: |_, row| row.strip_prefix("user/").map_or_else(|| row.to_owned(), |name| format!("users/{name}")),
     login: Some(LOGIN),
@@ -112,6 +115,18 @@ fn delete_user(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, Engi
     let row = row(&username(call)?);
     storage.delete(&row);
     Ok(Reply::empty())
+}
+
+fn undo_user(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
+    let (Some(mut user), current) = undo.load::<User>()? else { return restore_row(undo) };
+    if let Some(latest) = load(&mut undo.latest, undo.name)? {
+        user.hash = undo.credential("password", user.hash, latest.hash);
+    }
+    if current.is_some_and(|current| fields_of(&current) == fields_of(&user)) {
+        return Ok(UndoOutcome::Unchanged);
+    }
+    undo.current.put_json(undo.row, &user);
+    Ok(UndoOutcome::Restored)
 }
 
 fn row(username: &str) -> String {

@@ -43,6 +43,7 @@ use coffer_sdk::mount_identity::CloudLogin;
 use coffer_sdk::root_rotation::RootCredential;
 use coffer_sdk::root_rotation::aws::RetiredKey;
 use coffer_sdk::toolkit::{RotationLocks, name_in_path, roles_api_path};
+use coffer_sdk::undo::PLAIN_ROLE;
 use coffer_sdk::{
     Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, Mount, MountClass, PeriodicContext, Storage, open,
 };
@@ -53,6 +54,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Engine type `aws`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[("role/", PLAIN_ROLE)],
     page: Some(&page::PAGE),
     api_path,
     interval: Some(INTERVAL),

@@ -25,6 +25,7 @@ use coffer_sdk::Handler::SyncHandler;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
 use coffer_sdk::toolkit::{ApiAccess, FromRequest, StoredObject};
+use coffer_sdk::undo::PLAIN_ROLE;
 use coffer_sdk::{
     Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, LeaseTtls, MountClass, PeriodicContext, Storage,
     WriteScope, open,
@@ -33,6 +34,7 @@ use coffer_types::Timestamp;
 
 /// Engine type `consul`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[("roles/", PLAIN_ROLE)],
     local: &[undelivered::ROWS],
     has_lease_rows: true,
     migrate: Some(migrate::migrate),

@@ -48,6 +48,7 @@ use coffer_sdk::database_plugin::UserRequest;
 use coffer_sdk::migrate::same_lease_data;
 use coffer_sdk::root_rotation::RootCredential;
 use coffer_sdk::toolkit::{PasswordRotation, RotationLocks, name_in_path};
+use coffer_sdk::undo::PLAIN_ROLE;
 use coffer_sdk::{
     Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, Mount, MountClass, PeriodicContext, Storage, open,
 };
@@ -58,6 +59,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Engine type `database`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[("role/", PLAIN_ROLE)],
     page: Some(&page::PAGE),
     api_path: |_, row| api_path(row),
     interval: Some(INTERVAL),

@@ -23,11 +23,13 @@ use config::Config;
 use objects::{CreatedObjects, ObjectSpec};
 
 use coffer_sdk::toolkit::{name_in_path, roles_api_path};
+use coffer_sdk::undo::PLAIN_ROLE;
 use coffer_sdk::{Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, Mount, MountClass, PeriodicContext, Storage, open};
 use coffer_types::Timestamp;
 
 /// Engine type `kubernetes`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[("role/", PLAIN_ROLE)],
     api_path: roles_api_path,
     migrate: Some(migrate::migrate),
     migrate_lease: Some(migrate::migrate_lease),

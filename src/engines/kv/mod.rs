@@ -13,10 +13,14 @@ mod walk;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use coffer_sdk::{Backend, EngineKind, Mount, MountClass, open};
+use coffer_sdk::undo::{HistoryRows, Phase, RowKind, Undo, UndoOutcome, purge_if_deleted, restore_row};
+use coffer_sdk::{Backend, EngineError, EngineKind, Mount, MountClass, Storage, open};
+use coffer_types::Timestamp;
 
 /// The kind `kv`. The mount option `version` selects the version.
 pub static KIND: EngineKind = EngineKind {
+    history: HISTORY,
+    after_hand_over,
     api_path,
     former_name: Some("generic"),
     secrets: Some(|mount| if is_version_2(mount) { "metadata/" } else { PLAIN }),
@@ -24,6 +28,29 @@ pub static KIND: EngineKind = EngineKind {
     is_self_contained: true,
     ..EngineKind::new("kv", MountClass::Secret, open_version)
 };
+
+const HISTORY: HistoryRows = &[
+    (PLAIN, RowKind::Object(Phase::Data, undo_plain)),
+    ("metadata/", RowKind::Object(Phase::Data, v2::undo::restore_secret)),
+    ("version/", RowKind::Version),
+    // Before the secrets, whose new versions depend on it.
+    ("config", RowKind::Object(Phase::Keys, v2::undo::restore_config)),
+    (v1_upgrade::SINCE, RowKind::Part),
+];
+
+fn undo_plain(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
+    if is_version_2(undo.mount) {
+        return v2::undo::restore_upgraded_secret(undo);
+    }
+    v1_upgrade::check_not_upgraded(&mut undo.current)?;
+    restore_row(undo)
+}
+
+fn after_hand_over(row: &str, storage: &mut Storage<'_>, _: Timestamp) {
+    if row.starts_with("version/") || row.starts_with(PLAIN) && v1_upgrade::check_not_upgraded(storage).is_err() {
+        purge_if_deleted(row, storage);
+    }
+}
 
 fn is_version_2(mount: &Mount) -> bool {
     has_version_2(&mount.options)

@@ -41,6 +41,7 @@ use check_out::CheckOut;
 use coffer_sdk::external::Connector;
 use coffer_sdk::root_rotation::RootCredential;
 use coffer_sdk::toolkit::{PasswordRotation, RotationLocks};
+use coffer_sdk::undo::PLAIN_ROLE;
 use coffer_sdk::{
     Call, Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, Mount, MountClass, PeriodicContext, Storage, open,
 };
@@ -53,6 +54,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Engine type `ldap`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[("role/", PLAIN_ROLE)],
     former_name: Some("openldap"),
     api_path: |_, row| api_path(row),
     interval: Some(INTERVAL),

@@ -26,6 +26,7 @@ use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
 use coffer_sdk::migrate::same_lease_data;
 use coffer_sdk::toolkit::{ApiAccess, FromRequest, StoredObject};
+use coffer_sdk::undo::PLAIN_ROLE;
 use coffer_sdk::{
     Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, LeaseTtls, MountClass, PeriodicContext, Reply,
     Storage, WriteScope, open,
@@ -34,6 +35,7 @@ use coffer_types::Timestamp;
 
 /// Engine type `nomad`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[("role/", PLAIN_ROLE)],
     local: &[credentials::ACCESSORS, undelivered::ROWS],
     has_lease_rows: true,
     migrate: Some(migrate::migrate),

@@ -189,7 +189,7 @@ pub(super) fn add(
 }
 
 /// Rebuilds the chains after an issuer was added or deleted.
-fn rechain(storage: &mut Storage<'_>) -> Result<(), EngineError> {
+pub(super) fn rechain(storage: &mut Storage<'_>) -> Result<(), EngineError> {
     let all = all(storage)?;
     let certificates = all.iter().map(Issuer::parsed).collect::<Result<Vec<_>, _>>()?;
     let chains = chain::chains(&certificates);

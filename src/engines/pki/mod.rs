@@ -40,6 +40,7 @@ mod templates;
 #[cfg(test)]
 mod tests;
 mod tidy;
+mod undo;
 mod unified;
 mod urls;
 mod validity;
@@ -60,6 +61,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 /// The kind `pki`.
 pub static KIND: EngineKind = EngineKind {
+    history: undo::HISTORY,
     local: &[acme::ROWS, certs::CERTS, certs::EXPIRES, revoke::REVOKED, revoke::LISTED, "cluster/"],
     api_path: hand_over::api_path,
     merge: hand_over::merge,

@@ -11,8 +11,8 @@ pub(super) const DEFAULT: &str = "default";
 /// Issuers or keys. Rows: `ROWS ID`, the issuer or key; `NAMES NAME`, the id with that name; and the default.
 pub(super) struct References {
     pub(super) rows: &'static str,
-    names: &'static str,
-    defaults: &'static str,
+    pub(super) names: &'static str,
+    pub(super) defaults: &'static str,
     called: &'static str,
 }
 

@@ -26,6 +26,7 @@ use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::Connector;
 use coffer_sdk::migrate::same_lease_data;
 use coffer_sdk::toolkit::{FromRequest, StoredObject};
+use coffer_sdk::undo::PLAIN_ROLE;
 use coffer_sdk::{
     Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, Fields, LeaseSpec, LeaseTtls, MountClass, PeriodicContext, Storage,
     WriteScope, open,
@@ -34,6 +35,7 @@ use coffer_types::Timestamp;
 
 /// Engine type `rabbitmq`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[("roles/", PLAIN_ROLE)],
     migrate: Some(migrate::migrate),
     migrate_lease: Some(|_, data| same_lease_data(data, "username")),
     ..EngineKind::new("rabbitmq", MountClass::Secret, |mount| open(RabbitMq { connector: mount.connector.clone() }, ENDPOINTS))

@@ -29,6 +29,7 @@ use serde_json::{Map, json};
 use authority::Authority;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
+use coffer_sdk::undo::PLAIN_ROLE;
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, LeaseSpec, MountClass, PeriodicContext, Reply, Storage, WriteScope, open,
 };
@@ -36,6 +37,7 @@ use coffer_types::RowKey;
 
 /// The kind `ssh`.
 pub static KIND: EngineKind = EngineKind {
+    history: &[("role/", PLAIN_ROLE)],
     managed_keys: authority::managed_keys,
     page: Some(&page::PAGE),
     api_path: |_, row| match row.strip_prefix(role::ROLES) {

@@ -94,6 +94,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Transit>] = &[
         "Returns all versions of a key in plaintext: encryption-key, signing-key, hmac-key, public-key or certificate-chain.",
         SyncHandler(|_, call, storage| export::export(call, storage)),
     )
+    .present_only()
     .id("transit-export-key"),
     Endpoint::new(
         "export/:kind/:name/:version",
@@ -101,6 +102,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Transit>] = &[
         "Returns one version of a key in plaintext; the version may be latest.",
         SyncHandler(|_, call, storage| export::export(call, storage)),
     )
+    .present_only()
     .id("transit-export-key-version"),
     Endpoint::new(
         "byok-export/:destination/:source",
@@ -108,6 +110,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Transit>] = &[
         "Returns all versions of the key source, wrapped with the key destination.",
         AsyncHandler(|_, call, storage| Box::pin(export::wrapped(call, storage))),
     )
+    .present_only()
     .id("transit-byok-key"),
     Endpoint::new(
         "byok-export/:destination/:source/:version",
@@ -115,6 +118,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Transit>] = &[
         "Returns one version of the key source, wrapped with the key destination.",
         AsyncHandler(|_, call, storage| Box::pin(export::wrapped(call, storage))),
     )
+    .present_only()
     .id("transit-byok-key-version"),
     Endpoint::new(
         "backup/:name",
@@ -122,6 +126,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Transit>] = &[
         "Returns a plaintext backup of a key with all its versions. Requires exportable and allow_plaintext_backup.",
         SyncHandler(|_, call, storage| backup::backup(call, storage)),
     )
+    .present_only()
     .id("transit-back-up-key"),
     Endpoint::new(
         "restore",

@@ -174,6 +174,7 @@ pub(super) fn trim(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, 
     };
     let ring = TransitKey { min_available: first, ..before.clone() };
     transit_key::remove_versions(storage, name, before.first(), first)?;
+    (before.first()..first).for_each(|version| storage.purge(&transit_key::version_row(name, version)));
     transit_key::save(storage, name, Some(&before), &ring);
     Ok(Reply::data(describe::describe(storage, name, &ring, &[])?))
 }

@@ -29,15 +29,20 @@ fn merge_keys(ours: TransitKey, theirs: &TransitKey) -> Option<TransitKey> {
         .then(|| TransitKey { latest: ours.latest.max(theirs.latest), ..ours })
 }
 
-fn merge_versions(mut ours: Version, theirs: Version) -> Option<Version> {
+pub(super) fn merge_versions(mut ours: Version, theirs: Version) -> Option<Version> {
     if ours.material.managed != theirs.material.managed {
         return None;
     }
     for material in [theirs.material].into_iter().chain(theirs.siblings) {
-        let is_equal = |known: &Material| known.private.ct_eq(material.private.expose()) && known.public == material.public;
-        if !is_equal(&ours.material) && !ours.siblings.iter().any(is_equal) {
+        if !has_material(&ours, &material) {
             ours.siblings.push(material);
         }
     }
     (ours.siblings.len() <= SIBLINGS_MAX).then_some(ours)
+}
+
+pub(super) fn has_material(version: &Version, material: &Material) -> bool {
+    let is_equal =
+        |own: &Material| own.private.ct_eq(material.private.expose()) && own.public == material.public && own.managed == material.managed;
+    is_equal(&version.material) || version.siblings.iter().any(is_equal)
 }

@@ -36,6 +36,7 @@ mod sign;
 #[cfg(test)]
 mod tests;
 mod transit_key;
+mod undo;
 
 use std::time::Duration;
 
@@ -51,6 +52,8 @@ const INTERVAL: Duration = Duration::from_secs(60);
 
 /// The kind `transit`.
 pub static KIND: EngineKind = EngineKind {
+    history: undo::HISTORY,
+    after_hand_over: undo::after_hand_over,
     managed_keys: managed::all,
     page: Some(&page::PAGE),
     migrate: Some(migrate::migrate),

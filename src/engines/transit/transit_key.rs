@@ -184,7 +184,7 @@ pub(super) fn row(name: &str) -> String {
     [KEYS, name].concat()
 }
 
-fn version_row(name: &str, version: u32) -> String {
+pub(super) fn version_row(name: &str, version: u32) -> String {
     format!("version/{name}/{version}")
 }
 

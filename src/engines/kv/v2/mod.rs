@@ -11,6 +11,7 @@ pub(super) mod migrate;
 mod newest;
 mod record;
 mod restore;
+pub(super) mod undo;
 mod versions;
 
 use serde_json::{Map, Value, json};

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::attribution::Attribution;
-use super::{load, load_config, save, value_name};
+use super::{load, load_config, plain_name, save, value_name, version_name};
 use coffer_sdk::{Call, EngineError, Reply, Storage, VersionChange};
 
 fn asked_versions(call: &Call<'_>, missing: &str) -> Result<Vec<u64>, EngineError> {
@@ -64,6 +64,11 @@ pub(super) fn undelete(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -
 /// `POST destroy/:path`.
 pub(super) fn destroy(call: &Call<'_>, storage: &mut Storage<'_>, path: &str) -> Result<Reply, EngineError> {
     let numbers = asked_versions(call, "no version number provided")?;
+    // A version may exist only in the history.
+    numbers.iter().for_each(|number| storage.purge(&version_name(path, *number)));
+    if numbers.contains(&1) {
+        storage.purge(&plain_name(path));
+    }
     if let Some(mut record) = load(storage, path)? {
         for number in record.destroy(&numbers) {
             storage.delete(&value_name(path, &record, number));

@@ -1,0 +1,126 @@
+//! Undo of secrets. A former value becomes a new version, so that a stale compare-and-set still fails.
+
+use super::attribution::Attribution;
+use super::data::add;
+use super::record::KeyRecord;
+use super::{load, load_config, record_name, save, value_name, version_name};
+use coffer_sdk::Operation::{Delete, Update};
+use coffer_sdk::undo::{Undo, UndoOutcome, if_retained};
+use coffer_sdk::{EngineError, Storage};
+use coffer_types::limits::BATCH_BYTES_MAX;
+use coffer_types::{Secret, Timestamp};
+
+/// Size of the earlier versions that return with an erased secret, which is one log entry.
+const VERSION_BYTES_MAX: usize = BATCH_BYTES_MAX / 4;
+
+pub(in crate::kv) fn restore_config(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
+    let former = load_config(&mut undo.former)?;
+    if former == load_config(&mut undo.current)? {
+        return Ok(UndoOutcome::Unchanged);
+    }
+    undo.current.put_json(undo.row, &former);
+    Ok(UndoOutcome::Restored)
+}
+
+/// Restores a secret of version 1 in an upgraded mount. Once the secret has a record, that is its object.
+pub(in crate::kv) fn restore_upgraded_secret(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
+    let record = record_name(undo.name);
+    if undo.former.exists(&record)? {
+        return Ok(UndoOutcome::Unchanged);
+    }
+    let has_record = undo.current.exists(&record)?;
+    match restore_secret(undo)? {
+        UndoOutcome::Restored | UndoOutcome::Deleted if has_record => {
+            Ok(UndoOutcome::Kept("it was written since the upgrade of its mount".to_owned()))
+        }
+        outcome => Ok(outcome),
+    }
+}
+
+pub(in crate::kv) fn restore_secret(undo: &mut Undo<'_>) -> Result<UndoOutcome, EngineError> {
+    let path = undo.name;
+    let now = undo.call.now;
+    let current = load(&mut undo.current, path)?;
+    let Some(former) = load(&mut undo.former, path)? else {
+        return Ok(current.map_or(UndoOutcome::Unchanged, |current| erase(undo, &current)));
+    };
+    let former_value = newest_value(&mut undo.former, path, &former, undo.time)?;
+    let mut record = match &current {
+        Some(current) => current.clone(),
+        None => revive(undo)?,
+    };
+    restore_settings(undo, &mut record, &former);
+    let current_value = newest_value(&mut undo.current, path, &record, now)?;
+    match (UndoOutcome::of_values(former_value.as_ref(), current_value.as_ref()), former_value) {
+        (UndoOutcome::Restored, Some(value)) => {
+            // A secret that was erased and written again has reused its numbers.
+            record.current = record.current.max(former.current);
+            let config = load_config(&mut undo.current)?;
+            add(undo.call, &mut undo.current, path, record, &config, value);
+        }
+        (UndoOutcome::Deleted, _) => {
+            undo.require(Delete, &format!("data/{path}"));
+            record.delete(&[record.current], now, Some(Attribution::new(undo.call, "delete")));
+            save(&mut undo.current, path, &record);
+        }
+        _ if current.as_ref() == Some(&record) => return Ok(UndoOutcome::Unchanged),
+        _ => save(&mut undo.current, path, &record),
+    }
+    Ok(UndoOutcome::Restored)
+}
+
+fn newest_value(
+    storage: &mut Storage<'_>,
+    path: &str,
+    record: &KeyRecord,
+    time: Timestamp,
+) -> Result<Option<Secret<Vec<u8>>>, EngineError> {
+    let Some((number, _)) = record.version(0).filter(|(_, version)| version.is_readable(time)) else { return Ok(None) };
+    let value = storage.get(&value_name(path, record, number))?;
+    value.map(Some).ok_or_else(|| EngineError::Invalid(format!("version {number} is no longer in the history")))
+}
+
+fn erase(undo: &mut Undo<'_>, record: &KeyRecord) -> UndoOutcome {
+    undo.require(Delete, &format!("metadata/{}", undo.name));
+    for number in record.numbers() {
+        undo.current.delete(&value_name(undo.name, record, number));
+    }
+    undo.current.delete(&record_name(undo.name));
+    UndoOutcome::Deleted
+}
+
+/// Writes the versions of an erased secret, the newest first, and returns its record.
+fn revive(undo: &mut Undo<'_>) -> Result<KeyRecord, EngineError> {
+    let path = undo.name;
+    let erased = load(&mut undo.latest, path)?.unwrap_or_else(|| KeyRecord::new(undo.call.now));
+    let mut record = KeyRecord { first_is_plain: false, ..erased.clone() };
+    let mut bytes = 0;
+    for (&number, version) in record.versions.iter_mut().rev().filter(|(_, version)| !version.destroyed) {
+        let name = version_name(path, number);
+        let value = if_retained(undo.latest.get(&value_name(path, &erased, number)))?;
+        bytes += name.len() + value.as_ref().map_or(0, |value| value.expose().len());
+        match value {
+            Some(value) if bytes <= VERSION_BYTES_MAX => undo.current.put(&name, value),
+            _ => version.destroyed = true,
+        }
+    }
+    if bytes > VERSION_BYTES_MAX {
+        undo.note("earlier versions are too large to return: read them at a time before the deletion");
+    }
+    Ok(record)
+}
+
+fn restore_settings(undo: &mut Undo<'_>, record: &mut KeyRecord, former: &KeyRecord) {
+    let restored = KeyRecord {
+        max_versions: former.max_versions,
+        cas_required: former.cas_required,
+        delete_version_after: former.delete_version_after,
+        custom_metadata: former.custom_metadata.clone(),
+        ..record.clone()
+    };
+    if restored != *record {
+        undo.require(Update, &format!("metadata/{}", undo.name));
+        *record = restored;
+        record.touch(undo.call.now);
+    }
+}
