@@ -10,6 +10,7 @@ pub mod api;
 mod assembly;
 pub mod audit;
 pub mod base;
+mod history;
 pub mod jobs;
 mod maintenance;
 pub mod migrate;

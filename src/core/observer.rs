@@ -88,7 +88,9 @@ mod tests {
     use crate::access::token::TokenEntry;
     use crate::audit::AuditRow;
     use crate::base::cluster_identity::ClusterIdentity;
+    use crate::base::history_keys;
     use crate::base::{CacheRegistry, NamespaceRow, identity_keys, keys};
+    use crate::history::HistoryConfig;
     use crate::mounts::{Cors, MountConfig, MountEntry};
     use crate::node::seal::rotate::rotate;
     use crate::replication::promotions::PromotionRecord;
@@ -166,6 +168,11 @@ mod tests {
                     );
                 },
                 || core.context.namespaces().unwrap().at("a/").unwrap().row.custom_metadata.clone(),
+            ),
+            case(
+                "history",
+                |txn, n| txn.put_json(history_keys::config(), &HistoryConfig { max_bytes: n.into(), ..HistoryConfig::default() }),
+                || core.pipeline.history.config().max_bytes,
             ),
             case(
                 "password policies",

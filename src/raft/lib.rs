@@ -66,6 +66,8 @@ pub const PORTABLE: &str = "portable tokens";
 pub const EXTENDED_SCHEDULES: &str = "time zones and steps in rotation_schedule";
 /// Feature: mounts and namespaces that can't be deleted.
 pub const DELETION_PROTECTION: &str = "deletion protection";
+/// Feature: former values of rows, and the retention of disabled mounts.
+pub const HISTORY: &str = "history";
 /// Feature: policy rules with `control_group`.
 pub const CONTROL_GROUPS: &str = "control groups";
 

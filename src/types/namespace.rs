@@ -94,7 +94,7 @@ impl Namespace {
 }
 
 /// Paths below `sys/` that namespaces other than root have. Everything else is about the cluster.
-const SYSTEM_PATHS: [&str; 28] = [
+const SYSTEM_PATHS: [&str; 29] = [
     "auth",
     "capabilities",
     "capabilities-accessor",
@@ -102,6 +102,7 @@ const SYSTEM_PATHS: [&str; 28] = [
     "config/control-group",
     "control-group",
     "events/subscribe",
+    "history",
     "internal/counters/activity",
     "internal/specs",
     "internal/ui",

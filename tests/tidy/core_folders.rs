@@ -11,14 +11,15 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("jobs", &["base"]),
     ("access", &["base", "jobs"]),
     ("mounts", &["base", "jobs", "access"]),
-    ("maintenance", &["base", "jobs", "access", "mounts"]),
+    ("history", &["base", "jobs", "access", "mounts"]),
+    ("maintenance", &["base", "jobs", "access", "mounts", "history"]),
     ("node", &["base"]),
     ("snapshots", &["base", "jobs", "mounts", "node"]),
     ("migrate", &["base", "jobs", "access", "audit", "mounts", "node", "snapshots"]),
     ("replication", &["base", "jobs", "access", "mounts", "node", "snapshots"]),
     ("audit", &["base", "mounts", "replication"]),
-    ("api", &["base", "jobs", "access", "mounts", "node", "snapshots", "migrate", "replication", "audit"]),
-    ("pipeline", &["base", "jobs", "access", "mounts", "node", "snapshots", "replication", "audit", "api"]),
+    ("api", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "migrate", "replication", "audit"]),
+    ("pipeline", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "replication", "audit", "api"]),
 ];
 
 /// Modules of `core/replication`. Each may import only those before it.

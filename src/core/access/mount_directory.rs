@@ -99,6 +99,11 @@ pub trait MountDirectory: Send + Sync + 'static {
         let _ = origin;
         false
     }
+    /// Reports whether an undo has restored the mount since `origin`.
+    fn precedes_undo(&self, origin: Origin<'_>) -> bool {
+        let _ = origin;
+        false
+    }
     /// Checks whether a token from this mount may be renewed: see [`coffer_sdk::Engine::check_renewal`].
     ///
     /// # Errors

@@ -196,7 +196,6 @@ impl MountsApi {
         [data, config].into_iter().try_for_each(|sent| mount_config::change_identity_key(txn, &call.mount.namespace.id, &mut row, sent))?;
         mount_config::check_new_ttls(&row.config, self.mounts.system_ttls())?;
         let scope = if data.flag("local")?.unwrap_or(false) { Scope::Local } else { Scope::Shared };
-        deletion_protection::update_mount(call, scope, &mut row)?;
         let (namespace, router) = (&call.mount.namespace, self.router()?);
         change_epoch(txn, scope, &namespace.id)?;
         let full = mounts::full_path(self.class, path);
@@ -211,6 +210,7 @@ impl MountsApi {
                 return Err(EngineError::invalid(format!("path is already in use at {path}/")));
             }
         }
+        deletion_protection::update_mount(call, scope, &mut row)?;
         // Aliases of users are found by the accessor, so two mounts must never share one.
         while row.accessor.is_empty() || router.by_accessor(&row.accessor).is_some() {
             mounts::identify(&mut row, self.class, self.context.entropy.as_ref());
@@ -324,7 +324,7 @@ pub(super) fn is_reserved(path: &str) -> bool {
 }
 
 /// Rejects paths that policies can't refer to: `*` and `+` would match other mounts too. Spaces within names are valid.
-fn check_path(path: &str) -> Result<(), EngineError> {
+pub(super) fn check_path(path: &str) -> Result<(), EngineError> {
     match path.trim() == path && !path.contains(|c: char| c == '*' || c == '+' || c.is_whitespace() && c != ' ') {
         true => Ok(()),
         false => Err(EngineError::invalid("path cannot contain '*' or '+', nor begin or end with whitespace")),

@@ -32,6 +32,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("policies/password", &[List], "Lists the password policies.", SyncHandler(|_, call, txn| list(call, txn)))
         .id("policies-list-password-policies"),
     Endpoint::new("policies/password/*name/generate", &[Read], "Generates a password that satisfies a policy.", SyncHandler(generate))
+        .present_only()
         .id("policies-generate-password-from-password-policy"),
     Endpoint::new("policies/password/*name", &[Read], "Returns a password policy.", SyncHandler(|_, call, txn| read(call, txn)))
         .id("policies-read-password-policy"),

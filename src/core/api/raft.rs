@@ -6,7 +6,8 @@ use serde_json::{Map, Value, json};
 
 use super::hold;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
-use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
+use crate::base::{NodeContext, SystemApi, SystemEndpoint, WriteError, keys};
+use crate::history::HistoryConfig;
 use crate::node::autopilot::{Autopilot, settings};
 use crate::node::seal::join::JoinHandler;
 use crate::replication::dr::operation_token;
@@ -44,6 +45,7 @@ const JOIN: Fields = Fields::Open(&[&[
     Field::new("answer", FieldType::Text, "Decrypted challenge, in base64. Required."),
     Field::new("cluster_addr", FieldType::Text, "Address of the node for other nodes, as HOST:PORT. Required."),
     Field::new("api_addr", FieldType::Text, "URL of the node for clients. Required."),
+    Field::new("features", FieldType::List, "Features of the node that a cluster may require."),
     Field::new("non_voter", FieldType::Flag, "Whether the node joins as a learner, which replicates data but doesn't vote.")
         .with_default("false"),
 ]]);
@@ -262,6 +264,12 @@ impl RaftApi {
     }
 
     async fn admit(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
+        let supports_history = call.data().texts("features")?.iter().flatten().any(|feature| feature == coffer_raft::HISTORY);
+        if !supports_history && HistoryConfig::read(&mut self.context.begin().map_err(WriteError::from)?)?.is_enabled() {
+            return Err(EngineError::invalid(
+                "this cluster keeps a history, which the joining node's release would damage: upgrade the node",
+            ));
+        }
         let name = text(call, "server_id")?;
         let member = Member { name: name.clone(), cluster_addr: text(call, "cluster_addr")?, api_addr: text(call, "api_addr")? };
         let is_voter = call.data().flag("non_voter")? != Some(true);

@@ -8,6 +8,7 @@ use crate::access::quota::LeaseCountService;
 use crate::access::token::activity::ActivityService;
 use crate::audit::AuditDeviceMonitor;
 use crate::base::ActiveNodeService;
+use crate::history::HistoryService;
 use crate::jobs::JobRunner;
 use crate::maintenance::{CleanupDiscovery, Maintenance};
 use crate::mounts::{MountTableService, PeriodicRunner, RootRotationScheduler};
@@ -56,6 +57,7 @@ impl Services {
             Arc::new(ClusterReportService::new(pipeline.clone())),
             Arc::new(FreshnessService::new(pipeline.clone())),
             Arc::new(SharedKeyService::new(pipeline.clone(), self.jobs.clone())),
+            Arc::new(HistoryService::new(self.history.clone())),
         ]
     }
 }

@@ -48,6 +48,12 @@ impl Services {
             Arc::new(api::LeasesApi::new(self.leases.clone(), self.jobs.clone())),
             Arc::new(api::LeaseOwnersApi { context: self.context.clone(), leases: self.leases.clone(), features: features.clone() }),
             Arc::new(api::JobsApi { context: self.context.clone(), jobs: self.jobs.clone() }),
+            Arc::new(api::HistoryApi {
+                context: self.context.clone(),
+                history: self.history.clone(),
+                policies: self.policies.clone(),
+                replication: self.replication.clone(),
+            }),
             Arc::new(api::WrappingApi::new(self.wrapping.clone(), self.policies.clone())),
             Arc::new(api::SealApi(self.seal.clone())),
             Arc::new(api::KeyShareApi::generate_root(share_operations.clone())),

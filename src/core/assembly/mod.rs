@@ -20,6 +20,7 @@ use super::access::wrapping::ResponseWrapper;
 use super::api::{CoreEndpoints, CoreOptions, EventsApi, FeatureGate, InFlightApi, UnauthenticatedAccessSwitch};
 use super::audit::{AuditTable, AuditTrials};
 use super::base::{NodeContext, RequestError, RowValue, SiteSet, keys};
+use super::history::History;
 use super::jobs::JobStore;
 use super::mounts::{MountTable, RuntimeSettings, SystemTtls};
 use super::node::autopilot::Autopilot;
@@ -94,6 +95,7 @@ struct Services {
     mfa: Arc<Mfa>,
     leases: Arc<LeaseManager>,
     jobs: Arc<JobStore>,
+    history: Arc<History>,
     lockouts: Arc<LockoutTracker>,
     quotas: Arc<QuotaManager>,
     wrapping: Arc<ResponseWrapper>,
@@ -211,6 +213,7 @@ impl Services {
             mfa: Arc::new(Mfa::new(context.clone())),
             leases,
             jobs: Arc::new(JobStore::new(context.clone(), options.max_request_duration)),
+            history: History::new(context.clone(), mounts.clone()),
             quotas: Arc::new(QuotaManager::new(context.clone())),
             wrapping: Arc::new(ResponseWrapper::new(context.clone(), tokens.clone(), options.api_addr.clone())),
             lifecycle: Lifecycle::new(context.clone(), seal.clone()),
@@ -267,6 +270,7 @@ impl Services {
             lockouts: self.lockouts.clone(),
             quotas: self.quotas.clone(),
             wrapping: self.wrapping.clone(),
+            history: self.history.clone(),
             loaded_snapshots: self.loaded_snapshots.clone(),
             in_flight: self.in_flight.clone(),
             events: self.events.clone(),

@@ -3,6 +3,7 @@
 mod commit;
 mod permits;
 mod portable;
+mod recorder;
 mod site_set;
 
 use std::fmt;
@@ -14,6 +15,7 @@ use arc_swap::ArcSwapOption;
 use tokio::sync::{RwLock, watch};
 use tokio::time::Instant;
 
+pub use recorder::ChangeRecorder;
 pub use site_set::SiteSet;
 
 use super::combining::Combiner;
@@ -132,6 +134,7 @@ pub struct NodeContext {
     is_closed: Arc<AtomicBool>,
     gate: OnceLock<Weak<dyn DurabilityGate>>,
     sites: OnceLock<Weak<dyn SiteSet>>,
+    recorder: OnceLock<Weak<dyn ChangeRecorder>>,
     /// Commits of portable rows hold it for reading, and a restore for writing.
     portable_writes: RwLock<()>,
     /// A rotation holds it for reading while it changes an external system, and a restore for writing.
@@ -199,6 +202,7 @@ impl NodeContext {
             is_closed: Arc::default(),
             gate: OnceLock::new(),
             sites: OnceLock::new(),
+            recorder: OnceLock::new(),
             portable_writes: RwLock::default(),
             rotations: RwLock::default(),
         }

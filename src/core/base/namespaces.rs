@@ -37,6 +37,9 @@ pub struct NamespaceRow {
     /// Whether the deletion of the namespace, and of those above it, is refused.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deletion_protection: bool,
+    /// Time of the last undo of its deletion. Earlier tokens and leases stay revoked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored_ms: Option<u64>,
 }
 
 /// Returns the stored form of the key that unlocks the API of a namespace.
@@ -90,6 +93,11 @@ impl Namespaces {
     /// Returns the namespace with this id.
     pub fn by_id(&self, id: &NamespaceId) -> Option<&Arc<Namespace>> {
         if id.is_root() { Some(&self.root) } else { self.by_id.get(id).map(|entry| &entry.namespace) }
+    }
+
+    /// Reports whether the namespace `id` has existed without interruption since a token or lease was issued in it.
+    pub fn exists_since(&self, id: &NamespaceId, issued_ms: u64) -> bool {
+        id.is_root() || self.by_id.get(id).is_some_and(|entry| entry.row.restored_ms <= Some(issued_ms))
     }
 
     /// Returns the entry at `path` (complete, with the final slash).

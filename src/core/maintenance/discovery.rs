@@ -10,11 +10,12 @@ use async_trait::async_trait;
 
 use super::Maintenance;
 use crate::access::entity_epoch;
-use crate::base::{ActiveNodeService, BackgroundTask, Namespaces, RowVersion, StartError, identity_keys, keys};
+use crate::base::{ActiveNodeService, BackgroundTask, Namespaces, RowVersion, StartError, history_keys, identity_keys, keys};
+use crate::history::Retention;
 use crate::jobs::{JobKind, JobSpec};
-use crate::mounts::{MountTable, MountTombstone, Router, read_rows};
+use crate::mounts::{MountTable, MountTombstone, Router, all_paths, read_rows};
 use coffer_sdk::EngineError;
-use coffer_types::{KeyPrefix, Namespace, NamespaceId, Scope};
+use coffer_types::{KeyPrefix, Namespace, NamespaceId, RowKey, Scope};
 
 /// Interval without changes. Also the time after which a retired mount is no longer expected to leave its path.
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -40,15 +41,17 @@ impl ActiveNodeService for CleanupDiscovery {
     }
 
     async fn start(&self) -> Result<(), StartError> {
-        let identity_rows =
-            RowVersion::new(&self.maintenance.ctx.caches, "jobs", [identity_keys::all_pending().into(), identity_keys::epochs().into()]);
+        let retentions = tombstone_folders().map(|folder| history_keys::former_values(folder.scope, &folder.path));
+        let folders = [identity_keys::all_pending(), identity_keys::epochs()].into_iter().chain(retentions);
+        let watched_rows = RowVersion::new(&self.maintenance.ctx.caches, "jobs", folders.map(Into::into));
         self.task.start(
             Search {
                 maintenance: self.maintenance.clone(),
-                identity_rows,
+                watched_rows,
                 epochs_version: (0, None),
                 namespaces: None,
                 unsubmitted: BTreeMap::new(),
+                retained: BTreeMap::new(),
             }
             .run(),
         );
@@ -60,15 +63,21 @@ impl ActiveNodeService for CleanupDiscovery {
     }
 }
 
+fn tombstone_folders() -> [KeyPrefix; 3] {
+    [keys::mount_tombstones(Scope::Shared), keys::mount_tombstones(Scope::Local), keys::namespace_tombstones()]
+}
+
 struct Search {
     maintenance: Arc<Maintenance>,
-    identity_rows: RowVersion,
-    /// Version of `identity_rows` at the last check of the epochs, and the generation of a primary with portable leases.
+    watched_rows: RowVersion,
+    /// Version of `watched_rows` at the last check of the epochs, and the generation of a primary with portable leases.
     epochs_version: (u64, Option<u64>),
     /// The namespaces at the last search.
     namespaces: Option<Arc<Namespaces>>,
     /// By job id.
     unsubmitted: BTreeMap<String, JobSpec>,
+    /// The tombstones that the history retained at the last search.
+    retained: BTreeMap<RowKey, Retention>,
 }
 
 impl Search {
@@ -85,7 +94,7 @@ impl Search {
             tokio::select! {
                 () = tokio::time::sleep(INTERVAL) => {}
                 () = self.maintenance.mounts.changed() => {}
-                () = self.identity_rows.changed() => {}
+                () = self.watched_rows.changed() => {}
             }
         }
     }
@@ -102,6 +111,7 @@ impl Search {
         self.find_retired_mounts(&router)?;
         self.find_mount_tombstones(&router)?;
         self.find_removed_namespaces()?;
+        self.find_changed_retentions()?;
         if maintenance.may_write(Scope::Shared) {
             self.find_namespace_tombstones()?;
             self.find_pending_identities()?;
@@ -120,7 +130,7 @@ impl Search {
         let Maintenance { ctx, jobs, .. } = &*self.maintenance;
         let sweeps_portable = self.maintenance.may_write(Scope::Shared) && ctx.has_rows(&keys::leases(Scope::Shared, ""))?;
         let generation = sweeps_portable.then(|| ctx.store.role().generation().0);
-        let version = (self.identity_rows.current(), generation);
+        let version = (self.watched_rows.current(), generation);
         if version == self.epochs_version || !self.maintenance.may_write(Scope::Local) {
             return Ok(());
         }
@@ -172,6 +182,7 @@ impl Search {
                 let is_closed = router.by_id(&mount_id).is_none();
                 let kind = JobKind::CleanUpMount { mount_id };
                 if is_closed
+                    && !self.retained.contains_key(&key)
                     && !txn.exists(&keys::job(&kind.job_id()))?
                     && let Some(MountTombstone { namespace, path, .. }) = txn.get_json(&key)?
                 {
@@ -179,6 +190,37 @@ impl Search {
                 }
             }
         }
+        Ok(())
+    }
+
+    /// A retained tombstone gets one job when it is found, and another when its retention changes.
+    fn find_changed_retentions(&mut self) -> Result<(), EngineError> {
+        let txn = self.maintenance.begin()?;
+        let mut retained = BTreeMap::new();
+        for folder in tombstone_folders() {
+            for tombstone in all_paths(&txn, &folder)? {
+                retained.extend(self.maintenance.retention(&txn, &tombstone)?.map(|retention| (tombstone, retention)));
+            }
+        }
+        let has_changed = |tombstone: &&RowKey| retained.get(tombstone) != self.retained.get(tombstone);
+        let changed: Vec<RowKey> = retained.keys().chain(self.retained.keys()).filter(has_changed).cloned().collect();
+        for tombstone in changed {
+            self.add_tombstone(&tombstone)?;
+        }
+        self.retained = retained;
+        Ok(())
+    }
+
+    fn add_tombstone(&mut self, tombstone: &RowKey) -> Result<(), EngineError> {
+        let id = tombstone.path.rsplit('/').next().unwrap_or_default();
+        if keys::namespace_tombstones().contains(tombstone) {
+            let id = NamespaceId::new(id);
+            let restored = self.maintenance.ctx.namespaces()?.by_id(&id).map(|namespace| namespace.path.clone());
+            return self.add_namespace(&Namespace { id, path: restored.unwrap_or_default() });
+        }
+        let stored = self.maintenance.begin()?.get_json::<MountTombstone>(tombstone)?;
+        let (namespace, path) = stored.map(|stored| (stored.namespace, stored.path)).unwrap_or_default();
+        self.add(JobKind::CleanUpMount { mount_id: id.to_owned() }, namespace, path);
         Ok(())
     }
 
@@ -206,7 +248,8 @@ impl Search {
     fn find_namespace_tombstones(&mut self) -> Result<(), EngineError> {
         for id in self.maintenance.begin()?.children(&keys::namespace_tombstones(), None, usize::MAX)? {
             let id = NamespaceId::new(&id);
-            if !self.maintenance.jobs.contains(&JobKind::CleanUpNamespace { id: id.clone() })? {
+            let is_retained = self.retained.contains_key(&keys::namespace_tombstone(&id));
+            if !is_retained && !self.maintenance.jobs.contains(&JobKind::CleanUpNamespace { id: id.clone() })? {
                 self.add_namespace(&Namespace { id, path: String::new() })?;
             }
         }

@@ -2,7 +2,8 @@
 //!
 //! A deletion commits a tombstone, and a job removes the rest. Every cluster of a replication set deletes its own rows: the primary
 //! deletes shared rows, a secondary the local rows of a shared mount. In a set, local rows are deleted only for a tombstone or a
-//! [`keys::deletion`], which prove an operator's call.
+//! [`keys::deletion`], which prove an operator's call. While the history retains a tombstone, its job only revokes leases, and runs again
+//! afterwards.
 //!
 //! Not here: storing, retrying and cancelling jobs (`jobs`).
 
@@ -23,6 +24,7 @@ pub(crate) use discovery::CleanupDiscovery;
 
 use crate::access::lease::{LeaseManager, OnFailure};
 use crate::base::{NodeContext, WriteError, keys};
+use crate::history::{HistoryReader, Retention};
 use crate::jobs::{JobExecutor, JobKind, JobSpec, JobStore, ProgressCounter};
 use crate::mounts::MountTable;
 use coffer_barrier::Txn;
@@ -90,8 +92,14 @@ impl Maintenance {
         Ok(txn.reader().role().set().is_none() || txn.exists(tombstone)? || txn.exists(&keys::deletion(id))?)
     }
 
+    /// Returns what the history needs of the mount or namespace with this tombstone.
+    fn retention(&self, txn: &Txn, tombstone: &RowKey) -> Result<Option<Retention>, EngineError> {
+        Ok(HistoryReader::new(&self.ctx, txn)?.retention(tombstone)?)
+    }
+
     async fn delete_rows(&self, prefix: &KeyPrefix, progress: &ProgressCounter) -> Result<(), EngineError> {
         let deleted = self.jobs.change_rows(prefix, progress, |txn, row| {
+            txn.history_notes().is_exempt = true;
             txn.delete(row.clone());
             Ok(())
         });
@@ -101,6 +109,7 @@ impl Maintenance {
     /// Deletes the tombstone of the mount or namespace `id`. Leaves a [`keys::deletion`] for secondaries, which may never have seen it.
     async fn delete_tombstone(&self, tombstone: &RowKey, id: &str) -> Result<(), EngineError> {
         let deleted = self.ctx.write(|txn| {
+            txn.history_notes().is_exempt = true;
             txn.delete(tombstone.clone());
             if tombstone.scope == Scope::Shared && txn.reader().role().is_primary() {
                 txn.put_json(keys::deletion(id), &true);

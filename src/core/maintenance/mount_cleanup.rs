@@ -6,6 +6,7 @@ use crate::access::identity::rows::delete_indexed_alias;
 use crate::access::lease::OnFailure;
 use crate::access::lease::lookup::LeaseRecord;
 use crate::base::{identity_keys, keys};
+use crate::history::Retention;
 use crate::jobs::ProgressCounter;
 use crate::mounts::{MountTombstone, RetiredMount, read_rows};
 use coffer_barrier::{PORTABLE_ROWS, Txn};
@@ -73,13 +74,22 @@ impl Maintenance {
 
     async fn delete_disabled_mount(&self, scope: Scope, tombstone: &MountTombstone, progress: &ProgressCounter) -> Result<(), EngineError> {
         let MountTombstone { namespace, path, row } = tombstone;
+        let key = keys::mount_tombstone(scope, &row.uuid);
+        let mut txn = self.begin()?;
+        let retention = self.retention(&txn, &key)?;
+        if retention == Some(Retention::Data) || !txn.exists(&key)? || self.mounts.router()?.by_id(&row.uuid).is_some() {
+            return Ok(());
+        }
+        drop(txn);
         for scope in self.writable_scopes() {
             self.delete_rows(&KeyPrefix::new(scope, format!("{}/", row.uuid)), progress).await?;
             let aliases = identity_keys::alias_names(scope, namespace, &row.accessor);
             self.jobs.change_rows(&aliases, progress, |txn, index_row| Ok(delete_indexed_alias(txn, index_row)?)).await?;
         }
         self.delete_rows(&KeyPrefix::new(scope, format!("{PORTABLE_ROWS}{}/", row.uuid)), progress).await?;
-        self.delete_tombstone(&keys::mount_tombstone(scope, &row.uuid), &row.uuid).await?;
+        if retention.is_none() {
+            self.delete_tombstone(&key, &row.uuid).await?;
+        }
         tracing::info!(path, uuid = row.uuid, "disabled mount is deleted");
         Ok(())
     }
@@ -88,7 +98,7 @@ impl Maintenance {
         let is_deleted = self.is_deleted(id, &keys::mount_tombstone(Scope::Shared, id))?;
         for scope in self.writable_scopes().into_iter().filter(|scope| is_deleted || *scope == Scope::Shared) {
             let rows = KeyPrefix::new(scope, format!("{id}/"));
-            if self.ctx.has_rows(&rows)? && !self.has_mount_row(id)? {
+            if self.ctx.has_rows(&rows)? && !self.is_mounted_or_retained(id)? {
                 self.delete_rows(&rows, progress).await?;
             }
         }
@@ -96,10 +106,11 @@ impl Maintenance {
     }
 
     /// The router lacks a shared mount that a local one hides, and mounts of unknown types.
-    fn has_mount_row(&self, id: &str) -> Result<bool, EngineError> {
+    fn is_mounted_or_retained(&self, id: &str) -> Result<bool, EngineError> {
         let mut txn = self.begin()?;
         for scope in [Scope::Shared, Scope::Local] {
-            if read_rows(&mut txn, &keys::all_mounts(scope))?.iter().any(|(_, row)| row.uuid == id) {
+            let is_retained = self.retention(&txn, &keys::mount_tombstone(scope, id))? == Some(Retention::Data);
+            if is_retained || read_rows(&mut txn, &keys::all_mounts(scope))?.iter().any(|(_, row)| row.uuid == id) {
                 return Ok(true);
             }
         }

@@ -7,6 +7,7 @@ use crate::access::lease::OnFailure;
 use crate::access::lease::lookup::LeaseRecord;
 use crate::access::oidc;
 use crate::base::keys;
+use crate::history::HistoryReader;
 use crate::jobs::ProgressCounter;
 use crate::mounts::{MountTombstone, read_rows};
 use coffer_sdk::{EngineError, MountClass};
@@ -17,10 +18,12 @@ impl Maintenance {
         self.until_repaired().await;
         self.revoke_namespace_leases(id, path, progress).await?;
         self.until_repaired().await;
-        if self.ctx.namespaces()?.by_id(id).is_some() {
+        let tombstone = keys::namespace_tombstone(id);
+        // Also after an undo, which the cached table may not show yet.
+        let has_history = HistoryReader::new(&self.ctx, &self.begin()?)?.has_changed(&tombstone)?;
+        if has_history || self.ctx.namespaces()?.by_id(id).is_some() {
             return Ok(());
         }
-        let tombstone = keys::namespace_tombstone(id);
         if !self.is_deleted(id.as_str(), &tombstone)? {
             tracing::warn!(path, %id, "a namespace is no longer replicated here, keeping its local data");
             return Ok(());
@@ -53,7 +56,7 @@ impl Maintenance {
                 LeaseRecord::Token(_, entry) => entry.namespace == *id,
                 LeaseRecord::Secret(lease) => NamespaceId::in_suffix(&lease.id) == *id,
             };
-            is_own && self.ctx.namespaces().is_ok_and(|namespaces| namespaces.by_id(id).is_none())
+            is_own && self.ctx.namespaces().is_ok_and(|namespaces| !namespaces.exists_since(id, lease.origin().issued_ms))
         };
         let revoke = |prefix| self.leases.bulk(OnFailure::Continue, progress).revoke_selected(prefix, &is_selected);
         let mut prefixes: Vec<String> = self.mounts.router()?.in_namespace(id).map(|mounted| mounted.mount.path.clone()).collect();
@@ -71,6 +74,7 @@ impl Maintenance {
         }
         let disabled = self.ctx.write_each(&mounts, |txn, (location, row)| {
             let tombstone = MountTombstone { namespace: id.clone(), path: [path, &location.full_path()].concat(), row: row.clone() };
+            txn.history_notes().is_exempt = true;
             txn.delete(location.row(scope));
             txn.put_json(keys::mount_tombstone(scope, &row.uuid), &tombstone);
             Ok(())

@@ -230,6 +230,7 @@ fn row_of(entry: &SourceMount, class: MountClass) -> MountEntry {
         external_entropy_access: entry.external_entropy_access,
         plugin: None,
         config: MountConfig {
+            restored_ms: None,
             default_lease_ttl: ttl(config.default_lease_ttl),
             max_lease_ttl: ttl(config.max_lease_ttl),
             force_no_cache: config.force_no_cache,

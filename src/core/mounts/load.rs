@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::built_in::OF_CORE;
-use super::{MountBackend, MountEntry, MountTable, MountedEngine, Router, all_paths, full_path};
+use super::{MountBackend, MountEntry, MountTable, MountedEngine, Router, all_paths, full_path, split_class};
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_plugin::PluginMount;
@@ -109,9 +109,11 @@ impl MountTable {
     ///
     /// # Errors
     /// If the row cannot be read.
-    pub fn mount_at_snapshot(&self, then: &mut Txn, mounted: &MountedEngine) -> Result<Option<MountedEngine>, BarrierError> {
-        let (namespace, path) = (&mounted.mount.namespace, mounted.mount.local_path().trim_end_matches('/'));
-        for scope in [Scope::Local, Scope::Shared] {
+    pub fn mount_in(&self, then: &mut Txn, mounted: &MountedEngine) -> Result<Option<MountedEngine>, BarrierError> {
+        let namespace = &mounted.mount.namespace;
+        let (_, path) = split_class(mounted.mount.local_path());
+        let scopes = if mounted.is_local() { [Scope::Local, Scope::Shared] } else { [Scope::Shared, Scope::Local] };
+        for scope in scopes {
             let row: Option<MountEntry> = then.get_json(&keys::mount(scope, &namespace.id, mounted.class, path))?;
             if let Some(row) = row.filter(|row| row.kind == mounted.row.kind && row.plugin.is_none()) {
                 return Ok(self.open(scope, namespace, mounted.class, path, row));

@@ -223,6 +223,11 @@ impl MountTable {
         self.context.namespaces()
     }
 
+    /// Reports whether a mount's namespace exists. Mounts of a deleted one stay in the table while the history retains them.
+    fn has_namespace(&self, mounted: &MountedEngine) -> bool {
+        self.namespaces().is_ok_and(|namespaces| namespaces.by_id(&mounted.mount.namespace.id).is_some())
+    }
+
     /// Returns the password policies, which generate passwords for engines.
     pub fn passwords(&self) -> &Arc<PasswordPolicyStore> {
         &self.passwords
@@ -410,4 +415,12 @@ pub(crate) fn full_path(class: MountClass, path: &str) -> String {
 pub(crate) fn split_class(path: &str) -> (MountClass, &str) {
     let path = path.trim_matches('/');
     path.strip_prefix("auth/").map_or((MountClass::Secret, path), |path| (MountClass::Auth, path))
+}
+
+/// Returns the path that enables and disables a mount, within its namespace.
+pub(crate) fn mount_api_path(class: MountClass, path: &str) -> String {
+    match class {
+        MountClass::Secret => format!("sys/mounts/{path}"),
+        MountClass::Auth => format!("sys/auth/{path}"),
+    }
 }

@@ -41,7 +41,7 @@ impl PeriodicSchedule {
             }
             due <= now
         };
-        table.scheduled().filter(is_due).cloned().collect()
+        table.scheduled().filter(is_due).filter(|mounted| mounts.has_namespace(mounted)).cloned().collect()
     }
 
     /// Postpones the next run of a mount by `pause`.

@@ -124,7 +124,13 @@ impl MountDirectory for MountTable {
     }
 
     fn is_retired(&self, origin: Origin<'_>) -> bool {
-        self.router().is_ok_and(|table| table.retired(origin.mount_id).is_some_and(|retired| retired.row.covers(origin)))
+        self.precedes_undo(origin)
+            || self.router().is_ok_and(|table| table.retired(origin.mount_id).is_some_and(|retired| retired.row.covers(origin)))
+    }
+
+    fn precedes_undo(&self, origin: Origin<'_>) -> bool {
+        self.router()
+            .is_ok_and(|table| table.by_id(origin.mount_id).is_some_and(|mounted| mounted.row.config.restored_ms > Some(origin.issued_ms)))
     }
 }
 

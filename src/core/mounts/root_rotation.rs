@@ -81,7 +81,11 @@ async fn run(mounts: Arc<MountTable>) {
         let has_credential =
             |mounted: &&Arc<MountedEngine>| mounted.engine().is_some_and(|(_, backend)| backend.engine().root_credential().is_some());
         let mut delay = Duration::ZERO;
-        for mounted in router.scheduled().filter(has_credential).filter(|mounted| is_responsible(context, mounted.mount.scope)) {
+        for mounted in router
+            .scheduled()
+            .filter(has_credential)
+            .filter(|mounted| mounts.has_namespace(mounted) && is_responsible(context, mounted.mount.scope))
+        {
             let entries = due_paths(&mut storage_of(mounted, &mut txn), context.now(), RUNNING_PER_MOUNT_MAX);
             let entries =
                 entries.inspect_err(|error| tracing::warn!(%error, mount = mounted.mount.path, "failed to read the rotation queue"));

@@ -74,6 +74,9 @@ pub struct MountConfig {
     pub lists: BTreeMap<String, Vec<String>>,
     /// Lockout settings as configured, such as `lockout_threshold`, in Vault's units.
     pub user_lockout: BTreeMap<String, String>,
+    /// Time of the last undo of its deletion. Earlier tokens and leases stay revoked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored_ms: Option<u64>,
 }
 
 impl MountConfig {

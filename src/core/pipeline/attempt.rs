@@ -8,7 +8,7 @@ use super::leadership::Leadership;
 use super::permit::Authorization;
 use super::repetition::{is_idempotent, is_repeated, not_repeatable};
 use super::route::RoutedRequest;
-use super::{Pipeline, RequestContext, RequestOrigin};
+use super::{Pipeline, RequestContext, RequestOrigin, past};
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{CommitError, Footprint, NodeState, RequestError, Response, WriteError};
 use crate::replication::dr;
@@ -202,6 +202,7 @@ impl Pipeline {
         let target = routed.into_target()?;
         trail.record_request(&permit).await?;
         target.check_fields(ctx.request)?;
+        past::check_endpoint(ctx.request, &target)?;
         let mut request = permit.into_request(ctx, target, identity, operation, leadership);
         if is_repeated(ctx.request) && !is_idempotent(&request) {
             return Box::pin(self.repeat_read(&request, &mut txn)).await.map(Attempt::Done);

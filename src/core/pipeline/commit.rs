@@ -5,11 +5,11 @@ use super::attempt::Attempt;
 use super::permit::AuthorizedRequest;
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{CommitError, RequestError, Response, WriteError, portable};
-use coffer_barrier::{PORTABLE_ROWS, Txn};
+use coffer_barrier::{Author, PORTABLE_ROWS, Txn};
 use coffer_chaos::failpoint;
 #[cfg(feature = "chaos")]
 use coffer_sdk::CommitFailpoint;
-use coffer_sdk::EngineError;
+use coffer_sdk::{Caller, EngineError};
 use coffer_state_machine::RejectReason;
 use coffer_types::Scope;
 
@@ -25,6 +25,9 @@ impl Pipeline {
     ) -> Result<Attempt<()>, RequestError> {
         let _reservation = self.reserve_leases(request, response, &mut txn)?;
         let writes = !txn.is_read_only();
+        if writes && self.history.config().is_enabled() {
+            txn.history_notes().author = author_of(&request.identity.caller);
+        }
         response.generation = txn.writes(Scope::Shared).then(|| txn.reader().role().generation()).filter(|generation| generation.0 > 0);
         failpoint!("use-count-commit.before", if request.identity.token.as_ref().is_some_and(|token| token.entry.is_limited));
         failpoint!("lease-persist.before", if response.auth.is_some() || !response.lease_id.is_empty());
@@ -80,4 +83,13 @@ fn may_issue_again(request: &AuthorizedRequest<'_>, response: &Response, txn: &T
 
 fn is_of_other_sites(error: &WriteError) -> bool {
     matches!(error, WriteError::Engine(EngineError::Unavailable(_)) | WriteError::Refused(_) | WriteError::Commit(CommitError::Unknown))
+}
+
+fn author_of(caller: &Caller) -> Author {
+    const NAME_CHARS_MAX: usize = 128;
+    Author {
+        accessor: caller.accessor.as_ref().map(|accessor| accessor.as_str().to_owned()).unwrap_or_default(),
+        entity_id: caller.entity_id.clone(),
+        display_name: caller.display_name.chars().take(NAME_CHARS_MAX).collect(),
+    }
 }

@@ -30,6 +30,10 @@ fn event_of(request: &AuthorizedRequest<'_>, response: &Response, change: Option
     event(&request.target.mounted, request.target.path, request.operation, version)
 }
 
+fn is_undo(request: &AuthorizedRequest<'_>) -> bool {
+    matches!(request.target.route.pattern, "history/undo" | "history/local/undo")
+}
+
 fn verdict_event(request: &AuthorizedRequest<'_>, response: &Response) -> Option<Event> {
     let field = |name| request.ctx.request.data.text(name).ok().flatten().unwrap_or_default();
     let (operation, details) = match request.target.route.pattern {
@@ -65,6 +69,25 @@ impl Pipeline {
         if request.operation == Delete {
             self.events.publish(|| erased_data_event(&request.target.mounted, request.target.path));
         }
+        if self.events.has_clients() && response.written.is_some() && is_undo(request) {
+            let objects = response.data.as_ref().and_then(|data| data.get("objects")?.as_array());
+            for object in objects.into_iter().flatten() {
+                self.events.publish(|| self.undo_event(request, object));
+            }
+        }
+    }
+
+    fn undo_event(&self, request: &AuthorizedRequest<'_>, object: &Value) -> Option<Event> {
+        let operation = match object["action"].as_str()? {
+            "restored" => Update,
+            "deleted" => Delete,
+            _ => return None,
+        };
+        let path = [&request.target.mounted.mount.namespace.path, object["path"].as_str()?].concat();
+        let namespace = self.context.namespaces().ok()?.of_path(&path).clone();
+        let router = self.mounts.router().ok()?;
+        let (mounted, below) = router.find(&namespace.id, namespace.relative(&path))?;
+        event(mounted, below, operation, None)
     }
 
     /// Returns the change of versions that `txn` writes, if a client may receive its event.

@@ -1,4 +1,4 @@
-//! Handle stage: runs the handler of the endpoint, or reads a loaded snapshot.
+//! Handle stage: runs the handler of the endpoint, on the present state or an earlier one.
 
 use std::time::Instant;
 
@@ -23,8 +23,8 @@ impl Pipeline {
             Some(page) => reply.into_page(page),
             None => reply,
         };
-        if let Some(from) = &ctx.request.snapshot {
-            return Box::pin(self.read_snapshot(from, target, call)).await.map(select_page);
+        if ctx.request.reads_past() {
+            return Box::pin(self.read_past(target, call, txn)).await.map(select_page);
         }
         if matches!(target.mounted.opened, MountBackend::Identity)
             && let Some(reply) = check_ids(&call)?

@@ -38,6 +38,7 @@ mod lease;
 mod login;
 mod mount_metrics;
 mod namespace;
+mod past;
 mod permit;
 mod plugin;
 mod portable;
@@ -79,6 +80,7 @@ use super::access::wrapping::ResponseWrapper;
 use super::api::{CoreEndpoints, EventsApi, FeatureGate, InFlightApi, StandbyReads};
 use super::audit::AuditTable;
 use super::base::{NodeContext, RequestError, Response, RowValue};
+use super::history::History;
 use super::mounts::{MountConfig, MountTable, RuntimeSettings};
 use super::node::lifecycle::Lifecycle;
 use super::replication::dr::operation_token::OperationTokens;
@@ -122,6 +124,8 @@ pub struct Pipeline {
     pub quotas: Arc<QuotaManager>,
     /// Response wrapping.
     pub wrapping: Arc<ResponseWrapper>,
+    /// Former values, and who changed them.
+    pub history: Arc<History>,
     /// Snapshots that are loaded for reading.
     pub loaded_snapshots: Arc<LoadedSnapshots>,
     /// Slots and queues of requests.
@@ -195,6 +199,7 @@ impl Pipeline {
     /// See [`RequestError`].
     pub async fn serve(&self, mut request: Request) -> Result<Response, RequestError> {
         let began = Instant::now();
+        past::check_read_time(&mut request)?;
         self.move_to_own_namespace(&mut request);
         self.wait_for_client_writes(&request).await?;
         self.replace_nulls(&mut request);

@@ -75,7 +75,8 @@ impl AuthorizedRequest<'_> {
     /// Returns a response without contents.
     pub(super) fn empty_response(&self) -> Response {
         let request_id = self.ctx.request.id.as_str().to_owned();
-        let mount_type = self.target.mounted.row.kind.clone();
+        // Vault's proxy would cache a former value of the type `kv` as the present one.
+        let mount_type = if self.ctx.request.read_time().is_some() { String::new() } else { self.target.mounted.row.kind.clone() };
         Response { request_id, mount_type, ..Response::default() }
     }
 }

@@ -19,7 +19,7 @@ use crate::api::StandbyReads;
 use crate::base::{Footprint, NodeState, RequestError, Response};
 use coffer_barrier::Txn;
 use coffer_pool::holding_slot;
-use coffer_sdk::{Body, EngineError, MountClass, Operation, Reply, Request, WriteScope};
+use coffer_sdk::{EngineError, MountClass, Operation, Request, WriteScope};
 use coffer_types::Timestamp;
 
 /// Number of requests that this node served as a standby.
@@ -120,7 +120,7 @@ impl Pipeline {
     /// Returns the response, unless the request would write.
     pub(super) async fn run_read(&self, request: &AuthorizedRequest<'_>, txn: &mut Txn) -> Result<Option<Response>, EngineError> {
         let reply = self.handle(request, txn).await?;
-        if !txn.is_read_only() || would_write(&reply) {
+        if !txn.is_read_only() || reply.has_effects() {
             return Ok(None);
         }
         let response = self.build_response(request, reply, None, txn)?;
@@ -144,7 +144,7 @@ impl Pipeline {
 
 /// Reports whether a standby may run a request to this endpoint.
 fn may_run(request: &Request, target: &RouteTarget<'_>) -> bool {
-    let has_own_rules = request.snapshot.is_some() || request.upload.is_some() || request.operation == Operation::Help;
+    let has_own_rules = request.reads_past() || request.upload.is_some() || request.operation == Operation::Help;
     let is_wrapped = request.wrap_ttl.is_some_and(|ttl| ttl.0 > 0);
     let only_reads = match (&target.handler, target.route.writes) {
         (TargetHandler::Engine(..), WriteScope::Nothing) => target.login().is_none(),
@@ -157,11 +157,4 @@ fn may_run(request: &Request, target: &RouteTarget<'_>) -> bool {
         _ => false,
     };
     only_reads && target.mounted.plugin.is_none() && !has_own_rules && !is_wrapped && !request.headers.contains_key(CONSISTENCY_HEADER)
-}
-
-/// Reports whether later stages would write: leases, tokens, wrapped responses, external tasks.
-fn would_write(reply: &Reply) -> bool {
-    let is_plain =
-        matches!(reply.body, Body::Empty | Body::Data(_) | Body::Partial { .. } | Body::Bare(_) | Body::Missing(_) | Body::Raw(_));
-    reply.intent.is_some() || !is_plain
 }

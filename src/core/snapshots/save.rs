@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{SEALED_CONTEXT, Snapshots};
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::base::{NodeContext, UnsealedKeys, keys};
+use crate::base::{NodeContext, UnsealedKeys, history_keys, keys};
 use coffer_barrier::{BarrierError, Keyring};
 use coffer_pool::run_blocking;
 use coffer_raft::last_applied;
@@ -164,12 +164,17 @@ impl Source {
             match &self.at {
                 SavePosition::Rows(scope, after) => {
                     let scope = *scope;
-                    let rows = self.reader.rows(scope, after.as_deref(), PART_BYTES)?;
+                    let mut rows = self.reader.rows(scope, after.as_deref(), PART_BYTES)?;
                     let Some((last, _)) = rows.last() else {
                         self.at = if scope == Scope::Shared { SavePosition::Rows(Scope::Local, None) } else { SavePosition::FormerKeys };
                         continue;
                     };
                     self.at = SavePosition::Rows(scope, Some(last.clone()));
+                    // A purge can't reach backups.
+                    rows.retain(|(path, _)| !path.starts_with(history_keys::OWN));
+                    if rows.is_empty() {
+                        continue;
+                    }
                     let rows: Vec<SnapshotRow> =
                         rows.into_iter().map(|(path, stored)| SnapshotRow { key: RowKey::new(scope, path), value: stored.value }).collect();
                     return Ok((self.writer.rows(&rows).into(), Some(self)));

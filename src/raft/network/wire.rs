@@ -47,6 +47,7 @@ pub const FEATURES: &[&str] = &[
     crate::PORTABLE,
     crate::EXTENDED_SCHEDULES,
     crate::DELETION_PROTECTION,
+    crate::HISTORY,
 ];
 
 /// Response to a candidate that was removed from the group by an entry that its log lacks, instead of a vote.

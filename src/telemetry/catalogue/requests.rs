@@ -85,6 +85,8 @@ pub const REQUESTS: &[Metric] = &[
         "Tokens, leases and external tasks that are due, and wait for a worker or an external system.",
     ),
     gauge("coffer_jobs", "jobs", "Jobs on the active node, by `state`."),
+    gauge("coffer_history_bytes", "bytes", "Estimated size of the history that this cluster writes: on a secondary, only the local one."),
+    counter("coffer_history_evicted_bytes_total", "bytes", "History that `max_bytes` has removed before the end of its retention."),
     counter("coffer_job_items_total", "items", "Leases and rows that jobs have processed."),
     counter("coffer_job_failures_total", "attempts", "Failed attempts of jobs."),
     counter("coffer_tokens_swept_total", "tokens", "Expired tokens whose rows were deleted."),

@@ -108,6 +108,16 @@ impl Acl {
         self.decide_with_factors(call.operation, call.request.path.as_str(), call.data(), call.request.wrap_ttl).0.is_sudo
     }
 
+    /// Reports whether `operation` is allowed on `path` whatever a write would send.
+    pub fn allows_any_fields(&self, operation: Operation, path: &str, needs_sudo: bool) -> bool {
+        let decision = self.decide(operation, path, &FieldData::default(), None);
+        let is_limited = || {
+            self.deciding(path, false).is_some_and(|(rule, limits)| limits.chain([rule]).any(|rule| !rule.constraints.admits_any_fields()))
+        };
+        let sends_fields = matches!(operation, Operation::Create | Operation::Update);
+        decision.is_allowed && (decision.is_sudo || !needs_sudo) && !(sends_fields && is_limited())
+    }
+
     /// Returns a decision that holds only if the returned factors are met.
     pub fn decide_with_factors(
         &self,

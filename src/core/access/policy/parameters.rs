@@ -71,7 +71,7 @@ impl Constraints {
 
     /// Reports whether a request may have these fields.
     pub(super) fn admit_fields(&self, data: &FieldData) -> bool {
-        if self.required.is_empty() && self.denied.is_empty() && self.allowed.is_empty() {
+        if self.admits_any_fields() {
             return true;
         }
         // Check every spelling of a field: a client can send it in several, and the engine reads only one of them.
@@ -98,6 +98,10 @@ impl Constraints {
             Some(values) => matches_all(values, value),
             None => is_open,
         })
+    }
+
+    pub(super) fn admits_any_fields(&self) -> bool {
+        self.required.is_empty() && self.denied.is_empty() && self.allowed.is_empty()
     }
 }
 

@@ -130,6 +130,37 @@ pub fn namespace_deleted(txn: &mut Txn, path: &str) -> Result<(), BarrierError> 
     move_quotas(txn, &|mount| mount.starts_with(path), None)
 }
 
+/// Restores the quotas of the state `former` whose mount or namespace has a `new_path`, unless their names are taken.
+///
+/// # Errors
+/// If storage cannot be read.
+pub fn restore(former: &mut Txn, txn: &mut Txn, new_path: &dyn Fn(&str) -> Option<String>) -> Result<(), BarrierError> {
+    if txn.reader().capabilities().may_write(Scope::Shared) {
+        restore_rules::<RateLimit>(former, txn, &keys::rate_limits(), |rule| &mut rule.place, new_path)?;
+        restore_rules::<LeaseCount>(former, txn, &keys::lease_count_quotas(), |rule| &mut rule.place, new_path)?;
+    }
+    Ok(())
+}
+
+fn restore_rules<R: Serialize + DeserializeOwned>(
+    former: &mut Txn,
+    txn: &mut Txn,
+    under: &KeyPrefix,
+    target: fn(&mut R) -> &mut QuotaTarget,
+    new_path: &dyn Fn(&str) -> Option<String>,
+) -> Result<(), BarrierError> {
+    for row in former.stored_paths(under, None, usize::MAX)?.into_iter().map(RowKey::shared) {
+        if let Some(mut rule) = former.get_json::<R>(&row)?
+            && let Some(path) = new_path(&target(&mut rule).mount)
+            && !txn.exists(&row)?
+        {
+            target(&mut rule).mount = path;
+            txn.put_json(row, &rule);
+        }
+    }
+    Ok(())
+}
+
 fn move_quotas(txn: &mut Txn, from: &dyn Fn(&str) -> bool, to: Option<&str>) -> Result<(), BarrierError> {
     // A local mount of a secondary has no quotas of its own.
     if txn.reader().capabilities().may_write(Scope::Shared) {

@@ -116,7 +116,7 @@ impl TokenStore {
             return Ok(true);
         }
         let namespaces = self.ctx.namespaces().map_err(|_| TokenError::Sealed(SealedError))?;
-        Ok(namespaces.by_id(&entry.namespace).is_some())
+        Ok(namespaces.exists_since(&entry.namespace, entry.issued_ms))
     }
 
     /// Reports whether the token was revoked neither with its auth method nor with its entity.
@@ -130,8 +130,9 @@ impl TokenStore {
         if entry.mount_id.is_empty() {
             return false;
         }
-        // No job revokes a batch token, so it would become valid again.
-        self.mounts.is_gone(&entry.mount_id) || !entry.is_batch && self.mounts.is_retired(entry.origin())
+        // No job revokes a batch token, so it would become valid again after the retirement.
+        let is_revoked = if entry.is_batch { self.mounts.precedes_undo(entry.origin()) } else { self.mounts.is_retired(entry.origin()) };
+        is_revoked || self.mounts.is_gone(&entry.mount_id)
     }
 
     /// Reports whether all ancestors are valid: revoking a token invalidates its descendants immediately, though the sweep reaches them

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures::future::{BoxFuture, Either};
 use tokio::time::Instant;
 
 use super::{NodeContext, SealedError, WriteError};
@@ -83,19 +84,19 @@ impl NodeContext {
     ///
     /// # Errors
     /// As [`Self::commit`].
-    pub async fn commit_in(
+    pub fn commit_in(
         &self,
         term: Option<Term>,
         combining: &Combining,
         txn: Txn,
         now: Timestamp,
         row_lock: &mut RowLockGuard,
-    ) -> Result<Option<WalPositions>, WriteError> {
+    ) -> impl Future<Output = Result<Option<WalPositions>, WriteError>> {
         if portable::writes_portable_rows(&txn) || txn.allows_portable() && self.is_forwarded(&txn) {
             // Boxed: the future would make every request larger.
-            return Box::pin(self.commit_portable(term, combining, txn, now, row_lock)).await;
+            return Either::Left(Box::pin(self.commit_portable(term, combining, txn, now, row_lock)));
         }
-        self.propose(term, combining, txn, now, row_lock).await
+        Either::Right(self.propose(term, combining, txn, now, row_lock))
     }
 
     /// Commits `txn` in the log of this cluster.
@@ -103,11 +104,12 @@ impl NodeContext {
         &self,
         term: Option<Term>,
         combining: &Combining,
-        txn: Txn,
+        mut txn: Txn,
         now: Timestamp,
         row_lock: &mut RowLockGuard,
     ) -> Result<Option<WalPositions>, WriteError> {
         let must_join = matches!(combining, Combining::MustJoin(_));
+        let write_ahead = self.record_changes(&mut txn)?;
         if txn.is_read_only() {
             return Ok((!must_join).then(|| self.store.positions()));
         }
@@ -120,6 +122,9 @@ impl NodeContext {
         }
         let rows = self.row_locks.rows_to_lock(txn.written_rows());
         if !self.row_locks.acquire(rows, row_lock).await {
+            return Ok(None);
+        }
+        if !write_ahead.is_empty() && (must_join || !self.commit_all(term, write_ahead, now, row_lock).await?) {
             return Ok(None);
         }
         let batch = txn.into_batch(now);
@@ -160,6 +165,24 @@ impl NodeContext {
             }
             ApplyOutcome::Refused(refusal) => Err(WriteError::Refused(refusal)),
         }
+    }
+
+    /// Commits `txns` in order. Returns false after a conflict.
+    fn commit_all<'a>(
+        &'a self,
+        term: Option<Term>,
+        txns: Vec<Txn>,
+        now: Timestamp,
+        row_lock: &'a mut RowLockGuard,
+    ) -> BoxFuture<'a, Result<bool, WriteError>> {
+        Box::pin(async move {
+            for txn in txns {
+                if self.propose(term, &Combining::Never, txn, now, row_lock).await?.is_none() {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        })
     }
 
     fn are_writes_held(&self) -> bool {

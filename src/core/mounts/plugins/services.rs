@@ -148,7 +148,9 @@ impl MountServices for CoreServices {
     }
 
     async fn may_run_periodic(&self) -> bool {
-        if self.is_removed() {
+        // The history retains the mounts of a deleted namespace.
+        let has_namespace = self.context.namespaces().is_ok_and(|namespaces| namespaces.by_id(&self.mount().namespace.id).is_some());
+        if self.is_removed() || !has_namespace {
             return false;
         }
         let scope = self.mount().scope;

@@ -26,7 +26,7 @@ fn is_deferrable(ctx: RequestContext<'_>, namespace: &Namespace) -> bool {
     matches!(ctx.approvals, ApprovalSource::Deferral)
         && !is_stream
         && request.upload.is_none()
-        && request.snapshot.is_none()
+        && !request.reads_past()
         && !request.headers_only
 }
 

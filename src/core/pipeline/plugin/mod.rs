@@ -45,8 +45,10 @@ impl Pipeline {
         trail.set_identity(&identity);
         let candidate = self.permitted_operation(ctx, &routed, &identity).inspect_err(|_| trail.set_denied())?;
         let instance = instance?;
-        if ctx.request.snapshot.is_some() {
-            return Err(EngineError::invalid("mounts of external plugins cannot be read from a loaded snapshot").into());
+        if ctx.request.reads_past() {
+            return Err(
+                EngineError::invalid("mounts of external plugins cannot be read from a loaded snapshot or at an earlier time").into()
+            );
         }
         let message = self.plugin_request(ctx, routed.target()?, &identity);
         let (operation, rejection) = match ctx.request.operation {

@@ -155,6 +155,13 @@ impl Pipeline {
         if !self.context.store.role().is_primary() {
             return Err(RequestError::NoActive);
         }
+        // The response would name objects that the filter hides.
+        if let RequestOrigin::Secondary { id, .. } = ctx.origin
+            && routed.namespace.relative(ctx.request.path.as_str()).starts_with("sys/history/")
+            && self.replication.filters.filter_of(id).map_err(EngineError::Unavailable)?.is_some()
+        {
+            return Err(EngineError::invalid("this site has a paths filter: undo and purge shared data at a site without one").into());
+        }
         let is_shared = routed.scope() == Scope::Shared
             && routed.route().is_none_or(|route| matches!(route.writes, WriteScope::Shared | WriteScope::Dynamic));
         if is_shared { Ok(()) } else { Err(RequestError::Denied) }

@@ -152,6 +152,11 @@ impl Replication {
         self.peers.check_support_of_members(feature).await
     }
 
+    /// An earlier release would leave gaps in the history, and delete the rows of disabled mounts.
+    pub(crate) async fn check_history_support(&self) -> Result<(), EngineError> {
+        self.check_support_of_set(SetFeature::History).await
+    }
+
     /// Checks that all nodes of this cluster, and of its DR secondaries, would enforce the settings.
     pub(in crate::replication) async fn check_support(&self, feature: SetFeature) -> Result<(), EngineError> {
         self.ctx.raft.require_feature(feature.name()).await.map_err(EngineError::Unavailable)?;

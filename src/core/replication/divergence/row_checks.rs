@@ -11,7 +11,7 @@ const NO_NAMESPACE: &str = "the namespace does not exist on the primary: hand ov
 const REMOVAL: &str = "a hand-over removes no mount or namespace: disable, move or delete it on the primary, then discard this path";
 const OCCUPIED: &str = "the primary has another mount or namespace at this path: move or remove that one first";
 const ELSEWHERE: &str = "the primary has this mount at another path: move it with sys/remount, then discard this path";
-const BEING_DELETED: &str = "the primary is deleting it";
+const BEING_DELETED: &str = "the primary is deleting it, or retains it for an undo";
 const NAME_TAKEN: &str =
     "another entity or group has this name or alias on the primary: merge what is needed into that one, then discard this path";
 

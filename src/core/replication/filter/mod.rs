@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 
-use crate::base::{NodeContext, identity_keys, keys, portable};
+use crate::base::{NodeContext, history_keys, identity_keys, keys, portable};
 use crate::mounts::{MountTable, MountTombstone, full_path};
 use crate::replication::record::{FilterVersion, PathsFilter, StoredFilter};
 use crate::replication::site::LocalSite;
@@ -111,7 +111,8 @@ impl RowFilter for SecondaryFilter {
     fn check_moves(&self, ops: &[Op]) -> Result<(), &'static str> {
         let mounts = ops.iter().filter(|op| keys::split_mount(&op.key().path).is_some());
         let moved: BTreeSet<(bool, bool)> = mounts.map(|op| (op.value().is_some(), self.selects(&op.key().path))).collect();
-        if moved.iter().any(|(is_written, is_selected)| *is_written && moved.contains(&(false, !is_selected))) {
+        let crosses_filter = moved.iter().any(|(is_written, is_selected)| *is_written && moved.contains(&(false, !is_selected)));
+        if crosses_filter || !moved.is_empty() && ops.iter().any(|op| self.restores_mount(op)) {
             self.known().clear();
             return Err("a mount has moved into the secondary's paths filter, or out of it");
         }
@@ -122,6 +123,7 @@ impl RowFilter for SecondaryFilter {
 impl SecondaryFilter {
     /// Reports whether the row is selected; `None` if its mount or namespace is unknown.
     fn selection(&self, path: &str) -> Option<bool> {
+        let path = history_keys::partition_of_history_row(path).unwrap_or(path);
         if let Some((namespace, class, mount)) = keys::split_mount(path) {
             return Some(self.filter.selects_mount(&[self.namespace_path(&namespace)?, full_path(class, mount)].concat()));
         }
@@ -138,6 +140,12 @@ impl SecondaryFilter {
             RowOwner::Mount(id) => self.known_or(id, || Some(self.filter.selects_mount(&self.mount_path(id)?))),
             RowOwner::Namespace(id) => self.known_or(id.as_str(), || Some(self.filter.selects_namespace(&self.namespace_path(&id)?))),
         }
+    }
+
+    /// Reports whether `op` takes back the tombstone of a mount, which may return on the other side of the filter.
+    fn restores_mount(&self, op: &Op) -> bool {
+        let id = op.key().path.strip_prefix(&keys::mount_tombstones(Scope::Shared).path);
+        op.value().is_none() && id.is_some_and(|id| self.mount_path(id).is_some())
     }
 
     fn known_or(&self, id: &str, find: impl FnOnce() -> Option<bool>) -> Option<bool> {

@@ -42,6 +42,7 @@ impl Replication {
             MemberRequest::CheckPlugins(files) => Ok(MemberResponse::Plugins(self.check_nodes(&files).await)),
             MemberRequest::CheckSupport => self.check_support(SetFeature::Config).await.map(|()| MemberResponse::Accepted),
             MemberRequest::CheckPortable => self.check_support(SetFeature::Portable).await.map(|()| MemberResponse::Accepted),
+            MemberRequest::CheckHistory => self.check_support(SetFeature::History).await.map(|()| MemberResponse::Accepted),
             // Boxed: the compiler limits the depth of nested futures.
             MemberRequest::CheckNotReplaced => self.supervisor.dr.check_not_replaced().await.map(|()| MemberResponse::Accepted),
             MemberRequest::Handoff(handoff) => {

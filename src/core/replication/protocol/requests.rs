@@ -29,6 +29,8 @@ pub enum MemberRequest {
     CheckSupport,
     /// Checks that the member supports portable tokens.
     CheckPortable,
+    /// Checks that the member would record and retain history.
+    CheckHistory,
     /// Checks that no DR secondary has replaced the member.
     CheckNotReplaced,
     /// Requests the member and its DR secondaries, as voters of the failover group.
@@ -42,6 +44,7 @@ pub enum MemberRequest {
 pub enum SetFeature {
     Config,
     Portable,
+    History,
 }
 
 impl SetFeature {
@@ -49,6 +52,7 @@ impl SetFeature {
         match self {
             Self::Config => coffer_raft::REPLICATION_CONFIG,
             Self::Portable => coffer_raft::PORTABLE,
+            Self::History => coffer_raft::HISTORY,
         }
     }
 
@@ -56,6 +60,7 @@ impl SetFeature {
         match self {
             Self::Config => MemberRequest::CheckSupport,
             Self::Portable => MemberRequest::CheckPortable,
+            Self::History => MemberRequest::CheckHistory,
         }
     }
 }

@@ -1,0 +1,224 @@
+//! `sys/history`: lists, undoes and purges changes.
+//!
+//! The primary undoes and purges shared data. Each site does so for its local mounts, at `sys/history/local`.
+
+mod config;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde_json::json;
+
+use super::mounts::{check_path, is_reserved};
+use crate::access::policy::PolicyStore;
+use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
+use crate::base::{NodeContext, SystemApi, SystemEndpoint};
+use crate::history::{self, Catalog, History, Position, SCOPES, Selection, UndoCursor, UndoOptions, UndoRun};
+use crate::mounts::MountPath;
+use crate::replication::Replication;
+use coffer_barrier::Txn;
+use coffer_sdk::FieldType::{Flag, Integer, List, Map, Text};
+use coffer_sdk::Operation::{Read, Update};
+use coffer_sdk::{Access, Call, EngineError, Field, Fields, MountClass, Reply, WriteScope, reject_unknown_fields};
+use coffer_types::limits::PAGE_NAMES_MAX;
+use coffer_types::{ApiPath, Scope, Timestamp, point_in_time};
+
+type Endpoint = SystemEndpoint<HistoryApi>;
+
+const PAGE: &[Field] = &[
+    Field::new("path", Text, "Path of an object, a folder, a mount or a namespace. Required for a purge."),
+    Field::new("after", Text, "The field next of the previous page. Send its from and to as well."),
+];
+const SELECTION: &[Field] = &[
+    Field::new("from", Text, "Time of the first change: RFC 3339, an age such as -1h, or a time in UTC. Required for an undo."),
+    Field::new("to", Text, "Time of the last change.").with_default("now"),
+    Field::new("accessor", Text, "Accessor of the token that made the changes."),
+    Field::new("entity_id", Text, "Entity that made the changes."),
+];
+const LIST: Fields =
+    Fields::Typed(&[SELECTION, PAGE, &[Field::new("limit", Integer, "Maximum number of changes in the page.").with_default("1000")]]);
+const UNDO: Fields = Fields::Typed(&[
+    SELECTION,
+    PAGE,
+    &[
+        Field::new("dry_run", Flag, "Whether to only report the result.").with_default("false"),
+        Field::new("force", Flag, "Whether to replace later changes of other callers too.").with_default("false"),
+        Field::new(
+            "include_credentials",
+            List,
+            "Paths whose former password, role ID, second factor or min_decryption_version returns too.",
+        ),
+        Field::new("mount_paths", Map, "New paths of disabled mounts, by their former ones."),
+    ],
+]);
+
+static ENDPOINTS: &[Endpoint] = &[
+    Endpoint::new("config/history", &[Read], "Returns the settings of the history, and what it covers.", SyncHandler(config::read))
+        .access(Access::Sudo),
+    Endpoint::new(
+        "config/history",
+        &[Update],
+        "Sets how long former values are kept.",
+        AsyncHandler(|api, call, txn| Box::pin(config::write(api, call, txn))),
+    )
+    .fields(Fields::Typed(&[config::FIELDS]))
+    .access(Access::Sudo),
+    Endpoint::new("history", &[Read], "Lists who changed what and when, without values.", SyncHandler(list)).fields(LIST),
+    Endpoint::new("history/undo", &[Update], "Undoes one page of the selected changes.", SyncHandler(undo)).fields(UNDO),
+    Endpoint::new("history/local/undo", &[Update], "Undoes one page of the selected changes in local mounts.", SyncHandler(undo))
+        .fields(UNDO)
+        .writes(WriteScope::Local),
+    Endpoint::new("history/purge", &[Update], "Removes one page of the former values at a path.", SyncHandler(purge))
+        .fields(Fields::Typed(&[PAGE]))
+        .access(Access::Sudo),
+    Endpoint::new("history/local/purge", &[Update], "Removes one page of the former values in local mounts.", SyncHandler(purge))
+        .fields(Fields::Typed(&[PAGE]))
+        .access(Access::Sudo)
+        .writes(WriteScope::Local),
+];
+
+/// `sys/history` and `sys/config/history`.
+pub(crate) struct HistoryApi {
+    pub context: Arc<NodeContext>,
+    pub history: Arc<History>,
+    pub policies: Arc<PolicyStore>,
+    pub replication: Arc<Replication>,
+}
+
+impl SystemApi for HistoryApi {
+    fn endpoints(&self) -> &'static [Endpoint] {
+        ENDPOINTS
+    }
+}
+
+impl HistoryApi {
+    fn catalog<'a>(&'a self, call: &'a Call<'a>, txn: &Txn) -> Result<Catalog<'a>, EngineError> {
+        Catalog::new(&self.history, call, self.policies.acl_for_caller(call.caller)?, txn)
+    }
+
+    /// Describes the parts of the selected time that the history lacks.
+    fn gaps(&self, catalog: &mut Catalog<'_>, scopes: &[Scope], selection: &Selection) -> Result<Vec<String>, EngineError> {
+        let mut starts = catalog.shortened(scopes)?;
+        let subject = if scopes[0] == Scope::Shared { "this cluster" } else { "this site's local mounts" };
+        starts.push((subject.to_owned(), self.history.start(&catalog.reader, scopes[0])?.time()));
+        starts.retain(|(_, start)| *start > selection.from);
+        Ok(starts.iter().map(|(subject, start)| format!("The history of {subject} begins at {}.", start.rfc3339())).collect())
+    }
+}
+
+/// A misspelled criterion would select the changes of all callers.
+fn check_fields(call: &Call<'_>) -> Result<(), EngineError> {
+    reject_unknown_fields(call.route.fields, &call.captures, &call.data().0)
+}
+
+fn scope_of(call: &Call<'_>) -> Scope {
+    if call.route.writes == WriteScope::Local { Scope::Local } else { Scope::Shared }
+}
+
+fn complete(call: &Call<'_>, path: &str) -> String {
+    [&call.mount.namespace.path, path.trim_matches('/')].concat()
+}
+
+/// An unset variable of a script must not select everything.
+fn criterion(call: &Call<'_>, field: &str) -> Result<Option<String>, EngineError> {
+    let text = call.data().text(field)?.filter(|text| !text.trim_matches(['/', ' ']).is_empty());
+    if text.is_none() && call.data().0.contains_key(field) {
+        return Err(EngineError::Invalid(format!("{field} is empty: omit it, or give it a value")));
+    }
+    Ok(text)
+}
+
+fn time(call: &Call<'_>, field: &str) -> Result<Option<Timestamp>, EngineError> {
+    let time = criterion(call, field)?.map(|text| point_in_time::parse_utc(&text, call.now));
+    time.transpose().map_err(|error| EngineError::Invalid(format!("{field}: {error}")))
+}
+
+fn selection(api: &HistoryApi, call: &Call<'_>, default_from: Timestamp) -> Result<Selection, EngineError> {
+    check_fields(call)?;
+    let from = time(call, "from")?.unwrap_or(default_from);
+    let to = time(call, "to")?.unwrap_or(api.history.now()?);
+    if from > to {
+        return Err(EngineError::Invalid(format!("from is {}, which is after to, {}", from.rfc3339(), to.rfc3339())));
+    }
+    Ok(Selection {
+        from,
+        to,
+        path: criterion(call, "path")?.map(|path| complete(call, &path)).unwrap_or_default(),
+        accessor: criterion(call, "accessor")?.unwrap_or_default(),
+        entity_id: criterion(call, "entity_id")?.unwrap_or_default(),
+    })
+}
+
+fn cursor<T: Default>(call: &Call<'_>, parse: fn(&str) -> Option<T>) -> Result<T, EngineError> {
+    let Some(text) = call.data().text("after")? else { return Ok(T::default()) };
+    parse(&text).ok_or_else(|| EngineError::invalid("after must be the field next of the previous page"))
+}
+
+fn list(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    let mut catalog = api.catalog(call, txn)?;
+    let selection = selection(api, call, api.history.start(&catalog.reader, Scope::Shared)?.time().min(call.now))?;
+    let limit = match call.data().integer("limit")?.map(usize::try_from) {
+        None => PAGE_NAMES_MAX,
+        Some(Ok(limit @ 1..=PAGE_NAMES_MAX)) => limit,
+        Some(_) => return Err(EngineError::Invalid(format!("limit must be between 1 and {PAGE_NAMES_MAX}"))),
+    };
+    let (changes, next) = history::list_changes(&mut catalog, &selection, cursor(call, Position::parse)?, limit)?;
+    Ok(Reply::json(json!({
+        "from": selection.from.rfc3339(),
+        "to": selection.to.rfc3339(),
+        "changes": changes,
+        "gaps": api.gaps(&mut catalog, &SCOPES, &selection)?,
+        "next": next.map(|next| next.to_string()),
+    })))
+}
+
+fn undo(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    call.data().required_text("from")?;
+    let scope = scope_of(call);
+    let selection = selection(api, call, call.now)?;
+    let options = UndoOptions {
+        is_dry_run: call.data().flag("dry_run")?.unwrap_or(false),
+        is_forced: call.data().flag("force")?.unwrap_or(false),
+        include_credentials: call.data().texts("include_credentials")?.iter().flatten().map(|path| complete(call, path)).collect(),
+        mount_paths: mount_paths(api, call)?,
+    };
+    let mut catalog = api.catalog(call, txn)?;
+    api.history.check_time(&catalog.reader, Scope::Shared, selection.from)?;
+    let gaps = api.gaps(&mut catalog, &[scope], &selection)?;
+    let page = UndoRun::new(catalog, &selection, &options).run_page(txn, scope, cursor(call, UndoCursor::parse)?)?;
+    Ok(Reply::json(json!({
+        "from": selection.from.rfc3339(),
+        "to": selection.to.rfc3339(),
+        "objects": page.objects,
+        "unchanged": page.unchanged,
+        "hidden": page.hidden,
+        "gaps": gaps,
+        "next": page.next.map(|next| next.to_string()),
+    })))
+}
+
+fn mount_paths(api: &HistoryApi, call: &Call<'_>) -> Result<BTreeMap<String, String>, EngineError> {
+    let namespaces = api.context.namespaces()?;
+    let mut paths = BTreeMap::new();
+    for (former, new) in call.data().text_map("mount_paths")?.unwrap_or_default() {
+        let [former, new] = [former, new].map(|path| complete(call, &path) + "/");
+        let [source, target] = [&former, &new].map(|path| MountPath::parse(&namespaces, path));
+        check_path(target.path)?;
+        let is_valid = !target.path.is_empty() && ApiPath::parse(&new).is_ok_and(|parsed| parsed.as_str() == new);
+        if !is_valid || source.class != target.class || target.class == MountClass::Secret && is_reserved(target.path) {
+            return Err(EngineError::Invalid(format!("mount_paths: {:?} cannot return at {:?}", source.full(), target.full())));
+        }
+        paths.insert(former, new);
+    }
+    Ok(paths)
+}
+
+fn purge(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    call.data().required_text("path")?;
+    let selection = selection(api, call, Timestamp(0))?;
+    let mut catalog = api.catalog(call, txn)?;
+    let page = history::purge(&mut catalog, txn, scope_of(call), &selection, cursor(call, Position::parse)?)?;
+    Ok(Reply::json(
+        json!({ "values": page.values, "mounts": page.mounts, "retained": page.retained, "next": page.next.map(|next| next.to_string()) }),
+    ))
+}

@@ -1,0 +1,88 @@
+//! Limits of the history.
+
+use serde_json::json;
+
+use super::{Fixture, assert_has};
+use crate::base::history_keys::OWN;
+use crate::testing::eventually;
+use coffer_types::Scope;
+
+const LIMIT: u64 = 1 << 20;
+
+async fn until_within_limit(test: &Fixture) {
+    let stored_bytes = || {
+        let rows = test.node.context.store.reader().rows(Scope::Shared, Some(OWN), usize::MAX).unwrap();
+        rows.iter().filter(|(path, _)| path.starts_with(OWN)).map(|(path, row)| (path.len() + row.value.len()) as u64).sum::<u64>()
+    };
+    eventually("the history is within its limit", || test.core.pipeline.history.used_bytes() <= LIMIT && stored_bytes() <= LIMIT).await;
+}
+
+#[tokio::test]
+async fn a_script_in_a_loop_does_not_flush_the_history() {
+    let test = Fixture::new().await;
+    test.put("sys/config/history", json!({ "max_bytes": LIMIT })).await;
+    test.put("v2/data/a", json!({"data": {"v": "good"}})).await;
+    let from = test.mark();
+    let mut during = Vec::new();
+    for _ in 0..3 {
+        for _ in 0..150 {
+            test.script_put("v2/data/a", json!({"data": {"v": "x".repeat(8000)}})).await;
+        }
+        during.push(test.mark());
+        until_within_limit(&test).await;
+    }
+    test.script_delete("v2/metadata/a").await;
+    assert_eq!(test.get("sys/config/history").await["shortened"], json!({}));
+    assert_has(&test.get_at(&during[0], "v2/data/a").await.unwrap_err(), "evicted");
+    test.undo(&from, json!({})).await;
+    assert_eq!(test.get("v2/data/a").await["data"]["v"], "good");
+}
+
+#[tokio::test]
+async fn the_byte_limit_shortens_only_the_largest_mount() {
+    let test = Fixture::new().await;
+    test.put("sys/config/history", json!({ "max_bytes": LIMIT })).await;
+    test.put("v2/data/a", json!({"data": {"v": "good"}})).await;
+    for n in 0..200 {
+        test.put(&format!("v1/{n}"), json!({"v": "x".repeat(10_000)})).await;
+    }
+    let from = test.mark();
+    test.script_delete("v2/metadata/a").await;
+    test.script_delete("sys/mounts/pki").await;
+    for n in 0..200 {
+        test.script_delete(&format!("v1/{n}")).await;
+        test.mark();
+    }
+    until_within_limit(&test).await;
+    let config = test.get("sys/config/history").await;
+    assert!((LIMIT / 2..=LIMIT).contains(&config["used_bytes"].as_u64().unwrap()), "{config}");
+    assert_eq!(Vec::from_iter(config["shortened"].as_object().unwrap().keys()), ["v1/"]);
+    assert_has(&test.get_at(&from, "v1/0").await.unwrap_err(), "begins at");
+    let results = test.undo(&from, json!({})).await;
+    assert_has(&results["v1/199"], "byte limit");
+    assert_has(&results["v2/data/a"], "restored");
+    assert_has(&results["sys/mounts/pki"], "restored");
+}
+
+#[tokio::test]
+async fn turning_the_history_off_deletes_it_and_leaves_a_gap() {
+    let test = Fixture::new().await;
+    test.put("v1/a", json!({"v": "first"})).await;
+    let time = test.mark();
+    test.put("sys/config/history", json!({"retention": 0})).await;
+    test.put("v1/a", json!({"v": "second"})).await;
+    assert_has(&test.get_at(&time, "v1/a").await.unwrap_err(), "keeps no history");
+    eventually("the history is deleted", || [Scope::Shared, Scope::Local].map(|scope| test.count_rows(scope, OWN)) == [0, 0]).await;
+    test.put("sys/config/history", json!({"retention": "72h"})).await;
+    assert_has(&test.get_at(&time, "v1/a").await.unwrap_err(), "outside the history");
+}
+
+#[tokio::test]
+async fn concurrent_writers_of_one_secret_are_all_recorded() {
+    let test = Fixture::new().await;
+    test.put("v2/data/a", json!({"data": {"v": "good"}})).await;
+    let from = test.mark();
+    futures::future::join_all((0..40).map(|n| test.script_put("v2/data/a", json!({"data": { "v": n }})))).await;
+    assert_eq!(test.get("sys/history").await["changes"].as_array().unwrap().len(), 41);
+    assert_eq!(test.get_at(&from, "v2/data/a").await.unwrap()["data"]["v"], "good");
+}
