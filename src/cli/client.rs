@@ -24,6 +24,7 @@ use super::{tls, token_file};
 use coffer_types::Secret;
 use coffer_types::control_group::NEEDS_APPROVAL;
 use coffer_types::http_proxy::proxy_for;
+use coffer_types::point_in_time::{AT_HEADER, AT_WARNING};
 
 /// Largest response that is read into memory.
 const RESPONSE_BYTES_MAX: u64 = 128 * 1024 * 1024;
@@ -182,9 +183,19 @@ impl Client {
             return Ok(None);
         }
         match call.parse(&response) {
-            Some(envelope) => Ok(Some(envelope)),
+            Some(envelope) => self.check_read_time(call, &envelope).map(|()| Some(envelope)),
             None => Err(CallError::Unreachable(format!("{} {:?}: the response is not a JSON object", call.method, self.url(call)))),
         }
+    }
+
+    /// A cache or an earlier release would return the present state for a read at an earlier time.
+    fn check_read_time(&self, call: &ApiCall, envelope: &Map<String, Value>) -> Result<(), CallError> {
+        let has_time = self.connection.headers.iter().any(|(name, _)| name == AT_HEADER);
+        let is_confirmed = envelope.get("warnings").is_some_and(|warnings| warnings.to_string().contains(AT_WARNING));
+        if has_time && !is_confirmed && !call.path.starts_with("sys/internal/ui/mounts/") {
+            return Err(CallError::Local(Failure::remote("The server has ignored -at: it is a cache, or runs an earlier release")));
+        }
+        Ok(())
     }
 
     /// Like [`Client::envelope`], but returns `None` for status 404 without data. A deleted version has status 404 and metadata.

@@ -8,7 +8,6 @@ use std::io::{IsTerminal, Write};
 
 use serde_json::{Map, Value};
 
-use super::LocalTools;
 use super::args::Parsed;
 use super::call::ApiCall;
 use super::client::{Client, DeferredResponse};
@@ -18,7 +17,9 @@ use super::explain::OutputOnly;
 use super::failure::{Failure, Outcome};
 use super::output::value::go_text;
 use super::output::{json, screen, secret, table, yaml};
+use super::{LocalTools, time_flags};
 use super::{input, route};
+use coffer_types::point_in_time::AT_HEADER;
 
 /// Maximum line length of wrapped text.
 pub const LINE_LENGTH_MAX: usize = 78;
@@ -129,8 +130,23 @@ impl Invocation {
     /// If the settings or the stored token cannot be read.
     pub fn client(&mut self) -> Result<Client, Failure> {
         self.has_client = true;
-        Ok(Client::with_stored_token(Connection::read(&self.parsed)?, self.explain(), &self.program)?
-            .with_deferred_response(self.deferred.clone()))
+        let client = Client::with_stored_token(Connection::read(&self.parsed)?, self.explain(), &self.program)?;
+        let client = client.with_deferred_response(self.deferred.clone());
+        Ok(match self.point_in_time("at")? {
+            Some(time) => client.with_header(AT_HEADER, time),
+            None => client,
+        })
+    }
+
+    /// Returns the time in a flag, for the server. Prints the zone that it assumes.
+    ///
+    /// # Errors
+    /// If the time is invalid or ambiguous.
+    pub fn point_in_time(&self, flag: &str) -> Result<Option<String>, Failure> {
+        let Some(text) = self.text(flag) else { return Ok(None) };
+        let time = time_flags::resolve(flag, text)?;
+        time.notice.iter().for_each(|notice| self.warn(notice));
+        Ok(Some(time.text))
     }
     /// Prints the wrapping token of a call that a control group has deferred, if there is one. Commands that print responses succeed, as
     /// in Vault. The success of any other command would mean that its work is done.

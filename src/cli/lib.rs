@@ -35,6 +35,7 @@ mod resolver;
 mod route;
 mod sites;
 mod start_files;
+mod time_flags;
 mod tls;
 mod token_file;
 

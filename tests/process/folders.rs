@@ -49,6 +49,7 @@ fn folders_are_searched_and_restored_within_the_tokens_permissions() {
         "new: deleted: the secret did not exist at that time",
         "fixed: unchanged: permission denied",
         "hidden/: unchanged: permission denied",
+        "deleted with their metadata are not covered",
     ];
     assert!(expected.iter().all(|line| output.contains(line)) && output.lines().count() == expected.len(), "{output}");
     let now = |path: &str| node.get(&format!("secret/data/team/{path}"), root).unwrap().1["data"]["data"]["password"].clone();

@@ -12,6 +12,7 @@ use crate::confirm;
 use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, keys_of};
 use crate::output::{json, table, value::go_text};
+use crate::time_flags::AT;
 use coffer_types::Secret;
 
 const FORCE: &[Flag] = &[Flag::switch("force", "Write without any data.").or("f")];
@@ -24,7 +25,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Read a path",
         arguments: "PATH [K=V...]",
         examples: &["read secret/data/app", "read -field=ttl auth/token/lookup-self"],
-        flags: &[SNAPSHOT_ID],
+        flags: &[AT, SNAPSHOT_ID],
         prints: OutputKind::Field,
         run: read,
     },
@@ -33,7 +34,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "List the names below a path",
         arguments: "PATH",
         examples: &["list secret/metadata", "list -format=json auth/userpass/users", "list -limit=100 -after=bob identity/entity/name"],
-        flags: &[SNAPSHOT_ID, AFTER, LIMIT],
+        flags: &[AT, SNAPSHOT_ID, AFTER, LIMIT],
         prints: OutputKind::Format,
         run: list,
     },

@@ -9,6 +9,7 @@ mod data;
 mod debug;
 mod events;
 mod generate_config;
+mod history;
 mod jobs;
 mod kv;
 mod lease;
@@ -49,6 +50,8 @@ pub const TABLES: &[&[Command]] = &[
     debug::COMMANDS,
     events::COMMANDS,
     generate_config::COMMANDS,
+    history::COMMANDS,
+    history::undo::COMMANDS,
     jobs::COMMANDS,
     kv::COMMANDS,
     kv::metadata::COMMANDS,

@@ -8,6 +8,7 @@ use crate::failure::{Failure, Outcome};
 use crate::input::{read_file, read_text};
 use crate::invocation::{Invocation, keys_of, members_of};
 use crate::output::screen;
+use crate::time_flags::AT;
 use coffer_types::{hcl, text};
 
 pub const COMMANDS: &[Command] = &[
@@ -16,7 +17,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "List the policies",
         arguments: "",
         examples: &["policy list"],
-        flags: &[],
+        flags: &[AT],
         prints: OutputKind::Format,
         run: list,
     },
@@ -25,7 +26,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Print a policy",
         arguments: "NAME",
         examples: &["policy read dev"],
-        flags: &[],
+        flags: &[AT],
         prints: OutputKind::Format,
         run: read,
     },

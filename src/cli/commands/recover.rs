@@ -32,6 +32,7 @@ pub const COMMANDS: &[Command] = &[
         flags: &[
             Flag::text("snapshot-id", "The loaded snapshot (see operator raft snapshot load)."),
             Flag::text("from", "Path in the snapshot, if it differs."),
+            Flag::switch("dry-run", "Print the paths that would be written."),
         ],
         prints: OutputKind::Field,
         run: recover,
@@ -115,6 +116,9 @@ fn recover(run: &mut Invocation) -> Outcome {
     let target = Target::of(SecretPath::find(run, &client)?);
     let source = run.text("from").map(|from| target.sibling(&clean_path(from)));
     if !run.arg(0).trim().ends_with('/') {
+        if run.is("dry-run") {
+            return preview(run, &client, &id, [(source.unwrap_or_else(|| target.value("")), target.value(""))]);
+        }
         let call = recovery(&target.value(""), &id, source.as_deref());
         let response = client.envelope(&call).map_err(|error| error.during(&format!("Error recovering {}", call.path)))?;
         return super::data::show_written(run, response, &call.path);
@@ -123,6 +127,9 @@ fn recover(run: &mut Invocation) -> Outcome {
         return Err(Failure::local("-from is not available for folders"));
     }
     let names = names_below(&client, &target, &id)?;
+    if run.is("dry-run") {
+        return preview(run, &client, &id, names.iter().map(|name| (target.value(name), target.value(name))));
+    }
     let mut recovered = 0;
     for name in &names {
         let call = recovery(&target.value(name), &id, None);
@@ -140,6 +147,23 @@ fn recover(run: &mut Invocation) -> Outcome {
         return Err(Failure::remote(format!("The snapshot has nothing below {}", target.value(""))));
     }
     run.print_message(&format!("Success! Secrets recovered: {recovered}"));
+    Ok(0)
+}
+
+/// Prints each target whose source has data in the snapshot.
+fn preview(run: &Invocation, client: &Client, id: &str, paths: impl IntoIterator<Item = (String, String)>) -> Outcome {
+    let mut targets = Vec::new();
+    for (source, target) in paths {
+        match client.envelope(&ApiCall::get(&source).with("read_snapshot_id", id).unwrapped()) {
+            Ok(_) => targets.push(target),
+            Err(error) if error.status() == Some(404) => run.warn(&format!("Nothing in the snapshot at {source}")),
+            Err(error) => return Err(error.during(&format!("Error reading {source}"))),
+        }
+    }
+    if targets.is_empty() {
+        return Err(Failure::remote("The snapshot has nothing to recover there"));
+    }
+    run.show_list("Would be recovered", &targets);
     Ok(0)
 }
 

@@ -104,9 +104,11 @@ fn restore(run: &mut Invocation) -> Outcome {
         // Use the first response's time for all pages, because a relative time would move.
         match (members.get("next"), members.get("time")) {
             (Some(next), Some(time)) => (body["after"], body["time"]) = (next.clone(), time.clone()),
-            _ => return Ok(0),
+            _ => break,
         }
     }
+    run.warn("Secrets that were deleted with their metadata are not covered: use undo, or recover them from a snapshot.");
+    Ok(0)
 }
 
 fn show_restored(run: &Invocation, members: &Map<String, Value>, is_dry: bool) {

@@ -11,6 +11,7 @@ use crate::commands::data::show_written;
 use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
+use crate::time_flags::AT;
 
 const SETTINGS: [Flag; 4] = [
     Flag::number("max-versions", "Number of stored versions. 0: the setting of the mount."),
@@ -25,7 +26,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Show the metadata of a secret and its versions",
         arguments: "PATH",
         examples: &["kv metadata get -mount=secret app"],
-        flags: &[MOUNT],
+        flags: &[AT, MOUNT],
         prints: OutputKind::Field,
         run: get,
     },

@@ -19,6 +19,7 @@ use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, keys_of, members_of};
 use crate::output::table;
 use crate::route::mount_path;
+use crate::time_flags::AT;
 use coffer_types::ExactNumbers;
 use secret_path::{MOUNT, SecretPath};
 
@@ -28,7 +29,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Read a secret",
         arguments: "PATH",
         examples: &["kv get -mount=secret app", "kv get -mount=secret -version=2 app", "kv get -field=dsn secret/app"],
-        flags: &[MOUNT, Flag::number("version", "Version to read. Default: the newest.")],
+        flags: &[AT, MOUNT, Flag::number("version", "Version to read. Default: the newest.")],
         prints: OutputKind::Field,
         run: get,
     },
@@ -61,6 +62,7 @@ pub const COMMANDS: &[Command] = &[
         arguments: "PATH",
         examples: &["kv list -mount=secret", "kv list secret/team", "kv list -mount=secret -search=password"],
         flags: &[
+            AT,
             MOUNT,
             Flag::switch("recursive", "Include all folders below."),
             Flag::text("search", "List only secrets with this text in their path, custom metadata or keys. Includes all folders below."),

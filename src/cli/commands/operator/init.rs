@@ -150,6 +150,7 @@ fn human_form(created: &Map<String, Value>, requested: &Map<String, Value>, is_a
              To create new shares, or another number of them, use \"{program} operator rekey\"; it needs {threshold} of the current ones."
         ));
     }
+    lines.push(format!("\nTo be able to undo accidents, keep a history: \"{program} write sys/config/history retention=72h\"."));
     lines.join("\n")
 }
 

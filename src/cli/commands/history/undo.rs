@@ -1,0 +1,125 @@
+//! `undo`: takes back selected changes, page by page.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value, json};
+
+use super::{ACCESSOR, ENTITY, FROM, PATH, SCOPES, TO, for_each_page, items, selection, text, texts};
+use crate::args::Flag;
+use crate::call::ApiCall;
+use crate::command::{Command, OutputKind};
+use crate::failure::{Failure, Outcome};
+use crate::invocation::Invocation;
+
+const NOT_COVERED: &str =
+    "Configurations of engines, static roles, TOTP keys and plugins have no history: see the audit log for their changes.";
+
+pub const COMMANDS: &[Command] = &[Command {
+    name: "undo",
+    summary: "Take back the changes of a time or a caller, and keep those of others",
+    arguments: "",
+    examples: &[
+        "undo -from=14:07 -to=14:09 -accessor=ID -dry-run",
+        "undo -from=-10m -path=secret/app",
+        "undo -from=14:07 -mount-paths=pki=pki-restored",
+    ],
+    flags: &[
+        FROM,
+        TO,
+        ACCESSOR,
+        ENTITY,
+        PATH,
+        Flag::switch("dry-run", "Print the result without changing anything."),
+        Flag::switch("force", "Replace later changes of other callers too."),
+        Flag::list(
+            "include-credentials",
+            "Path whose former password, role ID, second factor or min_decryption_version returns too. Repeatable.",
+        ),
+        Flag::pairs("mount-paths", "FORMER=NEW: restore a disabled mount at another path. Repeatable."),
+        Flag::switch("local", "Undo only the changes in this site's local mounts."),
+    ],
+    prints: OutputKind::Format,
+    run: undo,
+}];
+
+#[derive(Default)]
+struct Report {
+    pages: usize,
+    objects: Vec<Value>,
+    unchanged: u64,
+    hidden: u64,
+    gaps: BTreeSet<String>,
+}
+
+impl Report {
+    fn add(&mut self, page: &Value) {
+        self.pages += 1;
+        self.objects.extend_from_slice(items(page, "objects"));
+        self.unchanged += page["unchanged"].as_u64().unwrap_or(0);
+        self.hidden += page["hidden"].as_u64().unwrap_or(0);
+        self.gaps.extend(texts(page, "gaps").map(str::to_owned));
+    }
+
+    fn count(&self, action: &str) -> usize {
+        self.objects.iter().filter(|object| object["action"] == action).count()
+    }
+
+    fn summary(&self) -> String {
+        let counts = ["restored", "deleted", "dependent", "kept", "failed"].map(|action| (self.count(action), action));
+        let mut parts: Vec<String> =
+            counts.iter().filter(|(count, _)| *count > 0).map(|(count, action)| format!("{count} {action}")).collect();
+        parts.extend((self.hidden > 0).then(|| format!("{} left alone, which you may not read or which need sudo", self.hidden)));
+        match (&parts[..], self.unchanged) {
+            ([], 0) => "no change matches these flags".to_owned(),
+            ([], _) => "all selected objects have their former state".to_owned(),
+            _ => parts.join(", "),
+        }
+    }
+}
+
+fn line(object: &Value) -> String {
+    let notes = texts(object, "notes").collect::<Vec<_>>().join("; ");
+    format!("{:<10}{}{}{notes}", text(object, "action"), text(object, "path"), if notes.is_empty() { "" } else { ": " })
+}
+
+fn undo(run: &mut Invocation) -> Outcome {
+    run.expect_args(0, 0)?;
+    if !run.parsed.has("from") {
+        return Err(Failure::local("-from is required: find the first change with the command history"));
+    }
+    let client = run.client()?;
+    let mut fields = selection(run)?;
+    let mount_paths: Map<_, _> = run.parsed.pairs("mount-paths").into_iter().map(|(former, new)| (former.to_owned(), new.into())).collect();
+    fields.extend(coffer_types::object(json!({
+        "dry_run": run.is("dry-run"),
+        "force": run.is("force"),
+        "include_credentials": run.parsed.list("include-credentials"),
+        "mount_paths": mount_paths,
+    })));
+    let mut report = Report::default();
+    for scope in &SCOPES[usize::from(run.is("local"))..] {
+        let call = |fields: &Map<String, Value>| ApiCall::put(format!("{scope}/undo"), fields.clone().into());
+        let undone = for_each_page(&client, &mut fields, call, |page| {
+            items(page, "objects").iter().for_each(|object| run.print_message(&line(object)));
+            report.add(page);
+        });
+        undone.map_err(|error| error.during(&describe_interruption(&report, &fields.clone().into())))?;
+    }
+    report.gaps.iter().for_each(|gap| run.warn(gap));
+    if run.is_structured() {
+        run.print_structured(
+            &json!({ "objects": report.objects, "unchanged": report.unchanged, "hidden": report.hidden, "gaps": report.gaps }),
+        );
+    }
+    run.print_message(&format!("{}: {}.", if run.is("dry-run") { "Dry run" } else { "Done" }, report.summary()));
+    run.warn(NOT_COVERED);
+    Ok(if report.count("failed") > 0 || report.hidden > 0 { 2 } else { 0 })
+}
+
+fn describe_interruption(report: &Report, fields: &Value) -> String {
+    if report.pages == 0 {
+        return "Error undoing".to_owned();
+    }
+    let times = format!("-from={} -to={}", text(fields, "from"), text(fields, "to"));
+    format!("The undo was interrupted. Repeat it with {times} to continue, or add -dry-run to list what is left. The cause")
+}
