@@ -392,3 +392,38 @@ fn entities_second_factors_and_deleted_secrets_are_managed_in_a_browser() {
         picture(&browser, &format!("phone-{}", path.replace(['/', '?', '&', '='], "-")));
     }
 }
+
+#[test]
+fn an_accident_is_undone_in_a_browser() {
+    let browser = Browser::start();
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Node::new(folder.path(), "undo", "undo-0", free_ports(), &[]);
+    node.start();
+    let (root, _) = first_run(&browser, &node);
+    node.put_ok("sys/mounts/kv", &root, &json!({"type": "kv"}));
+    node.put_ok("kv/db", &root, &json!({"v": "hunter2"}));
+    for button in ["Access", "History", "Keep 72 hours"] {
+        browser.press(button);
+    }
+    browser.sees("No changes");
+    let script = node.put_ok("auth/token/create", &root, &json!({"display_name": "script"}))["auth"]["client_token"].take();
+    node.must("DELETE", "kv/db", script.as_str().unwrap(), &json!({})).unwrap();
+    node.put_ok("kv/other", &root, &json!({"v": "hunter2"}));
+
+    browser.press("Show the timeline");
+    browser.sees("kv/other");
+    browser.is_accessible();
+    browser.press("token-script");
+    browser.press("Show the difference");
+    browser.sees("removed");
+    browser.press("Preview an undo");
+    browser.sees("restored");
+    browser.is_accessible();
+    assert!(!browser.text().contains("hunter2"));
+    assert_eq!(node.get("kv/db", &root).unwrap().0, 404);
+    browser.press("Undo these changes");
+    browser.sees("Result of the undo");
+    for path in ["kv/db", "kv/other"] {
+        assert_eq!(node.get(path, &root).unwrap().1["data"]["v"], "hunter2");
+    }
+}

@@ -8,6 +8,7 @@ mod authorize;
 mod cluster;
 mod engine;
 mod first_run;
+mod history;
 mod identity;
 mod jobs;
 mod kv;
@@ -96,6 +97,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         "factors" => identity::factors(ctx).await,
         "replication" => replication::filter::show(ctx).await,
         "leases" => leases::show(ctx, rest).await,
+        "history" => history::show(ctx).await,
         "jobs" => jobs::show(ctx).await,
         "policies" => policies::show(ctx, rest).await,
         "tools" => tools::show(ctx).await,

@@ -31,7 +31,12 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
     let rights = ctx.rights(&[&data, &metadata]).await;
     let choices = [
         ("newest", "The newest version", "You can restore it.", rights.may("delete", &data)),
-        ("all", "The secret with all its versions", "Deletes all versions permanently.", rights.may("delete", &metadata)),
+        (
+            "all",
+            "The secret with all its versions",
+            "Deletes all versions permanently, unless the cluster keeps a history.",
+            rights.may("delete", &metadata),
+        ),
     ];
     let first = choices.iter().position(|choice| choice.3);
     let body = html! {
@@ -45,7 +50,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
                             @if *may { label { input type="radio" name="what" value=(value) checked[Some(at) == first]; span { strong { (text) } " " span.faint { (help) } } } }
                         }
                     }
-                } @else { p.lead { "This cannot be undone: the engine stores no older versions." } }
+                } @else { p.lead { "The engine stores no older versions. This cannot be undone, unless the cluster keeps a history." } }
                 div.actions { button.button.danger type="submit" { "Delete" } a.button href=(kv.mount.at(path)) { "Cancel" } }
             }
         }

@@ -1,0 +1,181 @@
+//! History: a timeline of changes, the difference between two times, and undo. No page shows a value.
+
+mod undo;
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use super::access;
+use crate::browser::{FormData, url};
+use crate::call::{ApiCall, ApiError};
+use crate::page_context::{NavSection, PageContext, Screen, ScreenError, ScreenOutcome, texts};
+use crate::parts::{self, StatusStyle};
+
+const ADDRESS: &str = "/ui/history/";
+const HISTORY: &str = "sys/history";
+const CONFIG: &str = "sys/config/history";
+const UNDO: &str = "sys/history/undo";
+/// Most API calls for one page.
+const CALLS_MAX: usize = 200;
+const TIMELINE_ROWS: usize = 200;
+
+/// Fields that select changes, with their labels and examples.
+const CRITERIA: [(&str, &str, &str); 5] = [
+    ("from", "From", "-1h, or 14:06 in UTC"),
+    ("to", "To", "now"),
+    ("path", "Path", "secret/app"),
+    ("accessor", "Token accessor", ""),
+    ("entity_id", "Entity ID", ""),
+];
+
+#[derive(Clone)]
+struct Selection(BTreeMap<&'static str, String>);
+
+impl Selection {
+    fn read(form: &FormData) -> Self {
+        let fields = CRITERIA.iter().map(|(name, ..)| (*name, form.text(name).trim().to_owned()));
+        Self(fields.filter(|(_, value)| !value.is_empty()).collect())
+    }
+
+    fn get(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// Takes the exact times of a response, because an age would move.
+    fn fix_times(&mut self, page: &Value) {
+        self.0.extend(["from", "to"].map(|name| (name, text(page, name).to_owned())));
+    }
+
+    fn link(&self, name: &str, value: &str) -> String {
+        let others = self.0.iter().filter(|(other, _)| **other != name).map(|(name, value)| (*name, value.as_str()));
+        url(ADDRESS, &others.chain([(name, value)]).collect::<Vec<_>>())
+    }
+
+    fn hidden_fields(&self) -> Markup {
+        html! { @for (name, value) in &self.0 { input type="hidden" name=(name) value=(value); } }
+    }
+}
+
+fn text<'v>(value: &'v Value, field: &str) -> &'v str {
+    value[field].as_str().unwrap_or_default()
+}
+
+fn failure(error: &ApiError) -> Markup {
+    parts::notice(StatusStyle::Bad, html! { (error.text_with_path()) })
+}
+
+/// Shows the history, or turns it on, or undoes changes.
+///
+/// # Errors
+/// If the history can't be turned on.
+pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
+    if ctx.is_sent() && ctx.form.has("enable") {
+        ctx.call_api(&ApiCall::write(CONFIG, json!({"retention": "72h"}))).await?;
+        return Ok(ScreenOutcome::Redirect { to: ADDRESS.to_owned(), message: "The history is on.".to_owned(), cookies: Vec::new() });
+    }
+    if ctx.is_sent() {
+        return Ok(undo::show(ctx).await.into());
+    }
+    let rights = ctx.rights(&[HISTORY, CONFIG, UNDO]).await;
+    let content = if !rights.may("read", HISTORY) {
+        parts::denied("read the history")
+    } else if rights.may("read", CONFIG) && ctx.data(CONFIG).await.is_ok_and(|config| config.get("retention") == Some(&json!(0))) {
+        let offer = html! { form method="post" { button.button type="submit" name="enable" value="yes" { "Keep 72 hours" } } };
+        parts::empty(
+            "The history is off",
+            "With a history, overwritten and deleted data remains for a time, and an accident can be undone.",
+            rights.may_write(CONFIG).then_some(offer),
+        )
+    } else {
+        let selection = Selection::read(&ctx.query);
+        html! { (filter(&selection)) (changes(ctx, selection, rights.may_write(UNDO)).await.unwrap_or_else(|error| failure(&error))) }
+    };
+    Ok(Screen::new(NavSection::Access, "Access", html! { (access::tabs("History")) (content) }).into())
+}
+
+fn filter(selection: &Selection) -> Markup {
+    html! {
+        section.card {
+            form method="get" action=(ADDRESS) {
+                div.criteria {
+                    @for (name, label, example) in CRITERIA {
+                        div.field { label for=(name) { (label) } input type="text" id=(name) name=(name) value=(selection.get(name)) placeholder=(example); }
+                    }
+                }
+                div.actions {
+                    button.button type="submit" { "Show the timeline" }
+                    button.button type="submit" name="difference" value="yes" { "Show the difference" }
+                }
+            }
+        }
+    }
+}
+
+async fn changes(ctx: &PageContext<'_>, mut selection: Selection, may_undo: bool) -> Result<Markup, ApiError> {
+    let is_difference = ctx.query.has("difference");
+    let has_start = !selection.get("from").is_empty();
+    let mut next = ctx.query.get("after").map(str::to_owned);
+    let mut changes = Vec::new();
+    let mut gaps = Vec::new();
+    for _ in 0..CALLS_MAX {
+        let fields = selection.0.clone().into_iter().chain(next.map(|next| ("after", next)));
+        let call = fields.fold(ApiCall::read(HISTORY), |call, (name, value)| call.with(name, value));
+        let page = ctx.call_api(&call.with("limit", TIMELINE_ROWS.to_string())).await?["data"].take();
+        selection.fix_times(&page);
+        changes.extend(page["changes"].as_array().into_iter().flatten().cloned());
+        gaps = texts(&page["gaps"]);
+        next = page["next"].as_str().map(str::to_owned);
+        if next.is_none() || !is_difference && changes.len() >= TIMELINE_ROWS {
+            break;
+        }
+    }
+    Ok(html! {
+        @for gap in gaps { (parts::notice(StatusStyle::Busy, html! { (gap) })) }
+        p.faint { "From " (selection.get("from")) " to " (selection.get("to")) ", in UTC." }
+        @if changes.is_empty() { (parts::empty("No changes", "No change that you may read matches.", None)) }
+        @else if is_difference { (difference(&changes)) }
+        @else { (timeline(&changes, &selection)) }
+        form.actions method="post" action=(ADDRESS) {
+            (selection.hidden_fields())
+            @if let Some(next) = &next { (parts::button(&selection.link("after", next), "Later changes")) }
+            @if may_undo && has_start && !changes.is_empty() { button.button type="submit" { "Preview an undo" } }
+        }
+    })
+}
+
+fn timeline(changes: &[Value], selection: &Selection) -> Markup {
+    let row = |change: &Value| {
+        let [time, name, accessor] = ["time", "display_name", "accessor"].map(|field| text(change, field));
+        vec![
+            html! { a href=(selection.link("from", time)) title="Begin at this change" { (time) } },
+            html! {
+                @if name.is_empty() { "(server)" }
+                @else if accessor.is_empty() { (name) }
+                @else { a href=(selection.link("accessor", accessor)) title="Select this token" { (name) } }
+            },
+            html! { (text(change, "operation")) @if change["undo"] == true { " (undo)" } },
+            html! { (text(change, "path")) },
+        ]
+    };
+    parts::table("Timeline", &["Time", "Caller", "Operation", "Path"], &changes.iter().map(row).collect::<Vec<_>>())
+}
+
+/// Shows the net effect of the changes on each object.
+fn difference(changes: &[Value]) -> Markup {
+    let mut operations: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for change in changes {
+        operations.entry(text(change, "path")).or_default().push(text(change, "operation"));
+    }
+    let row = |(path, operations): (&str, Vec<&str>)| {
+        let effect = match operations[..] {
+            ["create", .., "delete"] => return None,
+            ["create", ..] => parts::badge(StatusStyle::Good, "added"),
+            [.., "delete"] => parts::badge(StatusStyle::Bad, "removed"),
+            _ => parts::badge(StatusStyle::Busy, "written"),
+        };
+        Some(vec![html! { (path) }, effect, html! { (operations.len()) }])
+    };
+    parts::table("Difference", &["Path", "Effect", "Changes"], &operations.into_iter().filter_map(row).collect::<Vec<_>>())
+}

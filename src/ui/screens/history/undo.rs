@@ -1,0 +1,70 @@
+//! Preview and result of an undo.
+
+use std::collections::BTreeSet;
+
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use super::{ADDRESS, CALLS_MAX, Selection, UNDO, failure, text};
+use crate::call::{ApiCall, ApiError};
+use crate::page_context::{NavSection, PageContext, Screen, texts};
+use crate::parts::{self, StatusStyle};
+
+#[derive(Default)]
+struct Report {
+    objects: Vec<Value>,
+    hidden: u64,
+    gaps: BTreeSet<String>,
+}
+
+pub(super) async fn show(ctx: &PageContext<'_>) -> Screen {
+    let is_preview = !ctx.form.has("confirm");
+    let selection = Selection::read(&ctx.form);
+    let mut report = Report::default();
+    let mut result = run(ctx, UNDO, &selection, is_preview, &mut report).await;
+    if result.is_ok() {
+        result = run(ctx, "sys/history/local/undo", &selection, is_preview, &mut report).await;
+    }
+    let has_work = report.objects.iter().any(|object| matches!(text(object, "action"), "restored" | "deleted"));
+    let body = html! {
+        @if let Err(error) = &result { (failure(error)) }
+        @for gap in &report.gaps { (parts::notice(StatusStyle::Busy, html! { (gap) })) }
+        @if report.hidden > 0 { (parts::notice(StatusStyle::Bad, html! { "Left alone, because you may not read them or they need sudo: " (report.hidden) })) }
+        @if is_preview { p.lead { "Nothing is changed yet. Later changes of others are kept." } }
+        @if !report.objects.is_empty() { (parts::table("Objects", &["Path", "Result", "Notes"], &report.objects.iter().map(row).collect::<Vec<_>>())) }
+        @else if result.is_ok() { (parts::empty("Nothing to undo", "The selected objects have their former state.", None)) }
+        p.faint { "Configurations of engines, static roles, TOTP keys and plugins have no history: see the audit log for their changes." }
+        form.actions method="post" action=(ADDRESS) {
+            (selection.hidden_fields())
+            @if result.is_err() { button.button type="submit" { "Preview what is left" } }
+            @else if is_preview && has_work { button.button.danger type="submit" name="confirm" value="yes" { "Undo these changes" } }
+            (parts::button(ADDRESS, "Back to the history"))
+        }
+    };
+    Screen::new(NavSection::Access, if is_preview { "Preview of the undo" } else { "Result of the undo" }, body)
+        .breadcrumb("History", ADDRESS)
+}
+
+async fn run(ctx: &PageContext<'_>, path: &str, selection: &Selection, is_preview: bool, report: &mut Report) -> Result<(), ApiError> {
+    let mut body = json!(selection.0);
+    body["dry_run"] = is_preview.into();
+    for _ in 0..CALLS_MAX {
+        let page = ctx.call_api(&ApiCall::write(path, body.clone())).await?["data"].take();
+        report.objects.extend(page["objects"].as_array().into_iter().flatten().cloned());
+        report.hidden += page["hidden"].as_u64().unwrap_or(0);
+        report.gaps.extend(texts(&page["gaps"]));
+        let Some(next) = page["next"].as_str() else { return Ok(()) };
+        body["after"] = next.into();
+    }
+    Err(ApiError::because("This undo is too large for the web page. Use the command coffer undo."))
+}
+
+fn row(object: &Value) -> Vec<Markup> {
+    let action = text(object, "action");
+    let style = match action {
+        "restored" | "deleted" => StatusStyle::Good,
+        "failed" => StatusStyle::Bad,
+        _ => StatusStyle::Plain,
+    };
+    vec![html! { (text(object, "path")) }, parts::badge(style, action), html! { (texts(&object["notes"]).join("; ")) }]
+}
