@@ -238,6 +238,7 @@ wait_for 60 "the third site to stream" all_stream
 home_site=$(quiet "$S" replication topology | sed -n 's/^Primary: //p')
 on "$S" secondary write sys/replication/config durability=sync-strict auto_failover=true portable=true
 wait_for 30 "the sites to agree" is_ready
+on "$S" secondary write sys/config/history retention=72h
 on "$S" secondary replication topology
 
 title "Start an application behind the proxy: it logs in at the primary, with a secret ID that is valid once"

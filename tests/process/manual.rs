@@ -69,6 +69,11 @@ fn jobs() {
 }
 
 #[test]
+fn history() {
+    run_page("history", "");
+}
+
+#[test]
 fn limits() {
     run_page("limits", "");
 }

@@ -189,6 +189,8 @@ fn new_features_are_refused_until_the_secondary_is_upgraded() {
         wait_until(expected, TIMEOUT, || {
             primary.text("PUT", "sys/replication/config", r#"{"portable":true}"#).unwrap().1.contains(expected)
         });
+        let expected = if expected == "round trip" { "now remains" } else { expected };
+        wait_until(expected, TIMEOUT, || primary.text("PUT", "sys/config/history", r#"{"retention":"1h"}"#).unwrap().1.contains(expected));
     }
 }
 

@@ -1,0 +1,191 @@
+//! An accident and its undo, on several sites.
+
+use std::io::{BufRead, BufReader};
+
+use serde_json::{Value, json};
+
+use super::manual::{page_blocks, run_commands};
+use super::roles::TIMEOUT;
+use super::sync_replication::{check, put_eventually};
+use coffer_testkit::cluster::performance::{API, activate, replication_put, start_primary, wait_for_role, wait_until_equal};
+use coffer_testkit::cluster::{Client, Cluster};
+use coffer_testkit::wait_until;
+use coffer_types::{Clock as _, SystemClock};
+
+const CONFIG: &str = "sys/config/history";
+
+/// Returns a time after all earlier changes, and before all later ones.
+fn mark() -> String {
+    let first = SystemClock.now();
+    wait_until("the clock has advanced", TIMEOUT, || SystemClock.now().0 > first.0 + 2);
+    coffer_types::Timestamp(first.0 + 1).rfc3339()
+}
+
+fn read(node: &Client, token: &str, path: &str) -> Value {
+    node.must("GET", path, token, &json!({})).unwrap()["data"].take()
+}
+
+fn read_at(node: &Client, token: &str, time: &str, path: &str) -> Option<(u16, Value)> {
+    node.call_with("GET", path, &[("X-Vault-Token", token), ("X-Coffer-At", time)], None)
+}
+
+fn policy(path: &str) -> Value {
+    json!({ "policy": format!("path {path:?} {{ capabilities = [\"create\", \"read\", \"update\", \"delete\"] }}") })
+}
+
+fn fill(node: &Client, root: &str) {
+    for (path, kind) in [("kv", "kv-v2"), ("transit", "transit"), ("pki", "pki")] {
+        node.put_ok(&format!("sys/mounts/{path}"), root, &json!({ "type": kind }));
+    }
+    for n in 0..500 {
+        node.put_ok(&format!("kv/data/{n}"), root, &json!({"data": { "v": n }}));
+    }
+    for name in ["a", "b", "c"] {
+        node.put_ok(&format!("sys/policies/acl/{name}"), root, &policy(name));
+    }
+    node.put_ok("sys/policies/acl/script", root, &policy("*"));
+    node.put_ok("auth/userpass/users/ann", root, &json!({"password": "ann"}));
+    node.put_ok("pki/root/generate/internal", root, &json!({"common_name": "root", "key_type": "ec", "ttl": "100h"}));
+    node.put_ok("pki/roles/r", root, &json!({"allow_any_name": true, "key_type": "ec", "ttl": "1h"}));
+}
+
+fn cause_accident(node: &Client, token: &str) {
+    let delete = |path: &str| node.must("DELETE", path, token, &json!({})).unwrap();
+    for n in 0..300 {
+        node.put_ok(&format!("kv/data/{n}"), token, &json!({"data": {"v": "damaged"}}));
+    }
+    for n in 300..500 {
+        delete(&format!("kv/metadata/{n}"));
+    }
+    for name in ["a", "b", "c"] {
+        node.put_ok(&format!("sys/policies/acl/{name}"), token, &policy("damaged"));
+    }
+    node.put_ok("transit/keys/k/config", token, &json!({"deletion_allowed": true}));
+    for path in ["transit/keys/k", "auth/userpass/users/ann", "sys/mounts/pki"] {
+        delete(path);
+    }
+}
+
+#[test]
+fn the_runbook_undoes_an_accident_after_a_failover() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut first = start_primary(folder.path());
+    fill(first.active(), &first.root);
+    let ciphertext = first.active().put_ok("transit/encrypt/k", &first.root, &json!({"plaintext": "YQ=="}))["data"]["ciphertext"].take();
+    let [second, mut third] = ["second", "third"].map(|name| {
+        let mut site = Cluster::start(folder.path(), name, 1);
+        site.root = activate(first.active(), &first.root, &site, name);
+        site
+    });
+    put_eventually(first.active(), &first.root, CONFIG, &json!({"retention": "72h"}));
+    let serial = third.active().put_ok("pki/issue/r", &third.root, &json!({"common_name": "a"}))["data"]["serial_number"].take();
+    third.active().put_ok("pki/revoke", &third.root, &json!({ "serial_number": serial }));
+    let script = third.active().put_ok("auth/token/create", &third.root, &json!({"policies": "script"}))["auth"].take();
+
+    let from = mark();
+    cause_accident(third.active(), script["client_token"].as_str().unwrap());
+    for name in ["7", "307", "new"] {
+        first.active().put_ok(&format!("kv/data/{name}"), &first.root, &json!({"data": {"v": "other"}}));
+    }
+    wait_until_equal(first.active(), second.active());
+    third.nodes[0].kill();
+    third.restart(0, &first.keys);
+    first.nodes[0].kill();
+    replication_put(second.active(), &second.root, "secondary/promote", &json!({"force": true}));
+    wait_for_role(second.active(), "primary");
+    put_eventually(third.active(), &third.root, "kv/data/after", &json!({"data": {"v": "other"}}));
+    wait_until_equal(second.active(), third.active());
+    assert_eq!(read_at(third.active(), &third.root, &from, "kv/data/499").unwrap().1["data"]["data"]["v"], 499);
+
+    let commands = page_blocks("runbooks/undo", &[]).concat();
+    run_commands(folder.path(), &third, &format!("FROM={from} ACCESSOR={}\n{commands}", script["accessor"]));
+
+    wait_until_equal(second.active(), third.active());
+    let (node, token) = (third.active(), &third.root);
+    for name in (0..500).map(|n| n.to_string()).chain(["new", "after"].map(str::to_owned)) {
+        let expected = if ["7", "307", "new", "after"].contains(&name.as_str()) { "\"other\"" } else { &name };
+        assert_eq!(read(node, token, &format!("kv/data/{name}"))["data"]["v"].to_string(), expected);
+    }
+    for name in ["a", "b", "c"] {
+        assert_eq!(read(node, token, &format!("sys/policies/acl/{name}"))["policy"], policy(name)["policy"]);
+    }
+    assert_eq!(node.put_ok("transit/decrypt/k", token, &json!({ "ciphertext": ciphertext }))["data"]["plaintext"], "YQ==");
+    node.put_ok("auth/userpass/login/ann", "", &json!({"password": "ann"}));
+    node.put_ok("pki/issue/r", token, &json!({"common_name": "b"}));
+    assert!(read(node, token, &format!("pki/cert/{}", serial.as_str().unwrap()))["revocation_time"].as_u64() > Some(0));
+}
+
+#[test]
+fn history_follows_a_paths_filter() {
+    let folder = tempfile::tempdir().unwrap();
+    let primary = start_primary(folder.path());
+    let (node, root) = (primary.active(), &primary.root);
+    node.put_ok(CONFIG, root, &json!({"retention": "72h"}));
+    for mount in ["open", "hidden"] {
+        node.put_ok(&format!("sys/mounts/{mount}"), root, &json!({"type": "kv"}));
+        node.put_ok(&format!("{mount}/name-in-{mount}"), root, &json!({"v": "former"}));
+    }
+    node.put_ok(&format!("{API}/primary/paths-filter/edge"), root, &json!({"mode": "deny", "paths": "hidden/"}));
+    let edge = Cluster::start(folder.path(), "edge", 1);
+    let token = activate(node, root, &edge, "edge");
+    let from = mark();
+    for path in ["hidden/name-in-hidden", "sys/mounts/hidden", "open/name-in-open"] {
+        node.must("DELETE", path, root, &json!({})).unwrap();
+    }
+    let status = |path| edge.active().get(path, &token).map(|(status, _)| status);
+    wait_until("the deletions are replicated", TIMEOUT, || status("open/name-in-open") == Some(404));
+    check(read_at(edge.active(), &token, &from, "open/name-in-open"), 200, "former");
+    let is_on_disk = |name| std::process::Command::new("grep").args(["-rq", name]).arg(edge.nodes[0].folder()).status().unwrap().success();
+    assert!(is_on_disk("name-in-open") && !is_on_disk("name-in-hidden"));
+    check(edge.active().put("sys/history/undo", &token, &json!({ "from": from })), 400, "paths filter");
+
+    run_commands(folder.path(), &primary, &format!("coffer undo -from={from} -mount-paths=hidden=visible"));
+    wait_until("the restored mount is replicated", TIMEOUT, || status("visible/name-in-hidden") == Some(200));
+}
+
+#[test]
+fn a_restore_begins_a_new_history_and_a_loaded_snapshot_serves_policies() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "first", 3);
+    cluster.active().put_ok(CONFIG, &cluster.root, &json!({"retention": "72h"}));
+    cluster.active().put_ok("sys/policies/acl/ci", &cluster.root, &policy("former"));
+    let time = mark();
+    let commands = r#"
+        coffer operator raft snapshot save backup.snap
+        coffer policy delete ci
+        ID=$(coffer operator raft snapshot load -field=snapshot_id backup.snap)
+        coffer recover -dry-run -snapshot-id="$ID" sys/policies/acl/ci  # → Would be recovered
+        coffer policy read ci                                           # → No policy
+        coffer recover -snapshot-id="$ID" sys/policies/acl/ci
+        coffer policy read ci                                           # → former
+        coffer policy delete ci"#;
+    run_commands(folder.path(), &cluster, commands);
+    check(read_at(cluster.standby(), &cluster.root, &time, "sys/policies/acl/ci"), 200, "former");
+    run_commands(folder.path(), &cluster, "coffer operator raft snapshot restore backup.snap");
+    let history = || cluster.active().get("sys/history", &cluster.root).filter(|(status, _)| *status == 200);
+    wait_until("a new history has begun", TIMEOUT, || history().is_some_and(|(_, body)| body["data"]["changes"] == json!([])));
+    check(read_at(cluster.active(), &cluster.root, &time, "sys/policies/acl/ci"), 400, "outside the history");
+}
+
+/// A caching proxy would otherwise keep serving the damaged value.
+#[test]
+fn an_undo_sends_the_events_of_its_secrets() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "first", 1);
+    let (node, root) = (cluster.active(), &cluster.root);
+    node.put_ok(CONFIG, root, &json!({"retention": "72h"}));
+    node.put_ok("sys/mounts/kv", root, &json!({"type": "kv-v2"}));
+    node.put_ok("kv/data/old", root, &json!({"data": {"v": "good"}}));
+    let from = mark();
+    for path in ["kv/data/old", "kv/data/new"] {
+        node.put_ok(path, root, &json!({"data": {"v": "damaged"}}));
+    }
+    let request = ureq::get(format!("http://127.0.0.1:{}/v1/sys/events/subscribe/kv*", node.port)).header("X-Vault-Token", root);
+    let response = request.config().timeout_global(Some(TIMEOUT)).build().call().unwrap();
+    let mut lines = BufReader::new(response.into_body().into_reader()).lines();
+    run_commands(folder.path(), &cluster, &format!("coffer undo -from={from} -path=kv/new -dry-run\ncoffer undo -from={from}"));
+    for expected in [["kv-v2/data-write", "kv/data/old"], ["kv-v2/data-delete", "kv/data/new"]] {
+        let event: Value = serde_json::from_str(&lines.next().unwrap().unwrap()).unwrap();
+        assert_eq!([&event["data"]["event_type"], &event["data"]["event"]["metadata"]["data_path"]], expected);
+    }
+}
