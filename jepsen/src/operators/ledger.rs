@@ -88,6 +88,8 @@ pub struct Snapshot {
 #[derive(Debug, Default)]
 pub struct Ledger {
     pub root_tokens: Vec<String>,
+    /// The mounts that an acknowledged accident has damaged, each with the accessor of its script.
+    pub accidents: Vec<(String, String)>,
     pub mounts: Vec<Mount>,
     /// Paths of the namespaces that may exist.
     pub namespaces: Vec<String>,

@@ -5,6 +5,7 @@
 //! them, and record in the `ledger` what was promised. `oracle` checks during the run, `runbook` repairs the set, and `audit` checks in the
 //! end. A [`Testbed`] provides the sites.
 
+mod accidents;
 mod api;
 mod applications;
 mod audit;
@@ -96,6 +97,9 @@ pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, S
     if sites.script.is_portable {
         clients.spawn(sites.clone().run_applications());
     }
+    if sites.script.has_history {
+        clients.spawn(sites.clone().cause_and_undo_accidents());
+    }
     if sites.script.is_unattended() {
         clients.spawn(sites.clone().use_register_continuously());
         clients.spawn(sites.clone().use_credentials_continuously());
@@ -121,6 +125,7 @@ pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, S
         Ok(primary) => {
             sites.audit(primary).await;
             sites.audit_applications(primary).await;
+            sites.audit_accidents(primary).await;
         }
         Err(statuses) => sites.violate("9: the runbooks lead to a healthy set", statuses),
     }

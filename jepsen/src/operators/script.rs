@@ -119,6 +119,9 @@ const FIRST_CONTESTED_SEED: u64 = 300_000;
 /// From this seed on, tokens and leases are portable, and the three kinds of scripts above repeat.
 const FIRST_PORTABLE_SEED: u64 = 500_000;
 
+/// From this seed on, the set keeps a history, and the three kinds repeat again.
+const FIRST_HISTORY_SEED: u64 = 800_000;
+
 /// Actions that automatic failover makes unnecessary.
 const MANUAL_FAILOVERS: [Action; 8] = [
     Action::Demote,
@@ -202,6 +205,8 @@ pub struct Script {
     pub has_auto_failover: bool,
     /// Whether tokens and leases are portable.
     pub is_portable: bool,
+    /// Whether the set keeps a history, and accidents are undone.
+    pub has_history: bool,
     /// The site with three nodes. The others have one, because most faults are between sites.
     with_standbys: Option<usize>,
     /// The steps, in order.
@@ -221,8 +226,13 @@ impl Script {
         actions.extend(focus.repeat(actions.len() / 8 + 1));
         actions.extend(actions.clone().into_iter().flat_map(Action::prerequisites));
         actions.push(Action::WriteSecret);
-        let is_portable = seed >= FIRST_PORTABLE_SEED;
-        let kind = if is_portable { seed - FIRST_PORTABLE_SEED + FIRST_STRICT_SEED } else { seed };
+        let is_portable = (FIRST_PORTABLE_SEED..FIRST_HISTORY_SEED).contains(&seed);
+        let has_history = seed >= FIRST_HISTORY_SEED;
+        let kind = match seed {
+            FIRST_HISTORY_SEED.. => seed - FIRST_HISTORY_SEED + FIRST_STRICT_SEED,
+            FIRST_PORTABLE_SEED.. => seed - FIRST_PORTABLE_SEED + FIRST_STRICT_SEED,
+            _ => seed,
+        };
         let (mut sites, is_strict) = (draw_sites(&mut rng, focus), (FIRST_STRICT_SEED..FIRST_CONTESTED_SEED).contains(&kind));
         if is_strict {
             actions.retain(|action| !WAIVERS.contains(action));
@@ -245,7 +255,16 @@ impl Script {
             let delay = Duration::from_millis(*rng.choose(&[0, 50, 300, 300, 1000, 3000]));
             Step { number, action: *rng.choose(&actions), seed: rng.next_u64(), delay }
         };
-        Self { seed, sites, is_strict, has_auto_failover, is_portable, with_standbys, steps: (0..STEPS).map(&mut draw).collect() }
+        Self {
+            seed,
+            sites,
+            is_strict,
+            has_auto_failover,
+            is_portable,
+            has_history,
+            with_standbys,
+            steps: (0..STEPS).map(&mut draw).collect(),
+        }
     }
 
     /// Reports whether the set must lose no write and heal, although no operator promotes a site.

@@ -46,6 +46,10 @@ impl Sites {
         if self.script.is_portable {
             self.enable_portable().await?;
         }
+        if self.script.has_history {
+            self.require(0, "sys/config/history", json!({ "retention": "72h" })).await?;
+            self.cause_accident(0, 0).await.ok_or("the first accident has failed")?;
+        }
         self.save_snapshot(&mut Rng::new(0).fork("snapshot")).await.ok_or("the first snapshot was not saved")?;
         tokio::time::sleep(Duration::from_secs(2)).await;
         Ok(())
