@@ -1,10 +1,9 @@
 //! Metric 31: processor time of one operation in an installation of some size, and in one of ten times that size.
 
-use std::ops::Range;
-
 use anyhow::Context;
 use serde_json::{Value, json};
 
+use super::operator::{Operator, concurrently, operator};
 use crate::cluster::vault::MOUNT;
 use crate::cluster::{Cluster, ClusterConfig, System, coffer};
 use crate::counters::Counters;
@@ -12,20 +11,11 @@ use crate::metric::Metric;
 use crate::result::{CaseRun, Measurement, MetricResult, TableRow};
 use crate::rounds::slowly;
 use crate::stage::BenchContext;
-use coffer_testkit::cluster::Client;
 
-const CLIENTS: usize = 8;
 const SMALL: &str = "cpu us at a tenth of the size";
 const LARGE: &str = "cpu us";
 
-/// A client with the root token.
-struct Operator(Client, String);
-
 impl Operator {
-    fn call(&self, method: &str, path: &str, body: Value) -> anyhow::Result<Value> {
-        self.0.must(method, path, &self.1, &body)
-    }
-
     fn write_policy(&self, name: &str, paths: impl IntoIterator<Item = String>) -> anyhow::Result<Value> {
         let rules: Vec<String> = paths.into_iter().map(|path| format!("path {path:?} {{ capabilities = [\"read\"] }}")).collect();
         self.call("POST", &format!("sys/policies/acl/{name}"), json!({"policy": rules.join("\n")}))
@@ -161,35 +151,10 @@ fn measure(stage: &BenchContext, dimension: &Dimension) -> anyhow::Result<CaseRu
     Ok(CaseRun::of_coffer(dimension.name, costs))
 }
 
-fn operator(cluster: &dyn Cluster) -> anyhow::Result<Operator> {
-    Ok(Operator(Client::new(cluster.target()?.address()), cluster.root_token().context("no root token")?))
-}
-
 fn prepare(operator: &Operator) -> anyhow::Result<()> {
     operator.write_policy("shared", (0..200).map(|number| format!("team{number}/*")))?;
     operator.write_policy("own", [secret(), format!("{MOUNT}/data/{{{{identity.entity.id}}}}/*")])?;
     operator.call("POST", "auth/token/roles/people", json!({"allowed_entity_aliases": "*"}))?;
     operator.call("POST", &format!("{MOUNT}/config"), json!({"max_versions": 24_000}))?;
     operator.call("POST", &secret(), json!({"data": {"v": 0}})).map(drop)
-}
-
-fn concurrently(
-    cluster: &dyn Cluster,
-    numbers: Range<usize>,
-    call: impl Fn(&Operator, usize) -> anyhow::Result<Value> + Sync,
-) -> anyhow::Result<Vec<Value>> {
-    let call = &call;
-    std::thread::scope(|scope| {
-        let mut threads = Vec::new();
-        for offset in 0..CLIENTS {
-            let operator = operator(cluster)?;
-            let own = numbers.clone().skip(offset).step_by(CLIENTS);
-            threads.push(scope.spawn(move || own.map(|number| call(&operator, number)).collect::<anyhow::Result<Vec<Value>>>()));
-        }
-        let mut responses = Vec::new();
-        for thread in threads {
-            responses.extend(thread.join().ok().context("a client panicked")??);
-        }
-        Ok(responses)
-    })
 }

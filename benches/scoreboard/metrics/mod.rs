@@ -14,6 +14,7 @@ mod fairness;
 mod fan_out;
 mod growth;
 mod headline;
+mod history;
 mod identity;
 mod kv_cpu;
 mod kv_disk;
@@ -25,6 +26,7 @@ mod listing;
 mod logins;
 mod move_in;
 mod namespaces;
+mod operator;
 mod outage;
 mod restart;
 mod shipping;
@@ -76,5 +78,6 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(steady::SteadyState),
         Box::new(cliffs::Cliffs),
         Box::new(applications::Applications),
+        Box::new(history::History),
     ]
 }
