@@ -23,9 +23,6 @@ pub(super) fn export(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
     match kind {
         "encryption-key" if !ring.key_type.encrypts() => return refused("encryption not supported for the key"),
         "signing-key" if !ring.key_type.signs() => return refused("signing not supported for the key"),
-        "public-key" if !ring.key_type.signs() => {
-            return Err(EngineError::invalid_as_failure(format!("unknown key type {} for export type public-key", ring.key_type.name())));
-        }
         _ => {}
     }
     let mut keys = Map::new();
@@ -71,6 +68,9 @@ fn shown(kind: &str, ring: &TransitKey, version: &Version) -> Result<String, Eng
         return Ok(base64::encode(material.hmac_key.expose()));
     }
     if kind == "public-key" {
+        if !ring.key_type.signs() {
+            return Err(EngineError::invalid_as_failure(format!("unknown key type {} for export type public-key", ring.key_type.name())));
+        }
         return Ok(if ring.key_type == KeyType::Ed25519 { base64::encode(&material.public) } else { pem("PUBLIC KEY", &material.public) });
     }
     if !material.has_private() {
