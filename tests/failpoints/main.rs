@@ -4,6 +4,7 @@
 
 #[path = "../tidy/fault_injection.rs"]
 mod fault_injection;
+mod promotion;
 mod switchover;
 
 use std::collections::BTreeSet;

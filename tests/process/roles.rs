@@ -197,7 +197,7 @@ fn promoting_a_connected_secondary_under_load_loses_no_write_and_leaves_one_prim
     let (a, b, root) = (&first.nodes[0], &second.nodes[0], first.root.as_str());
     let tester = second.token.clone();
     let written = write_during(a, root, || {
-        // The promotion is rejected while the secondary lags by a record.
+        // On a busy machine, the secondary may not catch up with the writer in time.
         wait_until("the secondary is promoted", TIMEOUT, || {
             b.put(&format!("{API}/secondary/promote"), &tester, &json!({})).is_some_and(|(code, _)| code < 300)
         });

@@ -9,7 +9,7 @@ use crate::replication::peers::Backlog;
 use coffer_sdk::EngineError;
 use coffer_sites::Mandate;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Delay after a member has returned no records.
 const FETCH_RETRY_DELAY: Duration = Duration::from_millis(20);
 
@@ -58,7 +58,7 @@ impl Controller {
 }
 
 /// The sender of a handoff and the next candidate of an election have time limits of their own.
-fn time_limit(mandate: Mandate) -> Duration {
+pub(super) fn time_limit(mandate: Mandate) -> Duration {
     match mandate {
         Mandate::Handoff { .. } => Duration::from_secs(1),
         Mandate::Election { .. } => Duration::from_secs(3),

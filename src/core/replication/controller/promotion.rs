@@ -8,7 +8,10 @@
 //! | plan again, and store the role in the same transaction | the same |
 //! | publish the position of the promotion | the next active node publishes it |
 
+use tokio::time::{Instant, sleep};
+
 use super::Controller;
+use super::catch_up::{POLL_INTERVAL, time_limit};
 use super::role_change::{RoleChange, RoleChanged};
 use crate::base::keys;
 use crate::replication::peers::{Backlog, SurveyResult, inherit};
@@ -17,7 +20,9 @@ use crate::replication::record::{Promotion, RoleRecord, members};
 use coffer_barrier::Txn;
 use coffer_failover::Group;
 use coffer_sdk::EngineError;
-use coffer_sites::{Fencing, GroupState, LogTip, Mandate, PromotionPlan, PromotionWarning, Survey, SyncStatus, plan_promotion};
+use coffer_sites::{
+    Fencing, GroupState, LogTip, Mandate, PromotionError, PromotionPlan, PromotionWarning, Survey, SyncStatus, plan_promotion,
+};
 use coffer_types::{Generation, Position, WalIndex};
 
 const UNCHANGED: &str = "Nothing was changed.";
@@ -67,7 +72,7 @@ impl Controller {
         let mandate = self.mandate(cause);
         let surveyed = self.survey(cause, mandate).await?;
         self.catch_up(&surveyed.backlogs, mandate).await?;
-        let plan = self.plan(&mut self.site.begin()?, &surveyed.survey, mandate, UNCHANGED)?;
+        let plan = self.plan_before_fencing(&surveyed.survey, mandate).await?;
 
         let generation = reserve_generation(cause, plan.generation).await?;
         let fence = self.fence_sites(mandate, generation, &surveyed.survey).await?;
@@ -101,7 +106,7 @@ impl Controller {
             // The real call fetches these records.
             surveyed.survey.tips.values_mut().flatten().for_each(|tip| *tip = LogTip::default());
         }
-        let plan = self.plan(&mut self.site.begin()?, &surveyed.survey, mandate, UNCHANGED)?;
+        let plan = self.plan_before_fencing(&surveyed.survey, mandate).await?;
         Ok(PromotionOutcome { mandate, status: self.link_status(mandate), surveyed, warnings: plan.warnings, may_split_brain: false })
     }
 
@@ -139,12 +144,20 @@ impl Controller {
         }
         let surveyed = self.peers.send_candidacy(members).await?;
         // Catching up may change this cluster's primary, which a refused promotion must not do.
-        self.plan(&mut self.site.begin()?, &surveyed.survey, mandate, UNCHANGED)?;
+        self.plan_before_fencing(&surveyed.survey, mandate).await?;
         Ok(surveyed)
     }
 
-    fn plan(&self, txn: &mut Txn, survey: &Survey, mandate: Mandate, effect: &str) -> Result<PromotionPlan, EngineError> {
-        plan_promotion(&self.site.as_candidate(txn)?, survey, mandate).map_err(|error| self.explain_refusal(&error, effect))
+    /// Waits for records that are still arriving from the primary, such as those of its demotion.
+    async fn plan_before_fencing(&self, survey: &Survey, mandate: Mandate) -> Result<PromotionPlan, EngineError> {
+        let deadline = Instant::now() + time_limit(mandate);
+        loop {
+            let candidate = self.site.as_candidate(&mut self.site.begin()?)?;
+            match plan_promotion(&candidate, survey, mandate) {
+                Err(PromotionError::Behind) if candidate.status.is_connected && Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+                plan => return plan.map_err(|error| self.explain_refusal(&error, UNCHANGED)),
+            }
+        }
     }
 
     async fn fence_sites(&self, mandate: Mandate, generation: Generation, survey: &Survey) -> Result<Fence, EngineError> {
@@ -165,7 +178,8 @@ impl Controller {
         if let Cause::Handoff { sender, handoff } = cause {
             self.check_handoff(txn, sender, handoff)?;
         }
-        let mut warnings = self.plan(txn, &fence.surveyed.survey, mandate.after_fencing(), FENCED)?.warnings;
+        let plan = plan_promotion(&self.site.as_candidate(txn)?, &fence.surveyed.survey, mandate.after_fencing());
+        let mut warnings = plan.map_err(|error| self.explain_refusal(&error, FENCED))?.warnings;
         if fence.last_position == Some(txn.reader().positions().of(self.log)) {
             warnings.retain(|warning| *warning != PromotionWarning::MayLoseWrites);
         }
