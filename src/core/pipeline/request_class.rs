@@ -54,6 +54,11 @@ impl Arrival<'_> {
         if self.operation == Operation::List { LISTING_SIZES } else { REQUEST_SIZES }
     }
 
+    /// Reports whether the request may scan thousands of rows, whatever the size of its response.
+    fn is_scan(&self) -> bool {
+        self.path.contains("sys/history")
+    }
+
     fn id(&self) -> u64 {
         id_of((self.operation.name(), self.path, self.query))
     }
@@ -108,8 +113,11 @@ impl SizePredictor {
         }
     }
 
-    /// Returns the expected size of the body or the response, whichever is larger.
+    /// Returns the expected size of the body or the response, whichever is larger. A scan has no bound.
     pub(super) fn predict_bytes(&self, arrival: &Arrival<'_>) -> usize {
+        if arrival.is_scan() {
+            return usize::MAX;
+        }
         let default = if arrival.operation == Operation::List { usize::MAX } else { 0 };
         self.exceptions.get(&arrival.id()).unwrap_or(default).max(arrival.body_bytes)
     }
@@ -142,6 +150,18 @@ mod tests {
                 sizes.record_response(&arrival, bytes);
                 assert_eq!(classify(&arrival), class);
             }
+        }
+    }
+
+    #[test]
+    fn a_scan_leaves_the_threads_of_the_runtime_after_a_small_response() {
+        let sizes = SizePredictor::new();
+        for path in ["sys/history", "sys/history/undo", "team/sys/history/local/purge"] {
+            let arrival = Arrival { operation: Operation::Update, path, query: &[], body_bytes: 100, remote: "" };
+            sizes.record_response(&arrival, 100);
+            let bytes = sizes.predict_bytes(&arrival);
+            assert_eq!(RequestClass::of(&arrival, bytes), Long, "{path}");
+            assert!(bytes > arrival.size_limits().inline, "{path}");
         }
     }
 }
