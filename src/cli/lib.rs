@@ -20,6 +20,7 @@ mod diagnose;
 mod event_stream;
 mod explain;
 mod failure;
+mod fields;
 mod help;
 mod input;
 mod invocation;

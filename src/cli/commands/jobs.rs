@@ -11,6 +11,7 @@ use crate::call_error::CallError;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
+use crate::fields::text;
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
 use crate::progress::with_line;
@@ -31,10 +32,6 @@ pub const COMMANDS: &[Command] = &[Command {
     prints: OutputKind::Format,
     run: jobs,
 }];
-
-fn text<'j>(job: &'j Value, field: &str) -> &'j str {
-    job[field].as_str().unwrap_or_default()
-}
 
 fn is_active(job: &Value) -> bool {
     matches!(text(job, "state"), "running" | "retrying")

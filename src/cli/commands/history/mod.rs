@@ -10,6 +10,7 @@ use crate::call_error::CallError;
 use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
+use crate::fields::{items, number, text, texts};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
 use crate::time_flags;
@@ -44,18 +45,6 @@ pub const COMMANDS: &[Command] = &[
         run: purge,
     },
 ];
-
-fn text<'v>(value: &'v Value, field: &str) -> &'v str {
-    value[field].as_str().unwrap_or_default()
-}
-
-fn items<'v>(value: &'v Value, field: &str) -> &'v [Value] {
-    value[field].as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-fn texts<'v>(value: &'v Value, field: &str) -> impl Iterator<Item = &'v str> {
-    items(value, field).iter().filter_map(Value::as_str)
-}
 
 /// Returns the request fields that select changes.
 fn selection(run: &Invocation) -> Result<Map<String, Value>, Failure> {
@@ -125,7 +114,7 @@ fn purge(run: &mut Invocation) -> Outcome {
     for scope in SCOPES {
         let call = |fields: &Map<String, Value>| ApiCall::put(format!("{scope}/purge"), fields.clone().into());
         let purged = for_each_page(&client, &mut fields, call, |page| {
-            values += page["values"].as_u64().unwrap_or(0);
+            values += number(page, "values");
             texts(page, "mounts").for_each(|mount| run.print(&format!("A job deletes the data of the disabled mount {mount}")));
             retained.extend(texts(page, "retained").map(str::to_owned));
         });

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::{ACCESSOR, ENTITY, FROM, PATH, SCOPES, TO, for_each_page, items, selection, text, texts};
+use super::{ACCESSOR, ENTITY, FROM, PATH, SCOPES, TO, for_each_page, selection};
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
+use crate::fields::{items, number, text, texts};
 use crate::invocation::Invocation;
 
 const NOT_COVERED: &str =
@@ -55,8 +56,8 @@ impl Report {
     fn add(&mut self, page: &Value) {
         self.pages += 1;
         self.objects.extend_from_slice(items(page, "objects"));
-        self.unchanged += page["unchanged"].as_u64().unwrap_or(0);
-        self.hidden += page["hidden"].as_u64().unwrap_or(0);
+        self.unchanged += number(page, "unchanged");
+        self.hidden += number(page, "hidden");
         self.gaps.extend(texts(page, "gaps").map(str::to_owned));
     }
 

@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::mount::PkiMount;
 use super::{CheckConfig, Finding, Findings, Severity};
+use crate::fields::{items, texts};
 use coffer_types::{Clock as _, SystemClock, Timestamp};
 
 pub(super) fn auto_tidy_parameters() -> Value {
@@ -27,10 +28,6 @@ fn is_on(fields: &Map<String, Value>, name: &str) -> bool {
     fields.get(name).and_then(Value::as_bool).unwrap_or_default()
 }
 
-fn texts<'m>(fields: &'m Map<String, Value>, name: &str) -> Vec<&'m str> {
-    fields.get(name).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).collect()
-}
-
 /// One warning for each role that `is_risky`.
 fn risky_roles(mount: &PkiMount, message: &str, is_risky: impl Fn(&str, &Map<String, Value>) -> bool) -> Findings {
     let roles = mount.roles.as_ref().map_err(Clone::clone)?.iter().filter(|(name, role)| is_risky(name, role));
@@ -40,14 +37,14 @@ fn risky_roles(mount: &PkiMount, message: &str, is_risky: impl Fn(&str, &Map<Str
 pub(super) fn role_allows_localhost(mount: &PkiMount, _: &CheckConfig) -> Findings {
     let message =
         "The role issues certificates for localhost besides its allowed_domains. If that isn't needed, set allow_localhost=false.";
-    risky_roles(mount, message, |_, role| is_on(role, "allow_localhost") && !texts(role, "allowed_domains").is_empty())
+    risky_roles(mount, message, |_, role| is_on(role, "allow_localhost") && !items(role, "allowed_domains").is_empty())
 }
 
 pub(super) fn role_allows_glob_wildcards(mount: &PkiMount, _: &CheckConfig) -> Findings {
     let message = "The role allows wildcard certificates for domains that contain globs, so one certificate can cover more hosts than intended. \
                    Use two roles, or set allow_wildcard_certificates=false.";
     risky_roles(mount, message, |_, role| {
-        let has_glob = texts(role, "allowed_domains").iter().any(|domain| domain.contains('*'));
+        let has_glob = texts(role, "allowed_domains").any(|domain| domain.contains('*'));
         has_glob && is_on(role, "allow_glob_domains") && is_on(role, "allow_wildcard_certificates")
     })
 }
@@ -83,7 +80,7 @@ pub(super) fn audit_visibility(mount: &PkiMount, config: &CheckConfig) -> Findin
     for (setting, parameters) in
         [("audit_non_hmac_request_keys", REQUEST_PARAMETERS), ("audit_non_hmac_response_keys", RESPONSE_PARAMETERS)]
     {
-        let visible = texts(tune, setting);
+        let visible: Vec<&str> = texts(tune, setting).collect();
         let hidden: Vec<&str> = parameters.iter().copied().filter(|name| !visible.contains(name) && !ignored.contains(name)).collect();
         if !hidden.is_empty() {
             let text = format!("Audit logs contain only hashes of {}. None of them is a secret: add them to {setting}.", hidden.join(", "));

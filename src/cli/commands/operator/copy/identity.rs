@@ -10,8 +10,9 @@ use super::fields;
 use super::objects::note_unkept;
 use super::report::NoteKind;
 use super::scope::Scope;
-use super::server::{Fields, Step, select, text};
+use super::server::{Fields, Step, select};
 use crate::call::ApiCall;
+use crate::fields::text;
 
 const SETTINGS: [&str; 5] = ["name", "type", "metadata", "policies", "disabled"];
 const MEMBERS: [&str; 2] = ["member_entity_ids", "member_group_ids"];
@@ -141,6 +142,6 @@ fn find_alias(scope: &Scope<'_>, owner: &str, wanted: &Fields) -> Step<Option<Fi
     let lookup = ApiCall::post(format!("identity/lookup/{owner}"), json!({ "alias_name": name, "alias_mount_accessor": accessor }));
     let Some(found) = scope.target.find(lookup)? else { return Ok(None) };
     let aliases = found.get("aliases").and_then(Value::as_array).into_iter().flatten().chain(found.get("alias"));
-    let mut aliases = aliases.filter_map(Value::as_object).filter(|alias| text(alias, "mount_accessor") == accessor);
-    Ok(aliases.find(|alias| text(alias, "name").to_lowercase() == name.to_lowercase()).cloned())
+    let mut aliases = aliases.filter_map(Value::as_object).filter(|&alias| text(alias, "mount_accessor") == accessor);
+    Ok(aliases.find(|&alias| text(alias, "name").to_lowercase() == name.to_lowercase()).cloned())
 }

@@ -10,7 +10,8 @@ use super::super::migrate::report::quantity;
 use super::super::parallel::in_parallel;
 use super::report::NoteKind;
 use super::scope::Scope;
-use super::server::{Step, text};
+use super::server::Step;
+use crate::fields::text;
 use coffer_types::pem;
 
 /// Reports how many of the `plural` only one server has. `consequences` are for those of the cluster and those of the target.

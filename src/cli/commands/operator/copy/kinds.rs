@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use super::server::{Fields, text};
+use super::server::Fields;
+use crate::fields::text;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Carry {

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::server::{Fields, number, select};
+use super::server::{Fields, select};
+use crate::fields::number;
 
 pub(super) const SETTINGS: [&str; 4] = ["cas_required", "custom_metadata", "delete_version_after", "max_versions"];
 

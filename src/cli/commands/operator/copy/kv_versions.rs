@@ -9,9 +9,10 @@ use super::super::migrate::verify::secret_text::different_names;
 use super::kv_history::{History, SETTINGS, State, Version};
 use super::report::NoteKind;
 use super::scope::Scope;
-use super::server::{CopyError, Fields, Server, Step, number, select};
+use super::server::{CopyError, Fields, Server, Step, select};
 use super::{fields, kv, kv_undelete, objects};
 use crate::call::ApiCall;
+use crate::fields::number;
 
 /// Value of a placeholder. The next run recognizes one that an interrupted run has left.
 const PLACEHOLDER: &str = r#"{"coffer_placeholder":"this version has no value"}"#;

@@ -5,8 +5,9 @@ use serde_json::{Value, json};
 use super::kinds::{self, Kind};
 use super::report::NoteKind;
 use super::scope::Scope;
-use super::server::{Fields, Server, Step, select, text};
+use super::server::{Fields, Server, Step, select};
 use super::{fields, issued, kv, objects, transit};
+use crate::fields::text;
 
 /// Types of the secrets engines that a server has by itself.
 const BUILT_IN: [&str; 4] = ["agent_registry", "cubbyhole", "identity", "system"];

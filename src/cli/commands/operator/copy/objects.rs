@@ -7,7 +7,8 @@ use super::fields::{self, is_set};
 use super::kinds::{Carry, Kind};
 use super::report::NoteKind;
 use super::scope::Scope;
-use super::server::{CopyError, Fields, Server, Step, text};
+use super::server::{CopyError, Fields, Server, Step};
+use crate::fields::text;
 
 /// Policies that a server has by itself, and that can't be written or deleted.
 const BUILT_IN: [&str; 4] =

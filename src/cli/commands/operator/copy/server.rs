@@ -12,6 +12,7 @@ use crate::call::ApiCall;
 use crate::call_error::CallError;
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::fields::{text, texts};
 use crate::route::encode_path;
 
 /// First and longest pause before a request is repeated.
@@ -194,20 +195,6 @@ fn patiently<T>(send: impl Fn() -> Result<T, CallError>) -> Result<T, CallError>
         waited += pause;
         pause = (pause * 2).min(PAUSE_MAX);
     }
-}
-
-/// Returns a field that is a text. Empty if it is missing.
-pub(super) fn text<'f>(fields: &'f Fields, name: &str) -> &'f str {
-    fields.get(name).and_then(Value::as_str).unwrap_or_default()
-}
-
-pub(super) fn texts<'f>(fields: &'f Fields, name: &str) -> impl Iterator<Item = &'f str> + use<'f> {
-    fields.get(name).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
-}
-
-/// Returns a field that is a whole number. Zero if it is missing.
-pub(super) fn number(fields: &Fields, name: &str) -> u64 {
-    fields.get(name).and_then(Value::as_u64).unwrap_or_default()
 }
 
 /// Returns those of the fields `names` that exist.

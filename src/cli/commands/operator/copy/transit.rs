@@ -7,8 +7,9 @@ use super::fields::{self, is_set};
 use super::objects::note_unkept;
 use super::report::NoteKind;
 use super::scope::Scope;
-use super::server::{CopyError, Fields, Server, Step, number, select, text};
+use super::server::{CopyError, Fields, Server, Step, select};
 use crate::call::ApiCall;
+use crate::fields::{number, text};
 
 const SETTINGS: [&str; 6] =
     ["allow_plaintext_backup", "auto_rotate_period", "deletion_allowed", "exportable", "min_decryption_version", "min_encryption_version"];
