@@ -16,6 +16,8 @@ const PAGE_BYTES_MAX: usize = BATCH_BYTES_MAX / 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct PurgePage {
+    /// Whether the history has a change at the path, also one that is purged already.
+    pub has_matched: bool,
     pub values: usize,
     /// Disabled mounts whose data is deleted now.
     pub mounts: Vec<String>,
@@ -41,6 +43,7 @@ pub(crate) fn purge(
         let Some(object) = catalog.object(&change.row)? else { continue };
         let key = history_keys::former_value(&change.row, change.position.stamp);
         let is_selected = object.is_below(&selection.path);
+        page.has_matched |= is_selected;
         let former = catalog.reader.former_value(&change.row, change.position.stamp)?.map(|former| former.state);
         let is_retained =
             object.is_tombstone() && former == Some(FormerState::Absent) && catalog.reader.retention(&change.row)? == Some(Retention::Data);

@@ -109,11 +109,13 @@ fn purge(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let client = run.client()?;
     let mut fields = coffer_types::object(json!({ "path": run.path(0) }));
+    let mut has_matched = false;
     let mut values = 0;
     let mut retained = Vec::new();
     for scope in SCOPES {
         let call = |fields: &Map<String, Value>| ApiCall::put(format!("{scope}/purge"), fields.clone().into());
         let purged = for_each_page(&client, &mut fields, call, |page| {
+            has_matched |= page["matched"] == true;
             values += number(page, "values");
             texts(page, "mounts").for_each(|mount| run.print(&format!("A job deletes the data of the disabled mount {mount}")));
             retained.extend(texts(page, "retained").map(str::to_owned));
@@ -123,6 +125,10 @@ fn purge(run: &mut Invocation) -> Outcome {
     if !retained.is_empty() {
         let advice = "Purge a disabled mount as a whole. Undo the deletion of a namespace, then disable and purge its mounts";
         return Err(Failure::remote(format!("Purged {values} former values, but data remains in {}. {advice}.", retained.join(", "))));
+    }
+    if !has_matched {
+        let advice = "List the paths with the command history";
+        return Err(Failure::remote(format!("Nothing was purged: the history has no change at {}. {advice}.", run.path(0))));
     }
     run.print(&format!("Success! Purged {values} former values. Backups still have the values of their time."));
     Ok(0)

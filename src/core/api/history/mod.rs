@@ -218,7 +218,11 @@ fn purge(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engi
     let selection = selection(api, call, Timestamp(0))?;
     let mut catalog = api.catalog(call, txn)?;
     let page = history::purge(&mut catalog, txn, scope_of(call), &selection, cursor(call, Position::parse)?)?;
-    Ok(Reply::json(
-        json!({ "values": page.values, "mounts": page.mounts, "retained": page.retained, "next": page.next.map(|next| next.to_string()) }),
-    ))
+    Ok(Reply::json(json!({
+        "matched": page.has_matched,
+        "values": page.values,
+        "mounts": page.mounts,
+        "retained": page.retained,
+        "next": page.next.map(|next| next.to_string()),
+    })))
 }
