@@ -139,7 +139,13 @@ fn history_follows_a_paths_filter() {
     assert!(is_on_disk("name-in-open") && !is_on_disk("name-in-hidden"));
     check(edge.active().put("sys/history/undo", &token, &json!({ "from": from })), 400, "paths filter");
 
-    run_commands(folder.path(), &primary, &format!("coffer undo -from={from} -mount-paths=hidden=visible"));
+    let commands = format!(
+        "coffer undo -from={from} -mount-paths=hiden=visible     # → -mount-paths names hiden
+         coffer undo -from={from} -include-credentials=open/typo # → -include-credentials names open/typo
+         coffer read open/name-in-open                           # → No value found
+         coffer undo -from={from} -mount-paths=hidden/=visible -include-credentials=open/name-in-open"
+    );
+    run_commands(folder.path(), &primary, &commands);
     wait_until("the restored mount is replicated", TIMEOUT, || status("visible/name-in-hidden") == Some(200));
 }
 

@@ -7,6 +7,8 @@ use serde_json::{Map, Value, json};
 use super::{ACCESSOR, ENTITY, FROM, PATH, SCOPES, TO, for_each_page, selection};
 use crate::args::Flag;
 use crate::call::ApiCall;
+use crate::call_error::CallError;
+use crate::client::Client;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
 use crate::fields::{items, number, text, texts};
@@ -97,15 +99,13 @@ fn undo(run: &mut Invocation) -> Outcome {
         "include_credentials": run.parsed.list("include-credentials"),
         "mount_paths": mount_paths,
     })));
+    check_named_paths(run, &client, fields.clone())?;
     let mut report = Report::default();
-    for scope in &SCOPES[usize::from(run.is("local"))..] {
-        let call = |fields: &Map<String, Value>| ApiCall::put(format!("{scope}/undo"), fields.clone().into());
-        let undone = for_each_page(&client, &mut fields, call, |page| {
-            items(page, "objects").iter().for_each(|object| run.print_message(&line(object)));
-            report.add(page);
-        });
-        undone.map_err(|error| error.during(&describe_interruption(&report, &fields.clone().into())))?;
-    }
+    let undone = undo_pages(&client, run.is("local"), &mut fields, |page| {
+        items(page, "objects").iter().for_each(|object| run.print_message(&line(object)));
+        report.add(page);
+    });
+    undone.map_err(|error| error.during(&describe_interruption(&report, &fields)))?;
     report.gaps.iter().for_each(|gap| run.warn(gap));
     if run.is_structured() {
         run.print_structured(
@@ -117,7 +117,37 @@ fn undo(run: &mut Invocation) -> Outcome {
     Ok(if report.count("failed") > 0 || report.hidden > 0 { 2 } else { 0 })
 }
 
-fn describe_interruption(report: &Report, fields: &Value) -> String {
+fn undo_pages(client: &Client, is_local: bool, fields: &mut Map<String, Value>, mut visit: impl FnMut(&Value)) -> Result<(), CallError> {
+    for scope in &SCOPES[usize::from(is_local)..] {
+        let call = |fields: &Map<String, Value>| ApiCall::put(format!("{scope}/undo"), fields.clone().into());
+        for_each_page(client, fields, call, &mut visit)?;
+    }
+    Ok(())
+}
+
+/// Refuses paths that match nothing. That takes a dry run, because each request sees only one page.
+fn check_named_paths(run: &Invocation, client: &Client, mut fields: Map<String, Value>) -> Result<(), Failure> {
+    let mut credentials = run.parsed.list("include-credentials").to_vec();
+    let mut mounts: Vec<&str> = run.parsed.pairs("mount-paths").into_iter().map(|(former, _)| former).collect();
+    if credentials.is_empty() && mounts.is_empty() {
+        return Ok(());
+    }
+    fields.insert("dry_run".to_owned(), true.into());
+    let previewed = undo_pages(client, run.is("local"), &mut fields, |page| {
+        let is_matched = |field: &str, path: &str| texts(page, field).any(|matched| matched == path.trim_matches('/'));
+        credentials.retain(|path| !is_matched("matched_credentials", path));
+        mounts.retain(|path| !is_matched("matched_mounts", path));
+    });
+    previewed.map_err(|error| error.during("Error undoing"))?;
+    let cause = match (credentials.first(), mounts.first()) {
+        (Some(path), _) => format!("-include-credentials names {path}, which has no selected change"),
+        (None, Some(path)) => format!("-mount-paths names {path}, which no selected change has left disabled"),
+        (None, None) => return Ok(()),
+    };
+    Err(Failure::remote(format!("Nothing was changed: {cause}. Correct that flag, or omit it.")))
+}
+
+fn describe_interruption(report: &Report, fields: &Map<String, Value>) -> String {
     if report.pages == 0 {
         return "Error undoing".to_owned();
     }

@@ -192,6 +192,8 @@ fn undo(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engin
         "objects": page.objects,
         "unchanged": page.unchanged,
         "hidden": page.hidden,
+        "matched_credentials": page.matched_credentials,
+        "matched_mounts": page.matched_mounts,
         "gaps": gaps,
         "next": page.next.map(|next| next.to_string()),
     })))

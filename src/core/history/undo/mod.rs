@@ -13,7 +13,7 @@ use serde::Serialize;
 pub(crate) use cursor::UndoCursor;
 
 use super::catalog::{Catalog, Handler, Object};
-use super::objects::{CoreUndo, UndoOptions, engine_row_kind};
+use super::objects::{CoreObject, CoreUndo, UndoOptions, engine_row_kind};
 use super::past_view::explain;
 use super::selection::{Change, ChangeScan, Selection};
 use crate::base::history_keys::{self, Stamp};
@@ -56,6 +56,10 @@ pub(crate) struct UndoPage {
     pub unchanged: usize,
     /// Objects that the caller may not read.
     pub hidden: usize,
+    /// The paths in `include_credentials` that name an object of this page.
+    pub matched_credentials: Vec<String>,
+    /// The former paths in `mount_paths` that name a disabled mount of this page.
+    pub matched_mounts: Vec<String>,
     pub next: Option<UndoCursor>,
 }
 
@@ -88,6 +92,7 @@ impl<'a> UndoRun<'a> {
                 page.hidden += 1;
                 continue;
             }
+            self.record_matched_options(&object, &mut page);
             let mut fork = txn.fork();
             let result = self.undo_object(&object, &change, &mut fork)?;
             let is_full = !writes.is_read_only() && writes.bytes_written() + fork.bytes_written() > PAGE_BYTES_MAX;
@@ -123,6 +128,17 @@ impl<'a> UndoRun<'a> {
             self.visited.insert(change.row.clone());
         }
         Ok((first == Some(change.position.stamp)).then_some(object))
+    }
+
+    fn record_matched_options(&self, object: &Object, page: &mut UndoPage) {
+        if self.options.include_credentials.contains(&object.path) {
+            page.matched_credentials.push(self.relative(&object.path).to_owned());
+        }
+        if let (Handler::Core(_, CoreObject::MountTombstone), Some(path)) = (&object.handler, &object.short_path)
+            && self.options.mount_paths.contains_key(path)
+        {
+            page.matched_mounts.push(self.relative(path).trim_end_matches('/').to_owned());
+        }
     }
 
     /// Returns `None` if the object has its former state.
