@@ -47,6 +47,8 @@ pub use without_cloud::WithoutCloud;
 
 /// User of the servers if root runs the tests: they refuse to run as root.
 const NOBODY: u32 = 65_534;
+/// On a busy machine, RabbitMQ needs more than a minute.
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 
 fn is_root() -> bool {
     fs::metadata("/proc/self").unwrap().uid() == 0
@@ -143,11 +145,13 @@ impl Running {
     /// Starts it on a port that is free, and waits until `is_ready`.
     fn serve(folder: TempDir, start: impl Fn(&Path, u16) -> Command + Send + 'static, is_ready: impl Fn(&Self) -> bool) -> Self {
         let mut running = Self { folder, start: Box::new(start), server: None, port: 0 };
+        let deadline = Instant::now() + START_TIMEOUT;
+        // Only a server that has exited is started again: another program may have taken its port.
         for _ in 0..5 {
             running.port = free_ports();
             running.resume();
-            let deadline = Instant::now() + Duration::from_secs(60);
-            while Instant::now() < deadline && running.server.as_mut().unwrap().try_wait().unwrap().is_none() {
+            while running.server.as_mut().unwrap().try_wait().unwrap().is_none() {
+                assert!(Instant::now() < deadline, "the server is not ready: {}", running.log());
                 if is_ready(&running) {
                     return running;
                 }
