@@ -105,6 +105,23 @@ impl Keyring {
     pub fn decrypt_row(&self, row: &str, value: &[u8]) -> Result<Secret<Vec<u8>>, BackupError> {
         let term = value.first_chunk().map(|term| u32::from_be_bytes(*term));
         let key = term.and_then(|term| self.keys.get(&term)).ok_or_else(|| BackupError::row(row, "its encryption key is missing"))?;
-        key.decrypt_row(row, value).ok_or_else(|| BackupError::row(row, "it was changed"))
+        // Vault's file storage drops a trailing slash from the name of a row, but the ciphertext is bound to the complete name.
+        let plaintext = key.decrypt_row(row, value).or_else(|| key.decrypt_row(&format!("{row}/"), value));
+        plaintext.ok_or_else(|| BackupError::row(row, "it was changed"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Vault 2.0.1 writes this row about a minute after it has issued a certificate.
+    #[test]
+    fn a_row_whose_file_name_lacks_its_trailing_slash_is_intact() {
+        let key = Key::new(&STANDARD.decode("ezx+dPW2GqW+mDBRFK2uEIcvrokGVAGKEYQX3lxeldY=").unwrap()).unwrap();
+        let keyring = Keyring { keys: [(1, key)].into(), rotation: KeyRotation::default() };
+        let value = STANDARD.decode("AAAAAQIWn66ghRIDzBQMBKJYA+oxI/J7zuzeRN8+CHtQVbOCWVCT").unwrap();
+        assert_eq!(keyring.decrypt_row("sys/billing/local/2026/12/normalizedCertsIssued", &value).unwrap().expose(), b"1.0535");
+        assert!(keyring.decrypt_row("sys/billing/local/2026/11/normalizedCertsIssued", &value).is_err());
     }
 }
