@@ -45,6 +45,8 @@ pub struct Wires {
 pub enum MessageDirection {
     Requests,
     Answers,
+    /// Responses to requests for a vote.
+    Votes,
 }
 
 /// Returns the delay of a message from or to a slow node.
@@ -101,7 +103,11 @@ impl Transport for MemTransport {
             _ => {}
         }
         self.travel(to).await;
-        receiver.call(call, message).await.map_err(TransportError::Broken)
+        let response = receiver.call(call, message).await.map_err(TransportError::Broken);
+        if matches!(call, RaftRpc::Vote | RaftRpc::PreVote) {
+            self.pass(to, self.me, MessageDirection::Votes).await;
+        }
+        response
     }
 
     async fn append(

@@ -448,6 +448,26 @@ async fn leadership_is_transferred() {
     assert_eq!(group.nodes[old].raft().hand_over().await, Err(MembershipError::NotLeader));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transfer_is_repeated_if_the_former_leader_wins_the_election() {
+    let group = Group::of_three(StateLocation::Memory, |_| {}).await;
+    let old = group.leader(None).await;
+    let node = &group.nodes[old];
+    write(node, "a").await;
+    let term = node.raft().status().borrow().term;
+    let hold_votes = |is_held| {
+        for candidate in [(old + 1) % 3, (old + 2) % 3] {
+            (0..3).for_each(|voter| group.hold(voter, candidate, MessageDirection::Votes, is_held));
+        }
+    };
+    hold_votes(true);
+    let (transferred, ()) = tokio::join!(node.raft().hand_over(), async {
+        wait_until(node, |status| status.is_leader && status.term > term).await;
+        hold_votes(false);
+    });
+    assert_eq!(transferred, Ok(()));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_new_leader_serves_reads_after_applying_all_committed_entries() {
     let group = Group::of_three(StateLocation::Memory, |_| {}).await;

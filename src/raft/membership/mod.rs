@@ -33,6 +33,8 @@ type Change = ChangeMembers<u64, MemberInfo>;
 
 /// Timeout of a leadership transfer, which takes milliseconds or fails.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
+/// If the election of the target is slow, the former leader times out, and may win the next one.
+const TRANSFER_ATTEMPTS: usize = 3;
 /// Maximum number of entries that a transfer target may lack: the first entry of a new leader may not have reached all voters.
 const TARGET_LAG_MAX: u64 = 2;
 /// A voter that misses this number of heartbeats counts as down. A slow connection may take several heartbeats for one.
@@ -175,20 +177,31 @@ pub async fn transfer_leadership(
     peers: &RoundTrips,
     lease: &LeaderLease,
 ) -> Result<(), MembershipError> {
+    for _ in 0..TRANSFER_ATTEMPTS {
+        let term = begin_transfer(raft, preferred, peers, lease).await?;
+        let is_decided = move |now: &RaftMetrics<Types>| now.current_term > term && now.current_leader.is_some();
+        match raft.wait(Some(TRANSFER_TIMEOUT)).metrics(is_decided, "a leader after a transfer").await {
+            Ok(now) if now.current_leader == Some(now.id) => tracing::info!("this node was elected again during a leadership transfer"),
+            Ok(_) => return Ok(()),
+            Err(_) => break,
+        }
+    }
+    Err(MembershipError::Busy("no other voter became the leader in time".to_owned()))
+}
+
+/// Makes a voter start an election. Returns the term that this ends.
+async fn begin_transfer(raft: &Core, preferred: Option<NodeId>, peers: &RoundTrips, lease: &LeaderLease) -> Result<u64, MembershipError> {
     let none = || MembershipError::Busy("no other voter can become the leader: none responds".to_owned());
     let within = patience(raft);
     // A leader that was just elected has received no responses yet.
     let is_heard = move |now: &RaftMetrics<Types>| !now.state.is_leader() || !reached(within, now).is_empty();
     let now = raft.wait(Some(CONTACT_TIMEOUT)).metrics(is_heard, "a voter that could take over").await.map_err(|_| none())?;
     must_lead(raft)?;
-    let me = now.id;
     let transfer_target = choose_target(&reached(within, &now), now.current_term, preferred, |id| peers.of(id).is_sealed() == Some(true));
     let transfer_target = transfer_target.ok_or_else(none)?;
     lease.end_for_transfer(now.current_term);
     raft.trigger().transfer_leader(transfer_target).await.map_err(|error| MembershipError::Busy(error.to_string()))?;
-    let is_moved = move |now: &RaftMetrics<Types>| now.current_leader.is_some_and(|leader| leader != me);
-    let moved = raft.wait(Some(TRANSFER_TIMEOUT)).metrics(is_moved, "another node leads after a transfer").await;
-    moved.map(|_| ()).map_err(|_| MembershipError::Busy("no other voter became the leader in time".to_owned()))
+    Ok(now.current_term)
 }
 
 /// Returns the other voters that responded to this leader `within` this time, and the last entry of each. A transfer to a voter that is
