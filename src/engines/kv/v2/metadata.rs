@@ -121,7 +121,6 @@ fn settle(call: &Call<'_>, config: &Config, record: &mut KeyRecord) -> Result<Re
         }
         record.delete_version_after = delete_after;
     }
-    record.touch(call.now);
     Ok(reply)
 }
 

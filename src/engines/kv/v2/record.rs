@@ -301,11 +301,6 @@ impl KeyRecord {
         }
         data
     }
-
-    /// Updates the time of the last change.
-    pub(super) fn touch(&mut self, now: Timestamp) {
-        self.updated_ms = now.0;
-    }
 }
 
 impl<A> Version<A> {

@@ -121,6 +121,5 @@ fn restore_settings(undo: &mut Undo<'_>, record: &mut KeyRecord, former: &KeyRec
     if restored != *record {
         undo.require(Update, &format!("metadata/{}", undo.name));
         *record = restored;
-        record.touch(undo.call.now);
     }
 }
