@@ -117,8 +117,9 @@ impl GroupAliasApi {
         if let Some((former, _)) = existing.as_ref().filter(|(former, _)| former.id != row.id) {
             put_group(txn, &mut GroupRow { alias: None, ..former.clone() }, Some(former), call.now);
         }
-        let known = alias.cloned().or_else(|| row.alias.clone());
-        let mut alias = known.unwrap_or_else(|| AliasRow {
+        // Another name replaces the group's alias under a new id, so that a later deletion of the former id leaves it.
+        let updated = alias.cloned().or_else(|| row.alias.clone().filter(|_| taken.is_some()));
+        let mut alias = updated.unwrap_or_else(|| AliasRow {
             id: call.mount.namespace.id.add_suffix(random_uuid(entropy)),
             created_ms: call.now.0,
             ..AliasRow::default()
