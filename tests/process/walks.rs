@@ -9,6 +9,7 @@ mod grammar;
 mod intended;
 mod services;
 mod shrink;
+mod timeline;
 mod walker;
 
 use std::collections::BTreeSet;

@@ -7,6 +7,7 @@ use regex::{Captures, Regex};
 use serde_json::Value;
 
 use super::documents;
+use super::timeline::Timeline;
 
 /// Seconds by which times and TTLs may differ. Small numbers are counters, and must be equal.
 const TOLERANCE: u64 = 10;
@@ -22,12 +23,16 @@ static RANDOM_ID: LazyLock<Regex> = LazyLock::new(|| {
 enum Fact {
     Number(i64),
     Text(String),
+    /// Unix time, with the request during which it passed, if the [`Timeline`] has one.
+    Time(i64, Option<usize>),
 }
 
 impl Fact {
     fn agrees_with(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Number(one), Self::Number(other)) if *one.min(other) > COUNTER_MAX => one.abs_diff(*other) <= TOLERANCE,
+            (Self::Time(_, Some(one)), Self::Time(_, Some(other))) => one == other,
+            (Self::Time(one, _), Self::Time(other, _)) => one.abs_diff(*other) <= TOLERANCE,
             _ => self == other,
         }
     }
@@ -39,11 +44,12 @@ pub struct Facts<'a> {
     /// Names of the ids that earlier responses had.
     names: &'a BTreeMap<String, String>,
     random: &'a [Regex],
+    timeline: &'a Timeline,
 }
 
 impl<'a> Facts<'a> {
-    pub fn new(response: &Value, names: &'a BTreeMap<String, String>, random: &'a [Regex]) -> Self {
-        let mut facts = Self { values: BTreeMap::new(), names, random };
+    pub fn new(response: &Value, names: &'a BTreeMap<String, String>, random: &'a [Regex], timeline: &'a Timeline) -> Self {
+        let mut facts = Self { values: BTreeMap::new(), names, random, timeline };
         for field in ["auth", "data", "lease_duration", "lease_id", "renewable", "wrap_info"] {
             facts.add(&format!("/{field}"), &response[field]);
         }
@@ -66,7 +72,7 @@ impl<'a> Facts<'a> {
             _ if self.random.iter().any(|pattern| pattern.is_match(pointer)) => Fact::Text("RANDOM".to_owned()),
             Value::String(text) => match (documents::decode(text), text.parse::<jiff::Timestamp>()) {
                 (Some(document), _) => return self.add(pointer, &document),
-                (None, Ok(time)) => Fact::Number(time.as_second()),
+                (None, Ok(time)) => Fact::Time(time.as_second(), self.timeline.request_at(time)),
                 (None, Err(_)) => Fact::Text(self.mask(text)),
             },
             other => other.as_i64().map_or_else(|| Fact::Text(other.to_string()), Fact::Number),
@@ -80,7 +86,8 @@ impl<'a> Facts<'a> {
 
     fn text_at(&self, pointer: &str) -> String {
         let texts = self.at(pointer).iter().map(|fact| match fact {
-            Fact::Number(number) => number.to_string(),
+            Fact::Number(number) | Fact::Time(number, None) => number.to_string(),
+            Fact::Time(_, Some(request)) => format!("time of request {request}"),
             Fact::Text(text) => format!("{text:?}"),
         });
         format!("[{}]", texts.collect::<Vec<_>>().join(","))
@@ -102,7 +109,8 @@ fn effects_differ_but_ids_order_and_delays_do_not() {
     use serde_json::json;
 
     let names = BTreeMap::from([("hvs.a".to_owned(), "$t1".to_owned())]);
-    let facts = |data| Facts::new(&json!({ "data": data }), &names, &[]);
+    let timeline = Timeline::default();
+    let facts = |data| Facts::new(&json!({ "data": data }), &names, &[], &timeline);
     let vault = facts(json!({"id": "hvs.b", "policies": ["a", "b"], "ttl": 3600, "uses": 2, "meta": null}));
     assert_eq!(Facts::compare(&vault, &facts(json!({"id": "hvs.c", "policies": ["b", "a"], "ttl": 3598, "uses": 2}))), [""; 0]);
     let other = facts(json!({"id": "hvs.a", "policies": ["a"], "ttl": 3570, "uses": 1, "meta": {"a": "b"}}));

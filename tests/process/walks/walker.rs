@@ -14,6 +14,7 @@ use super::facts::Facts;
 use super::grammar::{Grammar, Request, Step};
 use super::intended::IntendedDifferences;
 use super::services::Services;
+use super::timeline::Timeline;
 use crate::move_out::vault::Vault;
 use coffer_testkit::cluster::{ApiResponse, Client, Cluster, Node};
 use coffer_testkit::{free_ports, wait_for};
@@ -154,6 +155,7 @@ impl Walker<'_> {
             vault: Session::new(vault.api().port, &vault.root, &services),
             coffer: Session::new(cluster.nodes[0].port, &cluster.root, &services),
             services: &services,
+            timeline: Timeline::default(),
             walk: Walk::default(),
         };
         for request in self.grammar.setup() {
@@ -174,6 +176,7 @@ struct Run<'a> {
     services: &'a Services,
     vault: Session,
     coffer: Session,
+    timeline: Timeline,
     walk: Walk,
 }
 
@@ -198,6 +201,7 @@ impl Run<'_> {
         if !self.vault.has_variables_of(request) || !self.coffer.has_variables_of(request) {
             return ControlFlow::Continue(());
         }
+        self.timeline.begin_request();
         let actual = self.coffer.send(request, self.services);
         let refusal = format!("refused: {}", error_of(&actual));
         // Vault doesn't receive what Coffer refuses on purpose, so both keep the same state.
@@ -240,7 +244,7 @@ impl Run<'_> {
             self.vault.bind(request, expected, step);
             self.coffer.bind(request, actual, step);
         }
-        let random = &self.walker.grammar.random;
-        Facts::compare(&Facts::new(expected, &self.vault.names, random), &Facts::new(actual, &self.coffer.names, random))
+        let facts = |response, names| Facts::new(response, names, &self.walker.grammar.random, &self.timeline);
+        Facts::compare(&facts(expected, &self.vault.names), &facts(actual, &self.coffer.names))
     }
 }
