@@ -11,7 +11,7 @@ export RUST_TEST_THREADS ?= $(shell echo $$((3 * $$(nproc))))
 WITH_FAULTS := CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/faults
 ARGS ?=
 
-.PHONY: help demo dev release package test quick surface walks upgrade-test fuzz sim failpoints jepsen smoke check lint mutants transcripts bench clients cold-build docs proto fmt setup stop
+.PHONY: help demo dev release package test quick slow-disk surface walks upgrade-test fuzz sim failpoints jepsen smoke check lint mutants transcripts bench clients cold-build docs proto fmt setup stop
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 13
@@ -38,6 +38,10 @@ test: setup ## Install the servers that tests need, run all tests, and list what
 
 quick: lint ## Before a commit: format, lints, and the tests of the crates that differ from BASE, by default main
 	@deploy/quick.sh $(BASE)
+
+slow-disk: setup ## Run the tests of real servers with random delays in their fsyncs, to find races (ARGS=runbooks::)
+	@$(CC) -Wall -Wextra -Werror -shared -fPIC tests/slow_disk.c -o $(CARGO_TARGET_DIR)/slow_disk.so
+	@LD_PRELOAD=$(CARGO_TARGET_DIR)/slow_disk.so deploy/test.sh --test process $(ARGS)
 
 VAULT_HOME := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/coffer/vault
 surface: setup ## Check that each operation and request field of Vault is implemented or refused (installs Vault with micromamba)
