@@ -18,7 +18,7 @@ use super::log::LogControl;
 use super::log::writer::LogCounts;
 use super::network::contact::{LeaderLastSeen, RoundTrips, contacts};
 use super::network::receiver::GatedReceiver;
-use super::network::transport::Receiver;
+use super::network::transport::{Receiver, Transport};
 use super::proposals::{Proposals, RaftStopped};
 use super::types::{MemberInfo, Payload, Types};
 use super::{
@@ -43,6 +43,7 @@ pub struct Raft {
     log: LogControl,
     store: Arc<dyn StateStore>,
     receiver: Arc<GatedReceiver>,
+    transport: Arc<dyn Transport>,
     round_trips: RoundTrips,
     leader_last_seen: Arc<LeaderLastSeen>,
     follower_reads: Arc<FollowerReads>,
@@ -59,6 +60,7 @@ impl Raft {
         log: LogControl,
         store: Arc<dyn StateStore>,
         receiver: Arc<GatedReceiver>,
+        transport: Arc<dyn Transport>,
         round_trips: RoundTrips,
         follower_reads: Arc<FollowerReads>,
         status: watch::Receiver<RaftStatus>,
@@ -74,6 +76,7 @@ impl Raft {
             log,
             store,
             receiver,
+            transport,
             round_trips,
             leader_last_seen,
             follower_reads,
@@ -244,7 +247,7 @@ impl Consensus for Raft {
     }
 
     async fn remove_peer(&self, id: NodeId) -> Result<(), MembershipError> {
-        membership::remove(&self.raft, id).await
+        membership::remove(&self.raft, &*self.transport, id).await
     }
 
     async fn hand_over(&self) -> Result<(), MembershipError> {

@@ -307,8 +307,15 @@ pub async fn start(
     tasks.push(tokio::spawn(counter.run()));
     let follower_reads = FollowerReads::new(raft.clone(), transport.clone(), last_applied);
     if let Some(me) = member {
-        let announcer =
-            Announcer { raft: raft.clone(), log: log_control.clone(), transport, status: status.clone(), me, addresses, api_hosts };
+        let announcer = Announcer {
+            raft: raft.clone(),
+            log: log_control.clone(),
+            transport: transport.clone(),
+            status: status.clone(),
+            me,
+            addresses,
+            api_hosts,
+        };
         tasks.push(tokio::spawn(announcer.run()));
     }
     Ok(Raft::new(
@@ -316,6 +323,7 @@ pub async fn start(
         log_control,
         store,
         Arc::new(receiver),
+        transport,
         round_trips,
         follower_reads,
         status,

@@ -586,6 +586,23 @@ async fn members_are_removed_and_updated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_is_deposed_during_its_removal_reports_the_outcome() {
+    let group = Group::of_three(StateLocation::Memory, |_| {}).await;
+    let at = group.leader(None).await;
+    let last = (at + 2) % 3;
+    let leader = &group.nodes[at];
+    leader.raft().remove_peer(group.nodes[(at + 1) % 3].id).await.unwrap();
+    group.wires.lock().unwrap().all_take = Duration::from_millis(50);
+    let lose_acknowledgement = async {
+        leader.raft().openraft().wait(None).voter_ids([group.nodes[last].id.0], "the second entry").await.unwrap();
+        group.hold(last, at, MessageDirection::Answers, true);
+    };
+    let (removed, ()) = tokio::join!(leader.raft().remove_peer(leader.id), lose_acknowledgement);
+    assert_eq!(removed, Ok(()));
+    wait_until(&group.nodes[last], |status| status.is_leader && status.peers.len() == 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_votes_after_the_stabilization_time() {
     let mut group = Group::of_three(StateLocation::Memory, |_| {}).await;
     let time = Arc::new(Mutex::new(Duration::from_secs(3600)));

@@ -23,6 +23,7 @@ use super::apply::adapter::StateMachine;
 use super::leader::lease::LeaderLease;
 use super::network::addresses::Addresses;
 use super::network::contact::RoundTrips;
+use super::network::transport::Transport;
 use super::types::{LogId, MemberInfo, Membership, Types};
 use super::{Member, MembershipError};
 use coffer_types::NodeId;
@@ -95,7 +96,7 @@ pub async fn relocate(raft: &Core, addresses: &Addresses, id: NodeId, member: Me
 }
 
 /// Removes a peer.
-pub async fn remove(raft: &Core, id: NodeId) -> Result<(), MembershipError> {
+pub async fn remove(raft: &Core, transport: &dyn Transport, id: NodeId) -> Result<(), MembershipError> {
     must_lead(raft)?;
     not_halfway(raft).await?;
     let (is_known, is_voter, voters) = {
@@ -120,7 +121,11 @@ pub async fn remove(raft: &Core, id: NodeId) -> Result<(), MembershipError> {
         let is_voter = now.membership().voter_ids().any(|voter| voter == id.0);
         if is_voter { ChangeMembers::RemoveVoters([id.0].into()) } else { ChangeMembers::RemoveNodes([id.0].into()) }
     };
-    change_members(raft, change, false).await
+    tokio::select! {
+        biased;
+        result = change_members(raft, change, false) => result,
+        () = removal::until_reported(raft, transport), if id.0 == *raft.node_id() => Ok(()),
+    }
 }
 
 /// Waits until no change of voters is between its two entries: a peer that leaves by such a change is a member until the second entry,
