@@ -117,25 +117,37 @@ const fetched = async (url, element) => {
   return new DOMParser().parseFromString(await answer.text(), "text/html").body;
 };
 
-// Parts that are kept up to date, while somebody looks at them and uses nothing in them.
-const keep = (part) => {
-  const look = async () => {
+// Replaces only the nodes that differ, so that a click, a selection and a scroll position survive.
+const patch = (parent, next) => {
+  const children = [...next.childNodes];
+  if (children.length !== parent.childNodes.length) return parent.replaceChildren(...children);
+  children.forEach((child, at) => {
+    const current = parent.childNodes[at];
+    if (current.cloneNode().isEqualNode(child.cloneNode())) patch(current, child);
+    else current.replaceWith(child);
+  });
+};
+
+// Refreshes a part while the page is visible and the focus is elsewhere.
+const keepLive = (part) => {
+  const hasFocus = () => part.contains(document.activeElement) && document.activeElement !== document.body;
+  const refresh = async () => {
     if (!part.isConnected) return;
-    const isUsed = part.contains(document.activeElement) && document.activeElement !== document.body;
-    if (!document.hidden && !isUsed) {
+    if (!document.hidden && !hasFocus()) {
       try {
+        const next = await fetched(part.dataset.live, part);
         const scrolled = [...all(".scroll", part)].map((table) => table.scrollLeft);
-        part.replaceChildren(...(await fetched(part.dataset.live, part)).childNodes);
-        ready(part);
+        ready(next);
+        if (!hasFocus()) patch(part, next);
         all(".scroll", part).forEach((table, at) => (table.scrollLeft = scrolled[at] ?? 0));
         part.classList.remove("stale");
       } catch {
         part.classList.add("stale");
       }
     }
-    setTimeout(look, part.dataset.every * 1000);
+    setTimeout(refresh, part.dataset.every * 1000);
   };
-  setTimeout(look, part.dataset.every * 1000);
+  setTimeout(refresh, part.dataset.every * 1000);
 };
 
 // Of a long list, only so many parts are in the page, as browsers grow slow with its length. The others are folded: an empty row of their height.
@@ -189,7 +201,7 @@ const ready = (inside) => {
 
 const start = () => {
   ready(document);
-  for (const part of all("[data-live]")) keep(part);
+  for (const part of all("[data-live]")) keepLive(part);
   for (const button of all("[data-with-script]")) button.disabled = false;
   for (const button of all("[data-without-script]")) button.hidden = true;
 };
