@@ -97,6 +97,6 @@ fn backlog_warning(backlog: &Backlog) -> Option<String> {
         Backlog::Member { id, records, .. } => {
             Some(format!("The member {id:?} has records that this cluster lacks ({records}). The promotion fetches them first."))
         }
-        Backlog::Stream(_) => None,
+        Backlog::Stream(_) | Backlog::Announced => None,
     }
 }

@@ -9,7 +9,7 @@ use crate::replication::peers::Backlog;
 use coffer_sdk::EngineError;
 use coffer_sites::Mandate;
 
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Delay after a member has returned no records.
 const FETCH_RETRY_DELAY: Duration = Duration::from_millis(20);
 
@@ -37,6 +37,10 @@ impl Controller {
                 self.site.begin().and_then(|mut txn| self.site.log_tip(&mut txn)).is_ok_and(|own| !own.covers(tip))
             }
             Backlog::Stream(end) => self.ctx.store.positions().of(self.log).wal < *end,
+            Backlog::Announced => {
+                let status = self.streams.sync_status();
+                status.is_connected && (status.is_comparing || status.records_behind > 0)
+            }
             Backlog::OtherPrimary(state) => {
                 let has_primary = self.site.role_record().is_ok_and(|record| record.primary.is_some());
                 let is_following = has_primary && self.site.role().generation().0 >= state.generation;
@@ -58,7 +62,7 @@ impl Controller {
 }
 
 /// The sender of a handoff and the next candidate of an election have time limits of their own.
-pub(super) fn time_limit(mandate: Mandate) -> Duration {
+fn time_limit(mandate: Mandate) -> Duration {
     match mandate {
         Mandate::Handoff { .. } => Duration::from_secs(1),
         Mandate::Election { .. } => Duration::from_secs(3),

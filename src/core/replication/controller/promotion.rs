@@ -8,10 +8,7 @@
 //! | plan again, and store the role in the same transaction | the same |
 //! | publish the position of the promotion | the next active node publishes it |
 
-use tokio::time::{Instant, sleep};
-
 use super::Controller;
-use super::catch_up::{POLL_INTERVAL, time_limit};
 use super::role_change::{RoleChange, RoleChanged};
 use crate::base::keys;
 use crate::replication::peers::{Backlog, SurveyResult, inherit};
@@ -148,16 +145,14 @@ impl Controller {
         Ok(surveyed)
     }
 
-    /// Waits for records that are still arriving from the primary, such as those of its demotion.
     async fn plan_before_fencing(&self, survey: &Survey, mandate: Mandate) -> Result<PromotionPlan, EngineError> {
-        let deadline = Instant::now() + time_limit(mandate);
-        loop {
-            let candidate = self.site.as_candidate(&mut self.site.begin()?)?;
-            match plan_promotion(&candidate, survey, mandate) {
-                Err(PromotionError::Behind) if candidate.status.is_connected && Instant::now() < deadline => sleep(POLL_INTERVAL).await,
-                plan => return plan.map_err(|error| self.explain_refusal(&error, UNCHANGED)),
-            }
+        let plan = || Ok::<_, EngineError>(plan_promotion(&self.site.as_candidate(&mut self.site.begin()?)?, survey, mandate));
+        let mut planned = plan()?;
+        if matches!(planned, Err(PromotionError::Behind)) {
+            self.catch_up(&[Backlog::Announced], mandate).await?;
+            planned = plan()?;
         }
+        planned.map_err(|error| self.explain_refusal(&error, UNCHANGED))
     }
 
     async fn fence_sites(&self, mandate: Mandate, generation: Generation, survey: &Survey) -> Result<Fence, EngineError> {

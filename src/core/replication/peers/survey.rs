@@ -40,6 +40,8 @@ pub enum Backlog {
     Member { id: String, member: Member, tip: LogTip, records: u64 },
     /// Records of the primary up to this one, which arrive on its stream.
     Stream(WalIndex),
+    /// Records that a connected primary has announced, such as those of its demotion.
+    Announced,
     /// All of a cluster that was promoted since this one lost its primary.
     OtherPrimary(Box<SiteState>),
 }
