@@ -78,7 +78,6 @@ impl ReplicationDeps {
             streams: self.streams[log as usize].clone(),
             dr_streams: self.streams[WalLog::Dr as usize].clone(),
             contact: self.contacts[log as usize].clone(),
-            record_changed: Notify::new(),
         });
         let peers = Arc::new(Peers {
             log,

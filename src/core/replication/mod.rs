@@ -138,8 +138,9 @@ impl Replication {
         }
         let secondaries = keys::secondaries(self.log);
         let filters = keys::paths_filters();
+        let promotions = keys::promotions();
         for row in &applied.rows {
-            if secondaries.contains(&row.key) || filters.contains(&row.key) {
+            if secondaries.contains(&row.key) || filters.contains(&row.key) || promotions.contains(&row.key) {
                 self.directory_changed.notify_one();
             }
             if row.value.is_none() && secondaries.contains(&row.key) {

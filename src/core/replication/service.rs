@@ -55,8 +55,7 @@ impl ActiveNodeService for ReplicationService {
         }
         self.replication.streams.start(ActiveServices { control: self.replication.clone(), audit: self.audit.clone() });
         let mut tasks = vec![
-            tokio::spawn(self.replication.controller.clone().notify_replaced_primaries()),
-            tokio::spawn(self.replication.controller.clone().watch_members()),
+            tokio::spawn(self.replication.controller.clone().watch_peers()),
             tokio::spawn(self.replication.clone().maintain_directory()),
             tokio::spawn(self.replication.controller.clone().run_switchovers()),
             tokio::spawn(self.replication.in_sync.clone().maintain_durability()),
@@ -107,9 +106,13 @@ async fn delete_root_key_for_standbys(replication: Arc<Replication>) {
 }
 
 impl Replication {
-    /// Publishes the directory after each change, and when this cluster's own addresses may have changed. Runs until it is dropped.
+    /// Publishes the promotions and the directory after each change, and when this cluster's own addresses may have changed. Runs until it
+    /// is dropped.
     async fn maintain_directory(self: Arc<Self>) {
         loop {
+            if let Err(error) = self.controller.retain_promotions().await {
+                tracing::warn!(%error, "failed to store the promotions of this history, retrying");
+            }
             if let Err(error) = self.peers.publish_directory().await {
                 tracing::warn!(%error, "failed to publish the members of the replication set, retrying");
             }

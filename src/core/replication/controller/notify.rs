@@ -5,27 +5,26 @@
 //! backup, or be promoted again; its response contains later promotions too. A secondary that was pointed to another primary notifies its
 //! former one in the same way.
 //!
-//! Not here: handling a notice (`fence`).
+//! Not here: repeating a notice (`watch`), handling one (`fence`).
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures::future::join_all;
 use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::Controller;
 use super::observe::Observation;
 use super::promotion::Fence;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::replication::peers::Backlog;
-use crate::replication::protocol::{FenceError, PromotionNotice};
+use crate::replication::protocol::{FenceError, PromotionAck, PromotionNotice};
 use crate::replication::record::{KnownPrimary, LastCommonWal, RoleRecord, SuccessorCluster};
 use coffer_sdk::EngineError;
 use coffer_sites::Evidence;
 use coffer_state_machine::{PrimaryState, ReplicationRole};
-use coffer_types::{Generation, Position};
+use coffer_types::{Generation, Position, SetId};
 
 /// Time limits for notifying the primary before a promotion. The limit is shorter without a link, because the primary has probably failed.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -109,6 +108,9 @@ impl Controller {
 
     /// Addresses of replaced primaries that have not acknowledged the promotion since this node became active.
     pub(super) fn unacknowledged_primaries(&self) -> Vec<String> {
+        if self.site.role().set().is_none() {
+            return Vec::new();
+        }
         let record = self.site.role_record().unwrap_or_default();
         let notified = self.notify_results();
         let pending = record.replaced.iter().filter(|former| notified.get(&former.identity.ca_pem) != Some(&NotifyResult::Acknowledged));
@@ -129,87 +131,83 @@ impl Controller {
         record.replaced.iter().map(describe).collect()
     }
 
-    /// Notifies all replaced primaries repeatedly, each until it follows another primary. Runs on the active node until it is dropped.
-    pub async fn notify_replaced_primaries(self: Arc<Self>) {
-        loop {
-            if let Err(error) = self.retain_promotions().await {
-                tracing::warn!(%error, "failed to store the promotions of this history, retrying");
-            }
-            let record = self.site.role_record().unwrap_or_default();
-            let pauses = join_all(record.replaced.iter().map(|former| self.notify_one(&record, former))).await;
-            metrics::gauge!(UNACKNOWLEDGED).set(f64::from(u32::try_from(self.unacknowledged_primaries().len()).unwrap_or(u32::MAX)));
-            let next = pauses.into_iter().flatten().min();
-            tokio::select! {
-                () = self.site.record_changed.notified() => {}
-                () = sleep(next.unwrap_or_default()), if next.is_some() => {}
-            }
+    /// Both types of replication share the gauge. The controller of DR replication sets it, because it runs in every role.
+    pub(super) fn measure_unacknowledged(&self) {
+        let Some(performance) = &self.performance else { return };
+        let mut count = self.unacknowledged_primaries().len();
+        if !self.site.role().is_secondary() {
+            count += performance.unacknowledged_primaries().len();
         }
+        metrics::gauge!(UNACKNOWLEDGED).set(u32::try_from(count).unwrap_or(u32::MAX));
     }
 
-    /// Notifies one replaced primary. Returns the delay before the next notice.
-    pub async fn notify_one(&self, record: &RoleRecord, former: &KnownPrimary) -> Option<Duration> {
-        let (result, pause) = match self.send_notice(record, former).await {
-            Ok(None) => return None,
-            Ok(Some(result)) => (result, ACKNOWLEDGED_PAUSE),
-            Err((pause, why)) => (NotifyResult::Failed(why), pause),
+    pub(super) fn current_notice(&self, set: &SetId, role: &ReplicationRole, record: &RoleRecord) -> PromotionNotice {
+        let generation = role.latest();
+        let mut notice = PromotionNotice { set: set.clone(), generation, successor: SuccessorCluster::default(), last_common_wal: None };
+        if role.is_active_primary() {
+            let promotion =
+                record.promotion.as_ref().filter(|promotion| promotion.generation == generation.0 && promotion.revision.is_some());
+            notice.successor = self.as_successor();
+            notice.last_common_wal = promotion.map(|promotion| promotion.wal);
+        } else if let Some(primary) = &record.primary {
+            notice.successor.cluster_addrs.clone_from(&primary.cluster_addrs);
+        }
+        notice
+    }
+
+    /// Returns the delay before the next notice.
+    pub(super) async fn notify(&self, former: KnownPrimary, notice: PromotionNotice) -> Duration {
+        let (result, pause) = match self.send_notice(&former, &notice).await {
+            // A later promotion may replace that cluster again.
+            Ok(ack) if ack.is_settled => {
+                self.notify_results().remove(&former.identity.ca_pem);
+                return Duration::ZERO;
+            }
+            Ok(ack) if ack.is_accepted => (NotifyResult::Acknowledged, ACKNOWLEDGED_PAUSE),
+            Ok(ack) => (NotifyResult::Failed(format!("its latest generation is {}", ack.latest)), UNREACHED_PAUSE),
+            Err(FenceError::Unreachable(why)) => (NotifyResult::Failed(why), UNREACHED_PAUSE),
+            Err(error) => (NotifyResult::Failed(error.to_string()), REJECTED_PAUSE),
         };
         let addrs = &former.cluster_addrs;
         let before = self.notify_results().insert(former.identity.ca_pem.clone(), result.clone());
         // Log only when the result changes: the error may differ between addresses.
-        if before.is_none_or(|before| (before == NotifyResult::Acknowledged) != (result == NotifyResult::Acknowledged)) {
-            match result {
-                NotifyResult::Acknowledged => tracing::info!(?addrs, "a replaced primary acknowledged the promotion"),
-                NotifyResult::Failed(why) => tracing::warn!(why, ?addrs, "failed to notify a replaced primary, retrying"),
-            }
+        match (before, result) {
+            (Some(NotifyResult::Acknowledged), NotifyResult::Acknowledged) | (Some(NotifyResult::Failed(_)), NotifyResult::Failed(_)) => {}
+            (_, NotifyResult::Acknowledged) => tracing::info!(?addrs, "a replaced primary acknowledged the promotion"),
+            (_, NotifyResult::Failed(why)) => tracing::warn!(why, ?addrs, "failed to notify a replaced primary, retrying"),
         }
-        Some(pause)
+        pause
     }
 
-    /// Sends the notice. Returns `None` if the cluster needs no more notices.
-    async fn send_notice(&self, record: &RoleRecord, former: &KnownPrimary) -> Result<Option<NotifyResult>, (Duration, String)> {
-        let role = self.site.role();
-        let Some(set) = role.set().cloned() else { return Ok(None) };
-        let generation = role.latest();
-        let successor = match (&role, &record.primary) {
-            (ReplicationRole::Primary { state: PrimaryState::Active, .. }, _) => self.as_successor(),
-            (_, Some(primary)) => SuccessorCluster { cluster_addrs: primary.cluster_addrs.clone(), ..SuccessorCluster::default() },
-            _ => SuccessorCluster::default(),
-        };
-        let is_latest = matches!(role, ReplicationRole::Primary { state: PrimaryState::Active, .. });
-        let promotion =
-            record.promotion.as_ref().filter(|promotion| is_latest && promotion.generation == generation.0 && promotion.revision.is_some());
-        let notice = PromotionNotice { set, generation, successor, last_common_wal: promotion.map(|promotion| promotion.wal) };
-        let later = |error: EngineError| (UNREACHED_PAUSE, error.to_string());
-        match self.peers.primary_client.fence(&former.cluster_addrs, &former.identity, &notice).await {
-            Ok(ack) => {
-                if !ack.is_accepted && ack.latest >= generation {
-                    self.observe(&Observation::new(ack.latest, Evidence::RejectedNotice)).await.map_err(later)?;
-                }
-                if let Some(wal) = ack.last_common_wal {
-                    self.compare_with_successor(ack.latest, wal).await.map_err(later)?;
-                }
-                if ack.is_settled {
-                    self.forget_replaced(former).await.map_err(later)?;
-                    return Ok(None);
-                }
-                if ack.is_accepted {
-                    return Ok(Some(NotifyResult::Acknowledged));
-                }
-                Err((UNREACHED_PAUSE, format!("its latest generation is {}", ack.latest)))
-            }
-            Err(FenceError::Older) => {
-                let greeted = self.peers.primary_client.greet(&former.cluster_addrs, &former.identity, generation).await;
-                Err((REJECTED_PAUSE, greeted.err().unwrap_or_else(|| "its version does not acknowledge notices".to_owned())))
-            }
-            Err(FenceError::Refused(why)) => Err((REJECTED_PAUSE, why)),
-            Err(FenceError::Unreachable(why)) => Err((UNREACHED_PAUSE, why)),
+    async fn send_notice(&self, former: &KnownPrimary, notice: &PromotionNotice) -> Result<PromotionAck, FenceError> {
+        let client = &self.peers.primary_client;
+        let response = client.fence(&former.cluster_addrs, &former.identity, notice).await;
+        if response == Err(FenceError::Older) {
+            client.greet(&former.cluster_addrs, &former.identity, notice.generation).await.map_err(FenceError::Refused)?;
+            return Err(FenceError::Refused("its version does not acknowledge notices".to_owned()));
         }
+        let ack = response?;
+        self.handle_ack(former, notice.generation, &ack).await.map_err(|error| FenceError::Unreachable(error.to_string()))?;
+        Ok(ack)
+    }
+
+    async fn handle_ack(&self, former: &KnownPrimary, announced: Generation, ack: &PromotionAck) -> Result<(), EngineError> {
+        if !ack.is_accepted && ack.latest >= announced {
+            self.observe(&Observation::new(ack.latest, Evidence::RejectedNotice)).await?;
+        }
+        if let Some(wal) = ack.last_common_wal {
+            self.compare_with_successor(ack.latest, wal).await?;
+        }
+        if ack.is_settled {
+            self.forget_replaced(former).await?;
+        }
+        Ok(())
     }
 
     async fn forget_replaced(&self, former: &KnownPrimary) -> Result<(), EngineError> {
         self.site
             .change_record(|_, record| {
-                record.replaced.retain(|known| !known.is_of(former));
+                record.replaced.retain(|replaced| !replaced.is_of(former));
                 Ok(())
             })
             .await

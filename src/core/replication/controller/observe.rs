@@ -1,5 +1,4 @@
-//! Passes each report of another site to [`coffer_sites::observe()`], and stores the reaction. Not here: when a site is called (`watch`,
-//! `notify`).
+//! Passes each report of another site to [`coffer_sites::observe()`], and stores the reaction. Not here: when a site is called (`watch`).
 
 use super::Controller;
 use super::role_change::concurrent_change;

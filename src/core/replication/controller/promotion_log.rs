@@ -11,7 +11,7 @@ use coffer_types::WalIndex;
 impl Controller {
     /// Keeps the promotions of a primary's history through a restore, which resets the shared rows to an earlier state. Without them,
     /// secondaries would mistake writes that the restore discarded for writes that this primary never had.
-    pub(super) async fn retain_promotions(&self) -> Result<(), WriteError> {
+    pub async fn retain_promotions(&self) -> Result<(), WriteError> {
         let is_retained = |txn: &mut Txn| -> Result<bool, BarrierError> {
             let shared = promotions::all(txn)?;
             let own = RoleRecord::read(txn, self.log)?.promotions;

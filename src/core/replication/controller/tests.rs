@@ -263,7 +263,6 @@ async fn a_primary_that_follows_its_successor_is_left_alone() {
     active(&primary).await;
     assert_eq!(status(&primary)["generation"], 2, "promoted again, it would begin a later one");
     follow_successor(&primary).await;
-    next.core.replication().site.record_changed.notify_one();
     until("it is forgotten", || status(&next)["replaced_primaries"].is_null()).await;
 }
 

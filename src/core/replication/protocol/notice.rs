@@ -5,7 +5,7 @@ use coffer_state_machine::HistoryRange;
 use coffer_types::{Generation, Position, SetId};
 
 /// Announces that a generation has begun, or is about to begin.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PromotionNotice {
     /// The replication set.
     pub set: SetId,

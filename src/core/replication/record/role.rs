@@ -157,7 +157,7 @@ impl RoleRecord {
 }
 
 /// The cluster that replaced a primary, as described by itself.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SuccessorCluster {
     /// The cluster's id; empty if another cluster sent the notice.

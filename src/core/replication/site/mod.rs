@@ -8,7 +8,7 @@ mod secondaries;
 
 use std::sync::Arc;
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 pub use addresses::{cluster_addr, configured_addrs, merge_addrs, parse_addrs};
 pub use errors::cannot;
@@ -33,8 +33,6 @@ pub struct LocalSite {
     pub contact: watch::Sender<Option<PrimaryContact>>,
     pub api_addr: String,
     pub own_cluster_addr: String,
-    /// Wakes the task that notifies replaced primaries.
-    pub record_changed: Notify,
 }
 
 impl LocalSite {
@@ -106,7 +104,6 @@ impl LocalSite {
 
     /// Publishes the stored address of the primary. Must run on the active node.
     pub fn refresh(&self) {
-        self.record_changed.notify_one();
         let record = self.ctx.begin().ok().and_then(|mut txn| RoleRecord::read(&mut txn, self.log).ok());
         let is_secondary = self.role().is_secondary();
         let primary = if is_secondary { record.and_then(|record| record.primary) } else { None };
