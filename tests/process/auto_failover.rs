@@ -173,3 +173,19 @@ fn a_set_reports_that_it_has_too_few_sites() {
         check(primary.put(&format!("{API}/primary/revoke-secondary"), &first.root, &revocation), 200, "this set has 2 left");
     }
 }
+
+#[test]
+fn the_voter_of_a_successor_runs_through_its_promotion() {
+    let folder = tempfile::tempdir().unwrap();
+    let [mut first, second] = Set::new(folder.path()).secondary("second").start();
+    let (_witness, join_token) = start_witness(folder.path());
+    put_eventually(&first.nodes[0], &first.root, CONFIG, &json!({"auto_failover": true, "witness": join_token}));
+    let successor = &second.nodes[0];
+    wait_until_ready(successor, status);
+    first.nodes[0].kill();
+    put_eventually(successor, &second.token, "shared/after", &json!({"v": "the failover"}));
+    let log = fs::read_to_string(successor.log_path()).unwrap();
+    let (before, after) = log.split_once("has elected this cluster").unwrap();
+    assert!(before.contains("started the voter"), "{before}");
+    assert!(!after.contains("started the voter"), "{after}");
+}

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use async_trait::async_trait;
 use tokio::time::timeout;
 
@@ -12,20 +13,25 @@ use crate::base::{ActiveNodeService, BackgroundTask, StartError, keys};
 use crate::replication::record::own_identity;
 use coffer_failover::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGroup, VoterService};
 use coffer_sdk::EngineError;
+use coffer_types::Term;
 
 const TICK: Duration = Duration::from_millis(100);
 const IDLE_TICK: Duration = Duration::from_millis(500);
+/// Time for the services to start again after a promotion.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Automatic failover as a service of the active node.
 pub struct AutoFailoverService {
     supervisor: Arc<Supervisor>,
     task: BackgroundTask,
+    /// The term of this cluster in which the service has started, unless the cluster was the primary.
+    secondary_term: ArcSwapOption<Term>,
 }
 
 impl AutoFailoverService {
     /// Creates the service. It does nothing until it is started.
     pub(crate) fn new(supervisor: Arc<Supervisor>) -> Self {
-        Self { supervisor, task: BackgroundTask::default() }
+        Self { supervisor, task: BackgroundTask::default(), secondary_term: ArcSwapOption::empty() }
     }
 }
 
@@ -40,6 +46,10 @@ impl ActiveNodeService for AutoFailoverService {
     }
 
     async fn start(&self) -> Result<(), StartError> {
+        self.task.stop().await;
+        if !self.supervisor.is_primary() {
+            self.secondary_term.store(self.supervisor.ctx.raft.leading_term().map(Arc::new));
+        }
         let supervisor = self.supervisor.clone();
         self.task.start(async move {
             tokio::join!(
@@ -54,13 +64,35 @@ impl ActiveNodeService for AutoFailoverService {
 
     async fn stop(&self) {
         self.task.stop().await;
-        self.supervisor.gate.supervision.stop().await;
+        let supervisor = self.supervisor.clone();
+        let secondary_term = self.secondary_term.swap(None);
+        match secondary_term {
+            Some(term) if supervisor.is_primary() => self.task.start(supervisor.outlast_restart(*term)),
+            _ => supervisor.stop_voter().await,
+        }
         self.supervisor.gate.supervision.health.reset();
-        self.supervisor.measure_failover();
     }
 }
 
 impl Supervisor {
+    fn is_primary(&self) -> bool {
+        self.ctx.store.capabilities().shared_writes
+    }
+
+    async fn stop_voter(&self) {
+        self.gate.supervision.stop().await;
+        self.measure_failover();
+    }
+
+    /// Keeps the voter running while a promotion restarts the services. Otherwise the group could lose its leader, and the first write
+    /// would wait for another election. After `term`, another node may have voted for this cluster.
+    async fn outlast_restart(self: Arc<Self>, term: Term) {
+        let mut status = self.ctx.raft.status();
+        let deposed = status.wait_for(|status| !status.is_leader || status.term != term);
+        let _ = timeout(RESTART_TIMEOUT, deposed).await;
+        self.stop_voter().await;
+    }
+
     async fn supervise(self: &Arc<Self>) {
         let mut tracker = CandidateTracker::default();
         let mut last_error = None;
@@ -86,7 +118,7 @@ impl Supervisor {
             return Ok(());
         }
         let group = self.run_voter(config).await?;
-        if self.ctx.store.capabilities().shared_writes {
+        if self.is_primary() {
             self.lead(&group, &policy, tracker).await
         } else {
             self.gate.supervision.revoke_permissions();
@@ -107,6 +139,7 @@ impl Supervisor {
         let group = Group::start(id, config.clone(), identity, stored, Arc::new(SiteHost(self.clone())), self.voter_client.clone());
         let group = group.await.map_err(EngineError::Unavailable)?;
         self.gate.supervision.group.store(Some(group.clone()));
+        tracing::info!("started the voter of the failover group");
         Ok(group)
     }
 }
