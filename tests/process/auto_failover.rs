@@ -13,7 +13,7 @@ use super::roles::TIMEOUT;
 use super::switchover::{replication, wait_until_healthy};
 use super::sync_replication::{CONFIG, check, put_eventually};
 use coffer_testkit::cluster::dr::DR;
-use coffer_testkit::cluster::performance::{API, activate, start_primary, status, wait_for_streaming};
+use coffer_testkit::cluster::performance::{API, activate, enable_primary, start_primary, status, wait_for_streaming};
 use coffer_testkit::cluster::{Client, Cluster, Node, Set, dr};
 use coffer_testkit::{free_ports, wait_until};
 
@@ -188,4 +188,30 @@ fn the_voter_of_a_successor_runs_through_its_promotion() {
     let (before, after) = log.split_once("has elected this cluster").unwrap();
     assert!(before.contains("started the voter"), "{before}");
     assert!(!after.contains("started the voter"), "{after}");
+}
+
+#[test]
+fn standbys_warn_while_their_primary_has_no_lease() {
+    let folder = tempfile::tempdir().unwrap();
+    let first = Cluster::start(folder.path(), "first", 2);
+    let mut second = Cluster::start(folder.path(), "second", 1);
+    let root = &first.root;
+    first.active().put_ok("sys/namespaces/team", root, &json!({}));
+    first.active().put_ok("team/sys/mounts/kv", root, &json!({"type": "kv"}));
+    first.active().put_ok("team/kv/app", root, &json!({"v": "1"}));
+    enable_primary(&first, &json!({}));
+    activate(first.active(), root, &second, "second");
+    let (mut witness, join_token) = start_witness(folder.path());
+    put_eventually(first.active(), root, CONFIG, &json!({"auto_failover": true, "witness": join_token}));
+    wait_until_ready(first.active(), status);
+
+    let warns = || match first.standby().get("team/kv/app", root) {
+        Some((200, response)) => Some(response["warnings"].to_string().contains("no lease")),
+        _ => None,
+    };
+    second.nodes[0].kill();
+    witness.kill();
+    wait_until("the standby warns", TIMEOUT, || warns() == Some(true));
+    witness.spawn_as("witness");
+    wait_until("the standby no longer warns", TIMEOUT, || warns() == Some(false));
 }

@@ -200,6 +200,10 @@ pub fn failover_voter() -> RowKey {
 pub fn manual_promotion() -> RowKey {
     RowKey::node("sys/replication/failover/manual-promotion")
 }
+/// Exists while the active node of a primary has no lease of the failover group. Standbys run no voter.
+pub fn lease_lost() -> RowKey {
+    RowKey::node("sys/replication/failover/lease-lost")
+}
 /// The members of a replication set whose acknowledgements confirm a write.
 pub fn in_sync_list(log: WalLog, set: &SetId) -> RowKey {
     let directories = set_directories(log);

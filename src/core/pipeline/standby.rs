@@ -83,7 +83,8 @@ impl Pipeline {
     /// Reports whether this node is the standby of an active node, in a cluster that serves clients.
     fn is_open_for_reads(&self) -> bool {
         let has_active = matches!(self.lifecycle.node_state(), NodeState::Standby { active: Some(_) });
-        has_active && !self.context.is_sealed() && self.context.store.capabilities().is_ready && self.gate.staleness().is_none()
+        let is_current = self.gate.staleness().is_none() && !self.gate.policy().has_lost_lease;
+        has_active && !self.context.is_sealed() && self.context.store.capabilities().is_ready && is_current
     }
 
     async fn read(&self, ctx: RequestContext<'_>) -> Option<Result<Response, RequestError>> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use async_trait::async_trait;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::Supervisor;
 use super::tracker::CandidateTracker;
@@ -56,6 +56,7 @@ impl ActiveNodeService for AutoFailoverService {
                 supervisor.supervise(),
                 supervisor.maintain_voters(),
                 supervisor.probe_commits(),
+                supervisor.publish_lease(),
                 supervisor.rehearse_promotions()
             );
         });
@@ -104,6 +105,16 @@ impl Supervisor {
             last_error = error;
             self.measure_failover();
             let _ = timeout(if self.gate.group().is_some() { TICK } else { IDLE_TICK }, self.gate.supervision.wake.notified()).await;
+        }
+    }
+
+    /// A loop of its own, because a step of `supervise` may wait for a quorum that is lost.
+    async fn publish_lease(&self) {
+        loop {
+            sleep(IDLE_TICK).await;
+            if let Err(error) = self.gate.publish_lease().await {
+                tracing::debug!(%error, "failed to store the state of the lease, retrying");
+            }
         }
     }
 

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use super::SyncGate;
 use super::withdrawal::{SiteHealth, Withdrawal};
-use crate::base::{DurabilityGate, ProvenSync};
+use crate::base::{DurabilityGate, ProvenSync, WriteError, keys};
 use coffer_failover::Group;
 use coffer_sites::{Durability, Rank, Reliance, VoterId};
 use coffer_state_machine::WalLog;
@@ -85,13 +85,30 @@ impl SyncGate {
         self.withdrawal().map_or(NO_LEASE, Withdrawal::reason)
     }
 
-    /// Returns the reason if this is the active node of a primary without a lease. A standby doesn't know.
+    /// Returns the reason if this is the active node of a primary without a lease.
     pub fn lease_warning(&self) -> Option<&'static str> {
         if !self.lacks_lease(Scope::Shared) {
             return None;
         }
         let is_active = self.group().is_some() || self.withdrawal().is_some();
         is_active.then(|| self.lease_error())
+    }
+
+    /// Stores whether the lease is lost, so that standbys forward their reads. Must run on the active node.
+    pub(in crate::replication) async fn publish_lease(&self) -> Result<(), WriteError> {
+        let is_lost = self.lease_warning().is_some();
+        if is_lost == self.policy().has_lost_lease {
+            return Ok(());
+        }
+        let published = self.ctx.write(|txn| {
+            if is_lost {
+                txn.put_json(keys::lease_lost(), &true);
+            } else {
+                txn.delete(keys::lease_lost());
+            }
+            Ok(())
+        });
+        published.await
     }
 
     pub(super) fn reliance(&self, log: WalLog) -> Reliance {

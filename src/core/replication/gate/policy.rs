@@ -22,6 +22,8 @@ pub struct SyncPolicy {
     pub fresh_at: Timestamp,
     /// See [`keys::manual_promotion`].
     pub is_promoted_manually: bool,
+    /// See [`keys::lease_lost`].
+    pub has_lost_lease: bool,
     /// See [`keys::left_set`].
     pub has_left_set: bool,
     /// Whether the cluster has a role in any type of replication.
@@ -60,6 +62,7 @@ impl SyncPolicy {
             keys::promotions().into(),
             keys::fresh_at().into(),
             keys::manual_promotion().into(),
+            keys::lease_lost().into(),
             keys::left_set().into(),
         ];
         WalLog::ALL.into_iter().flat_map(of_log).chain(configs).chain(others)
@@ -71,9 +74,10 @@ impl SyncPolicy {
         let logs = [LogPolicy::read(txn, WalLog::Performance, &config)?, LogPolicy::read(txn, WalLog::Dr, &config)?];
         let fresh_at = Timestamp(txn.get_json(&keys::fresh_at())?.unwrap_or_default());
         let is_promoted_manually = txn.exists(&keys::manual_promotion())?;
+        let has_lost_lease = txn.exists(&keys::lease_lost())?;
         let is_secondary = WalLog::ALL.iter().any(|log| txn.reader().role_in(*log).is_secondary());
         let has_left_set = !is_secondary && txn.exists(&keys::left_set())?;
-        Ok(Self { config, fresh_at, has_left_set, is_promoted_manually, is_replicated, is_loaded: true, logs })
+        Ok(Self { config, fresh_at, has_left_set, has_lost_lease, is_promoted_manually, is_replicated, is_loaded: true, logs })
     }
 
     pub(in crate::replication) fn log(&self, log: WalLog) -> &LogPolicy {
