@@ -240,7 +240,10 @@ fn requests_that_wait_for_a_failover_succeed_without_a_retry_of_the_client() {
     thread::scope(|scope| {
         for (site, path, token, body) in &requests {
             let client: &Client = &deployment.sites[*site].nodes[0];
-            scope.spawn(move || client.must("PUT", path, token, body).unwrap());
+            scope.spawn(move || {
+                let response = client.must("PUT", path, token, body).unwrap();
+                assert_ne!(response["auth"]["entity_id"], "", "{path}: {}", response["warnings"]);
+            });
         }
     });
     assert_eq!(deployment.database.user_count(), 4);

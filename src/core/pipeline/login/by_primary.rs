@@ -7,7 +7,7 @@ use crate::pipeline::primary::partly_done;
 use crate::pipeline::wrap::WrapRequest;
 use coffer_sdk::{Body, Reply};
 
-use super::entity::LoginEntity;
+use super::entity::{LoginEntity, NO_ENTITY};
 
 impl Pipeline {
     /// Runs a login on the primary too, which decides whether it is valid. This cluster creates the token, for its own client.
@@ -17,7 +17,7 @@ impl Pipeline {
         login: &Reply,
     ) -> Result<Response, RequestError> {
         let done = self.response_of_primary(request).await?;
-        let LoginEntity { resolved: entity, is_new, warning } = match &login.body {
+        let LoginEntity { resolved: entity, is_new, needs_primary } = match &login.body {
             // The auth method is shared, so the login writes no local rows here.
             Body::Login(grant) => self.login_entity(request, grant, &mut self.context.begin().map_err(|_| RequestError::Sealed)?).await?,
             _ => LoginEntity::default(),
@@ -38,7 +38,9 @@ impl Pipeline {
             // Both clusters return warnings about the fields.
             let more: Vec<String> = done.warnings.iter().filter(|text| !response.warnings.contains(text)).cloned().collect();
             response.warnings.extend(more);
-            response.warnings.extend(warning.map(str::to_owned));
+            if needs_primary {
+                response.warnings.push(NO_ENTITY.to_owned());
+            }
             self.wrap(request, WrapRequest::of(request, login), &mut response, txn)?;
             let reservation = self.reserve_leases(request, &response, txn)?;
             Ok((response, reservation))

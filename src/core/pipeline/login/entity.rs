@@ -1,7 +1,7 @@
 //! Entity of a login: existing, or created with the first login of a user.
 //!
 //! Entities are shared, so the primary creates them at the request of a secondary. While the primary is unreachable, users with an entity
-//! log in as usual, and new users get a token without an entity, which has fewer permissions.
+//! log in as usual, and new users get a token without an entity, which has fewer permissions. A portable login first waits for a failover.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use coffer_types::{NamespaceId, Scope, object};
 /// Internal path of a secondary's request for an entity. No endpoint has this path, so clients cannot call it.
 pub(in crate::pipeline) const ADMIT: &str = "sys/internal/identity/admit";
 
-const NO_ENTITY: &str = "this token has no entity, as the primary is unreachable: log in again later to get one";
+pub(super) const NO_ENTITY: &str = "this token has no entity, as the primary is unreachable: log in again later to get one";
 const NOT_REPLICATED: &str = "the primary has created an entity for this alias, which has not been replicated yet: try again";
 
 /// The entity of a login.
@@ -32,13 +32,13 @@ pub(super) struct LoginEntity {
     pub(super) resolved: Option<Arc<ResolvedEntity>>,
     /// Whether this login has created the entity.
     pub(super) is_new: bool,
-    /// Warning for the client.
-    pub(super) warning: Option<&'static str>,
+    /// Whether the entity is missing because the primary has not created it.
+    pub(super) needs_primary: bool,
 }
 
 impl From<MatchedEntity> for LoginEntity {
     fn from(matched: MatchedEntity) -> Self {
-        Self { resolved: matched.known, is_new: matched.is_new, warning: None }
+        Self { resolved: matched.known, is_new: matched.is_new, needs_primary: false }
     }
 }
 
@@ -81,6 +81,16 @@ impl Pipeline {
         if is_disabled { Err(RequestError::Denied) } else { Ok(entity) }
     }
 
+    /// Reports whether this secondary has a primary again. If it is promoted itself, the request begins again.
+    pub(super) async fn until_failed_over(&self) -> Result<bool, RequestError> {
+        match self.until_current().await {
+            Ok(()) if self.context.store.role().is_secondary() => Ok(true),
+            Ok(()) => Err(RequestError::NoActive),
+            Err(RequestError::BehindSet) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     async fn login_entity_on_secondary(&self, ctx: RequestContext<'_>, login: &Login, txn: &mut Txn) -> Result<LoginEntity, RequestError> {
         // A transaction of its own: rows that the primary writes concurrently must not cause a conflict, which would run the handler again.
         let mut probe = self.context.begin().map_err(|_| RequestError::Sealed)?;
@@ -91,7 +101,7 @@ impl Pipeline {
             }
             return Ok(existing.into());
         }
-        let no_entity = Ok(LoginEntity { resolved: None, is_new: false, warning: Some(NO_ENTITY) });
+        let no_entity = Ok(LoginEntity { resolved: None, is_new: false, needs_primary: true });
         let response = match self.primary.send(entity_request(ctx, login)).await {
             Ok(response) => response,
             // The entity exists here, though its metadata may be outdated.
@@ -110,7 +120,7 @@ impl Pipeline {
         if login.is_local {
             self.identities.link(txn, login, id, ctx.now);
         }
-        Ok(LoginEntity { resolved: Some(entity), is_new: existing.is_new, warning: None })
+        Ok(LoginEntity { resolved: Some(entity), is_new: existing.is_new, needs_primary: false })
     }
 
     /// Requests the entity of a new token from the primary. `txn` has created one, which a secondary may not commit. The request runs again

@@ -42,8 +42,13 @@ impl Pipeline {
     ) -> Result<Option<LoginToken>, RequestError> {
         let login = match &reply.body {
             Body::Login(grant) => {
-                let entity = self.login_entity(request, grant, txn).await?;
-                reply.warnings.extend(entity.warning.map(str::to_owned));
+                let mut entity = self.login_entity(request, grant, txn).await?;
+                if entity.needs_primary && self.is_portable_login(request, reply, txn) && Box::pin(self.until_failed_over()).await? {
+                    entity = self.login_entity(request, grant, txn).await?;
+                }
+                if entity.needs_primary {
+                    reply.warnings.push(entity::NO_ENTITY.to_owned());
+                }
                 let factor = self.second_factor(txn, request, entity.resolved.as_deref()).await?;
                 let login = self.create_login_token(request, reply, entity.resolved.as_deref(), factor.as_ref(), txn)?;
                 login.map(|login| LoginToken { auth: AuthInfo { has_new_entity: entity.is_new, ..login.auth }, ..login })
