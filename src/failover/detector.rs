@@ -128,8 +128,11 @@ impl Detector {
 
     /// A voter that was away learns of a failover late. Other candidates would wait for it while its cooldown still runs.
     fn align_cooldown(&mut self, status: &VoterStatus) {
-        let age = status.failover_age.filter(|_| status.state.failovers == self.state.failovers);
-        self.failed_over_at = self.failed_over_at.into_iter().chain(age.and_then(|age| Instant::now().checked_sub(age))).min();
+        if status.state.failovers != self.state.failovers {
+            return;
+        }
+        let reported = status.failover_age.and_then(|age| Instant::now().checked_sub(age));
+        self.failed_over_at = self.failed_over_at.into_iter().chain(reported).min();
     }
 
     pub fn status(&self, report: SiteReport, committed: Option<LogIdOf<Types>>) -> VoterStatus {

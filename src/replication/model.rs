@@ -57,7 +57,7 @@ enum ModelEvent {
     /// The nodes are running again.
     Return(usize),
     /// Before its promotion, the cluster notifies its primary, which accepts no more shared writes.
-    Herald(usize),
+    Announce(usize),
     /// The cluster notifies the primary that it replaced.
     Warn(usize),
     /// The cluster stops waiting for others that could report that it was replaced.
@@ -72,11 +72,11 @@ enum ModelEvent {
 
 /// The operators' behavior. It determines which conditions must hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Play {
+enum Scenario {
     /// Operators promote only a complete copy, after demoting the other cluster.
     InOrder,
     /// Operators promote any cluster at any time.
-    Anyhow,
+    AnyOrder,
     /// Whole sites fail. Operators promote the remaining cluster, or one with a link to its primary.
     Sites {
         /// Whether clusters notify each other of promotions.
@@ -132,7 +132,7 @@ struct World {
     sides: [ModelCluster; 2],
     acknowledged: Vec<String>,
     left: ModelBudget,
-    play: Play,
+    scenario: Scenario,
     /// Whether the secondary gets a part of the rows.
     is_filtered: bool,
 }
@@ -212,9 +212,9 @@ impl ModelCluster {
 
 impl World {
     /// A primary and its secondary, without rows.
-    fn new(log: WalLog, play: Play, left: ModelBudget) -> Self {
+    fn new(log: WalLog, scenario: Scenario, left: ModelBudget) -> Self {
         let mut world =
-            Self { sides: [ModelCluster::new(log), ModelCluster::new(log)], acknowledged: Vec::new(), left, play, is_filtered: false };
+            Self { sides: [ModelCluster::new(log), ModelCluster::new(log)], acknowledged: Vec::new(), left, scenario, is_filtered: false };
         world.set_role(0, primary(1));
         world.set_role(1, secondary(1));
         (world.sides[0].admits, world.sides[1].follows) = (true, true);
@@ -277,7 +277,7 @@ impl World {
         | ModelEvent::Cut(at)
         | ModelEvent::Fail(at)
         | ModelEvent::Return(at)
-        | ModelEvent::Herald(at)
+        | ModelEvent::Announce(at)
         | ModelEvent::Warn(at)
         | ModelEvent::GiveUp(at)
         | ModelEvent::Backup(at)
@@ -309,10 +309,10 @@ impl World {
             ModelEvent::Promote(_) => {
                 let is_latest = other.role().generation() <= side.role().generation();
                 let has_all = other.role().is_secondary() && other.at().wal <= side.at().wal && is_latest;
-                let is_due = match self.play {
-                    Play::InOrder => has_all,
-                    Play::Anyhow | Play::Histories { .. } | Play::Filters => true,
-                    Play::Sites { .. } => self.may_replace(at),
+                let is_due = match self.scenario {
+                    Scenario::InOrder => has_all,
+                    Scenario::AnyOrder | Scenario::Histories { .. } | Scenario::Filters => true,
+                    Scenario::Sites { .. } => self.may_replace(at),
                 };
                 self.left.promotions > 0 && side.role().is_secondary() && is_due
             }
@@ -323,8 +323,8 @@ impl World {
             ModelEvent::Commit(_) => line.is_some_and(|line| line.proposal.is_some()),
             ModelEvent::Stray(_) | ModelEvent::Lose(_) => side.stray.is_some(),
             ModelEvent::Cut(_) => self.left.cuts > 0 && line.is_some(),
-            ModelEvent::Fail(_) | ModelEvent::Return(_) | ModelEvent::Herald(_) | ModelEvent::Warn(_) | ModelEvent::GiveUp(_) => {
-                self.can_of_sites(at, act)
+            ModelEvent::Fail(_) | ModelEvent::Return(_) | ModelEvent::Announce(_) | ModelEvent::Warn(_) | ModelEvent::GiveUp(_) => {
+                self.allows_site_event(at, act)
             }
             ModelEvent::Backup(_) => self.left.rewinds > 0 && side.role().is_primary() && side.backup.is_none(),
             ModelEvent::Rewind(_) => self.left.rewinds > 0 && side.backup.is_some(),
@@ -421,7 +421,7 @@ impl World {
                 self.left.cuts -= 1;
                 self.sides[at].cut();
             }
-            ModelEvent::Fail(_) | ModelEvent::Return(_) | ModelEvent::Herald(_) | ModelEvent::Warn(_) | ModelEvent::GiveUp(_) => {
+            ModelEvent::Fail(_) | ModelEvent::Return(_) | ModelEvent::Announce(_) | ModelEvent::Warn(_) | ModelEvent::GiveUp(_) => {
                 self.does_of_sites(act)
             }
             ModelEvent::Backup(at) => self.sides[at].backup = Some(self.sides[at].store.crash(usize::MAX)),
@@ -434,7 +434,7 @@ impl World {
     fn acts(&self) -> Vec<ModelEvent> {
         let all = [ModelEvent::Write, ModelEvent::Fence, ModelEvent::Demote, ModelEvent::Promote, ModelEvent::Follow, ModelEvent::Connect];
         let more = [ModelEvent::Hear, ModelEvent::Tell, ModelEvent::Commit, ModelEvent::Stray, ModelEvent::Lose, ModelEvent::Cut];
-        let sites = [ModelEvent::Fail, ModelEvent::Return, ModelEvent::Herald, ModelEvent::Warn, ModelEvent::GiveUp];
+        let sites = [ModelEvent::Fail, ModelEvent::Return, ModelEvent::Announce, ModelEvent::Warn, ModelEvent::GiveUp];
         let disks = [ModelEvent::Backup, ModelEvent::Rewind, ModelEvent::Filter];
         let all = all.into_iter().chain(more).chain(sites).chain(disks).flat_map(|act| [act(0), act(1)]);
         all.filter(|act| self.can(*act)).collect()
@@ -446,15 +446,15 @@ impl World {
         if one.at() == two.at() && one.sums() != two.sums() && !self.is_comparing() {
             return Err("equal positions, different rows".to_owned());
         }
-        match self.play {
-            Play::Anyhow | Play::Histories { .. } => return Ok(()),
-            Play::Filters => return self.check_filtered_rows(),
-            Play::InOrder | Play::Sites { .. } => {}
+        match self.scenario {
+            Scenario::AnyOrder | Scenario::Histories { .. } => return Ok(()),
+            Scenario::Filters => return self.check_filtered_rows(),
+            Scenario::InOrder | Scenario::Sites { .. } => {}
         }
         if one.takes() && two.takes() {
             return Err("two clusters accept shared writes".to_owned());
         }
-        if self.play != Play::InOrder {
+        if self.scenario != Scenario::InOrder {
             return Ok(());
         }
         let lacks = |side: &ModelCluster| self.acknowledged.iter().find(|path| !side.has_row(path)).cloned();
@@ -504,7 +504,8 @@ impl World {
             self.check()?;
         }
         let [one, two] = &self.sides;
-        let is_well = one.writes() != two.writes() && if self.play == Play::Filters { self.is_in_sync() } else { one.at() == two.at() };
+        let is_well =
+            one.writes() != two.writes() && if self.scenario == Scenario::Filters { self.is_in_sync() } else { one.at() == two.at() };
         if is_well {
             self.check_nothing_vanished()
         } else {
@@ -572,9 +573,9 @@ impl World {
 ///
 /// # Errors
 /// The first violated condition, with the shortest sequence of events that leads to it.
-fn explore(log: WalLog, play: Play, left: ModelBudget) -> Result<usize, String> {
+fn explore(log: WalLog, scenario: Scenario, left: ModelBudget) -> Result<usize, String> {
     let mut seen = HashSet::new();
-    let mut frontier = VecDeque::from([(World::new(log, play, left), Vec::new())]);
+    let mut frontier = VecDeque::from([(World::new(log, scenario, left), Vec::new())]);
     while let Some((world, way)) = frontier.pop_front() {
         let held = world.check().and_then(|()| world.clone().settle());
         held.map_err(|violation| format!("{violation}, after {way:?}"))?;
@@ -592,27 +593,27 @@ fn explore(log: WalLog, play: Play, left: ModelBudget) -> Result<usize, String> 
 #[test]
 fn planned_role_changes_lose_no_write_in_any_interleaving() {
     let left = ModelBudget { writes: 3, demotions: 2, promotions: 2, cuts: 1, failures: 0, rewinds: 0, filters: 0 };
-    let states = explore(WalLog::Performance, Play::InOrder, left).unwrap();
+    let states = explore(WalLog::Performance, Scenario::InOrder, left).unwrap();
     assert!(states > 1000, "only {states} states were reached");
 }
 
 #[test]
 fn unplanned_promotions_end_with_one_history_in_any_interleaving() {
     let left = ModelBudget { writes: 3, demotions: 1, promotions: 2, cuts: 1, failures: 0, rewinds: 0, filters: 0 };
-    let states = explore(WalLog::Performance, Play::Anyhow, left).unwrap();
+    let states = explore(WalLog::Performance, Scenario::AnyOrder, left).unwrap();
     assert!(states > 1000, "only {states} states were reached");
 }
 
 #[test]
 fn planned_role_changes_of_dr_clusters_lose_no_write_in_any_interleaving() {
     let left = ModelBudget { writes: 2, demotions: 1, promotions: 1, cuts: 1, failures: 0, rewinds: 0, filters: 0 };
-    let states = explore(WalLog::Dr, Play::InOrder, left).unwrap();
+    let states = explore(WalLog::Dr, Scenario::InOrder, left).unwrap();
     assert!(states > 200, "only {states} states were reached");
 }
 
 #[test]
 fn unplanned_promotions_of_dr_secondaries_end_with_one_history_in_any_interleaving() {
     let left = ModelBudget { writes: 2, demotions: 0, promotions: 1, cuts: 1, failures: 0, rewinds: 0, filters: 0 };
-    let states = explore(WalLog::Dr, Play::Anyhow, left).unwrap();
+    let states = explore(WalLog::Dr, Scenario::AnyOrder, left).unwrap();
     assert!(states > 50, "only {states} states were reached");
 }

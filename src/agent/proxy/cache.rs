@@ -36,7 +36,7 @@ enum CachedGrant {
 
 struct Entry {
     response: ProxiedResponse,
-    gift: CachedGrant,
+    grant: CachedGrant,
     /// Token of the request. Its revocation also revokes the response's lease.
     owner: Option<Secret<String>>,
     /// Path below `/v1/`, without the query.
@@ -159,8 +159,8 @@ impl Cache {
         }
         let Ok(body) = serde_json::from_slice::<Value>(&response.body) else { return false };
         let mut entries = self.entries();
-        let is_known = request.token.as_ref().is_some_and(|token| own.is_some_and(|own| same(own, token)) || gave(&entries, token));
-        let Some((gift, terms)) = gift_of(&body, is_known) else { return false };
+        let is_known = request.token.as_ref().is_some_and(|token| own.is_some_and(|own| same(own, token)) || has_issued(&entries, token));
+        let Some((grant, terms)) = grant_of(&body, is_known) else { return false };
         let secs = terms.get("lease_duration").and_then(Value::as_u64).unwrap_or(0);
         let is_renewable = terms.get("renewable").and_then(Value::as_bool).unwrap_or(false);
         if entries.len() >= ENTRIES_MAX {
@@ -170,7 +170,7 @@ impl Cache {
         let granted = Instant::now();
         let entry = Entry {
             response: response.clone(),
-            gift,
+            grant,
             owner: request.token.clone(),
             path: path_of(request).to_owned(),
             namespace: request.header(super::NAMESPACE_HEADER).unwrap_or_default().trim_matches('/').to_owned(),
@@ -199,7 +199,7 @@ impl Cache {
         let before = entries.len();
         let mut ended: Vec<Secret<String>> = Vec::new();
         entries.retain(|_, entry| {
-            let is_chosen = match (choice, &entry.gift) {
+            let is_chosen = match (choice, &entry.grant) {
                 (EvictionSelector::All, _) => true,
                 (EvictionSelector::Token(chosen), CachedGrant::Token { token, .. }) => token.ct_eq(chosen.as_bytes()),
                 (EvictionSelector::Accessor(chosen), CachedGrant::Token { accessor, .. }) => accessor == chosen,
@@ -207,7 +207,7 @@ impl Cache {
                 (EvictionSelector::Path(path, namespace), _) => entry.path.starts_with(path.as_str()) && entry.namespace == *namespace,
                 _ => false,
             };
-            if let (true, CachedGrant::Token { token, .. }) = (is_chosen, &entry.gift) {
+            if let (true, CachedGrant::Token { token, .. }) = (is_chosen, &entry.grant) {
                 ended.push(token.clone());
             }
             !is_chosen
@@ -219,11 +219,11 @@ impl Cache {
         // The revocation of a token also revokes its leases and child tokens, recursively.
         while let Some(token) = ended.pop() {
             entries.retain(|_, entry| {
-                let hangs_on = entry.owner.as_ref().is_some_and(|owner| same(owner, &token));
-                if let (true, CachedGrant::Token { token, .. }) = (hangs_on, &entry.gift) {
+                let is_owned = entry.owner.as_ref().is_some_and(|owner| same(owner, &token));
+                if let (true, CachedGrant::Token { token, .. }) = (is_owned, &entry.grant) {
                     ended.push(token.clone());
                 }
-                !hangs_on
+                !is_owned
             });
         }
         before - entries.len()
@@ -240,7 +240,7 @@ impl Cache {
         let is_due = |entry: &Entry| entry.due.is_some_and(|due| due <= now);
         entries.retain(|_, entry| !is_due(entry) || matches!(entry.lifetime.next(0.0), RenewalStep::Renew(_)));
         let renewal = |(key, entry): (&Key, &Entry)| {
-            let (token, call) = match &entry.gift {
+            let (token, call) = match &entry.grant {
                 CachedGrant::Token { token, .. } => (Some(token.clone()), ApiCall::put("auth/token/renew-self", json!({}))),
                 CachedGrant::Lease(id) => (entry.owner.clone(), ApiCall::put("sys/leases/renew", json!({ "lease_id": id }))),
             };
@@ -267,8 +267,8 @@ fn same(a: &Secret<String>, b: &Secret<String>) -> bool {
 }
 
 /// Returns whether the agent has proxied the response that issued a token.
-fn gave(entries: &HashMap<Key, Entry>, token: &Secret<String>) -> bool {
-    entries.values().any(|entry| matches!(&entry.gift, CachedGrant::Token { token: given, .. } if same(given, token)))
+fn has_issued(entries: &HashMap<Key, Entry>, token: &Secret<String>) -> bool {
+    entries.values().any(|entry| matches!(&entry.grant, CachedGrant::Token { token: issued, .. } if same(issued, token)))
 }
 
 fn due(lifetime: Lifetime, granted: Instant) -> Option<Instant> {
@@ -279,7 +279,7 @@ fn due(lifetime: Lifetime, granted: Instant) -> Option<Instant> {
 }
 
 /// Returns the token or lease of a response, and its TTL. `is_known`: whether the agent knows the token of the request.
-fn gift_of(body: &Value, is_known: bool) -> Option<(CachedGrant, &Value)> {
+fn grant_of(body: &Value, is_known: bool) -> Option<(CachedGrant, &Value)> {
     if !body.get("wrap_info").is_none_or(Value::is_null) {
         return None;
     }

@@ -148,11 +148,13 @@ impl<'r> AuditTrail<'r> {
         self.devices = self.pipeline.audit.devices().unwrap_or_else(|_| self.devices.clone());
         let empty = Vec::new();
         let (unwrapped, unwrapped_auth) = self.unwrapped(response).unwrap_or_default();
+        let is_wrapped = response.wrap_info.is_some();
+        let auth = if is_wrapped { None } else { response.auth.as_ref().or(unwrapped_auth.as_ref()) };
         let info = ResponseInfo {
-            data: response.data.as_ref().or(unwrapped.as_ref()).filter(|_| response.wrap_info.is_none()),
+            data: if is_wrapped { None } else { response.data.as_ref().or(unwrapped.as_ref()) },
             lease_id: &response.lease_id,
-            warnings: if response.wrap_info.is_some() { &empty } else { &response.warnings },
-            login: response.auth.as_ref().or(unwrapped_auth.as_ref()).filter(|_| response.wrap_info.is_none()).map(|auth| IssuedToken {
+            warnings: if is_wrapped { &empty } else { &response.warnings },
+            login: auth.map(|auth| IssuedToken {
                 client_token: &auth.client_token,
                 display_name: &auth.display_name,
                 has_new_entity: auth.has_new_entity,
@@ -172,7 +174,10 @@ impl<'r> AuditTrail<'r> {
 
     /// Returns the data and the token of an unwrapped response, which the client receives as the text that was wrapped.
     fn unwrapped(&self, response: &Response) -> Option<(Option<Map<String, Value>>, Option<AuthInfo>)> {
-        let raw = response.raw.as_ref().filter(|_| self.is_about_wrapping && !self.initial_devices.is_empty())?;
+        if !self.is_about_wrapping || self.initial_devices.is_empty() {
+            return None;
+        }
+        let raw = response.raw.as_ref()?;
         let mut envelope: Map<String, Value> = serde_json::from_slice(&raw.bytes).ok()?;
         let mut object = |name: &str| serde_json::from_value::<Map<String, Value>>(envelope.remove(name)?).ok();
         let auth = object("auth").map(|fields| {

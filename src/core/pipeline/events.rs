@@ -183,7 +183,10 @@ fn event(mounted: &MountedEngine, path: &str, operation: Operation, current_vers
 
 /// Follows a `metadata-delete`, on which Vault's proxy evicts no data.
 fn erased_data_event(mounted: &MountedEngine, path: &str) -> Option<Event> {
-    let secret = path.strip_prefix("metadata/").filter(|_| is_version_2(&mounted.mount))?;
+    if !is_version_2(&mounted.mount) {
+        return None;
+    }
+    let secret = path.strip_prefix("metadata/")?;
     event(mounted, &format!("data/{secret}"), Delete, None)
 }
 

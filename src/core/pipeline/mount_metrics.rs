@@ -29,10 +29,10 @@ pub(super) fn record_handler(target: &RouteTarget<'_>, operation: Operation, dur
     if target.mounted.class == MountClass::Auth && target.route.access == Access::Unauthenticated {
         LOGINS.record(millis);
     }
-    let known = BY_MOUNT.load();
-    match known.get(path).and_then(|operations| operations.get(operation.name())) {
+    let by_mount = BY_MOUNT.load();
+    match by_mount.get(path).and_then(|operations| operations.get(operation.name())) {
         Some(histogram) => histogram.record(millis),
-        None if known.len() < MOUNTS_MAX || known.contains_key(path) => {
+        None if by_mount.len() < MOUNTS_MAX || by_mount.contains_key(path) => {
             let histogram = metrics::histogram!(format!("vault.route.{}.{}", operation.name(), path.replace('/', "-")));
             histogram.record(millis);
             BY_MOUNT.rcu(|durations| {

@@ -49,7 +49,10 @@ impl Pipeline {
             let Some(limit) = rules.rate_limits.find(&self.namespace_of(path), path, role.as_deref()) else {
                 return RateLimitDecision::default();
             };
-            let entity = request.filter(|_| limit.rule.group_by.by_entity()).and_then(|request| self.entity_of(request));
+            let entity = match request {
+                Some(request) if limit.rule.group_by.by_entity() => self.entity_of(request),
+                _ => None,
+            };
             let allowance = self.quotas.count(limit, remote, entity.as_deref(), self.context.now());
             let state = rules.config.tells.then_some(allowance);
             if allowance.retry_secs.is_none() {
@@ -81,8 +84,8 @@ impl Pipeline {
     }
 
     fn entity_of(&self, request: &Request) -> Option<String> {
-        let found = self.tokens.find(&mut self.context.begin().ok()?, request.token.as_ref()?, self.context.now());
-        found.ok().map(|token| token.entry.entity_id.clone()).filter(|entity| !entity.is_empty())
+        let token = self.tokens.find(&mut self.context.begin().ok()?, request.token.as_ref()?, self.context.now());
+        token.ok().map(|token| token.entry.entity_id.clone()).filter(|entity| !entity.is_empty())
     }
 
     /// Reserves quota for the leases that `txn` creates, until they are committed. Requests of root tokens are never rejected.

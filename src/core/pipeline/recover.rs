@@ -26,7 +26,10 @@ impl Pipeline {
             .serve_audited(RequestContext { request: &read, origin: RequestOrigin::Client, now, approvals: ApprovalSource::Recovery })
             .await?;
         let missing = || EngineError::NotFound(format!("the snapshot has no data at {source}"));
-        let mut data = secret.data.filter(|_| !secret.is_missing).ok_or_else(missing)?;
+        if secret.is_missing {
+            return Err(missing().into());
+        }
+        let mut data = secret.data.ok_or_else(missing)?;
         let write = Request { snapshot: None, operation: Operation::Update, ..request.clone() };
         // A read returns more than the data, such as the version number, which is not written.
         if let Some(names) = self.route(&write)?.target()?.route.fields.names() {

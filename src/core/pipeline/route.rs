@@ -41,7 +41,8 @@ impl<'c> RouteTarget<'c> {
     /// Returns the login rules of the endpoint; `None` if it is not a login.
     pub(super) fn login(&self) -> Option<&'static LoginRules> {
         let TargetHandler::Engine(kind, _) = &self.handler else { return None };
-        kind.login.as_ref().filter(|_| self.route.access == Access::Unauthenticated && self.route.pattern.starts_with("login"))
+        let is_login = self.route.access == Access::Unauthenticated && self.route.pattern.starts_with("login");
+        if is_login { kind.login.as_ref() } else { None }
     }
 
     /// Returns the response field with the accessor: see [`EngineKind::accessor_field`].
@@ -188,7 +189,8 @@ impl Pipeline {
             return;
         }
         let Ok(target) = self.route(request).and_then(RoutedRequest::into_target) else { return };
-        let (route, is_readable) = (target.route, target.siblings().iter().any(|route| route.supports(Operation::Read)));
+        let route = target.route;
+        let is_readable = target.siblings().iter().any(|route| route.supports(Operation::Read));
         replace_nulls(route, request.operation, is_readable, &mut request.data);
     }
 
@@ -218,11 +220,11 @@ impl Pipeline {
         let path = namespace.relative(path);
         // A header that names a missing namespace isn't the beginning of a path.
         let is_known = namespace.path.len() >= request.namespace.len();
-        let found = || match router.find(&namespace.id, path) {
+        let find_mount = || match router.find(&namespace.id, path) {
             Some((mounted, path)) => Some((mounted.clone(), path)),
             None => self.mounts.built_in_at(&namespace, path),
         };
-        let Some((mounted, below)) = is_known.then(found).flatten() else {
+        let Some((mounted, below)) = is_known.then(find_mount).flatten() else {
             let target = Err(NotFound::NoMount(path.to_owned()));
             return Ok(RoutedRequest { namespace, mounted: None, target });
         };
@@ -230,15 +232,15 @@ impl Pipeline {
             return Ok(RoutedRequest { namespace, mounted: Some(mounted), target: Err(NotFound::NoRoute(RouteError::Path)) });
         }
         let path = below;
-        let found = match &mounted.opened {
+        let endpoint = match &mounted.opened {
             MountBackend::Engine(kind, engine) => {
-                let found = find_for_help(request.operation, |operation| engine.find(operation, path));
-                found.map(|(route, captures)| (TargetHandler::Engine(kind, engine.clone()), route, captures))
+                let endpoint = find_for_help(request.operation, |operation| engine.find(operation, path));
+                endpoint.map(|(route, captures)| (TargetHandler::Engine(kind, engine.clone()), route, captures))
             }
             core => find_for_help(request.operation, |operation| self.endpoints.find(core, operation, path))
                 .map(|(api, route, captures)| (TargetHandler::System(api), route, captures)),
         };
-        let target = found
+        let target = endpoint
             .map(|(handler, route, captures)| RouteTarget { mounted: mounted.clone(), path, handler, route, captures })
             .map_err(NotFound::NoRoute);
         Ok(RoutedRequest { namespace, mounted: Some(mounted), target })

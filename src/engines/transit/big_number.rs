@@ -37,7 +37,7 @@ impl<'de> Deserialize<'de> for BigNumber {
             Short(u64),
         }
         let number = match Digits::deserialize(deserializer)? {
-            Digits::Long(digits) => BigUint::parse_bytes(digits.as_bytes(), 10).ok_or_else(|| de::Error::custom("this is no number"))?,
+            Digits::Long(digits) => BigUint::parse_bytes(digits.as_bytes(), 10).ok_or_else(|| de::Error::custom("invalid number"))?,
             Digits::Short(number) => BigUint::from(number),
         };
         Ok(Self(Secret::new(number.to_bytes_be())))

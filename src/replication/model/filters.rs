@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{ModelBudget, ModelEvent, Play, World, explore};
+use super::{ModelBudget, ModelEvent, Scenario, World, explore};
 use crate::primary::filter::{self, RowFilter};
 use coffer_state_machine::{Op, PAGES, PageSum, WalLog};
 use coffer_storage::{ReadView, StateStore};
@@ -77,13 +77,13 @@ impl World {
 #[test]
 fn a_changed_filter_never_leaves_wrong_rows() {
     let left = ModelBudget { writes: 3, filters: 2, ..ModelBudget::default() };
-    let states = explore(WalLog::Performance, Play::Filters, left).unwrap();
+    let states = explore(WalLog::Performance, Scenario::Filters, left).unwrap();
     assert!(states > 500, "only {states} states were reached");
 }
 
 /// The event is part of no other play.
 #[test]
 fn filters_change_only_while_allowed() {
-    let world = World::new(WalLog::Performance, Play::InOrder, ModelBudget::default());
+    let world = World::new(WalLog::Performance, Scenario::InOrder, ModelBudget::default());
     assert!(!world.can(ModelEvent::Filter(1)));
 }

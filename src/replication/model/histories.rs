@@ -4,7 +4,7 @@
 //! Setting writes aside (`core::replication::divergence`) is reduced to what matters here. The search for the point of divergence is the
 //! product's own.
 
-use super::{ModelBudget, ModelCluster, Play, World, explore};
+use super::{ModelBudget, ModelCluster, Scenario, World, explore};
 use coffer_state_machine::{DivergencePoint, DivergenceSearch, ReplicationRole, SyncState, WalLog, decode_record};
 use coffer_storage::StateStore;
 use coffer_types::WalIndex;
@@ -50,7 +50,7 @@ impl World {
 
     /// Sets aside the writes of cluster `at` that its primary lacks, before the rows are made equal.
     pub(super) fn set_aside(&mut self, at: usize) {
-        if self.play == (Play::Histories { sets_aside: false }) {
+        if self.scenario == (Scenario::Histories { sets_aside: false }) {
             return;
         }
         let theirs = self.sides[1 - at].store.crash(usize::MAX);
@@ -93,19 +93,19 @@ const REWINDS: ModelBudget = ModelBudget { writes: 3, demotions: 0, promotions: 
 
 #[test]
 fn writes_that_a_reset_primary_lacks_are_set_aside() {
-    let states = explore(WalLog::Performance, Play::Histories { sets_aside: true }, REWINDS).unwrap();
+    let states = explore(WalLog::Performance, Scenario::Histories { sets_aside: true }, REWINDS).unwrap();
     assert!(states > 500, "only {states} states were reached");
 }
 
 #[test]
 fn writes_that_a_reset_and_a_promoted_cluster_lack_are_set_aside() {
     let left = ModelBudget { writes: 2, demotions: 1, promotions: 1, cuts: 0, failures: 0, rewinds: 1, filters: 0 };
-    let states = explore(WalLog::Performance, Play::Histories { sets_aside: true }, left).unwrap();
+    let states = explore(WalLog::Performance, Scenario::Histories { sets_aside: true }, left).unwrap();
     assert!(states > 500, "only {states} states were reached");
 }
 
 #[test]
 fn without_setting_writes_aside_a_reset_primary_loses_them() {
-    let violation = explore(WalLog::Performance, Play::Histories { sets_aside: false }, REWINDS).unwrap_err();
+    let violation = explore(WalLog::Performance, Scenario::Histories { sets_aside: false }, REWINDS).unwrap_err();
     assert!(violation.contains("is missing"), "{violation}");
 }

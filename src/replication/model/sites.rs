@@ -3,7 +3,7 @@
 //! The notifications (`core::replication`) are reduced to what matters here, without time: a running cluster can be reached at any later
 //! point.
 
-use super::{ModelBudget, ModelEvent, Play, World, explore};
+use super::{ModelBudget, ModelEvent, Scenario, World, explore};
 use coffer_sites::RoleEvent;
 use coffer_state_machine::WalLog;
 use coffer_types::Generation;
@@ -11,7 +11,7 @@ use coffer_types::Generation;
 impl World {
     /// Reports whether clusters notify each other of promotions.
     pub(super) fn fences(&self) -> bool {
-        self.play != Play::Sites { fences: false }
+        self.scenario != Scenario::Sites { fences: false }
     }
 
     /// Operators promote the remaining cluster, or one that has all records of its primary. A notified primary accepts no more shared
@@ -21,13 +21,17 @@ impl World {
         !other.is_up || side.follows && !self.fences() || !other.writes() && other.at().wal <= side.at().wal
     }
 
-    pub(super) fn can_of_sites(&self, at: usize, act: ModelEvent) -> bool {
+    pub(super) fn allows_site_event(&self, at: usize, act: ModelEvent) -> bool {
         let (side, other) = (&self.sides[at], &self.sides[1 - at]);
         match act {
             ModelEvent::Fail(_) => self.left.failures > 0,
-            ModelEvent::Herald(_) => {
+            ModelEvent::Announce(_) => {
                 let is_secondary = side.role().is_secondary() && side.follows && other.admits;
-                self.play == Play::Sites { fences: true } && self.left.promotions > 0 && is_secondary && other.is_up && other.writes()
+                self.scenario == Scenario::Sites { fences: true }
+                    && self.left.promotions > 0
+                    && is_secondary
+                    && other.is_up
+                    && other.writes()
             }
             ModelEvent::Warn(_) => side.replaced && other.is_up,
             // Clusters that can notify each other do so before the time limit.
@@ -47,7 +51,7 @@ impl World {
                 let asks = self.fences() && self.sides[at].writes() && (self.sides[at].admits || self.sides[at].replaced);
                 (self.sides[at].is_up, self.sides[at].asks) = (true, asks);
             }
-            ModelEvent::Herald(at) => {
+            ModelEvent::Announce(at) => {
                 let next = Generation(self.sides[at].role().generation().0 + 1);
                 self.hear(1 - at, next);
             }
@@ -77,18 +81,18 @@ const FAILURES: ModelBudget = ModelBudget { writes: 2, demotions: 0, promotions:
 
 #[test]
 fn two_sites_never_both_accept_shared_writes() {
-    let states = explore(WalLog::Performance, Play::Sites { fences: true }, FAILURES).unwrap();
+    let states = explore(WalLog::Performance, Scenario::Sites { fences: true }, FAILURES).unwrap();
     assert!(states > 500, "only {states} states were reached");
 }
 
 #[test]
 fn without_notifications_a_returning_site_causes_a_split_brain() {
-    let violation = explore(WalLog::Performance, Play::Sites { fences: false }, FAILURES).unwrap_err();
+    let violation = explore(WalLog::Performance, Scenario::Sites { fences: false }, FAILURES).unwrap_err();
     assert!(violation.starts_with("two clusters accept shared writes"), "{violation}");
 }
 
 #[test]
 fn two_sites_with_dr_replication_never_both_accept_writes() {
-    let states = explore(WalLog::Dr, Play::Sites { fences: true }, FAILURES).unwrap();
+    let states = explore(WalLog::Dr, Scenario::Sites { fences: true }, FAILURES).unwrap();
     assert!(states > 300, "only {states} states were reached");
 }

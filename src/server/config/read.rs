@@ -138,7 +138,7 @@ fn replication(config: &mut Config, file: &str, block: &Stanza) -> Result<(), Co
     put(&mut config.replication.wal_wait, fields.ttl("best_effort_wal_wait_duration")?.map(|ttl| ttl.duration()));
     let after_outage = &mut config.replication.after_outage;
     put(&mut after_outage.wait, fields.ttl("outage_wait")?.map(|ttl| ttl.duration()));
-    put(&mut after_outage.writes_unheard, fields.known_text("outage_unheard", writes_unheard, "write or refuse")?);
+    put(&mut after_outage.writes_after_timeout, fields.known_text("outage_unheard", writes_after_timeout, "write or refuse")?);
     let replication = &mut config.replication;
     replication.kept_snapshots_path = fields.text("kept_snapshots_path")?.map(PathBuf::from).or(replication.kept_snapshots_path.take());
     put(&mut replication.kept_snapshots_max_age, fields.ttl("kept_snapshots_max_age")?);
@@ -150,7 +150,7 @@ fn replication(config: &mut Config, file: &str, block: &Stanza) -> Result<(), Co
 }
 
 /// Parses `outage_unheard`: the behavior of a primary that returns after an outage and reaches none of the clusters that it knows.
-fn writes_unheard(word: &str) -> Option<bool> {
+fn writes_after_timeout(word: &str) -> Option<bool> {
     match word {
         "write" => Some(true),
         "refuse" => Some(false),
@@ -256,7 +256,7 @@ frobnicate = 1
         assert_eq!(storage.node_id.as_deref(), Some("from-env"), "the environment wins");
         assert!(storage.retry_join.len() == 2 && storage.joins_without_vote);
         assert_eq!(config.replication.keep_bytes, 500_000_000);
-        let after_outage = coffer_core::replication::OutageReturnConfig { wait: Duration::from_secs(5), writes_unheard: false };
+        let after_outage = coffer_core::replication::OutageReturnConfig { wait: Duration::from_secs(5), writes_after_timeout: false };
         assert_eq!(config.replication.after_outage, after_outage);
         let snapshot_settings = (config.replication.kept_snapshots_path, config.replication.kept_snapshots_max_age);
         assert_eq!(snapshot_settings, (Some(PathBuf::from("/backup")), Ttl(7 * 24 * 3600)));

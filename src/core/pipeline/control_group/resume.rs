@@ -41,7 +41,10 @@ impl ResumedRequest {
             return Ok(());
         }
         let is_live = read_entry(txn, &self.token.key)?.is_some_and(|entry| entry.is_live(now));
-        let deferred = DeferredRequest::delete(txn, &self.token.entry.accessor)?.filter(|_| is_live);
+        if !is_live {
+            return Err(EngineError::invalid(NOT_VALID));
+        }
+        let deferred = DeferredRequest::delete(txn, &self.token.entry.accessor)?;
         deferred.ok_or_else(|| EngineError::invalid(NOT_VALID))?.check_not_denied()?;
         ResponseWrapper::delete(txn, &self.token, now)
     }

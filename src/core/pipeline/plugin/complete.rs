@@ -57,9 +57,11 @@ impl Pipeline {
                 self.require_owners(request, &mut txn)?;
             }
             let login = self.log_in(request, &mut reply, &mut txn).await?;
-            let data = login_data.clone().filter(|_| login.as_ref().is_some_and(|login| !login.is_pending));
+            let has_token = login.as_ref().is_some_and(|login| !login.is_pending);
             let mut response = self.build_response(request, reply, login, &mut txn)?;
-            response.data = response.data.or(data);
+            if has_token && response.data.is_none() {
+                response.data.clone_from(&login_data);
+            }
             response.plugin_headers = headers.clone();
             let new_token = NewToken::of(request, &response);
             self.wrap(request, wrapping, &mut response, &mut txn)?;

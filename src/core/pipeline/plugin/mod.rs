@@ -147,7 +147,8 @@ impl Pipeline {
         let view = self.context.store.reader();
         if let Some(footprint) = Footprint::current() {
             let rows = [Scope::Shared, Scope::Local].map(|scope| KeyPrefix::new(scope, format!("{}/", mount.id)));
-            footprint.record_untracked(view.clone(), rows, written.filter(|_| request.operation.is_write()));
+            let own_writes = if request.operation.is_write() { written } else { None };
+            footprint.record_untracked(view.clone(), rows, own_writes);
         }
         if reply.needs_primary() && view.role().is_secondary() && mount.scope == Scope::Shared {
             let (reply, base) = self.run_plugin_on_primary(request).await?;

@@ -36,7 +36,8 @@ impl ActiveNodeService for SharedKeyService {
     }
 
     async fn start(&self) -> Result<(), StartError> {
-        let (pipeline, jobs) = (self.pipeline.clone(), self.jobs.clone());
+        let pipeline = self.pipeline.clone();
+        let jobs = self.jobs.clone();
         self.task.start(async move {
             loop {
                 sleep(INTERVAL).await;

@@ -11,8 +11,8 @@ impl Activation {
     pub(super) async fn activation(&self, call: &Call<'_>) -> Result<(ActivationToken, JoinTarget), EngineError> {
         let text = call.data().required_text("token")?;
         let activation = ActivationToken::read(&text).ok_or_else(|| cannot("invalid activation token"))?;
-        let given = call.data().text("primary_api_addr")?.unwrap_or_default();
-        let leader_api_addr = if given.is_empty() { activation.api_addr.clone() } else { given };
+        let configured = call.data().text("primary_api_addr")?.unwrap_or_default();
+        let leader_api_addr = if configured.is_empty() { activation.api_addr.clone() } else { configured };
         if leader_api_addr.is_empty() {
             return Err(cannot("the token does not contain the primary's API address: supply primary_api_addr"));
         }
@@ -28,8 +28,8 @@ impl Activation {
         self.check_token_type(&activation, &target).await?;
         let claim = self.claim(&activation.token).map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
         let envelope = self.primary_client.unwrap(&target, &activation.whole, &claim).await.map_err(|why| {
-            let asked = &target.leader_api_addr;
-            let text = format!("error unwrapping secondary token at {asked}: {why} (primary_api_addr names another node of the primary)");
+            let addr = &target.leader_api_addr;
+            let text = format!("error unwrapping secondary token at {addr}: {why} (primary_api_addr names another node of the primary)");
             EngineError::Invalid(text)
         })?;
         let bundle = ActivationBundle::of_envelope(&envelope);

@@ -83,14 +83,14 @@ impl Replication {
 
     fn check_priority(&self, ids: &[String]) -> Result<(), EngineError> {
         let mut txn = self.site.begin()?;
-        let mut known = members(&mut txn, self.log)?;
+        let mut members = members(&mut txn, self.log)?;
         let complete = complete_members(&mut txn, self.log)?;
-        if let Some(id) = ids.iter().find(|id| known.contains_key(*id) && !complete.contains(*id)) {
+        if let Some(id) = ids.iter().find(|id| members.contains_key(*id) && !complete.contains(*id)) {
             return Err(cannot(&format!("failover_priority: {id:?} has a paths filter, so it can't replace the primary")));
         }
-        known.extend(self.supervisor.own_clusters()?);
-        let names = Vec::from_iter(known.keys().cloned()).join(", ");
-        match ids.iter().find(|id| known.remove(*id).is_none()) {
+        members.extend(self.supervisor.own_clusters()?);
+        let names = Vec::from_iter(members.keys().cloned()).join(", ");
+        match ids.iter().find(|id| members.remove(*id).is_none()) {
             Some(id) => Err(cannot(&format!("failover_priority: {id:?} is repeated or no member. The members are: {names}"))),
             None => Ok(()),
         }

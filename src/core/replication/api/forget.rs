@@ -14,12 +14,12 @@ impl Replication {
     /// Stops notifying the replaced primary with the address `cluster_addr`, and removes it from the members.
     pub(crate) async fn forget_replaced_primary(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         let addr = call.data().required_text("cluster_addr")?;
-        let is_there = |former: &KnownPrimary| former.cluster_addrs.iter().any(|known| host_and_port(known) == host_and_port(&addr));
-        let known = self.site.role_record()?.replaced;
-        if !known.iter().any(is_there) {
-            let known: Vec<&str> = known.iter().flat_map(|former| &former.cluster_addrs).map(String::as_str).collect();
-            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-            return Err(cannot(&format!("no replaced primary has the address {addr:?}. Known addresses: {known}")));
+        let is_there = |former: &KnownPrimary| former.cluster_addrs.iter().any(|stored| host_and_port(stored) == host_and_port(&addr));
+        let replaced = self.site.role_record()?.replaced;
+        if !replaced.iter().any(is_there) {
+            let addrs: Vec<&str> = replaced.iter().flat_map(|former| &former.cluster_addrs).map(String::as_str).collect();
+            let addrs = if addrs.is_empty() { "none".to_owned() } else { addrs.join(", ") };
+            return Err(cannot(&format!("no replaced primary has the address {addr:?}. Known addresses: {addrs}")));
         }
         let reply = Reply::empty().warn(NO_LONGER_NOTIFIED);
         if dry_run::is_requested(call)? {

@@ -41,11 +41,11 @@ impl Replication {
         }
         let public_key = call.data().text("secondary_public_key")?.filter(|key| !key.is_empty());
         let ttl = call.data().ttl("ttl")?.filter(|ttl| ttl.0 > 0).unwrap_or(TOKEN_TTL);
-        let known = SecondaryRecord::read(txn, self.log, &id)?;
-        if known.as_ref().is_some_and(|known| !known.is_void(call.now) && !known.is_inherited) {
+        let existing = SecondaryRecord::read(txn, self.log, &id)?;
+        if existing.as_ref().is_some_and(|existing| !existing.is_void(call.now) && !existing.is_inherited) {
             return Err(cannot(&format!("a secondary with the id {id:?} is known already: revoke it first, or choose another id")));
         }
-        if known.is_none() && txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX)?.len() >= SECONDARIES_MAX {
+        if existing.is_none() && txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX)?.len() >= SECONDARIES_MAX {
             return Err(cannot(&format!("a primary serves at most {SECONDARIES_MAX} secondaries: revoke one first")));
         }
         let authority = txn.get(&keys::cluster_ca())?.ok_or_else(|| EngineError::Internal("this cluster has no authority".to_owned()))?;
@@ -63,7 +63,7 @@ impl Replication {
                 created_ms: call.now.0,
                 expires_ms,
                 is_used: false,
-                member: known.and_then(|known| known.member),
+                member: existing.and_then(|existing| existing.member),
                 is_inherited: false,
                 is_absent: false,
             }
@@ -89,9 +89,9 @@ impl Replication {
         self.site.check_no_switchover(txn)?;
         let id = call.data().required_text("id")?;
         let Some(record) = SecondaryRecord::read(txn, self.log, &id)? else {
-            let known = txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX)?;
-            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-            return Err(cannot(&format!("no secondary has the id {id:?}; those that are known: {known}")));
+            let ids = txn.children(&keys::secondaries(self.log), None, SECONDARIES_MAX)?;
+            let ids = if ids.is_empty() { "none".to_owned() } else { ids.join(", ") };
+            return Err(cannot(&format!("no secondary has the id {id:?}; those that are known: {ids}")));
         };
         let mut reply = Reply::empty();
         reply.warnings.extend(self.check_removal(call, &id, Removal::Revocation).await?);

@@ -32,8 +32,8 @@ impl Replication {
         let members = members(&mut txn, self.log)?;
         let responses = join_all(members.values().map(|member| self.peers.member_status(member))).await;
         let mut statuses: BTreeMap<&str, Result<MemberStatus, String>> = members.keys().map(String::as_str).zip(responses).collect();
-        let known = self.site.known_secondaries();
-        for id in &known {
+        let secondary_ids = self.site.known_secondaries();
+        for id in &secondary_ids {
             statuses.entry(id).or_insert_with(|| Err("it has never connected, or runs an earlier version".to_owned()));
         }
         statuses.insert(&own_id, Ok(self.own_status()?));
@@ -109,7 +109,8 @@ mod tests {
     use MemberState::{Active, Disconnected, Streaming, Syncing};
 
     fn status(state: MemberState, generation: u64, last_wal: u64) -> MemberStatus {
-        let (version, api_addr) = (String::new(), String::new());
+        let version = String::new();
+        let api_addr = String::new();
         MemberStatus {
             cluster_id: None,
             local_data: None,

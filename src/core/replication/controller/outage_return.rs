@@ -34,12 +34,12 @@ pub struct OutageReturnConfig {
     /// Time limit for the responses of known clusters; zero disables the check.
     pub wait: Duration,
     /// Whether to accept shared writes if none has responded in time.
-    pub writes_unheard: bool,
+    pub writes_after_timeout: bool,
 }
 
 impl Default for OutageReturnConfig {
     fn default() -> Self {
-        Self { wait: Duration::from_secs(10), writes_unheard: true }
+        Self { wait: Duration::from_secs(10), writes_after_timeout: true }
     }
 }
 
@@ -146,7 +146,7 @@ impl Controller {
         loop {
             let names = self.pending_clusters();
             let is_over = began.elapsed() >= options.wait;
-            let may_time_out = options.writes_unheard || names.len() < expected;
+            let may_time_out = options.writes_after_timeout || names.len() < expected;
             let has_timed_out = is_over && may_time_out;
             let may_resume = names.is_empty() || has_timed_out;
             if is_waiting && may_resume {

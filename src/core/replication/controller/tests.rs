@@ -276,7 +276,7 @@ async fn after_an_outage_a_primary_waits_for_the_word_that_it_was_replaced() {
         .core
         .replication()
         .controller
-        .check_for_promotions(OutageReturnConfig { wait: Duration::from_secs(30), writes_unheard: true });
+        .check_for_promotions(OutageReturnConfig { wait: Duration::from_secs(30), writes_after_timeout: true });
     assert!(asking.is_some());
     let early = write(&primary, "early");
     let told = async {
@@ -293,12 +293,12 @@ async fn a_primary_that_hears_nobody_does_as_it_was_told() {
     let primary = primary().await;
     let (_next, _) = secondary(&primary, "eu", 32).await;
     let wait = Duration::from_millis(200);
-    primary.core.replication().controller.check_for_promotions(OutageReturnConfig { wait, writes_unheard: true }).unwrap();
+    primary.core.replication().controller.check_for_promotions(OutageReturnConfig { wait, writes_after_timeout: true }).unwrap();
     write(&primary, "after a while").await.unwrap();
     let shown = status(&primary);
     assert!(shown["state"] == "running" && shown["state_reason"].to_string().contains("without a response"), "{shown}");
 
-    primary.core.replication().controller.check_for_promotions(OutageReturnConfig { wait, writes_unheard: false }).unwrap();
+    primary.core.replication().controller.check_for_promotions(OutageReturnConfig { wait, writes_after_timeout: false }).unwrap();
     let refused = write(&primary, "not yet").await.unwrap_err();
     assert!(refused.contains("is checking whether another cluster was promoted"), "{refused}");
     // Local writes continue. The operator removes the lost secondary.
@@ -331,7 +331,7 @@ async fn a_write_waits_until_the_check_after_an_outage_has_ended() {
     let primary = primary().await;
     let (_next, _) = secondary(&primary, "eu", 32).await;
     let (wait, began) = (coffer_types::limits::FAILOVER_WAIT_MAX + Duration::from_millis(500), tokio::time::Instant::now());
-    primary.core.replication().controller.check_for_promotions(OutageReturnConfig { wait, writes_unheard: true }).unwrap();
+    primary.core.replication().controller.check_for_promotions(OutageReturnConfig { wait, writes_after_timeout: true }).unwrap();
     write(&primary, "first").await.unwrap();
     assert!(began.elapsed() >= wait);
 }

@@ -237,8 +237,11 @@ impl Divergence {
     /// Of a DR primary: serves the hand-over of a DR secondary, which has authorized its operator.
     pub(in crate::replication) async fn serve_dr_hand_over(&self, call: PrimaryWriteRequest) -> PrimaryWriteResponse {
         let served = async {
-            let request = serde_json::from_value::<HandOverRequest>(Value::Object(call.data)).ok().filter(|_| call.path == TAKE_OVER);
-            let request = request.ok_or_else(|| EngineError::invalid("a DR secondary may only hand over diverged writes"))?;
+            let unsupported = || EngineError::invalid("a DR secondary may only hand over diverged writes");
+            if call.path != TAKE_OVER {
+                return Err(unsupported());
+            }
+            let request: HandOverRequest = serde_json::from_value(Value::Object(call.data)).map_err(|_| unsupported())?;
             let result = self.ctx.write(|txn| self.take_over_from_dr(txn, &request)).await?;
             if request.trial_items.is_empty() {
                 tracing::warn!(taken = result.taken.len(), request = call.request_id, "accepted diverged writes of a DR secondary");

@@ -39,7 +39,10 @@ impl HandedRow<'_> {
 
     /// Of a mount or a namespace that this cluster lacks: whether an operator has deleted it. `None` for other rows.
     pub fn was_deleted(&self, txn: &mut Txn) -> Result<Option<bool>, BarrierError> {
-        self.id_in(self.theirs).filter(|_| self.ours.is_none()).map(|id| txn.exists(&keys::deletion(&id))).transpose()
+        if self.ours.is_some() {
+            return Ok(None);
+        }
+        self.id_in(self.theirs).map(|id| txn.exists(&keys::deletion(&id))).transpose()
     }
 
     /// Returns the reason why the row is rejected, if there is one. `is_contested`: whether this cluster's value may still be in use.

@@ -165,5 +165,8 @@ fn decode(source: &WriteSource, bytes: &bytes::Bytes, wal: WalIndex) -> Result<V
     let shipped = decode_shipped_dr_record(bytes)?;
     let own = decode_dr_record(&shipped.record)?;
     let local = WalRecord { wal, at: own.at, ops: own.ops.into_iter().filter(|op| op.key().scope == Scope::Local).collect() };
-    shipped.performance.iter().filter(|_| wal <= *shared_upto).map(decode_record).chain([Ok(local)]).collect()
+    if wal > *shared_upto {
+        return Ok(vec![local]);
+    }
+    shipped.performance.iter().map(decode_record).chain([Ok(local)]).collect()
 }

@@ -227,7 +227,8 @@ impl Divergence {
             let in_mount = mount_of(mounts, key);
             let grants_access = in_mount.is_none_or(|(mounted, _)| mounted.class == MountClass::Auth);
             let Some(why) = conflict(row.ours, row.theirs, has_changed, grants_access) else { continue };
-            match in_mount.filter(|_| why == NEWER).and_then(|(mounted, name)| merge(mounted.engine()?.0, name, &row)) {
+            let mergeable = if why == NEWER { in_mount } else { None };
+            match mergeable.and_then(|(mounted, name)| merge(mounted.engine()?.0, name, &row)) {
                 Some(value) => merged.push((at, value)),
                 None if holds_root_credential(txn, mounts, key)? => return Ok(Err(ROOT_CREDENTIAL)),
                 None => unmerged = Some(why),
@@ -242,8 +243,11 @@ impl Divergence {
                 merged.into_iter().for_each(|(at, value)| rows[at].1 = value);
             }
         }
+        if !has_changes {
+            rows.clear();
+        }
         // Equal rows are written too: an engine's cache may depend on the revision of any row of the path.
-        for (key, value) in rows.into_iter().filter(|_| has_changes) {
+        for (key, value) in rows {
             if let Some((namespace, ..)) = keys::split_mount(&key.path) {
                 txn.put(keys::mount_epoch(key.scope, &namespace), Vec::new().into());
             }

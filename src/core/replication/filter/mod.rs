@@ -67,7 +67,7 @@ pub struct SecondaryFilter {
     context: Arc<NodeContext>,
     mounts: Arc<MountTable>,
     /// Ids of mounts and namespaces, with whether they are selected. A deleted one may still have rows in the records.
-    known: Mutex<HashMap<String, bool>>,
+    decisions: Mutex<HashMap<String, bool>>,
     /// Deleted mounts whose portable rows a comparison has removed from the secondary.
     dropped_mounts: Mutex<BTreeSet<String>>,
 }
@@ -113,7 +113,7 @@ impl RowFilter for SecondaryFilter {
         let moved: BTreeSet<(bool, bool)> = mounts.map(|op| (op.value().is_some(), self.selects(&op.key().path))).collect();
         let crosses_filter = moved.iter().any(|(is_written, is_selected)| *is_written && moved.contains(&(false, !is_selected)));
         if crosses_filter || !moved.is_empty() && ops.iter().any(|op| self.restores_mount(op)) {
-            self.known().clear();
+            self.decisions().clear();
             return Err("a mount has moved into the secondary's paths filter, or out of it");
         }
         Ok(())
@@ -149,16 +149,16 @@ impl SecondaryFilter {
     }
 
     fn known_or(&self, id: &str, find: impl FnOnce() -> Option<bool>) -> Option<bool> {
-        if let Some(known) = self.known().get(id) {
-            return Some(*known);
+        if let Some(decision) = self.decisions().get(id) {
+            return Some(*decision);
         }
-        let found = find()?;
-        self.known().insert(id.to_owned(), found);
-        Some(found)
+        let decision = find()?;
+        self.decisions().insert(id.to_owned(), decision);
+        Some(decision)
     }
 
-    fn known(&self) -> MutexGuard<'_, HashMap<String, bool>> {
-        self.known.lock().expect("no holder of this lock panics")
+    fn decisions(&self) -> MutexGuard<'_, HashMap<String, bool>> {
+        self.decisions.lock().expect("no holder of this lock panics")
     }
 
     fn dropped_mounts(&self) -> MutexGuard<'_, BTreeSet<String>> {
@@ -206,7 +206,7 @@ impl Filters {
             version,
             context,
             mounts,
-            known: Mutex::default(),
+            decisions: Mutex::default(),
             dropped_mounts: Mutex::default(),
         }))
     }

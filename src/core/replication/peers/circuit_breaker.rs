@@ -15,7 +15,7 @@ use crate::replication::protocol::{PrimaryContact, Upstream};
 use coffer_replication::ReplicationHandle;
 
 /// Interval of attempts to reach the primary while the breaker is open.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The circuit breaker.
 pub struct PrimaryCircuitBreaker {
@@ -114,7 +114,7 @@ impl PrimaryCircuitBreaker {
     /// Tries to reach the primary until that succeeds or is no longer needed.
     async fn look(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let is_wanted = self.context.store.role().is_secondary() && self.context.raft.status().borrow().is_leader;
             if !is_wanted || self.open_reason().is_none() {
                 break;

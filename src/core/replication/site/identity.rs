@@ -37,7 +37,8 @@ impl LocalSite {
     pub fn own_member(&self, txn: &mut Txn, credentials: &MemberCredentials) -> Result<Member, EngineError> {
         let certificate = credentials.identity.describe().map_err(|error| EngineError::Internal(error.to_string()))?;
         let dr_role = txn.reader().dr_role();
-        let dr_generation = dr_role.set().filter(|_| !self.is_dr()).map(|set| (set.to_string(), dr_role.generation().0));
+        let dr_set = if self.is_dr() { None } else { dr_role.set() };
+        let dr_generation = dr_set.map(|set| (set.to_string(), dr_role.generation().0));
         Ok(Member { fingerprint: certificate.fingerprint, site: self.own_site(txn)?, dr_generation })
     }
 
