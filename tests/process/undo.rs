@@ -143,7 +143,8 @@ fn history_follows_a_paths_filter() {
         "coffer undo -from={from} -mount-paths=hiden=visible     # → -mount-paths names hiden
          coffer undo -from={from} -include-credentials=open/typo # → -include-credentials names open/typo
          coffer read open/name-in-open                           # → No value found
-         coffer undo -from={from} -mount-paths=hidden/=visible -include-credentials=open/name-in-open"
+         coffer undo -from={from} -mount-paths=hidden/=visible -include-credentials=open/name-in-open
+         coffer undo -from={from} -mount-paths=hidden/=visible"
     );
     run_commands(folder.path(), &primary, &commands);
     wait_until("the restored mount is replicated", TIMEOUT, || status("visible/name-in-hidden") == Some(200));

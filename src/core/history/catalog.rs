@@ -7,7 +7,7 @@ use super::objects::{CoreObject, core_row_kind, engine_row_kind};
 use super::{History, HistoryReader, SCOPES};
 use crate::access::policy::Acl;
 use crate::base::{Namespaces, keys};
-use crate::mounts::{MountTombstone, MountedEngine, Router, full_path, mount_api_path, split_class};
+use crate::mounts::{MountPath, MountTombstone, MountedEngine, Router, full_path, mount_api_path, split_class};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::undo::{Phase, RowKind, UndoFn};
 use coffer_sdk::{Call, EngineError, MountClass, Operation};
@@ -217,6 +217,11 @@ impl<'a> Catalog<'a> {
 
     fn locate_mount(&self, namespace: &NamespaceId, class: MountClass, path: &str) -> Result<Option<Object>, BarrierError> {
         self.locate(namespace, &mount_api_path(class, path), Some(&full_path(class, path)))
+    }
+
+    pub(super) fn has_mount_at(&self, path: &str) -> bool {
+        let path = MountPath::parse(&self.namespaces, path);
+        self.router.check_free(&path.namespace.id, &path.full()).is_err()
     }
 
     /// A namespace is an object of the nearest existing one above it.

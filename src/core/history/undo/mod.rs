@@ -58,7 +58,7 @@ pub(crate) struct UndoPage {
     pub hidden: usize,
     /// The paths in `include_credentials` that name an object of this page.
     pub matched_credentials: Vec<String>,
-    /// The former paths in `mount_paths` that name a disabled mount of this page.
+    /// The former paths in `mount_paths` that name a disabled or restored mount of this page.
     pub matched_mounts: Vec<String>,
     pub next: Option<UndoCursor>,
 }
@@ -134,9 +134,16 @@ impl<'a> UndoRun<'a> {
         if self.options.include_credentials.contains(&object.path) {
             page.matched_credentials.push(self.relative(&object.path).to_owned());
         }
-        if let (Handler::Core(_, CoreObject::MountTombstone), Some(path)) = (&object.handler, &object.short_path)
-            && self.options.mount_paths.contains_key(path)
-        {
+        let Some((path, new_path)) = object.short_path.as_ref().and_then(|path| self.options.mount_paths.get_key_value(path)) else {
+            return;
+        };
+        let is_matched = match object.handler {
+            Handler::Core(_, CoreObject::MountTombstone) => true,
+            // An undo that is repeated has removed the tombstone.
+            Handler::Core(_, CoreObject::Mount) => self.catalog.has_mount_at(new_path),
+            _ => false,
+        };
+        if is_matched {
             page.matched_mounts.push(self.relative(path).trim_end_matches('/').to_owned());
         }
     }
