@@ -94,14 +94,14 @@ impl WrappingApi {
             (Some(_), None) => true,
             (None, Some(_)) => false,
         };
+        let text = sent.as_ref().or(own).ok_or_else(|| EngineError::invalid(NOT_VALID))?;
+        let found = self.wrapping.find(txn, text, used, call.now)?;
         if is_other && !is_lookup {
             let acl = self.policies.acl_for_caller(call.caller)?;
             if !acl.decide(Operation::Update, call.request.path.as_str(), call.data(), call.request.wrap_ttl).is_allowed {
                 return Err(EngineError::Denied);
             }
         }
-        let text = sent.as_ref().or(own).ok_or_else(|| EngineError::invalid(NOT_VALID))?;
-        let found = self.wrapping.find(txn, text, used, call.now)?;
         if let Some(own) = own.filter(|_| is_other && !is_lookup) {
             // Unauthenticated endpoints don't count a use of the token, so count it here.
             if let Ok(mut caller) = self.wrapping.tokens.find(txn, own, call.now) {

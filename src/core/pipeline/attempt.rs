@@ -106,6 +106,7 @@ impl Pipeline {
                     drop(row_lock);
                     // An earlier attempt may have spent the credentials.
                     let error = sharing_error.map(|earlier| *earlier).filter(is_unknown).unwrap_or(error);
+                    trail.set_handler_error(&error);
                     let consumed = if consumes_token_use(&error) { Box::pin(self.consume_token_use(ctx, trail)).await } else { Ok(()) };
                     return Err(consumed.err().unwrap_or(error));
                 }

@@ -118,6 +118,13 @@ impl<'r> AuditTrail<'r> {
         self.has_limited_token
     }
 
+    /// Wrapping endpoints need no token, so their handlers authorize a caller who names the token of another. A denial counts as a use.
+    pub(super) fn set_handler_error(&mut self, error: &RequestError) {
+        if self.is_about_wrapping && matches!(error, RequestError::Denied | RequestError::Engine(EngineError::Denied)) {
+            self.has_limited_token = self.token.as_ref().is_some_and(|token| token.remaining_uses > 0);
+        }
+    }
+
     /// Records that the use of the token is committed, so that a rejection consumes no other.
     pub(super) fn set_use_consumed(&mut self) {
         self.has_limited_token = false;
