@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::auto_failover::wait_until_ready;
 use super::switchover::wait_until_healthy;
 use super::sync_replication::put_eventually;
+use coffer_testkit::cluster::performance::status;
 use coffer_testkit::cluster::{Node, dr};
 use coffer_testkit::{free_ports, wait_until};
 
@@ -25,7 +27,11 @@ fn keys(facts: &Value) -> Vec<String> {
 
 /// Starts a node with `data` and a new address.
 fn start_node(folder: &Path, name: &str, data: &Path) -> Node {
-    let mut node = Node::new(folder, name, name, free_ports(), &[]);
+    start_node_at(free_ports(), folder, name, data)
+}
+
+fn start_node_at(port: u16, folder: &Path, name: &str, data: &Path) -> Node {
+    let mut node = Node::new(folder, name, name, port, &[]);
     node.configure(
         "disable_mlock = true",
         "disable_mlock = true\nmax_lease_ttl = \"876000h\"\nenable_unauthenticated_access = [\"generate-root\"]",
@@ -141,6 +147,27 @@ fn a_released_set_streams_and_keeps_its_filter() {
     assert_eq!(data(&edge, "team/kv/while-away", &at_edge), data(&copy, "team/kv/while-away", root));
     assert!(data(&copy, "payroll/kv/x", root).is_object());
     assert_eq!(edge.get("payroll/kv/x", &at_edge).unwrap().0, 404);
+}
+
+#[test]
+fn a_released_set_fails_over_automatically() {
+    let folder = tempfile::tempdir().unwrap();
+    let facts = unpack("17148a5", folder.path());
+    let facts = &facts["trio"];
+    // Voters find each other at their stored addresses. No other test uses these ports.
+    let start = |(site, port)| start_node_at(port, folder.path(), &format!("{site}0"), &folder.path().join(format!("{site}/{site}0/data")));
+    let mut nodes = [("one", 18600), ("two", 18610), ("three", 18620)].map(start);
+    nodes.iter().for_each(|node| node.unseal(&keys(facts)));
+    nodes.iter().for_each(|node| wait_until_ready(node, status));
+    check_all(&nodes[0], facts["root"].as_str().unwrap(), facts);
+
+    let primary = nodes.iter().position(|node| status(node)["mode"] == "primary").unwrap();
+    let survivor = (primary + 1) % nodes.len();
+    let token = generate_root_token(&nodes[survivor], &keys(facts));
+    put_eventually(&nodes[survivor], &token, "old/before", &json!({ "is": "acknowledged" }));
+    nodes[primary].kill();
+    put_eventually(&nodes[survivor], &token, "old/after", &json!({ "is": "there" }));
+    assert_eq!(data(&nodes[survivor], "old/before", &token)["is"], "acknowledged");
 }
 
 /// Generates a root token with unseal keys.
