@@ -57,10 +57,8 @@ upgrade-test: setup ## Test rolling upgrades from an earlier release, which is b
 fuzz: setup ## Fuzz the parsers (ARGS="300 hcl policy": seconds for each target, and the targets)
 	@deploy/fuzz.sh $(ARGS)
 
-# FAST=1 also optimizes Coffer's own code: compiling takes some minutes longer, and each seed takes a seventh of the time.
-sim: export CARGO_PROFILE_DEV_OPT_LEVEL = $(if $(FAST),2,0)
 sim: setup ## Run deterministic simulations of clusters with faults (SEEDS=1..20 ARGS=--twice, or SEED=7 ARGS=--trace=FILE; FAST=1 for hundreds)
-	@$(WITH_FAULTS) cargo test --quiet --features sim --test sim -- $(if $(SEED),--seed=$(SEED),--seeds=$(or $(SEEDS),1..20)) $(ARGS)
+	@$(WITH_FAULTS) cargo test --quiet $(if $(FAST),--config tests/sim/fast.toml) --features sim --test sim -- $(if $(SEED),--seed=$(SEED),--seeds=$(or $(SEEDS),1..20)) $(ARGS)
 
 # The feature `sim` includes `chaos`, and shares its build with the simulator.
 failpoints: setup ## Run the tests that crash real servers at failpoints
