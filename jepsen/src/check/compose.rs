@@ -127,7 +127,7 @@ pub fn named(name: &str) -> Option<&'static NamedChecker> {
 pub fn for_workload(workload: &str) -> Option<&'static NamedChecker> {
     named(match workload {
         "register" | "forward" => "versioned",
-        "set" | "sites" => "set-full",
+        "set" => "set-full",
         "session" => "monotonic",
         "wrap" => "unwrap",
         "family" => "kin",

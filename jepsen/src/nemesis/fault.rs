@@ -10,7 +10,7 @@ use super::packet::LinkImpairment;
 use super::partition::Shape;
 use super::storage::DiskFault;
 use super::target::Target;
-use super::{clock, disk, dr, failpoint, member, packet, partition, power, recover, replace, reseed, rewind, role, site, storage};
+use super::{clock, disk, dr, failpoint, member, packet, partition, power, recover, replace, reseed, rewind, role, storage};
 
 /// A fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,8 +36,6 @@ pub enum Fault {
     Role,
     /// The secondary is promoted while the clusters can't reach each other.
     Forced,
-    /// The primary's site is lost, replaced by the secondary, and returns.
-    Site,
     /// The primary's site is lost, replaced by its DR secondary, and returns.
     Dr,
     /// The disks of the primary's site are rolled back to an older snapshot.
@@ -74,7 +72,6 @@ impl Fault {
             Self::Member(_) => "member",
             Self::Role => "role",
             Self::Forced => "forced",
-            Self::Site => "site",
             Self::Dr => "dr",
             Self::Rewind => "rewind",
             Self::Recover => "recover",
@@ -90,8 +87,8 @@ impl Fault {
 
     /// Reports whether the fault concerns the replication between clusters.
     pub fn is_across(&self) -> bool {
-        use Fault::{Dr, Forced, Recover, Replace, Reseed, Revoke, Rewind, Role, Site};
-        matches!(self, Role | Forced | Site | Dr | Rewind | Recover | Replace | Revoke | Reseed)
+        use Fault::{Dr, Forced, Recover, Replace, Reseed, Revoke, Rewind, Role};
+        matches!(self, Role | Forced | Dr | Rewind | Recover | Replace | Revoke | Reseed)
     }
 
     /// Name with arguments. Coverage is measured by mode.
@@ -130,7 +127,6 @@ impl Fault {
             Self::Member(target) => member::remove(context, cluster, *target, dice),
             Self::Role => role::swap(context),
             Self::Forced => role::force(context),
-            Self::Site => site::lose(context),
             Self::Dr => dr::lose(context, dice),
             Self::Rewind => rewind::roll_back(context),
             Self::Recover => recover::fall_behind(context, dice),

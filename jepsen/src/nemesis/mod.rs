@@ -22,7 +22,6 @@ pub mod replace;
 pub mod reseed;
 pub mod rewind;
 pub mod role;
-pub mod site;
 pub mod storage;
 pub mod target;
 

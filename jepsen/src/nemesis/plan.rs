@@ -61,7 +61,6 @@ pub const KINDS: &[&str] = &[
     "member",
     "role",
     "forced",
-    "site",
     "dr",
     "rewind",
     "recover",
@@ -76,7 +75,7 @@ pub const KINDS: &[&str] = &[
 
 /// Reports whether a fault may discard acknowledged writes, because it promotes or restores a cluster that lacks them.
 pub fn discards_writes(kind: &str) -> bool {
-    matches!(kind, "forced" | "site" | "dr" | "rewind" | "recover" | "replace")
+    matches!(kind, "forced" | "dr" | "rewind" | "recover" | "replace")
 }
 
 /// Duration of a gray failure in milliseconds: long enough to observe its consequences.
@@ -114,7 +113,6 @@ pub fn modes(kind: &str, topology: &Topology) -> Result<Vec<Fault>, String> {
         "member" => [Standby, Active].map(Fault::Member).to_vec(),
         "role" if between => vec![Fault::Role],
         "forced" if between => vec![Fault::Forced],
-        "site" if between => vec![Fault::Site],
         "dr" if topology.has(Part::DrSecondary) => vec![Fault::Dr],
         "dr" => return Err("`dr` needs a DR secondary: --topo P1+S1+D1".to_owned()),
         "rewind" if between => vec![Fault::Rewind],
@@ -122,7 +120,7 @@ pub fn modes(kind: &str, topology: &Topology) -> Result<Vec<Fault>, String> {
         "replace" if between => vec![Fault::Replace],
         "revoke" if between => vec![Fault::Revoke],
         "reseed" if between => vec![Fault::Reseed],
-        "role" | "forced" | "site" | "rewind" | "recover" | "replace" | "revoke" | "reseed" => {
+        "role" | "forced" | "rewind" | "recover" | "replace" | "revoke" | "reseed" => {
             return Err(format!("`{kind}` needs a primary and a secondary"));
         }
         "disk" => [Active, Minority, Majority].map(Fault::Disk).to_vec(),

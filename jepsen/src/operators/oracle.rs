@@ -135,6 +135,9 @@ impl Sites {
             if read.is_ok() && is_replaced(&before.1) {
                 self.violate("4: a cluster that its DR secondary replaced serves no clients", format!("site {site}: {before:?}"));
             }
+            if read.is_ok() && before.1.is_secondary() {
+                self.violate("6: a DR secondary serves no clients", format!("site {site}: {before:?}"));
+            }
             let is_unnamed = !status["fenced_by_generation"].is_null() && status["successor_api_addr"].as_str().is_none_or(str::is_empty);
             self.check_successor_is_named(site, is_unnamed);
             if !self.can_inspect_rows && before.0.is_secondary() {

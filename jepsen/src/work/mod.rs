@@ -98,8 +98,7 @@ pub fn decided(name: &str, result: Result<Verdict, InvalidOperation>) -> Verdict
 pub fn all() -> Vec<Box<dyn Workload>> {
     vec![
         Box::new(register::Register),
-        Box::new(set::Set::in_one_cluster()),
-        Box::new(set::Set::across_sites()),
+        Box::new(set::Set::default()),
         Box::new(append::Append),
         Box::new(uses::Uses::default()),
         Box::new(wrap::Wrap::default()),

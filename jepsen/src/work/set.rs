@@ -1,16 +1,12 @@
 //! Growing set: clients create unique keys in one folder, which is listed at the end and sometimes before.
 //!
 //! Every acknowledged key exists, and no other keys.
-//!
-//! `sites` does the same while sites are lost and replaced. Diverged writes are missing until they are handed over, so nothing is read
-//! before the end.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use crate::check::{Verdict, setfull};
 use crate::client::outcome::{Outcome, usual_refusal};
 use crate::core::{History, Value};
-use crate::world::topo::Part;
 use serde_json::json;
 
 use super::actor::Actor;
@@ -22,38 +18,14 @@ const MOUNT: &str = "set";
 const LIST_EVERY: u64 = 40;
 
 /// The workload.
+#[derive(Default)]
 pub struct Set {
-    name: &'static str,
     next: AtomicI64,
-}
-
-impl Set {
-    /// Lists the folder during the run. Each list must have all known keys.
-    pub fn in_one_cluster() -> Self {
-        Self { name: "set", next: AtomicI64::new(0) }
-    }
-
-    /// Lists the folder only at the end.
-    pub fn across_sites() -> Self {
-        Self { name: "sites", ..Self::in_one_cluster() }
-    }
-
-    fn is_across_sites(&self) -> bool {
-        self.name == "sites"
-    }
 }
 
 impl Workload for Set {
     fn name(&self) -> &'static str {
-        self.name
-    }
-
-    fn needs(&self) -> Option<Part> {
-        self.is_across_sites().then_some(Part::Secondary)
-    }
-
-    fn requires_durability(&self) -> bool {
-        !self.is_across_sites()
+        "set"
     }
 
     fn set_up(&self, ctx: &WorkloadContext) -> Result<(), String> {
@@ -61,7 +33,7 @@ impl Workload for Set {
     }
 
     fn step(&self, actor: &mut Actor<'_>) {
-        if !self.is_across_sites() && actor.rng.below(LIST_EVERY) == 0 {
+        if actor.rng.below(LIST_EVERY) == 0 {
             return list(actor);
         }
         let element = self.next.fetch_add(1, Ordering::Relaxed);

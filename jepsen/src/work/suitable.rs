@@ -38,11 +38,11 @@ mod tests {
     #[test]
     fn unsuitable_combinations_are_rejected() {
         for (workload, topology, fault, expected) in [
-            ("session", "P1+S1+D1", "dr", Some("Use sites, audit, canary, crossing, converge, fence, ledger, takeover")),
+            ("session", "P1+S1+D1", "dr", Some("Use audit, canary, crossing, converge, fence, ledger, takeover")),
             ("register", "P3+S3", "recover", Some("may discard acknowledged writes")),
             ("takeover", "P3+S3", "kill", Some("--topo P1+S1+D1")),
             ("session", "P3+S3", "kill", None),
-            ("sites", "P3+S3", "site", None),
+            ("ledger", "P3+S3", "replace", None),
         ] {
             let found = verdict(workload, topology, fault);
             match expected {
