@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
-use crate::jobs::{Job, JobState, JobStore};
+use crate::jobs::{Job, JobKind, JobState, JobStore};
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{List, Read, Update};
 use coffer_sdk::{Access, Call, EngineError, Reply, WriteScope};
@@ -104,6 +104,11 @@ fn retry(api: &JobsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineE
 
 fn cancel(api: &JobsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let job = api.find_incomplete(call, txn)?;
+    if matches!(job.spec.kind, JobKind::TidyMount { .. }) {
+        return Err(EngineError::invalid(
+            "this job can't be cancelled, because it also starts the mount's rotations. Stop a PKI tidy with tidy-cancel",
+        ));
+    }
     api.jobs.cancel(txn, job);
     Ok(Reply::empty())
 }

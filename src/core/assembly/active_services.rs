@@ -36,7 +36,7 @@ impl Services {
             Arc::new(MountTableService(self.mounts.clone())),
             Arc::new(AuditDeviceMonitor::new(self.context.clone(), self.audit.clone())),
             Arc::new(RootRotationScheduler::new(self.mounts.clone())),
-            Arc::new(PeriodicRunner::new(self.context.clone(), self.mounts.clone(), self.leases.clone())),
+            Arc::new(PeriodicRunner::new(self.context.clone(), self.mounts.clone(), self.leases.clone(), self.jobs.clone())),
             Arc::new(self.leases.expirer()),
             Arc::new(JobRunner::new(self.jobs.clone(), maintenance.clone())),
             Arc::new(CleanupDiscovery::new(maintenance)),

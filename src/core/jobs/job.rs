@@ -29,6 +29,8 @@ pub enum JobKind {
     CleanUpIdentity { id: String },
     /// Finds the tokens and leases of revoked entities.
     RevokeEntities,
+    /// Runs the periodic function of a mount until it has no more work.
+    TidyMount { mount_id: String },
 }
 
 impl JobKind {
@@ -49,6 +51,7 @@ impl JobKind {
             Self::CleanUpNamespace { .. } => "clean-up-namespace",
             Self::CleanUpIdentity { .. } => "clean-up-identity",
             Self::RevokeEntities => "revoke-entities",
+            Self::TidyMount { .. } => "tidy-mount",
         }
     }
 

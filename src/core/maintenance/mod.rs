@@ -26,7 +26,7 @@ use crate::access::lease::{LeaseManager, OnFailure};
 use crate::base::{NodeContext, WriteError, keys};
 use crate::history::{HistoryReader, Retention};
 use crate::jobs::{JobExecutor, JobKind, JobSpec, JobStore, ProgressCounter};
-use crate::mounts::MountTable;
+use crate::mounts::{MountTable, tidy_mount};
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
 use coffer_state_machine::SyncState;
@@ -53,6 +53,7 @@ impl JobExecutor for Maintenance {
             JobKind::CleanUpMount { mount_id } => self.clean_up_mount(mount_id, &spec.path, progress).await,
             JobKind::CleanUpIdentity { id } => self.clean_up_identity(id, progress).await,
             JobKind::RevokeEntities => self.leases.expire_earlier_epochs(&self.jobs, progress).await,
+            JobKind::TidyMount { mount_id } => tidy_mount(&self.ctx, &self.mounts, &self.leases, mount_id, progress).await,
             JobKind::CleanUpNamespace { id } => self.clean_up_namespace(id, &spec.path, progress).await,
         }
     }

@@ -33,6 +33,7 @@ pub(crate) use built_in::default_row;
 pub(crate) use changes::{MountPath, change_epoch, find_row};
 use load::MountLocation;
 pub(crate) use load::read_rows;
+pub(crate) use periodic::tidy_mount;
 pub use periodic::{PeriodicRunner, PeriodicSchedule};
 pub(crate) use plugins::catalog;
 pub use plugins::{LeaseForwarder, MountedPlugin, Plugins};

@@ -1,35 +1,38 @@
 //! Periodic functions of engines on the active node, such as key rotation and removal of expired data.
 //!
-//! Each mount has its own schedule, which restarts when another node becomes active. Each step is one transaction.
+//! Each mount has its own schedule, which restarts when another node becomes active. Each step is one transaction. A run with
+//! many steps continues as a job, so that it delays no other mount.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::{MountTable, MountedEngine};
 use crate::access::lease::LeaseManager;
-use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError};
-use coffer_sdk::{MountClass, PeriodicContext};
+use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, WriteError};
+use crate::jobs::{JobKind, JobSpec, JobStore, ProgressCounter};
+use coffer_sdk::{EngineError, MountClass, PeriodicContext};
 use coffer_sites::Action;
 use coffer_types::{MountId, Scope, Timestamp};
 
 /// Interval of the scheduler: no engine has a shorter one.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const TICK: Duration = Duration::from_secs(5);
 /// Delay between two steps of a mount, so that requests are served first.
 const PAUSE: Duration = Duration::from_millis(10);
+/// Steps before a run becomes a job: enough for a few rotations.
+const INLINE_STEPS_MAX: usize = 4;
 
 /// Time of the next run for each mount.
 #[derive(Default)]
 pub struct PeriodicSchedule(HashMap<MountId, Instant>);
 
 impl PeriodicSchedule {
-    /// Waits for `LOOK_EVERY`, and returns the mounts whose interval has passed.
+    /// Waits for `TICK`, and returns the mounts whose interval has passed.
     pub async fn next(&mut self, mounts: &MountTable) -> Vec<Arc<MountedEngine>> {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(TICK).await;
         let Ok(table) = mounts.router() else { return Vec::new() };
         self.0.retain(|id, _| table.by_id(id.as_str()).is_some());
         let is_due = |mounted: &&Arc<MountedEngine>| {
@@ -55,13 +58,14 @@ pub struct PeriodicRunner {
     context: Arc<NodeContext>,
     mounts: Arc<MountTable>,
     leases: Arc<LeaseManager>,
+    jobs: Arc<JobStore>,
     task: BackgroundTask,
 }
 
 impl PeriodicRunner {
     /// Creates the runner, which does nothing until it is started.
-    pub fn new(context: Arc<NodeContext>, mounts: Arc<MountTable>, leases: Arc<LeaseManager>) -> Self {
-        Self { context, mounts, leases, task: BackgroundTask::default() }
+    pub fn new(context: Arc<NodeContext>, mounts: Arc<MountTable>, leases: Arc<LeaseManager>, jobs: Arc<JobStore>) -> Self {
+        Self { context, mounts, leases, jobs, task: BackgroundTask::default() }
     }
 }
 
@@ -72,7 +76,7 @@ impl ActiveNodeService for PeriodicRunner {
     }
 
     async fn start(&self) -> Result<(), StartError> {
-        self.task.start(run(self.context.clone(), self.mounts.clone(), self.leases.clone()));
+        self.task.start(run(self.context.clone(), self.mounts.clone(), self.leases.clone(), self.jobs.clone()));
         Ok(())
     }
 
@@ -81,50 +85,73 @@ impl ActiveNodeService for PeriodicRunner {
     }
 }
 
-async fn run(context: Arc<NodeContext>, mounts: Arc<MountTable>, leases: Arc<LeaseManager>) {
+async fn run(context: Arc<NodeContext>, mounts: Arc<MountTable>, leases: Arc<LeaseManager>, jobs: Arc<JobStore>) {
     let mut schedule = PeriodicSchedule::default();
-    // A mount with more than one step, as in a tidy, continues in a task, so that it delays no other mount.
-    let mut tasks = JoinSet::new();
-    let mut busy_mounts: HashMap<MountId, AbortHandle> = HashMap::new();
     loop {
-        let due = schedule.next(&mounts).await;
-        while tasks.try_join_next().is_some() {}
-        busy_mounts.retain(|_, task| !task.is_finished());
-        let is_held = context.is_held().unwrap_or(true);
-        // In external systems, auth methods only complete rotations that an operator has requested.
-        for mounted in due.into_iter().filter(|mounted| !is_held || mounted.class == MountClass::Auth) {
-            let id = mounted.mount.id.clone();
-            let run = PeriodicRun { context: context.clone(), leases: leases.clone(), mounted, began: context.now() };
-            if !busy_mounts.contains_key(&id) && run.step().await {
-                busy_mounts.insert(id, tasks.spawn(run.complete()));
+        for mounted in schedule.next(&mounts).await {
+            let run = PeriodicRun { context: &context, leases: &leases, mounted: &mounted, began: context.now() };
+            if let Err(error) = run.begin(&jobs).await {
+                tracing::warn!(%error, path = mounted.mount.path, "periodic function of a mount failed and is retried");
             }
         }
     }
 }
 
+/// The work of a [`JobKind::TidyMount`]. Ends early if the mount is disabled.
+pub(crate) async fn tidy_mount(
+    context: &NodeContext,
+    mounts: &MountTable,
+    leases: &LeaseManager,
+    mount_id: &str,
+    progress: &ProgressCounter,
+) -> Result<(), EngineError> {
+    let began = context.now();
+    while let Some(mounted) = mounts.router()?.by_id(mount_id).filter(|mounted| mounts.has_namespace(mounted)) {
+        let has_more = PeriodicRun { context, leases, mounted, began }.step().await?;
+        if !has_more {
+            break;
+        }
+        progress.advance(1);
+        tokio::time::sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
 /// One run of the periodic function of a mount.
-struct PeriodicRun {
-    context: Arc<NodeContext>,
-    leases: Arc<LeaseManager>,
-    mounted: Arc<MountedEngine>,
+struct PeriodicRun<'a> {
+    context: &'a NodeContext,
+    leases: &'a LeaseManager,
+    mounted: &'a MountedEngine,
     began: Timestamp,
 }
 
-impl PeriodicRun {
-    async fn complete(self) {
-        while self.step().await {
-            tokio::time::sleep(PAUSE).await;
+impl PeriodicRun<'_> {
+    async fn begin(&self, jobs: &JobStore) -> Result<(), WriteError> {
+        let mount = &self.mounted.mount;
+        let kind = JobKind::TidyMount { mount_id: mount.id.to_string() };
+        if jobs.contains(&kind)? {
+            return Ok(());
         }
+        for _ in 0..INLINE_STEPS_MAX {
+            if !self.step().await? {
+                return Ok(());
+            }
+        }
+        jobs.submit_cleanup(&JobSpec { kind, namespace: mount.namespace.id.clone(), path: mount.path.clone() }).await
     }
 
     /// Runs one transaction. Reports whether another one should follow.
-    async fn step(&self) -> bool {
-        let Some((kind, engine)) = self.mounted.engine() else { return false };
+    async fn step(&self) -> Result<bool, WriteError> {
+        let Some((kind, engine)) = self.mounted.engine() else { return Ok(false) };
+        // In external systems, auth methods only complete rotations that an operator has requested.
+        if self.mounted.class == MountClass::Secret && self.context.is_held().unwrap_or(true) {
+            return Ok(false);
+        }
         let mount = &self.mounted.mount;
         let is_copy = mount.scope == Scope::Shared && !self.context.store.capabilities().may_write(Scope::Shared);
         let has_own_rows = !is_copy || !kind.local.is_empty();
         if !has_own_rows || self.context.permits(Action::RunPeriodic, mount.scope).is_err() {
-            return false;
+            return Ok(false);
         }
         let due = PeriodicContext { mount, now: self.began, is_copy };
         let written = self.context.write(|txn| {
@@ -141,9 +168,61 @@ impl PeriodicRun {
             self.leases.schedule_task(txn, mount, task, self.began);
             Ok(true)
         });
-        written.await.unwrap_or_else(|error| {
-            tracing::warn!(%error, path = mount.path, "periodic function of a mount failed and is retried");
-            false
-        })
+        written.await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::testing::{TestCore, eventually};
+    use coffer_sdk::Operation::{Read, Update};
+    use coffer_sdk::{Engine, EngineKind, Storage, open};
+    use coffer_types::RowKey;
+
+    const BATCHES: usize = 10;
+    static IS_BROKEN: AtomicBool = AtomicBool::new(true);
+
+    /// Fails at its last batch while it is broken.
+    struct Backlog;
+
+    impl Engine for Backlog {
+        fn periodic(&self, _: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
+            let done = storage.list_all("")?.len();
+            if done == BATCHES && IS_BROKEN.load(Ordering::SeqCst) {
+                return Err(EngineError::invalid("damaged entry"));
+            }
+            storage.put_json(&done.to_string(), &true);
+            Ok(done < BATCHES)
+        }
+    }
+
+    static BACKLOG: EngineKind =
+        EngineKind { interval: Some(TICK), ..EngineKind::new("backlog", MountClass::Secret, |_| open(Backlog, &[])) };
+    static KINDS: &[&EngineKind] = &[&BACKLOG];
+
+    #[tokio::test]
+    async fn a_long_run_is_a_job_that_lists_its_error() {
+        let test = TestCore::new(KINDS).await;
+        test.call(Update, "sys/namespaces/team", json!({})).await.unwrap();
+        test.call(Update, "team/sys/mounts/backlog", json!({ "type": "backlog" })).await.unwrap();
+        let mount_id = test.core.mounts.router().unwrap().scheduled().next().unwrap().mount.id.to_string();
+        let last_batch = RowKey::shared(format!("{mount_id}/{BATCHES}"));
+        let id = JobKind::TidyMount { mount_id }.job_id();
+        let context = &test.node.context;
+        let stored = || context.begin().unwrap().get_json::<Value>(&crate::base::keys::job(&id)).unwrap();
+        eventually("the job has failed", || stored().is_some_and(|job| job["state"] == "retrying")).await;
+
+        let job = test.call(Read, &format!("team/sys/jobs/{id}"), Value::Null).await.unwrap().data.unwrap();
+        assert_eq!([&job["type"], &job["path"], &job["error"]], ["tidy-mount", "backlog/", "damaged entry"]);
+        let refused = test.call(Update, &format!("team/sys/jobs/{id}/cancel"), Value::Null).await.unwrap_err();
+        assert!(refused.to_string().contains("tidy-cancel"), "{refused}");
+        IS_BROKEN.store(false, Ordering::SeqCst);
+        eventually("the job has ended", || stored().is_none()).await;
+        assert!(context.store.get(&last_batch).unwrap().is_some());
     }
 }
