@@ -171,6 +171,7 @@ mod samples_tests {
         let lags = Lags::pair(&acknowledged, &seen);
         assert_eq!(lags.samples, [(MS, 6000), (2 * MS, 5000), (4 * MS, 5000)]);
         assert_eq!(lags.unseen, 1);
+        assert!(lags.invalid_reason().is_some());
     }
 
     #[test]

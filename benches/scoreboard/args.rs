@@ -31,7 +31,7 @@ pub struct Args {
     #[arg(long, value_name = "N", value_parser = seconds)]
     pub seconds: Option<f64>,
     /// Systems to leave out.
-    #[arg(long, value_name = "NAME,…", value_delimiter = ',', value_parser = ["vault", "openbao", "etcd"])]
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',', value_parser = ["vault", "openbao", "etcd", "postgresql"])]
     pub without: Vec<String>,
     /// Folder for results.
     #[arg(long, value_name = "DIR", default_value = "benches/results")]

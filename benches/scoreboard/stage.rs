@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use anyhow::Context;
+use coffer_testkit::Postgres;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::args::Args;
@@ -66,6 +68,7 @@ impl BenchContext {
                 find(System::OpenBao, openbao::binary()),
                 find(System::Etcd, etcd::binary()),
                 find(System::Vault, programs::program("COFFER_BENCH_VAULT", "vault")),
+                find(System::Postgres, Postgres::find("postgres").context("no `postgres` found; deploy/peers.sh installs it")),
             ]),
             is_watched: !bar.is_hidden(),
             bar,
@@ -100,6 +103,7 @@ impl BenchContext {
                 (System::Coffer, _) => coffer::version(),
                 (System::OpenBao | System::Vault, Ok(binary)) => openbao::version(binary),
                 (System::Etcd, Ok(binary)) => etcd::version(binary),
+                (System::Postgres, Ok(binary)) => programs::first_line_of(binary, &["--version"]),
             };
             (system.name().to_owned(), said.unwrap_or_else(|error| format!("{error:#}")))
         };
@@ -125,6 +129,7 @@ impl BenchContext {
             System::OpenBao => Box::new(openbao::start(binary, &wanted)?),
             System::Etcd => Box::new(etcd::start(binary, &wanted)?),
             System::Vault => Box::new(VaultCluster::start(&Program::vault(binary), &wanted)?),
+            System::Postgres => anyhow::bail!("PostgreSQL forms no cluster"),
         })
     }
 

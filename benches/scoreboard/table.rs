@@ -33,7 +33,22 @@ pub fn heading(board: &Scoreboard) -> String {
 
 /// Returns the table of a metric.
 pub fn section(metric: &MetricResult) -> String {
-    let head = ["", "coffer", "vault", "openbao", "etcd", "limit", "x vault", "x openbao", "x etcd", "gate", "moonshot"].map(String::from);
+    let head = [
+        "",
+        "coffer",
+        "vault",
+        "openbao",
+        "etcd",
+        "postgresql",
+        "limit",
+        "x vault",
+        "x openbao",
+        "x etcd",
+        "x postgresql",
+        "gate",
+        "moonshot",
+    ]
+    .map(String::from);
     let mut out = format!("\n{:>2}  {} ({})\n", metric.number, metric.title, metric.name);
     if let Some(why) = &metric.missing {
         out += &format!("    {why}\n");
@@ -65,7 +80,7 @@ pub fn notes(metric: &MetricResult) -> Vec<String> {
     notes
 }
 
-fn cells(line: &TableRow) -> [String; 11] {
+fn cells(line: &TableRow) -> [String; 13] {
     let show = |reading: Option<&Measurement>| match reading {
         Some(Measurement::Value(value)) => short(*value),
         Some(Measurement::Not(_)) => "–".into(),
@@ -93,24 +108,29 @@ fn cells(line: &TableRow) -> [String; 11] {
         show(line.peers.get("vault")),
         show(line.peers.get("openbao")),
         show(line.peers.get("etcd")),
+        show(line.peers.get("postgresql")),
         line.limit.map_or_else(String::new, short),
         ratio("vault"),
         ratio("openbao"),
         ratio("etcd"),
+        ratio("postgresql"),
         bar("gate"),
         bar("moonshot"),
     ]
 }
 
-fn columns(head: &[String; 11], rows: &[[String; 11]]) -> String {
+fn columns(head: &[String; 13], rows: &[[String; 13]]) -> String {
     let width = |column: usize| rows.iter().chain([head]).map(|row| row[column].chars().count()).max().unwrap_or_default();
     let widths: Vec<usize> = (0..head.len()).map(width).collect();
     let mut out = String::new();
     for row in [head].into_iter().chain(rows) {
         let mut line = String::from("   ");
         for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
+            if rows.iter().all(|row| row[column].is_empty()) {
+                continue;
+            }
             let space = " ".repeat(width - cell.chars().count());
-            let is_text = column == 0 || column >= 9;
+            let is_text = column == 0 || column >= 11;
             line += &if is_text { format!(" {cell}{space} ") } else { format!(" {space}{cell} ") };
         }
         out += line.trim_end();

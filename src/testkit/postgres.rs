@@ -5,10 +5,9 @@ use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{OpenSession, Running, command, find, folder, message, require};
+use tempfile::TempDir;
 
-/// A superuser's password.
-const PASSWORD: &str = "of-the-superuser";
+use super::{OpenSession, Running, command, find, folder, message, require};
 
 pub struct Postgres {
     running: Running,
@@ -27,31 +26,56 @@ fn sql_as(client: &Path, running: &Running, user: &str, password: &str, sql: &st
 }
 
 impl Postgres {
-    /// Starts a server.
+    /// The superuser's password.
+    pub const PASSWORD: &str = "of-the-superuser";
+
+    /// Returns one of PostgreSQL's programs. Debian has a folder for each version.
+    pub fn find(program: &str) -> Option<PathBuf> {
+        find(program, fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().map(|entry| entry.path().join("bin")))
+    }
+
+    /// Starts a server that doesn't sync its files.
     pub fn start() -> Self {
-        // Debian keeps its programs out of the way, by version.
-        let versions = || fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().map(|entry| entry.path().join("bin"));
-        let programs = ["initdb", "postgres", "psql"].map(|program| find(program, versions()));
-        let programs = programs.into_iter().collect::<Option<Vec<_>>>().and_then(|paths| paths.try_into().ok());
-        let [initdb, postgres, client]: [PathBuf; 3] = require("postgres", programs);
+        Self::serve(Self::initialize(), "fsync=off")
+    }
+
+    pub fn start_durable() -> Self {
+        Self::serve(Self::initialize(), "fsync=on")
+    }
+
+    /// Starts a durable standby that streams from this server.
+    pub fn start_standby(&self) -> Self {
+        let folder = folder();
+        let mut backup = command(&require("postgres", Self::find("pg_basebackup")), folder.path());
+        backup.args(["-h", "127.0.0.1", "-p", &self.port.to_string(), "-U", "postgres"]).env("PGPASSWORD", Self::PASSWORD);
+        message(&backup.args(["--pgdata=data", "--checkpoint=fast", "--write-recovery-conf"]).output().unwrap()).unwrap();
+        Self::serve(folder, "fsync=on")
+    }
+
+    fn initialize() -> TempDir {
         let folder = folder();
         let password = folder.path().join("password");
-        fs::write(&password, PASSWORD).unwrap();
-        let mut initdb = command(&initdb, folder.path());
+        fs::write(&password, Self::PASSWORD).unwrap();
+        let mut initdb = command(&require("postgres", Self::find("initdb")), folder.path());
         initdb.args(["--no-sync", "--username=postgres", "--auth=scram-sha-256", "--encoding=UTF8", "--pwfile"]).arg(&password);
         message(&initdb.args(["--pgdata", "data"]).output().unwrap()).unwrap();
+        folder
+    }
+
+    fn serve(folder: TempDir, setting: &'static str) -> Self {
+        let [postgres, client] = ["postgres", "psql"].map(|program| require("postgres", Self::find(program)));
         let start = move |folder: &Path, port: u16| {
             let mut server = command(&postgres, folder);
-            server.args(["-h", "127.0.0.1", "-k", "", "-F", "-p", &port.to_string(), "-D", "data"]);
+            server.args(["-h", "127.0.0.1", "-k", "", "-c", setting, "-p", &port.to_string(), "-D", "data"]);
             server
         };
-        let running = Running::serve(folder, start, |running| sql_as(&client, running, "postgres", PASSWORD, "SELECT 1").is_ok());
+        let running = Running::serve(folder, start, |running| sql_as(&client, running, "postgres", Self::PASSWORD, "SELECT 1").is_ok());
         Self { running, client }
     }
 
     /// Runs statements as superuser.
     pub fn sql(&self, sql: &str) -> Result<String, String> {
-        self.sql_as("postgres", PASSWORD, sql)
+        self.sql_as("postgres", Self::PASSWORD, sql)
     }
 
     /// Runs statements as a user. Returns their output, or the error.
@@ -61,7 +85,7 @@ impl Postgres {
 
     /// Runs statements as superuser in another database.
     pub fn sql_in(&self, database: &str, sql: &str) -> Result<String, String> {
-        let mut psql = psql(&self.client, &self.running, "postgres", PASSWORD);
+        let mut psql = psql(&self.client, &self.running, "postgres", Self::PASSWORD);
         message(&psql.args(["-d", database, "-c", sql]).output().unwrap())
     }
 

@@ -111,7 +111,10 @@ fn titles() -> BTreeMap<String, String> {
 
 /// Returns the names of the other systems that one of `rows` compares.
 fn peers(rows: &[&Row]) -> Vec<&'static str> {
-    ["Vault", "OpenBao", "etcd"].into_iter().filter(|peer| rows.iter().any(|row| row.peers.contains_key(&peer.to_lowercase()))).collect()
+    ["Vault", "OpenBao", "etcd", "PostgreSQL"]
+        .into_iter()
+        .filter(|peer| rows.iter().any(|row| row.peers.contains_key(&peer.to_lowercase())))
+        .collect()
 }
 
 /// Returns the two lines of a table's header.

@@ -1,4 +1,4 @@
-//! A cluster of three etcd nodes, from Debian's package `etcd-server`.
+//! A cluster of etcd nodes, from Debian's package `etcd-server`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -40,7 +40,7 @@ pub fn version(binary: &Path) -> anyhow::Result<String> {
 /// If a node does not start, or no leader is elected.
 pub fn start(binary: &Path, config: &ClusterConfig) -> anyhow::Result<EtcdCluster> {
     fs::create_dir_all(&config.folder)?;
-    let ports: Vec<u16> = (0..NODES).map(|_| free_ports()).collect();
+    let ports: Vec<u16> = (0..config.nodes.unwrap_or(NODES)).map(|_| free_ports()).collect();
     let name = |node: usize| format!("{}{}", config.name, node + 1);
     let peers: Vec<String> =
         ports.iter().enumerate().map(|(node, port)| format!("{}=https://127.0.0.1:{}", name(node), port + 1)).collect();
@@ -71,6 +71,17 @@ pub fn start(binary: &Path, config: &ClusterConfig) -> anyhow::Result<EtcdCluste
     let mut cluster = EtcdCluster { binary: binary.into(), servers, addresses };
     cluster.restart()?;
     Ok(cluster)
+}
+
+/// Starts `etcdctl make-mirror`, which copies each change of `source` to `destination`.
+///
+/// # Errors
+/// If `etcdctl` is not installed.
+pub fn mirror(source: &Target, destination: &Target, log: PathBuf) -> anyhow::Result<Process> {
+    let mut process = Process::new(log);
+    let mut command = process.command(&super::programs::program("COFFER_BENCH_ETCDCTL", "etcdctl")?);
+    process.start(command.args(["--endpoints", source.address(), "make-mirror", "--prefix=bench-", destination.address()]));
+    Ok(process)
 }
 
 impl EtcdCluster {

@@ -35,6 +35,7 @@ pub enum System {
     OpenBao,
     Etcd,
     Vault,
+    Postgres,
 }
 
 impl System {
@@ -45,6 +46,7 @@ impl System {
             Self::OpenBao => "openbao",
             Self::Etcd => "etcd",
             Self::Vault => "vault",
+            Self::Postgres => "postgresql",
         }
     }
 

@@ -19,26 +19,27 @@ use std::process::{Child, ChildStdout, Stdio};
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
+use crate::load::plan::{Plan, Target};
+pub use clock::now_ns;
 pub use marker::run as run_marker;
 use samples::Lags;
 pub use watcher::run as run_watcher;
 
-/// Name of the secret with the markers, in the KV store of the load.
-pub const SECRET: &str = "lag-marker";
+/// The key with the markers. No load writes it.
+const KEY: u32 = 99_999_999;
 
 /// Configuration of a marker or watcher process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LagProbeConfig {
-    pub address: String,
-    pub token: String,
+    pub target: Target,
     /// Markers per second, or the maximum number of reads per second.
     pub rate: f64,
-    /// Duration of writing markers.
-    pub seconds: f64,
+    /// The load, with the size of values and the duration of writing markers.
+    pub plan: Plan,
 }
 
 /// Number of the last marker. Larger than all others.
-pub const LAST: u64 = 1 << 52;
+pub const LAST: u64 = 999_999_999_999;
 
 /// Times of one process: marker number, and nanoseconds of the monotonic clock.
 pub type Timestamps = Vec<(u64, u64)>;
@@ -55,13 +56,13 @@ pub struct LagProbe {
 }
 
 impl LagProbe {
-    /// Starts both processes. Markers are written for `seconds`.
+    /// Starts both processes. Markers go to the first target of `plan`, for its measured time.
     ///
     /// # Errors
     /// If a process cannot be started.
-    pub fn begin(primary: (&str, &str), secondary: (&str, &str), seconds: f64) -> anyhow::Result<Self> {
-        let config =
-            |(address, token): (&str, &str), rate: f64| LagProbeConfig { address: address.into(), token: token.into(), rate, seconds };
+    pub fn begin(plan: &Plan, secondary: &Target) -> anyhow::Result<Self> {
+        let primary = plan.targets.first().context("the plan has no target")?;
+        let config = |target: &Target, rate: f64| LagProbeConfig { target: target.clone(), rate, plan: plan.clone() };
         // Start the watcher first, so that it doesn't miss the first marker.
         let watcher = start("watcher", &config(secondary, READS_PER_S))?;
         let marker = start("marker", &config(primary, MARKERS_PER_S))?;

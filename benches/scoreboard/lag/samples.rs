@@ -34,6 +34,14 @@ impl Lags {
         lags
     }
 
+    /// Returns the reason if the quantiles of these lags mean nothing.
+    pub fn invalid_reason(&self) -> Option<String> {
+        if self.unseen > 0 {
+            return Some(format!("{} acknowledged markers were never seen on the secondary", self.unseen));
+        }
+        self.samples.is_empty().then(|| "no marker was acknowledged".into())
+    }
+
     /// Returns the age at `at` of the oldest acknowledged marker that was not visible: the lag that a status should report.
     pub fn behind_us(&self, at: u64) -> u64 {
         let open = self.samples.iter().filter(|(acknowledged, lag)| *acknowledged <= at && acknowledged + lag * 1000 > at);

@@ -2,12 +2,14 @@
 
 use super::etcd_client::EtcdClient;
 use super::plan::{Plan, RecordedValue, Target, Work};
+use super::postgres_client::PostgresClient;
 use super::vault_client::VaultClient;
 
 /// An open connection.
 pub enum Client {
     Vault(Box<VaultClient>),
     Etcd(EtcdClient),
+    Postgres(PostgresClient),
 }
 
 /// Reason why a request failed.
@@ -31,6 +33,7 @@ impl Client {
         Ok(match target {
             Target::Vault { address, token, tls } => Self::Vault(Box::new(VaultClient::connect(address, token, tls.as_ref(), plan).await?)),
             Target::Etcd { address } => Self::Etcd(EtcdClient::connect(address, plan.value_bytes).await?),
+            Target::Postgres { address, password } => Self::Postgres(PostgresClient::connect(address, password, plan.value_bytes).await?),
         })
     }
 
@@ -39,6 +42,7 @@ impl Client {
             Self::Vault(client) => client.reconnect().await,
             // The gRPC channel reconnects automatically.
             Self::Etcd(_) => Ok(()),
+            Self::Postgres(_) => anyhow::bail!("PostgreSQL is measured without restarts"),
         }
     }
 
@@ -46,6 +50,7 @@ impl Client {
         match self {
             Self::Vault(client) => client.write(key, attempt).await,
             Self::Etcd(client) => client.write(key, attempt).await,
+            Self::Postgres(client) => client.write(key, attempt).await,
         }
     }
 
@@ -53,7 +58,8 @@ impl Client {
     pub async fn touch(&mut self, key: u32, plan: &Plan) -> Result<(), Failure> {
         match self {
             Self::Vault(client) => client.touch(key, plan.value_bytes).await,
-            Self::Etcd(client) => client.read(key, plan.work == Work::ReadSerializable).await.map(|_| ()),
+            Self::Etcd(client) => client.read(key, plan.work == Work::ReadSerializable).await.map(drop),
+            Self::Postgres(client) => client.read(key).await.map(drop),
         }
     }
 
@@ -62,6 +68,7 @@ impl Client {
         match self {
             Self::Vault(client) => client.read(key).await,
             Self::Etcd(client) => client.read(key, false).await,
+            Self::Postgres(client) => client.read(key).await,
         }
     }
 
@@ -69,7 +76,7 @@ impl Client {
     pub async fn shake_hands(&self, is_resumed: bool) -> Result<(), Failure> {
         match self {
             Self::Vault(client) => client.shake_hands(is_resumed).await,
-            Self::Etcd(_) => Err(Failure::Answer("etcd is measured without TLS".into())),
+            Self::Etcd(_) | Self::Postgres(_) => Err(Failure::Answer("this system is measured without TLS".into())),
         }
     }
 
@@ -77,7 +84,7 @@ impl Client {
     pub async fn call(&mut self) -> Result<(RecordedValue, String), Failure> {
         match self {
             Self::Vault(client) => client.call().await,
-            Self::Etcd(_) => Err(Failure::Answer("etcd has no such request".into())),
+            Self::Etcd(_) | Self::Postgres(_) => Err(Failure::Answer("this system has no such request".into())),
         }
     }
 }

@@ -16,6 +16,7 @@ pub mod latencies;
 pub mod ledger;
 mod pace;
 pub mod plan;
+pub mod postgres_client;
 mod readback;
 pub mod tls;
 mod vault_client;

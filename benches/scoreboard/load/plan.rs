@@ -12,12 +12,14 @@ pub enum Target {
     Vault { address: String, token: String, tls: Option<Tls> },
     /// etcd API over gRPC.
     Etcd { address: String },
+    /// The superuser of a PostgreSQL server.
+    Postgres { address: String, password: String },
 }
 
 impl Target {
     pub fn address(&self) -> &str {
         match self {
-            Self::Vault { address, .. } | Self::Etcd { address } => address,
+            Self::Vault { address, .. } | Self::Etcd { address } | Self::Postgres { address, .. } => address,
         }
     }
 }

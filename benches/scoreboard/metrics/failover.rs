@@ -126,6 +126,7 @@ pub(super) fn write_until(target: &Target, taken: &Sender<Instant>, stop: &Atomi
                 let body = json!({"data": {"after": "failover"}}).to_string();
                 agent.put(format!("http://{address}/v1/{MOUNT}/data/failover")).header("X-Vault-Token", token).send(body)
             }
+            Target::Postgres { .. } => unreachable!("PostgreSQL elects no leader"),
             // Base64 of "failover" and "after".
             Target::Etcd { address } => {
                 agent.post(format!("http://{address}/v3/kv/put")).send(r#"{"key":"ZmFpbG92ZXI=","value":"YWZ0ZXI="}"#)

@@ -152,13 +152,13 @@ impl Bench<'_> {
             Speed::Most => LoadModel::Closed,
         };
         let plan = self.plan(Work::Write, pace)?;
-        let (primary, secondary) = (self.pair.primary.active()?.clone(), self.pair.secondary.active()?.clone());
-        let (primary_token, secondary_token) = (self.pair.primary.token.clone(), self.pair.secondary.token.clone());
+        let secondary = self.pair.secondary.active()?.clone();
+        let watched = self.pair.secondary.target()?;
         let mut at_work = None;
         let before = self.pair.wan.count()?;
         let outcome = generate(&plan, |event| {
             if matches!(event, Event::Measuring) {
-                let lag_probe = LagProbe::begin((&primary.address, &primary_token), (&secondary.address, &secondary_token), plan.seconds)?;
+                let lag_probe = LagProbe::begin(&plan, &watched)?;
                 at_work = Some((lag_probe, StatusPoller::begin(secondary.clone())));
             }
             Ok(())
@@ -200,11 +200,7 @@ fn turn(case: &Case, outcome: &Outcome, lags: &Lags, report_error: &LagReportErr
     put("status truth max ms", report_error.true_max_ms);
     put("status too low ms", report_error.too_low_ms);
     put("status too high ms", report_error.too_high_ms);
-    if lags.unseen > 0 {
-        turn.void = Some(format!("{} acknowledged markers were never seen on the secondary", lags.unseen));
-    } else if lags.samples.is_empty() {
-        turn.void = Some("no marker was acknowledged".into());
-    }
+    turn.void = lags.invalid_reason();
     turn
 }
 

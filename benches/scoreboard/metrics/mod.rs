@@ -28,6 +28,7 @@ mod move_in;
 mod namespaces;
 mod operator;
 mod outage;
+mod peer_lag;
 mod restart;
 mod shipping;
 mod sites;
@@ -79,5 +80,6 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(cliffs::Cliffs),
         Box::new(applications::Applications),
         Box::new(history::History),
+        Box::new(peer_lag::PeerLag),
     ]
 }

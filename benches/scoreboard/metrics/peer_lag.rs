@@ -1,0 +1,166 @@
+//! Metric 34: replication lag beside PostgreSQL's streaming replication and `etcdctl make-mirror`, with one node at each site.
+
+use std::thread;
+
+use anyhow::Context;
+use coffer_testkit::Postgres;
+use serde_json::json;
+
+use super::operator::{concurrently, operator};
+use crate::cluster::{Cluster, ClusterConfig, System, coffer, etcd, pair};
+use crate::lag::samples::Lags;
+use crate::lag::{LagProbe, MARKERS_PER_S, READS_PER_S, now_ns};
+use crate::load::generator::generate;
+use crate::load::latencies::quantile;
+use crate::load::plan::{Event, LoadModel, Outcome, Target};
+use crate::load::postgres_client::SCHEMA;
+use crate::machine::block_device;
+use crate::metric::Metric;
+use crate::result::{CaseRun, MetricResult, TableRow};
+use crate::rounds::slowly;
+use crate::stage::BenchContext;
+
+const SYSTEMS: [System; 3] = [System::Coffer, System::Postgres, System::Etcd];
+const RATES: [u32; 3] = [100, 1000, 3000];
+const CLIENTS: u32 = 32;
+const QUANTILES: [(&str, f64); 2] = [("p50", 0.5), ("p99", 0.99)];
+const DURING_JOB: &str = "1000 writes/s, while a job revokes leases";
+
+pub struct PeerLag;
+
+impl Metric for PeerLag {
+    fn number(&self) -> u8 {
+        34
+    }
+    fn name(&self) -> &'static str {
+        "peer-lag"
+    }
+    fn title(&self) -> &'static str {
+        "Replication lag beside PostgreSQL and etcd, with one node at each site"
+    }
+    fn run(&self, stage: &BenchContext) -> anyhow::Result<MetricResult> {
+        let rounds = slowly(stage, &SYSTEMS, |system| match system {
+            System::Postgres => measure_postgres(stage),
+            System::Etcd => measure_etcd(stage),
+            _ => measure_coffer(stage),
+        })?;
+        let row = |case: &str, value: &str, peers: &[System]| TableRow {
+            case: format!("{case}: {value}"),
+            ..rounds.line(case, value, "ms", false, peers)
+        };
+        let mut result = rounds.measured();
+        for case in RATES.map(case_name) {
+            result.lines.extend(QUANTILES.map(|(name, _)| row(&case, name, &SYSTEMS[1..]).bar_times("gate", 1.0, System::Postgres.name())));
+            result.lines.push(row(&case, "p99 of a write", &SYSTEMS[1..]).context());
+        }
+        result.lines.extend(QUANTILES.map(|(name, _)| row(DURING_JOB, name, &[])));
+        result.notes.push(format!("each system also gets up to {MARKERS_PER_S} markers and {READS_PER_S} reads per second"));
+        result.notes.push("a primary whose writes take seconds has not reached the rate".to_owned());
+        if block_device(&std::env::temp_dir()) != stage.device {
+            result.notes.push("PostgreSQL has used another disk: set TMPDIR to a folder on the measured one".to_owned());
+        }
+        Ok(result)
+    }
+}
+
+fn case_name(rate: u32) -> String {
+    format!("{rate} writes/s")
+}
+
+fn site(stage: &BenchContext, name: &str) -> ClusterConfig {
+    ClusterConfig { folder: stage.folders.subfolder(name), name: name.into(), nodes: Some(1), ..ClusterConfig::default() }
+}
+
+fn measure_coffer(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
+    let primary = coffer::start(&site(stage, "primary"))?;
+    let mut secondary = coffer::start(&site(stage, "secondary"))?;
+    pair::enable_primary(&primary, &[]);
+    pair::activate(&primary, &mut secondary, "bench")?;
+    let link = Link { stage, system: System::Coffer, primary: primary.target()?, secondary: secondary.target()? };
+    let mut runs = link.measure_rates()?;
+    runs.push(link.measure_during_job(&primary)?);
+    Ok(runs)
+}
+
+fn measure_postgres(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
+    let primary = Postgres::start_durable();
+    primary.sql(SCHEMA).map_err(anyhow::Error::msg)?;
+    let standby = primary.start_standby();
+    let target =
+        |server: &Postgres| Target::Postgres { address: format!("127.0.0.1:{}", server.port), password: Postgres::PASSWORD.into() };
+    Link { stage, system: System::Postgres, primary: target(&primary), secondary: target(&standby) }.measure_rates()
+}
+
+fn measure_etcd(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
+    let binary = stage.binary(System::Etcd)?;
+    let source = etcd::start(binary, &site(stage, "source"))?;
+    let destination = etcd::start(binary, &site(stage, "destination"))?;
+    let link = Link { stage, system: System::Etcd, primary: source.target()?, secondary: destination.target()? };
+    let _mirror = etcd::mirror(&link.primary, &link.secondary, stage.folders.subfolder("mirror"))?;
+    link.measure_rates()
+}
+
+/// Two sites of one system.
+struct Link<'s> {
+    stage: &'s BenchContext,
+    system: System,
+    primary: Target,
+    secondary: Target,
+}
+
+impl Link<'_> {
+    fn measure_rates(&self) -> anyhow::Result<Vec<CaseRun>> {
+        let mut runs = Vec::new();
+        for rate in RATES {
+            let (outcome, lags) = self.measure(rate)?;
+            runs.push(self.summarize(case_name(rate), &outcome, &lags));
+        }
+        Ok(runs)
+    }
+
+    /// Counts only the markers before the end of the job.
+    fn measure_during_job(&self, primary: &dyn Cluster) -> anyhow::Result<CaseRun> {
+        let leases = if self.stage.settings.quick { 5000 } else { 100_000 };
+        self.stage.show_progress(&format!("create {leases} leases"));
+        let operator = operator(primary)?;
+        operator.call("POST", "auth/token/roles/job", json!({"orphan": true}))?;
+        let request = json!({"policies": ["default"], "ttl": "1h"});
+        concurrently(primary, 0..leases, |operator, _| operator.call("POST", "auth/token/create/job", request.clone()))?;
+        let revocation = thread::spawn(move || {
+            let result = operator.call("POST", "sys/leases/revoke-prefix/auth/token/create/job", json!({}));
+            (result, now_ns())
+        });
+        let (outcome, mut lags) = self.measure(1000)?;
+        let measured_at = now_ns();
+        let (result, returned_at) = revocation.join().ok().context("the revocation panicked")?;
+        // A long job outlives its request.
+        if returned_at < measured_at {
+            result?;
+        }
+        lags.samples.retain(|(at, _)| *at < returned_at);
+        Ok(self.summarize(DURING_JOB.to_owned(), &outcome, &lags))
+    }
+
+    fn measure(&self, rate: u32) -> anyhow::Result<(Outcome, Lags)> {
+        self.stage.show_progress(&format!("{}: {}", self.system.name(), case_name(rate)));
+        let plan = self.stage.write_plan(self.primary.clone(), LoadModel::Open { rate: rate.into() }, CLIENTS);
+        let mut probe = None;
+        let outcome = generate(&plan, |event| {
+            if matches!(event, Event::Measuring) {
+                probe = Some(LagProbe::begin(&plan, &self.secondary)?);
+            }
+            Ok(())
+        })?;
+        Ok((outcome, probe.context("the load generator never measured")?.end()?))
+    }
+
+    fn summarize(&self, case: String, outcome: &Outcome, lags: &Lags) -> CaseRun {
+        let mut run = CaseRun { system: self.system.name().into(), case, latencies_us: lags.counts(), ..CaseRun::default() };
+        let of_lags = QUANTILES.map(|(name, share)| (name, quantile(&run.latencies_us, share)));
+        for (name, us) in of_lags.into_iter().chain([("p99 of a write", quantile(&outcome.latencies_us, 0.99))]) {
+            run.values.extend(us.map(|us| (name.to_owned(), us / 1000.0)));
+        }
+        run.void = if outcome.failed.is_empty() { lags.invalid_reason() } else { Some(format!("writes failed: {:?}", outcome.failed)) };
+        run
+    }
+}
