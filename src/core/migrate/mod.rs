@@ -75,6 +75,6 @@ pub fn translate(
     leases::migrate(backup, &namespaces, &carried, &mut sink, &mut report)?;
     remaining::report(backup, &namespaces, &mut report)?;
     report.rows = backup.count_outcomes()?;
-    sink.finish()?;
+    sink.finish(&mut report)?;
     Ok(report)
 }

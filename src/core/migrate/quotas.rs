@@ -6,6 +6,7 @@ use super::snapshot_sink::SnapshotSink;
 use crate::access::quota::rules::{GroupBy, QuotaConfig, QuotaTarget, RateLimit};
 use crate::base::keys;
 use coffer_migrate::{BackupError, MigrationReport, UnsealedBackup, seconds};
+use coffer_types::limits::QUOTAS_MAX;
 
 const RATE_LIMITS: &str = "sys/quotas/rate-limit/";
 
@@ -35,7 +36,10 @@ struct SourceConfig {
 }
 
 pub(super) fn migrate(backup: &UnsealedBackup, sink: &mut SnapshotSink<'_>, report: &mut MigrationReport) -> Result<(), BackupError> {
-    for row in backup.scan(RATE_LIMITS) {
+    for (number, row) in backup.scan(RATE_LIMITS).enumerate() {
+        if number == QUOTAS_MAX {
+            report.change(RATE_LIMITS, format!("all rate limits are carried, but none can be added while there are {QUOTAS_MAX} or more"));
+        }
         let source: SourceRateLimit = row?.json()?;
         let quota = RateLimit {
             place: QuotaTarget { mount: source.namespace_path + &source.mount_path, suffix: source.path_suffix, role: source.role },

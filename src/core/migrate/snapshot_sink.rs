@@ -3,18 +3,20 @@
 use std::io::Write;
 use std::sync::Arc;
 
+use super::moved_rows::subject_of;
 use crate::base::{RootKey, keys};
 use crate::node::seal::NewKeys;
 use crate::snapshots::SEALED_CONTEXT;
 use coffer_barrier::{Keyring, Txn};
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random_uuid;
-use coffer_migrate::BackupError;
+use coffer_migrate::{BackupError, MigrationReport};
 use coffer_sdk::Storage;
 use coffer_sdk::migrate::ImportSink;
 use coffer_snapshot::{SnapshotMetadata, SnapshotRow, Writer};
 use coffer_state_machine::Op;
 use coffer_storage::{MemStore, ReadView, StateStore as _};
+use coffer_types::limits::BATCH_BYTES_MAX;
 use coffer_types::{MountId, Scope, Secret, Timestamp};
 
 pub(super) struct SnapshotSink<'o> {
@@ -29,6 +31,8 @@ pub(super) struct SnapshotSink<'o> {
     /// An empty state.
     reader: Arc<dyn ReadView>,
     txn: Txn,
+    /// The kind of each object of the core that exceeds the limit of a write. Engines report their own.
+    oversized: Vec<String>,
 }
 
 impl<'o> SnapshotSink<'o> {
@@ -53,7 +57,18 @@ impl<'o> SnapshotSink<'o> {
         out.write_all(&head)?;
         let reader = MemStore::new().reader();
         let txn = Txn::new(reader.clone(), keys.keyring.clone(), entropy.clone());
-        Ok(Self { out, writer, root: keys.root.clone(), keyring: keys.keyring.clone(), entropy, seed: keys.seed(), now, reader, txn })
+        Ok(Self {
+            out,
+            writer,
+            root: keys.root.clone(),
+            keyring: keys.keyring.clone(),
+            entropy,
+            seed: keys.seed(),
+            now,
+            reader,
+            txn,
+            oversized: Vec::new(),
+        })
     }
 
     /// Writes rows. `write` sees only recently written ones.
@@ -78,6 +93,8 @@ impl<'o> SnapshotSink<'o> {
             _ => None,
         });
         let mut rows: Vec<SnapshotRow> = rows.collect();
+        let oversized = rows.iter().filter(|row| row.key.path.starts_with(keys::OWN) && row.value.len() > BATCH_BYTES_MAX);
+        self.oversized.extend(oversized.filter_map(|row| subject_of(&row.key.path)).map(str::to_owned));
         // A mount comes before its rows: a cluster deletes rows without a mount.
         rows.sort_by_key(|row| !row.key.path.starts_with(keys::OWN));
         if !rows.is_empty() {
@@ -87,8 +104,14 @@ impl<'o> SnapshotSink<'o> {
     }
 
     /// Completes the snapshot.
-    pub(super) fn finish(mut self) -> Result<(), BackupError> {
+    pub(super) fn finish(mut self, report: &mut MigrationReport) -> Result<(), BackupError> {
         self.flush()?;
+        for subject in &self.oversized {
+            report.change(
+                subject,
+                format!("an object is larger than a write may be ({BATCH_BYTES_MAX} bytes): a change must make it smaller"),
+            );
+        }
         let sealed = self.root.cipher.encrypt(self.entropy.as_ref(), SEALED_CONTEXT, &self.writer.digest());
         self.out.write_all(&self.writer.end(&sealed))?;
         Ok(self.out.flush()?)

@@ -89,3 +89,16 @@ fn a_tuned_setting_that_coffer_lacks_needs_a_decision() {
     assert_eq!(decisions(&translated(&backup, &KINDS, NOW), "auth/local/"), [expected]);
     assert_eq!(outcomes(&backup, "core/local-auth"), [0, 0, 1]);
 }
+
+#[test]
+fn an_object_above_the_limit_of_a_write_is_reported() {
+    let mut backup = vault();
+    let is_reported =
+        |backup: &UnsealedBackup| translated(backup, &KINDS, NOW).notes.keys().any(|note| note.text.contains("larger than a write"));
+    assert!(!is_reported(&backup));
+    let (row, _) = backup.outcomes().map(Result::unwrap).find(|(row, _)| row.starts_with("sys/token/id/")).unwrap();
+    let mut token: Value = backup.json(&row).unwrap().unwrap();
+    token["meta"] = json!({ "large": "x".repeat(coffer_types::limits::BATCH_BYTES_MAX) });
+    backup.replace(&row, token.to_string().into_bytes());
+    assert!(is_reported(&backup));
+}
