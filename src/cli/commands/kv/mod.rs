@@ -10,7 +10,7 @@ pub mod versions;
 
 use serde_json::{Map, Value, json};
 
-use super::data::{show_listing, show_written};
+use super::data::{AFTER, LIMIT, show_listing, show_written, with_page};
 use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::client::Client;
@@ -64,6 +64,8 @@ pub const COMMANDS: &[Command] = &[
         flags: &[
             AT,
             MOUNT,
+            AFTER,
+            LIMIT,
             Flag::switch("recursive", "Include all folders below."),
             Flag::text("search", "List only secrets with this text in their path, custom metadata or keys. Includes all folders below."),
         ],
@@ -189,9 +191,12 @@ fn list(run: &mut Invocation) -> Outcome {
     let secret = SecretPath::find(run, &client)?;
     let path = if secret.is_v2 { secret.below("metadata") } else { secret.value() };
     if run.is("recursive") || run.text("search").is_some() {
+        if run.parsed.has("after") || run.parsed.has("limit") {
+            return Err(Failure::local("-after and -limit select a page of one folder: omit them with -recursive and -search"));
+        }
         return list_all(run, &client, &path);
     }
-    let response = client.find(&ApiCall::list(&path)).map_err(|error| error.during(&format!("Error listing {path}")))?;
+    let response = client.find(&with_page(run, ApiCall::list(&path))).map_err(|error| error.during(&format!("Error listing {path}")))?;
     show_listing(run, response, &path)
 }
 
