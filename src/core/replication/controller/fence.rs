@@ -4,6 +4,7 @@
 
 use super::Controller;
 use super::observe::Observation;
+use crate::base::cluster_identity::ClusterIdentity;
 use crate::replication::protocol::{FenceError, PromotionAck, PromotionNotice};
 use crate::replication::record::{LastCommonWal, LatestPrimary, RoleRecord, SuccessorCluster};
 use coffer_sdk::EngineError;
@@ -45,7 +46,9 @@ impl Controller {
         notice: PromotionNotice,
     ) -> Result<PromotionAck, FenceError> {
         let role = self.site.role();
-        if role.set() != Some(&notice.set) {
+        // The address of a replaced primary leads here once that cluster is this one's DR secondary.
+        let is_own = ClusterIdentity::of(&self.ctx).is_some_and(|own| own.id == notice.successor.cluster_id);
+        if is_own || role.set() != Some(&notice.set) {
             let position = Position::default();
             return Ok(PromotionAck { latest: notice.generation, is_accepted: true, is_settled: true, position, last_common_wal: None });
         }

@@ -342,3 +342,13 @@ async fn a_primary_without_secondaries_asks_nobody() {
     token_for(&primary, "never used").await;
     assert!(primary.core.replication().controller.check_for_promotions(OutageReturnConfig::default()).is_none());
 }
+
+#[tokio::test]
+async fn a_primary_is_not_fenced_by_its_own_notice() {
+    let primary = primary().await;
+    let controller = &primary.core.replication().controller;
+    let role = controller.site.role();
+    let notice = controller.current_notice(role.set().unwrap(), &role, &controller.site.role_record().unwrap());
+    let ack = controller.handle_promotion_notice("eu", "", notice).await.unwrap();
+    assert!(ack.is_accepted && ack.is_settled, "{ack:?}");
+}
