@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::load::{Load, check_all};
 use super::roles::{TIMEOUT, put, read};
+use super::sync_replication::put_eventually;
 use coffer_testkit::cluster::performance::{status, wait_until_equal};
 use coffer_testkit::cluster::{Cluster, Node, Set, dr};
 use coffer_testkit::wait_until;
@@ -145,4 +146,20 @@ fn a_target_that_its_dr_secondary_may_have_replaced_is_refused() {
     copy.nodes[0].unseal(&first.keys);
     switch_over(primary, &first.root, &["-to=second"]);
     assert_eq!(wait_until_healthy(primary, &first.root, "performance", 2), "second");
+}
+
+#[test]
+fn a_dr_switchover_keeps_the_position_at_which_the_generation_began() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, second] = Set::new(folder.path()).secondary("second").start();
+    let copy = Cluster::start(folder.path(), "copy", 1);
+    put_eventually(first.active(), &first.token, "sys/replication/performance/switchover", &json!({"to": "second"}));
+    put_eventually(second.active(), &second.token, "shared/later", &json!({"v": "1"}));
+    dr::add_dr_secondary(second.active(), &second.token, &copy, "copy");
+    let promotion = status(second.active())["promotion"].take();
+    assert_eq!(promotion["generation"], 2);
+
+    put_eventually(second.active(), &second.token, "sys/replication/dr/switchover", &json!({"to": "copy"}));
+    put_eventually(copy.active(), &second.token, "shared/later", &json!({"v": "2"}));
+    assert_eq!(status(copy.active())["promotion"], promotion);
 }

@@ -86,7 +86,7 @@ impl Controller {
             self.begin_generation(change, &status, mandate, own_addrs)
         });
         let promoted = promoted.await?;
-        self.publish_position(&promoted).await;
+        self.publish_position(&promoted, mandate).await;
         let generation = promoted.role.generation().0;
         tracing::warn!(generation, behind = status.records_behind, connected = status.is_connected, "this cluster was promoted");
         Ok(PromotionOutcome { mandate, status, surveyed, warnings, may_split_brain: fence.may_split_brain })
@@ -225,12 +225,15 @@ impl Controller {
         Ok(())
     }
 
-    async fn publish_position(&self, promoted: &RoleChanged) {
+    async fn publish_position(&self, promoted: &RoleChanged, mandate: Mandate) {
         if self.site.is_dr() {
             self.publish_dr_promotion(promoted).await;
         }
         let performance = self.performance.as_deref().unwrap_or(self);
-        if let Err(error) = performance.publish_promotion(Some(promoted.positions.performance.wal)).await {
+        // A lossless DR promotion continues the generation of the copied cluster, which began at an earlier position.
+        let is_inherited = self.site.is_dr() && mandate.is_lossless();
+        let position = if is_inherited { None } else { Some(promoted.positions.performance.wal) };
+        if let Err(error) = performance.publish_promotion(position).await {
             tracing::warn!(%error, "failed to store the promotion, the next active node retries");
         }
     }

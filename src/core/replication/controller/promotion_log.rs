@@ -1,5 +1,7 @@
 //! Stores this primary's promotion in the shared rows, and keeps all promotions through a restore.
 
+use std::collections::BTreeMap;
+
 use super::Controller;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{WriteError, keys};
@@ -29,7 +31,9 @@ impl Controller {
                 return Ok(());
             }
             let shared = promotions::all(txn)?;
-            let history = all_of_history(txn)?;
+            // A generation has one row. This cluster's own entries come last, and prevail over those of a restored rival.
+            let by_generation = BTreeMap::from_iter(all_of_history(txn)?.into_iter().map(|promotion| (promotion.generation, promotion)));
+            let history = Vec::from_iter(by_generation.into_values());
             for promotion in history.iter().filter(|one| !shared.iter().any(|other| one.is(other))) {
                 promotion.store(txn);
             }

@@ -14,7 +14,7 @@ use crate::replication::activation::bundle::ActivationToken;
 use crate::replication::protocol::{
     BootstrapPackage, FenceError, HistoryResponse, PortCheckError, PrimaryClient, PromotionAck, PromotionNotice, SiteState,
 };
-use crate::replication::record::KnownPrimary;
+use crate::replication::record::{KnownPrimary, PromotionRecord, promotions};
 use crate::replication::tests::{Direct, active, post, token_for};
 use crate::testing::{NoPrimary, TestCore};
 use crate::{ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
@@ -351,4 +351,24 @@ async fn a_primary_is_not_fenced_by_its_own_notice() {
     let notice = controller.current_notice(role.set().unwrap(), &role, &controller.site.role_record().unwrap());
     let ack = controller.handle_promotion_notice("eu", "", notice).await.unwrap();
     assert!(ack.is_accepted && ack.is_settled, "{ack:?}");
+}
+
+#[tokio::test]
+async fn the_own_promotion_prevails_over_that_of_a_restored_rival() {
+    let primary = primary().await;
+    let (next, _) = secondary(&primary, "eu", 32).await;
+    promote(&next).await;
+    let controller = &next.core.replication().controller;
+    let stored = || promotions::all(&mut controller.site.begin().unwrap()).unwrap();
+    controller.retain_promotions().await.unwrap();
+    let own = stored();
+    let restored = controller.ctx.write(|txn| {
+        PromotionRecord { cluster_id: "rival".to_owned(), ..own[0].clone() }.store(txn);
+        Ok(())
+    });
+    restored.await.unwrap();
+    for _ in 0..2 {
+        controller.retain_promotions().await.unwrap();
+        assert_eq!(stored(), own);
+    }
 }
