@@ -164,10 +164,15 @@ impl Ledger {
 
     /// Reports whether the sites must still have the secret, or list it.
     pub fn is_promised(&self, secret: &Secret) -> bool {
+        secret.is_acknowledged && !secret.is_released && !self.is_mount_deleted(secret)
+    }
+
+    /// Reports whether an operator may have deleted the secret's mount or namespace. A job then deletes its rows at any time.
+    pub fn is_mount_deleted(&self, secret: &Secret) -> bool {
         let mount = &self.mounts[secret.mount];
         let is_in_deleted =
             |path: &String| self.deleted_namespaces.iter().any(|namespace| path.starts_with(namespace) && path != namespace);
-        secret.is_acknowledged && !secret.is_released && !mount.is_disabled && !mount.paths.iter().any(is_in_deleted)
+        mount.is_disabled || mount.paths.iter().any(is_in_deleted)
     }
 
     /// Returns the time since which two sites have run and reached each other.

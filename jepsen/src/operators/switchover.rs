@@ -119,7 +119,11 @@ impl Sites {
         }
         let has_taken_over = self.role_in(switch, new).is_primary() && self.role_in(switch, new).generation == generation + 1;
         let inherited = self.stored_secrets(new, &[Scope::Shared]).filter(|_| has_taken_over && self.is_up(new));
-        if secrets.zip(inherited).is_some_and(|(secrets, inherited)| !secrets.is_subset(&inherited))
+        let is_lost = |number: &usize| {
+            let ledger = self.ledger();
+            !ledger.is_mount_deleted(&ledger.secrets[*number])
+        };
+        if secrets.zip(inherited).is_some_and(|(secrets, inherited)| secrets.difference(&inherited).any(is_lost))
             && !self.has_elected_since(switch, &failovers).await
         {
             self.violate("1: a switchover loses no write", example());

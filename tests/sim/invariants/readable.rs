@@ -9,6 +9,7 @@ use coffer::core::NodeState;
 use coffer::core::base::keys;
 use coffer::state_machine::COPIED;
 use coffer::storage::StateStore;
+use coffer::storage::restore::upload_chunks;
 use coffer::types::{KeyPrefix, RowKey, Scope};
 
 use super::{Invariant, Node};
@@ -59,7 +60,9 @@ impl Invariant for ActiveNodesCanRead {
                     let Some(row) = reader.get(&RowKey::new(scope, path.clone())).map_err(|error| error.to_string())? else { continue };
                     // A DR secondary stores some rows of its primary under other keys, encrypted for their original ones.
                     let key = path.strip_prefix(COPIED).map_or_else(|| RowKey::new(scope, path.clone()), RowKey::node);
-                    if row.value.first() != Some(&ENVELOPE) || RAW.iter().any(|raw| raw() == key) {
+                    // A chunk of a snapshot file may begin with any byte.
+                    let is_raw = RAW.iter().any(|raw| raw() == key) || upload_chunks().contains(&key);
+                    if row.value.first() != Some(&ENVELOPE) || is_raw {
                         continue;
                     }
                     let term = u32::from_be_bytes(row.value[1..5].try_into().map_err(|_| "a value without a term")?);
