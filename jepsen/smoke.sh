@@ -40,6 +40,7 @@ step "a failover after a DR failover of a secondary" simulate SEEDS=100064..1000
 step "automatic failover" simulate SEEDS=200000..200003 ARGS=--operators
 step "random operators with automatic failover" simulate SEEDS=300000..300003 ARGS=--operators
 step "portable tokens and leases" simulate SEEDS=600000..600003 ARGS=--operators
+step "a DR failover and back" simulate SEEDS=600021..600021 ARGS=--operators
 step "accidents and their undo" simulate SEEDS=800000..800003 ARGS=--operators
 
 echo "smoke: planted bugs"

@@ -56,6 +56,9 @@ pub struct SyncGate {
 #[derive(Debug, Default)]
 pub struct LogProgress {
     set: String,
+    /// The last generation in which this cluster was the DR primary. Between two of them, its log may have been replaced by a shorter one
+    /// of the same performance generation.
+    dr_generation: u64,
     pub confirmed: LogMark,
     /// Circuit breaker: after a timeout, nothing waits until a secondary that streams has this record.
     stalled_at: Option<WalIndex>,
@@ -107,10 +110,12 @@ impl SyncGate {
         let (streams, progress) = &self.logs[log as usize];
         let mut progress = progress.lock().unwrap_or_else(PoisonError::into_inner);
         let policy = self.policy();
+        let dr_generation = policy.log(WalLog::Dr).watermark.generation;
         let policy = policy.log(log);
         let stored = policy.watermark.mark();
-        if progress.set != policy.watermark.set || progress.confirmed.generation != stored.generation {
-            *progress = LogProgress { set: policy.watermark.set.clone(), confirmed: stored, ..LogProgress::default() };
+        let is_same_generation = progress.set == policy.watermark.set && progress.confirmed.generation == stored.generation;
+        if !is_same_generation || progress.dr_generation != dr_generation {
+            *progress = LogProgress { set: policy.watermark.set.clone(), dr_generation, confirmed: stored, ..LogProgress::default() };
         }
         progress.confirmed = progress.confirmed.max(stored);
         progress.is_streaming = false;
