@@ -71,6 +71,7 @@ impl Sites {
                     let group = &status["auto_failover"];
                     let lacks_spare = !self.can_be_ready() && text(&group["reason"]).contains("two secondaries of each type");
                     is_ready &= group["ready"] != false || lacks_spare;
+                    is_ready &= !text(&status["state_reason"]).contains("returned from an outage");
                     is_ready &= site == primary || status["state"] == "stream-wals";
                 }
                 if is_ready && self.primary() == Some(primary) {
