@@ -156,6 +156,7 @@ fn a_dr_switchover_keeps_the_position_at_which_the_generation_began() {
     put_eventually(first.active(), &first.token, "sys/replication/performance/switchover", &json!({"to": "second"}));
     put_eventually(second.active(), &second.token, "shared/later", &json!({"v": "1"}));
     dr::add_dr_secondary(second.active(), &second.token, &copy, "copy");
+    put_eventually(second.active(), &second.token, "sys/replication/config", &json!({"durability": "sync-strict"}));
     let promotion = status(second.active())["promotion"].take();
     assert_eq!(promotion["generation"], 2);
 
