@@ -108,6 +108,9 @@ pub mod from_primary {
         pub generation: u64,
         #[prost(message, optional, tag = "2")]
         pub position: ::core::option::Option<super::Position>,
+        /// The primary's timelines, as JSON. Older nodes send none.
+        #[prost(bytes = "bytes", tag = "3")]
+        pub timelines: ::prost::bytes::Bytes,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Resync {
@@ -129,6 +132,9 @@ pub mod from_primary {
         /// The oldest position that `History` returns. Older nodes send 0.
         #[prost(uint64, tag = "7")]
         pub history_start: u64,
+        /// The primary's timelines, as JSON. Older nodes send none.
+        #[prost(bytes = "bytes", tag = "8")]
+        pub timelines: ::prost::bytes::Bytes,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Records {

@@ -155,15 +155,16 @@ pub(super) fn read_from_secondary(message: wire::FromSecondary) -> Result<FromSe
 
 pub(super) fn from_primary(message: FromPrimary) -> wire::FromPrimary {
     let kind = match message {
-        FromPrimary::Streaming { generation, position: at } => {
-            ToSecondary::Streaming(from_primary::Streaming { generation: generation.0, position: position(at) })
+        FromPrimary::Streaming { generation, position: at, timelines } => {
+            ToSecondary::Streaming(from_primary::Streaming { generation: generation.0, position: position(at), timelines })
         }
-        FromPrimary::Resync { why, generation, snapshot, promotions, state, compares_ranges, history_start } => {
+        FromPrimary::Resync { why, generation, snapshot, promotions, timelines, state, compares_ranges, history_start } => {
             ToSecondary::Resync(from_primary::Resync {
                 why,
                 generation: generation.0,
                 snapshot: position(snapshot),
                 promotions,
+                timelines,
                 compares_ranges,
                 history_start: history_start.0,
                 state: state.as_deref().map(encode_dr_state).unwrap_or_default(),
@@ -219,14 +220,17 @@ pub(super) fn from_primary(message: FromPrimary) -> wire::FromPrimary {
 
 pub(super) fn read_from_primary(message: wire::FromPrimary) -> Result<FromPrimary, WireError> {
     Ok(match message.kind.ok_or(WireError("unknown message"))? {
-        ToSecondary::Streaming(streaming) => {
-            FromPrimary::Streaming { generation: Generation(streaming.generation), position: read_position(streaming.position)? }
-        }
+        ToSecondary::Streaming(streaming) => FromPrimary::Streaming {
+            generation: Generation(streaming.generation),
+            position: read_position(streaming.position)?,
+            timelines: streaming.timelines,
+        },
         ToSecondary::Resync(resync) => FromPrimary::Resync {
             why: resync.why,
             generation: Generation(resync.generation),
             snapshot: read_position(resync.snapshot)?,
             promotions: resync.promotions,
+            timelines: resync.timelines,
             state: read_state(&resync.state)?,
             compares_ranges: resync.compares_ranges,
             history_start: WalIndex(resync.history_start),

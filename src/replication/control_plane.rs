@@ -47,12 +47,19 @@ pub trait ControlPlane: Send + Sync + 'static {
     async fn store_own_filter(&self, encoded: Bytes);
     /// Of a primary: its promotions, encoded for secondaries, which find with them where their history diverged.
     fn encoded_promotions(&self) -> Bytes;
+    /// Of a primary: its timelines, encoded for secondaries, which find with them where it was rolled back.
+    fn encoded_timelines(&self) -> Bytes;
+    /// Of a secondary: stores the timelines of its primary.
+    ///
+    /// # Errors
+    /// With a text for the status. Then no record may be applied.
+    async fn store_timelines(&self, encoded: Bytes) -> Result<(), String>;
     /// Of a secondary: keeps everything that exists only here, before its rows are made equal to the primary's. The arguments are fields of
     /// [`FromPrimary::Resync`](crate::link::FromPrimary::Resync).
     ///
     /// # Errors
     /// With a text for the status. Then nothing may be changed.
-    async fn prepare_resync(&self, promotions: Bytes, history_start: WalIndex) -> Result<(), String>;
+    async fn prepare_resync(&self, promotions: Bytes, timelines: Bytes, history_start: WalIndex) -> Result<(), String>;
     /// Of a secondary: rows that a comparison repairs before all others, in this order.
     fn priority_rows(&self) -> Vec<RowKey>;
     /// Of a secondary: called before `command` is proposed, while the rows that it changes still exist.

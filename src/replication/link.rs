@@ -87,6 +87,8 @@ pub enum FromPrimary {
         generation: Generation,
         /// The primary's current position.
         position: Position,
+        /// The primary's timelines, as encoded by the layer above; empty if its version does not send them.
+        timelines: Bytes,
     },
     /// First response: records cannot follow, so the secondary must compare its rows with the stream's read view.
     Resync {
@@ -98,6 +100,8 @@ pub enum FromPrimary {
         snapshot: Position,
         /// Promotions in the replication set, as encoded by the layer above; empty if the primary's version does not send them.
         promotions: Bytes,
+        /// As in [`Self::Streaming`].
+        timelines: Bytes,
         /// Of a DR primary: its state besides rows at the snapshot.
         state: Option<Box<DrState>>,
         /// Whether the primary's version compares [`PageHashes::Ranges`].

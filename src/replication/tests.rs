@@ -127,7 +127,14 @@ impl ControlPlane for TestRecord {
     fn encoded_promotions(&self) -> Bytes {
         Bytes::from_static(b"promotions")
     }
-    async fn prepare_resync(&self, promotions: Bytes, _: WalIndex) -> Result<(), String> {
+    fn encoded_timelines(&self) -> Bytes {
+        Bytes::from_static(b"timelines")
+    }
+    async fn store_timelines(&self, encoded: Bytes) -> Result<(), String> {
+        assert_eq!(encoded, b"timelines"[..]);
+        Ok(())
+    }
+    async fn prepare_resync(&self, promotions: Bytes, _: Bytes, _: WalIndex) -> Result<(), String> {
         assert_eq!(promotions, b"promotions"[..]);
         self.comparisons.fetch_add(1, Ordering::Relaxed);
         let refusal = self.keeps_nothing.lock().unwrap().take();

@@ -65,8 +65,26 @@ fn a_primary_that_is_rolled_back_to_before_the_group_is_replaced_without_a_loss(
     wait_until("the former primary is fenced", TIMEOUT, || status(&first.nodes[0])["fenced_by_generation"].is_u64());
 }
 
+#[test]
+fn a_primary_remembers_its_rollback_after_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    let [mut first, second, third] = start_sites(folder.path());
+    // The second site can't take over alone.
+    drop(third);
+    let copy = folder.path().join("copy");
+    copy_data(&first.nodes[0], &copy);
+    [first] = roll_back([first], &copy);
+    let has_withdrawn = |site: &Cluster| status(&site.nodes[0])["state_reason"].to_string().contains("has lost writes");
+    wait_until("the primary has left the group", TIMEOUT, || has_withdrawn(&first));
+
+    drop(second);
+    first.nodes[0].kill();
+    first.restart(0, &first.keys.clone());
+    wait_until("the primary stays out of the group", TIMEOUT, || has_withdrawn(&first));
+}
+
 /// Writes secrets, and restarts the first site from `copy`.
-fn roll_back(mut sites: [Cluster; 3], copy: &Path) -> [Cluster; 3] {
+fn roll_back<const N: usize>(mut sites: [Cluster; N], copy: &Path) -> [Cluster; N] {
     let first = &mut sites[0];
     for n in 0..10 {
         put_eventually(&first.nodes[0], &first.root, &format!("shared/n{n}"), &json!({"v": "acknowledged"}));

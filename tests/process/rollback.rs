@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::json;
 
@@ -116,4 +117,35 @@ fn a_filtered_secondary_finds_writes_that_were_lost_before_a_promotion() {
 #[test]
 fn a_filtered_secondary_saves_lost_writes_from_before_its_journal_in_a_snapshot() {
     assert_eq!(filtered_report(true, |_, _| {}), (0, true));
+}
+
+#[test]
+fn secondaries_find_lost_writes_after_the_primarys_records_have_expired() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut first = start_primary(folder.path());
+    let [mut second, mut copy] = ["second", "copy"].map(|name| Cluster::start(folder.path(), name, 1));
+    let (root, keys) = (first.root.clone(), first.keys.clone());
+    let tester = activate(&first.nodes[0], &root, &second, "second");
+    dr::add_dr_secondary(&first.nodes[0], &root, &copy, "copy");
+    first.nodes[0].configure("storage \"raft\"", "replication {\n  keep = \"2s\"\n  outage_wait = \"1s\"\n}\nstorage \"raft\"");
+    lose(folder.path(), &mut first, &mut second, |a, b| {
+        wait_until("both secondaries stream", TIMEOUT, || read(b, &tester, "lost").is_some());
+        dr::wait_until_equal(a, &copy.nodes[0]);
+        put(a, &root, "streamed", "lost");
+        wait_until("the write arrives", TIMEOUT, || read(b, &tester, "streamed").is_some());
+        dr::wait_until_equal(a, &copy.nodes[0]);
+        copy.nodes[0].kill();
+    });
+    let a = &first.nodes[0];
+    std::thread::sleep(Duration::from_millis(2500));
+    put(a, &root, "newest", "after");
+    let has_expired = || a.metric("vault_logshipper_buffer_length").is_some_and(|records| records < 10.0);
+    wait_until("most records since the rollback have expired", TIMEOUT, has_expired);
+
+    second.restart(0, &keys);
+    copy.restart(0, &keys);
+    wait_until("the secondary follows", TIMEOUT, || read(&second.nodes[0], &tester, "newest").is_some());
+    assert!(diverged(&second.nodes[0], &tester).contains(&"shared/streamed".to_owned()));
+    dr::wait_until_equal(a, &copy.nodes[0]);
+    assert!(dr::status(&copy.nodes[0])["diverged_writes"].as_u64() >= Some(2), "{}", dr::status(&copy.nodes[0]));
 }

@@ -355,12 +355,13 @@ async fn all_messages_of_a_link_arrive_unchanged() {
         assert!(there.incoming.next().await.unwrap().unwrap() == message);
     }
     let down = [
-        FromPrimary::Streaming { generation, position: at(3) },
+        FromPrimary::Streaming { generation, position: at(3), timelines: Bytes::from_static(b"[1]") },
         FromPrimary::Resync {
             why: "trimmed".to_owned(),
             generation,
             snapshot: at(4),
             promotions: Bytes::from_static(b"[]"),
+            timelines: Bytes::from_static(b"[2]"),
             state: Some(Box::default()),
             compares_ranges: true,
             history_start: WalIndex(3),

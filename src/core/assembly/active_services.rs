@@ -16,7 +16,7 @@ use crate::node::authority::ClusterCaService;
 use crate::node::seal::{AutoRotate, ShareOperationsReset};
 use crate::node::usage::UsageMetrics;
 use crate::pipeline::{ClusterReportService, FreshnessService, Pipeline, SharedKeyService};
-use crate::replication::{AutoFailoverService, OutageReturnService, ReplicationService};
+use crate::replication::{AutoFailoverService, OutageReturnService, ReplicationService, TimelineService};
 use crate::snapshots::auto::AutoSnapshotsPart;
 use crate::snapshots::{LoadedSnapshotsPart, SnapshotsPart};
 
@@ -30,6 +30,7 @@ impl Services {
             leases: self.leases.clone(),
         });
         vec![
+            Arc::new(TimelineService::new(self.context.clone())),
             Arc::new(OutageReturnService::new(self.replication.controller.clone(), self.lifecycle.clone(), self.options.after_outage)),
             Arc::new(OutageReturnService::new(self.dr_replication.controller.clone(), self.lifecycle.clone(), self.options.after_outage)),
             Arc::new(ClusterCaService(self.seal.clone())),

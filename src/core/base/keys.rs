@@ -204,10 +204,18 @@ pub fn manual_promotion() -> RowKey {
 pub fn lease_lost() -> RowKey {
     RowKey::node("sys/replication/failover/lease-lost")
 }
+/// The failover group that this primary has left because it has lost records, and its rank then.
+pub fn rollback() -> RowKey {
+    RowKey::node("sys/replication/failover/rollback")
+}
 /// The members of a replication set whose acknowledgements confirm a write.
 pub fn in_sync_list(log: WalLog, set: &SetId) -> RowKey {
     let directories = set_directories(log);
     RowKey::new(directories.scope, format!("{}{set}/in-sync", directories.path))
+}
+/// Where the primaries of `log` have restarted.
+pub fn timelines(log: WalLog) -> RowKey {
+    RowKey::node(format!("{}timelines", replication(log)))
 }
 /// On a current or former primary: a record up to which secondaries have confirmed `log`.
 pub fn high_watermark(log: WalLog) -> RowKey {

@@ -53,6 +53,7 @@ pub use assembly::ReplicationDeps;
 pub use auto_failover::AutoFailoverService;
 pub use coffer_replication::AuditTrialResult;
 pub use controller::{OutageReturnConfig, OutageReturnService};
+pub use divergence::TimelineService;
 pub use divergence::{Divergence, DivergenceApi};
 pub use dry_run::DRY_RUN;
 pub use gate::SyncGate;

@@ -195,6 +195,9 @@ impl<'s> Session<'s> {
                 let follows = match action {
                     ShipAction::Send(mut message) => {
                         failpoint!("shipper-send.before");
+                        if let FromPrimary::Streaming { timelines, .. } | FromPrimary::Resync { timelines, .. } = &mut message {
+                            *timelines = self.services.control.encoded_timelines();
+                        }
                         if let FromPrimary::Resync { promotions, state, compares_ranges, history_start, .. } = &mut message {
                             *compares_ranges = true;
                             *history_start = self.parts().store.history_range(self.parts().log)?.first.wal;

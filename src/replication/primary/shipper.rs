@@ -147,6 +147,7 @@ impl Shipper {
                             generation,
                             snapshot,
                             promotions: Bytes::new(),
+                            timelines: Bytes::new(),
                             state: None,
                             compares_ranges: false,
                             history_start: WalIndex(0),
@@ -212,7 +213,7 @@ impl Shipper {
             Some(ours) if ours == have => {
                 self.state = State::Streaming { sent: have, is_reading: false };
                 self.committed = have.wal;
-                self.send(FromPrimary::Streaming { generation: self.generation, position: self.position }, out);
+                self.send(FromPrimary::Streaming { generation: self.generation, position: self.position, timelines: Bytes::new() }, out);
                 if knows < self.generation {
                     // Announce the generation before the first record: the next promotion must begin a later one.
                     self.send(FromPrimary::Records { generation: self.generation, after: have, records: Vec::new() }, out);
@@ -330,7 +331,7 @@ mod tests {
         assert_eq!(step(&mut shipper, hello(have, 3, false)), [ShipAction::DropSnapshot, ShipAction::LookUp(have.wal)]);
         let actions = step(&mut shipper, ShipEvent::Found(ours));
         let response = match &actions[0] {
-            ShipAction::Send(FromPrimary::Streaming { position: from, generation: GENERATION }) if *from == position => "streaming",
+            ShipAction::Send(FromPrimary::Streaming { position: from, generation: GENERATION, .. }) if *from == position => "streaming",
             ShipAction::TakeSnapshot => match shipper.state {
                 State::Snapshotting { why } => why,
                 _ => "no reason",
@@ -346,7 +347,7 @@ mod tests {
         let (_, five) = history(5);
         let mut shipper = Shipper::new(WalLog::Performance, GENERATION, five);
         step(&mut shipper, hello(five, 2, false));
-        let streaming = ShipAction::Send(FromPrimary::Streaming { generation: GENERATION, position: five });
+        let streaming = ShipAction::Send(FromPrimary::Streaming { generation: GENERATION, position: five, timelines: Bytes::new() });
         let announced = ShipAction::Send(FromPrimary::Records { generation: GENERATION, after: five, records: Vec::new() });
         assert_eq!(step(&mut shipper, ShipEvent::Found(Some(five))), [streaming, announced]);
     }

@@ -379,7 +379,10 @@ mod tests {
     fn streaming() -> Applier {
         let mut applier = Applier::default();
         assert_eq!(step(&mut applier, ApplyEvent::Connected), [ApplyAction::Greet]);
-        step(&mut applier, ApplyEvent::Received(FromPrimary::Streaming { generation: GENERATION, position: Position::default() }));
+        step(
+            &mut applier,
+            ApplyEvent::Received(FromPrimary::Streaming { generation: GENERATION, position: Position::default(), timelines: Bytes::new() }),
+        );
         applier
     }
     fn ship(after: Position, bytes: &[u8]) -> ApplyAction {
@@ -419,7 +422,14 @@ mod tests {
             let mut applier = streaming();
             let mut last = Vec::new();
             for refusal in refusals {
-                step(&mut applier, ApplyEvent::Received(FromPrimary::Streaming { generation: GENERATION, position: Position::default() }));
+                step(
+                    &mut applier,
+                    ApplyEvent::Received(FromPrimary::Streaming {
+                        generation: GENERATION,
+                        position: Position::default(),
+                        timelines: Bytes::new(),
+                    }),
+                );
                 step(&mut applier, ApplyEvent::Received(records(Position::default(), &[1]).0));
                 last = step(&mut applier, ApplyEvent::Refused(refusal.clone()));
             }
@@ -449,6 +459,7 @@ mod tests {
             generation: GENERATION,
             snapshot,
             promotions: Bytes::new(),
+            timelines: Bytes::new(),
             state: None,
             compares_ranges: false,
             history_start: coffer_types::WalIndex(0),
@@ -480,6 +491,7 @@ mod tests {
             generation: GENERATION,
             snapshot: one,
             promotions: Bytes::new(),
+            timelines: Bytes::new(),
             state: None,
             compares_ranges: false,
             history_start: coffer_types::WalIndex(0),

@@ -88,10 +88,10 @@ impl<'s> ApplySession<'s> {
         let mut tick = tokio::time::interval(Duration::from_secs(1));
         let mut event = Some(ApplyEvent::Connected);
         loop {
-            if let Some(ApplyEvent::Received(FromPrimary::Resync { promotions, history_start, .. })) = &event
-                && let Err(why) = self.services.control.prepare_resync(promotions.clone(), *history_start).await
+            if let Some(ApplyEvent::Received(message)) = &event
+                && let Err(why) = prepare(self.services, message).await
             {
-                return format!("failed to set aside writes that the primary lacks: {why}");
+                return why;
             }
             if let Some(event) = event.take()
                 && let Err(error) = self.handle_event(event)
@@ -319,6 +319,17 @@ async fn try_audit(probe: Arc<dyn AuditProbe>, trial: AuditTrial) -> AuditReport
         AuditTrialResult::Fails(why) | AuditTrialResult::Unknown(why) => Some(why),
     };
     AuditReport { tried: Some((trial.id, problem)), ..probe.report() }
+}
+
+/// Stores what must be durable before this copy acts on the first response of its primary.
+async fn prepare(services: &ActiveServices, message: &FromPrimary) -> Result<(), String> {
+    let (FromPrimary::Streaming { timelines, .. } | FromPrimary::Resync { timelines, .. }) = message else { return Ok(()) };
+    if let FromPrimary::Resync { promotions, history_start, .. } = message {
+        let prepared = services.control.prepare_resync(promotions.clone(), timelines.clone(), *history_start).await;
+        prepared.map_err(|why| format!("failed to set aside writes that the primary lacks: {why}"))?;
+    }
+    let stored = services.control.store_timelines(timelines.clone()).await;
+    stored.map_err(|why| format!("failed to store the primary's timelines: {why}"))
 }
 
 fn settle(settled: Result<ApplyOutcome, CommitError>, log: WalLog) -> ApplyEvent {

@@ -131,7 +131,7 @@ impl Replication {
                 let promotions = bundle.promotions.clone();
                 let primary = known(bundle);
                 if self.site.is_dr() {
-                    let abandoned = self.reconciler.abandoned_for(None, promotions.as_deref().unwrap_or_default()).await?;
+                    let abandoned = self.reconciler.abandoned_for(None, promotions.as_deref().unwrap_or_default(), &[]).await?;
                     let writes = abandoned.map(|history| history.writes).unwrap_or_default();
                     self.controller.follow(&primary).await?;
                     self.site.reconnect();
@@ -139,9 +139,9 @@ impl Replication {
                 }
                 let left = match &promotions {
                     // The writes are counted again before any row is replaced, so an unreachable primary is no error here.
-                    Some(theirs) => match self.reconciler.abandoned_for(Some(&primary), theirs).await {
+                    Some(theirs) => match self.reconciler.abandoned_for(Some(&primary), theirs, &[]).await {
                         Ok(left) => Some(left),
-                        Err(_) => Some(self.reconciler.abandoned_for(None, theirs).await?),
+                        Err(_) => Some(self.reconciler.abandoned_for(None, theirs, &[]).await?),
                     },
                     None => None,
                 };

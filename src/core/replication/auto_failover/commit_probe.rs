@@ -14,7 +14,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 impl Supervisor {
     /// Commits an empty entry four times per `failover_timeout`. Runs on the active node until it is dropped.
     pub(super) async fn probe_commits(&self) {
-        let cannot_commit = &self.gate.supervision.health.cannot_commit;
+        let cannot_commit = &self.gate.supervision.cannot_commit;
         loop {
             let group_timeout = self.gate.policy().config.failover.group.as_ref().map(|group| group.timeout);
             let Some(group_timeout) = group_timeout else {

@@ -1,6 +1,7 @@
 //! Runs this cluster's voter on the active node. Its vote and log are a row of the cluster, so the next active node continues with them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -71,7 +72,7 @@ impl ActiveNodeService for AutoFailoverService {
             Some(term) if supervisor.is_primary() => self.task.start(supervisor.outlast_restart(*term)),
             _ => supervisor.stop_voter().await,
         }
-        self.supervisor.gate.supervision.health.reset();
+        self.supervisor.gate.supervision.cannot_commit.store(false, Ordering::SeqCst);
     }
 }
 

@@ -23,9 +23,13 @@ fn is_inherited(key: &RowKey) -> bool {
         keys::abandoned_histories(),
         keys::auto_snapshots(),
     ];
-    [keys::member_credentials(WalLog::Performance), keys::high_watermark(WalLog::Performance), keys::replication_config(Scope::Node)]
-        .contains(key)
-        || rows.iter().any(|rows| rows.contains(key))
+    let single_rows = [
+        keys::member_credentials(WalLog::Performance),
+        keys::high_watermark(WalLog::Performance),
+        keys::replication_config(Scope::Node),
+        keys::timelines(WalLog::Performance),
+    ];
+    single_rows.contains(key) || rows.iter().any(|rows| rows.contains(key))
 }
 
 impl Controller {

@@ -50,7 +50,7 @@ pub struct PendingClusters {
     is_waiting: bool,
 }
 
-/// Runs the check on the active node, before any other service starts.
+/// Runs the check on the active node, before any service that writes shared rows.
 pub struct OutageReturnService {
     controller: Arc<Controller>,
     lifecycle: Arc<Lifecycle>,

@@ -1,7 +1,7 @@
 //! Finds the writes of this cluster that another one of its replication set lacks, whichever of them has more.
 //!
 //! Both clusters compare positions of the records that they keep. Where records have expired, or the other version does not return
-//! positions, the promotions of the set tell where the histories diverged.
+//! positions, the promotions and timelines of the set show where the histories diverged.
 //!
 //! Not here: the search (`state_machine::DivergenceSearch`), what happens to such writes (`divergence`).
 
@@ -40,6 +40,12 @@ impl LastCommonRecord {
             },
             DivergencePoint::Unknown => Self { at: promotion?, is_exact: true },
         })
+    }
+
+    /// Returns the earlier of a rollback and a promotion.
+    fn without_records(rollback: DivergencePoint, promotion: Option<PromotionRecord>) -> Option<Self> {
+        let candidates = [Self::new(DivergencePoint::Unknown, promotion), Self::new(rollback, None)];
+        candidates.into_iter().flatten().min_by_key(|common| common.at.wal)
     }
 }
 
@@ -129,8 +135,8 @@ impl Reconciler {
         }
     }
 
-    /// The history that this secondary abandons when it follows `primary`, which knows the promotions `theirs`. `None` if that cluster has
-    /// all of it.
+    /// The history that this secondary abandons when it follows `primary`, which has the promotions `theirs` and the encoded
+    /// `timelines`. `None` if that cluster has all of it.
     ///
     /// # Errors
     /// If that cannot be found out now.
@@ -138,6 +144,7 @@ impl Reconciler {
         &self,
         primary: Option<&KnownPrimary>,
         theirs: &[PromotionRecord],
+        timelines: &[u8],
     ) -> Result<Option<AbandonedHistory>, EngineError> {
         // A secondary that is being filled, or was interrupted during a comparison, has no history of its own.
         let ReplicationRole::Secondary { sync: SyncState::Streaming, .. } = self.site.role() else { return Ok(None) };
@@ -147,7 +154,11 @@ impl Reconciler {
             Some(primary) => self.find_divergence(primary, promotion.as_ref()).await?,
             None => DivergencePoint::Unknown,
         };
-        let Some(common) = LastCommonRecord::new(point, promotion) else { return Ok(None) };
+        let common = match point {
+            DivergencePoint::Unknown => LastCommonRecord::without_records(self.find_rollback(timelines)?, promotion),
+            point => LastCommonRecord::new(point, promotion),
+        };
+        let Some(common) = common else { return Ok(None) };
         match self.log {
             WalLog::Dr => self.abandoned_in_dr_log(common),
             WalLog::Performance if self.ctx.store.positions().performance.is_filtered() => self.divergence.abandoned_in_journal(common),

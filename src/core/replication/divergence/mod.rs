@@ -28,6 +28,7 @@ mod set_aside;
 mod take_over;
 #[cfg(test)]
 mod tests;
+mod timelines;
 
 use std::fmt;
 use std::sync::Arc;
@@ -36,6 +37,7 @@ use serde::{Deserialize, Serialize};
 
 pub use api::DivergenceApi;
 pub use reconciler::Reconciler;
+pub use timelines::TimelineService;
 
 use crate::access::token::TokenStore;
 use crate::base::{NodeContext, keys};

@@ -72,7 +72,7 @@ impl Reconciler {
     ///
     /// # Errors
     /// If that fails. Then nothing may be changed yet.
-    pub async fn preserve_diverged_writes(&self, encoded: &[u8], history_start: WalIndex) -> Result<(), EngineError> {
+    pub async fn preserve_diverged_writes(&self, encoded: &[u8], timelines: &[u8], history_start: WalIndex) -> Result<(), EngineError> {
         self.ctx.write(|txn| self.site.retain_keys(txn)).await?;
         if encoded.is_empty() {
             tracing::warn!("the primary's version does not report its promotions, writes that it lacks are discarded");
@@ -84,7 +84,7 @@ impl Reconciler {
         // Without a record that both retain, a search finds nothing, and is not worth a connection.
         let can_search = self.ctx.store.positions().of(self.log).wal >= history_start;
         let primary = if can_search { self.site.role_record()?.primary } else { None };
-        let abandoned = self.abandoned_for(primary.as_ref(), &theirs).await?;
+        let abandoned = self.abandoned_for(primary.as_ref(), &theirs, timelines).await?;
         if self.site.is_dr() {
             return self.save_own_writes(abandoned, theirs).await;
         }

@@ -39,7 +39,7 @@ async fn what_the_successor_lacks_is_set_aside_once() {
         old.core
             .replication()
             .reconciler
-            .preserve_diverged_writes(&next.core.replication().reconciler.encode_promotions(), WalIndex(0))
+            .preserve_diverged_writes(&next.core.replication().reconciler.encode_promotions(), &[], WalIndex(0))
             .await
             .unwrap();
     }
@@ -63,11 +63,11 @@ async fn what_the_successor_lacks_is_set_aside_once() {
 #[tokio::test]
 async fn nothing_is_given_up_while_it_is_not_known_what_the_primary_lacks() {
     let (old, next) = parted().await;
-    assert!(old.core.replication().reconciler.preserve_diverged_writes(b"null", WalIndex(0)).await.is_err());
+    assert!(old.core.replication().reconciler.preserve_diverged_writes(b"null", &[], WalIndex(0)).await.is_err());
     // A cluster whose history is that of the primary has no diverged writes.
-    old.core.replication().reconciler.preserve_diverged_writes(b"[]", WalIndex(0)).await.unwrap();
+    old.core.replication().reconciler.preserve_diverged_writes(b"[]", &[], WalIndex(0)).await.unwrap();
     assert!(listed(&old).await.is_empty());
-    next.core.replication().reconciler.preserve_diverged_writes(b"[]", WalIndex(0)).await.unwrap();
+    next.core.replication().reconciler.preserve_diverged_writes(b"[]", &[], WalIndex(0)).await.unwrap();
     assert!(listed(&next).await.is_empty());
 }
 
@@ -77,8 +77,8 @@ async fn the_primary_is_asked_for_its_history_only_if_it_retains_a_position_of_t
     let (secondary, line) = secondary(&primary, "eu", 32).await;
     line.is_down.store(true, Ordering::Relaxed);
     let (replication, last) = (secondary.core.replication(), secondary.core.context.store.positions().performance.wal);
-    assert!(replication.reconciler.preserve_diverged_writes(b"[]", last).await.is_err());
-    replication.reconciler.preserve_diverged_writes(b"[]", last.next()).await.unwrap();
+    assert!(replication.reconciler.preserve_diverged_writes(b"[]", &[], last).await.is_err());
+    replication.reconciler.preserve_diverged_writes(b"[]", &[], last.next()).await.unwrap();
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use arc_swap::ArcSwapOption;
 use tokio::sync::Notify;
 
 use super::SyncGate;
-use super::withdrawal::{SiteHealth, Withdrawal};
+use super::withdrawal::Withdrawal;
 use crate::base::{DurabilityGate, ProvenSync, WriteError, keys};
 use coffer_failover::Group;
 use coffer_sites::{Durability, Rank, Reliance, VoterId};
@@ -21,7 +21,8 @@ const NO_LEASE: &str = "this primary has no lease from a majority of the failove
 #[derive(Default)]
 pub struct Supervision {
     pub group: ProvenSync<ArcSwapOption<Group>>,
-    pub health: SiteHealth,
+    /// See [`Withdrawal::CannotCommit`].
+    pub cannot_commit: AtomicBool,
     /// By log: whether this node has committed that no secondary of it is a candidate.
     is_released: [AtomicBool; 2],
     /// Wakes the service after a role change.

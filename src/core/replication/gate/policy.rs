@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::withdrawal::Rollback;
 use crate::base::{LogMark, RowSet, keys};
 use crate::replication::record::{
     HighWatermark, ReplicationConfig, RoleRecord, SecondaryRecord, complete_members, is_replicated, promotions, read_all,
@@ -24,6 +25,7 @@ pub struct SyncPolicy {
     pub is_promoted_manually: bool,
     /// See [`keys::lease_lost`].
     pub has_lost_lease: bool,
+    pub(super) rollback: Option<Rollback>,
     /// See [`keys::left_set`].
     pub has_left_set: bool,
     /// Whether the cluster has a role in any type of replication.
@@ -63,6 +65,7 @@ impl SyncPolicy {
             keys::fresh_at().into(),
             keys::manual_promotion().into(),
             keys::lease_lost().into(),
+            keys::rollback().into(),
             keys::left_set().into(),
         ];
         WalLog::ALL.into_iter().flat_map(of_log).chain(configs).chain(others)
@@ -75,9 +78,10 @@ impl SyncPolicy {
         let fresh_at = Timestamp(txn.get_json(&keys::fresh_at())?.unwrap_or_default());
         let is_promoted_manually = txn.exists(&keys::manual_promotion())?;
         let has_lost_lease = txn.exists(&keys::lease_lost())?;
+        let rollback = txn.get_json(&keys::rollback())?;
         let is_secondary = WalLog::ALL.iter().any(|log| txn.reader().role_in(*log).is_secondary());
         let has_left_set = !is_secondary && txn.exists(&keys::left_set())?;
-        Ok(Self { config, fresh_at, has_left_set, has_lost_lease, is_promoted_manually, is_replicated, is_loaded: true, logs })
+        Ok(Self { config, fresh_at, has_left_set, has_lost_lease, rollback, is_promoted_manually, is_replicated, is_loaded: true, logs })
     }
 
     pub(in crate::replication) fn log(&self, log: WalLog) -> &LogPolicy {

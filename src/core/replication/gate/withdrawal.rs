@@ -1,9 +1,9 @@
 //! A site that can't do its work stops its voter. The others then treat it as lost: it has no lease, is no candidate, and is replaced if
 //! it is the primary.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 
-use arc_swap::ArcSwapOption;
+use serde::{Deserialize, Serialize};
 
 use super::SyncGate;
 use super::in_sync::InSyncTracker;
@@ -42,29 +42,36 @@ impl Withdrawal {
     }
 }
 
-/// Faults of this site that its active node has detected.
-#[derive(Default)]
-pub struct SiteHealth {
-    pub cannot_commit: AtomicBool,
-    /// The rank with which this primary has lost records.
-    rolled_back: ArcSwapOption<Rank>,
-}
-
-impl SiteHealth {
-    pub fn reset(&self) {
-        self.cannot_commit.store(false, Ordering::SeqCst);
-        self.rolled_back.store(None);
-    }
+/// The row at [`keys::rollback`]. It outlasts restarts, because the secondary with the lost records may be away then. Another rank or
+/// another group ends its effect.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Rollback {
+    group: String,
+    rank: Rank,
 }
 
 impl SyncGate {
     pub(in crate::replication) fn withdrawal(&self) -> Option<Withdrawal> {
-        let health = &self.supervision.health;
-        if health.cannot_commit.load(Ordering::SeqCst) {
+        if self.supervision.cannot_commit.load(Ordering::SeqCst) {
             return Some(Withdrawal::CannotCommit);
         }
-        let has_lost_records = health.rolled_back.load().as_deref().is_some_and(|rank| *rank == self.rank());
-        (has_lost_records && self.needs_lease()).then_some(Withdrawal::RolledBack)
+        let policy = self.policy();
+        let rollback = policy.rollback.as_ref()?;
+        let group = policy.config.failover.group.as_ref()?;
+        let is_current = rollback.group == group.id && rollback.rank == self.rank();
+        (is_current && self.needs_lease()).then_some(Withdrawal::RolledBack)
+    }
+
+    async fn withdraw_after_rollback(&self) -> Result<(), EngineError> {
+        let Some(group) = self.policy().config.failover.group.as_ref().map(|group| group.id.clone()) else { return Ok(()) };
+        let rollback = Rollback { group, rank: self.rank() };
+        let stored = self.ctx.write(|txn| {
+            txn.put_json(keys::rollback(), &rollback);
+            Ok(())
+        });
+        stored.await?;
+        self.supervision.wake.notify_one();
+        Ok(())
     }
 }
 
@@ -73,7 +80,7 @@ impl InSyncTracker {
     ///
     /// # Errors
     /// If this primary has lost that record, and another site can take over.
-    pub fn check_rollback(&self, id: &str, theirs: &LastRecord) -> Result<(), EngineError> {
+    pub async fn check_rollback(&self, id: &str, theirs: &LastRecord) -> Result<(), EngineError> {
         if self.predates_group(theirs)? && self.has_lost(theirs)? {
             return Err(EngineError::Unavailable(PREDATES_GROUP.to_owned()));
         }
@@ -86,8 +93,7 @@ impl InSyncTracker {
             let state = group.ok_or_else(|| EngineError::Unavailable(self.gate.lease_error().to_owned()))?.state();
             if !state.candidates.is_empty() {
                 tracing::error!(secondary = id, "this primary has lost records that a secondary has, leaving the failover group");
-                self.gate.supervision.health.rolled_back.store(Some(self.gate.rank().into()));
-                self.gate.supervision.wake.notify_one();
+                self.gate.withdraw_after_rollback().await?;
             }
         }
         match self.gate.withdrawal() {

@@ -46,7 +46,7 @@ impl ControlPlane for Replication {
     async fn register(&self, id: &str, report: Bytes) -> Result<(), String> {
         let last_record = self.peers.store_site_report(id, &report).await.map_err(|error| error.to_string())?;
         let Some(last_record) = last_record else { return Ok(()) };
-        self.in_sync.check_rollback(id, &last_record).map_err(|error| error.to_string())
+        self.in_sync.check_rollback(id, &last_record).await.map_err(|error| error.to_string())
     }
 
     async fn observe_generation(&self, generation: Generation) {
@@ -75,8 +75,16 @@ impl ControlPlane for Replication {
         self.reconciler.encode_promotions()
     }
 
-    async fn prepare_resync(&self, promotions: Bytes, history_start: WalIndex) -> Result<(), String> {
-        self.reconciler.preserve_diverged_writes(&promotions, history_start).await.map_err(|error| error.to_string())?;
+    fn encoded_timelines(&self) -> Bytes {
+        self.reconciler.encode_timelines()
+    }
+
+    async fn store_timelines(&self, encoded: Bytes) -> Result<(), String> {
+        self.reconciler.copy_timelines(&encoded).await.map_err(|error| error.to_string())
+    }
+
+    async fn prepare_resync(&self, promotions: Bytes, timelines: Bytes, history_start: WalIndex) -> Result<(), String> {
+        self.reconciler.preserve_diverged_writes(&promotions, &timelines, history_start).await.map_err(|error| error.to_string())?;
         if self.site.is_dr() {
             self.activation.follow_keys().await.map_err(|error| error.to_string())?;
         }

@@ -9,6 +9,7 @@ mod portable_settings;
 pub mod promotions;
 mod role;
 mod switchover;
+mod timelines;
 mod watermark;
 
 use std::collections::BTreeMap;
@@ -28,6 +29,7 @@ pub use portable_settings::PortableSettings;
 pub use promotions::{PromotionRecord, all_of_history, divergence_point};
 pub use role::{KnownPrimary, LastCommonWal, LatestPrimary, Promotion, RoleRecord, SavedWrites, SuccessorCluster};
 pub use switchover::PendingSwitchover;
+pub use timelines::Timelines;
 pub use watermark::HighWatermark;
 
 use crate::mounts::all_paths;
