@@ -77,7 +77,7 @@ impl Controller {
             record.promotions.push(entry.clone());
             if let Some(promotion) = &mut record.promotion {
                 promotion.wal = wal;
-                promotion.revision = Some(0);
+                promotion.revision = Some(Promotion::NO_REVISION);
             }
             Ok(())
         });
@@ -104,7 +104,10 @@ impl Controller {
         // performance secondary that was promoted since.
         if role.is_primary() && record.promotion.as_ref().is_some_and(|promotion| promotion.is_lossless) {
             performance.primary_cluster_addr.clone_from(&record.primary_cluster_addr);
-            performance.promotion.iter_mut().for_each(|promotion| promotion.revision = None);
+            // The position of the promotion still holds. Its revision belongs to the Raft log of the replaced cluster.
+            if let Some(revision) = performance.promotion.as_mut().and_then(|promotion| promotion.revision.as_mut()) {
+                *revision = Promotion::NO_REVISION;
+            }
             return Ok((role, performance));
         }
         let Ok(raised) = transition(&role, &RoleEvent::RaiseGeneration) else { return Ok((role, performance)) };

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use super::take_over::HandOverRequest;
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::replication::record::{PromotionRecord, RoleRecord, promotions};
+use crate::replication::record::{Promotion, PromotionRecord, RoleRecord, promotions};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_state_machine::{CodecError, Op, WalLog, decode_dr_record, decode_record, decode_shipped_dr_record};
 use coffer_storage::{StateStore, StorageError};
@@ -102,5 +102,6 @@ fn writes_in(log: WalLog, record: &bytes::Bytes) -> Result<Vec<Op>, CodecError> 
 fn promoted_at(txn: &mut Txn, parted: &PromotionRecord) -> Result<Option<u64>, BarrierError> {
     let is_ours = ClusterIdentity::read(txn)?.is_some_and(|identity| identity.id == parted.cluster_id);
     let promotion = RoleRecord::read(txn, WalLog::Performance)?.promotion;
-    Ok(promotion.filter(|promotion| is_ours && promotion.generation == parted.generation).and_then(|promotion| promotion.revision))
+    let promotion = promotion.filter(|promotion| is_ours && promotion.generation == parted.generation);
+    Ok(promotion.and_then(|promotion| promotion.revision).filter(|revision| *revision != Promotion::NO_REVISION))
 }

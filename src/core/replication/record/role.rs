@@ -129,6 +129,11 @@ pub struct Promotion {
     pub is_lossless: bool,
 }
 
+impl Promotion {
+    /// The `revision` of a promotion whose `wal` is exact, and whose entry in this cluster's Raft log is unknown.
+    pub(crate) const NO_REVISION: u64 = 0;
+}
+
 impl RoleRecord {
     /// Returns the id of the filter that has produced `position`, the current one of this copy.
     pub(crate) fn filter_at(&self, position: Position) -> Option<[u8; 32]> {
