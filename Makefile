@@ -108,7 +108,7 @@ clients: setup ## Run the test suites of client libraries, Terraform, Vault's pr
 cold-build: setup ## Measure a build from scratch, and list its slowest steps
 	@deploy/build.sh --cold
 
-docs: setup ## Write docs/reference, the list of engines in README.md, and the results in docs/performance.md and benches/README.md
+docs: setup ## Write docs/reference, the list of engines in README.md, and the results in docs/reference/performance.md and benches/README.md
 	DOCS_WRITE=1 cargo test --quiet --lib reference_pages
 	DOCS_WRITE=1 cargo test --quiet --test tidy performance_page
 

@@ -1,4 +1,4 @@
-# Values in addition to values.yaml: the cluster initializes and unseals itself. docs/self-init.md shows how to use them.
+# Values in addition to values.yaml: the cluster initializes and unseals itself. docs/tasks/self-init.md shows how to use them.
 server:
   # The first pod doesn't respond while it runs the requests, and must not be restarted then.
   livenessProbe:
@@ -40,7 +40,7 @@ server:
 
         service_registration "kubernetes" {}
 
-        # Prefer the seal of a KMS (docs/seals.md): this key and a volume are enough to read all data.
+        # Prefer the seal of a KMS (docs/tasks/seals.md): this key and a volume are enough to read all data.
         seal "static" {
           current_key_id = "1"
           current_key    = "file:///vault/seal/key"

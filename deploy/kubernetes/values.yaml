@@ -1,4 +1,4 @@
-# Values for HashiCorp's Helm chart `vault`: a cluster of three nodes. docs/kubernetes.md shows how to use them.
+# Values for HashiCorp's Helm chart `vault`: a cluster of three nodes. docs/tasks/kubernetes.md shows how to use them.
 server:
   image: &image
     repository: registry.example.com/coffer

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/monitoring.md explains the metrics and what to do.
+# Alert rules for Prometheus. docs/tasks/monitoring.md explains the metrics and what to do.
 # A node that is sealed or down fails its scrape. The first two rules recognize it by its job, whose name must contain `coffer`.
 groups:
   - name: coffer

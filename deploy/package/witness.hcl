@@ -1,4 +1,4 @@
-# Configuration of `coffer witness`: see docs/failover.md.
+# Configuration of `coffer witness`: see docs/tasks/failover.md.
 
 path = "/var/lib/coffer-witness"
 address = "0.0.0.0:8201"

@@ -51,7 +51,7 @@ const IGNORED: &[&str] = &["exit-on-core-shutdown", "combine-logs", "disable-gat
 const REFUSED: &[(&str, &str)] = &[
     ("recovery", "unseal keys cannot be recovered without the shares"),
     ("dev-three-node", "start three servers whose storage stanzas name each other in retry_join"),
-    ("dev-four-cluster", "start several servers, and connect them by replication: see docs/replication.md"),
+    ("dev-four-cluster", "start several servers, and connect them by replication: see docs/tasks/replication.md"),
     ("dev-auto-seal", "start a server with -config and a seal stanza"),
     ("dev-skip-init", "start a server with -config: it waits for `operator init`"),
     ("dev-leased-kv", "leases for key-value secrets are not supported"),

@@ -33,7 +33,7 @@ pub enum FolderError {
     /// The folder contains data of Vault.
     #[error(
         "{path} holds data of Vault ({vault_entry}), which this server cannot read: use another folder, and move the data in with \
-         coffer operator migrate (docs/move-in.md)"
+         coffer operator migrate (docs/tasks/move-in.md)"
     )]
     Foreign {
         /// The folder.

@@ -32,7 +32,8 @@ pub struct CommandTarget {
 
 /// Returns the code blocks in `language` between a heading and the next one. Exactly one section of the manual must have both.
 pub fn blocks(heading: &str, language: &str) -> Vec<String> {
-    let files = ["docs", "docs/runbooks"].into_iter().flat_map(|folder| fs::read_dir(folder).unwrap()).map(|entry| entry.unwrap().path());
+    let files =
+        ["docs/tasks", "docs/runbooks"].into_iter().flat_map(|folder| fs::read_dir(folder).unwrap()).map(|entry| entry.unwrap().path());
     let manual: String = files.filter(|file| file.is_file()).map(|file| format!("\n{}", fs::read_to_string(file).unwrap())).collect();
     let (title, fence) = (format!(" {heading}\n"), format!("```{language}\n"));
     let sections = manual.split("\n#").filter_map(|section| section.trim_start_matches('#').strip_prefix(&title));

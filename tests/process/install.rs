@@ -1,4 +1,4 @@
-//! Follows "A cluster" of `docs/install.md`: three nodes with TLS from a private certificate authority.
+//! Follows "A cluster" of `docs/tasks/install.md`: three nodes with TLS from a private certificate authority.
 //!
 //! A machine is a folder and a pair of ports on loopback. `systemctl`, `sudo`, copying files and typing keys are simulated.
 

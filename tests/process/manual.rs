@@ -55,42 +55,42 @@ pub fn run_commands(folder: &Path, cluster: &Cluster, blocks: &str) {
 
 #[test]
 fn policies() {
-    run_page("policies", "");
+    run_page("tasks/policies", "");
 }
 
 #[test]
 fn tokens_and_leases() {
-    run_page("tokens", "");
+    run_page("tasks/tokens", "");
 }
 
 #[test]
 fn jobs() {
-    run_page("jobs", "");
+    run_page("tasks/jobs", "");
 }
 
 #[test]
 fn history() {
-    run_page("history", "");
+    run_page("tasks/history", "");
 }
 
 #[test]
 fn limits() {
-    run_page("limits", "");
+    run_page("reference/limits", "");
 }
 
 #[test]
 fn consistency() {
-    run_page("consistency", "");
+    run_page("concepts/consistency", "");
 }
 
 #[test]
 fn namespaces() {
-    run_page("namespaces", "");
+    run_page("tasks/namespaces", "");
 }
 
 #[test]
 fn quotas() {
-    run_page("quotas", "");
+    run_page("tasks/quotas", "");
 }
 
 #[test]
@@ -98,12 +98,12 @@ fn production_checklist() {
     let setup = "coffer audit enable file file_path=$PWD/audit.log
         coffer write sys/quotas/rate-limit/all rate=500
         coffer write sys/storage/raft/snapshot-auto/config/daily interval=24h storage_type=local path_prefix=$PWD local_max_space=100000000";
-    run_page("production", setup);
+    run_page("tasks/production", setup);
 }
 
 #[test]
 fn monitoring() {
-    run_page("monitoring", "");
+    run_page("tasks/monitoring", "");
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn audit_devices() {
     let address = collector.local_addr().unwrap().to_string();
     // The machine's own syslog is not the test's.
     let values = [("/var/log/coffer", "$HOME"), ("logs.example.com:9090", &address), ("coffer audit enable syslog", "#")];
-    run_commands(folder.path(), &Cluster::start(folder.path(), "first", 1), &page_blocks("audit", &values).concat());
+    run_commands(folder.path(), &Cluster::start(folder.path(), "first", 1), &page_blocks("tasks/audit", &values).concat());
 }
 
 #[test]
@@ -120,12 +120,12 @@ fn replication_and_durability() {
     let folder = tempfile::tempdir().unwrap();
     let [first, second] = ["first", "second"].map(|name| Cluster::start(folder.path(), name, 1));
     let values = [("\nprimary$ ", "\n"), ("id=eu-west\n", "id=eu-west >token\n"), ("token=TOKEN", "token=@token"), ("coffer login", "#")];
-    let blocks = page_blocks("replication", &values);
+    let blocks = page_blocks("tasks/replication", &values);
     let with = |text: &str| String::from_iter(blocks.iter().filter(|block| block.contains(text)).cloned());
     run_commands(folder.path(), &first, &[with("primary/enable"), with("paths-filter")].concat());
     run_commands(folder.path(), &second, &with("secondary/enable"));
     wait_until_healthy(first.active(), &first.root, "performance", 2);
     let setup =
         "coffer namespace create team\ncoffer secrets enable -namespace=team kv\ncoffer secrets enable kv\ncoffer secrets enable pki";
-    run_commands(folder.path(), &first, &format!("{setup}\n{}", page_blocks("durability", &[("curl ", "curl --fail ")]).concat()));
+    run_commands(folder.path(), &first, &format!("{setup}\n{}", page_blocks("concepts/durability", &[("curl ", "curl --fail ")]).concat()));
 }

@@ -57,7 +57,7 @@ const NOT_SERVED: &[&str] = &[
     "/sys/well-known",
 ];
 
-/// Paths that require `sudo` on one of both servers only. docs/differences.md gives the reasons.
+/// Paths that require `sudo` on one of both servers only. docs/reference/differences.md gives the reasons.
 const OTHER_SUDO: [&str; 7] = [
     "/pki/issuer/{}/sign-self-issued",
     "/sys/config/group-policy-application",

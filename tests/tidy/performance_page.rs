@@ -1,4 +1,4 @@
-//! The results in `docs/performance.md` and `benches/README.md` are those of the newest run of each metric in `benches/results`.
+//! The results in `docs/reference/performance.md` and `benches/README.md` are those of the newest run of each metric in `benches/results`.
 //! `make docs` writes them.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ const RESULTS: &str = "benches/results";
 const BEGIN: &str = "<!-- Written by `make docs`, from benches/results. -->\n";
 const END: &str = "<!-- End of the part that `make docs` writes. -->";
 
-/// Rows of `docs/performance.md`: metric, beginning of the case, unit, and label.
+/// Rows of `docs/reference/performance.md`: metric, beginning of the case, unit, and label.
 const LAG: &[[&str; 4]] = &[
     ["lag", "0 ms one way, 50 % of maximum: p50", "ms", "same machine, median"],
     ["lag", "0 ms one way, 50 % of maximum: p99", "ms", "same machine, p99"],
@@ -214,5 +214,6 @@ fn the_pages_have_the_newest_results() {
         ),
         summary(&newest, "## Latency and failover\n\nWithout TLS to clients and without audit:", LATENCY, &["OpenBao", "etcd"]),
     ];
-    check("docs/performance.md", &tables.concat());
+    // This page is one folder deeper than that of the benchmarks.
+    check("docs/reference/performance.md", &tables.concat().replace("](../", "](../../"));
 }

@@ -53,7 +53,7 @@ class Release:
         assert wait("a read", lambda: self.vault("kv", "get", "-field=password", "secret/app", pod=name)) == "s3cr3t"
 
     def admit_app(self, *namespace):
-        """Lets the service account `app` read the secret, as in docs/kubernetes.md, and get one-time passwords, which have leases."""
+        """Lets the service account `app` read the secret, as in docs/tasks/kubernetes.md, and get one-time passwords, which have leases."""
         vault = lambda command, *arguments, **options: self.vault(*command.split(), *namespace, *arguments, **options)
         vault("auth enable", "kubernetes")
         vault("write", "auth/kubernetes/config", f"kubernetes_host={URL}")

@@ -1,5 +1,5 @@
 //! Times at which secondaries were compared with their primary, from the logs of their nodes. During a comparison, a secondary has rows of
-//! different revisions (docs/replication.md).
+//! different revisions (docs/tasks/replication.md).
 //!
 //! Each comparison becomes a line of the nemesis at the end of the history: `compared`, `{:cluster c :from ns :to ns}`. It lasts until the
 //! next stream of records begins on any node of the cluster, because an interrupted comparison leaves repaired rows.

@@ -38,7 +38,7 @@ pub const COMMANDS: &[Command] = &[
         summary: "Vote in the automatic failovers of two sites, without holding any of their data",
         arguments: "",
         examples: &["witness -config=/etc/coffer/witness.hcl"],
-        flags: &[Flag::list("config", "File (.hcl, .json) with path, address and cluster_addr: see docs/failover.md.")],
+        flags: &[Flag::list("config", "File (.hcl, .json) with path, address and cluster_addr: see docs/tasks/failover.md.")],
         prints: OutputKind::Log,
         run: misplaced,
     },

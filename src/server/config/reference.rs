@@ -31,9 +31,9 @@ pub const STANZAS: &[StanzaKeys] = &[
             key(
                 "cloud_identity_namespaces",
                 "",
-                "Namespaces besides root that may use the server's [cloud identity](../cloud-identity.md), such as `[\"team\", \"team/*\"]`",
+                "Namespaces besides root that may use the server's [cloud identity](../tasks/cloud-identity.md), such as `[\"team\", \"team/*\"]`",
             ),
-            key("plugin_directory", "", "Folder with the binaries of [external plugins](../plugins.md). Without it, none runs"),
+            key("plugin_directory", "", "Folder with the binaries of [external plugins](../tasks/plugins.md). Without it, none runs"),
             key("plugin_tmpdir", "", "Folder for the sockets of plugins, with a short path. Default: `TMPDIR`, or `/tmp`"),
             key(
                 "disable_performance_standby",
@@ -43,7 +43,7 @@ pub const STANZAS: &[StanzaKeys] = &[
             key(
                 "max_concurrent_requests",
                 "0",
-                "Short requests that run at the same time, while others [queue](../overload.md). 0: 64 for each core",
+                "Short requests that run at the same time, while others [queue](../concepts/overload.md). 0: 64 for each core",
             ),
             key(
                 "disable_linearizable_reads",
@@ -160,7 +160,7 @@ pub const STANZAS: &[StanzaKeys] = &[
     },
     StanzaKeys {
         title: "seal",
-        help: "Keys of all seals. For [several seals](../seals.md#several-seals), the stanza must contain all values: `VAULT_…` variables have no effect.",
+        help: "Keys of all seals. For [several seals](../tasks/seals.md#several-seals), the stanza must contain all values: `VAULT_…` variables have no effect.",
         keys: &[
             key("disabled", "false", "Marks the seal that the cluster is migrated from"),
             key("name", "", "Name of one of several seals. Default: the type"),
@@ -186,7 +186,7 @@ pub const STANZAS: &[StanzaKeys] = &[
     },
     StanzaKeys {
         title: "seal \"awskms\"",
-        help: "Auto-unseal by a key of AWS KMS. Credentials may also be `file://PATH` or `env://NAME`. They need `kms:Encrypt` and `kms:Decrypt`. Without them, the node uses the [role of its pod or instance](../seals.md#cloud-identities).",
+        help: "Auto-unseal by a key of AWS KMS. Credentials may also be `file://PATH` or `env://NAME`. They need `kms:Encrypt` and `kms:Decrypt`. Without them, the node uses the [role of its pod or instance](../tasks/seals.md#cloud-identities).",
         keys: &[
             key("kms_key_id", "", "Id, ARN or alias of a symmetric key. Required. `VAULT_AWSKMS_SEAL_KEY_ID` overrides it"),
             key("region", "us-east-1", "Region of the key, or of a replica of a multi-Region key. `AWS_REGION`, `AWS_DEFAULT_REGION`"),
@@ -209,7 +209,7 @@ pub const STANZAS: &[StanzaKeys] = &[
     },
     StanzaKeys {
         title: "seal \"azurekeyvault\"",
-        help: "Auto-unseal by an RSA key of Azure Key Vault or a managed HSM. The identity needs the key permissions `wrapKey` and `unwrapKey`. Without `client_secret`, the node uses its [workload identity or managed identity](../seals.md#cloud-identities).",
+        help: "Auto-unseal by an RSA key of Azure Key Vault or a managed HSM. The identity needs the key permissions `wrapKey` and `unwrapKey`. Without `client_secret`, the node uses its [workload identity or managed identity](../tasks/seals.md#cloud-identities).",
         keys: &[
             key("vault_name", "", "Name of the vault. Required. `VAULT_AZUREKEYVAULT_VAULT_NAME` overrides it"),
             key("key_name", "", "Name of the key. Required. `VAULT_AZUREKEYVAULT_KEY_NAME` overrides it"),
@@ -230,7 +230,7 @@ pub const STANZAS: &[StanzaKeys] = &[
     },
     StanzaKeys {
         title: "seal \"gcpckms\"",
-        help: "Auto-unseal by a symmetric key of Google Cloud KMS. The service account needs the role Cloud KMS CryptoKey Encrypter/Decrypter. Without `credentials`, the node uses the [service account of its pod or instance](../seals.md#cloud-identities).",
+        help: "Auto-unseal by a symmetric key of Google Cloud KMS. The service account needs the role Cloud KMS CryptoKey Encrypter/Decrypter. Without `credentials`, the node uses the [service account of its pod or instance](../tasks/seals.md#cloud-identities).",
         keys: &[
             key("project", "", "Project of the key. Required. `GOOGLE_PROJECT`"),
             key("region", "", "Location of the key ring, such as `global`. Required. `GOOGLE_REGION`"),
@@ -302,12 +302,12 @@ pub const STANZAS: &[StanzaKeys] = &[
     },
     StanzaKeys {
         title: "initialize \"NAME\"",
-        help: "Requests that configure a new cluster: see [self-initialization](../self-init.md). May be repeated. Requires auto-unseal.",
+        help: "Requests that configure a new cluster: see [self-initialization](../tasks/self-init.md). May be repeated. Requires auto-unseal.",
         keys: &[key("when", "true", "Whether the requests run")],
     },
     StanzaKeys {
         title: "initialize \"NAME\" / request \"NAME\"",
-        help: "May be repeated. Each value may come from a [source](../self-init.md#sources).",
+        help: "May be repeated. Each value may come from a [source](../tasks/self-init.md#sources).",
         keys: &[
             key("operation", "", "`create`, `update`, `patch`, `read`, `list` or `delete`. Required"),
             key("path", "", "Path of the API, without `/v1/`. Required"),
@@ -320,7 +320,7 @@ pub const STANZAS: &[StanzaKeys] = &[
     },
     StanzaKeys {
         title: "kms_library \"pkcs11\"",
-        help: "A PKCS #11 library for [managed keys](../managed-keys.md). May be repeated.",
+        help: "A PKCS #11 library for [managed keys](../tasks/managed-keys.md). May be repeated.",
         keys: &[
             key("name", "", "Name that keys have in `library`. Required"),
             key("library", "", "Path of the vendor's library. Required"),

@@ -72,7 +72,7 @@ pub fn read(config: &mut Config, file: &str, block: &Stanza) -> Result<StorageCo
         other => {
             let text = format!(
                 "storage {other:?} is not supported: write storage \"raft\" {{ path = \"/a/folder\" }} instead, which needs no other \
-                 service, and move the data in with coffer operator migrate (docs/move-in.md)"
+                 service, and move the data in with coffer operator migrate (docs/tasks/move-in.md)"
             );
             return Err(ConfigError::at(file, block.line, text));
         }

@@ -13,7 +13,6 @@ use crate::{agent, cli, telemetry};
 use coffer_config_file::reference::tables;
 use coffer_sdk::EngineKind;
 
-/// Folder of the generated pages. It contains nothing else.
 const FOLDER: &str = "docs/reference";
 /// First line of a generated page.
 const NOTICE: &str = "<!-- Generated from the source code. Don't edit: `make docs` writes this page. -->";
@@ -30,7 +29,7 @@ fn page(title: &str, text: &str) -> String {
 fn configuration() -> String {
     format!(
         "\nThe values of keys with a variable come from the environment first: `COFFER_X`, then `VAULT_X`. \
-         How configurations are read: [install](../install.md#configuration).\n\n## Server\n{}\n## Agent and proxy\n\n\
+         How configurations are read: [install](../tasks/install.md#configuration).\n\n## Server\n{}\n## Agent and proxy\n\n\
          See [the agent](../../src/agent/README.md).\n{}",
         tables(super::config::reference::STANZAS),
         tables(agent::STANZAS)
@@ -58,18 +57,24 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
     entries.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
 }
 
+/// Returns the pages that an earlier run has generated. The others in their folder are written by hand.
+fn existing_pages() -> Vec<PathBuf> {
+    let is_generated = |path: &PathBuf| fs::read_to_string(path).is_ok_and(|text| text.starts_with(NOTICE));
+    files_in(Path::new(FOLDER)).into_iter().filter(is_generated).collect()
+}
+
 #[tokio::test]
 async fn reference_pages_are_up_to_date() {
     let generated = generated().await;
     if std::env::var_os("DOCS_WRITE").is_some() {
-        let _ = fs::remove_dir_all(FOLDER);
+        existing_pages().iter().for_each(|path| fs::remove_file(path).expect("the page can be removed"));
         for (path, text) in &generated {
             fs::create_dir_all(path.parent().expect("a page is in a folder")).expect("the folder can be created");
             fs::write(path, text).expect("the page can be written");
         }
     }
     let is_stale = |path: &&PathBuf| generated.get(*path) != fs::read_to_string(path).ok().as_ref();
-    let existing = files_in(Path::new(FOLDER));
+    let existing = existing_pages();
     let stale: Vec<&PathBuf> = generated.keys().chain(&existing).filter(is_stale).collect();
     assert!(stale.is_empty(), "run `make docs`, which writes these pages: {stale:?}");
 }

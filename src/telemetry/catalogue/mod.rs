@@ -121,7 +121,7 @@ pub fn metric_tables() -> String {
         format!("\n## {title}\n\n| Metric | Kind | Unit | Description |\n| --- | --- | --- | --- |\n{rows}")
     };
     let text = "\nIn Prometheus' format, dots and dashes in names are underscores. How to read and watch them: \
-                [monitoring](../monitoring.md).\n";
+                [monitoring](../tasks/monitoring.md).\n";
     format!("{text}{}", GROUPS.iter().map(table).collect::<String>())
 }
 

@@ -22,7 +22,7 @@ fn alerts_fire_for_a_sealed_node_and_for_a_dead_one() {
     let mut cluster = Cluster::start_with(folder.path(), "scraped", 1, |node| {
         node.configure("unauthenticated_metrics_access = true", "unauthenticated_metrics_access = false");
     });
-    let manual = fs::read_to_string(checkout().join("docs/monitoring.md")).unwrap();
+    let manual = fs::read_to_string(checkout().join("docs/tasks/monitoring.md")).unwrap();
     let documented = manual.split_once("```yaml\n").unwrap().1.split_once("- targets:").unwrap().0.replace("/etc/prometheus/", "");
     let intervals = "global: { scrape_interval: 2s, evaluation_interval: 1s }";
     let rules = fs::read_to_string(checkout().join("deploy/monitoring/alerts.yaml")).unwrap().replace("  for: ", "  # for: ");

@@ -1,4 +1,4 @@
-//! A complete move from a real OpenBao server, as `docs/move-in.md` describes it: clients write until the old server is sealed, continue on the
+//! A complete move from a real OpenBao server, as `docs/tasks/move-in.md` describes it: clients write until the old server is sealed, continue on the
 //! new cluster, and miss no write.
 
 use std::path::{Path, PathBuf};

@@ -38,7 +38,7 @@ fn the_pages_lead_from_vault_and_back() {
         let output = bash(folder.path(), &format!("set -e\nexport VAULT_ADDR={new_addr} VAULT_TOKEN={}\n{commands}", vault.root));
         assert!(output.status.success(), "{commands}\n{output:?}");
     };
-    for block in page_blocks("move-in", &values).iter().filter(|block| !block.contains("-unwrap-command")) {
+    for block in page_blocks("tasks/move-in", &values).iter().filter(|block| !block.contains("-unwrap-command")) {
         if block.contains("-go-live") {
             old.put("sys/seal", json!({}));
         }
@@ -50,7 +50,7 @@ fn the_pages_lead_from_vault_and_back() {
     new.put("auth/cert/crls/ca", json!({ "crl": new.get("pki/cert/crl")["certificate"] }));
     old.put("sys/unseal", json!({ "key": vault.key }));
     // A report with open decisions has the exit code 2.
-    run(&page_blocks("move-out", &values)
+    run(&page_blocks("tasks/move-out", &values)
         .concat()
         .replace("-dry-run", "-dry-run || [ $? = 2 ]")
         .replace("-verify", "-verify -accept=auth/"));

@@ -1,4 +1,4 @@
-//! The first recovery keys, as in `docs/self-init.md`.
+//! The first recovery keys, as in `docs/tasks/self-init.md`.
 
 use super::*;
 use coffer_testkit::cluster::performance::{activation_token, replication_put, wait_for_role, wait_for_streaming};

@@ -1,4 +1,4 @@
-//! Requests at the sizes of `docs/limits.md`. Most of the existing objects are written as rows.
+//! Requests at the sizes of `docs/reference/limits.md`. Most of the existing objects are written as rows.
 
 use serde_json::{Value, json};
 
