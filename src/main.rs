@@ -30,6 +30,7 @@ fn use_small_pages() {
 
 fn main() -> ExitCode {
     keep_freed_memory();
+    coffer_types::set_commit(env!("COFFER_COMMIT"));
     let mut args = Vec::new();
     for (at, arg) in std::env::args_os().enumerate() {
         let Ok(arg) = arg.into_string() else {

@@ -27,7 +27,7 @@ impl Redaction {
     fn apply(self, body: &mut Map<String, Value>) {
         let blanked: &[&str] = match self {
             Self::Addresses => &["leader_address", "leader_cluster_address"],
-            Self::Version => &["version", "build_date"],
+            Self::Version => &["version", "coffer_release", "build_date"],
             Self::ClusterName => return body.retain(|name, _| name != "cluster_name"),
             Self::ReplicationStatus => return,
         };

@@ -13,7 +13,7 @@ pub fn settings(config: &Config, api_addr: &str, cluster_addr: &str, storage: &s
         ("Cluster Address".to_owned(), format!("https://{cluster_addr}")),
         ("Log Level".to_owned(), config.log.level.clone().unwrap_or_else(|| "info".to_owned())),
         ("Storage".to_owned(), storage.to_owned()),
-        ("Version".to_owned(), format!("Vault v{API_VERSION} (Coffer {})", env!("CARGO_PKG_VERSION"))),
+        ("Version".to_owned(), format!("Vault v{API_VERSION} (Coffer {})", coffer_types::release())),
     ];
     for (number, listener) in config.listeners.iter().enumerate() {
         rows.push((format!("Listener {}", number + 1), describe(listener, cluster_addr, config.request_duration(listener))));

@@ -165,7 +165,7 @@ impl ActionForm {
                     ul.checks { @for (name, message) in &checks {
                         @let (tone, text) = match message.split_once(": ") { Some(("ok", text)) => (StatusStyle::Good, text), Some(("failed", text)) => (StatusStyle::Bad, text), Some((_, text)) => (StatusStyle::Busy, text), None => (StatusStyle::Plain, message.as_str()) };
                         li { (parts::badge(tone, name)) " " @match text.strip_prefix("both are ").filter(|_| name == "Version") {
-                            Some(api) => { "both clusters serve API version " (api) "; this node runs Coffer " (env!("CARGO_PKG_VERSION")) },
+                            Some(api) => { "both clusters serve API version " (api) "; this node runs Coffer " (coffer_types::release()) },
                             None => (text),
                         } }
                     } }

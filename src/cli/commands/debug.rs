@@ -118,7 +118,7 @@ fn debug(run: &mut Invocation) -> Outcome {
     let index = json!({
         "version": 1,
         "vault_address": client.address(),
-        "client_version": env!("CARGO_PKG_VERSION"),
+        "client_version": coffer_types::release(),
         "timestamp": started.to_string(),
         "duration_seconds": duration.as_secs(),
         "interval_seconds": interval.as_secs(),

@@ -41,9 +41,9 @@ pub const COMMANDS: &[Command] = &[
 /// Returns the output of `-version`. Called as `vault`, the program uses the format that scripts parse.
 pub fn version_text(program: &str) -> String {
     if program == "vault" {
-        format!("Vault v{API_VERSION} (coffer {}), built {BUILD_DATE}", env!("CARGO_PKG_VERSION"))
+        format!("Vault v{API_VERSION} (coffer {}), built {BUILD_DATE}", coffer_types::release())
     } else {
-        format!("Coffer v{} (commands and API of Vault {API_VERSION})", env!("CARGO_PKG_VERSION"))
+        format!("Coffer v{} (commands and API of Vault {API_VERSION})", coffer_types::release())
     }
 }
 

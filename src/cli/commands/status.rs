@@ -74,6 +74,7 @@ const SEAL_ORDER: &[&str] = &[
     "nonce",
     "version",
     "build_date",
+    "coffer_release",
     "migration",
     "cluster_name",
     "cluster_id",
@@ -158,6 +159,10 @@ fn rows(seal: &Map<String, Value>, leader: Option<&Map<String, Value>>) -> Vec<(
     }
     add("Version", text(seal, "version"));
     add("Build Date", text(seal, "build_date"));
+    // Scripts search this output for the word "Version", and expect one line.
+    if !text(seal, "coffer_release").is_empty() {
+        add("Coffer Release", text(seal, "coffer_release"));
+    }
     add("Storage Type", text(seal, "storage_type"));
     if on(seal, "removed_from_cluster") {
         add("Removed From Cluster", "true".into());

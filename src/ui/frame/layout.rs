@@ -91,7 +91,7 @@ pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) ->
                 footer {
                     @if !cluster.is_empty() { span { "Cluster " strong { (cluster) } } }
                     @if ctx.seal["version"].as_str().is_some_and(|version| !version.is_empty()) {
-                        span { "Coffer " (env!("CARGO_PKG_VERSION")) }
+                        span { "Coffer " (coffer_types::release()) }
                     }
                     (themes(ctx, theme))
                 }

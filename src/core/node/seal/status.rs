@@ -32,6 +32,8 @@ pub struct SealStatus {
     pub nonce: String,
     /// Version of the supported API.
     pub version: &'static str,
+    /// See [`coffer_types::release`].
+    pub coffer_release: &'static str,
     /// Build date.
     pub build_date: &'static str,
     /// Whether this node's configuration has a different seal than the cluster.
@@ -105,6 +107,7 @@ impl Seal {
             progress,
             nonce,
             version: self.ctx.api_version,
+            coffer_release: coffer_types::release(),
             build_date: BUILD_DATE,
             migration: self.migration()?.is_some(),
             cluster_name: cluster.as_ref().map(|cluster| cluster.name.clone()),

@@ -94,7 +94,7 @@ impl Replication {
             last_wal: txn.reader().positions().of(self.log).wal.0,
             lag_ms: if role.is_secondary() { sync.behind_ms } else { None },
             is_filtered: role.is_secondary() && sync.is_filtered,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: coffer_types::release().to_owned(),
             api_addr: self.site.api_addr.clone(),
             dr_secondaries,
             in_sync: self.in_sync.in_sync_secondaries(),
