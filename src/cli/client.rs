@@ -204,6 +204,7 @@ impl Client {
     /// See [`Client::send`], except for 404.
     pub fn find(&self, call: &ApiCall) -> Result<Option<Map<String, Value>>, CallError> {
         match self.envelope(call) {
+            Err(error) if error.to_string().contains(coffer_types::MISSING_FEATURE) => Err(error),
             Err(CallError::Refused { status: 404, body, .. }) => Ok(serde_json::from_slice(&body).ok().filter(has_content)),
             other => other,
         }

@@ -8,6 +8,9 @@ pub const API_VERSION: &str = "2.0.1";
 /// [`API_VERSION`] with the suffix that clients test for before they use features of Vault Enterprise.
 pub const ENTERPRISE_API_VERSION: &str = "2.0.1+ent";
 
+/// Begins the explanation in a 404 for a feature of Vault Enterprise, which is no missing object.
+pub const MISSING_FEATURE: &str = "Unlike Vault Enterprise, Coffer has no";
+
 /// The build date that clients receive.
 pub const BUILD_DATE: &str = "2026-01-01T00:00:00Z";
 

@@ -107,3 +107,18 @@ fn version_status_and_topology_name_the_release_and_its_commit() {
         assert!(code == 0 && output.contains(release), "{output}");
     }
 }
+
+#[test]
+fn missing_features_of_vault_enterprise_are_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "first", 1);
+    let commands = "coffer secrets enable -path=ca pki
+        coffer namespace create team
+        coffer secrets enable kmip                               # → Coffer has no mounts of type kmip
+        coffer auth enable saml                                  # → Coffer has no mounts of type saml
+        coffer write ca/config/est enabled=true                  # → Coffer has no EST
+        coffer read sys/license/status                           # → Coffer has no licence keys
+        coffer list sys/sync/destinations                        # → Coffer has no secrets sync
+        coffer write -namespace=team sys/policies/egp/a policy=b # → Coffer has no Sentinel policies";
+    super::manual::run_commands(folder.path(), &cluster, commands);
+}

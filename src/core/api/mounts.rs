@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::{deletion_protection, mount_config, mount_plugin, mount_view, tune};
 use crate::access::lease::LeaseManager;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
-use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
+use crate::base::{NodeContext, SystemApi, SystemEndpoint, enterprise, keys};
 use crate::jobs::{JobKind, JobSpec, JobStore};
 use crate::mounts;
 use crate::mounts::{MountEntry, MountPath, MountTable, MountedEngine, change_epoch};
@@ -259,7 +259,8 @@ impl MountsApi {
         }
         let plugin = mount_plugin::select(txn, self.class, &kind, data)?;
         if engine.is_none() && plugin.is_none() {
-            return Err(EngineError::invalid(format!("plugin not found in the catalog: {kind}")));
+            let explanation = enterprise::explain_missing_mount_type(&kind).map(|text| format!(". {text}")).unwrap_or_default();
+            return Err(EngineError::invalid(format!("plugin not found in the catalog: {kind}{explanation}")));
         }
         if let Some(version) = options.as_ref().and_then(|options| options.get("version")).filter(|_| plugin.is_none()) {
             match (self.class, kind.as_str()) {

@@ -9,6 +9,7 @@ pub mod cluster_identity;
 mod combining;
 mod context;
 mod durability;
+pub mod enterprise;
 mod envelope;
 mod footprint;
 pub mod history_keys;

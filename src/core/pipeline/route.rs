@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::namespace::{check_chroot, check_lock, is_in_namespaces};
 use super::{Pipeline, RequestContext};
-use crate::base::{RequestError, SystemBackend};
+use crate::base::{RequestError, SystemBackend, enterprise};
 use crate::mounts::{MountBackend, MountTableError, MountedEngine, MountedPlugin};
 use coffer_sdk::{
     Access, Backend, Call, Caller, Captures, EngineError, EngineKind, LoginRules, Operation, PAGE_FIELDS, Permissions, Request, Route,
@@ -122,14 +122,24 @@ pub(super) struct RoutedRequest<'c> {
 enum NotFound {
     NoMount(String),
     NoRoute(RouteError),
+    /// An endpoint of Vault Enterprise, with the explanation.
+    MissingFeature(String),
 }
 
 impl NotFound {
+    fn in_mount(mounted: &MountedEngine, path: &str, error: RouteError) -> Self {
+        match (error, enterprise::explain_missing_endpoint(&mounted.row.kind, path)) {
+            (RouteError::Path, Some(explanation)) => Self::MissingFeature(explanation),
+            (error, _) => Self::NoRoute(error),
+        }
+    }
+
     fn error(&self) -> RequestError {
         match self {
             Self::NoMount(path) => RequestError::NoRoute(format!("no handler for route \"{path}\". route entry not found.")),
             Self::NoRoute(RouteError::Path) => EngineError::NotFound("unsupported path".to_owned()).into(),
             Self::NoRoute(RouteError::Operation) => EngineError::Unsupported.into(),
+            Self::MissingFeature(explanation) => RequestError::NoRoute(format!("unsupported path. {explanation}")),
         }
     }
 }
@@ -229,7 +239,8 @@ impl Pipeline {
             return Ok(RoutedRequest { namespace, mounted: None, target });
         };
         if !namespace.is_root() && !is_in_namespaces(request.operation, path) {
-            return Ok(RoutedRequest { namespace, mounted: Some(mounted), target: Err(NotFound::NoRoute(RouteError::Path)) });
+            let target = Err(NotFound::in_mount(&mounted, below, RouteError::Path));
+            return Ok(RoutedRequest { namespace, mounted: Some(mounted), target });
         }
         let path = below;
         let endpoint = match &mounted.opened {
@@ -242,7 +253,7 @@ impl Pipeline {
         };
         let target = endpoint
             .map(|(handler, route, captures)| RouteTarget { mounted: mounted.clone(), path, handler, route, captures })
-            .map_err(NotFound::NoRoute);
+            .map_err(|error| NotFound::in_mount(&mounted, path, error));
         Ok(RoutedRequest { namespace, mounted: Some(mounted), target })
     }
 }
