@@ -41,7 +41,7 @@ pub const COMMANDS: &[Command] = &[Command {
     arguments: "",
     examples: &[
         "operator copy -target=https://vault.example.com:8200 -dry-run",
-        "operator copy -target=https://vault.example.com:8200 -accept=auth/ -accept=pki/ -skip=database/static-roles/",
+        "operator copy -target=https://vault.example.com:8200 -revoke -accept=auth/ -accept=pki/ -skip=database/static-roles/",
         "operator copy -target=https://vault.example.com:8200 -verify -format=json",
     ],
     flags: &[
@@ -54,6 +54,11 @@ pub const COMMANDS: &[Command] = &[Command {
         Flag::switch("verify", "Compare both servers, and name each object that differs. Changes nothing."),
         Flag::list("accept", "Accept a loss or side effect from the report: a path, a folder with its final slash, or all. Repeatable."),
         Flag::list("skip", "Neither read nor write a path from the report, or a folder with its final slash. Repeatable."),
+        Flag::switch(
+            "revoke",
+            "Revoke the tokens and secret IDs that only the target has. Use it to return to the server that you moved in from, before \
+             clients log in there.",
+        ),
         Flag::switch(
             "undelete",
             "Carry the values of deleted KV versions: undelete each in the cluster, read it, and delete it again. Default: the cluster is \
@@ -76,7 +81,11 @@ fn copy(run: &mut Invocation) -> Outcome {
         accepted: run.parsed.list("accept").to_vec(),
         skipped: run.parsed.list("skip").to_vec(),
         may_undelete: run.is("undelete"),
+        may_revoke: run.is("revoke"),
     };
+    if options.may_revoke && !target.has_orphan_token()? {
+        return Err(Failure::local("-revoke could revoke the parent of VAULT_TARGET_TOKEN: use an orphan token, such as that of a login"));
+    }
     let mut report = run_pass(mode, &options, &source, &target)?;
     if mode == Mode::Plan && !run.is("dry-run") {
         if report.exit_code() == 0 {

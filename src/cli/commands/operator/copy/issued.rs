@@ -1,4 +1,4 @@
-//! Counts tokens, leases, secret IDs and certificates. Of these, only revocations of certificates are carried.
+//! Counts tokens, leases, secret IDs and certificates. Of these, only revocations are carried.
 
 use std::collections::BTreeSet;
 
@@ -10,21 +10,34 @@ use super::super::migrate::report::quantity;
 use super::super::parallel::in_parallel;
 use super::report::NoteKind;
 use super::scope::Scope;
-use super::server::Step;
+use super::server::{Server, Step};
 use crate::fields::text;
 use coffer_types::pem;
 
-/// Reports how many of the `plural` only one server has. `consequences` are for those of the cluster and those of the target.
-fn note_counts(scope: &Scope<'_>, path: &str, plural: &str, counts: [usize; 2], consequences: [&str; 2]) {
-    for ((count, server), consequence) in
-        counts.into_iter().zip(["cluster", "target"]).zip(consequences).filter(|((count, _), _)| *count > 0)
-    {
+/// Reports that `count` of the `plural` exist only in `server`.
+fn note_count(scope: &Scope<'_>, path: &str, count: usize, plural: &str, server: &str, consequence: &str) {
+    if count > 0 {
         scope.note(NoteKind::Credential, path, &format!("{} only in the {server}: {consequence}", quantity(count as u64, plural)));
     }
 }
 
-fn counts(source: &BTreeSet<String>, target: &BTreeSet<String>) -> [usize; 2] {
-    [source.difference(target).count(), target.difference(source).count()]
+/// Calls `revoke` with the accessors that only the target has. Without `-revoke`, they need a decision instead.
+fn revoke_in_target(scope: &Scope<'_>, path: &str, plural: &str, accessors: &BTreeSet<String>, revoke: impl Fn(&str) -> Step) -> Step {
+    if accessors.is_empty() {
+        return Ok(());
+    }
+    if !scope.pass.options.may_revoke {
+        let consequence = "they are valid there, even if the cluster has revoked them. -revoke revokes them";
+        note_count(scope, path, accessors.len(), plural, "target", consequence);
+        return Ok(());
+    }
+    let revoke_all = || {
+        for accessor in accessors {
+            scope.object(path, || revoke(accessor))?;
+        }
+        Ok(())
+    };
+    scope.change(path, Some(&format!("revoke {}", quantity(accessors.len() as u64, plural))), revoke_all)
 }
 
 pub(super) fn compare_tokens_and_leases(scope: &Scope<'_>) -> Step {
@@ -35,11 +48,11 @@ pub(super) fn compare_tokens_and_leases(scope: &Scope<'_>) -> Step {
             target.remove(&own);
         }
     }
-    let consequences = [
-        "their holders log in again, and lose cubbyholes and wrapped responses",
-        "they are valid there, even if the cluster has revoked them",
-    ];
-    note_counts(scope, "auth/token/accessors/", "tokens", counts(&source, &target), consequences);
+    let path = "auth/token/accessors/";
+    let consequence = "their holders log in again, and lose cubbyholes and wrapped responses";
+    note_count(scope, path, source.difference(&target).count(), "tokens", "cluster", consequence);
+    let revoke = |accessor: &str| scope.target.write("auth/token/revoke-accessor", json!({ "accessor": accessor })).map(drop);
+    revoke_in_target(scope, path, "tokens", &(&target - &source), revoke)?;
 
     let (mut leases, mut folders) = (0, vec![String::new()]);
     while let Some(folder) = folders.pop() {
@@ -49,20 +62,26 @@ pub(super) fn compare_tokens_and_leases(scope: &Scope<'_>) -> Step {
         folders.extend(source.iter().map(|name| [folder.as_str(), name].concat()).filter(|path| path.ends_with('/') && path != "auth/"));
     }
     let consequence = "the target neither renews nor revokes their credentials; revoke them before the cluster is stopped";
-    note_counts(scope, "sys/leases/lookup/", "leases", [leases, 0], [consequence, ""]);
+    note_count(scope, "sys/leases/lookup/", leases, "leases", "cluster", consequence);
     Ok(())
 }
 
 pub(super) fn compare_secret_ids(scope: &Scope<'_>, mount: &str) -> Step {
-    let (roles, existing) = scope.list_both(&format!("{mount}role"))?;
-    in_parallel(roles.iter(), |role| {
+    let (source_roles, target_roles) = scope.list_both(&format!("{mount}role"))?;
+    in_parallel(source_roles.union(&target_roles), |role| {
+        // A role that only the target has is reported as such.
+        if !source_roles.contains(role) && !scope.pass.options.may_revoke {
+            return Ok(());
+        }
         let path = format!("{mount}role/{role}/secret-id");
-        let lists = || Ok((scope.source.list(&path)?, if existing.contains(role) { scope.target.list(&path)? } else { BTreeSet::new() }));
+        let list = |server: &Server, roles: &BTreeSet<String>| if roles.contains(role) { server.list(&path) } else { Ok(BTreeSet::new()) };
+        let lists = || Ok((list(&scope.source, &source_roles)?, list(&scope.target, &target_roles)?));
         let (source, target) = scope.attempt(&path, lists)?.unwrap_or_default();
-        let consequences =
-            ["no API returns them, so their holders need new ones", "they are valid there, even if used up or destroyed since"];
-        note_counts(scope, &path, "secret IDs", counts(&source, &target), consequences);
-        Ok(())
+        let consequence = "no API returns them, so their holders need new ones";
+        note_count(scope, &path, source.difference(&target).count(), "secret IDs", "cluster", consequence);
+        let destroy =
+            |accessor: &str| scope.target.write(&format!("{path}-accessor/destroy"), json!({ "secret_id_accessor": accessor })).map(drop);
+        revoke_in_target(scope, &path, "secret IDs", &(&target - &source), destroy)
     })
 }
 
@@ -97,7 +116,7 @@ pub(super) fn copy_revocations(scope: &Scope<'_>, mount: &str, has_issuers: bool
             })
         })?;
     }
-    note_counts(scope, &format!("{mount}certs/"), "certificates", [missing("certs")?.len(), 0], [consequence, ""]);
+    note_count(scope, &format!("{mount}certs/"), missing("certs")?.len(), "certificates", "cluster", consequence);
     Ok(())
 }
 

@@ -15,6 +15,7 @@ pub(super) struct Options {
     pub(super) accepted: Vec<String>,
     pub(super) skipped: Vec<String>,
     pub(super) may_undelete: bool,
+    pub(super) may_revoke: bool,
 }
 
 pub(super) struct Pass<'o> {

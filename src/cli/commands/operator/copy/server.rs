@@ -82,6 +82,11 @@ impl Server {
         Ok(text(&self.read("auth/token/lookup-self")?.unwrap_or_default(), "accessor").to_owned())
     }
 
+    pub(super) fn has_orphan_token(&self) -> Step<bool> {
+        let token = self.read("auth/token/lookup-self")?.unwrap_or_default();
+        Ok(token.get("orphan") == Some(&Value::Bool(true)))
+    }
+
     /// Returns the addresses that the server may put into URLs of its own API.
     pub(super) fn addresses(&self) -> Step<[String; 2]> {
         Ok([self.client.address().to_owned(), text(&self.read("sys/leader")?.unwrap_or_default(), "leader_address").to_owned()])

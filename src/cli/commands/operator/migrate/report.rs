@@ -6,6 +6,10 @@ use crate::invocation::Invocation;
 use crate::output::table;
 use coffer_migrate::{MigrationReport, NoteKind, RowCounts, Survey};
 
+const WAY_BACK: &str = "Before you switch\n  \
+    A later copy back to the old server can't carry new passwords, tokens, certificate authorities,\n  \
+    or new versions of transit keys that aren't exportable: see \"Go back\" in docs/tasks/move-in.md.";
+
 pub(super) fn print(run: &Invocation, survey: &Survey, report: &MigrationReport) {
     if run.is_structured() {
         run.print_structured(&structured(survey, report));
@@ -67,7 +71,7 @@ fn text(survey: &Survey, report: &MigrationReport) -> String {
     }
     let RowCounts { carried: rows, bookkeeping, reported } = report.rows;
     format!(
-        "{out}\n\nCarried: {}.\nRows: {rows} carried, {bookkeeping} bookkeeping of the old server, {reported} in this report.",
+        "{out}\n\n{WAY_BACK}\n\nCarried: {}.\nRows: {rows} carried, {bookkeeping} bookkeeping of the old server, {reported} in this report.",
         carried.join(", ")
     )
 }
