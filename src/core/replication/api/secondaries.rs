@@ -5,7 +5,7 @@ use serde_json::json;
 use super::removal::Removal;
 use crate::base::keys;
 use crate::replication::activation::{ActivationBundle, public_key};
-use crate::replication::record::{RoleRecord, SecondaryRecord, members, promotions};
+use crate::replication::record::{RoleRecord, SecondaryRecord, is_valid_id, members, promotions};
 use crate::replication::site::cannot;
 use crate::replication::{Replication, dry_run};
 use coffer_barrier::Txn;
@@ -20,7 +20,6 @@ const NO_ADDRESS: &str = "No redirect address set in Vault so none could be enco
                           address when unwrapping the token.";
 /// Default lifetime of an activation token.
 const TOKEN_TTL: Ttl = Ttl(30 * 60);
-const ID_BYTES_MAX: usize = 128;
 
 impl Replication {
     /// Creates an activation token. The request's transaction also admits the secondary, so both happen or neither.
@@ -36,7 +35,7 @@ impl Replication {
             ReplicationRole::Alone | ReplicationRole::Secondary { .. } => return Err(self.site.no_primary()),
         };
         let id = call.data().required_text("id")?;
-        if id.len() > ID_BYTES_MAX || id.contains('/') || id.chars().any(char::is_control) {
+        if !is_valid_id(&id) {
             return Err(cannot("id must be at most 128 bytes without slashes and control characters"));
         }
         let public_key = call.data().text("secondary_public_key")?.filter(|key| !key.is_empty());

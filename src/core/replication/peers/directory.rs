@@ -4,7 +4,7 @@ use super::Peers;
 use crate::base::{WriteError, keys};
 use crate::mounts::all_paths;
 use crate::replication::record::{
-    FilterVersion, Member, MemberCredentials, RoleRecord, SecondaryRecord, StoredFilter, forget_secondaries, generated_id, members,
+    FilterVersion, Member, MemberCredentials, RoleRecord, SecondaryRecord, StoredFilter, default_id, forget_secondaries, members,
     own_authority, read_all,
 };
 use coffer_barrier::{BarrierError, Txn};
@@ -99,7 +99,7 @@ impl Peers {
     /// Issues credentials to this primary if it has none, or if an operator has given its id to a secondary.
     fn own_credentials(&self, txn: &mut Txn) -> Result<MemberCredentials, EngineError> {
         let stored = MemberCredentials::read(txn, self.log)?;
-        let id = generated_id(txn)?;
+        let id = default_id(txn, self.log)?;
         if let Some(stored) = stored
             && (stored.id == id || !txn.exists(&keys::secondary(self.log, &stored.id))?)
         {

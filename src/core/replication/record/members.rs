@@ -24,6 +24,7 @@ use coffer_types::{Scope, Secret, Timestamp};
 
 /// Maximum lengths of texts that are stored of another cluster, in bytes.
 pub(super) const TEXT_BYTES_MAX: usize = 256;
+const ID_BYTES_MAX: usize = 128;
 const AUTHORITIES_BYTES_MAX: usize = 16 * 1024;
 pub const NO_CREDENTIALS: &str = "this cluster has no credentials as a member";
 /// Maximum number of stored addresses of a cluster.
@@ -145,8 +146,18 @@ pub fn own_identity(txn: &mut Txn) -> Result<Site, EngineError> {
     Ok(Site { cluster_id, ca_pem: own_authority(txn)?.trusted(), ..Site::default() })
 }
 
-/// The id of a cluster that no primary has activated.
-pub fn generated_id(txn: &mut Txn) -> Result<String, EngineError> {
+pub fn is_valid_id(id: &str) -> bool {
+    !id.is_empty() && id.len() <= ID_BYTES_MAX && !id.contains('/') && !id.chars().any(char::is_control)
+}
+
+/// The id of a cluster that no primary has activated: its name, unless that stands for a secondary.
+pub fn default_id(txn: &mut Txn, log: WalLog) -> Result<String, EngineError> {
+    let name = ClusterIdentity::read(txn)?.map(|identity| identity.name).unwrap_or_default();
+    let is_free = is_valid_id(&name) && !txn.exists(&keys::secondary(log, &name))? && !txn.exists(&keys::paths_filter(&name))?;
+    if is_free { Ok(name) } else { generated_id(txn) }
+}
+
+fn generated_id(txn: &mut Txn) -> Result<String, EngineError> {
     let cluster_id = own_identity(txn)?.cluster_id;
     Ok(format!("cluster-{}", cluster_id.get(..8).unwrap_or(&cluster_id)))
 }

@@ -22,8 +22,8 @@ pub use failover_settings::FailoverSettings;
 pub use filter::{FilterVersion, StoredFilter};
 pub use filter_rules::{FilterMode, PathsFilter};
 pub use members::{
-    ADDRS_MAX, Member, MemberCredentials, NO_CREDENTIALS, SecondaryRecord, Site, complete_members, forget_secondaries, generated_id,
-    members, own_authority, own_identity,
+    ADDRS_MAX, Member, MemberCredentials, NO_CREDENTIALS, SecondaryRecord, Site, complete_members, default_id, forget_secondaries,
+    is_valid_id, members, own_authority, own_identity,
 };
 pub use portable_settings::PortableSettings;
 pub use promotions::{PromotionRecord, all_of_history, divergence_point};

@@ -5,7 +5,7 @@ use crate::base::keys;
 use crate::replication::protocol::{LastRecord, PrimaryClaim, SiteState};
 use crate::replication::record::{
     ADDRS_MAX, HighWatermark, KnownPrimary, Member, MemberCredentials, NO_CREDENTIALS, ReplicationConfig, RoleRecord, Site,
-    complete_members, generated_id, own_authority, own_identity, promotions,
+    complete_members, default_id, own_authority, own_identity, promotions,
 };
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
@@ -15,7 +15,7 @@ use coffer_state_machine::SyncState;
 impl LocalSite {
     /// The id under which the other members know this cluster.
     pub fn own_id(&self, txn: &mut Txn) -> Result<String, EngineError> {
-        MemberCredentials::read(txn, self.log)?.map_or_else(|| generated_id(txn), |credentials| Ok(credentials.id))
+        MemberCredentials::read(txn, self.log)?.map_or_else(|| default_id(txn, self.log), |credentials| Ok(credentials.id))
     }
 
     /// The member at `site`, which has succeeded this cluster, as its primary.
