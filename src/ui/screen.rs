@@ -16,7 +16,9 @@ pub enum NavSection {
     Policies,
     /// Wrapping, hashes, random bytes.
     Tools,
-    /// Replication, nodes, seal, audit: reached from the menu `Status`.
+    /// The sites of a replication set.
+    Sites,
+    /// Nodes, seal, audit: reached from the menu `Status`.
     Status,
     /// No section.
     External,

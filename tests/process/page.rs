@@ -136,7 +136,7 @@ fn the_replication_guide_works_in_a_browser() {
     browser.sees("Secrets engines");
     browser.press("Status");
     browser.press("Performance Secondary");
-    browser.sees("stream-wals");
+    browser.sees("streaming");
     browser.sees("Lag in seconds");
     browser.sees("eu-west");
     browser.is_accessible();

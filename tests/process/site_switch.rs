@@ -1,9 +1,13 @@
 //! Planned switch of two sites in a browser: the checklist of each cluster leads to the next step, until the switch is complete.
 
+use serde_json::json;
+
 use super::browser::Browser;
 use super::page::{picture, sign_in};
 use super::replication::start_pair;
-use coffer_testkit::cluster::Node;
+use super::switchover::wait_until_healthy;
+use super::sync_replication::{CONFIG, put_eventually};
+use coffer_testkit::cluster::{Cluster, Node, Set};
 
 #[test]
 fn the_checklists_lead_through_a_planned_switch() {
@@ -39,4 +43,26 @@ fn the_checklists_lead_through_a_planned_switch() {
     open(new, "replication");
     browser.sees("Last heartbeat");
     picture(&browser, "primary");
+}
+
+#[test]
+fn the_page_of_all_sites_predicts_a_failover_and_switches_over() {
+    let browser = Browser::start();
+    let folder = tempfile::tempdir().unwrap();
+    let sites: [Cluster; 3] = Set::new(folder.path()).secondary("second").secondary("third").start();
+    let (first, root) = (sites[0].active(), &sites[0].root);
+    wait_until_healthy(first, root, "performance", 3);
+    sign_in(&browser, first, "tester");
+    browser.press("Sites");
+    browser.sees("If first is lost now, an operator must promote a secondary");
+    browser.press("Switch over to second");
+    browser.press("Preview changes");
+    browser.press("Switch over");
+    browser.sees("second is the performance primary now.");
+
+    put_eventually(first, root, CONFIG, &json!({"auto_failover": true, "durability": "sync-strict", "portable": true}));
+    browser.press("Sites");
+    browser.sees("another site takes over with every acknowledged write");
+    browser.is_accessible();
+    picture(&browser, "sites");
 }

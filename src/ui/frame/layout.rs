@@ -8,7 +8,7 @@ use crate::assets;
 use crate::call::ApiCall;
 use crate::page_context::{NavSection, PageContext, PathCapabilities, Screen, ScreenOutcome};
 use crate::parts::{self, Icon, StatusStyle, icon};
-use crate::screens::replication::ReplicationStatus;
+use crate::screens::replication::{ReplicationStatus, sites};
 
 /// API path whose capabilities decide whether the navigation shows the policies.
 const POLICIES: &str = "sys/policies/acl/";
@@ -37,7 +37,7 @@ pub async fn load_frame_data(ctx: &PageContext<'_>, outcome: &ScreenOutcome) -> 
     if ctx.seal["sealed"] != false || !matches!(outcome, ScreenOutcome::Screen(screen) if screen.status < 500) {
         return FrameData::default();
     }
-    let paths = [POLICIES, AUTH, AUDIT, PLUGINS, NODES, ENABLE];
+    let paths = [POLICIES, AUTH, AUDIT, PLUGINS, NODES, ENABLE, sites::TOPOLOGY];
     let (rights, replication, dr, namespaces) =
         futures::join!(ctx.rights(&paths), ReplicationStatus::read(ctx), ReplicationStatus::of_type(ctx, true), namespaces(ctx));
     FrameData { rights, replication, dr, namespaces }
@@ -89,6 +89,8 @@ pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) ->
                     (parts::commands(&calls))
                 }
                 footer {
+                    @let site = around.replication.site_name(cluster);
+                    @if site != cluster { span { "Site " strong { (site) } } }
                     @if !cluster.is_empty() { span { "Cluster " strong { (cluster) } } }
                     @if ctx.seal["version"].as_str().is_some_and(|version| !version.is_empty()) {
                         span { "Coffer " (coffer_types::release()) }
@@ -102,11 +104,15 @@ pub fn render_page(ctx: &PageContext<'_>, screen: Screen, around: &FrameData) ->
 
 fn bar(ctx: &PageContext<'_>, screen: &Screen, around: &FrameData) -> Markup {
     let rights = &around.rights;
+    let is_replicated = !around.replication.is_alone() || around.dr.is_primary();
+    let has_topology = is_replicated && rights.may("read", sites::TOPOLOGY);
+    let sites_address = if has_topology { sites::ADDRESS } else { "/ui/replication" };
     let areas = [
         (NavSection::Secrets, "Secrets", "/ui/secrets/", true),
         (NavSection::Access, "Access", "/ui/access/", true),
         (NavSection::Policies, "Policies", "/ui/policies/", rights.may("list", POLICIES)),
         (NavSection::Tools, "Tools", "/ui/tools/", true),
+        (NavSection::Sites, "Sites", sites_address, has_topology || rights.may_write(ENABLE)),
     ];
     html! {
         header.bar {

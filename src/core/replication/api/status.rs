@@ -64,6 +64,11 @@ impl Replication {
                 |(id, Member { site, .. })| json!({ "id": id, "api_address": site.api_addr, "cluster_addresses": site.cluster_addrs });
             status.insert("members".to_owned(), members.into_iter().map(describe).collect());
         }
+        if role.set().is_some()
+            && let Ok(id) = self.site.begin().and_then(|mut txn| self.site.own_id(&mut txn))
+        {
+            status.insert("site_id".to_owned(), json!(id));
+        }
         match &role {
             ReplicationRole::Alone => {}
             ReplicationRole::Primary { state, .. } => {

@@ -67,6 +67,7 @@ impl Replication {
             "durability": self.gate.policy().config.durability,
             "portable": self.gate.policy().config.portable.is_in_use(),
             "auto_failover": self.supervisor.failover_status(),
+            "auto_failover_enabled": self.gate.has_auto_failover(),
             "best_candidate": best_candidate(reached()),
             "members": statuses.iter().map(describe).collect::<Value>(),
         }))

@@ -22,7 +22,7 @@ pub fn find(id: &str) -> Option<ActionForm> {
             inputs.insert(0, Input::new(DR_TOKEN, "DR operation token", Secret).required().help(help));
         }
         let base = format!("sys/replication/{kind}/{path}");
-        post(NavSection::Status, &named(title), &base, button, ("Replication", "/ui/replication"), inputs).done(&named(done))
+        post(NavSection::Sites, &named(title), &base, button, ("Replication", "/ui/replication"), inputs).done(&named(done))
     };
     let about = |performance: &'static str, dr: &'static str| if is_dr { dr } else { performance };
     let address = || {
@@ -98,6 +98,18 @@ pub fn find(id: &str) -> Option<ActionForm> {
         )
         .danger()
         .with_dry_run(),
+        "switchover" => form(
+            ["Switch over to a {kind} secondary", "{to} is the {kind} primary now."],
+            "switchover",
+            "Switch over",
+            vec![Input::new("to", "Site", Line).required()],
+        )
+        .about(about(
+            "The primary holds writes for a moment, and then follows the site below. No write is lost.",
+            "The site below takes over without losing a write. Clients of the present primary then need its address.",
+        ))
+        .quiet()
+        .with_dry_run(),
         "demote" => {
             form(["Demote this {kind} primary", "This cluster is demoted to a {kind} secondary."], "primary/demote", "Demote", Vec::new())
                 .about(&named("This cluster becomes a {kind} secondary without a primary. It keeps its data."))
@@ -124,7 +136,7 @@ pub fn find(id: &str) -> Option<ActionForm> {
                 .with_dry_run()
         }
         "recover" if !is_dr => post(
-            NavSection::Status,
+            NavSection::Sites,
             "Reconnect the links",
             "sys/replication/recover",
             "Reconnect",
@@ -133,7 +145,7 @@ pub fn find(id: &str) -> Option<ActionForm> {
         )
         .done("The links are reconnecting."),
         "check" if !is_dr => post(
-            NavSection::Status,
+            NavSection::Sites,
             "Check the copy",
             "sys/replication/merkle-check",
             "Check",

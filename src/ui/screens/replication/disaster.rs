@@ -11,7 +11,7 @@ use coffer_types::Timestamp;
 
 fn row(name: &str, role: &str, link: Option<&RemoteCluster>) -> Vec<Markup> {
     let state = match link {
-        Some(link) => parts::badge(link.tone(), if link.is_connected { &link.state } else { "disconnected" }),
+        Some(link) => parts::badge(link.tone(), link.state_name()),
         None => parts::badge(StatusStyle::Plain, "not connected yet"),
     };
     vec![
@@ -84,7 +84,7 @@ mod tests {
             json!({"node_id": "copy", "connection_status": "connected", "state": "stream-wals", "lag_seconds": 0.0, "lag_records": 0});
         let primary = drawn(json!({"mode": "primary", "state": "running", "known_secondaries": ["copy", "new"], "secondaries": [link]}));
         assert_eq!(primary.matches("DR secondary").count(), 2, "{primary}");
-        assert!(primary.contains("in step") && primary.contains("not connected yet"), "{primary}");
+        assert!(primary.contains("no lag") && primary.contains("not connected yet"), "{primary}");
         let secondary = drawn(json!({
             "mode": "secondary", "state": "stream-wals", "connection_state": "ready", "primary_cluster_addr": "https://main:8201",
             "lag_seconds": 2.0, "lag_records": 3,

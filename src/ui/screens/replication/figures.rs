@@ -25,7 +25,7 @@ pub fn draw(replication: &ReplicationStatus, now: Timestamp) -> Markup {
     let has_link = replication.primary().is_some() || !links.is_empty();
     html! {
         dl.card.numbers {
-            div { dt { "State" } dd { (parts::badge(status::tone_of(replication.state()), replication.state())) } }
+            div { dt { "State" } dd { (parts::badge(status::tone_of(replication.state()), status::state_name(replication.state()))) } }
             @if has_link {
                 div { dt { "Lag in seconds" } dd { @match lag { Some(lag) => { (format!("{lag:.1}")) } None => "unknown" } } }
                 div { dt { "Last heartbeat" } dd { (age(&heartbeat, now)) } }
@@ -52,8 +52,8 @@ mod tests {
     fn a_primary_shows_its_worst_link() {
         let link = |lag: f64, heartbeat: &str| json!({ "node_id": "a", "lag_seconds": lag, "last_heartbeat": heartbeat });
         let links = [link(0.5, "2027-01-15T07:59:58Z"), link(7.25, "2027-01-15T07:55:00Z")];
-        assert_eq!(figures(json!({ "mode": "primary", "state": "running", "secondaries": links })), ["running", "7.2", "5 min ago"]);
-        assert_eq!(figures(json!({ "mode": "primary", "state": "running" })), ["running"]);
+        assert_eq!(figures(json!({ "mode": "primary", "state": "running", "secondaries": links })), ["active", "7.2", "5 min ago"]);
+        assert_eq!(figures(json!({ "mode": "primary", "state": "running" })), ["active"]);
         let secondary =
             json!({ "mode": "secondary", "state": "idle", "secondary_id": "eu", "primaries": [link(0.0, "0001-01-01T00:00:00Z")] });
         assert_eq!(figures(secondary), ["idle", "unknown", "never", "eu"]);

@@ -75,7 +75,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         }
     }
     let known = known_paths(ctx).await?;
-    let mut screen = Screen::new(NavSection::Status, format!("Paths filter: {id}"), form(id, &mode, &paths, &known, &error));
+    let mut screen = Screen::new(NavSection::Sites, format!("Paths filter: {id}"), form(id, &mode, &paths, &known, &error));
     screen.status = if error.is_empty() { 200 } else { 422 };
     Ok(screen.breadcrumb("Replication", "/ui/replication").call(call).into())
 }

@@ -77,7 +77,7 @@ impl History {
         let mut seen = BTreeMap::from([("role".to_owned(), replication.name().to_owned())]);
         for link in links {
             let name = if link.id.is_empty() { "primary".to_owned() } else { link.id.clone() };
-            seen.insert(format!("state of {name}"), if link.is_connected { link.state.clone() } else { "no link".to_owned() });
+            seen.insert(format!("state of {name}"), link.state_name().to_owned());
             if !link.api_addr.is_empty() {
                 seen.insert(format!("active node of {name}"), link.api_addr.clone());
             }
@@ -167,7 +167,7 @@ mod tests {
         }
         let (samples, events) = history.all();
         assert_eq!(samples.iter().map(|sample| sample.lags["eu"]).collect::<Vec<_>>(), [Some(0.0), Some(0.5), Some(2.0)], "one a second");
-        assert_eq!(events, [Event { at: Timestamp(2000), text: "state of eu: stream-wals → merkle-diff".to_owned() }]);
+        assert_eq!(events, [Event { at: Timestamp(2000), text: "state of eu: streaming → syncing".to_owned() }]);
         history.note(Timestamp(2000 + 16 * 60_000), &with("merkle-diff", 0.0));
         let (samples, events) = history.all();
         assert_eq!((samples.len(), events.len()), (1, 0));

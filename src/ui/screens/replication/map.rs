@@ -91,3 +91,23 @@ pub fn draw(replication: &ReplicationStatus, cluster: &str, nodes: &[Value]) -> 
         }
     }
 }
+
+/// Renders a set of `sys/replication/topology`, which every site sees completely.
+pub fn draw_set(set: &Value) -> Markup {
+    let member_site = |role, member: &Value| {
+        let page = (member["id"] != set["self"]).then(|| member["api_address"].as_str().unwrap_or_default());
+        site(&MapCluster { role, name: member["id"].as_str().unwrap_or_default(), page, nodes: Vec::new(), at: None })
+    };
+    let members = set["members"].as_array().into_iter().flatten();
+    let (primaries, others): (Vec<_>, Vec<_>) = members.partition(|member| member["id"] == set["primary"]);
+    let Some(primary) = primaries.first() else { return html! {} };
+    html! {
+        div.map {
+            (member_site("Primary", primary))
+            div.links { @for member in others {
+                @let role = match member["role"].as_str() { Some("secondary") => "Secondary", Some("primary") => "Former primary", _ => "No response" };
+                div.pair { (link(&RemoteCluster::of_member(member))) (member_site(role, member)) }
+            } }
+        }
+    }
+}

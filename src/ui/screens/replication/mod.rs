@@ -8,7 +8,7 @@ mod figures;
 pub mod filter;
 mod history;
 mod map;
-mod sites;
+pub mod sites;
 mod status;
 mod switch;
 
@@ -147,7 +147,7 @@ pub async fn show(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
         (false, false) => "Replication",
     };
     let status = if dr.is_secondary() { dr_path(STATUS) } else { STATUS.to_owned() };
-    Ok(Screen::new(NavSection::Status, title, body).actions(actions).call(ApiCall::read(status)).into())
+    Ok(Screen::new(NavSection::Sites, title, body).actions(actions).call(ApiCall::read(status)).into())
 }
 
 /// Shows the other screens of this section.
@@ -182,7 +182,7 @@ pub async fn below(ctx: &PageContext<'_>, rest: &str) -> Result<ScreenOutcome, S
         ApiCall::write(format!("sys/replication/{kind}/primary/secondary-token"), serde_json::json!({ "id": "old" })),
         ApiCall::write(format!("sys/replication/{kind}/secondary/update-primary"), serde_json::json!({ "token": "…" })),
     ];
-    let screen = Screen::new(NavSection::Status, "Switch sites", body)
+    let screen = Screen::new(NavSection::Sites, "Switch sites", body)
         .breadcrumb(if is_dr { replication.dr_name() } else { replication.name() }, "/ui/replication");
     Ok(calls.into_iter().fold(screen, Screen::call).into())
 }
@@ -211,7 +211,7 @@ fn live(ctx: &PageContext<'_>, replication: &ReplicationStatus, rights: &PathCap
         @if replication.0.get("refuses_requests").is_some_and(|refuses| refuses == true) { (parts::notice(StatusStyle::Bad, html! { "All audit devices have failed, so this cluster refuses requests." })) }
         (figures::draw(replication, now))
         (fill(ctx, replication))
-        (map::draw(replication, ctx.cluster(), nodes))
+        (map::draw(replication, replication.site_name(ctx.cluster()), nodes))
         @if replication.is_primary() { (secondaries(replication, rights)) }
         @if samples.iter().any(|sample| !sample.lags.is_empty()) { (parts::card("Lag", chart::draw(&samples, &events, now))) }
         details.card.more { summary { "Details" } (parts::facts(&details(replication))) }
@@ -226,7 +226,7 @@ fn fill(ctx: &PageContext<'_>, replication: &ReplicationStatus) -> Markup {
         ("connecting", "Connecting to the primary"),
         ("merkle-diff", "Comparing data"),
         ("merkle-sync", "Fetching missing data"),
-        ("stream-wals", "Following"),
+        ("stream-wals", "Streaming"),
     ];
     let state = if replication.text("connection_state") == "connecting" { "connecting" } else { replication.state() };
     let at = steps.iter().position(|(name, _)| *name == state);
@@ -254,7 +254,7 @@ fn secondaries(replication: &ReplicationStatus, rights: &PathCapabilities) -> Ma
             let is_known = !link.id.is_empty();
             vec![
                 html! { (id) },
-                html! { @if is_known { (parts::badge(link.tone(), if link.is_connected { &link.state } else { "disconnected" })) } @else { (parts::badge(StatusStyle::Plain, "not connected yet")) } },
+                html! { @if is_known { (parts::badge(link.tone(), link.state_name())) } @else { (parts::badge(StatusStyle::Plain, "not connected yet")) } },
                 html! { @if is_known { (status::lag_text(link.lag, link.records)) } },
                 html! { @if is_known { (parts::moment(&link.heartbeat)) } },
                 html! { @if is_known { (link.skew) " ms" } },
@@ -275,7 +275,7 @@ fn secondaries(replication: &ReplicationStatus, rights: &PathCapabilities) -> Ma
 fn details(replication: &ReplicationStatus) -> Vec<(&'static str, Markup)> {
     let text = |name: &str| html! { span.text { (replication.text(name)) } };
     let number = |name: &str| html! { (replication.number(name)) };
-    let mut rows = vec![("Mode", text("mode"))];
+    let mut rows = vec![("Mode", text("mode")), ("State in the API", text("state"))];
     if let Some(primary) = replication.primary() {
         rows.extend([
             ("Connection", text("connection_state")),

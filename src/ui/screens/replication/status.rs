@@ -51,17 +51,35 @@ impl RemoteCluster {
             skew: text("clock_skew_ms"),
         }
     }
+    /// Converts a member of `sys/replication/topology`.
+    pub fn of_member(member: &Value) -> Self {
+        let cluster = Self::of(member);
+        Self { is_connected: ["streaming", "syncing"].contains(&cluster.state.as_str()), ..cluster }
+    }
+    pub fn state_name(&self) -> &str {
+        if self.is_connected { state_name(&self.state) } else { "disconnected" }
+    }
     /// Returns the style of the link's status.
     pub fn tone(&self) -> StatusStyle {
         if self.is_connected { tone_of(&self.state) } else { StatusStyle::Bad }
     }
 }
 
+/// Translates a state of Vault's API into the word that the topology uses.
+pub fn state_name(state: &str) -> &str {
+    match state {
+        "running" => "active",
+        "stream-wals" => "streaming",
+        "merkle-diff" | "merkle-sync" => "syncing",
+        other => other,
+    }
+}
+
 /// Returns the style of a state.
 pub fn tone_of(state: &str) -> StatusStyle {
-    match state {
-        "running" | "ready" | "stream-wals" => StatusStyle::Good,
-        "merkle-diff" | "merkle-sync" | "connecting" => StatusStyle::Busy,
+    match state_name(state) {
+        "active" | "ready" | "streaming" => StatusStyle::Good,
+        "syncing" | "connecting" => StatusStyle::Busy,
         _ => StatusStyle::Bad,
     }
 }
@@ -71,7 +89,7 @@ pub fn lag_text(lag: Option<f64>, records: u64) -> String {
     let records = usize::try_from(records).unwrap_or(usize::MAX);
     match lag {
         None => "not complete yet".to_owned(),
-        Some(lag) if records == 0 && lag < 0.05 => "in step".to_owned(),
+        Some(lag) if records == 0 && lag < 0.05 => "no lag".to_owned(),
         Some(lag) => format!("{lag:.1} s behind ({})", count(records, "record")),
     }
 }
@@ -105,6 +123,10 @@ impl ReplicationStatus {
     /// Returns the replication state. Before the first synchronization starts, the cluster is idle, which is not an error.
     pub fn state(&self) -> &str {
         if self.is_filling() && self.text("state") == "idle" { "connecting" } else { self.text("state") }
+    }
+    /// Returns the id of this site in its set, or `cluster_name` without one.
+    pub fn site_name<'a>(&'a self, cluster_name: &'a str) -> &'a str {
+        self.0.get("site_id").and_then(Value::as_str).unwrap_or(cluster_name)
     }
     /// Returns the mode: `disabled`, `primary`, `secondary` or `bootstrapping`.
     pub fn mode(&self) -> &str {
@@ -242,8 +264,8 @@ mod tests {
         let link = |status: &str| json!([{ "node_id": "eu", "connection_status": status, "state": "stream-wals", "lag_seconds": 0.0, "lag_records": 0 }]);
         let primary =
             |status: &str| json!({ "mode": "primary", "state": "running", "known_secondaries": ["eu"], "secondaries": link(status) });
-        check(primary("connected"), "Performance Primary", StatusStyle::Good, "1 secondary, in step");
-        check(primary("disconnected"), "Performance Primary", StatusStyle::Bad, "1 secondary, in step");
+        check(primary("connected"), "Performance Primary", StatusStyle::Good, "1 secondary, no lag");
+        check(primary("disconnected"), "Performance Primary", StatusStyle::Bad, "1 secondary, no lag");
         let secondary = |state: &str, connection: &str, lag: Value| json!({ "mode": "secondary", "state": state, "connection_state": connection, "lag_seconds": lag, "lag_records": 2, "primary_cluster_addr": "https://p:8201" });
         check(
             secondary("stream-wals", "ready", json!(1.25)),
