@@ -230,10 +230,12 @@ fn a_secret_is_requested_approved_and_read_in_a_browser() {
     [&requester, &approver].into_iter().for_each(|browser| browser.sees("Secrets engines"));
     requester.open(&url("/ui/secrets/kv/x"));
     requester.fill("Reason for the approvers", "ticket 7 für Zoë");
+    assert!(!requester.text().contains("but not to read it"), "{}", requester.text());
     requester.press("Request approval");
     requester.sees("waits for others");
     approver.open(&url("/ui/approvals/"));
     approver.sees("ticket 7 für Zoë");
+    approver.sees("a (userpass)");
     approver.press("read kv/data/x");
     approver.press("Approve");
     approver.sees("Your approval is recorded");

@@ -103,6 +103,11 @@ impl RequestView {
         EngineError::Forbidden(format!("the caller is not an approver: the request needs {}", describe(&self.deferred.factors)))
     }
 
+    fn requester_aliases(&self) -> Value {
+        let aliases = self.tally.requester.iter().flat_map(|entity| &entity.aliases);
+        aliases.map(|alias| json!({ "name": alias.name, "mount_accessor": alias.mount_accessor })).collect()
+    }
+
     fn summary(&self, call: &Call<'_>) -> Map<String, Value> {
         let Self { deferred, tally, .. } = self;
         let factors = deferred.factors.iter().zip(&tally.missing).map(|(factor, missing)| {
@@ -114,6 +119,7 @@ impl RequestView {
             "request_path": call.mount.namespace.relative(&deferred.path),
             "request_operation": deferred.approval.operation,
             "request_entity": tally.requester.as_ref().map(|entity| json!({ "id": entity.id, "name": entity.name })),
+        "request_aliases": self.is_involved().then(|| self.requester_aliases()),
             "authorizations": tally.authorizations(),
             "factors": factors.collect::<Value>(),
             "reason": deferred.reason,

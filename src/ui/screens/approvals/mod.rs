@@ -34,6 +34,19 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
+/// A login generates the name of its entity, so approvers recognize only the aliases.
+fn requester_names(request: &Value) -> Markup {
+    html! {
+        @for alias in request["request_aliases"].as_array().into_iter().flatten() {
+            @let accessor = text(&alias["mount_accessor"]);
+            // `auth_userpass_1a2b3c4d`. Approvers may lack the permission to list auth methods.
+            @let method = accessor.split('_').nth(1).unwrap_or(accessor);
+            div title=(accessor) { (text(&alias["name"])) " (" (method) ")" }
+        }
+        span.faint { (text(&request["request_entity"]["name"])) }
+    }
+}
+
 fn state(request: &Value) -> Markup {
     match (request["denial"].is_object(), request["approved"] == true, request["may_approve"] == true) {
         (true, ..) => parts::badge(StatusStyle::Bad, "denied"),
@@ -52,7 +65,7 @@ async fn list(ctx: &PageContext<'_>) -> Result<ScreenOutcome, ScreenError> {
     let row = |(accessor, request): (&String, &Value)| {
         vec![
             html! { a href=(address(accessor)) { (text(&request["request_operation"])) " " (text(&request["request_path"])) } },
-            html! { (text(&request["request_entity"]["name"])) },
+            requester_names(request),
             html! { (text(&request["reason"])) },
             state(request),
             parts::moment(text(&request["expire_time"])),
@@ -96,7 +109,7 @@ fn details(request: &Value) -> Markup {
     } };
     let mut facts = vec![
         ("Request", html! { (text(&request["request_operation"])) " " code { (text(&request["request_path"])) } }),
-        ("Requester", html! { (text(&request["request_entity"]["name"])) }),
+        ("Requester", requester_names(request)),
         ("Reason", html! { (text(&request["reason"])) }),
         ("State", state(request)),
         ("Approvals", factors),

@@ -67,7 +67,7 @@ pub async fn show(ctx: &PageContext<'_>, kv: &Kv, path: &str) -> Result<ScreenOu
     let rights = ctx.rights(&[&data_path, &delete_path, &metadata_path, &undelete_path]).await;
     let version = match read(ctx, kv, path, number).await {
         // A policy can allow writing but not reading.
-        Err(ScreenError::Refused(error)) if error.status == 403 && rights.may_write(&data_path) => {
+        Err(ScreenError::Refused(error)) if error.status == 403 && rights.may_write(&data_path) && !rights.may("read", &data_path) => {
             let body = parts::empty(
                 "You have permission to write this secret, but not to read it",
                 "Saving replaces all of its data.",
