@@ -113,7 +113,7 @@ fn check_task_page(kind: &str, page: &TaskPage, find: impl Fn(Operation, &str) -
         tab.tasks.iter().for_each(|id| has_task(id));
         for block in tab.blocks {
             match block {
-                Block::List(list) => {
+                Block::List(list) | Block::Excerpt { list, .. } => {
                     list.tasks.iter().for_each(|id| has_task(id));
                     assert!(find(Operation::List, list.path).is_some(), "{kind}: {} cannot be listed", list.path);
                     assert!(find(Operation::Read, &example_of(list.item).1).is_some(), "{kind}: {} cannot be read", list.item);

@@ -8,6 +8,7 @@
 use serde_json::{Map, Value};
 
 use super::Operation;
+use coffer_types::Timestamp;
 
 /// Web page of an engine kind.
 #[derive(Debug)]
@@ -57,6 +58,15 @@ pub struct Tab {
 pub enum Block {
     /// Objects of the engine.
     List(List),
+    /// A few objects of a list that another tab shows completely. Omitted if the user may not list them.
+    Excerpt {
+        /// Heading.
+        title: &'static str,
+        /// The complete list.
+        list: List,
+        /// Returns the sort key of an object at the present time, or `None` to omit the object.
+        rank: fn(&Map<String, Value>, Timestamp) -> Option<Timestamp>,
+    },
     /// Settings, which a task changes.
     Settings {
         /// Heading.
@@ -92,6 +102,8 @@ pub struct List {
     pub name: &'static str,
     /// Other columns.
     pub columns: &'static [Column],
+    /// Headings with their fields, on the page of one object.
+    pub sections: &'static [(&'static str, &'static [Column])],
     /// Derives fields for the columns from an object, such as the expiration from a certificate.
     pub derive: fn(&mut Map<String, Value>),
     /// Ids of the tasks for one object.
@@ -103,7 +115,7 @@ pub struct List {
 impl List {
     /// Creates a list without columns or tasks.
     pub const fn new(title: &'static str, path: &'static str, item: &'static str) -> Self {
-        Self { title, path, item, name: "", columns: &[], derive: |_| {}, tasks: &[], empty: "There are none yet." }
+        Self { title, path, item, name: "", columns: &[], sections: &[], derive: |_| {}, tasks: &[], empty: "There are none yet." }
     }
 }
 

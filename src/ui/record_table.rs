@@ -11,7 +11,7 @@ use super::parts;
 const ROWS: usize = 50;
 
 /// Maximum number of objects to read for one page. Each read is an API request with an audit record.
-const READS_MAX: usize = 200;
+pub const READS_MAX: usize = 200;
 
 /// Cell of a record.
 pub struct Cell {

@@ -42,6 +42,40 @@ fn a_postgresql_role_generates_credentials_in_a_browser() {
     let text = browser.text();
     let name = text.split_whitespace().find(|word| word.starts_with("v-")).unwrap();
     assert_eq!(server.sql_as(name, &browser.hidden("password"), "SELECT count(*) FROM things"), Ok("0".to_owned()));
+
+    browser.press("Done");
+    browser.press("Connections");
+    browser.press("Edit rotation orders");
+    browser.fill("Schedule", "0 3 29 2 *");
+    browser.press("Save");
+    browser.sees("saved");
+    browser.press("orders");
+    browser.sees("0 3 29 2 *");
+    browser.sees("Next rotation");
+    browser.is_accessible();
+    picture(&browser, "rotation");
+}
+
+#[test]
+fn the_overview_of_an_authority_shows_what_expires_next() {
+    let browser = Browser::start();
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Node::new(folder.path(), "eu", "eu-0", free_ports(), &[]);
+    node.start();
+    let (root, _) = first_run(&browser, &node);
+    node.put_ok("sys/mounts/pki", &root, &json!({"type": "pki"}));
+    node.put_ok("pki/root/generate/internal", &root, &json!({"common_name": "Example CA", "key_type": "ec"}));
+    node.put_ok("pki/roles/web", &root, &json!({"allow_any_name": true, "key_type": "ec"}));
+    let [.., revoked] = [("shop", "72h"), ("api", "24h"), ("old", "1h")]
+        .map(|(host, ttl)| node.put_ok("pki/issue/web", &root, &json!({"common_name": format!("{host}.example.com"), "ttl": ttl})));
+    node.put_ok("pki/revoke", &root, &json!({"serial_number": revoked["data"]["serial_number"]}));
+
+    browser.open(&format!("http://127.0.0.1:{}/ui/secrets/pki/", node.port));
+    browser.sees("Default issuer");
+    let names = browser.script("return [...document.querySelectorAll('table a.name')].map(link => link.textContent)");
+    assert_eq!(names, json!(["Example CA", "api.example.com", "shop.example.com", "Example CA"]));
+    browser.is_accessible();
+    picture(&browser, "pki");
 }
 
 #[test]

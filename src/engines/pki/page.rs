@@ -59,6 +59,21 @@ fn derive(object: &mut Map<String, Value>) {
     object.insert("revoked".to_owned(), if revoked.is_empty() { "no".into() } else { revoked.into() });
 }
 
+fn expiry(certificate: &Map<String, Value>) -> Option<Timestamp> {
+    Timestamp::parse_rfc3339(certificate.get("expires")?.as_str()?)
+}
+
+const DEFAULT_ISSUER: Block = Block::Excerpt {
+    title: "Default issuer",
+    list: List { columns: &[("expires", "Expires")], ..ISSUERS },
+    rank: |issuer, _| if is_not(issuer, "is_default", true) { None } else { expiry(issuer) },
+};
+const EXPIRING: Block = Block::Excerpt {
+    title: "Certificates that expire next",
+    list: List { columns: &[("expires", "Expires")], ..CERTIFICATES },
+    rank: |certificate, now| if is_not(certificate, "revoked", "no") { None } else { expiry(certificate).filter(|expiry| *expiry > now) },
+};
+
 const CERTIFICATES: List = List {
     name: "common_name",
     columns: &[("expires", "Expires"), ("revoked", "Revoked")],
@@ -91,6 +106,8 @@ pub(super) static PAGE: TaskPage = TaskPage {
             about: "",
             tasks: &["issue", "sign"],
             blocks: &[
+                DEFAULT_ISSUER,
+                EXPIRING,
                 Block::Address {
                     title: "CA certificate",
                     about: "Clients that trust this certificate trust all certificates of this engine.",

@@ -1,7 +1,7 @@
 //! Tasks for connections: one form for each product, with only its fields.
 
 use coffer_sdk::Operation::{Delete, Update};
-use coffer_sdk::task_page::TaskInputKind::{Choice, Line, Number, Secret};
+use coffer_sdk::task_page::TaskInputKind::{Choice, Duration, Flag, Line, Number, Secret};
 use coffer_sdk::task_page::{Task, TaskCall, TaskInput};
 
 const HOST: TaskInput = TaskInput::new("host", "Host", Line).required();
@@ -28,6 +28,7 @@ pub(super) const POSTGRESQL: Task = Task {
             "TLS",
             Choice(&[("verify-full", "verify the certificate"), ("prefer", "if the server supports it"), ("disable", "off")]),
         ),
+        TaskInput::ROTATION_PERIOD,
     ],
     ..Task::new(
         "postgresql",
@@ -57,6 +58,7 @@ pub(super) const MYSQL: Task = Task {
             "TLS",
             Choice(&[("true", "verify the certificate"), ("preferred", "if the server supports it"), ("false", "off")]),
         ),
+        TaskInput::ROTATION_PERIOD,
     ],
     ..Task::new(
         "mysql",
@@ -82,6 +84,7 @@ pub(super) const REDIS: Task = Task {
         USERNAME,
         PASSWORD,
         TaskInput::new("tls", "TLS", Choice(&[("true", "verify the certificate"), ("false", "off")])),
+        TaskInput::ROTATION_PERIOD,
     ],
     ..Task::new(
         "redis",
@@ -102,6 +105,7 @@ pub(super) const MONGODB: Task = Task {
         USERNAME,
         PASSWORD,
         TaskInput::new("tls", "TLS", Choice(&[("true", "verify the certificate"), ("false", "off")])),
+        TaskInput::ROTATION_PERIOD,
     ],
     ..Task::new(
         "mongodb",
@@ -127,6 +131,7 @@ pub(super) const MSSQL: Task = Task {
         USERNAME,
         PASSWORD,
         TaskInput::new("encrypt", "TLS", Choice(&[("true", "verify the certificate"), ("disable", "off")])),
+        TaskInput::ROTATION_PERIOD,
     ],
     ..Task::new(
         "mssql",
@@ -151,6 +156,7 @@ pub(super) const CASSANDRA: Task = Task {
         USERNAME,
         PASSWORD,
         TaskInput::new("tls", "TLS", Choice(&[("true", "verify the certificate"), ("false", "off")])),
+        TaskInput::ROTATION_PERIOD,
     ],
     ..Task::new(
         "cassandra",
@@ -170,6 +176,7 @@ pub(super) const ELASTICSEARCH: Task = Task {
         TaskInput::new("url", "URL", Line).required().help("For example https://search.example.com:9200."),
         USERNAME,
         PASSWORD,
+        TaskInput::ROTATION_PERIOD,
     ],
     ..Task::new(
         "elasticsearch",
@@ -180,6 +187,18 @@ pub(super) const ELASTICSEARCH: Task = Task {
             ..TaskCall::new(Update, "config/{name}")
         }],
     )
+};
+
+pub(super) const SCHEDULE_ROTATION: Task = Task {
+    about: "Changes the password that Coffer logs in with, at an interval or on a schedule. Afterwards only Coffer has it.",
+    stored: "config/{name}",
+    inputs: &[
+        TaskInput::new("rotation_period", "Every", Duration).help("0 for no interval."),
+        TaskInput::new("rotation_schedule", "Schedule", Line).help("Cron expression in UTC, instead of an interval: 0 3 * * SAT."),
+        TaskInput::new("rotation_window", "Window", Duration).help("How long after its scheduled time a rotation may be tried."),
+        TaskInput::new("disable_automated_rotation", "Suspended", Flag),
+    ],
+    ..Task::new("rotation", "Edit rotation", "Save", &[TaskCall::new(Update, "config/{name}")])
 };
 
 pub(super) const ROTATE_PASSWORD: Task = Task {

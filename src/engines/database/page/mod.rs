@@ -4,7 +4,26 @@ mod connections;
 mod roles;
 mod static_roles;
 
-use coffer_sdk::task_page::{Block, List, Start, Tab, TaskPage};
+use serde_json::{Map, Value, json};
+
+use coffer_sdk::task_page::{Block, Column, List, Start, Tab, TaskPage};
+
+const ROTATION: &[Column] = &[
+    ("rotation_period", "Every"),
+    ("rotation_schedule", "Schedule"),
+    ("rotation_window", "Window in seconds"),
+    ("disable_automated_rotation", "Suspended"),
+    ("next_vault_rotation", "Next rotation"),
+    ("last_scheduled_rotation", "Last scheduled rotation"),
+    ("last_rotation_error", "Error"),
+    ("root_credentials_rotate_statements", "Statements"),
+];
+
+fn remove_unset_rotation(connection: &mut Map<String, Value>) {
+    let unset = [json!(0), json!(""), json!(false), json!([])];
+    let is_rotation = |field: &str| ROTATION.iter().any(|(name, _)| *name == field);
+    connection.retain(|field, value| !is_rotation(field) || !unset.contains(value));
+}
 
 pub(super) static PAGE: TaskPage = TaskPage {
     title: "Databases",
@@ -26,8 +45,10 @@ pub(super) static PAGE: TaskPage = TaskPage {
             about: "",
             tasks: &["connect"],
             blocks: &[Block::List(List {
-                columns: &[("plugin_name", "Product")],
-                tasks: &["rotate", "delete-connection"],
+                columns: &[("plugin_name", "Product"), ("next_vault_rotation", "Next rotation"), ("last_rotation_error", "Rotation error")],
+                sections: &[("Rotation", ROTATION)],
+                derive: remove_unset_rotation,
+                tasks: &["rotation", "rotate", "delete-connection"],
                 ..List::new("Connection", "config", "config/{name}")
             })],
         },
@@ -62,6 +83,7 @@ pub(super) static PAGE: TaskPage = TaskPage {
         roles::GENERATE_CREDENTIALS,
         roles::CHANGE,
         roles::DELETE,
+        connections::SCHEDULE_ROTATION,
         connections::ROTATE_PASSWORD,
         connections::DELETE,
         static_roles::CREATE,

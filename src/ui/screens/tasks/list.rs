@@ -13,13 +13,14 @@ use crate::input;
 use crate::page_context::{Screen, ScreenError, ScreenOutcome, data_of, texts};
 use crate::parts;
 use crate::policy_paths::PolicyNames;
-use crate::record_table::{Cell, Record, Window};
+use crate::record_table::{Cell, READS_MAX, Record, Window};
 use crate::screens::permissions;
-use coffer_sdk::task_page::List;
+use coffer_sdk::task_page::{Column, List};
 use coffer_types::Timestamp;
 
 /// Maximum number of names to list.
 const NAMES_MAX: usize = 5000;
+const EXCERPT_ROWS: usize = 5;
 
 /// Returns the text of a value for filtering and sorting.
 fn text(value: &Value) -> String {
@@ -36,6 +37,10 @@ fn cell(field: &str, value: &Value) -> Cell {
         Value::String(text) if Timestamp::parse_rfc3339(text).is_some() => Cell::moment(text),
         value => Cell { text: text(value), content: parts::value(field, value) },
     }
+}
+
+fn headings(list: &List, columns: &[Column]) -> Vec<&'static str> {
+    [list.title].into_iter().chain(columns.iter().map(|(_, label)| *label)).collect()
 }
 
 /// Returns the name of an object for people.
@@ -81,6 +86,36 @@ impl TaskScreen<'_> {
             (self.table(list, names, data.get("key_info").unwrap_or(&Value::Null), 1).await)
             @if is_cut { p.help { "Only the first " (NAMES_MAX) " entries are listed." } }
         })
+    }
+
+    /// Renders the objects with the lowest `rank`.
+    pub(super) async fn excerpt(&self, title: &str, list: &List, rank: fn(&Values, Timestamp) -> Option<Timestamp>) -> Markup {
+        let call = ApiCall::list(format!("{}{}", self.mount.path, list.path)).with("limit", (READS_MAX + 1).to_string());
+        let response = self.ctx.call_api(&call).await.unwrap_or_default();
+        let names = texts(&response["data"]["keys"]);
+        // A ranking of some objects would pass for one of all.
+        if names.len() > READS_MAX {
+            return parts::card(title, html! { p.faint { "Not shown for more than " (READS_MAX) " " (list.title.to_lowercase()) "s." } });
+        }
+        let objects = join_all(names.iter().map(|name| self.object(list, name, response["data"]["key_info"].get(name)))).await;
+        let now = self.ctx.node.now();
+        let mut ranked = Vec::from_iter(names.iter().zip(&objects).filter_map(|(name, object)| Some((rank(object, now)?, name, object))));
+        ranked.sort_by_key(|(rank, ..)| *rank);
+        let row = |(_, name, object): (_, &String, _)| {
+            Vec::from_iter(self.cells(list, list.columns, name, object).into_iter().map(|cell| cell.content))
+        };
+        let rows = Vec::from_iter(ranked.into_iter().take(EXCERPT_ROWS).map(row));
+        html! { @if !rows.is_empty() { h2 { (title) } (parts::table(title, &headings(list, list.columns), &rows)) } }
+    }
+
+    fn cells(&self, list: &List, columns: &[Column], name: &str, object: &Values) -> Vec<Cell> {
+        let label = label_of(list, name, object);
+        let link = match self.item_path(list, name) {
+            Some(path) => html! { a.name href=(self.mount.at(&path)) { (label) } },
+            None => html! { (label) },
+        };
+        let rest = columns.iter().map(|(field, _)| cell(field, object.get(*field).unwrap_or(&Value::Null)));
+        [Cell { text: label, content: link }].into_iter().chain(rest).collect()
     }
 
     /// Renders a list for a user who may not list: the objects that their policies name, and a field for names that wildcards allow.
@@ -130,21 +165,11 @@ impl TaskScreen<'_> {
         let rights = self.rights(&Vec::from_iter(ids), &names.iter().map(String::as_str).collect::<Vec<_>>()).await;
         // Without permission to read the objects, all columns would be empty.
         let columns = if objects.iter().all(Values::is_empty) { &[] } else { list.columns };
-        let records = names.iter().zip(&objects).map(|(name, object)| {
-            let label = label_of(list, name, object);
-            let link = match self.item_path(list, name) {
-                Some(path) => html! { a.name href=(self.mount.at(&path)) { (label) } },
-                None => html! { (label) },
-            };
-            let first = Cell { text: label, content: link };
-            let rest = columns.iter().map(|(field, _)| cell(field, object.get(*field).unwrap_or(&Value::Null)));
-            Record {
-                cells: [first].into_iter().chain(rest).collect(),
-                actions: self.buttons(&row_tasks(name, object), name, &rights, true),
-            }
+        let records = names.iter().zip(&objects).map(|(name, object)| Record {
+            cells: self.cells(list, columns, name, object),
+            actions: self.buttons(&row_tasks(name, object), name, &rights, true),
         });
-        let headings: Vec<&str> = [list.title].into_iter().chain(columns.iter().map(|(_, label)| *label)).collect();
-        window.show(&self.base(), &self.ctx.query, list.title, &headings, records.collect())
+        window.show(&self.base(), &self.ctx.query, list.title, &headings(list, columns), records.collect())
     }
 
     /// Shows the object at `path`. Returns `None` if no list has objects there.
@@ -164,20 +189,26 @@ impl TaskScreen<'_> {
         (list.derive)(&mut object);
         let rights = self.rights(list.tasks, &[name]).await;
         let certificate = object.get("certificate");
-        let is_shown =
-            |field: &str| field == list.name || field == "certificate" || list.columns.iter().any(|(column, _)| *column == field);
+        let has = |columns: &[Column], field: &str| columns.iter().any(|(column, _)| *column == field);
+        let is_in_section = |field: &str| list.sections.iter().any(|(_, columns)| has(columns, field));
+        let main_columns = Vec::from_iter(list.columns.iter().copied().filter(|(field, _)| !is_in_section(field)));
+        let is_shown = |field: &str| field == list.name || field == "certificate" || has(list.columns, field) || is_in_section(field);
         let rest: Vec<_> = object.iter().filter(|(field, value)| !is_shown(field) && !value.is_null()).collect();
         let body = html! {
             @if let Some(certificate) = certificate { section.card { (parts::value("certificate", certificate)) } }
             section.card {
                 @if !may_read { (parts::denied(&format!("read this {}", list.title.to_lowercase()))) }
-                (facts(list.columns, &object, parts::value))
+                (facts(&main_columns, &object, parts::value))
                 @if !rest.is_empty() {
                     details.more open[list.columns.is_empty()] {
                         summary { "All settings" }
                         dl.facts { @for (field, value) in rest { div { dt { (input::label(field)) } dd { (parts::value(field, value)) } } } }
                     }
                 }
+            }
+            @for (title, columns) in list.sections.iter().filter(|_| may_read) {
+                @let is_set = object.keys().any(|field| has(columns, field));
+                (parts::card(title, html! { @if is_set { (facts(columns, &object, parts::value)) } @else { p.faint { "Not set up." } } }))
             }
             div.actions {
                 @if self.mount.is_auth && ["token_policies", "policies"].iter().any(|field| object.contains_key(*field)) {

@@ -77,7 +77,7 @@ fn tasks_of(tab: &Tab) -> impl Iterator<Item = &'static str> {
     let of_block = |block: &Block| match block {
         Block::List(list) => list.tasks.to_vec(),
         Block::Settings { task, .. } => vec![*task],
-        Block::Address { .. } => Vec::new(),
+        Block::Address { .. } | Block::Excerpt { .. } => Vec::new(),
     };
     tab.tasks.iter().copied().chain(tab.blocks.iter().flat_map(of_block))
 }
@@ -206,6 +206,7 @@ impl TaskScreen<'_> {
     async fn block(&self, block: &Block, rights: &PathCapabilities) -> Result<Markup, ScreenError> {
         match block {
             Block::List(list) => self.list(list).await,
+            Block::Excerpt { title, list, rank } => Ok(self.excerpt(title, list, *rank).await),
             Block::Settings { title, path, fields, task } => {
                 let data = self.ctx.data(&format!("{}{path}", self.mount.path)).await;
                 Ok(html! {

@@ -80,7 +80,7 @@ impl TaskScreen<'_> {
                 items.chain(["", "/"].map(|end| (Operation::List, format!("{}{}{end}", self.mount.path, list.path)))).collect()
             }
             Block::Settings { path, .. } => vec![(Operation::Read, format!("{}{path}", self.mount.path))],
-            Block::Address { .. } => Vec::new(),
+            Block::Address { .. } | Block::Excerpt { .. } => Vec::new(),
         }
     }
 
@@ -108,7 +108,7 @@ impl TaskScreen<'_> {
     pub(super) fn usable_tabs(&self, rights: &PathCapabilities) -> Vec<&'static Tab> {
         let mut offered = BTreeSet::new();
         let is_usable = |tab: &&Tab| {
-            let is_public = tab.blocks.iter().all(|block| matches!(block, Block::Address { .. }));
+            let is_public = tab.blocks.iter().all(|block| matches!(block, Block::Address { .. } | Block::Excerpt { .. }));
             let may_read = tab.blocks.iter().flat_map(|block| self.reads(block)).any(|(operation, path)| may(rights, operation, &path));
             let ids: Vec<&str> = super::tasks_of(tab).filter(|id| offered.insert(*id)).collect();
             is_public || may_read || !self.allowed(&ids, "", rights).is_empty()
