@@ -103,6 +103,7 @@ mod sync_replication;
 mod task_pages;
 mod traffic;
 mod transit;
+mod tutorials;
 mod undo;
 mod upgrade;
 mod walks;
