@@ -132,13 +132,17 @@ fn values(row: &Row, peers: &[&str]) -> String {
     peers.iter().fold(cell(Some(&row.coffer)), |cells, peer| format!("{cells} | {}", cell(row.peers.get(&peer.to_lowercase()))))
 }
 
+fn is_profile_guided(run: &Run) -> bool {
+    run.systems["coffer"].ends_with("pgo/coffer")
+}
+
 /// Returns the command, machine and commit of a run, for a page in a top-level folder.
 fn origin(run: &Run, metrics: &str) -> String {
     let Run { file, commit, machine: Machine { cpu, cores }, settings: Settings { quick, rounds, seconds }, .. } = run;
     let length = if *quick { "--quick".to_owned() } else { format!("--rounds {rounds}") };
     let commit = commit.get(..7).unwrap_or(commit);
     let make = format!("make bench ARGS=\"--only {metrics} {length} --seconds {seconds}\"");
-    let pgo = run.systems["coffer"].ends_with("pgo/coffer").then(|| "COFFER_BENCH_COFFER=$(deploy/pgo.sh)".to_owned());
+    let pgo = is_profile_guided(run).then(|| "COFFER_BENCH_COFFER=$(deploy/pgo.sh)".to_owned());
     let command = [&run.profile_overrides[..], pgo.as_slice(), &[make]].concat().join(" ");
     format!("`{command}`, {cores} cores of {cpu}, commit [{commit}](../{RESULTS}/{file})")
 }
@@ -155,6 +159,13 @@ fn section(run: &Run, metric: &Metric, title: &str) -> String {
 
 /// The newest run of each metric, by its name.
 type Newest<'a> = BTreeMap<&'a str, (&'a Run, &'a Metric)>;
+
+fn newest_of<'a>(runs: impl Iterator<Item = &'a Run>) -> Newest<'a> {
+    let metrics = runs.flat_map(|run| run.metrics.iter().map(move |metric| (run, metric)));
+    let mut newest = Newest::new();
+    newest.extend(metrics.filter(|(_, metric)| !metric.lines.is_empty()).map(|(run, metric)| (metric.name.as_str(), (run, metric))));
+    newest
+}
 
 /// Returns a table of selected rows, followed by their runs.
 fn summary(newest: &Newest<'_>, heading: &str, rows: &[[&str; 4]], peers: &[&str]) -> String {
@@ -194,14 +205,16 @@ fn the_pages_have_the_newest_results() {
         Run { file, ..run }
     };
     let runs: Vec<Run> = files.into_iter().map(read).collect();
-    let metrics = runs.iter().flat_map(|run| run.metrics.iter().map(move |metric| (run, metric)));
-    let mut newest = Newest::new();
-    newest.extend(metrics.filter(|(_, metric)| !metric.lines.is_empty()).map(|(run, metric)| (metric.name.as_str(), (run, metric))));
+    let newest = newest_of(runs.iter());
 
     let (mut all, titles) = (newest.values().collect::<Vec<_>>(), titles());
     all.sort_by_key(|(_, metric)| metric.number);
     check("benches/README.md", &all.iter().map(|(run, metric)| section(run, metric, &titles[&metric.name])).collect::<String>());
 
+    let newest = newest_of(runs.iter().filter(|run| !is_profile_guided(run)));
+    let guided = newest_of(runs.iter().filter(|run| is_profile_guided(run)));
+    let training = "## A profile-guided build\n\n`make package PROFILE=pgo` trains the compiler on this same benchmark, so other workloads \
+                    may gain less:";
     let lag = "## Replication lag\n\nFrom the primary's response to a write until a client of the secondary reads the value, at half of \
                the maximum write rate:";
     let tables = [
@@ -213,6 +226,7 @@ fn the_pages_have_the_newest_results() {
             &["Vault", "OpenBao"],
         ),
         summary(&newest, "## Latency and failover\n\nWithout TLS to clients and without audit:", LATENCY, &["OpenBao", "etcd"]),
+        summary(&guided, training, HEADLINE, &["Vault", "OpenBao"]),
     ];
     // This page is one folder deeper than that of the benchmarks.
     check("docs/reference/performance.md", &tables.concat().replace("](../", "](../../"));
