@@ -11,7 +11,7 @@ export RUST_TEST_THREADS ?= $(shell echo $$((3 * $$(nproc))))
 WITH_FAULTS := CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/faults
 ARGS ?=
 
-.PHONY: help demo dev release package test quick slow-disk surface walks upgrade-test fuzz sim failpoints jepsen smoke check lint mutants transcripts bench clients cold-build docs proto fmt setup stop
+.PHONY: help demo dev release package test quick slow-disk surface walks upgrade-test fuzz sim failpoints jepsen smoke check lint mutants transcripts bench clients cold-build docs screenshots proto fmt setup stop
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 13
@@ -111,6 +111,10 @@ cold-build: setup ## Measure a build from scratch, and list its slowest steps
 docs: setup ## Write docs/reference, the list of engines in README.md, and the results in docs/reference/performance.md and benches/README.md
 	DOCS_WRITE=1 cargo test --quiet --lib reference_pages
 	DOCS_WRITE=1 cargo test --quiet --test tidy performance_page
+
+screenshots: setup ## Take the pictures of docs/images in Chromium
+	COFFER_TEST_PICTURES=$(CARGO_TARGET_DIR) COFFER_TEST_SKIP= deploy/test.sh --test process the_page_of_all_sites the_overview_of_an_authority
+	cp $(CARGO_TARGET_DIR)/sites.png $(CARGO_TARGET_DIR)/pki.png docs/images
 
 proto: ## Generate Rust code from proto/*.proto
 	cd proto && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)-tools cargo run --quiet --locked

@@ -315,7 +315,7 @@ All three sites are running. To look around:
   export VAULT_ADDR=http://127.0.0.1:$S VAULT_TOKEN=$tester   # the secondary
   coffer status
 
-Web interface: http://127.0.0.1:$S/ui/ (method Username, user tester, password changeme). The replication status is under Status, Performance Secondary.
+Web interface: http://127.0.0.1:$S/ui/ (method Username, user tester, password changeme). The page Sites shows all three.
 
 Configuration, data, logs and keys are in $home. Stop them with: $self --stop
 END

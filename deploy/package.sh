@@ -45,7 +45,7 @@ install_files() { # configuration folder, prefix, zsh's folder
   "$built" completion zsh >"$usr/share/$3/_coffer"
   "$built" completion fish >"$usr/share/fish/vendor_completions.d/coffer.fish"
   # Pages keep their folders, so that links between them work.
-  find README.md CHANGELOG.md LICENSE benches docs src -type f \( -name '*.md' -o -name LICENSE \) -exec sh -c \
+  find README.md CHANGELOG.md LICENSE benches docs src -type f \( -name '*.md' -o -name '*.png' -o -name LICENSE \) -exec sh -c \
     'for file; do install -D -m 644 "$file" "$0/$file"; done' "$doc" {} +
   install deploy/demo.sh "$doc/demo.sh"
 }

@@ -120,7 +120,7 @@ fn replication_and_durability() {
     let folder = tempfile::tempdir().unwrap();
     let [first, second] = ["first", "second"].map(|name| Cluster::start(folder.path(), name, 1));
     let values = [("\nprimary$ ", "\n"), ("id=eu-west\n", "id=eu-west >token\n"), ("token=TOKEN", "token=@token"), ("coffer login", "#")];
-    let blocks = page_blocks("tasks/replication", &values);
+    let blocks = ["tasks/replication", "tasks/paths-filters"].map(|page| page_blocks(page, &values)).concat();
     let with = |text: &str| String::from_iter(blocks.iter().filter(|block| block.contains(text)).cloned());
     run_commands(folder.path(), &first, &[with("primary/enable"), with("paths-filter")].concat());
     run_commands(folder.path(), &second, &with("secondary/enable"));

@@ -1,4 +1,4 @@
-//! A replication set has at most one primary in each generation (docs/tasks/replication.md: generations and fencing).
+//! A replication set has at most one primary in each generation (docs/concepts/replication.md: generations and fencing).
 
 use std::collections::BTreeMap;
 
