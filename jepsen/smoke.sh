@@ -8,6 +8,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 runs=$(mktemp -d)
 passed=0 failed=0
+planted=${CARGO_TARGET_DIR:-target}/planted
 
 # step NAME COMMAND...: runs it, shows what it said only if it failed.
 step() {
@@ -25,11 +26,11 @@ step() {
 
 echo "smoke: failpoints"
 # One build for all steps: a copy with planted bugs, each off until it is asked for. It stays, for the next time.
-step "bugs are planted in a copy" jepsen/plant.sh target/planted
-step "tests of failpoints" make --no-print-directory -C target/planted failpoints
+step "bugs are planted in a copy" jepsen/plant.sh "$planted"
+step "tests of failpoints" make --no-print-directory -C "$planted" failpoints
 
 echo "smoke: simulated clusters"
-simulate() { make --no-print-directory -C target/planted sim "$@"; }
+simulate() { make --no-print-directory -C "$planted" sim "$@"; }
 step "two seeds run twice give equal traces" simulate SEEDS=1..2 ARGS=--twice
 step "seeds ${SMOKE_SEEDS:=3..4}" simulate SEEDS="$SMOKE_SEEDS"
 step "control groups" simulate SEEDS=400002..400003

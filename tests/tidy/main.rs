@@ -4,6 +4,7 @@ mod core_folders;
 mod every_test_runs;
 mod fault_injection;
 mod performance_page;
+mod shared_target;
 #[path = "../../proto/sum.rs"]
 mod sum;
 
