@@ -76,9 +76,6 @@ impl Replication {
                 status.insert("known_secondaries".to_owned(), json!(self.site.known_secondaries()));
                 status.extend(streams);
                 status.extend(self.in_sync.durability_status());
-                if let Some(reason) = self.gate.lease_warning() {
-                    status.insert("state_reason".to_owned(), json!(reason));
-                }
                 let filters = self.filters.filters().unwrap_or_default();
                 if !filters.is_empty() {
                     let modes: BTreeMap<&String, FilterMode> = filters.iter().map(|(id, filter)| (id, filter.mode)).collect();
@@ -89,6 +86,9 @@ impl Replication {
                 }
                 if let Some((state, reason)) = self.controller.outage_status() {
                     status.insert("state".to_owned(), json!(state));
+                    status.insert("state_reason".to_owned(), json!(reason));
+                }
+                if let Some(reason) = self.gate.lease_warning() {
                     status.insert("state_reason".to_owned(), json!(reason));
                 }
                 if !record.replaced.is_empty() {
