@@ -45,7 +45,7 @@ fi
 
 # With a wrapper, Cargo keeps the release's own crates apart from today's, which have the same names and versions.
 build=${CARGO_TARGET_DIR:-${home%/released}/target}
-(cd "$source" && CARGO_BUILD_BUILD_DIR=$build CARGO_TARGET_DIR=$source/target RUSTC_WORKSPACE_WRAPPER=$(command -v env) cargo build --quiet --bin coffer >&2)
+(cd "$source" && CARGO_INCREMENTAL=0 CARGO_BUILD_BUILD_DIR=$build CARGO_TARGET_DIR=$source/target RUSTC_WORKSPACE_WRAPPER=$(command -v env) cargo build --quiet --bin coffer >&2)
 cp "$source/target/debug/coffer" "$program.new"
 mv "$program.new" "$program"
 echo "$program"
