@@ -20,8 +20,9 @@ from pathlib import Path
 
 # Differences on purpose: these parts of the output are removed or replaced before the comparison.
 DIFFERENCES = [
-    # `status` shows which unseal keys a node accepts.
+    # `status` shows which unseal keys a node accepts, and its release.
     (r'^Keys Created .*\n|^ *"keys_created": .*\n', ""),
+    (r'^Coffer Release .*\n|^ *"coffer_release": .*\n', ""),
     # OpenBao renamed Vault's build date.
     (r'^Build Date .*\n|^ *"(build|commit)_date": .*\n', ""),
     # The time of installation is not stored.
