@@ -71,6 +71,7 @@ jepsen: setup ## Inject faults into real clusters and check their histories, as 
 
 smoke: setup ## Run a few minutes of every kind of fault-injection test (SMOKE_REAL=0 leaves out real clusters)
 	@jepsen/smoke.sh
+	@[ "$(SMOKE_REAL)" = 0 ] || $(MAKE) --no-print-directory -C $(CARGO_TARGET_DIR)/planted failpoints
 	@[ "$(SMOKE_REAL)" = 0 ] || COFFER_TEST_SKIP= deploy/test.sh suite::jepsen::
 
 mutants: setup ## Run mutation tests on lines that differ from BASE, by default main (ARGS=--list)

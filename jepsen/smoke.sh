@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Everything that needs a build with fault injection: the tests of failpoints, simulated clusters, and two planted bugs that must be found.
+# Simulated clusters, and two planted bugs that must be found. No step depends on wall time, so this may run at any priority.
 # Ends in "N passed, N failed".
 #
 # SMOKE_SEEDS=3..4        seeds of the simulator, besides 1 and 2, which run twice
@@ -24,10 +24,9 @@ step() {
   fi
 }
 
-echo "smoke: failpoints"
+echo "smoke: build"
 # One build for all steps: a copy with planted bugs, each off until it is asked for. It stays, for the next time.
 step "bugs are planted in a copy" jepsen/plant.sh "$planted"
-step "tests of failpoints" make --no-print-directory -C "$planted" failpoints
 
 echo "smoke: simulated clusters"
 simulate() { make --no-print-directory -C "$planted" sim "$@"; }
