@@ -213,7 +213,7 @@ pub fn in_sync_list(log: WalLog, set: &SetId) -> RowKey {
     let directories = set_directories(log);
     RowKey::new(directories.scope, format!("{}{set}/in-sync", directories.path))
 }
-/// Where the primaries of `log` have restarted.
+/// The timelines of `log`: the records after which a primary has restarted.
 pub fn timelines(log: WalLog) -> RowKey {
     RowKey::node(format!("{}timelines", replication(log)))
 }
