@@ -137,6 +137,7 @@ impl Assembly {
         let mut context = NodeContext::new(store, raft.clone(), clock, entropy, connector);
         context.host_access = options.host_access.clone();
         context.api_version = options.api_version;
+        context.redacts_cluster_name = options.redacts_cluster_name;
         let context = Arc::new(context);
         let core = Core::new(core::CoreDeps {
             context: context.clone(),

@@ -24,7 +24,7 @@ use crate::{cluster, core, http, raft};
 use coffer_core::node::identity::NodeIdentity;
 use coffer_core::{Core, Upstream};
 use coffer_crypto::entropy::OsEntropy;
-use coffer_http::{Api, BoundListener, Limits, TlsFiles, TlsIdentity};
+use coffer_http::{Api, BoundListener, Limits, Redaction, TlsFiles, TlsIdentity};
 use coffer_raft::Consensus;
 use coffer_replication::RetentionPolicy;
 use coffer_state_machine::WalLog;
@@ -268,6 +268,7 @@ fn core_options(config: &Config, addresses: &AdvertisedAddresses, dev_kv: Option
         default_lease_ttl: config.default_lease_ttl,
         max_lease_ttl: config.max_lease_ttl,
         cluster_name: config.cluster_name.clone(),
+        redacts_cluster_name: config.listeners.iter().any(|listener| listener.redactions.contains(&Redaction::ClusterName)),
         usage_gauge_period: config.usage_gauge_period.unwrap_or(defaults.usage_gauge_period),
         api_addr: addresses.api.clone(),
         ui: config.ui,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use coffer_testkit::cluster::{Cluster, Node};
+use coffer_testkit::cluster::{Cluster, Node, performance};
 use coffer_testkit::{free_ports, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -100,7 +100,7 @@ fn report_enterprise_selects_the_suffix_of_the_version() {
 #[test]
 fn version_status_and_topology_name_the_release_and_its_commit() {
     let folder = tempfile::tempdir().unwrap();
-    let cluster = coffer_testkit::cluster::performance::start_primary(folder.path());
+    let cluster = performance::start_primary(folder.path());
     let release = concat!(env!("CARGO_PKG_VERSION"), "+", env!("COFFER_COMMIT")).trim_end_matches('+');
     for command in [&["version"][..], &["status"], &["replication", "topology"]] {
         let (code, output) = cluster.active().coffer(command, &[("VAULT_TOKEN", &cluster.root)]);
@@ -121,4 +121,19 @@ fn missing_features_of_vault_enterprise_are_named() {
         coffer list sys/sync/destinations                        # → Coffer has no secrets sync
         coffer write -namespace=team sys/policies/egp/a policy=b # → Coffer has no Sentinel policies";
     super::manual::run_commands(folder.path(), &cluster, commands);
+}
+
+#[test]
+fn a_redacted_cluster_name_is_not_the_id_of_its_site() {
+    let folder = tempfile::tempdir().unwrap();
+    let redact = |node: &mut Node| node.configure("listener \"tcp\" {", "listener \"tcp\" {\n  redact_cluster_name = true");
+    let primary = Cluster::start_with(folder.path(), "confidential", 1, redact);
+    performance::enable_primary(&primary, &json!({}));
+    let secondary = Cluster::start(folder.path(), "second", 1);
+    performance::activate(primary.active(), &primary.root, &secondary, "second");
+    for node in [primary.active(), secondary.active()] {
+        wait_until("the site knows its members", TIMEOUT, || performance::status(node)["members"].is_array());
+        let status = performance::status(node).to_string();
+        assert!(status.contains("\"cluster-") && !status.contains("confidential"), "{status}");
+    }
 }

@@ -45,6 +45,8 @@ pub struct CoreOptions {
     pub max_lease_ttl: Ttl,
     /// `cluster_name`. Default: generated at initialization.
     pub cluster_name: Option<String>,
+    /// Whether a listener has `redact_cluster_name`.
+    pub redacts_cluster_name: bool,
     /// `usage_gauge_period`: interval at which the active node counts tokens, leases, entities and secrets. Not zero.
     pub usage_gauge_period: Duration,
     /// URL of this node for clients.
@@ -91,6 +93,7 @@ impl Default for CoreOptions {
             default_lease_ttl: Ttl(DEFAULT_LEASE_TTL_SECS),
             max_lease_ttl: Ttl(DEFAULT_LEASE_TTL_SECS),
             cluster_name: None,
+            redacts_cluster_name: false,
             usage_gauge_period: USAGE_GAUGE_PERIOD_DEFAULT,
             api_addr: String::new(),
             ui: false,

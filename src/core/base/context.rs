@@ -122,6 +122,8 @@ pub struct NodeContext {
     pub host_access: super::HostAccess,
     /// Version in `sys/health` and `sys/seal-status`.
     pub api_version: &'static str,
+    /// Whether a listener has `redact_cluster_name`.
+    pub redacts_cluster_name: bool,
     /// Row caches, which the apply loop invalidates.
     pub caches: Arc<CacheRegistry>,
     pub(super) namespaces: NamespaceTable,
@@ -193,6 +195,7 @@ impl NodeContext {
             connector,
             host_access: Default::default(),
             api_version: coffer_types::ENTERPRISE_API_VERSION,
+            redacts_cluster_name: false,
             namespaces: NamespaceTable::new(&caches),
             caches,
             keys: ArcSwapOption::empty(),

@@ -105,7 +105,11 @@ pub const STANZAS: &[StanzaKeys] = &[
             key("x_forwarded_for_client_cert_header", "", "Header in which a TLS-terminating load balancer sends the client's certificate"),
             key("chroot_namespace", "", "Serves only this namespace and those below it: clients see it as the root namespace"),
             key("redact_addresses", "false", "Hides the addresses in `sys/leader` from clients without a valid token"),
-            key("redact_cluster_name", "false", "Hides the cluster's name in `sys/health` and `sys/seal-status` from those clients"),
+            key(
+                "redact_cluster_name",
+                "false",
+                "Hides the cluster's name in `sys/health` and `sys/seal-status` from those clients. Set it before you enable replication: the site then gets a generated id instead of that name",
+            ),
             key("redact_version", "false", "Hides the version and the build date there"),
             key("disable_replication_status_endpoints", "false", "Responds with 404 if those clients request the status of replication"),
             key("x_forwarded_for_client_cert_header_decoders", "", "Steps that decode the header: `URL`, `BASE64`, `DER` (from PEM)"),

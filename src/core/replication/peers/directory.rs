@@ -99,7 +99,7 @@ impl Peers {
     /// Issues credentials to this primary if it has none, or if an operator has given its id to a secondary.
     fn own_credentials(&self, txn: &mut Txn) -> Result<MemberCredentials, EngineError> {
         let stored = MemberCredentials::read(txn, self.log)?;
-        let id = default_id(txn, self.log)?;
+        let id = default_id(&self.ctx, txn, self.log)?;
         if let Some(stored) = stored
             && (stored.id == id || !txn.exists(&keys::secondary(self.log, &stored.id))?)
         {

@@ -14,7 +14,7 @@ use super::filter::StoredFilter;
 use super::role::{KnownPrimary, RoleRecord};
 use super::{read, read_all, row};
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::base::keys;
+use crate::base::{NodeContext, keys};
 use crate::mounts::all_paths;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::cert::{ClusterCa, PeerCredentials};
@@ -150,8 +150,12 @@ pub fn is_valid_id(id: &str) -> bool {
     !id.is_empty() && id.len() <= ID_BYTES_MAX && !id.contains('/') && !id.chars().any(char::is_control)
 }
 
-/// The id of a cluster that no primary has activated: its name, unless that stands for a secondary.
-pub fn default_id(txn: &mut Txn, log: WalLog) -> Result<String, EngineError> {
+/// The id of a cluster that no primary has activated: its name, unless that is redacted or stands for a secondary.
+pub fn default_id(ctx: &NodeContext, txn: &mut Txn, log: WalLog) -> Result<String, EngineError> {
+    // Every site of the set shows the id to clients without a token.
+    if ctx.redacts_cluster_name {
+        return generated_id(txn);
+    }
     let name = ClusterIdentity::read(txn)?.map(|identity| identity.name).unwrap_or_default();
     let is_free = is_valid_id(&name) && !txn.exists(&keys::secondary(log, &name))? && !txn.exists(&keys::paths_filter(&name))?;
     if is_free { Ok(name) } else { generated_id(txn) }

@@ -15,7 +15,7 @@ use coffer_state_machine::SyncState;
 impl LocalSite {
     /// The id under which the other members know this cluster.
     pub fn own_id(&self, txn: &mut Txn) -> Result<String, EngineError> {
-        MemberCredentials::read(txn, self.log)?.map_or_else(|| default_id(txn, self.log), |credentials| Ok(credentials.id))
+        MemberCredentials::read(txn, self.log)?.map_or_else(|| default_id(&self.ctx, txn, self.log), |credentials| Ok(credentials.id))
     }
 
     /// The member at `site`, which has succeeded this cluster, as its primary.
