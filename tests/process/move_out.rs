@@ -124,6 +124,33 @@ fn namespaces_are_copied_to_a_server_that_has_them() {
 }
 
 #[test]
+fn credentials_are_revoked_in_namespaces_that_only_the_target_has() {
+    let folder = tempfile::tempdir().unwrap();
+    let (from, to) = (start(folder.path(), "from"), start(folder.path(), "to"));
+    let target = Api::of(&to);
+    target.fill(
+        r#"sys/namespaces/a
+        sys/namespaces/skipped
+        a/sys/namespaces/b
+        a/b/sys/auth/approle {"type":"approle"}
+        a/b/auth/approle/role/app {"role_id":"app"}
+        a/b/auth/approle/role/app/custom-secret-id {"secret_id":"app"}"#,
+    );
+    let tokens = ["a", "a/b", "skipped"].map(|namespace| {
+        let mut created = target.put(&format!("{namespace}/auth/token/create"), json!({ "policies": ["default"] }));
+        (format!("{namespace}/auth/token/lookup-self"), created["auth"]["client_token"].take())
+    });
+    let statuses_after = |flags: &[&str]| {
+        copy(&from.nodes[0], &from.root, target, &[flags, &["-accept=all", "-skip=skipped/"]].concat(), 0);
+        let (login, _) = target.text("POST", "a/b/auth/approle/login", r#"{"role_id":"app","secret_id":"app"}"#).unwrap();
+        (tokens.each_ref().map(|(path, token)| target.with(token).status(path)), login)
+    };
+    assert_eq!(statuses_after(&[]), ([200; 3], 200));
+    assert_eq!(statuses_after(&["-revoke", "-dry-run"]), ([200; 3], 200));
+    assert_eq!(statuses_after(&["-revoke"]), ([403, 403, 200], 400));
+}
+
+#[test]
 fn nothing_is_written_after_a_denied_read_or_to_the_cluster_itself() {
     let folder = tempfile::tempdir().unwrap();
     let (from, to) = (start(folder.path(), "from"), start(folder.path(), "to"));

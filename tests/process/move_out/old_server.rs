@@ -97,31 +97,39 @@ fn what_was_revoked_since_the_move_is_revoked_in_the_old_server() {
     old.fill(
         r#"sys/auth/approle {"type":"approle"}
         auth/approle/role/app {"role_id":"app"}
-        auth/approle/role/gone {"role_id":"gone"}"#,
+        auth/approle/role/gone {"role_id":"gone"}
+        sys/auth/disabled {"type":"approle"}
+        auth/disabled/role/app {"role_id":"app"}
+        sys/auth/replaced {"type":"approle"}
+        auth/replaced/role/app {"role_id":"app"}"#,
     );
     let create_token = |parent: Api<'_>| parent.put("auth/token/create", json!({}))["auth"]["client_token"].take();
     let (valid, revoked) = (create_token(old), create_token(old));
     let children = [(); 4].map(|()| create_token(old.with(&revoked)));
-    let logins = ["app", "app", "gone"].map(|role| {
-        let created = old.put(&format!("auth/approle/role/{role}/secret-id"), json!({}));
-        json!({ "role_id": role, "secret_id": created["data"]["secret_id"] })
+    let roles = [("approle", "app"), ("approle", "app"), ("approle", "gone"), ("disabled", "app"), ("replaced", "app")];
+    let logins = roles.map(|(mount, role)| {
+        let created = old.put(&format!("auth/{mount}/role/{role}/secret-id"), json!({}));
+        (format!("auth/{mount}/login"), json!({ "role_id": role, "secret_id": created["data"]["secret_id"] }))
     });
 
     let node = move_in(&vault, folder.path(), &["-accept=all"]);
     let new = Api { port: node.port, token: root };
     new.call("DELETE", "sys/hold", "");
     new.put("auth/token/revoke", json!({ "token": revoked }));
-    new.put("auth/approle/role/app/secret-id/destroy", json!({ "secret_id": logins[1]["secret_id"] }));
+    new.put("auth/approle/role/app/secret-id/destroy", json!({ "secret_id": logins[1].1["secret_id"] }));
     new.call("DELETE", "auth/approle/role/gone", "");
+    new.call("DELETE", "sys/auth/disabled", "");
+    new.call("DELETE", "sys/auth/replaced", "");
+    new.put("sys/auth/replaced", json!({ "type": "userpass" }));
 
     let report = copy(&node, root, old, &[], 2);
     assert_eq!(subjects(&report, "credentials"), ["auth/approle/role/app/secret-id", "auth/token/accessors/"], "{report:#}");
     let lookups = || [&valid, &revoked, &children[0]].map(|token| old.with(token).status("auth/token/lookup-self"));
-    copy(&node, root, old, &["-revoke", "-dry-run"], 0);
+    copy(&node, root, old, &["-revoke", "-accept=auth/replaced/", "-dry-run"], 0);
     assert_eq!(lookups(), [200; 3]);
-    copy(&node, root, old, &["-revoke"], 0);
+    copy(&node, root, old, &["-revoke", "-accept=auth/replaced/"], 0);
     assert_eq!(lookups(), [200, 403, 403]);
-    assert_eq!(logins.map(|login| old.text("POST", "auth/approle/login", &login.to_string()).unwrap().0), [200, 400, 400]);
+    assert_eq!(logins.map(|(path, login)| old.text("POST", &path, &login.to_string()).unwrap().0), [200, 400, 400, 400, 400]);
 }
 
 /// Checks that the command line prints and rewrites the numbers of moved secrets with all their digits.

@@ -171,7 +171,8 @@ fn copy_all(root: Scope<'_>) -> Step {
     mounts.iter().try_for_each(mounts::copy_contents)?;
     for scope in &scopes {
         identity::copy_aliases(scope)?;
-        issued::compare_tokens_and_leases(scope)?;
+        issued::compare_tokens(scope)?;
+        issued::compare_leases(scope)?;
     }
     // Last, because rate limits would slow the copy down.
     scopes.iter().take(1).try_for_each(|root| objects::copy_kinds(root, "", kinds::OF_ROOT))

@@ -40,7 +40,7 @@ fn revoke_in_target(scope: &Scope<'_>, path: &str, plural: &str, accessors: &BTr
     scope.change(path, Some(&format!("revoke {}", quantity(accessors.len() as u64, plural))), revoke_all)
 }
 
-pub(super) fn compare_tokens_and_leases(scope: &Scope<'_>) -> Step {
+pub(super) fn compare_tokens(scope: &Scope<'_>) -> Step {
     let (mut source, mut target) = scope.list_both("auth/token/accessors")?;
     if scope.namespace.is_empty() {
         for own in [scope.source.own_accessor()?, scope.target.own_accessor()?] {
@@ -52,8 +52,10 @@ pub(super) fn compare_tokens_and_leases(scope: &Scope<'_>) -> Step {
     let consequence = "their holders log in again, and lose cubbyholes and wrapped responses";
     note_count(scope, path, source.difference(&target).count(), "tokens", "cluster", consequence);
     let revoke = |accessor: &str| scope.target.write("auth/token/revoke-accessor", json!({ "accessor": accessor })).map(drop);
-    revoke_in_target(scope, path, "tokens", &(&target - &source), revoke)?;
+    revoke_in_target(scope, path, "tokens", &(&target - &source), revoke)
+}
 
+pub(super) fn compare_leases(scope: &Scope<'_>) -> Step {
     let (mut leases, mut folders) = (0, vec![String::new()]);
     while let Some(folder) = folders.pop() {
         let (source, target) = scope.list_both(&format!("sys/leases/lookup/{folder}"))?;

@@ -28,7 +28,16 @@ pub(super) fn copy_tables<'p>(scope: &Scope<'p>) -> Step<Vec<Mount<'p>>> {
     for (table, before) in [("sys/mounts", ""), ("sys/auth", "auth/")] {
         let tables = || Ok((read_table(&scope.source, table)?, read_table(&scope.target, table)?));
         let Some((source, target)) = scope.attempt(table, tables)? else { continue };
-        target.keys().filter(|name| !source.contains_key(*name)).try_for_each(|name| scope.only_in_target(&[before, name].concat()))?;
+        for (name, entry) in &target {
+            let path = [before, name].concat();
+            let source_type = source.get(name).map(|entry| &entry["type"]);
+            if source_type.is_none() {
+                scope.only_in_target(&path)?;
+            }
+            if source_type != Some(&entry["type"]) {
+                revoke_secret_ids(scope, &path, entry)?;
+            }
+        }
         for (name, entry) in source.iter().filter_map(|(name, entry)| Some((name, entry.as_object()?))) {
             let path = [before, name].concat();
             scope.object(&path, || {
@@ -40,7 +49,15 @@ pub(super) fn copy_tables<'p>(scope: &Scope<'p>) -> Step<Vec<Mount<'p>>> {
     Ok(mounts)
 }
 
-fn read_table(server: &Server, table: &str) -> Step<Fields> {
+/// Revokes the secret IDs of a mount that only the target has.
+pub(super) fn revoke_secret_ids(scope: &Scope<'_>, path: &str, entry: &Value) -> Step {
+    if entry["type"] != "approle" {
+        return Ok(());
+    }
+    scope.revoke_below(path, |scope| issued::compare_secret_ids(&scope, path))
+}
+
+pub(super) fn read_table(server: &Server, table: &str) -> Step<Fields> {
     let mut entries = server.read(table)?.unwrap_or_default();
     entries.retain(|_, entry| entry["type"].as_str().is_some_and(|engine| !BUILT_IN.contains(&engine.trim_start_matches("ns_"))));
     Ok(entries)

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::fields;
 use super::report::NoteKind;
 use super::scope::Scope;
 use super::server::{CopyError, Fields, Step, select};
+use super::{fields, issued, mounts};
 use crate::call::ApiCall;
 
 /// Returns the namespaces whose contents are copied, parents first.
@@ -14,7 +14,10 @@ pub(super) fn copy_all(root: Scope<'_>) -> Step<Vec<Scope<'_>>> {
     let (mut scopes, mut pending) = (Vec::new(), vec![root]);
     while let Some(scope) = pending.pop() {
         let (source, target) = scope.list_both("sys/namespaces")?;
-        target.difference(&source).try_for_each(|name| scope.only_in_target(name))?;
+        for name in target.difference(&source) {
+            scope.only_in_target(name)?;
+            revoke_credentials(&scope, name)?;
+        }
         for name in &source {
             scope.object(name, || {
                 if is_supported {
@@ -28,6 +31,18 @@ pub(super) fn copy_all(root: Scope<'_>) -> Step<Vec<Scope<'_>>> {
         scopes.push(scope);
     }
     Ok(scopes)
+}
+
+/// Revokes the secret IDs and tokens of a namespace that only the target has, and of its descendants.
+fn revoke_credentials(parent: &Scope<'_>, name: &str) -> Step {
+    parent.revoke_below(name, |parent| {
+        let scope = parent.child(name);
+        for (mount, entry) in mounts::read_table(&scope.target, "sys/auth")? {
+            mounts::revoke_secret_ids(&scope, &format!("auth/{mount}"), &entry)?;
+        }
+        issued::compare_tokens(&scope)?;
+        scope.target.list("sys/namespaces")?.iter().try_for_each(|child| revoke_credentials(&scope, child))
+    })
 }
 
 fn copy<'p>(parent: &Scope<'p>, name: &str, exists: bool) -> Step<Scope<'p>> {
@@ -47,7 +62,6 @@ fn copy<'p>(parent: &Scope<'p>, name: &str, exists: bool) -> Step<Scope<'p>> {
     } else {
         parent.change(name, None, || parent.target.write(&path, fields::body(&source, None)).map(drop))?;
     }
-    let namespace = [&parent.namespace, name].concat();
-    let target = parent.target.in_namespace(&namespace).absent_if(!exists && !parent.writes());
-    Ok(Scope { pass: parent.pass, source: parent.source.in_namespace(&namespace), target, namespace })
+    let scope = parent.child(name);
+    Ok(Scope { target: scope.target.absent_if(!exists && !parent.writes()), ..scope })
 }

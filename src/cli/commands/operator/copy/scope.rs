@@ -58,6 +58,11 @@ impl<'p> Scope<'p> {
         Self { pass, source: source.clone(), target: target.clone(), namespace: String::new() }
     }
 
+    pub(super) fn child(&self, name: &str) -> Self {
+        let namespace = [&self.namespace, name].concat();
+        Self { pass: self.pass, source: self.source.in_namespace(&namespace), target: self.target.in_namespace(&namespace), namespace }
+    }
+
     pub(super) fn writes(&self) -> bool {
         self.pass.mode == Mode::Write
     }
@@ -121,6 +126,15 @@ impl<'p> Scope<'p> {
             Ok(())
         };
         self.attempt(path, note).map(drop)
+    }
+
+    /// With `-revoke`, calls `revoke` for a mount or namespace that only the target has. All its credentials are missing in the cluster.
+    pub(super) fn revoke_below(&self, path: &str, revoke: impl FnOnce(Self) -> Step) -> Step {
+        if !self.pass.options.may_revoke {
+            return Ok(());
+        }
+        let scope = Self { source: self.source.clone().absent_if(true), ..self.clone() };
+        self.attempt(path, || revoke(scope)).map(drop)
     }
 
     /// Lists a folder in the cluster and in the target. Both lists are empty after an error, which is reported.

@@ -51,7 +51,7 @@ pub(super) struct Server {
     name: &'static str,
     client: Client,
     namespace: String,
-    /// Whether the namespace or mount doesn't exist yet. No request is sent then: a server without namespaces would answer from its root.
+    /// Whether the namespace or mount doesn't exist. No request is sent then: a server without namespaces would answer from its root.
     is_absent: bool,
 }
 
