@@ -89,13 +89,25 @@ impl TaskScreen<'_> {
     }
 
     /// Renders the objects with the lowest `rank`.
-    pub(super) async fn excerpt(&self, title: &str, list: &List, rank: fn(&Values, Timestamp) -> Option<Timestamp>) -> Markup {
+    pub(super) async fn excerpt(
+        &self,
+        title: &str,
+        list: &List,
+        rank: fn(&Values, Timestamp) -> Option<Timestamp>,
+    ) -> Result<Markup, ScreenError> {
         let call = ApiCall::list(format!("{}{}", self.mount.path, list.path)).with("limit", (READS_MAX + 1).to_string());
-        let response = self.ctx.call_api(&call).await.unwrap_or_default();
+        let response = match self.ctx.call_api(&call).await {
+            Ok(response) => response,
+            Err(error) if matches!(error.status, 403 | 404) => return Ok(html! {}),
+            Err(error) => return Err(error.into()),
+        };
         let names = texts(&response["data"]["keys"]);
         // A ranking of some objects would pass for one of all.
         if names.len() > READS_MAX {
-            return parts::card(title, html! { p.faint { "Not shown for more than " (READS_MAX) " " (list.title.to_lowercase()) "s." } });
+            return Ok(parts::card(
+                title,
+                html! { p.faint { "Not shown for more than " (READS_MAX) " " (list.title.to_lowercase()) "s." } },
+            ));
         }
         let objects = join_all(names.iter().map(|name| self.object(list, name, response["data"]["key_info"].get(name)))).await;
         let now = self.ctx.node.now();
@@ -105,7 +117,7 @@ impl TaskScreen<'_> {
             Vec::from_iter(self.cells(list, list.columns, name, object).into_iter().map(|cell| cell.content))
         };
         let rows = Vec::from_iter(ranked.into_iter().take(EXCERPT_ROWS).map(row));
-        html! { @if !rows.is_empty() { h2 { (title) } (parts::table(title, &headings(list, list.columns), &rows)) } }
+        Ok(html! { @if !rows.is_empty() { h2 { (title) } (parts::table(title, &headings(list, list.columns), &rows)) } })
     }
 
     fn cells(&self, list: &List, columns: &[Column], name: &str, object: &Values) -> Vec<Cell> {

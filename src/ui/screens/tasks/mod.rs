@@ -206,7 +206,7 @@ impl TaskScreen<'_> {
     async fn block(&self, block: &Block, rights: &PathCapabilities) -> Result<Markup, ScreenError> {
         match block {
             Block::List(list) => self.list(list).await,
-            Block::Excerpt { title, list, rank } => Ok(self.excerpt(title, list, *rank).await),
+            Block::Excerpt { title, list, rank } => self.excerpt(title, list, *rank).await,
             Block::Settings { title, path, fields, task } => {
                 let data = self.ctx.data(&format!("{}{path}", self.mount.path)).await;
                 Ok(html! {
