@@ -34,7 +34,7 @@ fn blocks(name: &str) -> Vec<Block> {
 }
 
 /// Reports whether `output` contains `expected`, ignoring the width of blanks.
-fn shows(output: &str, expected: &str) -> bool {
+pub fn shows(output: &str, expected: &str) -> bool {
     let squeeze = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
     let output = squeeze(output);
     expected.split('…').try_fold(output.as_str(), |rest, part| Some(rest.split_once(&squeeze(part))?.1)).is_some()

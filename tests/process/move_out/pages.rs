@@ -2,12 +2,20 @@
 
 use std::fs;
 
+use regex::Regex;
 use serde_json::json;
 
 use super::{Api, Vault};
 use crate::manual::{bash, page_blocks};
+use crate::tutorials::shows;
 use coffer_testkit::cluster::Node;
 use coffer_testkit::free_ports;
+
+fn check_samples(name: &str, output: &str) {
+    let page = fs::read_to_string(format!("docs/tasks/{name}.md")).unwrap();
+    let samples = Vec::from_iter(page.split("```text\n").skip(1).filter_map(|rest| rest.split("```").next()));
+    assert!(!samples.is_empty() && shows(output, &samples.join("…")), "{name} shows other output than:\n{output}");
+}
 
 #[test]
 fn the_pages_lead_from_vault_and_back() {
@@ -18,6 +26,7 @@ fn the_pages_lead_from_vault_and_back() {
         r#"sys/mounts/kv {"type":"kv"}
         kv/before {"v":"1"}
         sys/auth/cert {"type":"cert"}
+        sys/mounts/terraform {"type":"terraform"}
         sys/mounts/pki {"type":"pki"}
         pki/root/generate/internal {"common_name":"ca","key_type":"ec"}
         sys/mounts/transit {"type":"transit"}
@@ -35,24 +44,29 @@ fn the_pages_lead_from_vault_and_back() {
         ("…", &vault.root),
     ];
     let run = |commands: &str| {
-        let output = bash(folder.path(), &format!("set -e\nexport VAULT_ADDR={new_addr} VAULT_TOKEN={}\n{commands}", vault.root));
+        // A report with open decisions has the exit code 2.
+        let commands = Regex::new("-dry-run.*").unwrap().replace_all(commands, "$0 || [ $$? = 2 ]");
+        let output =
+            bash(folder.path(), &format!("exec 2>&1\nset -e\nexport VAULT_ADDR={new_addr} VAULT_TOKEN={}\n{commands}", vault.root));
         assert!(output.status.success(), "{commands}\n{output:?}");
+        String::from_utf8(output.stdout).unwrap()
     };
+    let mut output = String::new();
     for block in page_blocks("tasks/move-in", &values).iter().filter(|block| !block.contains("-unwrap-command")) {
         if block.contains("-go-live") {
             old.put("sys/seal", json!({}));
         }
-        run(block);
+        output += &run(block);
     }
+    check_samples("move-in", &output);
+    run("coffer secrets disable terraform");
 
     let new = Api { port: node.port, ..old };
     new.put("kv/after", new.get("kv/before"));
     new.put("auth/cert/crls/ca", json!({ "crl": new.get("pki/cert/crl")["certificate"] }));
+    new.put("transit/keys/new", json!({}));
     old.put("sys/unseal", json!({ "key": vault.key }));
-    // A report with open decisions has the exit code 2.
-    run(&page_blocks("tasks/move-out", &values)
-        .concat()
-        .replace("-dry-run", "-dry-run || [ $? = 2 ]")
-        .replace("-verify", "-verify -accept=auth/"));
+    let commands = page_blocks("tasks/move-out", &values).concat();
+    check_samples("move-out", &run(&commands.replace("-verify", "-verify -accept=auth/ -accept=transit/keys/new -accept=terraform/")));
     assert_eq!(old.get("kv/after"), json!({ "v": "1" }));
 }
