@@ -148,7 +148,7 @@ fn origin(run: &Run, metrics: &str) -> String {
 }
 
 fn section(run: &Run, metric: &Metric, title: &str) -> String {
-    let lists_all = ["durability", "headline", "fan-out"].contains(&metric.name.as_str());
+    let lists_all = ["durability", "headline", "fan-out", "applications", "history", "peer-lag"].contains(&metric.name.as_str());
     let is_listed = |row: &&Row| (lists_all || !row.bars.is_empty() || row.unit == "GiB on disk") && row.coffer.is_number();
     let rows: Vec<&Row> = metric.lines.iter().filter(is_listed).collect();
     let peers = peers(&rows);
