@@ -52,7 +52,8 @@ walks: setup ## Send random requests to Coffer and to Vault, and compare the eff
 
 upgrade-test: setup ## Test rolling upgrades from an earlier release, which is built from git (RELEASED=COMMIT)
 	@deploy/build.sh
-	released=$$(deploy/released.sh $(RELEASED)) && COFFER_RELEASED=$$released deploy/test.sh --test process upgrade:: $(ARGS)
+	released=$$(deploy/released.sh $(RELEASED)) && failover=$$(deploy/released.sh 17148a5) && \
+		COFFER_RELEASED=$$released COFFER_RELEASED_FAILOVER=$$failover deploy/test.sh --test process upgrade:: $(ARGS)
 
 fuzz: setup ## Fuzz the parsers (ARGS="300 hcl policy": seconds for each target, and the targets)
 	@deploy/fuzz.sh $(ARGS)

@@ -18,8 +18,9 @@ use coffer_testkit::cluster::{Client, Cluster, Node, Set, dr};
 use coffer_testkit::{free_ports, wait_until};
 
 /// Returns a witness and its join token.
-fn start_witness(folder: &Path) -> (Node, String) {
+pub fn start_witness(folder: &Path, prepare: impl FnOnce(&mut Node)) -> (Node, String) {
     let mut witness = Node::new(folder, "witness", "witness", free_ports(), &[]);
+    prepare(&mut witness);
     fs::write(witness.config(), format!("path = {:?}\naddress = \"127.0.0.1:{}\"\n", witness.folder(), witness.port)).unwrap();
     witness.spawn_as("witness");
     let file = witness.folder().join("join-token");
@@ -79,7 +80,7 @@ fn a_dr_secondary_takes_over_with_the_vote_of_a_witness() {
     wait_until_healthy(a, &root, "dr", 2);
     check(a.put(CONFIG, &root, &json!({"auto_failover": true})), 400, "needs 3 voters");
     check(a.put(CONFIG, &root, &json!({"auto_failover": true, "witness": "127.0.0.1:1"})), 400, "join-token");
-    let (mut witness, join_token) = start_witness(folder.path());
+    let (mut witness, join_token) = start_witness(folder.path(), |_| {});
     put_eventually(a, &root, CONFIG, &json!({"auto_failover": true, "durability": "sync", "witness": join_token}));
     run_commands(&witness.folder(), &first, &blocks("Two sites and a witness", "sh").concat());
     witness.kill();
@@ -111,7 +112,7 @@ fn a_site_without_a_quorum_waits_for_its_operator() {
     let (root, keys, secret) = (first.root.clone(), first.keys.clone(), json!({"v": "1"}));
     let at_b = activate(&first.nodes[0], &root, &second, "second");
     wait_until_healthy(&first.nodes[0], &root, "performance", 2);
-    let (mut witness, join_token) = start_witness(folder.path());
+    let (mut witness, join_token) = start_witness(folder.path(), |_| {});
     let response = put_eventually(&first.nodes[0], &root, CONFIG, &json!({"auto_failover": true, "witness": join_token}));
     assert!(response["warnings"].to_string().contains("can lose the writes of the last 15s"), "{response}");
     check(first.nodes[0].put(CONFIG, &root, &json!({"mount_durability": "shared/=sync-strict"})), 400, "set durability=sync");
@@ -138,7 +139,7 @@ fn a_site_without_a_quorum_waits_for_its_operator() {
 fn five_voters_survive_two_losses() {
     let folder = tempfile::tempdir().unwrap();
     let mut sites: [Cluster; 4] = Set::new(folder.path()).secondary("second").secondary("third").secondary("fourth").start();
-    let (_witness, join_token) = start_witness(folder.path());
+    let (_witness, join_token) = start_witness(folder.path(), |_| {});
     let settings = json!({"auto_failover": true, "durability": "sync-strict", "witness": join_token});
     wait_until_healthy(&sites[0].nodes[0], &sites[0].token, "performance", 4);
     put_eventually(&sites[0].nodes[0], &sites[0].token, CONFIG, &settings);
@@ -178,7 +179,7 @@ fn a_set_reports_that_it_has_too_few_sites() {
 fn the_voter_of_a_successor_runs_through_its_promotion() {
     let folder = tempfile::tempdir().unwrap();
     let [mut first, second] = Set::new(folder.path()).secondary("second").start();
-    let (_witness, join_token) = start_witness(folder.path());
+    let (_witness, join_token) = start_witness(folder.path(), |_| {});
     put_eventually(&first.nodes[0], &first.root, CONFIG, &json!({"auto_failover": true, "witness": join_token}));
     let successor = &second.nodes[0];
     wait_until_ready(successor, status);
@@ -201,7 +202,7 @@ fn standbys_warn_while_their_primary_has_no_lease() {
     first.active().put_ok("team/kv/app", root, &json!({"v": "1"}));
     enable_primary(&first, &json!({}));
     activate(first.active(), root, &second, "second");
-    let (mut witness, join_token) = start_witness(folder.path());
+    let (mut witness, join_token) = start_witness(folder.path(), |_| {});
     put_eventually(first.active(), root, CONFIG, &json!({"auto_failover": true, "witness": join_token}));
     wait_until_ready(first.active(), status);
 

@@ -1,17 +1,21 @@
 //! Rolling upgrade from a released build: old and new nodes form a cluster, and old and new clusters replicate.
 //!
-//! `COFFER_RELEASED` is the path of the old program. `make upgrade-test` builds it from git.
+//! `COFFER_RELEASED` is the path of the old program, and `COFFER_RELEASED_FAILOVER` that of the first one with automatic failover.
+//! `make upgrade-test` builds them from git.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+use super::auto_failover::start_witness;
 use super::follow::follow;
 use super::load::{Load, check_all};
 use super::move_out::Api;
 use super::replication::{Pair, start_pair_with};
 use super::runbooks::by_role;
+use super::switchover::replication;
+use super::sync_replication::{CONFIG, put_eventually};
 use coffer_testkit::cluster::performance::{status, wait_for_role, wait_for_streaming, wait_until_equal};
 use coffer_testkit::cluster::{Cluster, Node};
 use coffer_testkit::wait_until;
@@ -161,6 +165,48 @@ fn clusters_of_a_release_are_upgraded_node_by_node_under_load() {
         }
         objects[at].iter().for_each(|objects| objects.unwrap(cluster.active()));
     }
+}
+
+#[test]
+fn two_sites_and_a_witness_are_upgraded_without_a_failover() {
+    let released = coffer_testkit::require("released-failover", std::env::var_os("COFFER_RELEASED_FAILOVER").map(PathBuf::from));
+    let use_release = |node: &mut Node| node.program.clone_from(&released);
+    let folder = tempfile::tempdir().unwrap();
+    let (mut witness, join_token) = start_witness(folder.path(), use_release);
+    let pair = start_pair_with(3, use_release);
+    let Pair { primary, secondary, tester, .. } = pair;
+    let (keys, operators) = (primary.keys.clone(), [primary.root.clone(), tester]);
+    primary.active().put_ok("sys/mounts/shared", &primary.root, &json!({"type": "kv"}));
+    put_eventually(primary.active(), &primary.root, CONFIG, &json!({"auto_failover": true, "durability": "sync", "witness": join_token}));
+    let wait_for_voters = |primary: &Cluster| {
+        wait_until("all voters are ready", TIMEOUT, || {
+            let (_, topology) = replication(primary.active(), &primary.root, &["topology"]);
+            topology.contains("Automatic failover: ready") && !topology.contains("unreachable")
+        });
+    };
+    wait_for_voters(&primary);
+    let load = Load::start("upgrade", &primary, &primary.root);
+
+    witness.terminate();
+    witness.program = env!("CARGO_BIN_EXE_coffer").into();
+    witness.spawn_as("witness");
+    let mut clusters = vec![primary, secondary];
+    for at in [1, 0] {
+        wait_for_voters(&clusters[0]);
+        let targets = by_role(&clusters, at, &operators[at]);
+        follow("Upgrade a cluster", &mut clusters, &keys, &targets, |_, command| {
+            if command.starts_with("coffer operator raft autopilot") {
+                load.wait_for_writes();
+            }
+        });
+    }
+    let written = load.stop().written;
+    wait_for_voters(&clusters[0]);
+    assert_eq!(status(clusters[0].active())["generation"], 1);
+
+    clusters[0].nodes.iter_mut().for_each(Node::kill);
+    put_eventually(clusters[1].active(), &operators[1], "shared/after", &json!({"v": "the failover"}));
+    check_all(clusters[1].active(), &operators[1], &written);
 }
 
 /// An earlier version would grant the access without approval.
