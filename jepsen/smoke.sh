@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Simulated clusters, and two planted bugs that must be found. No step depends on wall time, so this may run at any priority.
+# Simulated clusters, and two planted bugs that must be found. Seeds are limited by processor time, so this may run at low priority.
 # Ends in "N passed, N failed".
 #
 # SMOKE_SEEDS=3..4        seeds of the simulator, besides 1 and 2, which run twice

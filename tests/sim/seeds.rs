@@ -8,6 +8,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use nix::sys::resource::{Resource, setrlimit};
+
 use crate::plan::{Fault, Plan};
 use crate::{os_random, run, trace};
 use jepsen::operators::script::Script;
@@ -22,8 +24,10 @@ sim --operators --seeds=1..20            random operators instead of the scripte
     [--seed=7 --steps=3,10,11]           runs only these steps of a seed
 sim --bugs=1..20 [--seeds=1..20]         enables each planted bug and searches for a seed that finds it";
 
-/// Time limit for a seed, in real time.
-const SEED_TIMEOUT: Duration = Duration::from_secs(600);
+/// Limit of processor time for a seed. Real time depends on the machine's load.
+const SEED_CPU_SECS_MAX: u64 = 600;
+/// Limit of real time, for a seed that is blocked and so uses no processor.
+const SEED_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Exists only in a source tree with planted bugs.
 const PLANTED_BUGS_FILE: &str = "src/chaos/bugs.rs";
@@ -122,6 +126,8 @@ pub fn main(args: &Args) -> ExitCode {
 /// Runs one seed in this process.
 fn run_one(args: &Args) -> ExitCode {
     let seed = args.seeds[0];
+    // Fails only if the limit is already lower.
+    setrlimit(Resource::RLIMIT_CPU, SEED_CPU_SECS_MAX, SEED_CPU_SECS_MAX).ok();
     os_random::seed_with(seed);
     let file = args.trace.as_ref().map(|path| File::create(path).expect("the trace file can be created"));
     let plan = if args.has_operators {
@@ -209,6 +215,9 @@ impl Started {
         let reading = std::thread::spawn(move || BufReader::new(out).lines().map_while(Result::ok).collect::<Vec<_>>().join("\n"));
         let has_passed = loop {
             if let Some(status) = self.child.try_wait().expect("a child can be waited for") {
+                if status.code().is_none() {
+                    println!("seed {} has exceeded a time limit or crashed: {status}", self.seed);
+                }
                 break status.success();
             }
             if self.at.elapsed() > SEED_TIMEOUT {
