@@ -6,9 +6,11 @@
 use std::error::Error;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 use std::{env, fs};
 
 const BUILT_HERE: &str = "built-by-coffer";
+const LIBRARY: &str = "librocksdb.a";
 
 /// GCC's points-to analysis takes a fifth of the time for large units. Semantic interposition would prevent the inlining of most functions.
 const RELEASE_FLAGS: &[&str] = &["-O2", "-fno-tree-pta", "-fno-semantic-interposition", "-w", "-include", "cstdint"];
@@ -60,9 +62,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=ROCKSDB_LIB_DIR");
     if env::var("ROCKSDB_LIB_DIR").is_ok_and(|folder| folder == BUILT_HERE) {
-        let library = rocksdb()?;
-        println!("cargo::rerun-if-changed={}", library.display());
-        println!("cargo::rustc-link-search=native={}", library.display());
+        let folder = rocksdb()?;
+        println!("cargo::rerun-if-changed={}", folder.join(LIBRARY).display());
+        println!("cargo::rustc-link-search=native={}", folder.display());
     }
     Ok(())
 }
@@ -133,5 +135,7 @@ fn compile(source: &Path, flags: &[&str], features: &str, to: &Path) -> Result<(
         build.file(unit);
     }
     build.try_compile("rocksdb")?;
+    // Cargo takes a watched file that is newer than the start of this script for changed, and would compile all dependents again.
+    fs::File::open(to.join(LIBRARY))?.set_modified(SystemTime::UNIX_EPOCH)?;
     Ok(())
 }
