@@ -64,6 +64,8 @@ turns_red() { # NUMBER SEED
   for seed in "$2" $(grep -vx "$2" <<<"$green"); do
     COFFER_BUG=$1 simulate SEEDS="$seed..$seed" | tee "$runs/bug-$1"
     grep -q '^0 passed, 1 failed' "$runs/bug-$1" || continue
+    # A seed that was killed has no verdict.
+    if grep -q 'SIGKILL\|SIGXCPU' "$runs/bug-$1"; then continue; fi
     # The seed must pass without the bug.
     grep -qx "$seed" <<<"$green" || simulate SEEDS="$seed..$seed"
     return
