@@ -29,8 +29,13 @@ pub fn bash(home: &Path, script: &str) -> Output {
 pub fn page_blocks(name: &str, replacements: &[(&str, &str)]) -> Vec<String> {
     let page = fs::read_to_string(format!("docs/{name}.md")).unwrap();
     let page = replacements.iter().fold(page, |page, (example, value)| page.replace(example, value));
-    let blocks = Vec::from_iter(page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()).map(str::to_owned));
-    assert!(!blocks.is_empty(), "{name} has no commands");
+    fenced_blocks(&page, "sh")
+}
+
+pub fn fenced_blocks(page: &str, language: &str) -> Vec<String> {
+    let fence = format!("```{language}\n");
+    let blocks = Vec::from_iter(page.split(&fence).skip(1).filter_map(|rest| rest.split("```").next()).map(str::to_owned));
+    assert!(!blocks.is_empty(), "the page has no block of {language}");
     blocks
 }
 

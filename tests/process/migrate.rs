@@ -9,7 +9,7 @@ mod failover;
 mod go_live;
 mod logins;
 mod namespace_identity;
-mod openbao;
+pub mod openbao;
 mod second_run;
 mod vault;
 mod verify;

@@ -11,8 +11,9 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
+use crate::migrate::openbao;
 use coffer_testkit::Postgres;
-use coffer_testkit::cluster::{Cluster, Node, database};
+use coffer_testkit::cluster::{Cluster, Node, Set, database};
 use vault::Vault;
 
 /// A server with a token.
@@ -126,8 +127,9 @@ fn namespaces_are_copied_to_a_server_that_has_them() {
 #[test]
 fn credentials_are_revoked_in_namespaces_that_only_the_target_has() {
     let folder = tempfile::tempdir().unwrap();
-    let (from, to) = (start(folder.path(), "from"), start(folder.path(), "to"));
-    let target = Api::of(&to);
+    let from = start(folder.path(), "from");
+    let (to, _, root) = openbao::start(folder.path(), openbao::program());
+    let target = Api { port: to.port, token: &root };
     target.fill(
         r#"sys/namespaces/a
         sys/namespaces/skipped
@@ -148,6 +150,24 @@ fn credentials_are_revoked_in_namespaces_that_only_the_target_has() {
     assert_eq!(statuses_after(&[]), ([200; 3], 200));
     assert_eq!(statuses_after(&["-revoke", "-dry-run"]), ([200; 3], 200));
     assert_eq!(statuses_after(&["-revoke"]), ([403, 403, 200], 400));
+}
+
+#[test]
+fn a_site_without_the_moved_tokens_revokes_nothing_unasked() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, edge] = Set::new(folder.path()).filtered("edge", "payroll/").start();
+    let to = start(folder.path(), "to");
+    let target = Api::of(&to);
+    let token = target.put("auth/token/create", json!({}))["auth"]["client_token"].take();
+
+    let (code, output) = run(edge.active(), &edge.token, target, &["-revoke", "-accept=all"]);
+    assert!(code == 1 && output.contains("that this secondary lacks"), "{output}");
+    let report = copy(first.active(), &first.root, target, &["-revoke", "-accept=auth/"], 2);
+    assert!(subjects(&report, "credentials").contains(&"sys/replication/"), "{report:#}");
+    assert_eq!(target.with(&token).status("auth/token/lookup-self"), 200);
+
+    copy(first.active(), &first.root, target, &["-revoke", "-accept=all"], 0);
+    assert_eq!(target.with(&token).status("auth/token/lookup-self"), 403);
 }
 
 #[test]

@@ -16,12 +16,12 @@ use coffer_testkit::{free_ports, wait_until};
 const TIMEOUT: Duration = Duration::from_secs(60);
 const COUNTER: &str = "secret/data/app/counter";
 
-pub(super) fn program() -> PathBuf {
+pub fn program() -> PathBuf {
     require("openbao", find("bao", [coffer_testkit::cache().join("peers/bin")]))
 }
 
 /// Starts OpenBao, and returns its unseal keys and root token.
-pub(super) fn start(folder: &Path, program: PathBuf) -> (Node, Vec<String>, String) {
+pub fn start(folder: &Path, program: PathBuf) -> (Node, Vec<String>, String) {
     let mut server = Node::new(folder, "old", "old-0", free_ports(), &[]);
     server.program = program;
     server.start();

@@ -6,15 +6,14 @@ use regex::Regex;
 use serde_json::json;
 
 use super::{Api, Vault};
-use crate::manual::{bash, page_blocks};
+use crate::manual::{bash, fenced_blocks, page_blocks};
 use crate::tutorials::shows;
 use coffer_testkit::cluster::Node;
 use coffer_testkit::free_ports;
 
 fn check_samples(name: &str, output: &str) {
     let page = fs::read_to_string(format!("docs/tasks/{name}.md")).unwrap();
-    let samples = Vec::from_iter(page.split("```text\n").skip(1).filter_map(|rest| rest.split("```").next()));
-    assert!(!samples.is_empty() && shows(output, &samples.join("…")), "{name} shows other output than:\n{output}");
+    assert!(shows(output, &fenced_blocks(&page, "text").join("…")), "{name} shows other output than:\n{output}");
 }
 
 #[test]

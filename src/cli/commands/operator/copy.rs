@@ -83,8 +83,8 @@ fn copy(run: &mut Invocation) -> Outcome {
         may_undelete: run.is("undelete"),
         may_revoke: run.is("revoke"),
     };
-    if options.may_revoke && !target.has_orphan_token()? {
-        return Err(Failure::local("-revoke could revoke the parent of VAULT_TARGET_TOKEN: use an orphan token, such as that of a login"));
+    if options.may_revoke {
+        check_revocation(&source, &target)?;
     }
     let mut report = run_pass(mode, &options, &source, &target)?;
     if mode == Mode::Plan && !run.is("dry-run") {
@@ -146,6 +146,19 @@ fn connect(run: &mut Invocation) -> Result<(Server, Server), Failure> {
     source.own_accessor()?;
     target.own_accessor()?;
     Ok((source, target))
+}
+
+fn check_revocation(source: &Server, target: &Server) -> Result<(), Failure> {
+    if source.replication_mode()? == "secondary" {
+        return Err(Failure::local(
+            "-revoke would revoke valid credentials that this secondary lacks: make the site that you moved into the primary, and set \
+             VAULT_ADDR to it",
+        ));
+    }
+    if !target.has_orphan_token()? {
+        return Err(Failure::local("-revoke could revoke the parent of VAULT_TARGET_TOKEN: use an orphan token, such as that of a login"));
+    }
+    Ok(())
 }
 
 fn run_pass(mode: Mode, options: &Options, source: &Server, target: &Server) -> Result<Report, Failure> {

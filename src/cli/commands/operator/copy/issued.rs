@@ -14,6 +14,9 @@ use super::server::{Server, Step};
 use crate::fields::text;
 use coffer_types::pem;
 
+const OTHER_SITE: &str = "this site has none of the target's tokens, so -revoke revokes them all. If the site that you moved into still \
+                          runs, make it the primary, and copy from there";
+
 /// Reports that `count` of the `plural` exist only in `server`.
 fn note_count(scope: &Scope<'_>, path: &str, count: usize, plural: &str, server: &str, consequence: &str) {
     if count > 0 {
@@ -43,6 +46,10 @@ fn revoke_in_target(scope: &Scope<'_>, path: &str, plural: &str, accessors: &BTr
 pub(super) fn compare_tokens(scope: &Scope<'_>) -> Step {
     let (mut source, mut target) = scope.list_both("auth/token/accessors")?;
     if scope.namespace.is_empty() {
+        // Moved tokens are local, so the primary lacks them after a failover.
+        if scope.pass.options.may_revoke && source.is_disjoint(&target) && scope.source.replication_mode()? == "primary" {
+            scope.note(NoteKind::Credential, "sys/replication/", OTHER_SITE);
+        }
         for own in [scope.source.own_accessor()?, scope.target.own_accessor()?] {
             source.remove(&own);
             target.remove(&own);

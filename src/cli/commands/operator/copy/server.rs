@@ -87,6 +87,11 @@ impl Server {
         Ok(token.get("orphan") == Some(&Value::Bool(true)))
     }
 
+    /// Returns the role in performance replication, such as `primary`.
+    pub(super) fn replication_mode(&self) -> Step<String> {
+        Ok(text(&self.read("sys/replication/performance/status")?.unwrap_or_default(), "mode").to_owned())
+    }
+
     /// Returns the addresses that the server may put into URLs of its own API.
     pub(super) fn addresses(&self) -> Step<[String; 2]> {
         Ok([self.client.address().to_owned(), text(&self.read("sys/leader")?.unwrap_or_default(), "leader_address").to_owned()])
