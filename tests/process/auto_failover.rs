@@ -71,6 +71,24 @@ fn three_sites_survive_the_loss_of_each_primary_without_an_operator() {
 }
 
 #[test]
+fn the_target_of_a_switchover_has_its_lease_for_the_first_request() {
+    let folder = tempfile::tempdir().unwrap();
+    let sites: [Cluster; 3] = Set::new(folder.path()).secondary("second").secondary("third").start();
+    let (first, root) = (sites[0].active(), &sites[0].root);
+    wait_until_healthy(first, root, "performance", 3);
+    put_eventually(first, root, "shared/x", &json!({"v": 1}));
+    // With this timeout, an election in the group would take ten seconds or more.
+    put_eventually(first, root, CONFIG, &json!({"auto_failover": true, "durability": "sync", "failover_timeout": "60s"}));
+    for (id, site) in [("second", &sites[1]), ("third", &sites[2]), ("second", &sites[1])] {
+        sites.iter().for_each(|site| wait_until_ready(&site.nodes[0], status));
+        put_eventually(first, root, &format!("{API}/switchover"), &json!({"to": id}));
+        let response = site.nodes[0].must("GET", "shared/x", &site.token, &Value::Null).unwrap();
+        assert!(response["warnings"].is_null(), "{response}");
+        site.nodes[0].put_ok("shared/x", &site.token, &json!({"v": id}));
+    }
+}
+
+#[test]
 fn a_dr_secondary_takes_over_with_the_vote_of_a_witness() {
     let folder = tempfile::tempdir().unwrap();
     let (mut first, copy) = (Cluster::start(folder.path(), "first", 1), Cluster::start(folder.path(), "copy", 1));

@@ -69,7 +69,10 @@ impl Pipeline {
             Ok(warning) => outcome.iter_mut().for_each(|response| response.warnings.extend(warning.clone())),
             Err(error) => *outcome = Err(error),
         }
-        if let (Ok(response), Some(reason)) = (outcome, self.gate.lease_warning()) {
+        let Ok(response) = outcome else { return };
+        if let Some(reason) = self.gate.lease_warning()
+            && !self.gate.wait_for_first_lease().await
+        {
             response.warnings.push(format!("The response may be outdated: {reason}."));
         }
     }

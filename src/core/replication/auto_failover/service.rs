@@ -14,25 +14,30 @@ use crate::base::{ActiveNodeService, BackgroundTask, StartError, keys};
 use crate::replication::record::own_identity;
 use coffer_failover::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGroup, VoterService};
 use coffer_sdk::EngineError;
+use coffer_state_machine::ReplicationRole;
 use coffer_types::Term;
 
 const TICK: Duration = Duration::from_millis(100);
 const IDLE_TICK: Duration = Duration::from_millis(500);
-/// Time for the services to start again after a promotion.
+/// Time for the services to start again after a role change.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Automatic failover as a service of the active node.
 pub struct AutoFailoverService {
     supervisor: Arc<Supervisor>,
     task: BackgroundTask,
-    /// The term of this cluster in which the service has started, unless the cluster was the primary.
-    secondary_term: ArcSwapOption<Term>,
+    started_in: ArcSwapOption<Tenure>,
+}
+
+struct Tenure {
+    term: Term,
+    roles: [ReplicationRole; 2],
 }
 
 impl AutoFailoverService {
     /// Creates the service. It does nothing until it is started.
     pub(crate) fn new(supervisor: Arc<Supervisor>) -> Self {
-        Self { supervisor, task: BackgroundTask::default(), secondary_term: ArcSwapOption::empty() }
+        Self { supervisor, task: BackgroundTask::default(), started_in: ArcSwapOption::empty() }
     }
 }
 
@@ -48,10 +53,8 @@ impl ActiveNodeService for AutoFailoverService {
 
     async fn start(&self) -> Result<(), StartError> {
         self.task.stop().await;
-        if !self.supervisor.is_primary() {
-            self.secondary_term.store(self.supervisor.ctx.raft.leading_term().map(Arc::new));
-        }
         let supervisor = self.supervisor.clone();
+        self.started_in.store(supervisor.ctx.raft.leading_term().map(|term| Arc::new(Tenure { term, roles: supervisor.roles() })));
         self.task.start(async move {
             tokio::join!(
                 supervisor.supervise(),
@@ -67,9 +70,9 @@ impl ActiveNodeService for AutoFailoverService {
     async fn stop(&self) {
         self.task.stop().await;
         let supervisor = self.supervisor.clone();
-        let secondary_term = self.secondary_term.swap(None);
-        match secondary_term {
-            Some(term) if supervisor.is_primary() => self.task.start(supervisor.outlast_restart(*term)),
+        supervisor.gate.supervision.revoke_permissions();
+        match self.started_in.swap(None) {
+            Some(tenure) if tenure.roles != supervisor.roles() => self.task.start(supervisor.outlast_restart(tenure.term)),
             _ => supervisor.stop_voter().await,
         }
         self.supervisor.gate.supervision.cannot_commit.store(false, Ordering::SeqCst);
@@ -81,12 +84,16 @@ impl Supervisor {
         self.ctx.store.capabilities().shared_writes
     }
 
+    fn roles(&self) -> [ReplicationRole; 2] {
+        [self.ctx.store.role(), self.ctx.store.dr_role()]
+    }
+
     async fn stop_voter(&self) {
         self.gate.supervision.stop().await;
         self.measure_failover();
     }
 
-    /// Keeps the voter running while a promotion restarts the services. Otherwise the group could lose its leader, and the first write
+    /// Keeps the voter running while a role change restarts the services. Otherwise the group could lose its leader, and the first write
     /// would wait for another election. After `term`, another node may have voted for this cluster.
     async fn outlast_restart(self: Arc<Self>, term: Term) {
         let mut status = self.ctx.raft.status();

@@ -1,13 +1,14 @@
 //! A primary's permissions from the group: to accept writes, and at `sync`, to acknowledge them without a type of secondary.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwapOption;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
-use super::SyncGate;
 use super::withdrawal::Withdrawal;
+use super::{LENIENT_TIMEOUT, SyncGate};
 use crate::base::{DurabilityGate, ProvenSync, WriteError, keys};
 use coffer_failover::Group;
 use coffer_sites::{Durability, Rank, Reliance, VoterId};
@@ -25,6 +26,7 @@ pub struct Supervision {
     pub cannot_commit: AtomicBool,
     /// By log: whether this node has committed that no secondary of it is a candidate.
     is_released: [AtomicBool; 2],
+    first_lease_deadline: Mutex<Option<(Rank, Instant)>>,
     /// Wakes the service after a role change.
     pub wake: Notify,
 }
@@ -43,8 +45,17 @@ impl Supervision {
         WalLog::ALL.into_iter().for_each(|log| self.set_released(log, false));
     }
 
+    /// Returns the time by which this node should have its first lease as the primary of `rank`. The first call sets it.
+    pub fn expect_lease(&self, rank: Rank) -> Instant {
+        let mut expected = self.first_lease_deadline.lock().unwrap_or_else(PoisonError::into_inner);
+        expected.take_if(|(former, _)| *former != rank);
+        let (_, deadline) = expected.get_or_insert_with(|| (rank, Instant::now() + LENIENT_TIMEOUT));
+        *deadline
+    }
+
     pub async fn stop(&self) {
         self.revoke_permissions();
+        self.first_lease_deadline.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(group) = self.group.swap(None) {
             group.shutdown().await;
         }
@@ -93,6 +104,16 @@ impl SyncGate {
         }
         let is_active = self.group().is_some() || self.withdrawal().is_some();
         is_active.then(|| self.lease_error())
+    }
+
+    /// Waits for the first lease of a new primary or active node, but not for one that was lost. Reports whether it has arrived.
+    pub async fn wait_for_first_lease(&self) -> bool {
+        if self.withdrawal().is_some() {
+            return false;
+        }
+        let rank = self.rank();
+        let leased = self.until(WalLog::Performance, || self.group()?.has_lease(rank).then_some(()));
+        timeout_at(self.supervision.expect_lease(rank), leased).await.is_ok()
     }
 
     /// Stores whether the lease is lost, so that standbys forward their reads. Must run on the active node.
