@@ -228,3 +228,21 @@ fn a_site_that_is_behind_accepts_a_new_secret_id() {
     secondary.put_ok("auth/approle/login", "", &login);
     assert_eq!(secondary.put("auth/approle/login", "", &login).unwrap().0, 400);
 }
+
+#[test]
+fn an_unfiltered_secondary_confirms_its_own_logins_at_async() {
+    let folder = tempfile::tempdir().unwrap();
+    let sites = Set::new(folder.path()).secondary("second").filtered("edge", "payroll/").start();
+    enable(&sites);
+    let [first, second, edge] = &sites;
+    let waits = || first.active().metric("coffer_replication_sync_wait_count").unwrap_or_default();
+    let has_waited = |site: &Cluster| {
+        let before = waits();
+        log_in(site.active());
+        waits() > before
+    };
+    wait_until("a login takes one round trip", TIMEOUT, || !has_waited(second));
+    assert!(has_waited(edge));
+    put_eventually(first.active(), &first.root, CONFIG, &json!({"durability": "sync"}));
+    assert!(has_waited(second));
+}

@@ -147,7 +147,9 @@ impl Pipeline {
         let commit = async {
             let commit = self.check_commit(id, data)?;
             Footprint::current().inspect(|footprint| footprint.raise(commit.durability));
-            self.context.write(|txn| commit.apply(txn)).await
+            let is_committed = self.context.write(|txn| commit.apply(txn)).await?;
+            Footprint::current().inspect(|footprint| self.gate.delegate_confirmation(footprint, id));
+            Ok::<_, WriteError>(is_committed)
         };
         self.respond_to_secondary(commit.await.map(|is_committed| Some(object(json!({ "committed": is_committed })))))
     }

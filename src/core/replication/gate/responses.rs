@@ -72,6 +72,16 @@ impl SyncGate {
         Ok(warning)
     }
 
+    /// Saves a round trip for the writes of the secondary `id`, which responds to its client only after it has stored them. At `async`,
+    /// that copy is all that a critical write waits for.
+    pub fn delegate_confirmation(&self, footprint: &Footprint, id: &str) {
+        let can_confirm = self.policy().log(WalLog::Performance).in_sync_members.contains(id);
+        let mut state = footprint.state();
+        if can_confirm && state.level == Durability::Async {
+            state.written[WalLog::Performance as usize] = None;
+        }
+    }
+
     /// Fails a request that no secondary of `log` has confirmed, or returns its warning.
     fn handle_unconfirmed(&self, log: WalLog, state: &FootprintState) -> Result<Option<String>, RequestError> {
         let count = |outcome: &'static str| metrics::counter!(UNCONFIRMED, "outcome" => outcome).increment(1);
