@@ -92,6 +92,7 @@ impl Harness {
             connector: connector.clone(),
             passwords: Arc::new(TestPasswords::default()),
             database_plugins: None,
+            accounts: None,
             managed_keys: Default::default(),
             identity: Default::default(),
         };

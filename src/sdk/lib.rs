@@ -178,6 +178,10 @@ pub trait Engine: Send + Sync + 'static {
         let (_, _) = (due, storage);
         Ok(None)
     }
+    /// Returns the API path of the object whose credential `task` replaces. Such a task is audited even if it runs without a request.
+    fn rotated_path(&self, _task: &ExternalTask) -> Option<String> {
+        None
+    }
     /// Returns the credentials that can be rotated on a schedule.
     fn root_credential(&self) -> Option<&dyn root_rotation::RootCredential> {
         None

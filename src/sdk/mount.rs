@@ -10,6 +10,7 @@ use super::external::Connector;
 use super::managed_key::{ManagedKey, ManagedKeys};
 use super::migrate::{MigrateFn, MigrateLeaseFn};
 use super::mount_identity::MountIdentity;
+use super::root_rotation::AccountDirectory;
 use super::task_page::TaskPage;
 use super::undo::HistoryRows;
 use super::{Backend, EngineError, FieldData, PasswordGenerator, Storage};
@@ -157,6 +158,8 @@ pub struct Mount {
     pub passwords: Arc<dyn PasswordGenerator>,
     /// External database plugins; `None` outside a server.
     pub database_plugins: Option<Arc<dyn DatabasePlugins>>,
+    /// The accounts that all mounts log in with; `None` outside a server.
+    pub accounts: Option<Arc<dyn AccountDirectory>>,
     /// The managed keys that the mount may use.
     pub managed_keys: ManagedKeys,
     /// Cloud credentials for a mount without a stored key.

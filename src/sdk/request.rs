@@ -276,6 +276,24 @@ pub struct Request {
 }
 
 impl Request {
+    /// Creates a write of the server itself, for an audit record.
+    pub fn internal(id: RequestId, path: ApiPath) -> Self {
+        Self {
+            id,
+            operation: Operation::Update,
+            namespace: String::new(),
+            path,
+            headers_only: false,
+            data: FieldData::default(),
+            token: None,
+            wrap_ttl: None,
+            headers: BTreeMap::new(),
+            connection: ClientConnection::default(),
+            upload: None,
+            snapshot: None,
+        }
+    }
+
     /// Returns the earlier time that the request reads, as it was sent.
     pub fn read_time(&self) -> Option<&str> {
         self.headers.get(AT_HEADER)?.last().map(String::as_str)

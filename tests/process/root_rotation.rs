@@ -1,5 +1,6 @@
 //! Scheduled rotations in PostgreSQL and OpenLDAP, with `kill -9` just before and just after the password changes.
 
+mod audit;
 mod on_request;
 mod restore;
 
@@ -13,6 +14,7 @@ use serde_json::{Value, json};
 
 use crate::dr::promote;
 use crate::roles::TIMEOUT;
+use crate::sync_replication::check;
 use coffer_testkit::Postgres;
 use coffer_testkit::cluster::database::{new_user, set_up};
 use coffer_testkit::cluster::performance::{
@@ -269,4 +271,22 @@ fn a_forced_hand_over_keeps_the_password_that_the_successor_has_rotated() {
     let response = replication_put(former, &root, "divergence/hand-over", &json!({"all": true, "force": true}));
     assert!(response["data"]["reasons"][DATABASE].to_string().contains("root credential"), "{response}");
     new_user(successor, &second.token);
+}
+
+#[test]
+fn an_account_of_both_the_ldap_engine_and_the_ldap_method_is_not_rotated() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "rotation", 1);
+    let (node, root, server) = (cluster.active(), &cluster.root, Slapd::start());
+    let url = format!("ldap://127.0.0.1:{}", server.port);
+    let config = |binddn| json!({"url": url, "binddn": binddn, "bindpass": "of-the-reader"});
+    node.put_ok("sys/mounts/ldap", root, &json!({"type": "ldap"}));
+    node.put_ok("sys/auth/ldap", root, &json!({"type": "ldap"}));
+    node.put_ok("ldap/config", root, &config("cn=reader,dc=example,dc=org"));
+    node.put_ok("auth/ldap/config", root, &config("CN=Reader,DC=example,DC=org"));
+    for path in ["ldap/rotate-root", "auth/ldap/config/rotate-root"] {
+        check(node.put(path, root, &json!({})), 400, "ldap/config uses the same account");
+    }
+    node.must("DELETE", "sys/auth/ldap", root, &json!({})).unwrap();
+    node.put_ok("ldap/rotate-root", root, &json!({}));
 }

@@ -24,7 +24,7 @@ use super::token_fields;
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::external::ldap;
-use coffer_sdk::root_rotation::{CredentialFields, RootCredential};
+use coffer_sdk::root_rotation::{CredentialFields, RootCredential, ldap_servers};
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, FieldType, Fields, Grant, LoginRules, Mount, MountClass,
     RenewalRequest, Reply, Storage, WriteScope, open, root_rotation,
@@ -137,6 +137,10 @@ struct Ldap {
 impl RootCredential for Ldap {
     fn fields(&self) -> CredentialFields {
         CredentialFields::LDAP
+    }
+
+    fn servers(&self, config: &Value) -> Vec<String> {
+        ldap_servers(config)
     }
 
     fn check_rotation(&self, _: &str, _: Ttl, storage: &mut Storage<'_>) -> Result<(), EngineError> {

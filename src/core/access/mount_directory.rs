@@ -59,6 +59,13 @@ pub trait MountDirectory: Send + Sync + 'static {
         let (_, _, _) = (lease, increment, txn);
         Ok(None)
     }
+    /// See [`Engine::rotated_path`](coffer_sdk::Engine::rotated_path).
+    ///
+    /// # Errors
+    /// If the mounts cannot be read.
+    fn rotated_path(&self, _mount_id: &str, _task: &ExternalTask) -> Result<Option<String>, EngineError> {
+        Ok(None)
+    }
     /// Returns what the external plugin of this mount grants to a token now. `None` for built-in methods.
     ///
     /// # Errors

@@ -19,7 +19,7 @@ use super::access::token::TokenStore;
 use super::access::wrapping::ResponseWrapper;
 use super::api::{CoreEndpoints, CoreOptions, EventsApi, FeatureGate, InFlightApi, UnauthenticatedAccessSwitch};
 use super::audit::{AuditTable, AuditTrials};
-use super::base::{NodeContext, RequestError, RowValue, SiteSet, keys};
+use super::base::{NodeContext, RequestError, RotationAuditor, RowValue, SiteSet, keys};
 use super::history::History;
 use super::jobs::JobStore;
 use super::mounts::{MountTable, RuntimeSettings, SystemTtls};
@@ -293,6 +293,7 @@ impl Services {
             replication: self.replication.clone(),
             error_status,
         });
+        self.context.set_auditor(&(pipeline.clone() as Arc<dyn RotationAuditor>));
         self.context.set_sites(&(pipeline.clone() as Arc<dyn SiteSet>));
         pipeline
     }

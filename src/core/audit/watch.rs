@@ -17,7 +17,7 @@ use super::table::AuditTable;
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, keys};
 use coffer_audit::{Event, Phase, show_devices};
 use coffer_pool::run_blocking;
-use coffer_sdk::{Call, Caller, ClientConnection, FieldData, Operation, Request};
+use coffer_sdk::{Call, Caller, Request};
 use coffer_types::{ApiPath, RequestId, Secret, Timestamp};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,20 +32,7 @@ pub struct TestEvent {
 impl TestEvent {
     /// Creates a record of this node itself.
     pub fn own() -> Self {
-        let request = Request {
-            id: RequestId::new(""),
-            operation: Operation::Update,
-            namespace: String::new(),
-            path: ApiPath::parse("sys/audit/test").expect("it is one"),
-            headers_only: false,
-            data: FieldData::default(),
-            token: None,
-            wrap_ttl: None,
-            headers: BTreeMap::new(),
-            connection: ClientConnection::default(),
-            upload: None,
-            snapshot: None,
-        };
+        let request = Request::internal(RequestId::new(""), ApiPath::parse("sys/audit/test").expect("it is one"));
         Self { request, caller: Caller::default(), headers: BTreeMap::new() }
     }
 

@@ -4,6 +4,7 @@ mod commit;
 mod permits;
 mod portable;
 mod recorder;
+mod rotation_audit;
 mod site_set;
 
 use std::fmt;
@@ -16,6 +17,7 @@ use tokio::sync::{RwLock, watch};
 use tokio::time::Instant;
 
 pub use recorder::ChangeRecorder;
+pub use rotation_audit::RotationAuditor;
 pub use site_set::SiteSet;
 
 use super::combining::Combiner;
@@ -136,6 +138,7 @@ pub struct NodeContext {
     is_closed: Arc<AtomicBool>,
     gate: OnceLock<Weak<dyn DurabilityGate>>,
     sites: OnceLock<Weak<dyn SiteSet>>,
+    auditor: OnceLock<Weak<dyn RotationAuditor>>,
     recorder: OnceLock<Weak<dyn ChangeRecorder>>,
     /// Commits of portable rows hold it for reading, and a restore for writing.
     portable_writes: RwLock<()>,
@@ -205,6 +208,7 @@ impl NodeContext {
             is_closed: Arc::default(),
             gate: OnceLock::new(),
             sites: OnceLock::new(),
+            auditor: OnceLock::new(),
             recorder: OnceLock::new(),
             portable_writes: RwLock::default(),
             rotations: RwLock::default(),

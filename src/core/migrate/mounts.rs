@@ -138,6 +138,7 @@ pub(super) fn migrate(
                 connector: Arc::new(Offline),
                 passwords: passwords.clone(),
                 database_plugins: Some(catalog.clone()),
+                accounts: None,
                 managed_keys: Default::default(),
                 identity: Default::default(),
             };

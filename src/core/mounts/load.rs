@@ -148,6 +148,7 @@ impl MountTable {
             connector: Arc::new(super::connector::FencedConnector(self.context.clone())),
             passwords: self.passwords.in_namespace(&namespace.id),
             database_plugins: Some(self.plugins.databases.clone()),
+            accounts: Some(self.accounts.clone()),
             managed_keys: self.managed_keys.for_mount(namespace, &row),
             identity: self.identity_of(namespace, class, path, scope, &row),
         };

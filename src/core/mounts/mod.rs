@@ -7,6 +7,7 @@
 //! Invariants: the `uuid` of a mount never changes; if a local and a shared mount have the same path, the local one is served.
 //! Not here: the API of mounts (`api::mounts`), finding the mount of a path (`router`), deleting rows (`maintenance`).
 
+mod accounts;
 mod built_in;
 mod changes;
 mod connector;
@@ -156,6 +157,7 @@ pub struct MountTable {
     dev_kv: Option<&'static str>,
     passwords: Arc<PasswordPolicyStore>,
     plugins: Plugins,
+    accounts: Arc<accounts::MountAccounts>,
     /// Issuer of identity tokens.
     pub oidc: Arc<Oidc>,
     /// The managed keys of all namespaces.
@@ -187,7 +189,8 @@ impl MountTable {
         let plugins = Plugins::new(context.clone(), host, Arc::downgrade(&cache));
         let managed_keys = Arc::new(managed_keys::KeyRegistry::new(context.clone(), Arc::downgrade(&cache)));
         let oidc = Arc::new(Oidc::new(context.clone(), String::new()));
-        Self { oidc, managed_keys, passwords, plugins, context, kinds, system, dev_kv, cache, replacing: Mutex::default() }
+        let accounts = Arc::new(accounts::MountAccounts { context: context.clone(), table: Arc::downgrade(&cache) });
+        Self { oidc, accounts, managed_keys, passwords, plugins, context, kinds, system, dev_kv, cache, replacing: Mutex::default() }
     }
 
     /// Sets the default address of the issuer, instead of this node's in the member list.

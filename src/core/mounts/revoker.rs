@@ -81,6 +81,11 @@ impl MountDirectory for MountTable {
             .await
     }
 
+    fn rotated_path(&self, mount_id: &str, task: &ExternalTask) -> Result<Option<String>, EngineError> {
+        let table = self.router()?;
+        Ok(of(&table, mount_id).and_then(|(_, (_, engine))| engine.engine().rotated_path(task)))
+    }
+
     fn limits(&self, mount_id: &str, path: &str) -> Option<TtlLimits> {
         let table = self.cached_router();
         if let Some(mounted) = table.by_id(mount_id) {

@@ -104,8 +104,7 @@ async fn run(mounts: Arc<MountTable>) {
 
 async fn rotate(context: Arc<NodeContext>, mounted: Arc<MountedEngine>, due: u64, path: String) {
     let (entry, config) = ((due, path.as_str()), format!("{}{path}", mounted.mount.path));
-    let result = timeout(ATTEMPT_TIMEOUT, attempt(&context, &mounted, entry)).await;
-    let outcome = match result.unwrap_or_else(|_| Err(EngineError::Unavailable("the external system did not respond in time".to_owned()))) {
+    let outcome = match audited_attempt(&context, &mounted, entry).await {
         Ok(Progress::NotDue | Progress::Started) => return,
         Ok(Progress::Rotated) => {
             tracing::info!(config, "rotated a root credential");
@@ -125,6 +124,14 @@ async fn rotate(context: Arc<NodeContext>, mounted: Arc<MountedEngine>, due: u64
         }
     };
     metrics::counter!("coffer_root_rotations_total", "outcome" => outcome).increment(1);
+}
+
+async fn audited_attempt(context: &NodeContext, mounted: &MountedEngine, (due, path): (u64, &str)) -> Result<Progress, EngineError> {
+    let rotation = Box::pin(async {
+        let result = timeout(ATTEMPT_TIMEOUT, attempt(context, mounted, (due, path))).await;
+        result.map_err(|_| EngineError::Unavailable("the external system did not respond in time".to_owned()))?
+    });
+    context.auditor()?.audit_rotation(mounted.mount.id.as_str(), path, rotation).await
 }
 
 async fn attempt(context: &NodeContext, mounted: &MountedEngine, entry: (u64, &str)) -> Result<Progress, EngineError> {

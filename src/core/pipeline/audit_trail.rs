@@ -141,6 +141,19 @@ impl<'r> AuditTrail<'r> {
         self.log_request().await
     }
 
+    /// Records work of the server itself, before it runs.
+    pub(super) async fn record_task(&mut self, mounted: Arc<MountedEngine>, caller: Caller) -> Result<(), RequestError> {
+        self.namespace = mounted.mount.namespace.clone();
+        self.mounted = Some(mounted);
+        self.caller = Arc::new(caller);
+        self.log_request().await
+    }
+
+    /// Ignores a failure, because there is no response to withhold.
+    pub(super) async fn record_task_outcome(&self, error: Option<&str>) {
+        let _ = self.log(Phase::Response, error, Some(ResponseInfo::default())).await;
+    }
+
     async fn log_request(&mut self) -> Result<(), RequestError> {
         if !self.is_logged {
             self.log(Phase::Request, None, None).await.map_err(|()| RequestError::Audit)?;

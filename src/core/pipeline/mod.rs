@@ -48,6 +48,7 @@ mod recover;
 mod repetition;
 mod reports;
 mod request_class;
+mod rotation_audit;
 mod route;
 mod stages;
 mod standby;

@@ -99,6 +99,14 @@ enum AwsTask {
 
 #[async_trait]
 impl Engine for Aws {
+    fn rotated_path(&self, task: &ExternalTask) -> Option<String> {
+        match task.parse().ok()? {
+            AwsTask::RotateStaticRole { name, .. } => Some(format!("static-roles/{name}")),
+            AwsTask::RotateRoot => Some("config/root".to_owned()),
+            AwsTask::CreateUser { .. } | AwsTask::DeleteKey(_) | AwsTask::DeleteUserKeys { .. } => None,
+        }
+    }
+
     fn root_credential(&self) -> Option<&dyn RootCredential> {
         Some(self)
     }

@@ -89,10 +89,10 @@ impl ConnectionConfig {
         !self.skips_verification && !self.is_self_managed()
     }
 
-    /// Returns whether both connections log in to the same server as the same user.
-    pub(super) fn has_account_of(&self, other: &Self) -> bool {
-        let is_same = |field| self.details.get(field) == other.details.get(field);
-        ["username", "password", "host", "hosts", "port", "url"].into_iter().all(is_same) && self.server_in_url() == other.server_in_url()
+    /// Returns a text that identifies the server.
+    pub(super) fn server(&self) -> String {
+        let address = ["host", "hosts", "port", "url"].map(|field| self.details.get(field));
+        serde_json::json!([address, self.server_in_url()]).to_string()
     }
 
     /// Returns `connection_url` without the database, where users belong to the server.

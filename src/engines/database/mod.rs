@@ -96,6 +96,14 @@ enum DatabaseTask {
 
 #[async_trait]
 impl Engine for Database {
+    fn rotated_path(&self, task: &ExternalTask) -> Option<String> {
+        match task.parse().ok()? {
+            DatabaseTask::RotateRole { name } => Some(format!("static-roles/{name}")),
+            DatabaseTask::RotateRoot { name } => Some(format!("config/{name}")),
+            DatabaseTask::CreateUser { .. } | DatabaseTask::CreateUnnamedUser { .. } => None,
+        }
+    }
+
     fn root_credential(&self) -> Option<&dyn RootCredential> {
         Some(self)
     }

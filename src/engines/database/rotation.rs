@@ -5,6 +5,8 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use serde::Deserialize as _;
+use serde_json::Value;
 
 use super::connection::ConnectionConfig;
 use super::plugin::Plugin;
@@ -78,6 +80,10 @@ impl RootCredential for Database {
         CredentialFields::new("username", "password").stored_at("/details")
     }
 
+    fn servers(&self, config: &Value) -> Vec<String> {
+        ConnectionConfig::deserialize(config).iter().map(ConnectionConfig::server).collect()
+    }
+
     fn static_roles(&self) -> Option<&'static str> {
         Some(StaticRole::PREFIX)
     }
@@ -106,13 +112,6 @@ fn rotatable(storage: &mut Storage<'_>, name: &str) -> Result<ConnectionConfig, 
     if !url.is_empty() && !url.contains("{{password}}") {
         let text = "unable to rotate root credentials: connection_url lacks the placeholder {{password}}";
         return Err(EngineError::invalid(text));
-    }
-    for other in storage.list_all(ConnectionConfig::PREFIX)?.iter().filter(|other| *other != name) {
-        if storage.peek_json::<ConnectionConfig>(&ConnectionConfig::row(other))?.is_some_and(|other| other.has_account_of(&connection)) {
-            return Err(EngineError::Invalid(format!(
-                "unable to rotate root credentials: the connection {other:?} uses the same account, and would be locked out. Give each its own"
-            )));
-        }
     }
     Ok(connection)
 }

@@ -98,6 +98,14 @@ enum LdapLease {
 
 #[async_trait]
 impl Engine for Ldap {
+    fn rotated_path(&self, task: &ExternalTask) -> Option<String> {
+        match task.parse().ok()? {
+            LdapTask::RotateRole { name } => Some(format!("static-role/{name}")),
+            LdapTask::RotateRoot {} => Some(config::ROW.to_owned()),
+            LdapTask::TakeBack { .. } | LdapTask::Make(_) => None,
+        }
+    }
+
     fn root_credential(&self) -> Option<&dyn RootCredential> {
         Some(self)
     }

@@ -1,12 +1,13 @@
 //! Password rotation: static roles, and the account that Coffer logs in with. See `account` for how no password is lost.
 
 use async_trait::async_trait;
+use serde_json::Value;
 
 use super::account::Account;
 use super::config::Config;
 use super::static_role::StaticRole;
 use super::{Ldap, LdapTask, config, password};
-use coffer_sdk::root_rotation::{CredentialFields, RootCredential};
+use coffer_sdk::root_rotation::{CredentialFields, RootCredential, ldap_servers};
 use coffer_sdk::toolkit::{PasswordRotation, StoredObject};
 use coffer_sdk::{EngineError, Mount, Reply, Storage};
 use coffer_types::{Timestamp, Ttl, fields_of};
@@ -27,6 +28,10 @@ pub(super) async fn run_role_rotation(engine: &Ldap, name: &str, now: Timestamp,
 impl RootCredential for Ldap {
     fn fields(&self) -> CredentialFields {
         CredentialFields::LDAP
+    }
+
+    fn servers(&self, config: &Value) -> Vec<String> {
+        ldap_servers(config)
     }
 
     fn static_roles(&self) -> Option<&'static str> {

@@ -108,6 +108,7 @@ impl Node for Api {
             connector: self.core.context().connector.clone(),
             passwords: self.core.mounts().passwords().in_namespace(&NamespaceId::ROOT),
             database_plugins: None,
+            accounts: None,
             managed_keys: Default::default(),
             identity: Default::default(),
         });

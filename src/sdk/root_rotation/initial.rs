@@ -26,6 +26,13 @@ pub(super) struct Fingerprint {
     secret_hash: String,
 }
 
+impl Fingerprint {
+    /// Directories and some databases ignore the case of names.
+    pub(super) fn is_same_login(&self, other: &Self) -> bool {
+        self.account.eq_ignore_ascii_case(&other.account) && self.secret_hash == other.secret_hash
+    }
+}
+
 impl CredentialFields {
     /// An access key of AWS.
     pub const AWS: Self = Self { is_password: false, ..Self::new("access_key", "secret_key") };

@@ -43,15 +43,19 @@ fn rows_below(folder: &str, storage: &mut Storage<'_>) -> Result<Vec<String>, Ba
     Ok(rows)
 }
 
+pub(super) fn config_rows(engine: &dyn RootCredential, storage: &mut Storage<'_>) -> Result<Vec<String>, BarrierError> {
+    match engine.config_pattern().split_once(':') {
+        Some((folder, _)) => rows_below(folder, storage),
+        None => Ok(vec![engine.config_pattern().to_owned()]),
+    }
+}
+
 /// Returns all credentials of a mount.
 ///
 /// # Errors
 /// If storage fails.
 pub fn stored_credentials(engine: &dyn RootCredential, storage: &mut Storage<'_>) -> Result<Vec<StoredCredential>, BarrierError> {
-    let configs = match engine.config_pattern().split_once(':') {
-        Some((folder, _)) => rows_below(folder, storage)?,
-        None => vec![engine.config_pattern().to_owned()],
-    };
+    let configs = config_rows(engine, storage)?;
     let roles = engine.static_roles().map(|folder| rows_below(folder, storage)).transpose()?.unwrap_or_default();
     let rows = configs.into_iter().map(|row| (row, engine.fields())).chain(roles.into_iter().map(|row| (row, STATIC_ROLE)));
     let mut credentials = Vec::new();

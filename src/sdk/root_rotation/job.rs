@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::account::check_exclusive;
 use super::initial::Fingerprint;
 use crate::toolkit::Schedule;
 use crate::{BarrierError, Engine, EngineError, ExternalTask, FieldData, Mount, Page, Storage};
@@ -180,6 +181,7 @@ pub async fn advance(
         job.schedule_next(now.secs(), credential.interval_min());
         Progress::Rotated
     } else {
+        check_exclusive(credential, mount, path, storage)?;
         let task = credential.start_rotation(path, mount, now, storage).await?.intent;
         job.task = Some(task.ok_or_else(|| EngineError::Internal("the rotation has no external task".to_owned()))?);
         Progress::Started

@@ -3,6 +3,7 @@
 //! An engine implements [`RootCredential`]. The schedule's fields in its configuration are handled here.
 //! Not here: the scheduler (`core::mounts::root_rotation`).
 
+mod account;
 pub mod aws;
 mod initial;
 mod inventory;
@@ -11,7 +12,9 @@ mod job;
 mod tests;
 
 use async_trait::async_trait;
+use serde_json::Value;
 
+pub use account::{AccountDirectory, RootAccount, ldap_servers};
 pub use initial::CredentialFields;
 pub use inventory::{StoredCredential, stored_credentials};
 pub use job::{Progress, advance, api_path, due_paths, record_failure};
@@ -49,6 +52,10 @@ pub trait RootCredential: Send + Sync {
     }
     /// Location of the credential in a configuration.
     fn fields(&self) -> CredentialFields;
+    /// Servers on which the account of a stored configuration exists. Empty in a cloud, whose keys are unique.
+    fn servers(&self, _config: &Value) -> Vec<String> {
+        Vec::new()
+    }
     /// Folder of the static roles, whose rows have a `username` and a `password`.
     fn static_roles(&self) -> Option<&'static str> {
         None
@@ -93,6 +100,7 @@ pub(crate) async fn handle_rotation(
     storage: &mut Storage<'_>,
 ) -> Result<Reply, EngineError> {
     let path = credential.config_pattern().replace(":name", call.captures.get("name"));
+    account::check_exclusive(credential, call.mount, &path, storage)?;
     let previous = credential.fields().stored(storage, &path)?;
     let reply = handler.run(call, storage).await?;
     let mut job = RotationJob::take(storage, &path)?.unwrap_or_default();
@@ -145,6 +153,7 @@ async fn write_config(
     if let Some(interval) = job.interval() {
         let interval_min = credential.interval_min();
         credential.check_rotation(path, interval.max(interval_min), storage)?;
+        account::check_exclusive(credential, call.mount, path, storage)?;
         if interval < interval_min {
             reply = reply.warn(format!("This credential is rotated at most every {} seconds.", interval_min.0));
         }

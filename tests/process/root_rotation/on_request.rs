@@ -60,3 +60,25 @@ fn wrong_statements_a_shared_account_and_a_repeated_configuration_lock_nothing_o
     assert!(response["warnings"].to_string().contains("the rotated one is kept"), "{response}");
     check_login(node, root);
 }
+
+#[test]
+fn an_account_that_another_namespace_uses_is_not_rotated() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, second] = Set::new(folder.path()).secondary("second").start();
+    let (node, root, server) = (first.active(), &first.root, start_database(&second));
+    let url = format!("postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{}/template1", server.port);
+    let twin = json!({"plugin_name": "postgresql-database-plugin", "connection_url": url, "username": "manager", "password": "first"});
+    node.put_ok("sys/namespaces/team", root, &json!({}));
+    node.put_ok("team/sys/mounts/db", root, &json!({"type": "database"}));
+    node.put_ok(DATABASE, root, &json!({"rotation_period": 10}));
+    node.put_ok("team/db/config/pg", root, &twin);
+
+    let refusal = "team/db/config/pg uses the same account";
+    wait_until("the rotation has failed", TIMEOUT, || read(node, root, DATABASE, "last_rotation_error").to_string().contains(refusal));
+    check(second.active().put(ROTATE, &second.token, &json!({})), 400, refusal);
+    check(node.put("team/db/rotate-root/pg", root, &json!({})), 400, "a mount of another namespace");
+    server.sql_as("manager", "first", "SELECT 1").unwrap();
+
+    node.put_ok("team/db/config/pg", root, &json!({"password": "guessed", "verify_connection": false}));
+    wait_for_rotation(node, root, DATABASE);
+}

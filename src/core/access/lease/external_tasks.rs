@@ -7,6 +7,7 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tokio::time::timeout;
@@ -18,6 +19,7 @@ use crate::base::row_locks::RowLockGuard;
 use crate::base::{WriteError, keys, portable};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
+use coffer_sdk::root_rotation::Progress;
 use coffer_sdk::{EngineError, ExternalTask, Mount};
 use coffer_types::Scope;
 use coffer_types::Timestamp;
@@ -252,6 +254,16 @@ impl LeaseManager {
         written.await.map_err(EngineError::from)
     }
 
+    async fn run_without_request(&self, id: &str, task: &StoredExternalTask) -> Result<(), EngineError> {
+        let attempt = async {
+            let tried = timeout(task.timeout(), self.try_intent(id)).await;
+            tried.map_err(|_| EngineError::Unavailable("no response in time".to_owned()))?.map(drop)
+        };
+        let Some(path) = self.mounts.rotated_path(&task.mount_id, &task.intent)? else { return attempt.await };
+        let rotation = Box::pin(attempt.map_ok(|()| Progress::Rotated));
+        self.ctx.auditor()?.audit_rotation(&task.mount_id, &path, rotation).await.map(drop)
+    }
+
     /// Handles an abandoned task.
     ///
     /// # Errors
@@ -272,8 +284,7 @@ impl LeaseManager {
         if let Some(warning) = self.ctx.hold_warning()?.filter(|_| stored.needs_primary) {
             return self.revoke_or_retry(id, &EngineError::Unavailable(warning.to_owned())).await;
         }
-        let tried = timeout(stored.timeout(), self.try_intent(id)).await;
-        let Err(error) = tried.unwrap_or_else(|_| Err(EngineError::Unavailable("no response in time".to_owned()))) else { return Ok(()) };
+        let Err(error) = self.run_without_request(id, &stored).await else { return Ok(()) };
         metrics::intent_failed();
         tracing::warn!(mount = stored.mount_id, failures = stored.failures + 1, %error, "an external task of a mount failed and will be retried");
         self.revoke_or_retry(id, &error).await

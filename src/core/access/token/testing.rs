@@ -138,6 +138,7 @@ impl TokenFixture {
             connector: self.node.context.connector.clone(),
             passwords: Arc::new(TestPasswords::default()),
             database_plugins: None,
+            accounts: None,
             managed_keys: Default::default(),
             identity: Default::default(),
         }
