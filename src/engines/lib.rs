@@ -12,6 +12,7 @@ mod gcp;
 mod kubernetes;
 mod kv;
 mod ldap;
+mod lease_role;
 mod nomad;
 mod pki;
 mod rabbitmq;

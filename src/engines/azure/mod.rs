@@ -31,10 +31,10 @@ use config::Config;
 use credentials::Credential;
 use principal::Principal;
 
+use crate::lease_role;
 use coffer_sdk::external::{Connector, TokenCache};
 use coffer_sdk::mount_identity::CloudLogin;
 use coffer_sdk::root_rotation::RootCredential;
-use coffer_sdk::toolkit::StoredObject;
 use coffer_sdk::{Engine, EngineError, EngineKind, ExternalTask, LeaseSpec, LeaseTtls, MountClass, PeriodicContext, Storage, open};
 use coffer_types::{Timestamp, Ttl};
 
@@ -112,7 +112,7 @@ impl Engine for Azure {
     }
 
     fn lease_ttls(&self, lease: &LeaseSpec, path: &str, storage: &mut Storage<'_>) -> Result<Option<LeaseTtls>, EngineError> {
-        let Some(role) = role::Role::load(storage, &path.trim_start_matches("creds/").to_lowercase())? else { return Ok(None) };
+        let role: role::Role = lease_role::load(storage, &path.trim_start_matches("creds/").to_lowercase())?;
         // The password expires at the first maximum of the lease, so the maximum can only fall.
         let limits = [role.lease_max_ttl(), lease.max_ttl].into_iter().filter(|limit| *limit != Ttl::ZERO);
         Ok(Some(LeaseTtls { ttl: role.ttl, max_ttl: limits.min().unwrap_or_default() }))

@@ -19,6 +19,7 @@ use serde_json::{Map, Value};
 
 use role::Role;
 
+use crate::lease_role;
 use crate::undelivered;
 use coffer_sdk::FieldType::{Duration, Flag, List as Texts, Text};
 use coffer_sdk::Handler::SyncHandler;
@@ -120,8 +121,8 @@ impl Engine for Consul {
     }
 
     fn lease_ttls(&self, _: &LeaseSpec, path: &str, storage: &mut Storage<'_>) -> Result<Option<LeaseTtls>, EngineError> {
-        let role = Role::load(storage, path.trim_start_matches("creds/"))?;
-        Ok(role.map(|role| LeaseTtls { ttl: role.ttl, max_ttl: role.max_ttl }))
+        let role: Role = lease_role::load(storage, path.trim_start_matches("creds/"))?;
+        Ok(Some(LeaseTtls { ttl: role.ttl, max_ttl: role.max_ttl }))
     }
 
     async fn revoke(&self, lease: &LeaseSpec, _: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {

@@ -53,7 +53,7 @@ impl FromRequest for Role {
         if let Some(Value::String(text)) = data.get("service_identities") {
             role.service_identities = text.split(';').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect();
         }
-        if role.ttl == Ttl::ZERO {
+        if data.ttl("ttl")?.is_none() {
             role.ttl = data.ttl("lease")?.unwrap_or_default();
         }
         if [&role.policies, &role.consul_roles, &role.service_identities, &role.node_identities].iter().all(|rights| rights.is_empty()) {

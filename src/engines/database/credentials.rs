@@ -7,6 +7,7 @@ use super::plugin::{self, NewUser};
 use super::role::Role;
 use super::statement::or_default;
 use super::{Database, DatabaseTask, connection, name, password};
+use crate::lease_role;
 use coffer_sdk::database_plugin::UserRequest;
 use coffer_sdk::toolkit::StoredObject;
 use coffer_sdk::toolkit::username_template::{self, UsernameContext};
@@ -99,8 +100,7 @@ pub(super) fn ttls(lease: &LeaseSpec, storage: &mut Storage<'_>) -> Result<Optio
 /// Lease renewal: extends the expiration of the user.
 pub(super) async fn renew(engine: &Database, lease: &LeaseSpec, until: Timestamp, storage: &mut Storage<'_>) -> Result<(), EngineError> {
     let leased: UserLease = lease.parse_internal()?;
-    let missing = || EngineError::invalid(format!("the role {:?} has been deleted, so its leases cannot be renewed", leased.role));
-    let role = Role::load(storage, &leased.role)?.ok_or_else(missing)?;
+    let role: Role = lease_role::load(storage, &leased.role)?;
     let plugin = engine.plugins.open(storage, &leased.db_name)?;
     let renewed = plugin.set_expiration(&leased.username, until.plus(SPARE), &role.renew_statements).await;
     renewed.map_err(|error| error.of(&leased.db_name))

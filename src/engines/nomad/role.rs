@@ -19,10 +19,13 @@ impl StoredObject for Role {
 }
 
 impl FromRequest for Role {
-    /// Omitted fields keep their values.
+    /// Omitted fields keep their values, except that new policies imply the type `client`.
     fn from_request(existing: Option<Self>, call: &Call<'_>, _: &mut Storage<'_>) -> Result<Self, EngineError> {
         let existing = existing.unwrap_or_else(|| Self { kind: "client".to_owned(), policies: Vec::new(), global: false });
-        let role = with_fields(&existing, super::ROLE, call.data())?;
+        let mut role = with_fields(&existing, super::ROLE, call.data())?;
+        if call.data().text("type")?.is_none() && !role.policies.is_empty() {
+            role.kind = "client".to_owned();
+        }
         match (role.kind.as_str(), role.policies.is_empty()) {
             ("client", false) | ("management", true) => Ok(role),
             ("client", true) => Err(EngineError::invalid("policies cannot be empty when using client tokens")),

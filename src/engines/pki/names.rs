@@ -28,12 +28,12 @@ pub(super) struct CertificateNames {
 /// # Errors
 /// With the first name that `role` does not allow.
 pub(super) fn requested_names(role: &Role, data: &FieldData, request: Option<&SigningRequest>) -> Result<CertificateNames, EngineError> {
-    let message = |field: &str, oid| {
-        let is_from_request = if oid == COMMON_NAME { role.use_csr_common_name } else { role.serial_number_source != "json" };
-        let requested = request.filter(|_| is_from_request).map(|request| part(&request.subject, oid)).filter(|text| !text.is_empty());
-        requested.map_or_else(|| data.text(field).map(Option::unwrap_or_default), Ok)
-    };
-    let (common_name, serial_number) = (message("common_name", COMMON_NAME)?, message("serial_number", SERIAL_NUMBER)?);
+    let in_csr = |oid| request.map(|request| part(&request.subject, oid)).filter(|text| !text.is_empty());
+    let in_data = |field| data.text(field).map(|text| text.filter(|text| !text.is_empty()));
+    // As in Vault, the CSR takes precedence for the common name, and the field for the serial number.
+    let common_name = in_csr(COMMON_NAME).filter(|_| role.use_csr_common_name).or(in_data("common_name")?).unwrap_or_default();
+    let csr_serial_number = in_csr(SERIAL_NUMBER).filter(|_| role.serial_number_source != "json");
+    let serial_number = in_data("serial_number")?.or(csr_serial_number).unwrap_or_default();
     if common_name.is_empty() && role.require_cn {
         return refused(
             "the common_name field is required, or must be provided in a CSR with \"use_csr_common_name\" set to true, unless \"require_cn\" \
