@@ -5,6 +5,7 @@
 
 pub mod cluster;
 pub mod consul;
+pub mod freeradius;
 pub mod inputs;
 pub mod kdc;
 pub mod kubernetes;

@@ -18,7 +18,8 @@ impl Nomad {
             let ports = format!("http = {port}\n rpc = {}\n serf = {}", free_ports(), free_ports());
             let config = format!(
                 "disable_update_check = true\n bind_addr = \"127.0.0.1\"\n data_dir = \"{}\"\n ports {{\n {ports}\n }}\n advertise {{\n {own}\n }}\n \
-                 server {{\n enabled = true\n bootstrap_expect = 1\n }}\n acl {{\n enabled = true\n }}\n",
+                 server {{\n enabled = true\n bootstrap_expect = 1\n }}\n acl {{\n enabled = true\n }}\n \
+                 limits {{\n http_max_conns_per_client = 0\n }}\n",
                 folder.join("data").display()
             );
             fs::write(folder.join("nomad.hcl"), config).unwrap();

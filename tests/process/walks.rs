@@ -10,6 +10,7 @@ mod intended;
 mod services;
 mod shrink;
 mod timeline;
+mod tls_listener;
 mod walker;
 
 use std::collections::BTreeSet;
@@ -19,6 +20,7 @@ use std::{env, fs};
 
 use grammar::{Grammar, Step};
 use intended::IntendedDifferences;
+use services::Services;
 use walker::{Difference, Walk, Walker};
 
 const STEPS: usize = 600;
@@ -44,7 +46,8 @@ fn reproduce(walker: &Walker<'_>, steps: &[Step], difference: &Difference) -> Op
 fn check(name: &str) {
     let grammar = Grammar::parse(&[read_input("common"), read_input(name)].concat());
     let intended = IntendedDifferences::parse(&read_input("differences"));
-    let walker = Walker { grammar: &grammar, intended: &intended };
+    let services = Services::start(&grammar.services);
+    let walker = Walker { grammar: &grammar, intended: &intended, services: &services };
     let is_survey = env::var_os("WALK_SURVEY").is_some();
     let mut kinds = BTreeSet::new();
     let (mut requests, mut successes) = (0, 0);
@@ -89,12 +92,52 @@ mod beside_vault {
     walks!(approle, identity, jwt, kv, mounts, pki, pki_issuers, policies, ssh, tokens, totp, transit, userpass);
 
     #[test]
+    fn cert() {
+        super::check("cert");
+    }
+
+    #[test]
+    fn consul() {
+        super::check("consul");
+    }
+
+    #[test]
     fn database() {
         super::check("database");
     }
 
     #[test]
+    fn kerberos() {
+        super::check("kerberos");
+    }
+
+    #[test]
+    fn kubernetes() {
+        super::check("kubernetes");
+    }
+
+    #[test]
     fn ldap() {
         super::check("ldap");
+    }
+
+    #[test]
+    fn ldap_secrets() {
+        super::check("ldap_secrets");
+    }
+
+    #[test]
+    fn nomad() {
+        super::check("nomad");
+    }
+
+    #[test]
+    fn rabbitmq() {
+        super::check("rabbitmq");
+    }
+
+    #[test]
+    fn radius() {
+        super::check("radius");
     }
 }

@@ -1,112 +1,12 @@
 //! Tests with a real FreeRADIUS server.
 
-use std::fs;
-use std::net::UdpSocket;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
-
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use super::KIND;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::harness::Harness;
 use coffer_sdk::{Body, ClientConnection, EngineError, Grant, RenewalRequest};
-
-/// The server answers the user `old` without Message-Authenticator, as servers before 2024 do.
-const CONFIG: &str = r#"
-prefix = /usr
-libdir = /usr/lib/freeradius
-logdir = .
-run_dir = .
-proxy_requests = no
-security {
-    reject_delay = 0
-}
-client test {
-    ipaddr = 127.0.0.1
-    secret = s3cret
-    require_message_authenticator = yes
-}
-modules {
-    pap {
-    }
-    files {
-        filename = ./users
-    }
-}
-server default {
-    listen {
-        type = auth
-        ipaddr = 127.0.0.1
-        port = PORT
-    }
-    authorize {
-        if (NAS-Identifier != "coffer" || NAS-Port != 7) {
-            update control {
-                Auth-Type := Reject
-            }
-        }
-        files
-        pap
-    }
-    authenticate {
-        Auth-Type PAP {
-            pap
-        }
-    }
-    post-auth {
-        if (User-Name != "old") {
-            update reply {
-                Message-Authenticator := 0x00
-            }
-        }
-        Post-Auth-Type REJECT {
-            update reply {
-                Message-Authenticator := 0x00
-            }
-        }
-    }
-}
-"#;
-const USERS: &str = "ann Cleartext-Password := \"a password of more than 16 bytes: ä\"\nAnn Cleartext-Password := \"typed\"\nold Cleartext-Password := \"pw\"\n";
-
-struct FreeRadius {
-    server: Child,
-    port: u16,
-    _folder: TempDir,
-}
-
-impl FreeRadius {
-    /// Starts a server.
-    fn start() -> Self {
-        let [program] = coffer_testkit::require_programs("freeradius", ["freeradius"]);
-        let folder = tempfile::tempdir().unwrap();
-        let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        fs::write(folder.path().join("radiusd.conf"), CONFIG.replace("PORT", &port.to_string())).unwrap();
-        fs::write(folder.path().join("users"), USERS).unwrap();
-        let log = fs::File::create(folder.path().join("log")).unwrap();
-        let mut server = Command::new(program);
-        server.current_dir(folder.path()).args(["-f", "-l", "stdout", "-d", ".", "-D", "/usr/share/freeradius"]).stdin(Stdio::null());
-        let mut started = Self { server: server.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap(), port, _folder: folder };
-        let deadline = Instant::now() + Duration::from_secs(30);
-        loop {
-            let log = fs::read_to_string(started._folder.path().join("log")).unwrap();
-            if log.contains("Ready to process requests") {
-                return started;
-            }
-            assert!(Instant::now() < deadline && started.server.try_wait().unwrap().is_none(), "FreeRADIUS does not start: {log}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    }
-}
-
-impl Drop for FreeRadius {
-    fn drop(&mut self) {
-        let _ = self.server.kill();
-        let _ = self.server.wait();
-    }
-}
+use coffer_testkit::freeradius::FreeRadius;
 
 async fn configured() -> (Harness, FreeRadius) {
     let server = FreeRadius::start();

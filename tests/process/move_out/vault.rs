@@ -24,6 +24,11 @@ pub struct Vault {
 impl Vault {
     /// Starts, initializes and unseals a server.
     pub fn start(folder: &Path) -> Self {
+        Self::start_with(folder, "")
+    }
+
+    /// `hcl` is added to the configuration.
+    pub fn start_with(folder: &Path, hcl: &str) -> Self {
         let [program] = coffer_testkit::require_programs("vault", ["vault"]);
         let (port, storage, config) = (free_ports(), folder.join("vault"), folder.join("vault.json"));
         let listener = json!({ "tcp": { "address": format!("127.0.0.1:{port}"), "tls_disable": true } });
@@ -32,8 +37,10 @@ impl Vault {
         let settings =
             json!({ "storage": { "file": { "path": storage } }, "listener": listener, "disable_mlock": true, "plugin_directory": plugins });
         fs::write(&config, settings.to_string()).unwrap();
+        fs::write(config.with_extension("hcl"), hcl).unwrap();
         let mut command = Command::new(program);
-        command.arg("server").arg("-config").arg(config).env_clear().without_cloud().env("HOME", folder).env("CHECKPOINT_DISABLE", "1");
+        command.arg("server").arg("-config").arg(&config).arg("-config").arg(config.with_extension("hcl"));
+        command.env_clear().without_cloud().env("HOME", folder).env("CHECKPOINT_DISABLE", "1");
         let child = command.env("TMPDIR", folder).process_group(0).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         let mut vault = Self { child, port, storage, root: String::new(), key: String::new() };
         wait_until("Vault responds", Duration::from_secs(90), || vault.api().text("GET", "sys/seal-status", "").is_some());

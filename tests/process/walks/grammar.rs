@@ -19,7 +19,7 @@ pub enum Step {
 }
 
 /// A request with variables, such as `$t1`, which have another value for each server.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Request {
     /// First line of the rule.
     pub rule: String,
@@ -28,6 +28,10 @@ pub struct Request {
     pub path: String,
     pub body: Map<String, Value>,
     pub headers: Vec<(String, String)>,
+    /// Variable with the client's key and certificate.
+    pub certificate: Option<String>,
+    /// The client's name in Kerberos.
+    pub principal: Option<String>,
     /// Variables, with the JSON pointers of their values in the response.
     pub bindings: Vec<(String, String)>,
 }
@@ -141,7 +145,7 @@ impl<'g> Generator<'g> {
         let mut words = line.splitn(4, ' ');
         let [token, method, path] = [(); 3].map(|()| words.next().expect(&line).to_owned());
         let body = words.next().map(|body| serde_json::from_str(body).expect(&line)).unwrap_or_default();
-        let mut request = Request { rule: rule.request.clone(), token, method, path, body, headers: Vec::new(), bindings: Vec::new() };
+        let mut request = Request { rule: rule.request.clone(), token, method, path, body, ..Request::default() };
         // Requests with few fields are mostly valid, and those with many combine features.
         let odds = [2, 4, 8][self.below(3)];
         for clause in &rule.clauses {
@@ -154,6 +158,8 @@ impl<'g> Generator<'g> {
             match keyword.trim_end_matches([':', '?']) {
                 "let" => request.bindings.push(split(" = ")),
                 "with" => request.headers.push(split(": ")),
+                "with-certificate" => request.certificate = Some(text),
+                "with-ticket" => request.principal = Some(text),
                 field => drop(request.body.insert(field.to_owned(), serde_json::from_str(&text).unwrap_or(Value::String(text)))),
             }
         }

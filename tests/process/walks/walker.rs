@@ -15,6 +15,7 @@ use super::grammar::{Grammar, Request, Step};
 use super::intended::IntendedDifferences;
 use super::services::Services;
 use super::timeline::Timeline;
+use super::tls_listener::TlsListener;
 use crate::move_out::vault::Vault;
 use coffer_testkit::cluster::{ApiResponse, Client, Cluster, Node};
 use coffer_testkit::{free_ports, wait_for};
@@ -50,6 +51,7 @@ impl Walk {
     fn record(&mut self, request: &Request) {
         writeln!(self.transcript, "{request}").unwrap();
         request.headers.iter().for_each(|(name, value)| writeln!(self.transcript, "with {name}: {value}").unwrap());
+        request.certificate.iter().chain(&request.principal).for_each(|client| writeln!(self.transcript, "# as {client}").unwrap());
         request.bindings.iter().for_each(|(name, pointer)| writeln!(self.transcript, "let {name} = {pointer}").unwrap());
     }
 }
@@ -58,6 +60,7 @@ impl Walk {
 #[derive(Clone)]
 struct Session {
     client: Client,
+    tls: TlsListener,
     root: String,
     variables: BTreeMap<String, String>,
     /// For each id, the variable and the step that had it first.
@@ -65,17 +68,19 @@ struct Session {
 }
 
 impl Session {
-    fn new(port: u16, root: &str, services: &Services) -> Self {
+    fn new(port: u16, tls: TlsListener, root: &str, services: &Services) -> Self {
         Self {
             client: Client::new(&format!("127.0.0.1:{port}")),
+            tls,
             root: root.to_owned(),
-            variables: services.variables(),
+            variables: services.variables.clone(),
             names: BTreeMap::new(),
         }
     }
 
     fn has_variables_of(&self, request: &Request) -> bool {
-        VARIABLE.find_iter(&request.to_string()).all(|name| self.variables.contains_key(name.as_str()))
+        let text = format!("{request} {}", request.certificate.as_deref().unwrap_or_default());
+        VARIABLE.find_iter(&text).all(|name| self.variables.contains_key(name.as_str()))
     }
 
     fn substitute(&self, text: &str) -> String {
@@ -91,12 +96,17 @@ impl Session {
         let content_type = if request.method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
         let mut headers = vec![("X-Vault-Token", token.as_str()), ("Content-Type", content_type)];
         headers.extend(request.headers.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        let ticket = request.principal.as_ref().map(|principal| services.negotiate(principal));
+        headers.extend(ticket.as_deref().map(|ticket| ("Authorization", ticket)));
         let mut body: Value = serde_json::from_str(&self.substitute(&json!(request.body).to_string())).unwrap();
         if body["jwt"].is_object() {
             body["jwt"] = services.sign(body["jwt"].take()).into();
         }
-        let body = request.method.starts_with('P').then_some(&body);
-        let response = self.client.call_with(&request.method, &self.substitute(&request.path), &headers, body);
+        let path = self.substitute(&request.path);
+        let response = match &request.certificate {
+            Some(variable) => self.tls.post(&self.variables[variable], &path, &token, &body),
+            None => self.client.call_with(&request.method, &path, &headers, request.method.starts_with('P').then_some(&body)),
+        };
         response.unwrap_or_else(|| (500, json!({"errors": ["no response"]})))
     }
 
@@ -109,10 +119,10 @@ impl Session {
         }
     }
 
-    /// Repeats a request until it succeeds: Vault prepares new mounts in the background.
+    /// Repeats a request until it succeeds: Vault prepares new mounts in the background, and a service may still be starting.
     fn set_up(&mut self, request: &Request, services: &Services) {
         let attempt = || Some(self.send(request, services)).filter(|(status, _)| *status < 300);
-        let response = wait_for("the set-up", Duration::from_secs(20), attempt);
+        let response = wait_for("the set-up", Duration::from_secs(180), attempt);
         let (_, response) = response.unwrap_or_else(|_| panic!("{request}: {:?}", self.send(request, services)));
         self.bind(request, &response, 0);
     }
@@ -123,8 +133,9 @@ fn error_of((status, response): &ApiResponse) -> String {
 }
 
 /// Returns a node with the data of `vault`, or the output of the command that has failed.
-fn move_in(vault: &Vault, folder: &Path) -> Result<Node, String> {
+fn move_in(vault: &Vault, folder: &Path, tls: &TlsListener) -> Result<Node, String> {
     let mut node = Node::new(folder, "moved", "moved", free_ports(), &[]);
+    tls.add_to(&node);
     node.start();
     let migrate = |args: &[&str]| match node.coffer(&[&["operator", "migrate"], args].concat(), &[("VAULT_TOKEN", &vault.root)]) {
         (0, _) => Ok(()),
@@ -141,31 +152,31 @@ fn move_in(vault: &Vault, folder: &Path) -> Result<Node, String> {
 pub struct Walker<'a> {
     pub grammar: &'a Grammar,
     pub intended: &'a IntendedDifferences,
+    pub services: &'a Services,
 }
 
 impl Walker<'_> {
     /// Runs `steps` until the servers have different state.
     pub fn run(&self, steps: &[Step]) -> Walk {
         let folder = tempfile::tempdir().unwrap();
-        let services = Services::start(&self.grammar.services);
-        let vault = Vault::start(folder.path());
-        let mut cluster = Cluster::start(folder.path(), "coffer", 1);
+        let [vault_tls, coffer_tls] = [(); 2].map(|()| TlsListener::new(folder.path()));
+        let vault = Vault::start_with(folder.path(), &vault_tls.config());
+        let mut cluster = Cluster::start_with(folder.path(), "coffer", 1, |node| coffer_tls.add_to(node));
         let mut run = Run {
             walker: self,
-            vault: Session::new(vault.api().port, &vault.root, &services),
-            coffer: Session::new(cluster.nodes[0].port, &cluster.root, &services),
-            services: &services,
+            vault: Session::new(vault.api().port, vault_tls, &vault.root, self.services),
+            coffer: Session::new(cluster.nodes[0].port, coffer_tls, &cluster.root, self.services),
             timeline: Timeline::default(),
             walk: Walk::default(),
         };
         for request in self.grammar.setup() {
             run.walk.record(&request);
-            run.vault.set_up(&request, &services);
-            run.coffer.set_up(&request, &services);
+            run.vault.set_up(&request, self.services);
+            run.coffer.set_up(&request, self.services);
         }
         let _ = steps.iter().enumerate().try_for_each(|(at, step)| match step {
             Step::Send(request) => run.send(request, at),
-            Step::MoveIn => run.continue_on(move_in(&vault, folder.path()), at).map_continue(|node| cluster.nodes[0] = node),
+            Step::MoveIn => run.move_from(&vault, folder.path(), at).map_continue(|node| cluster.nodes[0] = node),
         });
         run.walk
     }
@@ -173,7 +184,6 @@ impl Walker<'_> {
 
 struct Run<'a> {
     walker: &'a Walker<'a>,
-    services: &'a Services,
     vault: Session,
     coffer: Session,
     timeline: Timeline,
@@ -181,13 +191,14 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn continue_on(&mut self, moved: Result<Node, String>, step: usize) -> ControlFlow<(), Node> {
+    fn move_from(&mut self, vault: &Vault, folder: &Path, step: usize) -> ControlFlow<(), Node> {
         self.walk.transcript.push_str("# operator migrate\n");
-        match moved {
+        let tls = TlsListener::new(folder);
+        match move_in(vault, folder, &tls) {
             Ok(node) => {
                 // A move carries no batch tokens.
                 self.vault.variables.retain(|_, value| !value.starts_with("hvb."));
-                self.coffer = Session { client: Client::new(&node.address), ..self.vault.clone() };
+                self.coffer = Session { client: Client::new(&node.address), tls, ..self.vault.clone() };
                 ControlFlow::Continue(node)
             }
             Err(output) => {
@@ -202,13 +213,13 @@ impl Run<'_> {
             return ControlFlow::Continue(());
         }
         self.timeline.begin_request();
-        let actual = self.coffer.send(request, self.services);
+        let actual = self.coffer.send(request, self.walker.services);
         let refusal = format!("refused: {}", error_of(&actual));
         // Vault doesn't receive what Coffer refuses on purpose, so both keep the same state.
         if actual.0 >= 400 && self.walker.intended.find(request, &refusal).is_some_and(|intended| !intended.ends_walk) {
             return ControlFlow::Continue(());
         }
-        let expected = self.vault.send(request, self.services);
+        let expected = self.vault.send(request, self.walker.services);
         self.walk.requests += 1;
         self.walk.record(request);
         writeln!(self.walk.transcript, "{} {}", expected.0, expected.1).unwrap();
