@@ -78,6 +78,7 @@ async fn a_service_principal_has_the_rights_of_its_role_until_its_lease_is_revok
     harness.call(Update, "roles/app", json!({ "permanently_delete": true })).await.unwrap();
     let (_, _, permanent) = leased(&mut harness, "app").await;
     harness.call(Delete, "roles/app", Value::Null).await.unwrap();
+    assert!(harness.lease_ttls(&permanent, "creds/app").unwrap_err().to_string().contains("has been deleted"));
     harness.revoke(&permanent).await.unwrap();
     assert_eq!((counts(&tenant), tenant.lock().unwrap().recycle_bin.len()), ((3, 2, 2), 0));
 

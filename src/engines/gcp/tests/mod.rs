@@ -2,6 +2,7 @@
 
 mod cloud;
 mod migrate;
+mod portable;
 mod root;
 mod vault;
 
