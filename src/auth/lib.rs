@@ -18,6 +18,7 @@ mod ldap;
 mod login_metadata;
 mod login_name;
 mod mapping;
+mod memberships;
 mod okta;
 mod provider;
 mod radius;

@@ -9,8 +9,8 @@ use crate::directory::config::Config;
 use crate::directory::{LoginOutcome, unavailable};
 use crate::login_name::check_login_name;
 use crate::mapping::{self, PolicyMapping, USERS};
-use crate::named;
 use crate::token_fields::check_policies_unchanged;
+use crate::{memberships, named};
 use coffer_sdk::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage};
 
 /// Key of the username in a token's metadata.
@@ -37,8 +37,11 @@ pub(super) async fn login(ldap: &Ldap, call: &Call<'_>, storage: &mut Storage<'_
         }
     };
     let mut groups = person.groups;
-    let earned = earned(config, storage, &name, &groups.iter().map(|group| config.folded(group)).collect())?;
-    groups.extend(PolicyMapping::load(storage, USERS, &name)?.unwrap_or_default().groups);
+    let directory_groups = groups.iter().map(|group| config.folded(group)).collect();
+    let local_groups = PolicyMapping::load(storage, USERS, &name)?.unwrap_or_default().groups;
+    let mut earned = earned(config, storage, &name, &directory_groups)?;
+    memberships::record(&mut earned, &(&local_groups - &directory_groups));
+    groups.extend(local_groups);
     let grant = Grant {
         display_name: named(call.mount, &name),
         metadata: [(USERNAME.to_owned(), name.clone())].into(),
@@ -70,5 +73,6 @@ pub(super) fn renew(holder: &RenewalRequest<'_>, storage: &mut Storage<'_>) -> R
     let groups = holder.internal.get(GRANTING).and_then(Value::as_array).into_iter().flatten();
     let grant = earned(&config, storage, &name, &groups.filter_map(|group| Some(config.folded(group.as_str()?))).collect())?;
     check_policies_unchanged(&grant.policies, holder)?;
+    memberships::check_none_lost(holder, &PolicyMapping::load(storage, USERS, &name)?.unwrap_or_default().groups)?;
     Ok(grant)
 }

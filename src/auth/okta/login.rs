@@ -9,8 +9,8 @@ use super::config::Config;
 use super::factor::{self, MfaInput, wrong_password};
 use super::{Okta, folded};
 use crate::mapping::{self, PolicyMapping, USERS};
-use crate::named;
 use crate::token_fields::check_policies_unchanged;
+use crate::{memberships, named};
 use coffer_sdk::{Body, Call, EngineError, Grant, RenewalRequest, Reply, Storage};
 use coffer_types::limits::LOGIN_NAME_BYTES_MAX;
 
@@ -50,13 +50,15 @@ pub(super) async fn login(okta: &Okta, call: &Call<'_>, storage: &mut Storage<'_
     }
     let Some(id) = id else { return stopped("Okta returned no user id") };
     let earned = earned(&config, &api, storage, &username, id).await?;
-    let grant = Grant {
+    let groups = earned.groups.iter().cloned().collect();
+    let mut grant = Grant {
         display_name: named(call.mount, &username),
         metadata: [(USERNAME.to_owned(), username.clone()), ("policies".to_owned(), earned.policies.join(","))].into(),
         alias: username,
         internal: Map::from_iter([(ID.to_owned(), json!(id))]),
         ..earned
     };
+    memberships::record(&mut grant, &groups);
     Ok(Body::Login(Box::new(grant)).into())
 }
 
@@ -80,5 +82,7 @@ pub(super) async fn ask_renewal(okta: &Okta, holder: &RenewalRequest<'_>, storag
     if !config.api_token.is_empty() && !api.is_active(id).await? {
         return Err(EngineError::invalid("the user is no longer active in Okta"));
     }
-    check_policies_unchanged(&earned(&config, &api, storage, username, id).await?.policies, holder)
+    let earned = earned(&config, &api, storage, username, id).await?;
+    check_policies_unchanged(&earned.policies, holder)?;
+    memberships::check_none_lost(holder, &earned.groups.into_iter().collect())
 }

@@ -93,6 +93,8 @@ async fn users_and_groups_are_mapped_to_policies() {
         now: harness.now,
     };
     harness.check_renewal_external(&holder).await.unwrap();
+    *organization.groups.lock().unwrap() = vec!["Ops"];
+    assert!(harness.check_renewal_external(&holder).await.unwrap_err().to_string().contains("has left the group \"Everyone\""));
     *organization.groups.lock().unwrap() = vec!["Everyone"];
     assert!(harness.check_renewal_external(&holder).await.unwrap_err().to_string().contains("policies"));
     organization.groups.lock().unwrap().clear();
