@@ -71,7 +71,8 @@ impl CheckOut {
     /// Returns the account if this check-out is its current one.
     fn load(&self, storage: &mut Storage<'_>) -> Result<Option<ServiceAccount>, EngineError> {
         let stored = storage.get_json::<ServiceAccount>(&row(&self.set, &self.username))?;
-        Ok(stored.filter(|stored| stored.borrower.as_ref().map_or("", |borrower| &borrower.id) == self.id))
+        let lent = stored.filter(|stored| !stored.is_available());
+        Ok(lent.filter(|stored| stored.borrower.as_ref().map_or("", |borrower| &borrower.id) == self.id))
     }
 }
 
@@ -145,7 +146,7 @@ pub(super) fn check_in(is_forced: bool, call: &Call<'_>, storage: &mut Storage<'
 pub(super) async fn run_check_in(engine: &Ldap, accounts: &[CheckOut], storage: &mut Storage<'_>) -> Result<(), EngineError> {
     let mut open = Vec::new();
     for lent in accounts {
-        open.extend(lent.load(storage)?.filter(|stored| !stored.is_available()).map(|stored| (row(&lent.set, &lent.username), stored)));
+        open.extend(lent.load(storage)?.map(|stored| (row(&lent.set, &lent.username), stored)));
     }
     if open.is_empty() {
         return Ok(());
