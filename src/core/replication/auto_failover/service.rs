@@ -14,7 +14,6 @@ use crate::base::{ActiveNodeService, BackgroundTask, StartError, keys};
 use crate::replication::record::own_identity;
 use coffer_failover::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGroup, VoterService};
 use coffer_sdk::EngineError;
-use coffer_state_machine::ReplicationRole;
 use coffer_types::Term;
 
 const TICK: Duration = Duration::from_millis(100);
@@ -31,7 +30,7 @@ pub struct AutoFailoverService {
 
 struct Tenure {
     term: Term,
-    roles: [ReplicationRole; 2],
+    is_secondary: [bool; 2],
 }
 
 impl AutoFailoverService {
@@ -54,7 +53,8 @@ impl ActiveNodeService for AutoFailoverService {
     async fn start(&self) -> Result<(), StartError> {
         self.task.stop().await;
         let supervisor = self.supervisor.clone();
-        self.started_in.store(supervisor.ctx.raft.leading_term().map(|term| Arc::new(Tenure { term, roles: supervisor.roles() })));
+        let tenure = supervisor.ctx.raft.leading_term().map(|term| Tenure { term, is_secondary: supervisor.is_secondary() });
+        self.started_in.store(tenure.map(Arc::new));
         self.task.start(async move {
             tokio::join!(
                 supervisor.supervise(),
@@ -72,7 +72,7 @@ impl ActiveNodeService for AutoFailoverService {
         let supervisor = self.supervisor.clone();
         supervisor.gate.supervision.revoke_permissions();
         match self.started_in.swap(None) {
-            Some(tenure) if tenure.roles != supervisor.roles() => self.task.start(supervisor.outlast_restart(tenure.term)),
+            Some(tenure) if tenure.is_secondary != supervisor.is_secondary() => self.task.start(supervisor.outlast_restart(tenure.term)),
             _ => supervisor.stop_voter().await,
         }
         self.supervisor.gate.supervision.cannot_commit.store(false, Ordering::SeqCst);
@@ -84,8 +84,9 @@ impl Supervisor {
         self.ctx.store.capabilities().shared_writes
     }
 
-    fn roles(&self) -> [ReplicationRole; 2] {
-        [self.ctx.store.role(), self.ctx.store.dr_role()]
+    /// By log. Unlike a new generation, a change of either restarts the services.
+    fn is_secondary(&self) -> [bool; 2] {
+        [self.ctx.store.role().is_secondary(), self.ctx.store.dr_role().is_secondary()]
     }
 
     async fn stop_voter(&self) {
