@@ -4,7 +4,7 @@ locals {
   rotated_key = jsonencode({
     type           = "service_account"
     client_email   = "coffer@shop.iam.gserviceaccount.com"
-    private_key_id = "1"
+    private_key_id = "of-the-engine"
     private_key    = local.private_key
     token_uri      = "http://${local.closed}"
   })
@@ -80,7 +80,7 @@ resource "vault_azure_auth_backend_config" "federated" {
 resource "vault_aws_secret_backend" "rotated" {
   path                       = "aws-rotated"
   access_key                 = "AKIA0"
-  secret_key                 = "secret"
+  secret_key                 = "of-the-engine"
   rotation_period            = var.changed ? null : 86400
   rotation_schedule          = var.changed ? "0 3 1 * *" : null
   rotation_window            = var.changed ? 3600 : null
@@ -92,7 +92,7 @@ resource "vault_azure_secret_backend" "rotated" {
   subscription_id            = "subscription"
   tenant_id                  = "tenant"
   client_id                  = "client"
-  client_secret              = "secret"
+  client_secret              = "of-the-engine"
   rotation_period            = var.changed ? null : 86400
   rotation_schedule          = var.changed ? "0 3 1 * *" : null
   rotation_window            = var.changed ? 3600 : null
@@ -110,7 +110,7 @@ resource "vault_gcp_secret_backend" "rotated" {
 
 resource "vault_gcp_auth_backend" "rotated" {
   path                       = "gcp-rotated"
-  credentials                = local.rotated_key
+  credentials                = jsonencode(merge(jsondecode(local.rotated_key), { private_key_id = "of-the-method" }))
   rotation_period            = var.changed ? null : 86400
   rotation_schedule          = var.changed ? "0 3 1 * *" : null
   rotation_window            = var.changed ? 3600 : null
@@ -124,8 +124,8 @@ resource "vault_auth_backend" "aws_rotated" {
 
 resource "vault_aws_auth_backend_client" "rotated" {
   backend                    = vault_auth_backend.aws_rotated.path
-  access_key                 = "AKIA0"
-  secret_key                 = "secret"
+  access_key                 = "AKIA1"
+  secret_key                 = "of-the-method"
   rotation_period            = var.changed ? null : 86400
   rotation_schedule          = var.changed ? "0 3 1 * *" : null
   rotation_window            = var.changed ? 3600 : null
@@ -142,7 +142,7 @@ resource "vault_azure_auth_backend_config" "rotated" {
   tenant_id                  = "tenant"
   client_id                  = "client"
   resource                   = "https://coffer.example"
-  client_secret              = "secret"
+  client_secret              = "of-the-method"
   rotation_period            = var.changed ? null : 86400
   rotation_schedule          = var.changed ? "0 3 1 * *" : null
   rotation_window            = var.changed ? 3600 : null
@@ -153,7 +153,7 @@ resource "vault_ldap_secret_backend" "rotated" {
   path                       = "ldap-rotated"
   url                        = "ldap://${local.closed}"
   binddn                     = "cn=coffer,dc=example"
-  bindpass                   = "secret"
+  bindpass                   = "of-the-engine"
   rotation_period            = var.changed ? null : 86400
   rotation_schedule          = var.changed ? "0 3 1 * *" : null
   rotation_window            = var.changed ? 3600 : null
@@ -163,8 +163,8 @@ resource "vault_ldap_secret_backend" "rotated" {
 resource "vault_ldap_auth_backend" "rotated" {
   path                       = "ldap-rotated"
   url                        = "ldap://${local.closed}"
-  binddn                     = "cn=coffer,dc=example"
-  bindpass                   = "secret"
+  binddn                     = "cn=logins,dc=example"
+  bindpass                   = "of-the-method"
   rotation_period            = var.changed ? null : 86400
   rotation_schedule          = var.changed ? "0 3 1 * *" : null
   rotation_window            = var.changed ? 3600 : null
@@ -188,6 +188,6 @@ resource "vault_database_secret_backend_connection" "rotated" {
   postgresql {
     connection_url = "postgresql://{{username}}:{{password}}@${local.closed}/shop"
     username       = "coffer"
-    password       = "secret"
+    password       = "of-the-engine"
   }
 }
