@@ -28,5 +28,5 @@ fn run(command: &mut Command) {
 }
 
 fn succeeds(program: impl AsRef<OsStr>, args: &[&str]) -> Option<()> {
-    Command::new(program).args(args).output().ok()?.status.success().then_some(())
+    Command::new(program).args(args).status().ok()?.success().then_some(())
 }

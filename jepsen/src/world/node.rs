@@ -20,8 +20,6 @@ use crate::client::http::{Connection, Reply, Request};
 
 /// Port of each node's API. The next port is for the cluster.
 pub const PORT: u16 = 8200;
-/// Time for all threads of a process to stop.
-const SIGNAL_DELAY: Duration = Duration::from_millis(20);
 /// Timeout of a control request.
 const CONTROL: Duration = Duration::from_secs(15);
 
@@ -192,7 +190,6 @@ impl Node {
     /// Sends SIGSTOP, and stops the monotonic clocks of the process if that is possible.
     pub fn freeze(&self) {
         self.pause();
-        std::thread::sleep(SIGNAL_DELAY);
         self.clock().iter_mut().for_each(StoppableClock::stop);
     }
 

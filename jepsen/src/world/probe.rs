@@ -2,14 +2,20 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use super::disk;
 use super::link::Link;
 use super::netns::{Namespace, command};
 use super::rule::{CERTAIN, Rule};
 use super::switch::Switch;
+use super::{disk, process};
 use crate::core::Rng;
+
+/// Long enough for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout of a connection that must fail.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A row of the table.
 pub struct Finding {
@@ -45,11 +51,11 @@ fn pair() -> Result<(Switch, Namespace, Namespace), String> {
 }
 
 /// Measures how long a connection from the first to the second namespace takes.
-fn connect(a: &Namespace, b: &Namespace) -> Result<Duration, String> {
+fn connect(a: &Namespace, b: &Namespace, timeout: Duration) -> Result<Duration, String> {
     let listener = b.run(|| TcpListener::bind("198.18.0.2:9")).map_err(|error| error.to_string())?;
     let address = listener.local_addr().map_err(|error| error.to_string())?;
     let begin = Instant::now();
-    let stream = a.run(|| std::net::TcpStream::connect_timeout(&address, Duration::from_millis(700)));
+    let stream = a.run(|| std::net::TcpStream::connect_timeout(&address, timeout));
     stream.map(|_| begin.elapsed()).map_err(|error| error.to_string())
 }
 
@@ -64,10 +70,10 @@ fn no_way_out() -> Result<String, String> {
 
 fn delay() -> Result<String, String> {
     let (switch, a, b) = pair()?;
-    let plain = connect(&a, &b)?;
+    let plain = connect(&a, &b, TIMEOUT)?;
     let late = Rule { delay_us: 50_000, ..Rule::default() };
     switch.set([((0, 1), late.clone()), ((1, 0), late)]);
-    let slow = connect(&a, &b)?;
+    let slow = connect(&a, &b, TIMEOUT)?;
     if slow < Duration::from_millis(100) {
         return Err(format!("50 ms each way took {slow:?}"));
     }
@@ -77,12 +83,14 @@ fn delay() -> Result<String, String> {
 fn one_way() -> Result<String, String> {
     let (switch, a, b) = pair()?;
     switch.set([((1, 0), Rule { loss: CERTAIN, ..Rule::default() })]);
-    if connect(&a, &b).is_ok() {
-        return Err("packets pass".to_owned());
+    let count = |pair| switch.counts().get(&pair).copied().unwrap_or_default();
+    let deadline = Instant::now() + TIMEOUT;
+    while count((1, 0)).lost == 0 && Instant::now() < deadline {
+        if connect(&a, &b, ATTEMPT_TIMEOUT).is_ok() {
+            return Err("packets pass".to_owned());
+        }
     }
-    let counts = switch.counts();
-    let of = |pair| counts.get(&pair).copied().unwrap_or_default();
-    let (there, back) = (of((0, 1)), of((1, 0)));
+    let (there, back) = (count((0, 1)), count((1, 0)));
     if there.delivered == 0 || back.lost == 0 {
         return Err(format!("there {there:?}, back {back:?}"));
     }
@@ -96,20 +104,10 @@ fn netem() -> Result<String, String> {
 }
 
 fn pause() -> Result<String, String> {
-    let state = |pid: u32| {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        stat.rsplit_once(')').and_then(|(_, rest)| rest.trim().chars().next())
-    };
-    let mut child = std::process::Command::new("sleep").arg("5").spawn().map_err(|error| error.to_string())?;
-    let pid = nix::unistd::Pid::from_raw(i32::try_from(child.id()).map_err(|error| error.to_string())?);
-    let stopped = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGSTOP).map_err(|error| error.to_string());
-    std::thread::sleep(Duration::from_millis(50));
-    let seen = state(child.id());
-    // Ends the process in any case.
-    let _ = child.kill();
-    let _ = child.wait();
-    stopped?;
-    if seen == Some('T') { Ok("stopped and killed a process".to_owned()) } else { Err(format!("the process is in state {seen:?}")) }
+    let mut child = Command::new("sleep").arg("600").spawn().map_err(|error| error.to_string())?;
+    let stopped = process::stop(&child);
+    child.kill().and_then(|()| child.wait()).map_err(|error| error.to_string())?;
+    stopped.map(|()| "stopped and killed a process".to_owned())
 }
 
 fn full(folder: &Path) -> Result<String, String> {

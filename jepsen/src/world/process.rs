@@ -10,6 +10,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Mutex, PoisonError};
 
 use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 
 use super::netns::Namespace;
@@ -81,10 +82,11 @@ impl Process {
         self.signal(Signal::SIGTERM);
     }
 
-    /// Sends SIGSTOP.
+    /// Sends SIGSTOP, and waits until all threads have stopped.
     pub fn pause(&mut self) {
-        self.signal(Signal::SIGSTOP);
-        self.is_paused = true;
+        if self.ended().is_none() {
+            self.is_paused = stop(&self.child).is_ok();
+        }
     }
 
     /// Sends SIGCONT.
@@ -109,6 +111,19 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.kill();
+    }
+}
+
+/// Sends SIGSTOP to a child that nobody has waited for. Returns when all its threads have stopped, which each does on its next turn.
+///
+/// # Errors
+/// If the child has ended. Its exit status remains available.
+pub fn stop(child: &Child) -> Result<(), String> {
+    let pid = Pid::from_raw(child.id().cast_signed());
+    kill(pid, Signal::SIGSTOP).map_err(|error| format!("stop process {pid}: {error}"))?;
+    match waitid(Id::Pid(pid), WaitPidFlag::WSTOPPED | WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT) {
+        Ok(WaitStatus::Stopped(..)) => Ok(()),
+        other => Err(format!("process {pid} has not stopped: {other:?}")),
     }
 }
 
@@ -158,6 +173,20 @@ pub fn end_all(list: &Path) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn stop_waits_for_the_process_and_keeps_its_exit_status() {
+        let mut child = Command::new("sleep").arg("600").spawn().unwrap();
+        stop(&child).unwrap();
+        let status = fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
+        child.kill().unwrap();
+        assert!(status.contains("T (stopped)"), "{status}");
+        while start_time(child.id()).is_some() {
+            std::thread::yield_now();
+        }
+        assert!(stop(&child).unwrap_err().contains("SIGKILL"));
+        assert!(!child.wait().unwrap().success());
+    }
 
     #[test]
     fn only_a_process_with_the_right_start_time_is_killed() {
