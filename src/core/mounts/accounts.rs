@@ -4,8 +4,9 @@ use std::sync::{Arc, Weak};
 
 use super::{CachedTable, MountTableError};
 use crate::base::{NodeContext, WriteError};
-use coffer_sdk::root_rotation::{AccountDirectory, RootAccount};
+use coffer_sdk::root_rotation::{AccountDirectory, AccountUser, RootAccount};
 use coffer_sdk::{EngineError, Mount};
+use coffer_types::NamespaceId;
 
 pub(super) struct MountAccounts {
     pub context: Arc<NodeContext>,
@@ -13,21 +14,36 @@ pub(super) struct MountAccounts {
 }
 
 impl AccountDirectory for MountAccounts {
-    fn other_user(&self, mount: &Mount, path: &str, account: &RootAccount) -> Result<Option<String>, EngineError> {
+    fn other_user(
+        &self,
+        mount: &Mount,
+        path: &str,
+        account: &RootAccount,
+        namespace: &NamespaceId,
+    ) -> Result<Option<AccountUser>, EngineError> {
         let router = self.table.upgrade().ok_or(MountTableError::NotActive)?.router.load_full();
         let namespaces = self.context.namespaces()?;
+        let namespace = namespaces.by_id(namespace).unwrap_or(&mount.namespace);
         let mut txn = self.context.begin().map_err(WriteError::from)?;
         for mounted in router.scheduled().filter(|mounted| namespaces.by_id(&mounted.mount.namespace.id).is_some()) {
             let Some((kind, backend)) = mounted.engine() else { continue };
             let Some(engine) = backend.engine().root_credential() else { continue };
             let other = &mounted.mount;
-            let users = account.users(engine, &mut txn.storage(&other.id, other.scope, kind.local))?;
-            let Some(user) = users.iter().find(|user| other.id != mount.id || *user != path) else { continue };
-            if let Some(mount_path) = other.path.strip_prefix(&mount.namespace.path) {
-                return Ok(Some(format!("{mount_path}{user}")));
+            for (config, candidate) in RootAccount::load_all(engine, &mut txn.storage(&other.id, other.scope, kind.local))? {
+                if other.id == mount.id && config == path {
+                    continue;
+                }
+                match other.path.strip_prefix(&namespace.path) {
+                    Some(mount_path) if account.is_same(&candidate) => {
+                        return Ok(Some(AccountUser::Visible(format!("{mount_path}{config}"))));
+                    }
+                    None if account.may_be_same(&candidate) => {
+                        tracing::warn!(mount = mount.path, other = other.path, "two mounts name the same account, so it is not rotated");
+                        return Ok(Some(AccountUser::Foreign));
+                    }
+                    _ => {}
+                }
             }
-            tracing::warn!(mount = mount.path, other = other.path, "two mounts use the same account, so it is not rotated");
-            return Ok(Some("a mount of another namespace, which the server's log names,".to_owned()));
         }
         Ok(None)
     }

@@ -5,48 +5,77 @@ use serde_json::Value;
 use super::RootCredential;
 use super::initial::Fingerprint;
 use super::inventory::config_rows;
+use super::job::RotationJob;
 use crate::{BarrierError, EngineError, Mount, Storage};
+use coffer_types::NamespaceId;
 
-/// The account that a configuration logs in with.
-///
-/// Accounts with different secrets differ. So a tenant can't stop the rotations of another by naming its account.
+const FOREIGN_USER: &str = "a mount of another namespace names the same account, and may be locked out. \
+    Give each its own, or run rotate-root once with a token of the root namespace, which compares their passwords";
+
+/// The account of a configuration whose credential a client has written. No other configuration has one that Coffer has generated.
 pub struct RootAccount {
     credential: Fingerprint,
+    is_password: bool,
     servers: Vec<String>,
+}
+
+/// Another configuration with the same account.
+pub enum AccountUser {
+    /// Its path in the caller's namespace.
+    Visible(String),
+    /// It is outside the caller's namespace.
+    Foreign,
 }
 
 /// The configurations of all mounts.
 pub trait AccountDirectory: Send + Sync {
-    /// Describes a configuration that uses `account`, other than the one at `path` of `mount`.
+    /// Finds a user of `account` other than the configuration at `path` of `mount`, for a caller in `namespace`.
     ///
     /// # Errors
     /// If storage fails.
-    fn other_user(&self, mount: &Mount, path: &str, account: &RootAccount) -> Result<Option<String>, EngineError>;
+    fn other_user(
+        &self,
+        mount: &Mount,
+        path: &str,
+        account: &RootAccount,
+        namespace: &NamespaceId,
+    ) -> Result<Option<AccountUser>, EngineError>;
 }
 
 impl RootAccount {
-    fn load(engine: &dyn RootCredential, path: &str, storage: &mut Storage<'_>) -> Result<Option<Self>, BarrierError> {
+    fn load(engine: &dyn RootCredential, path: &str, job: &RotationJob, storage: &mut Storage<'_>) -> Result<Option<Self>, BarrierError> {
+        let fields = engine.fields();
         let config: Value = storage.get_json(path)?.unwrap_or_default();
-        Ok(engine.fields().in_row(&config).map(|credential| Self { credential, servers: engine.servers(&config) }))
+        let written = fields.in_row(&config).filter(|credential| !job.has_generated(credential));
+        Ok(written.map(|credential| Self { credential, is_password: fields.is_password, servers: engine.servers(&config) }))
     }
 
-    fn is_same(&self, other: &Self) -> bool {
-        let has_common_server = self.servers == other.servers || self.servers.iter().any(|server| other.servers.contains(server));
-        has_common_server && self.credential.is_same_login(&other.credential)
-    }
-
-    /// Returns the paths of the configurations of a mount that use this account.
+    /// Returns the accounts of a mount, with the paths of their configurations.
     ///
     /// # Errors
     /// If storage fails.
-    pub fn users(&self, engine: &dyn RootCredential, storage: &mut Storage<'_>) -> Result<Vec<String>, BarrierError> {
-        let mut paths = Vec::new();
+    pub fn load_all(engine: &dyn RootCredential, storage: &mut Storage<'_>) -> Result<Vec<(String, Self)>, BarrierError> {
+        let mut accounts = Vec::new();
         for path in config_rows(engine, storage)? {
-            if Self::load(engine, &path, storage)?.is_some_and(|other| self.is_same(&other)) {
-                paths.push(path);
-            }
+            let job = RotationJob::load(storage, &path)?.unwrap_or_default();
+            accounts.extend(Self::load(engine, &path, &job, storage)?.map(|account| (path, account)));
         }
-        Ok(paths)
+        Ok(accounts)
+    }
+
+    fn has_same_name(&self, other: &Self) -> bool {
+        let has_common_server = self.servers == other.servers || self.servers.iter().any(|server| other.servers.contains(server));
+        has_common_server && self.credential.has_same_account(&other.credential)
+    }
+
+    /// Compares the secrets too: one server can have two accounts of one name, such as in two databases of MongoDB.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.has_same_name(other) && self.credential.has_same_secret(&other.credential)
+    }
+
+    /// Compares no passwords, so that the result can't confirm a guess.
+    pub fn may_be_same(&self, other: &Self) -> bool {
+        if other.is_password { self.has_same_name(other) } else { self.is_same(other) }
     }
 }
 
@@ -56,18 +85,21 @@ pub fn ldap_servers(config: &Value) -> Vec<String> {
     urls.filter_map(|url| Some(url::Url::parse(url.trim()).ok()?.host_str()?.to_lowercase())).collect()
 }
 
+/// `namespace` is that of the caller, or that of the mount for a schedule.
 pub(super) fn check_exclusive(
     engine: &dyn RootCredential,
     mount: &Mount,
     path: &str,
+    job: &RotationJob,
+    namespace: &NamespaceId,
     storage: &mut Storage<'_>,
 ) -> Result<(), EngineError> {
     let Some(directory) = &mount.accounts else { return Ok(()) };
-    let Some(account) = RootAccount::load(engine, path, storage)? else { return Ok(()) };
-    match directory.other_user(mount, path, &account)? {
-        Some(other) => Err(EngineError::Invalid(format!(
-            "unable to rotate root credentials: {other} uses the same account, and would be locked out. Give each its own"
-        ))),
-        None => Ok(()),
-    }
+    let Some(account) = RootAccount::load(engine, path, job, storage)? else { return Ok(()) };
+    let reason = match directory.other_user(mount, path, &account, namespace)? {
+        None => return Ok(()),
+        Some(AccountUser::Visible(other)) => format!("{other} uses the same account, and would be locked out. Give each its own"),
+        Some(AccountUser::Foreign) => FOREIGN_USER.to_owned(),
+    };
+    Err(EngineError::Invalid(format!("unable to rotate root credentials: {reason}")))
 }

@@ -17,7 +17,7 @@ pub struct CredentialFields {
     /// Request field whose JSON text has these fields.
     key_file: Option<&'static str>,
     /// An administrator can set an earlier password again, but a cloud never issues the same key.
-    is_password: bool,
+    pub(super) is_password: bool,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -28,8 +28,12 @@ pub(super) struct Fingerprint {
 
 impl Fingerprint {
     /// Directories and some databases ignore the case of names.
-    pub(super) fn is_same_login(&self, other: &Self) -> bool {
-        self.account.eq_ignore_ascii_case(&other.account) && self.secret_hash == other.secret_hash
+    pub(super) fn has_same_account(&self, other: &Self) -> bool {
+        self.account.eq_ignore_ascii_case(&other.account)
+    }
+
+    pub(super) fn has_same_secret(&self, other: &Self) -> bool {
+        self.secret_hash == other.secret_hash
     }
 }
 

@@ -64,7 +64,7 @@ pub fn stored_credentials(engine: &dyn RootCredential, storage: &mut Storage<'_>
         let Some(current) = fields.in_row(&value) else { continue };
         let job = RotationJob::load(storage, &row)?;
         let job_rows = job.iter().flat_map(|job| job.rows(&row)).collect();
-        let is_irreplaceable = job.is_some_and(|job| job.has_rotated() && job.initial != Some(current));
+        let is_irreplaceable = job.is_some_and(|job| job.has_generated(&current));
         credentials.push(StoredCredential { row, job_rows, is_irreplaceable, fields, value });
     }
     Ok(credentials)

@@ -70,7 +70,11 @@ impl RotationJob {
         }
     }
 
-    pub(super) fn has_rotated(&self) -> bool {
+    pub(super) fn has_generated(&self, credential: &Fingerprint) -> bool {
+        self.has_rotated() && self.initial.as_ref() != Some(credential)
+    }
+
+    fn has_rotated(&self) -> bool {
         self.was_requested || self.rotated.is_some()
     }
 
@@ -181,7 +185,7 @@ pub async fn advance(
         job.schedule_next(now.secs(), credential.interval_min());
         Progress::Rotated
     } else {
-        check_exclusive(credential, mount, path, storage)?;
+        check_exclusive(credential, mount, path, &job, &mount.namespace.id, storage)?;
         let task = credential.start_rotation(path, mount, now, storage).await?.intent;
         job.task = Some(task.ok_or_else(|| EngineError::Internal("the rotation has no external task".to_owned()))?);
         Progress::Started

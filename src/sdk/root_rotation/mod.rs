@@ -14,7 +14,7 @@ mod tests;
 use async_trait::async_trait;
 use serde_json::Value;
 
-pub use account::{AccountDirectory, RootAccount, ldap_servers};
+pub use account::{AccountDirectory, AccountUser, RootAccount, ldap_servers};
 pub use initial::CredentialFields;
 pub use inventory::{StoredCredential, stored_credentials};
 pub use job::{Progress, advance, api_path, due_paths, record_failure};
@@ -100,10 +100,10 @@ pub(crate) async fn handle_rotation(
     storage: &mut Storage<'_>,
 ) -> Result<Reply, EngineError> {
     let path = credential.config_pattern().replace(":name", call.captures.get("name"));
-    account::check_exclusive(credential, call.mount, &path, storage)?;
+    let mut job = RotationJob::take(storage, &path)?.unwrap_or_default();
+    account::check_exclusive(credential, call.mount, &path, &job, &call.caller.namespace, storage)?;
     let previous = credential.fields().stored(storage, &path)?;
     let reply = handler.run(call, storage).await?;
-    let mut job = RotationJob::take(storage, &path)?.unwrap_or_default();
     job.initial = job.initial.or(previous);
     job.was_requested = true;
     job.store(storage, &path);
@@ -153,7 +153,7 @@ async fn write_config(
     if let Some(interval) = job.interval() {
         let interval_min = credential.interval_min();
         credential.check_rotation(path, interval.max(interval_min), storage)?;
-        account::check_exclusive(credential, call.mount, path, storage)?;
+        account::check_exclusive(credential, call.mount, path, &job, &call.mount.namespace.id, storage)?;
         if interval < interval_min {
             reply = reply.warn(format!("This credential is rotated at most every {} seconds.", interval_min.0));
         }

@@ -76,9 +76,41 @@ fn an_account_that_another_namespace_uses_is_not_rotated() {
     let refusal = "team/db/config/pg uses the same account";
     wait_until("the rotation has failed", TIMEOUT, || read(node, root, DATABASE, "last_rotation_error").to_string().contains(refusal));
     check(second.active().put(ROTATE, &second.token, &json!({})), 400, refusal);
-    check(node.put("team/db/rotate-root/pg", root, &json!({})), 400, "a mount of another namespace");
+    check(node.put("team/db/rotate-root/pg", root, &json!({})), 400, "database/config/pg uses the same account");
     server.sql_as("manager", "first", "SELECT 1").unwrap();
 
     node.put_ok("team/db/config/pg", root, &json!({"password": "guessed", "verify_connection": false}));
     wait_for_rotation(node, root, DATABASE);
+}
+
+#[test]
+fn a_tenant_neither_tests_a_password_nor_stops_the_schedule_of_another() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(folder.path(), "rotation", 1);
+    let (node, root, server) = (cluster.active(), &cluster.root, Postgres::start());
+    server.create_manager();
+    let url = format!("postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{}/postgres", server.port);
+    let config = json!({"plugin_name": "postgresql-database-plugin", "connection_url": url, "username": "manager", "password": "first"});
+    let [owner, guesser] = ["owner", "guesser"].map(|name| {
+        let policy = r#"path "db/*" { capabilities = ["create", "read", "update"] }"#;
+        node.put_ok(&format!("sys/namespaces/{name}"), root, &json!({}));
+        node.put_ok(&format!("{name}/sys/mounts/db"), root, &json!({"type": "database"}));
+        node.put_ok(&format!("{name}/db/config/pg"), root, &config);
+        node.put_ok(&format!("{name}/sys/policies/acl/db"), root, &json!({"policy": policy}));
+        let created = node.put_ok(&format!("{name}/auth/token/create"), root, &json!({"policies": ["db"]}));
+        created["auth"]["client_token"].as_str().unwrap().to_owned()
+    });
+
+    let refusal = "a mount of another namespace";
+    let schedule = json!({"rotation_period": 5, "verify_connection": false});
+    for guess in ["first", "wrong"] {
+        node.put_ok("guesser/db/config/pg", &guesser, &json!({"password": guess, "verify_connection": false}));
+        check(node.put("guesser/db/rotate-root/pg", &guesser, &json!({})), 400, refusal);
+        check(node.put("guesser/db/config/pg", &guesser, &schedule), 400, refusal);
+    }
+
+    check(node.put("owner/db/rotate-root/pg", &owner, &json!({})), 400, refusal);
+    node.put_ok("owner/db/rotate-root/pg", root, &json!({}));
+    node.put_ok("owner/db/config/pg", &owner, &schedule);
+    wait_for_rotation(node, &owner, "owner/db/config/pg");
 }
