@@ -211,13 +211,21 @@ impl Harness {
     /// If the engine returns an error.
     pub async fn run_due_external_tasks(&mut self) -> Result<usize, EngineError> {
         for done in 0.. {
-            let (due, mut txn) = (PeriodicContext { mount: &self.mount, now: self.now, is_copy: false }, self.begin());
-            let task = self.engine.engine().next_external_task(&due, &mut txn.storage(&self.mount.id, self.mount.scope, self.local))?;
-            assert!(self.commit(txn), "no other request writes");
-            let Some(task) = task else { return Ok(done) };
+            let Some(task) = self.next_external_task()? else { return Ok(done) };
             self.run_external_task(&task).await?;
         }
         unreachable!("the range is infinite")
+    }
+
+    /// Starts an external task that is due.
+    ///
+    /// # Errors
+    /// Those of the engine.
+    pub fn next_external_task(&mut self) -> Result<Option<ExternalTask>, EngineError> {
+        let (due, mut txn) = (PeriodicContext { mount: &self.mount, now: self.now, is_copy: false }, self.begin());
+        let task = self.engine.engine().next_external_task(&due, &mut txn.storage(&self.mount.id, self.mount.scope, self.local))?;
+        assert!(self.commit(txn), "no other request writes");
+        Ok(task)
     }
 
     /// Advances the time, runs the root rotations that are due, and returns the number of completed ones.

@@ -47,6 +47,8 @@ impl ExternalTask {
     /// Field of a task's result with an object that is added to [`LeaseSpec::internal`] instead of the response. A task that returns it is
     /// never repeated, and must not write to the storage.
     pub const LEASE_DATA: &str = "lease_data";
+    /// Field of the result of a scheduled rotation that has changed nothing, and waits for its next window.
+    pub const MISSED_WINDOW: &str = "missed_window";
 
     /// Deserializes the task.
     ///

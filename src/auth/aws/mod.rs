@@ -100,6 +100,10 @@ impl Aws {
 
 #[async_trait]
 impl Engine for Aws {
+    fn rotated_path(&self, task: &ExternalTask) -> Option<String> {
+        matches!(task.parse(), Ok(rotation::RotationTask::Replace { .. })).then(|| config::ROW.to_owned())
+    }
+
     fn root_credential(&self) -> Option<&dyn RootCredential> {
         Some(self)
     }

@@ -133,6 +133,10 @@ impl Engine for Azure {
         self.run_task(task, now, storage).await
     }
 
+    fn rotated_path(&self, _: &ExternalTask) -> Option<String> {
+        Some(config::ROW.to_owned())
+    }
+
     fn root_credential(&self) -> Option<&dyn RootCredential> {
         Some(self)
     }

@@ -166,6 +166,10 @@ impl Engine for Gcp {
         self.run_task(task, now, storage).await
     }
 
+    fn rotated_path(&self, _: &ExternalTask) -> Option<String> {
+        Some(config::ROW.to_owned())
+    }
+
     fn root_credential(&self) -> Option<&dyn RootCredential> {
         Some(self)
     }

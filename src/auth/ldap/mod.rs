@@ -154,6 +154,10 @@ impl RootCredential for Ldap {
 
 #[async_trait]
 impl Engine for Ldap {
+    fn rotated_path(&self, _: &ExternalTask) -> Option<String> {
+        Some(self.config_pattern().to_owned())
+    }
+
     fn root_credential(&self) -> Option<&dyn RootCredential> {
         Some(self)
     }

@@ -82,6 +82,10 @@ enum AzureTask {
 
 #[async_trait]
 impl Engine for Azure {
+    fn rotated_path(&self, task: &ExternalTask) -> Option<String> {
+        matches!(task.parse(), Ok(AzureTask::AddRootPassword { .. })).then(|| config::ROW.to_owned())
+    }
+
     fn root_credential(&self) -> Option<&dyn RootCredential> {
         Some(self)
     }

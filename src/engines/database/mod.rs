@@ -123,7 +123,7 @@ impl Engine for Database {
                     self.plugins.open(storage, &db_name)?.create_unnamed_user(&user).await.map_err(|error| error.of(&db_name))?;
                 return Ok(object(json!({ "username": username, ExternalTask::LEASE_DATA: { "username": username } })));
             }
-            DatabaseTask::RotateRole { name } => rotation::run_role_rotation(self, &name, now, storage).await?,
+            DatabaseTask::RotateRole { name } => return rotation::run_role_rotation(self, &name, now, storage).await,
             DatabaseTask::RotateRoot { name } => rotation::run_root_rotation(self, &name, storage).await?,
         }
         Ok(Map::new())

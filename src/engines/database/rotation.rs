@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde::Deserialize as _;
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
 use super::connection::ConnectionConfig;
 use super::plugin::Plugin;
@@ -14,8 +14,8 @@ use super::static_role::StaticRole;
 use super::{Database, DatabaseTask, connection, password};
 use coffer_sdk::root_rotation::{CredentialFields, RootCredential};
 use coffer_sdk::toolkit::{PasswordRotation, StoredObject};
-use coffer_sdk::{EngineError, Mount, Reply, Storage};
-use coffer_types::{Timestamp, Ttl, fields_of};
+use coffer_sdk::{EngineError, ExternalTask, Mount, Reply, Storage};
+use coffer_types::{Timestamp, Ttl, fields_of, object};
 
 /// Opens the database to change the password of a static role: as Coffer's user, or as the role's own.
 pub(super) fn plugin(
@@ -48,26 +48,35 @@ async fn verify_new_password(engine: &Database, name: &str, connection: &Connect
 }
 
 /// External task: sets the next password of a static role.
-pub(super) async fn run_role_rotation(engine: &Database, name: &str, now: Timestamp, storage: &mut Storage<'_>) -> Result<(), EngineError> {
-    let Some(role) = StaticRole::load(storage, name)? else { return Ok(()) };
-    let (Some(next), Some(revision)) = (role.next_password.clone(), storage.revision(&StaticRole::row(name))?) else { return Ok(()) };
+pub(super) async fn run_role_rotation(
+    engine: &Database,
+    name: &str,
+    now: Timestamp,
+    storage: &mut Storage<'_>,
+) -> Result<Map<String, Value>, EngineError> {
+    let Some(role) = StaticRole::load(storage, name)? else { return Ok(Map::new()) };
+    let (Some(next), Some(revision)) = (role.next_password.clone(), storage.revision(&StaticRole::row(name))?) else {
+        return Ok(Map::new());
+    };
     // Without the lock, the role has changed since the read: the commit would conflict, and the task runs again.
-    let Some(_lock) = engine.rotation_locks.lock_if_current(&StaticRole::row(name), revision).await else { return Ok(()) };
+    let Some(_lock) = engine.rotation_locks.lock_if_current(&StaticRole::row(name), revision).await else { return Ok(Map::new()) };
     let connection = connection::required(storage, &role.db_name)?;
     let due = role.schedule.due(now.secs(), now.secs());
     let mut after = StaticRole { next_password: None, too_late: None, due, ..role.clone() };
     // After its window a rotation waits for the next one, unless an earlier attempt has already changed the password.
-    if role.too_late.is_none_or(|end| now.secs() <= end) || !is_unchanged(engine, &connection, &role).await {
-        let plugin = plugin(engine, &connection, &role, storage)?;
-        let changed = plugin.set_password(&role.username, &next, &role.rotation_statements).await;
-        changed.map_err(|error| error.of(&role.db_name).into_retryable())?;
-        if connection.is_self_managed() {
-            verify_new_password(engine, &role.db_name, &connection.as_user(&role.username, &next, None)).await?;
-        }
-        (after.password, after.rotated) = (next, now.secs());
+    if role.too_late.is_some_and(|end| now.secs() > end) && is_unchanged(engine, &connection, &role).await {
+        after.store(storage, name, Some(&role));
+        return Ok(object(json!({ ExternalTask::MISSED_WINDOW: true })));
     }
+    let plugin = plugin(engine, &connection, &role, storage)?;
+    let changed = plugin.set_password(&role.username, &next, &role.rotation_statements).await;
+    changed.map_err(|error| error.of(&role.db_name).into_retryable())?;
+    if connection.is_self_managed() {
+        verify_new_password(engine, &role.db_name, &connection.as_user(&role.username, &next, None)).await?;
+    }
+    (after.password, after.rotated) = (next, now.secs());
     after.store(storage, name, Some(&role));
-    Ok(())
+    Ok(Map::new())
 }
 
 #[async_trait]

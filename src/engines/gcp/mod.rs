@@ -91,6 +91,10 @@ enum GcpTask {
 
 #[async_trait]
 impl Engine for Gcp {
+    fn rotated_path(&self, task: &ExternalTask) -> Option<String> {
+        matches!(task.parse(), Ok(GcpTask::RotateRoot { .. })).then(|| config::ROW.to_owned())
+    }
+
     fn root_credential(&self) -> Option<&dyn RootCredential> {
         Some(self)
     }

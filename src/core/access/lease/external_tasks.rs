@@ -257,10 +257,13 @@ impl LeaseManager {
     async fn run_without_request(&self, id: &str, task: &StoredExternalTask) -> Result<(), EngineError> {
         let attempt = async {
             let tried = timeout(task.timeout(), self.try_intent(id)).await;
-            tried.map_err(|_| EngineError::Unavailable("no response in time".to_owned()))?.map(drop)
+            tried.map_err(|_| EngineError::Unavailable("no response in time".to_owned()))?
         };
-        let Some(path) = self.mounts.rotated_path(&task.mount_id, &task.intent)? else { return attempt.await };
-        let rotation = Box::pin(attempt.map_ok(|()| Progress::Rotated));
+        let Some(path) = self.mounts.rotated_path(&task.mount_id, &task.intent)? else { return attempt.await.map(drop) };
+        let rotation =
+            Box::pin(attempt.map_ok(|result| {
+                if result.contains_key(ExternalTask::MISSED_WINDOW) { Progress::MissedWindow } else { Progress::Rotated }
+            }));
         self.ctx.auditor()?.audit_rotation(&task.mount_id, &path, rotation).await.map(drop)
     }
 

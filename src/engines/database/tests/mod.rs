@@ -278,7 +278,9 @@ async fn a_password_rotates_within_its_scheduled_window() {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     harness.now = harness.now.plus(Ttl(3600));
-    assert_eq!(harness.run_due_external_tasks().await.unwrap(), 1);
+    let retry = harness.next_external_task().unwrap().unwrap();
+    assert!(harness.run_external_task(&retry).await.unwrap().contains_key(coffer_sdk::ExternalTask::MISSED_WINDOW));
+    assert_eq!(harness.run_due_external_tasks().await.unwrap(), 0);
     let output = harness.data(Read, "static-creds/app", Value::Null).await;
     assert_eq!((&output["password"], &output["ttl"]), (&json!("known"), &json!(23 * 3600 - 60)));
     assert!(server.sql_as("legacy", "known", "SELECT 1").is_ok());
