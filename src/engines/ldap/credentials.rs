@@ -9,6 +9,7 @@ use super::ldif::{self, LdifChange};
 use super::role::Role;
 use super::template::TemplateValues;
 use super::{Ldap, LdapLease, LdapTask, config, name, password};
+use crate::lease_role;
 use coffer_sdk::toolkit::StoredObject;
 use coffer_sdk::toolkit::username_template::UsernameContext;
 use coffer_sdk::{Body, Call, EngineError, LeaseSpec, LeaseTtls, Reply, Storage};
@@ -94,7 +95,7 @@ pub(super) async fn remove(engine: &Ldap, created: &CreatedAccount, storage: &mu
 
 /// Returns the TTLs for a renewal. The role must still exist.
 pub(super) fn renewal_ttls(created: &CreatedAccount, storage: &mut Storage<'_>) -> Result<LeaseTtls, EngineError> {
-    let role = Role::load(storage, &created.role)?.ok_or_else(|| EngineError::invalid("unable to renew: role does not exist"))?;
+    let role: Role = lease_role::load(storage, &created.role)?;
     Ok(LeaseTtls { ttl: Ttl(role.default_ttl), max_ttl: Ttl(role.max_ttl) })
 }
 

@@ -31,7 +31,7 @@ async fn an_account_exists_until_its_lease_is_revoked() {
 
     // The role may be gone: the lease knows enough.
     harness.call(Delete, "role/app", Value::Null).await.unwrap();
-    assert!(harness.renew(&lease, harness.now).await.unwrap_err().to_string().contains("role does not exist"));
+    assert!(harness.renew(&lease, harness.now).await.unwrap_err().to_string().contains("has been deleted"));
     for _ in 0..2 {
         harness.revoke(&lease).await.unwrap();
         assert_eq!(directory.len(), before);
