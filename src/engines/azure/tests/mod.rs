@@ -94,6 +94,19 @@ async fn a_service_principal_has_the_rights_of_its_role_until_its_lease_is_revok
 }
 
 #[tokio::test]
+async fn a_site_with_only_the_configuration_revokes_a_lease() {
+    let (mut owner, tenant) = mounted().await;
+    owner.call(Update, "roles/app", json!({ "azure_roles": [reader("/subscriptions/sub")] })).await.unwrap();
+    let (_, _, lease) = leased(&mut owner, "app").await;
+    assert_eq!(counts(&tenant), (3, 1, 0));
+
+    let (mut successor, same_tenant) = mounted().await;
+    std::mem::swap(&mut *tenant.lock().unwrap(), &mut *same_tenant.lock().unwrap());
+    successor.revoke(&lease).await.unwrap();
+    assert_eq!(counts(&same_tenant), (2, 0, 0));
+}
+
+#[tokio::test]
 async fn the_lease_of_a_failed_creation_removes_the_application() {
     let (mut harness, tenant) = mounted().await;
     harness.call(Update, "roles/app", json!({ "azure_roles": [reader("/subscriptions/sub")] })).await.unwrap();
