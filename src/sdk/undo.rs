@@ -95,6 +95,8 @@ pub struct Undo<'a> {
     pub former: Storage<'a>,
     /// The last state in which the object existed: the present one, unless the object is deleted.
     pub latest: Storage<'a>,
+    /// For [`Phase::Keys`], the state before each deletion since `former`, oldest first. Clients may have used each of these keys.
+    pub deleted: Vec<Storage<'a>>,
     /// The present state, which receives the writes.
     pub current: Storage<'a>,
     /// Whether the operator has named the object, so that its credentials return too.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use super::rows::{ChangeRecord, FormerState, FormerValue, Window};
+use super::rows::{ChangeKind, ChangeRecord, FormerState, FormerValue, Window};
 use crate::base::history_keys::{self, Stamp};
 use crate::base::{NodeContext, WriteError};
 use coffer_barrier::{BarrierError, Keyring, Txn, decrypt_value};
@@ -86,6 +86,18 @@ impl HistoryReader {
             from = stamp.next();
         }
         Ok(stamps)
+    }
+
+    /// Returns the stamps at which the object `row` was deleted, from `from` on.
+    pub(super) fn deletions(&self, row: &RowKey, from: Stamp) -> Result<Vec<Stamp>, BarrierError> {
+        let deletion = (row.path[history_keys::partition(&row.path).len()..].to_owned(), ChangeKind::Delete);
+        let mut deletions = Vec::new();
+        for stamp in self.stamps(row, from)? {
+            if self.record_of(row, stamp)?.is_some_and(|record| record.objects.contains(&deletion)) {
+                deletions.push(stamp);
+            }
+        }
+        Ok(deletions)
     }
 
     /// Reports whether the history has a change of `row`.

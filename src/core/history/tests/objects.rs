@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Fixture, KINDS, assert_has};
+use super::{Fixture, KINDS, Results, assert_has};
 use crate::testing::TestCore;
 use coffer_sdk::MountClass;
 use coffer_sdk::Operation::{Read, Update};
@@ -141,6 +141,48 @@ async fn a_key_that_an_encryption_has_created_again_decrypts_both_ciphertexts() 
     for ciphertext in [before, after] {
         assert_eq!(test.put("transit/decrypt/k", ciphertext).await["plaintext"], "YQ==");
     }
+}
+
+#[tokio::test]
+async fn every_ciphertext_decrypts_after_any_order_of_rotations_and_deletions() {
+    const STEPS: u32 = 4;
+    for (deletions, is_used_last) in (1..1 << STEPS).flat_map(|deletions| [(deletions, false), (deletions, true)]) {
+        let test = Fixture::new().await;
+        let mut ciphertexts = vec![encrypt(&test).await];
+        let from = test.mark();
+        for step in 0..STEPS {
+            ciphertexts.push(encrypt(&test).await);
+            if deletions & (1 << step) == 0 {
+                test.script_put("transit/keys/k/rotate", json!({})).await;
+            } else {
+                test.script_put("transit/keys/k/config", json!({"deletion_allowed": true})).await;
+                test.script_delete("transit/keys/k").await;
+            }
+        }
+        if is_used_last {
+            ciphertexts.push(encrypt(&test).await);
+        }
+        test.undo(&from, json!({"force": true})).await;
+        assert_eq!(test.undo(&from, json!({"force": true})).await, Results::new());
+        for ciphertext in ciphertexts {
+            assert!(test.call(Update, "transit/decrypt/k", ciphertext).await.is_ok(), "deletions {deletions:04b}, {is_used_last}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_replaced_key_stays_exportable_and_takes_no_key_that_is_not() {
+    let test = Fixture::new().await;
+    let first = encrypt(&test).await;
+    let from = test.mark();
+    for is_exportable in [true, false] {
+        encrypt(&test).await;
+        test.script_put("transit/keys/k/config", json!({"deletion_allowed": true, "exportable": is_exportable})).await;
+        test.script_delete("transit/keys/k").await;
+    }
+    assert_has(&test.undo(&from, json!({"force": true})).await["transit/keys/k"], "1 can't be merged");
+    assert_eq!(test.get("transit/keys/k").await["exportable"], true);
+    test.put("transit/decrypt/k", first).await;
 }
 
 #[tokio::test]

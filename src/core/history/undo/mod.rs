@@ -18,7 +18,7 @@ use super::past_view::explain;
 use super::selection::{Change, ChangeScan, Selection};
 use crate::base::history_keys::{self, Stamp};
 use coffer_barrier::Txn;
-use coffer_sdk::undo::{Undo, UndoOutcome, UndoReport};
+use coffer_sdk::undo::{Phase, Undo, UndoOutcome, UndoReport};
 use coffer_sdk::{EngineError, Operation};
 use coffer_types::limits::BATCH_BYTES_MAX;
 use coffer_types::{RowKey, Scope};
@@ -250,12 +250,16 @@ impl<'a> UndoRun<'a> {
                 includes_credentials,
                 report,
             }),
-            Handler::Engine(_, undo, mounted) => {
+            Handler::Engine(phase, undo, mounted) => {
                 let mount = &mounted.mount;
+                let deletions = if *phase == Phase::Keys { reader.deletions(row, target.before)? } else { Vec::new() };
+                let mut views =
+                    deletions.into_iter().map(|stamp| history.begin_before(current, stamp, rows)).collect::<Result<Vec<_>, _>>()?;
+                let deleted = views.iter_mut().map(|txn| txn.storage(&mount.id, mount.scope, local)).collect();
                 let [former, latest, current] = [former, latest, current].map(|txn| txn.storage(&mount.id, mount.scope, local));
                 let name = engine_row_kind(rows, &row.path).map_or("", |(_, name)| name);
                 let row = &row.path[history_keys::partition(&row.path).len()..];
-                undo(&mut Undo { call, mount, row, name, time, former, latest, current, includes_credentials, report })
+                undo(&mut Undo { call, mount, row, name, time, former, latest, deleted, current, includes_credentials, report })
             }
             Handler::None => Ok(UndoOutcome::Unchanged),
         }
