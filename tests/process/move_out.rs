@@ -153,6 +153,20 @@ fn credentials_are_revoked_in_namespaces_that_only_the_target_has() {
 }
 
 #[test]
+fn a_replaced_primary_revokes_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, second] = Set::new(folder.path()).secondary("second").start();
+    let to = start(folder.path(), "to");
+    second.active().put_ok("sys/replication/performance/secondary/promote", &second.token, &json!({"force": true}));
+    coffer_testkit::wait_until("the former primary is fenced", crate::roles::TIMEOUT, || {
+        let status = first.nodes[0].must("GET", "sys/replication/performance/status", &first.root, &json!({}));
+        status.is_ok_and(|status| status["data"]["fenced_by_generation"].is_number())
+    });
+    let (code, output) = run(&first.nodes[0], &first.root, Api::of(&to), &["-revoke", "-accept=all"]);
+    assert!(code == 1 && output.contains("that this replaced primary lacks"), "{output}");
+}
+
+#[test]
 fn a_site_without_the_moved_tokens_revokes_nothing_unasked() {
     let folder = tempfile::tempdir().unwrap();
     let [first, edge] = Set::new(folder.path()).filtered("edge", "payroll/").start();

@@ -155,6 +155,11 @@ fn check_revocation(source: &Server, target: &Server) -> Result<(), Failure> {
              VAULT_ADDR to it",
         ));
     }
+    if source.is_fenced()? {
+        return Err(Failure::local(
+            "-revoke would revoke valid credentials that this replaced primary lacks: let it follow its successor, and then make it the primary again",
+        ));
+    }
     if !target.has_orphan_token()? {
         return Err(Failure::local("-revoke could revoke the parent of VAULT_TARGET_TOKEN: use an orphan token, such as that of a login"));
     }

@@ -89,7 +89,15 @@ impl Server {
 
     /// Returns the role in performance replication, such as `primary`.
     pub(super) fn replication_mode(&self) -> Step<String> {
-        Ok(text(&self.read("sys/replication/performance/status")?.unwrap_or_default(), "mode").to_owned())
+        Ok(text(&self.replication_status()?, "mode").to_owned())
+    }
+
+    pub(super) fn is_fenced(&self) -> Step<bool> {
+        Ok(self.replication_status()?.contains_key("fenced_by_generation"))
+    }
+
+    fn replication_status(&self) -> Step<Fields> {
+        Ok(self.read("sys/replication/performance/status")?.unwrap_or_default())
     }
 
     /// Returns the addresses that the server may put into URLs of its own API.
