@@ -188,10 +188,13 @@ impl Invocation {
     }
     /// Prints the server's warnings, also with `-field`. Structured output contains them.
     pub fn warn_of(&self, envelope: &Map<String, Value>) {
-        let Some(Value::Array(warnings)) = envelope.get("warnings") else { return };
-        if warnings.is_empty() || self.is_structured() && self.text("field").is_none() {
-            return;
+        if !self.is_structured() || self.text("field").is_some() {
+            self.print_warnings(envelope);
         }
+    }
+    /// Prints the warnings of a response that is not printed itself.
+    pub fn print_warnings(&self, envelope: &Map<String, Value>) {
+        let Some(warnings) = envelope.get("warnings").and_then(Value::as_array).filter(|warnings| !warnings.is_empty()) else { return };
         let lines: Vec<String> = warnings.iter().map(|warning| indented(&format!("* {}", go_text(warning)))).collect();
         self.warn(&format!("WARNING! The following warnings were returned from Vault:\n\n{}\n", lines.join("\n")));
     }
@@ -253,6 +256,16 @@ impl Invocation {
     /// See [`Client::envelope`], with `doing` as a prefix.
     pub fn run_call(&mut self, call: &ApiCall, doing: &str) -> Result<Option<Map<String, Value>>, Failure> {
         self.client()?.envelope(call).map_err(|error| error.during(doing))
+    }
+
+    /// Makes a call, and prints only the warnings of its response.
+    ///
+    /// # Errors
+    /// Those of [`Self::run_call`].
+    pub fn run_action(&mut self, call: &ApiCall, doing: &str) -> Result<(), Failure> {
+        let envelope = self.run_call(call, doing)?;
+        self.print_warnings(&envelope.unwrap_or_default());
+        Ok(())
     }
 }
 

@@ -62,19 +62,15 @@ fn enable(run: &mut Invocation) -> Outcome {
     body.insert("description".into(), run.text("description").unwrap_or_default().into());
     body.insert("options".into(), Value::Object(run.data_after(1)?));
     body.insert("local".into(), run.is("local").into());
-    let response =
-        run.run_call(&ApiCall::put(format!("sys/audit/{}", clean_path(&path)), Value::Object(body)), "Error enabling audit device")?;
+    run.run_action(&ApiCall::put(format!("sys/audit/{}", clean_path(&path)), Value::Object(body)), "Error enabling audit device")?;
     run.print_message(&format!("Success! Enabled the {kind} audit device at: {path}"));
-    if let Some(response) = response {
-        run.warn_of(&response);
-    }
     Ok(0)
 }
 
 fn disable(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let path = mount_path(run.arg(0));
-    run.run_call(&ApiCall::delete(format!("sys/audit/{}", clean_path(&path))), "Error disabling audit device")?;
+    run.run_action(&ApiCall::delete(format!("sys/audit/{}", clean_path(&path))), "Error disabling audit device")?;
     run.print_message(&format!("Success! Disabled audit device (if it was enabled) at: {path}"));
     Ok(0)
 }

@@ -119,7 +119,7 @@ fn enable(run: &mut Invocation) -> Outcome {
     let kind = if kind == "plugin" { run.text("plugin-name").unwrap_or_default().to_owned() } else { kind };
     let path = mount_path(run.text("path").unwrap_or(&kind));
     let body = flags::enable_body(run, &kind);
-    run.run_call(&ApiCall::post(format!("sys/auth/{}", clean_path(&path)), body), &format!("Error enabling {kind} auth"))?;
+    run.run_action(&ApiCall::post(format!("sys/auth/{}", clean_path(&path)), body), &format!("Error enabling {kind} auth"))?;
     run.print_message(&format!("Success! Enabled {kind} auth method at: {path}"));
     Ok(0)
 }
@@ -128,7 +128,7 @@ fn disable(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let path = mount_path(run.arg(0));
     let call = ApiCall::delete(format!("sys/auth/{}", clean_path(&path)));
-    call_with_job(&run.client()?, &call, &format!("auth/{path}"), &format!("Error disabling auth method at {path}"))?;
+    call_with_job(run, &call, &format!("auth/{path}"), &format!("Error disabling auth method at {path}"))?;
     run.print_message(&format!("Success! Disabled the auth method (if it existed) at: {path}"));
     Ok(0)
 }
@@ -160,7 +160,7 @@ fn tune(run: &mut Invocation) -> Outcome {
         body.insert("user_lockout_config".into(), Value::Object(lockout));
     }
     let call = ApiCall::post(format!("sys/mounts/auth/{}/tune", clean_path(&path)), Value::Object(body));
-    run.run_call(&call, &format!("Error tuning auth method {path}"))?;
+    run.run_action(&call, &format!("Error tuning auth method {path}"))?;
     run.print_message(&format!("Success! Tuned the auth method at: {path}"));
     Ok(0)
 }

@@ -58,7 +58,7 @@ fn jobs(run: &mut Invocation) -> Outcome {
     }
     let id = run.path(0);
     if let Some((action, result)) = [("retry", "Restarted"), ("cancel", "Cancelled")].into_iter().find(|(flag, _)| run.is(flag)) {
-        run.run_call(&ApiCall::post(format!("sys/jobs/{id}/{action}"), json!({})), &format!("Error changing job {id}"))?;
+        run.run_action(&ApiCall::post(format!("sys/jobs/{id}/{action}"), json!({})), &format!("Error changing job {id}"))?;
         run.print_message(&format!("Success! {result} job: {id}"));
     } else {
         let job = read(&client, &id)?.ok_or_else(|| Failure::remote(format!("This cluster has no job {id}")))?;
@@ -106,11 +106,13 @@ fn wait(client: &Client, id: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Sends a call that may start a job for `path`. If the call times out, waits for that job, and returns no envelope.
+/// Sends a call that may start a job for `path`, and prints its warnings. If the call times out, waits for that job, and returns no
+/// envelope.
 ///
 /// # Errors
 /// If the call or the job fails, with `operation` as a prefix.
-pub fn call_with_job(client: &Client, call: &ApiCall, path: &str, operation: &str) -> Result<Option<Map<String, Value>>, Failure> {
+pub fn call_with_job(run: &mut Invocation, call: &ApiCall, path: &str, operation: &str) -> Result<Option<Map<String, Value>>, Failure> {
+    let client = &run.client()?;
     let send = || {
         let error = match client.envelope(call) {
             Ok(envelope) => return Ok(envelope),
@@ -122,7 +124,9 @@ pub fn call_with_job(client: &Client, call: &ApiCall, path: &str, operation: &st
             None => Err(error.into()),
         }
     };
-    with_bar(client, |job| text(job, "path").trim_matches('/') == path.trim_matches('/'), send).map_err(|failure| failure.during(operation))
+    let is_own_job = |job: &Value| text(job, "path").trim_matches('/') == path.trim_matches('/');
+    let envelope = with_bar(client, is_own_job, send).map_err(|failure| failure.during(operation))?;
+    Ok(envelope.inspect(|envelope| run.print_warnings(envelope)))
 }
 
 /// Runs `work`, and shows the progress of the selected job on a terminal.

@@ -89,7 +89,7 @@ fn revoke(run: &mut Invocation) -> Outcome {
         let call = ApiCall::put("sys/leases/revoke", json!({ "lease_id": id, "sync": sync }));
         (call, format!("Error revoking lease {id}"), format!("Success! Revoked lease: {id}"))
     };
-    call_with_job(&run.client()?, &call, &prefix, &operation)?;
+    call_with_job(run, &call, &prefix, &operation)?;
     run.print_message(if sync || run.is("force") { &done } else { "All revocation operations queued successfully!" });
     Ok(0)
 }

@@ -101,8 +101,7 @@ fn revoke_entity(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let id = run.path(0);
     let call = ApiCall::put(format!("sys/leases/revoke-entity/{id}"), json!({ "force": run.is("force") }));
-    let envelope = run.run_call(&call, &format!("Error revoking the leases of entity {id}"))?;
-    run.warn_of(&envelope.unwrap_or_default());
+    run.run_action(&call, &format!("Error revoking the leases of entity {id}"))?;
     run.print_message(&format!("Success! Revoked the tokens of entity {id}. Each cluster revokes its leases in the background."));
     Ok(0)
 }

@@ -133,7 +133,7 @@ pub fn print_detailed(
 pub fn move_mount(run: &mut Invocation, kind: &str, source: &str, target: &str, from: &str, to: &str) -> Outcome {
     let client = run.client()?;
     let call = ApiCall::post("sys/remount", json!({ "from": from, "to": to }));
-    let response = call_with_job(&client, &call, from, &format!("Error moving {kind} {source} to {target}"))?;
+    let response = call_with_job(run, &call, from, &format!("Error moving {kind} {source} to {target}"))?;
     let members = members_of(&response.unwrap_or_default());
     let id = text(&members, "migration_id");
     if id.is_empty() {

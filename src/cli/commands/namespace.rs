@@ -170,9 +170,7 @@ fn unlock(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 1)?;
     let key = run.text("unlock-key").unwrap_or_default();
     let call = ApiCall::put(lock_path(run, "unlock"), json!({ "unlock_key": key }));
-    if let Some(unlocked) = run.run_call(&call, "Error unlocking namespace")? {
-        run.warn_of(&unlocked);
-    }
+    run.run_action(&call, "Error unlocking namespace")?;
     run.print_message("Success! Namespace unlocked");
     Ok(0)
 }

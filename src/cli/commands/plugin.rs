@@ -177,8 +177,7 @@ fn register(run: &mut Invocation) -> Outcome {
         "version": run.text("version").unwrap_or_default(),
     });
     let call = ApiCall::put(format!("sys/plugins/catalog/{kind}/{name}"), body);
-    let response = run.run_call(&call, &format!("Error registering plugin {name}"))?.unwrap_or_default();
-    run.warn_of(&response);
+    run.run_action(&call, &format!("Error registering plugin {name}"))?;
     run.print_message(&format!("Success! Registered plugin: {name}"));
     Ok(0)
 }
@@ -186,8 +185,7 @@ fn register(run: &mut Invocation) -> Outcome {
 fn deregister(run: &mut Invocation) -> Outcome {
     let (kind, name) = type_and_name(run)?;
     let call = ApiCall::delete(format!("sys/plugins/catalog/{kind}/{name}")).with_some("version", run.text("version"));
-    let response = run.run_call(&call, &format!("Error deregistering plugin named {name}"))?.unwrap_or_default();
-    run.warn_of(&response);
+    run.run_action(&call, &format!("Error deregistering plugin named {name}"))?;
     run.print_message(&format!("Success! Deregistered plugin (if it was registered): {name}"));
     Ok(0)
 }

@@ -105,10 +105,7 @@ fn write(run: &mut Invocation) -> Outcome {
         return Err(Failure::local(format!("Error reading policy: {from} is empty")));
     }
     let body = json!({ "policy": text::normalize_newlines(&rules) });
-    let response = run.run_call(&ApiCall::put(format!("sys/policies/acl/{name}"), body), "Error uploading policy")?;
-    if let Some(response) = response {
-        run.warn_of(&response);
-    }
+    run.run_action(&ApiCall::put(format!("sys/policies/acl/{name}"), body), "Error uploading policy")?;
     run.print_message(&format!("Success! Uploaded policy: {name}"));
     Ok(0)
 }
@@ -116,7 +113,7 @@ fn write(run: &mut Invocation) -> Outcome {
 fn delete(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let name = name_of(run);
-    run.run_call(&ApiCall::delete(format!("sys/policies/acl/{name}")), &format!("Error deleting {name}"))?;
+    run.run_action(&ApiCall::delete(format!("sys/policies/acl/{name}")), &format!("Error deleting {name}"))?;
     run.print_message(&format!("Success! Deleted policy: {name}"));
     Ok(0)
 }

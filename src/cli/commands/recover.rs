@@ -69,7 +69,7 @@ fn load(run: &mut Invocation) -> Outcome {
 fn unload(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let id = run.path(0);
-    run.run_call(&ApiCall::delete(format!("{LOADED}/{id}")), "Error unloading the snapshot")?;
+    run.run_action(&ApiCall::delete(format!("{LOADED}/{id}")), "Error unloading the snapshot")?;
     run.print_message(&format!("Success! Unloaded the snapshot {id}"));
     Ok(0)
 }

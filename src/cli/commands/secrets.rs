@@ -108,7 +108,7 @@ fn enable(run: &mut Invocation) -> Outcome {
     let kind = if kind == "plugin" { run.text("plugin-name").unwrap_or_default().to_owned() } else { kind };
     let path = mount_path(run.text("path").unwrap_or(&kind));
     let body = flags::enable_body(run, &kind);
-    run.run_call(&ApiCall::post(format!("sys/mounts/{}", clean_path(&path)), body), "Error enabling")?;
+    run.run_action(&ApiCall::post(format!("sys/mounts/{}", clean_path(&path)), body), "Error enabling")?;
     run.print_message(&format!("Success! Enabled the {kind} secrets engine at: {path}"));
     Ok(0)
 }
@@ -117,7 +117,7 @@ fn disable(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let path = mount_path(run.arg(0));
     let call = ApiCall::delete(format!("sys/mounts/{}", clean_path(&path)));
-    call_with_job(&run.client()?, &call, &path, &format!("Error disabling secrets engine at {path}"))?;
+    call_with_job(run, &call, &path, &format!("Error disabling secrets engine at {path}"))?;
     run.print_message(&format!("Success! Disabled the secrets engine (if it existed) at: {path}"));
     Ok(0)
 }
@@ -126,7 +126,7 @@ fn tune(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let path = mount_path(run.arg(0));
     let call = ApiCall::post(format!("sys/mounts/{}/tune", clean_path(&path)), Value::Object(flags::tune_body(run)));
-    run.run_call(&call, &format!("Error tuning secrets engine {path}"))?;
+    run.run_action(&call, &format!("Error tuning secrets engine {path}"))?;
     run.print_message(&format!("Success! Tuned the secrets engine at: {path}"));
     Ok(0)
 }

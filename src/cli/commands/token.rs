@@ -189,7 +189,7 @@ fn revoke(run: &mut Invocation) -> Outcome {
         "path" => ApiCall::put(format!("sys/leases/revoke-prefix/{}", crate::route::clean_path(&token)), json!({})),
         other => return Err(Failure::local(format!("Invalid mode: {other}"))),
     };
-    run.run_call(&call, "Error revoking token")?;
+    run.run_action(&call, "Error revoking token")?;
     run.print_message("Success! Revoked token (if it existed)");
     Ok(0)
 }

@@ -60,7 +60,7 @@ fn import(run: &mut Invocation, endpoint: &str) -> Outcome {
     data.insert("ciphertext".to_owned(), BASE64.encode(&ciphertext).into());
     data.entry("hash_function").or_insert_with(|| "SHA256".into());
     run.print_message("Submitting wrapped key.");
-    run.run_call(&ApiCall::put(format!("{mount}/keys/{name}/{endpoint}"), Value::Object(data)), "failed to import the key")?;
+    run.run_action(&ApiCall::put(format!("{mount}/keys/{name}/{endpoint}"), Value::Object(data)), "failed to import the key")?;
     run.print_message("Success!");
     Ok(0)
 }

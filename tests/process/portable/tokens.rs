@@ -246,3 +246,23 @@ fn an_unfiltered_secondary_confirms_its_own_logins_at_async() {
     put_eventually(first.active(), &first.root, CONFIG, &json!({"durability": "sync"}));
     assert!(has_waited(second));
 }
+
+#[test]
+fn the_command_line_names_the_sites_that_miss_a_revocation() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut sites = Set::new(folder.path()).secondary("second").secondary("third").start();
+    enable(&sites);
+    let [first, second, third] = &mut sites;
+    let wait_for_warning = |site: &str| {
+        wait_until(&format!("a revocation names {site}"), TIMEOUT, || {
+            let token = log_in(second.active());
+            let (_, output) = second.active().coffer(&["token", "revoke", "-self"], &[("VAULT_TOKEN", &token)]);
+            output.contains("These sites are not connected") && output.contains(site)
+        });
+    };
+    third.nodes[0].kill();
+    wait_for_warning("third");
+    first.nodes[0].kill();
+    promote(second);
+    wait_for_warning("first");
+}

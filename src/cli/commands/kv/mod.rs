@@ -228,7 +228,7 @@ fn enable_versioning(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let mount = mount_path(run.arg(0));
     let call = ApiCall::post(format!("sys/mounts/{mount}tune"), json!({ "options": { "version": "2" } }));
-    run.run_call(&call, &format!("Error tuning secrets engine {mount}"))?;
+    run.run_action(&call, &format!("Error tuning secrets engine {mount}"))?;
     run.print_message(&format!("Success! Tuned the secrets engine at: {mount}"));
     Ok(0)
 }

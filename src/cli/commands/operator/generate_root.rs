@@ -65,7 +65,7 @@ fn generate_root(run: &mut Invocation) -> Outcome {
         return init(run, &attempt);
     }
     if run.is("cancel") {
-        run.run_call(&ApiCall::delete(attempt).with_some("nonce", run.text("nonce")), "Error canceling root token generation")?;
+        run.run_action(&ApiCall::delete(attempt).with_some("nonce", run.text("nonce")), "Error canceling root token generation")?;
         run.print_message("Success! Root token generation canceled (if it was started)");
         return Ok(0);
     }

@@ -120,7 +120,7 @@ fn unseal(run: &mut Invocation) -> Outcome {
 
 fn seal(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
-    run.run_call(&ApiCall::put("sys/seal", json!({})), "Error sealing")?;
+    run.run_action(&ApiCall::put("sys/seal", json!({})), "Error sealing")?;
     run.print_message("Success! Vault is sealed.");
     Ok(0)
 }
@@ -159,10 +159,8 @@ fn key_status(run: &mut Invocation) -> Outcome {
 
 fn rotate(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
-    let client = run.client()?;
-    client.send(&ApiCall::post("sys/rotate", json!({}))).map_err(|error| error.during("Error rotating key"))?;
-    let response =
-        client.envelope(&ApiCall::get("sys/key-status")).map_err(|error| error.during("Error reading key status"))?.unwrap_or_default();
+    run.run_action(&ApiCall::post("sys/rotate", json!({})), "Error rotating key")?;
+    let response = run.run_call(&ApiCall::get("sys/key-status"), "Error reading key status")?.unwrap_or_default();
     run.print_message("Success! Rotated key\n");
     print_key_status(run, &members_of(&response));
     Ok(0)

@@ -141,7 +141,7 @@ fn list_peers(run: &mut Invocation) -> Outcome {
 fn remove_peer(run: &mut Invocation) -> Outcome {
     run.expect_one_arg()?;
     let body = json!({ "server_id": run.arg(0).trim(), "dr_operation_token": dr_token(run).unwrap_or_default() });
-    run.run_call(&ApiCall::put("sys/storage/raft/remove-peer", body), "Error removing the peer from raft cluster")?;
+    run.run_action(&ApiCall::put("sys/storage/raft/remove-peer", body), "Error removing the peer from raft cluster")?;
     run.print_message("Peer removed successfully!");
     Ok(0)
 }
@@ -149,7 +149,7 @@ fn remove_peer(run: &mut Invocation) -> Outcome {
 fn promote(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let body = json!({ "server_id": run.arg(0).trim() });
-    run.run_call(&ApiCall::put("sys/storage/raft/promote", body), "Error promoting the peer")?;
+    run.run_action(&ApiCall::put("sys/storage/raft/promote", body), "Error promoting the peer")?;
     run.print_message("Peer promoted successfully!");
     Ok(0)
 }
@@ -157,7 +157,7 @@ fn promote(run: &mut Invocation) -> Outcome {
 fn demote(run: &mut Invocation) -> Outcome {
     run.expect_args(1, 1)?;
     let body = json!({ "server_id": run.arg(0).trim() });
-    run.run_call(&ApiCall::put("sys/storage/raft/demote", body), "Error demoting the peer")?;
+    run.run_action(&ApiCall::put("sys/storage/raft/demote", body), "Error demoting the peer")?;
     run.print_message("Peer demoted successfully!");
     Ok(0)
 }

@@ -49,7 +49,7 @@ fn rekey(run: &mut Invocation) -> Outcome {
     let backup = if is_recovery { "sys/rekey/recovery-key-backup" } else { "sys/rekey/backup" };
     let part = if run.is("verify") { "verify" } else { "init" };
     if run.is("backup-delete") {
-        run.run_call(&ApiCall::delete(backup), "Error deleting rekey stored keys")?;
+        run.run_action(&ApiCall::delete(backup), "Error deleting rekey stored keys")?;
         run.print_message("Success! Delete stored keys (if they existed)");
         Ok(0)
     } else if run.is("backup-retrieve") {
@@ -62,7 +62,7 @@ fn rekey(run: &mut Invocation) -> Outcome {
         init(run, family)
     } else if run.is("cancel") {
         let call = ApiCall::delete(format!("{family}/{part}"));
-        run.run_call(&call.with_some("nonce", run.text("nonce")), "Error canceling rekey")?;
+        run.run_action(&call.with_some("nonce", run.text("nonce")), "Error canceling rekey")?;
         run.print_message("Success! Canceled rekeying (if it was started)");
         Ok(0)
     } else if run.is("status") {
