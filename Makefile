@@ -17,6 +17,7 @@ help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 13
 
 demo: setup ## Start three sites, run the guide's commands, and destroy the primary's site under writes (ARGS=--once stops them afterwards)
+	@deploy/setup.sh --demo
 	@deploy/demo.sh $(ARGS)
 
 dev: setup ## Start one development server that keeps its data in memory (ARGS="-dev-root-token-id=root")

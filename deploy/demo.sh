@@ -20,6 +20,7 @@ primary_ports=(8200 8210 8220)
 secondary_ports=(8300 8310 8320)
 third_port=8400
 proxy_port=8500
+redis_port=8600
 once=no
 
 bold=$(tput bold 2>/dev/null || true); plain=$(tput sgr0 2>/dev/null || true)
@@ -29,13 +30,14 @@ die() { printf 'demo: %s\n' "$*" >&2; exit 1; }
 say() { local cluster=$1; shift; printf '\n%s[%s]%s $ %s\n' "$bold" "$cluster" "$plain" "$*"; }
 on() { local port=$1 cluster=$2; shift 2; say "$cluster" "coffer $*"; VAULT_ADDR=http://127.0.0.1:$port "$coffer" "$@"; }
 quiet() { local port=$1; shift; VAULT_ADDR=http://127.0.0.1:$port "$coffer" "$@"; }
+json_field() { grep -oE "\"$1\": *\"[^\"]+\"" | cut -d'"' -f4; }
 
 running_pids() { # skips PIDs that other programs have reused
   local file pid
   for file in "$home"/*/*.pid; do
     [ -e "$file" ] || continue
     pid=$(cat "$file")
-    if cat "/proc/$pid/cmdline" 2>/dev/null | tr '\0' ' ' | grep -qE "(server|proxy) -config=$home/"; then echo "$pid"; fi
+    if cat "/proc/$pid/cmdline" 2>/dev/null | tr '\0' ' ' | grep -qE "((server|proxy) -config=|redis-server --dir )$home/"; then echo "$pid"; fi
   done
 }
 stop_all() {
@@ -61,7 +63,7 @@ if [ -z "${COFFER:-}${COFFER_NO_BUILD:-}" ]; then title "Building"; deploy/build
 [ -x "$coffer" ] || die "no binary at $coffer"
 
 if [ -n "$(running_pids)" ]; then echo "demo: an earlier demo is still running; stopping it"; stop_all; fi
-for port in "${primary_ports[@]}" "${secondary_ports[@]}" "$third_port" "$proxy_port"; do
+for port in "${primary_ports[@]}" "${secondary_ports[@]}" "$third_port" "$proxy_port" "$redis_port"; do
   for p in "$port" $((port + 1)); do
     if (exec 3<>"/dev/tcp/127.0.0.1/$p") 2>/dev/null; then die "port $p is in use by another program; stop it and run this again"; fi
   done
@@ -133,7 +135,7 @@ boot_cluster() { # cluster, ports...
   for port in "$@"; do wait_for 20 "node at port $port to respond" responds "$port"; done
   on "$1" "$cluster" operator init -key-shares=3 -key-threshold=2 -format=json >"$home/$cluster/init.json"
   sed -n '/"unseal_keys_b64"/,/]/p' "$home/$cluster/init.json" | grep -oE '"[A-Za-z0-9+/=]{40,}"' | tr -d '"' | head -2 >"$home/$cluster/keys"
-  grep -oE '"root_token": *"[^"]+"' "$home/$cluster/init.json" | cut -d'"' -f4 >"$home/$cluster/root"
+  json_field root_token <"$home/$cluster/init.json" >"$home/$cluster/root"
   [ -s "$home/$cluster/keys" ] && [ -s "$home/$cluster/root" ] || die "init returned no keys: $(cat "$home/$cluster/init.json")"
   echo "created three unseal keys, two of which unseal a node, and a root token: stored in $home/$cluster"
   for port in "$@"; do unseal_until_it_serves "$port" "$home/$cluster/keys"; done
@@ -253,17 +255,40 @@ on "$S" secondary auth enable approle
 on "$S" secondary write auth/approle/role/app role_id=app secret_id_num_uses=1 token_policies=superuser token_ttl=1m
 secret_id=$(quiet "$S" write -f -field=secret_id auth/approle/role/app/secret-id)
 app_token=$(quiet "$proxy_port" write -field=token auth/approle/login role_id=app secret_id="$secret_id")
+redis_accepts() { [ "$(REDISCLI_AUTH=$2 redis-cli -p "$redis_port" --user "$1" ping 2>/dev/null)" = PONG ]; } # user, password
+lease=
+if command -v redis-server >/dev/null; then
+  mkdir -p "$home/redis"
+  redis_password=$(quiet "$S" write -field=random_bytes sys/tools/random format=hex)
+  redis-server --dir "$home/redis" --bind 127.0.0.1 --port "$redis_port" --save '' --set-proc-title no - \
+    <<<"requirepass $redis_password" >"$home/redis/redis.log" 2>&1 &
+  echo $! >"$home/redis/redis.pid"
+  disown
+  wait_for 20 "Redis to respond" redis_accepts default "$redis_password"
+  on "$S" secondary secrets enable database
+  printf %s "$redis_password" | on "$S" secondary write database/config/cache plugin_name=redis-database-plugin \
+    host=127.0.0.1 port="$redis_port" username=default password=- allowed_roles=app
+  on "$S" secondary write database/roles/app db_name=cache default_ttl=10m creation_statements=+ping
+  say application "coffer read database/creds/app"
+  credential=$(VAULT_TOKEN=$app_token quiet "$proxy_port" read -format=json database/creds/app)
+  lease=$(json_field lease_id <<<"$credential")
+  redis_login=("$(json_field username <<<"$credential")" "$(json_field password <<<"$credential")")
+  echo "the primary has created the Redis user ${redis_login[0]}, with a lease of ten minutes"
+else
+  echo "redis-server is not installed, so the application gets no database user"
+fi
 app_call() { if VAULT_TOKEN=$app_token quiet "$proxy_port" "$@" >/dev/null 2>>"$home/proxy/application.log"; then echo ok; else echo error; fi; }
 run_application() {
   while [ ! -e "$home/stop-writing" ] && kill -0 $$; do
     app_call kv get secret/app
     app_call token renew
+    [ -z "$lease" ] || app_call lease renew "$lease"
     sleep 0.2
   done
 }
 run_application >"$home/application" &
 application=$!
-echo "the application reads a secret and renews the lease of its token, again and again"
+echo "the application reads a secret and renews its token${lease:+ and its lease}, again and again"
 
 title "Kill all nodes of the primary while the application runs and a client writes"
 : >"$home/acknowledged"
@@ -294,6 +319,15 @@ echo; echo "$bold$(wc -l <"$home/acknowledged") writes were acknowledged, $befor
 errors=$(grep -c error "$home/application" || true)
 echo "${bold}The application has sent $(wc -l <"$home/application") requests with one token, and got $errors errors.$plain"
 [ "$errors" = 0 ] || die "the application got errors: $(cat "$home/proxy/application.log")"
+
+if [ -n "$lease" ]; then
+  title "The lease has outlived its site: another one has renewed it, and now deletes its Redis user"
+  on "$S" secondary lease lookup "$lease"
+  redis_accepts "${redis_login[@]}" || die "the Redis user was deleted early"
+  on "$S" secondary lease revoke -sync "$lease"
+  if redis_accepts "${redis_login[@]}"; then die "the Redis user has outlived its lease"; fi
+  echo "Redis has accepted the user before the revocation, and rejects it now"
+fi
 
 title "Restart the lost site: it returns as a secondary. Then move the primary back"
 for n in 1 2 3; do start_node primary "$n"; done

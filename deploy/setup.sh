@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs build dependencies, or prints the missing ones.
+# Installs build dependencies, or prints the missing ones. With --demo, also the database of the demo.
 set -euo pipefail
 
 command -v cargo >/dev/null || { echo "setup: no Rust toolchain found; install one from https://rustup.rs and run this again" >&2; exit 1; }
@@ -18,14 +18,16 @@ has_libclang() {
 }
 has_libclang || missing+=(libclang-dev)
 can_install() { command -v apt-get >/dev/null && [ "$(id -u)" = 0 ]; }
-# ccache is optional: it is installed if possible, but never reported as missing.
+# These are optional: they are installed if possible, but never reported as missing.
 [ -e /usr/lib/ccache/cc ] || ! can_install || missing+=(ccache)
+[ "${1:-}" != --demo ] || command -v redis-server >/dev/null || ! can_install || missing+=(redis-server)
 [ ${#missing[@]} -eq 0 ] && exit 0
 
 if can_install; then
   echo "setup: installing ${missing[*]}"
   apt-get update -qq
-  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}" >/dev/null
+  # In runlevel 1, packages don't start their services.
+  RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq "${missing[@]}" >/dev/null
 else
   echo "setup: missing ${missing[*]}; on Debian: sudo apt-get install ${missing[*]}" >&2
   exit 1
