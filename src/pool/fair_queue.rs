@@ -1,97 +1,106 @@
-//! Hierarchical round robin: between namespaces, then between the callers of a namespace. FIFO for each caller. Pure.
+//! Hierarchical round robin: between top-level namespaces, the namespaces of each, and their callers. FIFO for each caller. Pure.
 
 use std::collections::VecDeque;
 
 /// The owner of work. Ids are hashes: a collision only merges two shares.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tenant {
-    /// The namespace of the request.
+    /// The top-level namespace of the request, or root. Creating children gains it no share.
     pub namespace: u64,
+    /// The namespace of the request, at any depth.
+    pub descendant: u64,
     /// An entity, a token or a client address.
     pub caller: u64,
-    /// Whether other namespaces have sent requests recently, so that capacity is reserved for them.
+    /// Whether other top-level namespaces have sent requests recently, so that capacity is reserved for them.
     pub has_neighbors: bool,
 }
 
-#[derive(Debug)]
-struct CallerQueue<T> {
-    id: u64,
-    items: VecDeque<T>,
-}
-
-#[derive(Debug)]
-struct NamespaceQueue<T> {
-    id: u64,
-    len: usize,
-    callers: VecDeque<CallerQueue<T>>,
-}
-
-/// Contains no empty queue of a namespace or a caller. Searches are linear, because users bound the length.
+/// A tree with the items in its leaves, and no empty branch. Searches are linear, because users bound the length.
 #[derive(Debug)]
 pub(crate) struct FairQueue<T> {
+    id: u64,
     len: usize,
-    namespaces: VecDeque<NamespaceQueue<T>>,
+    /// In the order of their turns.
+    branches: VecDeque<Self>,
+    items: VecDeque<T>,
 }
 
 impl<T> FairQueue<T> {
     pub fn new() -> Self {
-        Self { len: 0, namespaces: VecDeque::new() }
+        Self { id: 0, len: 0, branches: VecDeque::new(), items: VecDeque::new() }
     }
 
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Returns the number of items that the namespace had before.
+    /// Returns the number of items that the request's own namespace had before.
     pub fn push(&mut self, tenant: Tenant, item: T) -> usize {
-        let index = self.namespaces.iter().position(|queue| queue.id == tenant.namespace).unwrap_or_else(|| {
-            self.namespaces.push_back(NamespaceQueue { id: tenant.namespace, len: 0, callers: VecDeque::new() });
-            self.namespaces.len() - 1
-        });
-        let namespace = &mut self.namespaces[index];
-        match namespace.callers.iter_mut().find(|queue| queue.id == tenant.caller) {
-            Some(caller) => caller.items.push_back(item),
-            None => namespace.callers.push_back(CallerQueue { id: tenant.caller, items: VecDeque::from([item]) }),
-        }
         self.len += 1;
-        namespace.len += 1;
+        let namespace = self.grow(tenant.namespace).grow(tenant.descendant);
+        namespace.grow(tenant.caller).items.push_back(item);
         namespace.len - 1
     }
 
-    /// Removes the next item of a namespace that `is_eligible`, and returns it with that namespace.
+    /// Removes the next item of a top-level namespace that `is_eligible`, and returns it with that namespace.
     pub fn pop(&mut self, is_eligible: impl Fn(u64) -> bool) -> Option<(u64, T)> {
-        let index = self.namespaces.iter().position(|queue| is_eligible(queue.id))?;
-        let mut namespace = self.namespaces.remove(index)?;
-        namespace.callers.rotate_left(1);
-        let (id, caller) = (namespace.id, namespace.callers.len() - 1);
-        self.namespaces.push_back(namespace);
-        Some((id, self.remove_at(self.namespaces.len() - 1, caller, 0)?))
+        let index = self.branches.iter().position(|branch| is_eligible(branch.id))?;
+        Some((self.branches[index].id, self.take_turn(index)?))
     }
 
-    /// Longest queue drop: removes the newest item of the largest caller in the largest namespace.
+    /// Longest queue drop: follows the largest branches, and removes the newest item.
     pub fn shed(&mut self) -> Option<T> {
-        let (namespace, queue) = self.namespaces.iter().enumerate().max_by_key(|(_, queue)| queue.len)?;
-        let (caller, queue) = queue.callers.iter().enumerate().max_by_key(|(_, queue)| queue.items.len())?;
-        self.remove_at(namespace, caller, queue.items.len() - 1)
+        match self.branches.iter().enumerate().max_by_key(|(_, branch)| branch.len) {
+            Some((index, _)) => self.take_from(index, Self::shed),
+            None => self.take_item(self.len.checked_sub(1)?),
+        }
     }
 
     /// Removes the first item of `tenant` that `matches`.
     pub fn remove(&mut self, tenant: Tenant, matches: impl Fn(&T) -> bool) -> Option<T> {
-        let (namespace, queue) = self.namespaces.iter().enumerate().find(|(_, queue)| queue.id == tenant.namespace)?;
-        let (caller, queue) = queue.callers.iter().enumerate().find(|(_, queue)| queue.id == tenant.caller)?;
-        self.remove_at(namespace, caller, queue.items.iter().position(matches)?)
+        self.remove_at(&[tenant.namespace, tenant.descendant, tenant.caller], &matches)
     }
 
-    fn remove_at(&mut self, namespace: usize, caller: usize, index: usize) -> Option<T> {
-        let queue = &mut self.namespaces[namespace];
-        let item = queue.callers[caller].items.remove(index)?;
-        self.len -= 1;
-        queue.len -= 1;
-        if queue.len == 0 {
-            self.namespaces.remove(namespace);
-        } else if queue.callers[caller].items.is_empty() {
-            queue.callers.remove(caller);
+    fn position(&self, id: u64) -> Option<usize> {
+        self.branches.iter().position(|branch| branch.id == id)
+    }
+
+    /// Counts a new item in the branch `id`, and returns that.
+    fn grow(&mut self, id: u64) -> &mut Self {
+        let index = self.position(id).unwrap_or_else(|| {
+            self.branches.push_back(Self { id, ..Self::new() });
+            self.branches.len() - 1
+        });
+        let branch = &mut self.branches[index];
+        branch.len += 1;
+        branch
+    }
+
+    fn take_turn(&mut self, index: usize) -> Option<T> {
+        let Some(branch) = self.branches.remove(index) else { return self.take_item(0) };
+        self.branches.push_back(branch);
+        self.take_from(self.branches.len() - 1, |branch| branch.take_turn(0))
+    }
+
+    fn remove_at(&mut self, path: &[u64], matches: &dyn Fn(&T) -> bool) -> Option<T> {
+        match path {
+            [] => self.take_item(self.items.iter().position(matches)?),
+            [id, rest @ ..] => self.take_from(self.position(*id)?, |branch| branch.remove_at(rest, matches)),
         }
+    }
+
+    fn take_from(&mut self, index: usize, take: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
+        let item = take(&mut self.branches[index])?;
+        self.len -= 1;
+        if self.branches[index].len == 0 {
+            self.branches.remove(index);
+        }
+        Some(item)
+    }
+
+    fn take_item(&mut self, index: usize) -> Option<T> {
+        let item = self.items.remove(index)?;
+        self.len -= 1;
         Some(item)
     }
 }
@@ -104,7 +113,7 @@ mod tests {
     fn queue_of(items: &[u64]) -> FairQueue<u64> {
         let mut queue = FairQueue::new();
         for &item in items {
-            queue.push(Tenant { namespace: item / 100, caller: item / 10, has_neighbors: false }, item);
+            queue.push(Tenant { namespace: item / 100, caller: item / 10, ..Tenant::default() }, item);
         }
         queue
     }
@@ -117,7 +126,16 @@ mod tests {
     fn namespaces_alternate_and_so_do_their_callers() {
         let mut queue = queue_of(&[111, 112, 113, 121, 131, 211, 212]);
         assert_eq!(drain(&mut queue, |_| true), [111, 211, 121, 212, 131, 112, 113]);
-        assert_eq!((queue.len(), queue.namespaces.len()), (0, 0));
+        assert_eq!((queue.len(), queue.branches.len()), (0, 0));
+    }
+
+    #[test]
+    fn children_alternate_within_the_share_of_their_parent() {
+        let mut queue = FairQueue::new();
+        for item in [111, 112, 113, 121, 131, 211, 212] {
+            queue.push(Tenant { namespace: item / 100, descendant: item / 10, caller: item, has_neighbors: false }, item);
+        }
+        assert_eq!(drain(&mut queue, |_| true), [111, 211, 121, 212, 131, 112, 113]);
     }
 
     #[test]

@@ -163,8 +163,8 @@ mod tests {
 
     use super::*;
 
-    const NOISY: Tenant = Tenant { namespace: 1, caller: 1, has_neighbors: true };
-    const QUIET: Tenant = Tenant { namespace: 2, caller: 2, has_neighbors: true };
+    const NOISY: Tenant = Tenant { namespace: 1, descendant: 1, caller: 1, has_neighbors: true };
+    const QUIET: Tenant = Tenant { namespace: 2, descendant: 2, caller: 2, has_neighbors: true };
 
     fn semaphore(permits: usize) -> FairSemaphore {
         FairSemaphore::new(SemaphoreLimits { permits, permits_per_namespace: 1, waiters: 2 })

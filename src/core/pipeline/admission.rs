@@ -96,9 +96,10 @@ impl Pipeline {
     pub async fn acquire_slot(&self, arrival: &Arrival<'_>, caller: impl FnOnce() -> Option<u64>) -> Result<Slot<'_>, RequestError> {
         let bytes = self.admission.sizes.predict_bytes(arrival);
         let class = RequestClass::of(arrival, bytes);
-        let namespace = self.context.namespaces().map_or(0, |namespaces| id_of(&namespaces.of_path(arrival.path).id));
+        let (namespace, descendant) = self.namespace_ids(arrival.path).unwrap_or_default();
         let has_neighbors = class != RequestClass::Operator && self.admission.record_activity(namespace);
-        let mut tenant = Tenant { namespace, caller: id_of(arrival.remote.rsplit_once(':').map(|(host, _)| host)), has_neighbors };
+        let mut tenant =
+            Tenant { namespace, descendant, caller: id_of(arrival.remote.rsplit_once(':').map(|(host, _)| host)), has_neighbors };
         let permit = match self.admission.slots[class as usize].try_acquire(tenant) {
             Some(permit) => permit,
             None => {
@@ -108,6 +109,14 @@ impl Pipeline {
             }
         };
         Ok(Slot { permit, tenant, is_blocking: class == RequestClass::Long && bytes > arrival.size_limits().inline })
+    }
+
+    /// Returns the ids of the outermost and the innermost namespace of `path`; `None` in root.
+    fn namespace_ids(&self, path: &str) -> Option<(u64, u64)> {
+        let namespaces = self.context.namespaces().ok()?;
+        let mut ids = namespaces.along(path).map(|entry| id_of(&entry.namespace.id));
+        let outermost = ids.next()?;
+        Some((outermost, ids.last().unwrap_or(outermost)))
     }
 
     /// Returns the id of the client with this token; `None` if the token is invalid.
