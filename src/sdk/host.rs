@@ -5,7 +5,8 @@ use std::{env, fs};
 
 use crate::Mount;
 use crate::external::ExternalError;
-use coffer_types::Secret;
+use crate::external::aws::USE_FIPS;
+use coffer_types::{Secret, parse_lenient_bool};
 
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -38,6 +39,11 @@ impl Host {
     /// Reports whether an environment variable has a value that the namespace may use.
     pub fn has_variable(self, name: &str) -> bool {
         self.is_permitted && env::var_os(name).is_some_and(|value| !value.is_empty())
+    }
+
+    /// Reports whether the operator demands AWS's endpoints with FIPS 140 validation, for all namespaces. An invalid value does.
+    pub(crate) fn demands_fips() -> bool {
+        env::var(USE_FIPS).is_ok_and(|value| !value.is_empty() && parse_lenient_bool(&value) != Some(false))
     }
 
     /// Reads the token of the pod's service account, which Kubernetes rotates.

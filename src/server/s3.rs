@@ -19,6 +19,7 @@ use ureq::unversioned::resolver::DefaultResolver;
 
 use super::join_client::trusted_by_system;
 use coffer_core::snapshots::auto::{Bucket, Encryption, ObjectStorage, SnapshotFile};
+use coffer_sdk::external::aws::{USE_FIPS, default_endpoint};
 use coffer_sdk::external::{Backoff, RetryAfter};
 use coffer_tls as tls;
 use coffer_types::{Clock, SystemClock, parse_lenient_bool};
@@ -34,8 +35,6 @@ const RETRIES: u32 = 4;
 const RESPONSE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 /// Maximum length of an error text, in characters.
 const TEXT_MAX: usize = 300;
-/// Environment variable that selects the endpoints of AWS with FIPS 140 validation.
-pub(super) const USE_FIPS: &str = "AWS_USE_FIPS_ENDPOINT";
 
 /// Creates clients for configured storages. Keeps no connections, because snapshots are rare.
 #[derive(Clone, Copy, Debug, Default)]
@@ -208,21 +207,7 @@ impl Remote {
 /// Returns the endpoint of a region. `use_fips` is the value of [`USE_FIPS`], which is empty if the variable is not set.
 fn aws_endpoint(region: &str, use_fips: &str) -> Result<String, String> {
     let is_fips = !use_fips.is_empty() && parse_lenient_bool(use_fips).ok_or_else(|| format!("{USE_FIPS} must be true or false"))?;
-    let service = if is_fips { "s3-fips" } else { "s3" };
-    Ok(format!("https://{service}.{region}.{}", aws_domain(region)))
-}
-
-/// Returns the domain of a region. Each partition of AWS has its own.
-pub(super) fn aws_domain(region: &str) -> &'static str {
-    match region {
-        _ if region.starts_with("cn-") => "amazonaws.com.cn",
-        _ if region.starts_with("eusc-") => "amazonaws.eu",
-        _ if region.starts_with("us-iso-") => "c2s.ic.gov",
-        _ if region.starts_with("us-isob-") => "sc2s.sgov.gov",
-        _ if region.starts_with("us-isof-") => "csp.hci.ic.gov",
-        _ if region.starts_with("eu-isoe-") => "cloud.adc-e.uk",
-        _ => "amazonaws.com",
-    }
+    Ok(default_endpoint("s3", region, is_fips))
 }
 
 /// A wildcard certificate covers one label, so a name with dots can't be a part of the host over HTTPS.

@@ -6,7 +6,7 @@ use super::{CloudAccess, cannot_read};
 use crate::config::AccessKey;
 use coffer_crypto::aws_signature::{AwsSigner, amz_date};
 use coffer_sdk::base64::encode;
-use coffer_sdk::external::aws::AwsService;
+use coffer_sdk::external::aws::{AwsService, default_endpoint};
 use coffer_sdk::external::credentials::AwsCredentials;
 use coffer_sdk::external::credentials::metadata::Cloud;
 use coffer_types::{Clock, Secret, SystemClock};
@@ -27,8 +27,9 @@ pub async fn iam(access: &CloudAccess, key: Option<&AccessKey>, region: Option<&
             access.credentials(access.identity.aws(own_region.as_deref().or(region).unwrap_or(GLOBAL_REGION))?).await?
         }
     };
-    // The environment does not select this region: by default, Vault forwards all requests to the global endpoint.
-    let sts = AwsService::sts(region.filter(|region| *region != GLOBAL_REGION).unwrap_or_default(), "");
+    // The environment does not select this endpoint: by default, Vault forwards all requests to the global endpoint.
+    let region = region.filter(|region| *region != GLOBAL_REGION).unwrap_or_default();
+    let sts = AwsService::sts(region, &default_endpoint("sts", region, false));
     Ok(signed_request(&credentials, &sts, server_id))
 }
 

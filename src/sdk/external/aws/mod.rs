@@ -8,7 +8,7 @@ use http::{HeaderName, HeaderValue, Method, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use url::Url;
 
-pub use service::{AwsService, endpoint_in};
+pub use service::{AwsService, USE_FIPS, default_endpoint, endpoint_in};
 
 use super::{Backoff, Connector, ExternalRequest, RetryAfter, TlsTrust, xml};
 use crate::EngineError;

@@ -2,8 +2,10 @@
 
 use url::Url;
 
-use crate::{EngineError, FieldData};
+use crate::{EngineError, FieldData, Host};
 
+/// Environment variable that selects the endpoints with FIPS 140 validation.
+pub const USE_FIPS: &str = "AWS_USE_FIPS_ENDPOINT";
 /// Region for signatures of global services.
 const REGION: &str = "us-east-1";
 
@@ -22,15 +24,16 @@ pub struct AwsService {
 impl AwsService {
     /// Returns IAM, which has one address for each partition of AWS.
     pub fn iam(region: &str, endpoint: &str) -> Self {
-        let (host, home) = match region.split_once('-') {
-            Some(("cn", _)) => ("https://iam.cn-north-1.amazonaws.com.cn", "cn-north-1"),
-            Some(("eusc", _)) => ("https://iam.eusc-de-east-1.amazonaws.eu", "eusc-de-east-1"),
-            Some(("us", rest)) if rest.starts_with("gov-") => ("https://iam.us-gov.amazonaws.com", "us-gov-west-1"),
-            _ => ("https://iam.amazonaws.com", REGION),
+        let home = match region.split_once('-') {
+            Some(("cn", _)) => "cn-north-1",
+            Some(("eusc", _)) => "eusc-de-east-1",
+            Some(("us", rest)) if rest.starts_with("gov-") => "us-gov-west-1",
+            _ => REGION,
         };
+        let default = default_endpoint("iam", home, Host::demands_fips());
         // A custom endpoint expects the configured region.
         let region = if endpoint.is_empty() { home } else { or(region, REGION) };
-        Self { name: "iam", version: "2010-05-08", url: with_scheme(or(endpoint, host)), region: region.to_owned() }
+        Self { name: "iam", version: "2010-05-08", url: with_scheme(or(endpoint, &default)), region: region.to_owned() }
     }
 
     /// Returns STS, which has an address for each region, and a global one for an empty region.
@@ -49,13 +52,36 @@ impl AwsService {
     }
 
     fn regional(name: &'static str, version: &'static str, region: &str, endpoint: &str) -> Self {
-        let domain = match region.split_once('-') {
-            Some(("cn", _)) => "amazonaws.com.cn",
-            Some(("eusc", _)) => "amazonaws.eu",
-            _ => "amazonaws.com",
-        };
-        let host = if region.is_empty() { format!("{name}.{domain}") } else { format!("{name}.{region}.{domain}") };
-        Self { name, version, url: with_scheme(or(endpoint, &host)), region: or(region, REGION).to_owned() }
+        let default = default_endpoint(name, region, Host::demands_fips());
+        Self { name, version, url: with_scheme(or(endpoint, &default)), region: or(region, REGION).to_owned() }
+    }
+}
+
+/// Returns the URL of a service. An empty `region` selects the global one, if there is any.
+pub fn default_endpoint(service: &str, region: &str, is_fips: bool) -> String {
+    let is_gov_cloud = region.starts_with("us-gov-");
+    let is_always_validated = is_gov_cloud && matches!(service, "ec2" | "iam" | "sts");
+    let suffix = if is_fips && !is_always_validated { "-fips" } else { "" };
+    let location = match (service, region) {
+        ("iam", REGION) => "",
+        ("iam", _) if is_gov_cloud => "us-gov",
+        (_, "") if is_fips => REGION,
+        _ => region,
+    };
+    let separator = if location.is_empty() { "" } else { "." };
+    format!("https://{service}{suffix}{separator}{location}.{}", domain(region))
+}
+
+/// Returns the domain of a region. Each partition of AWS has its own.
+fn domain(region: &str) -> &'static str {
+    match region {
+        _ if region.starts_with("cn-") => "amazonaws.com.cn",
+        _ if region.starts_with("eusc-") => "amazonaws.eu",
+        _ if region.starts_with("us-iso-") => "c2s.ic.gov",
+        _ if region.starts_with("us-isob-") => "sc2s.sgov.gov",
+        _ if region.starts_with("us-isof-") => "csp.hci.ic.gov",
+        _ if region.starts_with("eu-isoe-") => "cloud.adc-e.uk",
+        _ => "amazonaws.com",
     }
 }
 
@@ -79,4 +105,24 @@ fn or<'t>(text: &'t str, default: &'t str) -> &'t str {
 /// Adds `https://` to a host without a scheme.
 fn with_scheme(endpoint: &str) -> String {
     if endpoint.contains("://") { endpoint.to_owned() } else { format!("https://{endpoint}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fips_endpoints_are_those_of_botocore() {
+        for (service, region, host) in [
+            ("iam", "us-east-1", "iam-fips"),
+            ("iam", "us-gov-west-1", "iam.us-gov"),
+            ("sts", "us-east-1", "sts-fips.us-east-1"),
+            ("sts", "us-gov-west-1", "sts.us-gov-west-1"),
+            ("ec2", "us-east-1", "ec2-fips.us-east-1"),
+            ("ec2", "us-gov-west-1", "ec2.us-gov-west-1"),
+            ("kms", "us-gov-west-1", "kms-fips.us-gov-west-1"),
+        ] {
+            assert_eq!(default_endpoint(service, region, true), format!("https://{host}.amazonaws.com"));
+        }
+    }
 }

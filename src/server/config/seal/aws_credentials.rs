@@ -2,8 +2,7 @@
 
 use super::ConfigError;
 use super::settings::Settings;
-use crate::server::s3::{USE_FIPS, aws_domain};
-use coffer_sdk::external::aws::AwsService;
+use coffer_sdk::external::aws::{AwsService, USE_FIPS, default_endpoint};
 use coffer_sdk::external::credentials::{AwsCredentials, AwsRole, AwsSource, ContainerToken};
 use coffer_types::Secret;
 
@@ -61,12 +60,11 @@ fn access_key(settings: &Settings<'_>) -> Result<Option<AwsCredentials>, ConfigE
 
 fn role(settings: &Settings<'_>, region: &str, arn: String) -> Result<AwsRole, ConfigError> {
     let endpoint = settings.variable(&[STS_ENDPOINT]).map(|url| settings.origin(STS_ENDPOINT, &url)).transpose()?;
-    // In GovCloud, the standard endpoint of STS is the validated one.
-    let is_fips = uses_fips(settings)? && !region.starts_with("us-gov-");
-    let endpoint = endpoint.or_else(|| is_fips.then(|| format!("https://sts-fips.{region}.{}", aws_domain(region))));
+    let is_fips = uses_fips(settings)?;
+    let endpoint = endpoint.unwrap_or_else(|| default_endpoint("sts", region, is_fips));
     let session_name =
         settings.own_first("role_session_name", &["AWS_ROLE_SESSION_NAME"]).unwrap_or_else(|| DEFAULT_SESSION_NAME.to_owned());
-    Ok(AwsRole { arn, session_name, sts: AwsService::sts(region, &endpoint.unwrap_or_default()) })
+    Ok(AwsRole { arn, session_name, sts: AwsService::sts(region, &endpoint) })
 }
 
 fn container(settings: &Settings<'_>) -> Result<Option<AwsSource>, ConfigError> {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::settings::Settings;
 use super::{Config, ConfigError, aws_credentials};
 use crate::server::connector::Network;
-use crate::server::s3::aws_domain;
 use coffer_core::node::seal::{AwsKms, Unsealer};
+use coffer_sdk::external::aws::default_endpoint;
 use coffer_sdk::external::credentials::CredentialCache;
 use coffer_types::SystemClock;
 
@@ -33,8 +33,8 @@ pub(super) fn aws_kms(settings: &Settings<'_>) -> Result<AwsKms, ConfigError> {
     let region = settings.own_first("region", &["AWS_REGION", "AWS_DEFAULT_REGION"]).unwrap_or_else(|| DEFAULT_REGION.to_owned());
     let region = settings.word("region", &region)?;
     let endpoint = settings.own_first("endpoint", &["AWS_KMS_ENDPOINT", "AWS_ENDPOINT_URL_KMS"]);
-    let service = if aws_credentials::uses_fips(settings)? { "kms-fips" } else { "kms" };
-    let endpoint = endpoint.unwrap_or_else(|| format!("https://{service}.{region}.{}", aws_domain(&region)));
+    let is_fips = aws_credentials::uses_fips(settings)?;
+    let endpoint = endpoint.unwrap_or_else(|| default_endpoint("kms", &region, is_fips));
     Ok(AwsKms {
         credentials: CredentialCache::new(aws_credentials::source(settings, &region)?),
         endpoint: settings.origin("endpoint", &endpoint)?,
