@@ -9,22 +9,17 @@ use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cryptoki::mechanism::Mechanism;
-use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::object::{Attribute, ObjectClass, ObjectHandle};
 use cryptoki::session::Session;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use coffer_core::node::seal::{Unsealer, WrappedKey};
-use coffer_crypto::{OsEntropy, entropy};
 use coffer_sdk::kms::KeyError;
-use coffer_sdk::kms::pkcs11::{SessionMode, Token, TokenUser, failed};
+use coffer_sdk::kms::pkcs11::{SessionMode, Token, TokenUser, failed, gcm};
 use coffer_types::Secret;
 
 const CONTEXT: &[u8] = b"coffer pkcs11 seal v1";
-/// Length of the nonce that precedes the ciphertext, in bytes.
-const NONCE_BYTES: usize = 12;
-const TAG_BITS: u64 = 128;
 const KEY_BYTES: u64 = 32;
 /// Precedes a ciphertext of `cbc_hmac`, whose key id is the JSON list of both labels.
 const CBC_PREFIX: &str = "cbc:";
@@ -141,15 +136,7 @@ impl Unsealer for Hsm {
             if let Some(label) = &key.hmac_label {
                 return cbc_hmac::encrypt(session, handle, find_or_generate(session, key, label, KeyPurpose::Hmac)?, plain.expose());
             }
-            let mut nonce: [u8; NONCE_BYTES] = if key.module_generates_iv { [0; NONCE_BYTES] } else { entropy::random(&OsEntropy) };
-            let error = failed("failed to encrypt");
-            let parameters = GcmParams::new(&mut nonce, CONTEXT, TAG_BITS.into()).map_err(&error)?;
-            let ciphertext = session.encrypt(&Mechanism::AesGcm(parameters), handle, plain.expose()).map_err(&error)?;
-            // Some modules replace the nonce. A constant nonce would break AES-GCM, so such a ciphertext is never stored.
-            if nonce == [0; NONCE_BYTES] {
-                return Err("the module has not generated an IV: remove module_generates_iv".to_owned());
-            }
-            Ok([&nonce[..], &ciphertext].concat())
+            gcm::encrypt(session, handle, plain.expose(), CONTEXT, key.module_generates_iv)
         });
         let (label, ciphertext) = (&self.key.label, STANDARD.encode(encrypted.await?));
         Ok(Some(match &self.key.hmac_label {
@@ -171,12 +158,10 @@ impl Unsealer for Hsm {
         let bytes = STANDARD.decode(&wrapped.ciphertext).map_err(|_| DAMAGED)?;
         let label = wrapped.key_id.clone();
         let plain = self.call(move |_, session| {
-            let (nonce, ciphertext) = bytes.split_at_checked(NONCE_BYTES).ok_or(DAMAGED)?;
+            let (nonce, ciphertext) = bytes.split_at_checked(gcm::NONCE_BYTES).ok_or(DAMAGED)?;
             let handle = find_used(session, &label)?;
             let mut nonce = nonce.to_vec();
-            let error = failed("failed to decrypt");
-            let parameters = GcmParams::new(&mut nonce, CONTEXT, TAG_BITS.into()).map_err(&error)?;
-            session.decrypt(&Mechanism::AesGcm(parameters), handle, ciphertext).map(Secret::new).map_err(&error)
+            session.decrypt(&gcm::mechanism(&mut nonce, CONTEXT)?, handle, ciphertext).map(Secret::new).map_err(failed("failed to decrypt"))
         });
         plain.await.map(Some)
     }

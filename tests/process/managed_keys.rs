@@ -107,6 +107,11 @@ fn engines_use_keys_on_the_token_of_the_seal() {
             "cannot decrypt",
         );
     }
+    let zeroed_iv = json!({ "module_generates_iv": true });
+    check_error(api, &format!("PUT {KEYS}/oaep"), zeroed_iv.clone(), 400, "applies only to");
+    api.put(&format!("{KEYS}/aes"), zeroed_iv);
+    check_error(api, "PUT transit/encrypt/aes", json!({ "plaintext": "aGk=" }), 503, "has not generated an IV");
+    api.put(&format!("{KEYS}/aes"), json!({ "module_generates_iv": false }));
     assert_eq!(api.get(&format!("{KEYS}/aes"))["pin"], "redacted");
     api.fill(&format!("sys/namespaces/team\n {KEYS}/p384 {{\"any_mount\":false}}\n {KEYS}/aes {{\"usages\":\"decrypt\"}}"));
     for (request, body, text) in [

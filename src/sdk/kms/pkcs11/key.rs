@@ -4,25 +4,21 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use cryptoki::error::{Error, RvError};
-use cryptoki::mechanism::aead::GcmParams;
 use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsOaepParams, PkcsOaepSource, PkcsPssParams};
 use cryptoki::mechanism::{Mechanism as ModuleMechanism, MechanismType};
 use cryptoki::object::Attribute;
 use cryptoki::session::Session;
 
+use super::gcm::{self, NONCE_BYTES, TAG_BYTES};
 use super::objects::KeyObjects;
 use super::{SessionMode, Token, TokenUser, failed};
 use crate::Field;
-use crate::FieldType::{Integer, Text};
+use crate::FieldType::{Flag, Integer, Text};
 use crate::kms::entry::{CURVE, KEY_BITS};
 use crate::kms::public_key::der_signature;
 use crate::kms::{Device, DeviceContext, KeyEntry, KeyError, KeyType, Mechanism, SignInput};
 use coffer_crypto::hash::Hash;
-use coffer_crypto::{OsEntropy, entropy};
 use coffer_types::{Secret, parse_lenient_bool};
-
-const NONCE_BYTES: usize = 12;
-const TAG_BYTES: usize = 16;
 
 /// The type `pkcs11`.
 pub const TYPE: KeyType = KeyType {
@@ -42,6 +38,7 @@ pub const TYPE: KeyType = KeyType {
         CURVE,
         KEY_BITS,
         Field::new("force_rw_session", Text, "true opens all sessions for writing, which some modules demand."),
+        Field::new("module_generates_iv", Flag, "For AES-GCM, passes a zeroed IV that the module fills, as AWS CloudHSM requires."),
         Field::new("max_parallel", Integer, "Number of concurrent sessions on each node, up to 64.").with_default("1"),
     ],
     location: &["library", "token_label", "slot", "key_label", "key_id", "mechanism"],
@@ -52,6 +49,7 @@ struct ModuleKey {
     user: Arc<TokenUser>,
     objects: Arc<KeyObjects>,
     force_rw_session: bool,
+    module_generates_iv: bool,
 }
 
 fn number(text: &str) -> Option<u64> {
@@ -89,7 +87,12 @@ fn open(entry: &KeyEntry, context: &DeviceContext) -> Result<Arc<dyn Device>, St
     if entry.text("pin").contains(['\r', '\n']) {
         return Err("pin contains a line break, as from the end of a file: remove it, because each wrong PIN costs an attempt".to_owned());
     }
+    let module_generates_iv = entry.flag("module_generates_iv");
+    if module_generates_iv && mechanism != Mechanism::AesGcm {
+        return Err("module_generates_iv applies only to the mechanism 0x1087".to_owned());
+    }
     Ok(Arc::new(ModuleKey {
+        module_generates_iv,
         user: Arc::new(TokenUser::new(library.clone(), token, Secret::new(entry.required("pin")?.to_owned()))),
         objects: Arc::new(KeyObjects { names, mechanism, spec: entry.key_spec(mechanism)? }),
         force_rw_session: entry
@@ -121,10 +124,6 @@ fn hash_parameters(hash: Hash) -> (MechanismType, PkcsMgfType, [u8; 19]) {
         _ => (MechanismType::SHA256, PkcsMgfType::MGF1_SHA256, 1, 32),
     };
     (algorithm, mask, [0x30, 17 + len, 0x30, 0x0d, 0x06, 0x09, 0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x02, arc, 0x05, 0x00, 0x04, len])
-}
-
-fn gcm<'p>(nonce: &'p mut [u8], associated: &'p [u8]) -> Result<ModuleMechanism<'p>, String> {
-    GcmParams::new(nonce, associated, (8 * TAG_BYTES as u64).into()).map(ModuleMechanism::AesGcm).map_err(failed("invalid parameters"))
 }
 
 /// Modules have many codes for a wrong ciphertext. Clients don't receive them: they would be a padding oracle.
@@ -175,11 +174,9 @@ impl Device for ModuleKey {
     }
 
     async fn encrypt(&self, plaintext: Secret<Vec<u8>>, associated: Vec<u8>) -> Result<Vec<u8>, KeyError> {
+        let generates_iv = self.module_generates_iv;
         self.call(false, move |objects, session| {
-            let mut nonce: [u8; NONCE_BYTES] = entropy::random(&OsEntropy);
-            let ciphertext = session.encrypt(&gcm(&mut nonce, &associated)?, objects.private(session)?, plaintext.expose());
-            // Some modules replace the nonce.
-            Ok([&nonce[..], &ciphertext.map_err(failed("failed to encrypt"))?].concat())
+            Ok(gcm::encrypt(session, objects.private(session)?, plaintext.expose(), &associated, generates_iv)?)
         })
         .await
     }
@@ -192,7 +189,7 @@ impl Device for ModuleKey {
             let oaep = |hash, mask| ModuleMechanism::RsaPkcsOaep(PkcsOaepParams::new(hash, mask, PkcsOaepSource::empty()));
             let (nonce, data) = ciphertext.split_at_mut(if mechanism == Mechanism::AesGcm { NONCE_BYTES } else { 0 });
             let mechanism = match mechanism {
-                Mechanism::AesGcm => gcm(nonce, &associated)?,
+                Mechanism::AesGcm => gcm::mechanism(nonce, &associated)?,
                 Mechanism::RsaOaepSha1 => oaep(MechanismType::SHA1, PkcsMgfType::MGF1_SHA1),
                 _ => oaep(MechanismType::SHA256, PkcsMgfType::MGF1_SHA256),
             };

@@ -1,5 +1,6 @@
 //! PKCS #11 modules. `cryptoki` calls the vendor's library. Seals and managed keys share the sessions and the PIN state of a token.
 
+pub mod gcm;
 mod key;
 mod library;
 mod objects;
