@@ -70,7 +70,7 @@ impl From<CallError> for Failure {
         match error {
             CallError::Printed(text) => Self::output(text),
             CallError::Local(failure) => failure,
-            other => Self::remote(other.to_string()),
+            other => Self { status: other.status(), ..Self::remote(other.to_string()) },
         }
     }
 }

@@ -12,24 +12,26 @@ pub struct Failure {
     pub text: String,
     /// Whether the text is a result for standard output, and not an error.
     pub is_output: bool,
+    /// HTTP status of the response that has caused it.
+    pub status: Option<u16>,
 }
 
 impl Failure {
     /// Error of this client: exit code 1.
     pub fn local(text: impl Into<String>) -> Self {
-        Self { code: 1, text: text.into(), is_output: false }
+        Self { code: 1, text: text.into(), is_output: false, status: None }
     }
     /// Error or missing data on the server: exit code 2.
     pub fn remote(text: impl Into<String>) -> Self {
-        Self { code: 2, text: text.into(), is_output: false }
+        Self { code: 2, text: text.into(), is_output: false, status: None }
     }
     /// Ends the command with a code and no text.
     pub fn silent(code: u8) -> Self {
-        Self { code, text: String::new(), is_output: false }
+        Self { code, text: String::new(), is_output: false, status: None }
     }
     /// Ends the command with a text on standard output and exit code 0.
     pub fn output(text: impl Into<String>) -> Self {
-        Self { code: 0, text: text.into(), is_output: true }
+        Self { code: 0, text: text.into(), is_output: true, status: None }
     }
     /// Adds the operation as a prefix: `Error reading secret/app: …`.
     #[must_use]

@@ -54,6 +54,13 @@ fn differences_between_servers_are_named() {
     assert!((1..=2).contains(&of_many(&one)) && one["secrets_outside_sample"].as_u64() >= Some(29), "all names are compared: {one}");
     assert_eq!(sampled("-sample=0"), (1, "-sample must be at least 1\n".to_owned()));
 
+    old.put_ok("sys/quotas/rate-limit/slow", &root, &json!({ "path": "kv1/", "rate": 2, "interval": "1h" }));
+    let (code, output) = sampled("-rate-limit-wait=3s");
+    assert_eq!(code, 2, "{output}");
+    for text in ["Waiting up to 3 s for a rate limit", "not compared: raise its rate limit", "sys/policies/acl/newer"] {
+        assert!(output.contains(text), "{text}: {output}");
+    }
+
     old.kill();
     let (code, output) = verify();
     assert!(code == 1 && output.contains("connection refused"), "{output}");

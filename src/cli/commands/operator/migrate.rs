@@ -51,6 +51,7 @@ pub const COMMANDS: &[Command] = &[Command {
         ),
         Flag::switch("skip-damaged", "Leave out damaged rows, and list them in the report. Default: stop at the first one."),
         Flag::switch("verify", "Compare the cluster with the old server through their APIs. Needs no backup, and changes nothing."),
+        Flag::time("rate-limit-wait", "With -verify: how long a request waits for a rate limit before its mount is skipped. Default: 10m."),
         Flag::number(
             "sample",
             "With -verify: compare the data of this many random secrets in each mount, and all names. Default: all data.",
@@ -88,8 +89,10 @@ fn migrate(run: &mut Invocation) -> Outcome {
     if run.is("source-stopped") && !run.is("go-live") {
         return Err(Failure::local("-source-stopped is a flag of -go-live"));
     }
-    if run.parsed.has("sample") && !run.is("verify") {
-        return Err(Failure::local("-sample is a flag of -verify"));
+    if let Some(flag) = ["rate-limit-wait", "sample"].iter().find(|flag| run.parsed.has(flag))
+        && !run.is("verify")
+    {
+        return Err(Failure::local(format!("-{flag} is a flag of -verify")));
     }
     if run.is("verify") {
         // Other commands have exit code 2 for errors of a server, which means differences here.

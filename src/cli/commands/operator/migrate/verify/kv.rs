@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::sample::Sample;
 use super::secret_text::{different_names, parse};
-use super::servers::{ReadResult, Servers, read, read_with};
+use super::servers::{ReadResult, Servers};
 use super::values::different_fields;
 use crate::call::ApiCall;
 use crate::call_error::CallError;
@@ -40,7 +40,7 @@ pub(super) fn compare_mount(servers: &Servers, path: &str, is_version_2: bool) -
 fn compare_versions(servers: &Servers, mount: &str, name: &str) -> Result<(), Failure> {
     let metadata = format!("{mount}metadata/{name}");
     let call = ApiCall::get(&metadata);
-    let (old, new) = (read(&servers.old, &call)?, read(&servers.new, &call)?);
+    let (old, new) = (servers.read(&servers.old, &call)?, servers.read(&servers.new, &call)?);
     compare_reads(servers, &metadata, &old, &new, different_fields);
     let Ok(Some(metadata)) = old else { return Ok(()) };
     let versions = metadata.get("versions").and_then(Value::as_object);
@@ -55,7 +55,7 @@ fn compare_versions(servers: &Servers, mount: &str, name: &str) -> Result<(), Fa
 }
 
 fn compare_data(servers: &Servers, path: &str, call: &ApiCall, is_version_2: bool) -> Result<(), Failure> {
-    let (old, new) = (read_exactly(&servers.old, call)?, read_exactly(&servers.new, call)?);
+    let (old, new) = (read_exactly(servers, &servers.old, call)?, read_exactly(servers, &servers.new, call)?);
     compare_reads(servers, path, &old, &new, |old, new| match is_version_2 {
         true => different_names(&old["data"], &new["data"], true).iter().map(|name| format!("data.{name}")).collect(),
         false => different_names(old, new, false),
@@ -72,9 +72,9 @@ fn compare_reads(servers: &Servers, path: &str, old: &ReadResult, new: &ReadResu
 }
 
 /// Reads a secret with the digits of its numbers. A deleted version has no data.
-fn read_exactly(client: &Client, call: &ApiCall) -> Result<ReadResult, Failure> {
+fn read_exactly(servers: &Servers, client: &Client, call: &ApiCall) -> Result<ReadResult, Failure> {
     let invalid = || CallError::Unreachable(format!("{}: the response is not a JSON object", client.url(call)));
-    read_with(|| match client.send(call) {
+    servers.read_with(|| match client.send(call) {
         Ok(response) => parse(&response.body).map(Some).ok_or_else(invalid),
         Err(CallError::Refused { status: 404, .. }) => Ok(None),
         Err(error) => Err(error),

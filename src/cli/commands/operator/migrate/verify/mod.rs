@@ -4,6 +4,7 @@
 
 mod kv;
 mod objects;
+mod rate_limit;
 mod sample;
 pub(crate) mod secret_text;
 pub(crate) mod servers;
@@ -12,6 +13,7 @@ mod transit;
 pub(crate) mod values;
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
@@ -23,6 +25,7 @@ use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
 use crate::progress::{Operation, with_progress};
+use rate_limit::Backoff;
 use servers::{Findings, Servers};
 
 /// Settings of a mount that both servers return.
@@ -46,7 +49,8 @@ pub(super) fn verify(run: &mut Invocation) -> Outcome {
     let new = run.client()?;
     let old = new.at_address("source", &source)?;
     let findings = Findings::default();
-    let servers = Servers { old, new, namespace: String::new(), sample_size, findings: &findings };
+    let wait = run.parsed.time("rate-limit-wait").map_or(rate_limit::DEFAULT_WAIT, |wait| Duration::from_secs(wait.0));
+    let servers = Servers { old, new, namespace: String::new(), sample_size, findings: &findings, backoff: &Backoff::new(wait) };
     let operation = Operation { name: "compared", unit: "objects", total: None };
     with_progress(&operation, || findings.compared.load(Ordering::Relaxed), || compare_all(&servers))?;
     print(run, &findings);
@@ -65,7 +69,7 @@ fn compare_all(root: &Servers) -> Result<(), Failure> {
 
 fn compare_namespace(servers: &Servers) -> Result<(), Failure> {
     for (table, before) in [("sys/mounts", ""), ("sys/auth", "auth/")] {
-        let (old, new) = (mounts(&servers.old, table)?, mounts(&servers.new, table)?);
+        let (old, new) = (mounts(servers, &servers.old, table)?, mounts(servers, &servers.new, table)?);
         for (path, mount) in &old {
             let (full_path, kind) = (format!("{before}{path}"), mount["type"].as_str().unwrap_or_default());
             let Some(other) = new.get(path) else {
@@ -86,10 +90,15 @@ fn compare_namespace(servers: &Servers) -> Result<(), Failure> {
                 lock(&servers.findings.opaque_mounts).insert(format!("{}{full_path}", servers.namespace));
                 continue;
             }
-            match kind {
-                "kv" | "generic" => kv::compare_mount(servers, &full_path, mount["options"]["version"] == "2")?,
-                "transit" => transit::compare_mount(servers, &full_path)?,
-                _ => objects::compare_mount(servers, &full_path, kind)?,
+            servers.backoff.begin_mount();
+            let compared = match kind {
+                "kv" | "generic" => kv::compare_mount(servers, &full_path, mount["options"]["version"] == "2"),
+                "transit" => transit::compare_mount(servers, &full_path),
+                _ => objects::compare_mount(servers, &full_path, kind),
+            };
+            match compared {
+                Err(Failure { status: Some(429), .. }) => servers.differ(&full_path, "not compared: raise its rate limit on both servers"),
+                other => other?,
             }
         }
         new.keys().filter(|path| !old.contains_key(*path)).for_each(|path| {
@@ -101,9 +110,9 @@ fn compare_namespace(servers: &Servers) -> Result<(), Failure> {
 }
 
 /// Returns the mounts of a table by path, with the settings that are compared.
-fn mounts(client: &crate::client::Client, table: &str) -> Result<Map<String, Value>, Failure> {
-    let envelope = servers::with_back_off(|| client.envelope(&ApiCall::get(table)))
-        .map_err(|error| error.during(&format!("Error reading {table}")))?;
+fn mounts(servers: &Servers, client: &crate::client::Client, table: &str) -> Result<Map<String, Value>, Failure> {
+    let envelope =
+        servers.backoff.retry(|| client.envelope(&ApiCall::get(table))).map_err(|error| error.during(&format!("Error reading {table}")))?;
     let mut mounts = members_of(&envelope.unwrap_or_default());
     mounts.retain(|path, mount| path.ends_with('/') && mount.is_object());
     for mount in mounts.values_mut().filter_map(Value::as_object_mut) {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
 use serde_json::{Map, Value};
 
+use super::rate_limit::Backoff;
 use super::values::different_fields;
 use crate::call::ApiCall;
 use crate::call_error::CallError;
@@ -21,10 +21,6 @@ const LISTED_MAX: usize = 10_000;
 const WALK_BATCH: usize = 512;
 /// Longest error text in a difference, in characters.
 const REASON_CHARS_MAX: usize = 200;
-/// First and longest delay after a rate limit has rejected a request.
-const DELAY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
-/// How long one request waits for a rate limit.
-const WAIT_MAX: Duration = Duration::from_secs(600);
 
 /// A difference between the servers.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -56,6 +52,7 @@ pub(super) struct Servers<'f> {
     /// Number of secrets in each mount whose data is compared. `None`: all.
     pub(super) sample_size: Option<usize>,
     pub(super) findings: &'f Findings,
+    pub(super) backoff: &'f Backoff,
 }
 
 /// Result of a read: the data, `None` if there is none, or the reason why it can't be read.
@@ -88,7 +85,7 @@ impl Servers<'_> {
     /// # Errors
     /// If a server cannot be reached.
     pub(super) fn compare_calls(&self, path: &str, call: &ApiCall) -> Result<(), Failure> {
-        let (old, new) = (read(&self.old, call)?, read(&self.new, call)?);
+        let (old, new) = (self.read(&self.old, call)?, self.read(&self.new, call)?);
         self.compare_results(path, &old, &new, different_fields);
         Ok(())
     }
@@ -129,8 +126,8 @@ impl Servers<'_> {
     /// # Errors
     /// If a server cannot be reached.
     pub(super) fn list(&self, path: &str) -> Result<Vec<String>, Failure> {
-        let old = names(&self.old, path)?;
-        let mut new = names(&self.new, path)?;
+        let old = self.names(&self.old, path)?;
+        let mut new = self.names(&self.new, path)?;
         if path.starts_with("auth/") && path.ends_with("/users") {
             // Vault lists the users of Okta and RADIUS as they were written, Coffer in lower case.
             for name in old.iter().filter(|name| !old.contains(&name.to_lowercase())) {
@@ -175,31 +172,34 @@ impl Servers<'_> {
         }
         Ok(())
     }
-}
 
-/// Reads data. The error contains the server's reason.
-pub(super) fn read(client: &Client, call: &ApiCall) -> Result<ReadResult, Failure> {
-    read_with(|| client.find(call))
-}
-
-/// Returns the data of the envelope that `request` receives. A server that is sealed or keeps limiting requests is an error.
-pub(super) fn read_with(request: impl Fn() -> Result<Option<Map<String, Value>>, CallError>) -> Result<ReadResult, Failure> {
-    match with_back_off(request) {
-        Ok(envelope) => Ok(Ok(envelope.map(|envelope| Value::Object(members_of(&envelope))))),
-        Err(error @ CallError::Refused { status, .. }) if !matches!(status, 429 | 502..=504) => Ok(Err(reason(&error))),
-        Err(error) => Err(error.during("Error comparing the servers")),
+    /// Reads data. The error contains the server's reason.
+    pub(super) fn read(&self, client: &Client, call: &ApiCall) -> Result<ReadResult, Failure> {
+        self.read_with(|| client.find(call))
     }
-}
 
-/// Repeats `request` with exponential back-off while a rate limit rejects it.
-pub(super) fn with_back_off<T>(request: impl Fn() -> Result<T, CallError>) -> Result<T, CallError> {
-    let (started, mut delay) = (Instant::now(), DELAY.0);
-    loop {
-        match request() {
-            Err(CallError::Refused { status: 429, .. }) if started.elapsed() < WAIT_MAX => std::thread::sleep(delay),
-            result => return result,
+    /// Returns the data of the envelope that `request` receives. A server that is sealed or keeps limiting requests is an error.
+    pub(super) fn read_with(&self, request: impl Fn() -> Result<Option<Map<String, Value>>, CallError>) -> Result<ReadResult, Failure> {
+        match self.backoff.retry(request) {
+            Ok(envelope) => Ok(Ok(envelope.map(|envelope| Value::Object(members_of(&envelope))))),
+            Err(error @ CallError::Refused { status, .. }) if !matches!(status, 429 | 502..=504) => Ok(Err(reason(&error))),
+            Err(error) => Err(error.during("Error comparing the servers")),
         }
-        delay = (delay * 2).min(DELAY.1);
+    }
+
+    fn names(&self, client: &Client, path: &str) -> Result<BTreeSet<String>, Failure> {
+        match self.backoff.retry(|| client.find(&ApiCall::list(path))) {
+            Ok(envelope) => {
+                let names = envelope.as_ref().and_then(keys_of).unwrap_or_default();
+                // Settings are named after headers.
+                let is_case_sensitive = !path.starts_with("sys/config/");
+                let is_compared = |name: &String| !(path.starts_with("sys/leases/") && is_token_lease(name));
+                Ok(names.into_iter().filter(is_compared).map(|name| if is_case_sensitive { name } else { name.to_lowercase() }).collect())
+            }
+            // The path may not exist in this version.
+            Err(CallError::Refused { status: 400 | 404 | 405, .. }) => Ok(BTreeSet::new()),
+            Err(error) => Err(error.during("Error comparing the servers")),
+        }
     }
 }
 
@@ -216,19 +216,4 @@ pub(crate) fn reason(error: &CallError) -> String {
 fn is_token_lease(name: &str) -> bool {
     let hash = name.split('.').next().and_then(|name| name.strip_prefix('h'));
     hash.is_some_and(|hash| hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
-}
-
-fn names(client: &Client, path: &str) -> Result<BTreeSet<String>, Failure> {
-    match with_back_off(|| client.find(&ApiCall::list(path))) {
-        Ok(envelope) => {
-            let names = envelope.as_ref().and_then(keys_of).unwrap_or_default();
-            // Settings are named after headers.
-            let is_case_sensitive = !path.starts_with("sys/config/");
-            let is_compared = |name: &String| !(path.starts_with("sys/leases/") && is_token_lease(name));
-            Ok(names.into_iter().filter(is_compared).map(|name| if is_case_sensitive { name } else { name.to_lowercase() }).collect())
-        }
-        // The path may not exist in this version.
-        Err(CallError::Refused { status: 400 | 404 | 405, .. }) => Ok(BTreeSet::new()),
-        Err(error) => Err(error.during("Error comparing the servers")),
-    }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::servers::{Servers, read};
+use super::servers::Servers;
 use crate::call::ApiCall;
 use crate::failure::Failure;
 
@@ -15,7 +15,7 @@ pub(super) fn compare_mount(servers: &Servers, mount: &str) -> Result<(), Failur
     for name in servers.list(&format!("{mount}keys"))? {
         let path = format!("{mount}keys/{name}");
         servers.compare(&path)?;
-        let Ok(Some(key)) = read(&servers.old, &ApiCall::get(&path))? else { continue };
+        let Ok(Some(key)) = servers.read(&servers.old, &ApiCall::get(&path))? else { continue };
         let is = |field: &str| key.get(field) == Some(&Value::Bool(true));
         let context = if is("derived") { json!(CONTEXT) } else { Value::Null };
         if is("supports_encryption") {
@@ -48,7 +48,7 @@ fn call(servers: &Servers, is_old: bool, path: &str, mut body: Value) -> Result<
         fields.retain(|_, value| !value.is_null());
     }
     let client = if is_old { &servers.old } else { &servers.new };
-    let response = read(client, &ApiCall::put(path, body))?;
+    let response = servers.read(client, &ApiCall::put(path, body))?;
     servers.count();
     Ok(response.ok().flatten().unwrap_or_default())
 }

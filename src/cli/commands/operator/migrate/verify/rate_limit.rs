@@ -1,0 +1,48 @@
+//! Waits while a rate limit rejects the requests of a comparison.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use crate::call_error::CallError;
+use crate::output::screen;
+
+pub(super) const DEFAULT_WAIT: Duration = Duration::from_secs(600);
+const DELAY_MIN: Duration = Duration::from_millis(50);
+const DELAY_MAX: Duration = Duration::from_secs(5);
+const NOTICE_AFTER: Duration = Duration::from_secs(3);
+
+pub(super) struct Backoff {
+    /// How long one request waits.
+    wait_max: Duration,
+    has_printed_notice: AtomicBool,
+}
+
+impl Backoff {
+    pub(super) fn new(wait_max: Duration) -> Self {
+        Self { wait_max, has_printed_notice: AtomicBool::new(false) }
+    }
+
+    /// Each mount gets one notice.
+    pub(super) fn begin_mount(&self) {
+        self.has_printed_notice.store(false, Ordering::Relaxed);
+    }
+
+    pub(super) fn retry<T>(&self, request: impl Fn() -> Result<T, CallError>) -> Result<T, CallError> {
+        let (started, mut delay) = (Instant::now(), DELAY_MIN);
+        loop {
+            let error = match request() {
+                Err(error) if error.status() == Some(429) => error,
+                result => return result,
+            };
+            let waited = started.elapsed();
+            if waited >= NOTICE_AFTER && !self.has_printed_notice.swap(true, Ordering::Relaxed) {
+                eprintln!("Waiting up to {} s for a rate limit. {}", self.wait_max.as_secs(), screen::err(&error.to_string()));
+            }
+            if waited >= self.wait_max {
+                return Err(error);
+            }
+            std::thread::sleep(delay);
+            delay = (delay * 2).min(DELAY_MAX);
+        }
+    }
+}
