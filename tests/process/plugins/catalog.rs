@@ -72,6 +72,23 @@ fn a_pin_takes_effect_at_the_next_reload_and_rows_stay() {
 }
 
 #[test]
+fn the_mounts_of_a_plugin_that_is_gone_are_disabled() {
+    let (_folder, cluster) = start(1);
+    let api = active(&cluster);
+    api.fill("sys/mounts/unused {\"type\":\"example\"}\n example/creds/a {\"ttl\":600}");
+    api.call("DELETE", "sys/plugins/catalog/secret/example?version=v1.0.0", "");
+    fs::remove_file(directory(&cluster.nodes[0]).join("example")).unwrap();
+    for mount in ["unused", "example"] {
+        check_error(api, "PUT sys/plugins/reload/backend", json!({ "mounts": mount }), 503, "not found in the catalog");
+    }
+    api.call("DELETE", "sys/mounts/unused", "");
+    let (status, text) = api.text("DELETE", "sys/mounts/example", "").unwrap();
+    assert!(status >= 400 && text.contains("lease revoke -force"), "{status} {text}");
+    api.put("sys/leases/revoke-force/example", json!({}));
+    api.call("DELETE", "sys/mounts/example", "");
+}
+
+#[test]
 fn a_plugin_never_takes_over_the_rows_of_a_built_in_engine() {
     let (_folder, cluster) = start(1);
     let api = active(&cluster);

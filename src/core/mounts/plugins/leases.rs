@@ -11,6 +11,8 @@ use coffer_plugin::{LeaseState, LoginState, PluginReply, PluginRequest, TokenRen
 use coffer_sdk::{EngineError, Grant, LeaseSpec};
 use coffer_types::{MountId, Scope, Timestamp, Ttl};
 
+const IF_GONE: &str = "If the plugin is gone for good, delete its credentials by hand, and run `lease revoke -force -prefix` for its mount";
+
 /// Runs a renewal or revocation at the primary's instance of a mount.
 #[async_trait]
 pub trait LeaseForwarder: Send + Sync + 'static {
@@ -49,7 +51,10 @@ impl Plugins {
     }
 
     pub(crate) async fn revoke(&self, plugin: &MountedPlugin, lease: &Lease) -> Result<(), EngineError> {
-        let (reply, state) = self.call_for(plugin, lease, None).await?;
+        let (reply, state) = self.call_for(plugin, lease, None).await.map_err(|error| match error {
+            EngineError::PluginDown(text) => EngineError::PluginDown(format!("{text}. {IF_GONE}")),
+            other => other,
+        })?;
         reply.check_revoked(&state)
     }
 
