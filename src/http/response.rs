@@ -72,6 +72,9 @@ impl HttpResponse {
     /// Adds a header.
     #[must_use]
     pub fn with_header(mut self, name: &'static str, value: String) -> Self {
+        if name == "content-type" {
+            self.headers.retain(|(other, _)| *other != name);
+        }
         self.headers.push((name, value));
         self
     }

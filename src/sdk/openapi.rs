@@ -51,6 +51,27 @@ impl Document {
         }
     }
 
+    /// Adds the document of an external plugin, whose paths are relative to its mount.
+    pub fn merge(&mut self, place: &RouteBase, document: &Value) {
+        for (path, item) in document["paths"].as_object().into_iter().flatten() {
+            let Some(mut item) = item.as_object().cloned() else { continue };
+            for operation in item.values_mut() {
+                let Some(id) = operation["operationId"].as_str() else { continue };
+                operation["operationId"] = self.unique(id).into();
+                operation["tags"] = json!([place.tag]);
+            }
+            if let Some(mount) = mount_parameter(place)
+                && let Value::Array(parameters) = item.entry("parameters").or_insert_with(|| json!([]))
+            {
+                parameters.push(mount);
+            }
+            self.paths.insert([place.prefix.as_str(), path.trim_start_matches('/')].concat(), item.into());
+        }
+        for (name, schema) in document["components"]["schemas"].as_object().into_iter().flatten() {
+            self.schemas.entry(name).or_insert_with(|| schema.clone());
+        }
+    }
+
     /// Returns the complete document. `note` is added to its description.
     pub fn finish(self, note: &str) -> Value {
         json!({
@@ -131,16 +152,22 @@ impl Document {
     }
 }
 
+fn path_parameter(name: &str, description: &str, schema: &Value) -> Value {
+    json!({ "name": name, "description": description, "in": "path", "schema": schema, "required": true })
+}
+
+fn mount_parameter(place: &RouteBase) -> Option<Value> {
+    let (name, path) = place.mount.as_ref()?;
+    Some(path_parameter(name, "Where it is mounted.", &json!({ "type": "string", "default": path })))
+}
+
 /// Describes the properties that all operations of a path share.
 fn path_item(place: &RouteBase, route: &'static Route) -> Value {
-    let parameter = |name: &str, description: &str, schema: Value| json!({ "name": name, "description": description, "in": "path", "schema": schema, "required": true });
     let captured = captured(route.pattern).map(|name| {
         let field = route.fields.declared().find(|field| field.name == name);
-        parameter(name, field.map_or("Part of the path.", |field| field.help), json!({ "type": "string" }))
+        path_parameter(name, field.map_or("Part of the path.", |field| field.help), &json!({ "type": "string" }))
     });
-    let mount =
-        place.mount.iter().map(|(name, path)| parameter(name, "Where it is mounted.", json!({ "type": "string", "default": path })));
-    let parameters: Vec<Value> = captured.chain(mount).collect();
+    let parameters: Vec<Value> = captured.chain(mount_parameter(place)).collect();
     let mut item = Map::new();
     if !parameters.is_empty() {
         item.insert("parameters".to_owned(), Value::Array(parameters));

@@ -27,10 +27,17 @@ fn lease(seconds: i64) -> Option<pb::LeaseOptions> {
     Some(pb::LeaseOptions { ttl: seconds * SECOND, renewable: true, issue_time: Some(pb::Timestamp::default()), ..Default::default() })
 }
 
+fn openapi() -> Value {
+    let name = json!({ "name": "name", "in": "path", "required": true, "schema": { "type": "string" } });
+    let read = json!({ "operationId": "example-read", "responses": { "200": { "description": "OK" } } });
+    json!({ "openapi": "3.0.2", "paths": { "/data/{name}": { "parameters": [name], "get": read } } })
+}
+
 pub async fn handle(mount: Arc<Mount>, request: pb::Request) -> Result<CallReply> {
     let (path, fields) = (request.path.as_str(), serde_json::from_str::<Value>(&request.data)?);
     let (folder, name) = path.split_once('/').unwrap_or((path, ""));
     match (request.operation.as_str(), folder) {
+        ("help", "") => return Ok(data(json!({ "help": "An example plugin.", "openapi": openapi() }))),
         ("help", _) => return Ok(data(json!({ "help": "An example plugin." }))),
         ("rollback", _) => {}
         ("list", "data" | "local" | "creds") => return Ok(data(json!({ "keys": mount.list(path).await? }))),

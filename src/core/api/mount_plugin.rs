@@ -53,8 +53,8 @@ impl MountsApi {
     /// Waits briefly until the plugins of `mounts` run. Fails on a standby, which then forwards the request.
     pub(super) async fn await_plugins(&self, mounts: &[&Arc<MountedEngine>]) -> Result<(), EngineError> {
         let starts: Vec<_> = mounts.iter().filter_map(|mounted| Some(mounted.plugin.as_ref()?.supervisor.enter())).collect();
-        if !starts.is_empty() && !self.mounts.plugins().is_active() {
-            return Err(EngineError::Unavailable("only the active node runs plugins".to_owned()));
+        if !starts.is_empty() {
+            self.mounts.plugins().check_active()?;
         }
         drop(timeout(START_WAIT, join_all(starts)).await);
         Ok(())

@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::access::control_group::DeferredRequest;
 use crate::access::policy::PolicyStore;
 use crate::access::token::jwt;
-use crate::access::wrapping::{NOT_VALID, ResponseWrapper, WrappedResponse, WrappingToken};
+use crate::access::wrapping::{NOT_VALID, ResponseWrapper, WrapOrigin, WrappedResponse, WrappingToken, raw};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler, portable};
 use crate::replication::claim;
@@ -115,7 +115,10 @@ impl WrappingApi {
 impl WrappingApi {
     /// Returns the response and deletes it. An activation token can be read again by the cluster that claimed it.
     fn unwrap(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-        let (payload, is_missing) = self.take_payload(call, txn)?;
+        let (payload, WrapOrigin { is_missing, is_raw, .. }) = self.take_payload(call, txn)?;
+        if is_raw {
+            return raw::unpack(&payload);
+        }
         if payload.expose().is_empty() {
             return Ok(Reply::empty());
         }
@@ -123,22 +126,21 @@ impl WrappingApi {
         Ok(Body::Raw(RawBody { content_type: "application/json", bytes, is_missing }).into())
     }
 
-    /// Returns the wrapped response, and whether it had status 404.
-    fn take_payload(&self, call: &Call<'_>, txn: &mut Txn) -> Result<(Secret<String>, bool), EngineError> {
+    fn take_payload(&self, call: &Call<'_>, txn: &mut Txn) -> Result<(Secret<String>, WrapOrigin), EngineError> {
         let claim = claim::claim_in(call.data())?;
         if let (Some(claim), Some(own)) = (&claim, &call.request.token)
             && let Some(bare) = jwt::inner(txn, own)?
         {
             let token = self.wrapping.tokens.hash_token(txn, &bare)?;
             if let Some(payload) = claim::replay_activation(txn, &token, claim, call.now)? {
-                return Ok((payload, false));
+                return Ok((payload, WrapOrigin::default()));
             }
         }
         let found = self.wrapping_token(call, txn, false)?;
         let payload = self.wrapping.unwrap(txn, &found, call.now)?;
         let until = (found.key.as_str(), found.entry.expires_ms.unwrap_or(call.now.0));
         claim::record_unwrap(txn, &found.origin.creation_path, &payload, claim.as_ref(), until)?;
-        Ok((payload, found.origin.is_missing))
+        Ok((payload, found.origin))
     }
 
     fn rewrap(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {

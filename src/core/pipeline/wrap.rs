@@ -51,7 +51,10 @@ impl Pipeline {
         response: &mut Response,
         txn: &mut Txn,
     ) -> Result<(), EngineError> {
-        let has_contents = response.data.is_some() || response.auth.is_some() || !response.warnings.is_empty();
+        let has_raw_body = response.status < Some(300) && response.raw.as_ref().is_some_and(|raw| !raw.bytes.is_empty());
+        // The raw responses of built-in engines are public, such as certificates.
+        let may_be_raw_secret = has_raw_body && request.target.mounted.plugin.is_some();
+        let has_contents = may_be_raw_secret || response.data.is_some() || response.auth.is_some() || !response.warnings.is_empty();
         if !has_contents || response.wrap_info.is_some() {
             return Ok(());
         }

@@ -46,6 +46,12 @@ impl PluginRequest {
         })
     }
 
+    /// Creates a request for the description of all paths. Go's SDK begins the ids of operations and schemas with the prefix.
+    pub fn describe(mount: &Mount, name: &str) -> Self {
+        let data = serde_json::json!({ "requestResponsePrefix": name }).to_string();
+        Self(pb::Request { data, ..Self::new("help", "", mount, name).0 })
+    }
+
     /// Replaces the operation.
     #[must_use]
     pub fn with_operation(self, operation: &str) -> Self {

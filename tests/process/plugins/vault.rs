@@ -38,18 +38,21 @@ fn add_group(api: Api<'_>) {
 fn transcript(api: Api<'_>) -> Vec<(&'static str, Value)> {
     add_group(api);
     let agent: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None).build().into();
-    let (mut lease, mut ann) = (String::new(), String::new());
+    let (mut lease, mut ann, mut wrapping) = (String::new(), String::new(), String::new());
     let send = |line: &'static str| {
         let (token, request) = line.strip_prefix("ann ").map_or((api.token, line), |rest| (&ann, rest));
         let mut parts = request.splitn(3, ' ');
         let [method, path, body] = [(); 3].map(|()| parts.next().unwrap_or_default());
+        let body = body.replace("$lease", &lease).replace("$wrapping", &wrapping);
         let request = ureq::http::Request::builder().method(method).uri(format!("http://127.0.0.1:{}/v1/{path}", api.port));
-        let request = request.header("X-Vault-Token", token).header("x-example", "sent").body(body.replace("$lease", &lease));
+        let request = request.header("X-Vault-Token", token).header("x-example", "sent").body(body);
         let mut response = agent.run(request.unwrap()).unwrap();
         let text = response.body_mut().read_to_string().unwrap();
         let media_type = response.body().mime_type().filter(|_| !text.is_empty());
         let mut body = serde_json::from_str(&text).unwrap_or(Value::String(text));
-        for (last, value) in [(&mut lease, &body["lease_id"]), (&mut ann, &body["auth"]["client_token"])] {
+        for (last, value) in
+            [(&mut lease, &body["lease_id"]), (&mut ann, &body["auth"]["client_token"]), (&mut wrapping, &body["wrap_info"]["token"])]
+        {
             value.as_str().filter(|text| !text.is_empty()).inspect(|text| (*text).clone_into(last));
         }
         // As for built-in engines: Vault omits the type beside a token, and reports a renewed token as no orphan.
@@ -71,6 +74,20 @@ fn the_same_requests_get_the_responses_of_vault() {
     let differences: String =
         pairs.map(|((line, vault), (_, coffer))| format!("{line}\n  Vault:  {vault}\n  Coffer: {coffer}\n")).collect();
     assert!(differences.is_empty(), "\n{differences}");
+}
+
+#[test]
+fn a_standby_describes_the_paths_of_a_plugin_as_vault_does() {
+    let (folder, cluster) = start(2);
+    let vault = start_vault(folder.path());
+    for (is_generic, path) in [(false, "/auth/example/data/{name}"), (true, "/{example_mount_path}/data/{name}")] {
+        let [expected, actual] = [vault.api(), Api { port: cluster.standby().port, token: &cluster.root }].map(|api| {
+            let item = api.call("GET", &format!("sys/internal/specs/openapi?generic_mount_paths={is_generic}"), "")["paths"][path].take();
+            let names: Vec<_> = item["parameters"].as_array().expect(path).iter().map(|parameter| &parameter["name"]).collect();
+            json!([names, item["get"]["responses"]])
+        });
+        assert_eq!(actual, expected);
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! Token, response and the request's own writes are one commit. Unwrapping deletes token and response in one commit, which depends on the
 //! token's row as it was read: of several concurrent readers one succeeds, and the others find nothing.
 
+pub(crate) mod raw;
 #[cfg(test)]
 mod tests;
 
@@ -40,6 +41,9 @@ pub(crate) struct WrapOrigin {
     pub(crate) wrapped_accessor: String,
     /// Whether the response had status 404.
     pub(crate) is_missing: bool,
+    /// Whether the data describes a [`raw`] response. A secret with the same fields doesn't.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_raw: bool,
 }
 
 /// Stored response: a string inside JSON, because the cubbyhole returns it as a field.
@@ -110,7 +114,7 @@ impl ResponseWrapper {
     pub fn wrap(
         &self,
         txn: &mut Txn,
-        response: Response,
+        mut response: Response,
         accessor_field: Option<&str>,
         source: WrapSource<'_>,
         ttl: Ttl,
@@ -118,6 +122,7 @@ impl ResponseWrapper {
         now: Timestamp,
     ) -> Result<WrapInfo, EngineError> {
         let WrapSource { namespace, path, home_mount } = source;
+        let is_raw = raw::pack(&mut response);
         let accessor = response.auth.as_ref().and_then(|auth| auth.fields.get("accessor")).and_then(|accessor| accessor.as_str());
         let of_data = || response.data.as_ref()?.get(accessor_field?)?.as_str();
         let accessor = accessor.or_else(of_data);
@@ -127,6 +132,7 @@ impl ResponseWrapper {
             creation_time: now.rfc3339(),
             wrapped_accessor: accessor.unwrap_or_default().to_owned(),
             is_missing: response.is_missing,
+            is_raw,
         };
         let is_empty = response.data.is_none() && response.auth.is_none() && response.lease_id.is_empty() && response.warnings.is_empty();
         let payload = if is_empty { String::new() } else { response.envelope("").to_json().expect("an envelope is JSON") };

@@ -20,7 +20,7 @@ use super::{CachedTable, MountEntry, Router};
 use crate::base::NodeContext;
 use coffer_plugin::{HostConfig, MountStatus, PluginEntry, PluginHost, PluginMount};
 use coffer_sdk::database_plugin::DatabasePlugins;
-use coffer_sdk::{Mount, MountClass};
+use coffer_sdk::{EngineError, Mount, MountClass};
 use coffer_types::{MountId, RowKey, Scope};
 use services::{CoreServices, Settings};
 
@@ -117,6 +117,11 @@ impl Plugins {
     /// Reports whether this node runs plugins.
     pub fn is_active(&self) -> bool {
         self.registry().runtime.is_some()
+    }
+
+    /// Fails on a standby, which then forwards the request.
+    pub(crate) fn check_active(&self) -> Result<(), EngineError> {
+        if self.is_active() { Ok(()) } else { Err(EngineError::Unavailable("only the active node runs plugins".to_owned())) }
     }
 
     pub(super) fn deactivate(&self) {

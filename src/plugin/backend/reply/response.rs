@@ -75,10 +75,6 @@ impl PluginReply {
                 Body::Empty
             }
         };
-        let must_wrap = response.wrapping.is_some() || call.request.wrap_ttl.is_some_and(|ttl| ttl.0 > 0) && !is_unauthenticated;
-        if must_wrap && response.reply.status < Some(300) && matches!(&response.reply.body, Body::Raw(raw) if !raw.bytes.is_empty()) {
-            return Err(EngineError::invalid("the plugin has run the request, but its raw response cannot be wrapped"));
-        }
         let is_valid = |(name, value): &(String, String)| {
             name.parse::<HeaderName>().is_ok() && value.parse::<HeaderValue>().is_ok() && !FRAMING_HEADERS.contains(&name.as_str())
         };
