@@ -63,8 +63,12 @@ pub(crate) trait CloudRotation: Sync {
     }
 
     fn next_task(due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<ExternalTask>, EngineError> {
-        let (mut config, due_ms) = (Self::load(storage)?, due.now.plus(ACTIVATE_AGAIN_AFTER).0);
-        let Some(next) = Self::next(&mut config).as_mut().filter(|next| !due.is_copy && next.due_ms <= due.now.0) else { return Ok(None) };
+        let mut config = Self::load(storage)?;
+        let Some(next) = Self::next(&mut config).as_mut() else { return Ok(None) };
+        if due.is_copy || !due.clock.has_reached(Timestamp(next.due_ms)) {
+            return Ok(None);
+        }
+        let due_ms = due.clock.now().plus(ACTIVATE_AGAIN_AFTER).0;
         next.due_ms = due_ms;
         storage.put_json(ROW, &config);
         Ok(Some(ExternalTask(fields_of(&RotationTask::Activate { due_ms }))))

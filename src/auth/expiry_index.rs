@@ -11,12 +11,21 @@ pub(super) fn row(folder: &str, time: Timestamp, name: &str) -> String {
     format!("{folder}{:016x}.{name}", time.0)
 }
 
-/// Deletes one batch of the rows whose time is before `limit`, and returns their names.
-pub(super) fn delete_before(storage: &mut Storage<'_>, folder: &str, limit: Timestamp) -> Result<Vec<String>, BarrierError> {
-    let (first_valid, mut names) = (row("", limit, ""), Vec::new());
-    for row in storage.list(folder, &Page { after: None, limit: BATCH_MAX })?.into_iter().take_while(|row| *row < first_valid) {
+/// Reports whether an entry with this expiration time may be deleted.
+pub(super) type IsExpired<'a> = &'a dyn Fn(Timestamp) -> bool;
+
+/// Deletes up to [`BATCH_MAX`] rows, and returns their names.
+pub(super) fn delete_expired(storage: &mut Storage<'_>, folder: &str, is_expired: IsExpired<'_>) -> Result<Vec<String>, BarrierError> {
+    let mut names = Vec::new();
+    for row in storage.list(folder, &Page { after: None, limit: BATCH_MAX })? {
+        let Some((_, name)) = split_row(&row).filter(|(time, _)| is_expired(*time)) else { break };
         storage.delete(&[folder, &row].concat());
-        names.extend(row.split_once('.').map(|(_, name)| name.to_owned()));
+        names.push(name.to_owned());
     }
     Ok(names)
+}
+
+pub(super) fn split_row(row: &str) -> Option<(Timestamp, &str)> {
+    let (time, name) = row.split_once('.')?;
+    Some((Timestamp(u64::from_str_radix(time, 16).ok()?), name))
 }

@@ -10,8 +10,8 @@ use serde_json::{Map, Value};
 
 use super::external::TestConnector;
 use super::{
-    Backend, Body, Call, Caller, ClientConnection, EngineError, EngineKind, ExternalTask, FieldData, Grant, LeaseSpec, Mount, Operation,
-    PeriodicContext, Permissions, RenewalRequest, Reply, Request, RouteError, TestPasswords,
+    AlarmClock, Backend, Body, Call, Caller, ClientConnection, EngineError, EngineKind, ExternalTask, FieldData, Grant, LeaseSpec, Mount,
+    Operation, PeriodicContext, Permissions, RenewalRequest, Reply, Request, RouteError, TestPasswords,
 };
 use crate::root_rotation::{self, Progress};
 use coffer_barrier::{Keyring, Txn};
@@ -222,7 +222,7 @@ impl Harness {
     /// # Errors
     /// Those of the engine.
     pub fn next_external_task(&mut self) -> Result<Option<ExternalTask>, EngineError> {
-        let (due, mut txn) = (PeriodicContext { mount: &self.mount, now: self.now, is_copy: false }, self.begin());
+        let (due, mut txn) = (PeriodicContext { mount: &self.mount, clock: AlarmClock::new(self.now), is_copy: false }, self.begin());
         let task = self.engine.engine().next_external_task(&due, &mut txn.storage(&self.mount.id, self.mount.scope, self.local))?;
         assert!(self.commit(txn), "no other request writes");
         Ok(task)
@@ -233,7 +233,7 @@ impl Harness {
         self.now = self.now.plus(Ttl(seconds));
         let (engine, mount, local, now, mut rotated) = (self.engine.clone(), self.mount.clone(), self.local, self.now, 0);
         while let Some((due, path)) =
-            root_rotation::due_paths(&mut self.begin().storage(&mount.id, mount.scope, local), now, 1).unwrap().pop()
+            root_rotation::due_paths(&mut self.begin().storage(&mount.id, mount.scope, local), &AlarmClock::new(now), 1).unwrap().pop()
         {
             let advance = async |mut txn: Txn| {
                 let progress =
@@ -298,7 +298,7 @@ impl Harness {
     }
 
     async fn revoke_once(&mut self, lease: &LeaseSpec, now: Timestamp) -> Result<(), EngineError> {
-        let (due, mut txn) = (PeriodicContext { mount: &self.mount, now, is_copy: false }, self.begin());
+        let (due, mut txn) = (PeriodicContext { mount: &self.mount, clock: AlarmClock::new(now), is_copy: false }, self.begin());
         self.engine.engine().revoke(lease, &due, &mut txn.storage(&self.mount.id, self.mount.scope, self.local)).await?;
         assert!(self.commit(txn), "no other request writes");
         Ok(())
@@ -319,7 +319,7 @@ impl Harness {
     /// If the engine returns an error.
     pub fn run_periodic(&mut self, is_copy: bool) -> Result<usize, EngineError> {
         for parts in 1.. {
-            let (due, mut txn) = (PeriodicContext { mount: &self.mount, now: self.now, is_copy }, self.begin());
+            let (due, mut txn) = (PeriodicContext { mount: &self.mount, clock: AlarmClock::new(self.now), is_copy }, self.begin());
             let has_more = self.engine.engine().periodic(&due, &mut txn.storage(&self.mount.id, self.mount.scope, self.local))?;
             assert!(!is_copy || !txn.writes(Scope::Shared), "a replica writes no shared rows");
             assert!(self.commit(txn), "no other request writes");

@@ -7,6 +7,7 @@
 //!
 //! Not here: authorization (`core::policy`), storage paths (`barrier::Storage` hides them from engines).
 
+mod alarm_clock;
 mod backend;
 pub mod base64;
 pub mod certificate_path;
@@ -56,6 +57,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use serde_json::{Map, Value};
 
+pub use alarm_clock::AlarmClock;
 pub use backend::{Backend, Endpoint, EndpointTable, Handler, MountRows, RowAccess, open};
 pub use coffer_types::ExactNumbers;
 pub use endpoint::{EndpointOf, HandlerFuture, HasRoute, RouteError, find_endpoint, ready, routes};
@@ -94,12 +96,12 @@ pub struct RenewalRequest<'h> {
 }
 
 /// Context of a periodic function.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub struct PeriodicContext<'d> {
     /// The engine's mount.
     pub mount: &'d Mount,
     /// Current time, the same during one run.
-    pub now: Timestamp,
+    pub clock: AlarmClock,
     /// Whether the mount is a replica of the primary's: then only cluster-local rows ([`EngineKind::local`]) may be written.
     pub is_copy: bool,
 }
@@ -187,7 +189,8 @@ pub trait Engine: Send + Sync + 'static {
         None
     }
     /// Periodic function: runs a part of the engine's background work ([`EngineKind::interval`]) and reports whether more is left. Called
-    /// on the active node only. May run more than once, so its only effect is what it writes to the storage.
+    /// on the active node only. May run more than once, so its only effect is what it writes to the storage. The next run waits for a
+    /// write to the mount, or for the alarm of its [`AlarmClock`].
     ///
     /// # Errors
     /// If the work failed; the core retries at the next interval.
@@ -197,7 +200,7 @@ pub trait Engine: Send + Sync + 'static {
     }
     /// Returns the next report of this cluster, called `cluster`, for the primary: a replica of a mount cannot write shared rows. The core
     /// passes the report to [`Self::merge_report`] of the same mount at the primary, waits until the resulting writes are replicated, and
-    /// calls again until there is no report. Called at the same intervals as [`Self::periodic`], on the active node only. Writes nothing: a
+    /// calls again until there is no report. Called within an interval after a write to the mount, on the active node only. Writes nothing: a
     /// cluster's progress is a shared row too, so that a failover cannot lose one without the other.
     ///
     /// # Errors

@@ -271,6 +271,6 @@ impl Engine for AppRole {
     }
 
     fn periodic(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
-        sweep::sweep(storage, due.now, !due.is_copy)
+        sweep::sweep(storage, &due.clock, !due.is_copy)
     }
 }

@@ -2,7 +2,8 @@
 
 use super::role::Role;
 use super::secret_id::{LOCAL, SecretIds};
-use coffer_sdk::{BarrierError, Body, Call, EngineError, Page, Reply, Storage};
+use crate::expiry_index::split_row;
+use coffer_sdk::{AlarmClock, BarrierError, Body, Call, EngineError, Page, Reply, Storage};
 use coffer_types::Timestamp;
 
 /// Maximum number of secret IDs per batch, so that one log entry holds the batch.
@@ -25,29 +26,31 @@ pub(super) fn mark_role_deleted(storage: &mut Storage<'_>, role: &Role, now: Tim
 
 /// Deletes the first batch now. The periodic function deletes the rest.
 pub(super) fn tidy(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    sweep(storage, call.now, true)?;
+    sweep(storage, &AlarmClock::new(call.now), true)?;
     Ok(Reply::from(Body::Accepted).warn(STARTED))
 }
 
 /// Deletes one batch. Replicated rows are deleted only if this cluster may write them. Reports whether there may be more.
-pub(super) fn sweep(storage: &mut Storage<'_>, now: Timestamp, writes_shared: bool) -> Result<bool, EngineError> {
+pub(super) fn sweep(storage: &mut Storage<'_>, clock: &AlarmClock, writes_shared: bool) -> Result<bool, EngineError> {
     let mut left = PART;
     for (noted, root, remembered) in GONE {
         if !root.is_empty() || writes_shared {
-            expired(storage, root, now, &mut left)?;
-            of_gone_roles(storage, (noted, root), &mut left, |at| writes_shared && at.saturating_add(remembered) <= now.0)?;
+            expired(storage, root, clock, &mut left)?;
+            let may_forget = |at: Timestamp| writes_shared && clock.has_reached(Timestamp(at.0.saturating_add(remembered)));
+            of_gone_roles(storage, (noted, root), &mut left, may_forget)?;
         }
     }
     Ok(left == 0)
 }
 
-fn expired(storage: &mut Storage<'_>, root: &'static str, now: Timestamp, left: &mut usize) -> Result<(), BarrierError> {
+fn expired(storage: &mut Storage<'_>, root: &'static str, clock: &AlarmClock, left: &mut usize) -> Result<(), BarrierError> {
     let folder = format!("{root}due/");
     for name in storage.list(&folder, &Page { after: None, limit: *left })? {
-        let Some((at, (role_uid, accessor))) = parse(&name).and_then(|(at, rest)| Some((at, rest.split_once('.')?))) else { continue };
-        if at > now.0 {
+        let Some((at, (role_uid, accessor))) = split_row(&name).and_then(|(at, rest)| Some((at, rest.split_once('.')?))) else { continue };
+        if !clock.has_reached(at) {
             break;
         }
+        let now = clock.now();
         let secret_ids = SecretIds::new(root, role_uid);
         // A client can have created the same ID again with a later expiration.
         if let Some(secret_id) = secret_ids.stored(storage, accessor)?.filter(|result| result.expires_ms.is_some_and(|end| end <= now.0)) {
@@ -63,13 +66,13 @@ fn of_gone_roles(
     storage: &mut Storage<'_>,
     (noted, root): (&str, &'static str),
     left: &mut usize,
-    may_forget: impl Fn(u64) -> bool,
+    may_forget: impl Fn(Timestamp) -> bool,
 ) -> Result<(), BarrierError> {
     for name in storage.list_all(noted)? {
         if *left == 0 {
             break;
         }
-        let Some((at, role_uid)) = parse(&name) else { continue };
+        let Some((at, role_uid)) = split_row(&name) else { continue };
         *left -= SecretIds::new(root, role_uid).clear(storage, *left)?;
         if *left > 0 && may_forget(at) {
             storage.delete(&format!("{noted}{name}"));
@@ -77,10 +80,4 @@ fn of_gone_roles(
         }
     }
     Ok(())
-}
-
-/// Splits a row's name into the time and the rest.
-fn parse(name: &str) -> Option<(u64, &str)> {
-    let (at, rest) = name.split_once('.')?;
-    Some((u64::from_str_radix(at, 16).ok()?, rest))
 }

@@ -9,7 +9,7 @@ use subtle::ConstantTimeEq;
 
 use super::document::IdentityDocument;
 use super::role::Role;
-use crate::expiry_index::{self, BATCH_MAX};
+use crate::expiry_index::{self, BATCH_MAX, IsExpired};
 use crate::roles::StoredRole;
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::{BarrierError, Call, EngineError, Field, FieldType, Reply, Storage};
@@ -138,11 +138,11 @@ pub(super) fn extend(storage: &mut Storage<'_>, instance_id: &str, now: Timestam
     Ok(())
 }
 
-/// Deletes one batch of the entries that expired before `limit`. Reports whether there may be more.
-pub(super) fn delete_expired(storage: &mut Storage<'_>, limit: Timestamp) -> Result<bool, BarrierError> {
-    let expired = expiry_index::delete_before(storage, EXPIRATIONS, limit)?;
+/// Deletes one batch of the expired entries. Reports whether there may be more.
+pub(super) fn delete_expired(storage: &mut Storage<'_>, is_expired: IsExpired<'_>) -> Result<bool, BarrierError> {
+    let expired = expiry_index::delete_expired(storage, EXPIRATIONS, is_expired)?;
     for instance_id in &expired {
-        if AccessEntry::load(storage, instance_id)?.is_some_and(|entry| entry.expires_ms < limit.0) {
+        if AccessEntry::load(storage, instance_id)?.is_some_and(|entry| is_expired(Timestamp(entry.expires_ms))) {
             storage.delete(&[ENTRIES, instance_id.as_str()].concat());
         }
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::role_tag::RoleTag;
-use crate::expiry_index::{self, BATCH_MAX};
+use crate::expiry_index::{self, BATCH_MAX, IsExpired};
 use coffer_crypto::mac::sha256;
 use coffer_sdk::{BarrierError, Call, EngineError, Reply, Storage, base64};
 use coffer_types::Timestamp;
@@ -101,13 +101,13 @@ pub(super) fn list(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     Ok(Reply::keys(values))
 }
 
-/// Deletes one batch of the entries that expired before `limit`. Reports whether there may be more.
-pub(super) fn delete_expired(storage: &mut Storage<'_>, limit: Timestamp) -> Result<bool, BarrierError> {
-    let expired = expiry_index::delete_before(storage, EXPIRATIONS, limit)?;
+/// Deletes one batch of the expired entries. Reports whether there may be more.
+pub(super) fn delete_expired(storage: &mut Storage<'_>, is_expired: IsExpired<'_>) -> Result<bool, BarrierError> {
+    let expired = expiry_index::delete_expired(storage, EXPIRATIONS, is_expired)?;
     for name in &expired {
         // The read makes the batch conflict with a request that extends the entry.
         let row = [ENTRIES, name.as_str()].concat();
-        if storage.get_json::<DeniedTag>(&row)?.is_some_and(|entry| entry.expires_ms < limit.0) {
+        if storage.get_json::<DeniedTag>(&row)?.is_some_and(|entry| is_expired(Timestamp(entry.expires_ms))) {
             storage.delete(&row);
         }
     }

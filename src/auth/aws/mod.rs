@@ -121,7 +121,7 @@ impl Engine for Aws {
     }
 
     fn periodic(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
-        Ok(tidy::INSTANCES.periodic(storage, due.now)? || !due.is_copy && tidy::TAGS.periodic(storage, due.now)?)
+        Ok(tidy::INSTANCES.periodic(storage, &due.clock)? || !due.is_copy && tidy::TAGS.periodic(storage, &due.clock)?)
     }
 
     fn next_external_task(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<ExternalTask>, EngineError> {

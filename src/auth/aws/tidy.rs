@@ -3,9 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::{access_list, deny_list};
+use crate::expiry_index::IsExpired;
 use coffer_sdk::toolkit::with_fields;
-use coffer_sdk::{BarrierError, Body, Call, EngineError, Field, FieldType, Reply, Storage};
-use coffer_types::{Timestamp, Ttl};
+use coffer_sdk::{AlarmClock, BarrierError, Body, Call, EngineError, Field, FieldType, Reply, Storage};
+use coffer_types::Ttl;
 
 const SAFETY_BUFFER: Field = Field::new("safety_buffer", FieldType::Duration, "Time for which an entry is retained after its expiration.");
 const DISABLE: Field = Field::new("disable_periodic_tidy", FieldType::Flag, "Deletes expired entries only on request.");
@@ -22,7 +23,7 @@ pub(super) struct ExpiringList {
     /// Row of the configuration.
     pub(super) row: &'static str,
     default_buffer: Ttl,
-    delete_expired: fn(&mut Storage<'_>, Timestamp) -> Result<bool, BarrierError>,
+    delete_expired: fn(&mut Storage<'_>, IsExpired<'_>) -> Result<bool, BarrierError>,
 }
 
 pub(super) const INSTANCES: ExpiringList =
@@ -47,21 +48,21 @@ impl ExpiringList {
         Ok(storage.get_json(self.row)?.unwrap_or(TidyConfig { safety_buffer: self.default_buffer, disable_periodic_tidy: false }))
     }
 
-    fn delete_batch(&self, storage: &mut Storage<'_>, now: Timestamp, safety_buffer: Ttl) -> Result<bool, BarrierError> {
-        (self.delete_expired)(storage, Timestamp::from_secs(now.secs().saturating_sub(safety_buffer.0)))
+    fn delete_batch(&self, storage: &mut Storage<'_>, clock: &AlarmClock, safety_buffer: Ttl) -> Result<bool, BarrierError> {
+        (self.delete_expired)(storage, &|expiration| clock.is_after_second(expiration.plus(safety_buffer).secs()))
     }
 
     /// Deletes one batch, unless that is disabled. Reports whether there may be more.
-    pub(super) fn periodic(&self, storage: &mut Storage<'_>, now: Timestamp) -> Result<bool, BarrierError> {
+    pub(super) fn periodic(&self, storage: &mut Storage<'_>, clock: &AlarmClock) -> Result<bool, BarrierError> {
         let config = self.config(storage)?;
-        Ok(!config.disable_periodic_tidy && self.delete_batch(storage, now, config.safety_buffer)?)
+        Ok(!config.disable_periodic_tidy && self.delete_batch(storage, clock, config.safety_buffer)?)
     }
 }
 
 /// Deletes one batch now.
 pub(super) fn run(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let safety_buffer = call.data().ttl(SAFETY_BUFFER.name)?.unwrap_or(USUAL_BUFFER);
-    Ok(match list_in_path(call).delete_batch(storage, call.now, safety_buffer)? {
+    Ok(match list_in_path(call).delete_batch(storage, &AlarmClock::new(call.now), safety_buffer)? {
         true => Reply::from(Body::Accepted).warn("more entries may have expired: repeat the request"),
         false => Body::Accepted.into(),
     })

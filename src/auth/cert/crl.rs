@@ -226,8 +226,8 @@ pub(super) fn next_due(due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> 
     }
     for name in storage.list_all(ROWS)? {
         let Some(source) = storage.get_json::<Source>(&source_row(&name))? else { continue };
-        if !source.url.is_empty() && source.fetch_at <= due.now.secs() {
-            storage.put_json(&source_row(&name), &Source { fetch_at: due.now.secs() + FETCH_AGAIN, ..source });
+        if !source.url.is_empty() && due.clock.has_reached(Timestamp::from_secs(source.fetch_at)) {
+            storage.put_json(&source_row(&name), &Source { fetch_at: due.clock.now().secs() + FETCH_AGAIN, ..source });
             return Ok(Some(ExternalTask([(FETCH.to_owned(), Value::from(name))].into_iter().collect())));
         }
     }

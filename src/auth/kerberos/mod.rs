@@ -112,7 +112,7 @@ impl Engine for Kerberos {
     }
 
     fn periodic(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
-        Ok(replay::delete_expired(storage, due.now)?)
+        Ok(replay::delete_expired(storage, &due.clock)?)
     }
 
     fn invalidate(&self, changed: &[RowKey]) {

@@ -2,8 +2,7 @@
 
 use super::ticket::{CLOCK_SKEW_MAX, KerberosClient};
 use crate::expiry_index::{self, BATCH_MAX};
-use coffer_sdk::{BarrierError, Storage};
-use coffer_types::Timestamp;
+use coffer_sdk::{AlarmClock, BarrierError, Storage};
 
 /// Prefix of the rows.
 pub(super) const FOLDER: &str = "replay/";
@@ -21,6 +20,7 @@ pub(super) fn record(storage: &mut Storage<'_>, client: &KerberosClient) -> Resu
 }
 
 /// Deletes one batch of authenticators that are too old to be accepted. Reports whether there may be more.
-pub(super) fn delete_expired(storage: &mut Storage<'_>, now: Timestamp) -> Result<bool, BarrierError> {
-    Ok(expiry_index::delete_before(storage, FOLDER, now)?.len() == BATCH_MAX)
+pub(super) fn delete_expired(storage: &mut Storage<'_>, clock: &AlarmClock) -> Result<bool, BarrierError> {
+    let deleted = expiry_index::delete_expired(storage, FOLDER, &|expiration| clock.is_after_second(expiration.secs()))?;
+    Ok(deleted.len() == BATCH_MAX)
 }

@@ -21,6 +21,7 @@ mod revoker;
 mod root_rotation;
 pub mod router;
 mod row;
+mod schedule;
 mod service;
 mod settings;
 
@@ -34,14 +35,15 @@ pub(crate) use built_in::default_row;
 pub(crate) use changes::{MountPath, change_epoch, find_row};
 use load::MountLocation;
 pub(crate) use load::read_rows;
+pub use periodic::PeriodicRunner;
 pub(crate) use periodic::tidy_mount;
-pub use periodic::{PeriodicRunner, PeriodicSchedule};
 pub(crate) use plugins::catalog;
 pub use plugins::{LeaseForwarder, MountedPlugin, Plugins};
 pub use root_rotation::RootRotationScheduler;
 pub use router::{MountConflict, Router};
 pub use row::{ExternalPlugin, MountBackend, MountConfig, MountEntry, MountTombstone, MountedEngine, SystemTtls};
 pub(crate) use row::{RetiredEngine, RetiredMount};
+pub use schedule::MountSchedule;
 pub use service::MountTableService;
 pub use settings::{Cors, DEFAULT_AUDITED_HEADERS, RuntimeSettings, read_audited_headers};
 
@@ -97,6 +99,7 @@ struct CachedTable {
     is_stale: AtomicBool,
     pending: Mutex<PendingInvalidations>,
     wake: tokio::sync::Notify,
+    writes: schedule::MountWrites,
 }
 
 impl CachedTable {
@@ -104,7 +107,7 @@ impl CachedTable {
         self.pending.lock().expect("no holder of this lock panics")
     }
 
-    /// Invalidates the caches of engines.
+    /// Invalidates the caches of engines, and resumes their schedules.
     fn invalidate_engines(&self, changed: &[&RowKey]) {
         let mut of_mount: BTreeMap<&str, Vec<RowKey>> = BTreeMap::new();
         for key in changed.iter().filter(|key| !key.path.starts_with(keys::OWN)) {
@@ -114,8 +117,11 @@ impl CachedTable {
         }
         let router = self.router.load();
         for (id, keys) in of_mount {
-            if let Some((_, engine)) = router.by_id(id).and_then(|mounted| mounted.engine()) {
-                engine.engine().invalidate(&keys);
+            let Some(mounted) = router.by_id(id) else { continue };
+            let Some((_, engine)) = mounted.engine() else { continue };
+            engine.engine().invalidate(&keys);
+            if mounted.is_scheduled() {
+                self.writes.announce(&mounted.mount.id);
             }
         }
     }

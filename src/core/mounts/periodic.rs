@@ -3,55 +3,23 @@
 //! Each mount has its own schedule, which restarts when another node becomes active. Each step is one transaction. A run with
 //! many steps continues as a job, so that it delays no other mount.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::time::Instant;
 
-use super::{MountTable, MountedEngine};
+use super::{MountSchedule, MountTable, MountedEngine};
 use crate::access::lease::LeaseManager;
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, WriteError};
 use crate::jobs::{JobKind, JobSpec, JobStore, ProgressCounter};
-use coffer_sdk::{EngineError, MountClass, PeriodicContext};
+use coffer_sdk::{AlarmClock, EngineError, MountClass, PeriodicContext};
 use coffer_sites::Action;
-use coffer_types::{MountId, Scope, Timestamp};
+use coffer_types::{Scope, Timestamp};
 
-/// Interval of the scheduler: no engine has a shorter one.
-const TICK: Duration = Duration::from_secs(5);
 /// Delay between two steps of a mount, so that requests are served first.
 const PAUSE: Duration = Duration::from_millis(10);
 /// Steps before a run becomes a job: enough for a few rotations.
 const INLINE_STEPS_MAX: usize = 4;
-
-/// Time of the next run for each mount.
-#[derive(Default)]
-pub struct PeriodicSchedule(HashMap<MountId, Instant>);
-
-impl PeriodicSchedule {
-    /// Waits for `TICK`, and returns the mounts whose interval has passed.
-    pub async fn next(&mut self, mounts: &MountTable) -> Vec<Arc<MountedEngine>> {
-        tokio::time::sleep(TICK).await;
-        let Ok(table) = mounts.router() else { return Vec::new() };
-        self.0.retain(|id, _| table.by_id(id.as_str()).is_some());
-        let is_due = |mounted: &&Arc<MountedEngine>| {
-            let Some(every) = mounted.engine().and_then(|(kind, _)| kind.interval) else { return false };
-            let (id, now) = (&mounted.mount.id, Instant::now());
-            let due = *self.0.entry(id.clone()).or_insert(now + every);
-            if due <= now {
-                self.0.insert(id.clone(), now + every);
-            }
-            due <= now
-        };
-        table.scheduled().filter(is_due).filter(|mounted| mounts.has_namespace(mounted)).cloned().collect()
-    }
-
-    /// Postpones the next run of a mount by `pause`.
-    pub fn postpone(&mut self, mount: &MountId, pause: Duration) {
-        self.0.insert(mount.clone(), Instant::now() + pause);
-    }
-}
 
 /// Runs the periodic functions of all mounts.
 pub struct PeriodicRunner {
@@ -86,12 +54,14 @@ impl ActiveNodeService for PeriodicRunner {
 }
 
 async fn run(context: Arc<NodeContext>, mounts: Arc<MountTable>, leases: Arc<LeaseManager>, jobs: Arc<JobStore>) {
-    let mut schedule = PeriodicSchedule::default();
+    let mut schedule = MountSchedule::periodic(mounts);
     loop {
-        for mounted in schedule.next(&mounts).await {
+        for mounted in schedule.next().await {
             let run = PeriodicRun { context: &context, leases: &leases, mounted: &mounted, began: context.now() };
-            if let Err(error) = run.begin(&jobs).await {
-                tracing::warn!(%error, path = mounted.mount.path, "periodic function of a mount failed and is retried");
+            match run.begin(&jobs).await {
+                Ok(Step::Idle { alarm }) => schedule.suspend(&mounted.mount.id, alarm),
+                Ok(Step::HasMore | Step::Postponed) => {}
+                Err(error) => tracing::warn!(%error, path = mounted.mount.path, "periodic function of a mount failed and is retried"),
             }
         }
     }
@@ -107,14 +77,24 @@ pub(crate) async fn tidy_mount(
 ) -> Result<(), EngineError> {
     let began = context.now();
     while let Some(mounted) = mounts.router()?.by_id(mount_id).filter(|mounted| mounts.has_namespace(mounted)) {
-        let has_more = PeriodicRun { context, leases, mounted, began }.step().await?;
-        if !has_more {
+        let step = PeriodicRun { context, leases, mounted, began }.step().await?;
+        if step != Step::HasMore {
             break;
         }
         progress.advance(1);
         tokio::time::sleep(PAUSE).await;
     }
     Ok(())
+}
+
+#[derive(PartialEq, Eq)]
+enum Step {
+    HasMore,
+    /// The cluster may not do the work at present.
+    Postponed,
+    Idle {
+        alarm: Option<Timestamp>,
+    },
 }
 
 /// One run of the periodic function of a mount.
@@ -126,40 +106,46 @@ struct PeriodicRun<'a> {
 }
 
 impl PeriodicRun<'_> {
-    async fn begin(&self, jobs: &JobStore) -> Result<(), WriteError> {
+    async fn begin(&self, jobs: &JobStore) -> Result<Step, WriteError> {
         let mount = &self.mounted.mount;
         let kind = JobKind::TidyMount { mount_id: mount.id.to_string() };
         if jobs.contains(&kind)? {
-            return Ok(());
+            return Ok(Step::HasMore);
         }
         for _ in 0..INLINE_STEPS_MAX {
-            if !self.step().await? {
-                return Ok(());
+            let step = self.step().await?;
+            if step != Step::HasMore {
+                return Ok(step);
             }
         }
-        jobs.submit_cleanup(&JobSpec { kind, namespace: mount.namespace.id.clone(), path: mount.path.clone() }).await
+        jobs.submit_cleanup(&JobSpec { kind, namespace: mount.namespace.id.clone(), path: mount.path.clone() }).await?;
+        Ok(Step::HasMore)
     }
 
-    /// Runs one transaction. Reports whether another one should follow.
-    async fn step(&self) -> Result<bool, WriteError> {
-        let Some((kind, engine)) = self.mounted.engine() else { return Ok(false) };
+    /// Runs one transaction.
+    async fn step(&self) -> Result<Step, WriteError> {
+        let Some((kind, engine)) = self.mounted.engine() else { return Ok(Step::Idle { alarm: None }) };
         // In external systems, auth methods only complete rotations that an operator has requested.
         if self.mounted.class == MountClass::Secret && self.context.is_held().unwrap_or(true) {
-            return Ok(false);
+            return Ok(Step::Postponed);
         }
         let mount = &self.mounted.mount;
         let is_copy = mount.scope == Scope::Shared && !self.context.store.capabilities().may_write(Scope::Shared);
         let has_own_rows = !is_copy || !kind.local.is_empty();
-        if !has_own_rows || self.context.permits(Action::RunPeriodic, mount.scope).is_err() {
-            return Ok(false);
+        if !has_own_rows {
+            return Ok(Step::Idle { alarm: None });
         }
-        let due = PeriodicContext { mount, now: self.began, is_copy };
+        if self.context.permits(Action::RunPeriodic, mount.scope).is_err() {
+            return Ok(Step::Postponed);
+        }
+        let due = PeriodicContext { mount, clock: AlarmClock::new(self.began), is_copy };
         let written = self.context.write(|txn| {
             txn.set_allows_portable(true);
             let placement = self.context.placement(txn, mount);
             let has_more =
                 engine.engine().periodic(&due, &mut txn.storage(&mount.id, mount.scope, kind.local).with_placement(placement))?;
             if self.mounted.class == MountClass::Secret && self.context.are_rotations_held() {
+                due.clock.poll_again();
                 return Ok(has_more);
             }
             let Some(task) = engine.engine().next_external_task(&due, &mut txn.storage(&mount.id, mount.scope, kind.local))? else {
@@ -168,7 +154,8 @@ impl PeriodicRun<'_> {
             self.leases.schedule_task(txn, mount, task, self.began);
             Ok(true)
         });
-        written.await
+        let has_more = written.await?;
+        Ok(if has_more { Step::HasMore } else { Step::Idle { alarm: due.clock.alarm() } })
     }
 }
 
@@ -179,6 +166,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::mounts::schedule::TICK;
     use crate::testing::{TestCore, eventually};
     use coffer_sdk::Operation::{Read, Update};
     use coffer_sdk::{Engine, EngineKind, Storage, open};

@@ -13,7 +13,9 @@ use crate::base::keys;
 use crate::base::portable::is_portable;
 use coffer_barrier::Txn;
 use coffer_plugin::TokenRenewal;
-use coffer_sdk::{Backend, EngineError, EngineKind, ExternalTask, Grant, LeaseSpec, LeaseTtls, PeriodicContext, RenewalRequest};
+use coffer_sdk::{
+    AlarmClock, Backend, EngineError, EngineKind, ExternalTask, Grant, LeaseSpec, LeaseTtls, PeriodicContext, RenewalRequest,
+};
 use coffer_types::{Scope, Timestamp, Ttl};
 
 #[async_trait]
@@ -30,7 +32,11 @@ impl MountDirectory for MountTable {
         let mount = &mounted.mount;
         let is_retired = router.by_id(&lease.mount_id).is_none();
         let owns_shared_rows = !is_retired && self.context.store.capabilities().may_write(Scope::Shared);
-        let due = PeriodicContext { mount, now: self.context.now(), is_copy: mount.scope == Scope::Shared && !owns_shared_rows };
+        let due = PeriodicContext {
+            mount,
+            clock: AlarmClock::new(self.context.now()),
+            is_copy: mount.scope == Scope::Shared && !owns_shared_rows,
+        };
         let storage = txn.storage(&mount.id, mount.scope, kind.local).for_lease(is_portable(&lease.id));
         let mut storage = storage.with_local_copies(is_retired.then_some(keys::RETIRED_ROWS));
         engine.engine().revoke(&lease.spec(), &due, &mut storage).await

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use super::{MountTable, MountedEngine};
+use super::{MountSchedule, MountTable, MountedEngine};
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, WriteError};
 use coffer_barrier::Txn;
 use coffer_sdk::root_rotation::{Progress, advance, due_paths, record_failure};
-use coffer_sdk::{EngineError, Storage};
+use coffer_sdk::{AlarmClock, EngineError, Storage};
 use coffer_sites::Action;
 use coffer_types::limits::CONFLICT_RETRIES_MAX;
 use coffer_types::{Scope, Timestamp};
@@ -71,24 +71,33 @@ fn storage_of<'t>(mounted: &'t MountedEngine, txn: &'t mut Txn) -> Storage<'t> {
     txn.storage(&mounted.mount.id, mounted.mount.scope, mounted.engine().map_or(&[], |(kind, _)| kind.local))
 }
 
+/// Returns the rotations of a mount that are due, and suspends the mount if there are none.
+fn poll_queue(context: &NodeContext, schedule: &mut MountSchedule, mounted: &MountedEngine) -> Result<Vec<(u64, String)>, WriteError> {
+    let clock = AlarmClock::new(context.now());
+    let entries = due_paths(&mut storage_of(mounted, &mut context.begin()?), &clock, RUNNING_PER_MOUNT_MAX)?;
+    if entries.is_empty() {
+        schedule.suspend(&mounted.mount.id, clock.alarm());
+    }
+    Ok(entries)
+}
+
 async fn run(mounts: Arc<MountTable>) {
-    let (context, mut tasks, mut running) = (&mounts.context, JoinSet::new(), BTreeMap::<(String, String), AbortHandle>::new());
+    let context = &mounts.context;
+    let mut tasks = JoinSet::new();
+    let mut running = BTreeMap::<(String, String), AbortHandle>::new();
+    let at_each_tick = |mounted: &MountedEngine| mounted.engine()?.1.engine().root_credential().map(|_| Duration::ZERO);
+    let mut schedule = MountSchedule::new(mounts.clone(), CHECK_INTERVAL, at_each_tick);
     loop {
-        sleep(CHECK_INTERVAL).await;
+        let polled = schedule.next().await;
         while tasks.try_join_next().is_some() {}
         running.retain(|_, task| !task.is_finished());
-        let (Ok(router), Ok(mut txn)) = (mounts.router(), context.begin()) else { continue };
-        let has_credential =
-            |mounted: &&Arc<MountedEngine>| mounted.engine().is_some_and(|(_, backend)| backend.engine().root_credential().is_some());
         let mut delay = Duration::ZERO;
-        for mounted in router
-            .scheduled()
-            .filter(has_credential)
-            .filter(|mounted| mounts.has_namespace(mounted) && is_responsible(context, mounted.mount.scope))
-        {
-            let entries = due_paths(&mut storage_of(mounted, &mut txn), context.now(), RUNNING_PER_MOUNT_MAX);
-            let entries =
-                entries.inspect_err(|error| tracing::warn!(%error, mount = mounted.mount.path, "failed to read the rotation queue"));
+        for mounted in polled {
+            let entries = poll_queue(context, &mut schedule, &mounted)
+                .inspect_err(|error| tracing::warn!(%error, mount = mounted.mount.path, "failed to read the rotation queue"));
+            if !is_responsible(context, mounted.mount.scope) {
+                continue;
+            }
             for (due, path) in entries.into_iter().flatten() {
                 delay = delay.max(context.now().since(Timestamp::from_secs(due)));
                 if running.len() < RUNNING_MAX && may_rotate(context, mounted.mount.scope) {

@@ -42,7 +42,7 @@ impl Router {
         let (namespace, path) = (mounted.mount.namespace.id.clone(), mounted.mount.local_path().to_owned());
         self.remove(&namespace, &path);
         self.by_id.insert_mut(mounted.mount.id.clone(), mounted.clone());
-        if mounted.engine().is_some_and(|(kind, backend)| kind.interval.is_some() || backend.engine().root_credential().is_some()) {
+        if mounted.is_scheduled() {
             self.scheduled.insert_mut(mounted.mount.id.clone(), mounted.clone());
         }
         self.by_accessor.insert_mut(mounted.row.accessor.clone(), mounted.clone());

@@ -198,6 +198,11 @@ impl fmt::Debug for MountedEngine {
 }
 
 impl MountedEngine {
+    /// Reports whether the engine has a periodic function, or a root credential to rotate.
+    pub(super) fn is_scheduled(&self) -> bool {
+        self.engine().is_some_and(|(kind, backend)| kind.interval.is_some() || backend.engine().root_credential().is_some())
+    }
+
     /// Returns the engine; `None` for built-in mounts.
     pub fn engine(&self) -> Option<(&'static EngineKind, &Arc<dyn Backend>)> {
         match &self.opened {

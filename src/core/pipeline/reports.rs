@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use super::Pipeline;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{ActiveNodeService, BackgroundTask, RequestError, StartError};
-use crate::mounts::{MountedEngine, PeriodicSchedule};
+use crate::mounts::{MountSchedule, MountedEngine};
 use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::EngineError;
@@ -36,6 +36,13 @@ struct ClusterReport {
     /// Id of the reporting cluster.
     cluster: String,
     report: Map<String, Value>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum ReportState {
+    Complete,
+    /// The primary accepts no writes, or this cluster doesn't receive them.
+    Postponed,
 }
 
 /// Publishes the reports of each mount at the interval of its engine.
@@ -68,12 +75,13 @@ impl ActiveNodeService for ClusterReportService {
 }
 
 async fn run(pipeline: Arc<Pipeline>) {
-    let mut schedule = PeriodicSchedule::default();
+    let mut schedule = MountSchedule::periodic(pipeline.mounts.clone());
     loop {
-        for mounted in schedule.next(&pipeline.mounts).await {
+        for mounted in schedule.next().await {
             let path = &mounted.mount.path;
             match pipeline.publish_report(&mounted).await {
-                Ok(()) => {}
+                Ok(ReportState::Complete) => schedule.suspend(&mounted.mount.id, None),
+                Ok(ReportState::Postponed) => {}
                 // Logged elsewhere. A primary that returns accepts writes only after a while.
                 Err(error @ (RequestError::UpstreamUnreachable { .. } | RequestError::Upstream { status: 500.., .. })) => {
                     tracing::debug!(%error, path, "report of a mount waits for the primary")
@@ -93,8 +101,8 @@ impl Pipeline {
     ///
     /// # Errors
     /// If the rest of the report must wait.
-    pub(super) async fn publish_report(&self, mounted: &MountedEngine) -> Result<(), RequestError> {
-        let Some((kind, engine)) = mounted.engine() else { return Ok(()) };
+    async fn publish_report(&self, mounted: &MountedEngine) -> Result<ReportState, RequestError> {
+        let Some((kind, engine)) = mounted.engine() else { return Ok(ReportState::Complete) };
         let mount = &mounted.mount;
         let mut before = None;
         loop {
@@ -102,14 +110,14 @@ impl Pipeline {
             let is_replica = mount.scope == Scope::Shared && role.is_secondary();
             let may = self.context.store.capabilities();
             if !may.local_writes || self.context.are_writes_paused(Scope::Shared) || !(is_replica || may.may_write(mount.scope)) {
-                return Ok(());
+                return Ok(ReportState::Postponed);
             }
             let mut txn = self.context.begin().map_err(|_| RequestError::Sealed)?;
             let Some(ClusterIdentity { id: cluster, .. }) = ClusterIdentity::read(&mut txn).map_err(EngineError::from)? else {
-                return Ok(());
+                return Ok(ReportState::Postponed);
             };
             let Some(report) = engine.engine().report(&cluster, &mut txn.storage(&mount.id, mount.scope, kind.local))? else {
-                return Ok(());
+                return Ok(ReportState::Complete);
             };
             if before.as_ref() == Some(&report) {
                 return Err(EngineError::Internal("the engine repeats its last report".to_owned()).into());
@@ -119,7 +127,7 @@ impl Pipeline {
             if !is_replica {
                 self.merge_report(&message, mount.scope).await?;
             } else if !self.send_report(&message).await? {
-                return Ok(());
+                return Ok(ReportState::Postponed);
             }
             tokio::time::sleep(PART_DELAY).await;
         }

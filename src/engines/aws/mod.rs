@@ -148,7 +148,7 @@ impl Engine for Aws {
         }
         let leased = lease.parse_internal()?;
         let root = Root::required(self, storage)?;
-        users::revoke(&Client::new(self, &root, due.now).await?, &leased).await
+        users::revoke(&Client::new(self, &root, due.clock.now()).await?, &leased).await
     }
 
     fn next_external_task(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<ExternalTask>, EngineError> {

@@ -123,7 +123,7 @@ impl Engine for Azure {
     }
 
     async fn revoke(&self, lease: &LeaseSpec, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
-        credentials::revoke(&self.client(due.now, storage)?, &lease.parse_internal()?, due.now).await
+        credentials::revoke(&self.client(due.clock.now(), storage)?, &lease.parse_internal()?, due.clock.now()).await
     }
 
     fn next_external_task(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<ExternalTask>, EngineError> {

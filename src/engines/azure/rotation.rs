@@ -89,7 +89,7 @@ pub(super) async fn add_password(client: &Client<'_>, name: &str, now: Timestamp
 /// Switches to the next password once it is due, and returns the task that removes the older ones.
 pub(super) fn complete(due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<ExternalTask>, EngineError> {
     let Some(mut config) = Config::load(storage)?.filter(|_| !due.is_copy) else { return Ok(None) };
-    let Some(next) = config.next.take_if(|next| next.due_ms <= due.now.0) else { return Ok(None) };
+    let Some(next) = config.next.take_if(|next| due.clock.has_reached(Timestamp(next.due_ms))) else { return Ok(None) };
     (config.client_secret, config.key_id, config.expires_ms) = (next.secret, next.key_id.clone(), Some(next.expires_ms));
     config.store(storage);
     Ok(Some(ExternalTask(fields_of(&AzureTask::RemoveRootPasswords { key_id: next.key_id, replaced: next.replaced }))))

@@ -11,7 +11,7 @@ use crate::test_backup::{migrate, moved_lease};
 use coffer_sdk::Operation::{Delete, Read, Update};
 use coffer_sdk::external::{ExternalRequest, TlsTrust, call, web};
 use coffer_sdk::harness::Harness;
-use coffer_sdk::{Body, EngineError, LeaseSpec, PeriodicContext};
+use coffer_sdk::{AlarmClock, Body, EngineError, LeaseSpec, PeriodicContext};
 use coffer_testkit::consul::{Consul, ROOT};
 use coffer_types::Ttl;
 
@@ -106,7 +106,8 @@ async fn only_the_lease_of_a_failed_creation_ends_without_consul() {
         assert!(harness.commit(txn));
         harness.run_external_task(&reply.intent.unwrap()).await.unwrap_err();
         let Body::Leased(_, lease) = reply.body else { panic!("credentials have a lease") };
-        let (due, mut txn) = (PeriodicContext { mount: &harness.mount, now: harness.now, is_copy: false }, harness.begin());
+        let (due, mut txn) =
+            (PeriodicContext { mount: &harness.mount, clock: AlarmClock::new(harness.now), is_copy: false }, harness.begin());
         harness.engine.engine().revoke(&lease, &due, &mut txn.storage(&harness.mount.id, harness.mount.scope, KIND.local)).await.unwrap();
         assert!(harness.commit(txn));
         assert_eq!(harness.rows(), 3, "the access and the roles");

@@ -130,7 +130,7 @@ impl Engine for Gcp {
         if lease.internal.is_empty() {
             return Ok(());
         }
-        credentials::revoke(&self.client(due.now, storage)?, &lease.parse_internal()?, storage).await
+        credentials::revoke(&self.client(due.clock.now(), storage)?, &lease.parse_internal()?, storage).await
     }
 
     fn next_external_task(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<ExternalTask>, EngineError> {

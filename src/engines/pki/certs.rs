@@ -20,6 +20,11 @@ pub(super) fn time_name(secs: u64) -> String {
     format!("{secs:012}")
 }
 
+/// Returns the seconds of a name that begins with a [`time_name`].
+pub(super) fn time_in_name(name: &str) -> Option<u64> {
+    name.split_once('.')?.0.parse().ok()
+}
+
 /// Stores a certificate that expires at `not_after`, in seconds since 1970.
 pub(super) fn store(storage: &mut Storage<'_>, serial: &str, der: &[u8], not_after: u64) {
     storage.put(&[CERTS, serial].concat(), Secret::new(der.to_vec()));

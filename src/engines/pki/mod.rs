@@ -96,7 +96,7 @@ impl Pki {
 #[async_trait]
 impl Engine for Pki {
     async fn revoke(&self, lease: &LeaseSpec, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<(), EngineError> {
-        revoke::end(storage, lease, due.now)
+        revoke::end(storage, lease, due.clock.now())
     }
 
     async fn run_external_task(
@@ -109,7 +109,7 @@ impl Engine for Pki {
     }
 
     fn periodic(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
-        let started = *self.first_periodic.get_or_init(|| due.now);
+        let started = *self.first_periodic.get_or_init(|| due.clock.now());
         Ok(revocation_queue::work(due, storage)? || portable::periodic(due, storage)? || tidy::periodic(due, started, storage)?)
     }
 

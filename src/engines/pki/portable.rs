@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::certs::{self, CERTS, EXPIRES, time_name};
 use super::crl;
 use super::revoke::{self, REVOKED, RevocationEntry};
-use coffer_sdk::{BarrierError, EngineError, Page, PeriodicContext, Placement, Storage};
+use coffer_sdk::{AlarmClock, BarrierError, EngineError, Page, PeriodicContext, Placement, Storage};
 use coffer_types::{Secret, Timestamp};
 
 const BACKFILL: &str = "cluster/backfill";
@@ -54,10 +54,14 @@ fn copy(storage: &mut Storage<'_>, serial: &str) -> Result<(), EngineError> {
 
 /// Runs one step. Reports whether another one should follow.
 pub(super) fn periodic(due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
-    if storage.placement() == Placement::Portable && (copy_queued(storage)? || backfill(storage, due.now)?) {
+    if storage.placement() != Placement::Local {
+        // Neither the return of the primary nor a copy from another site is a write to the mount's own rows.
+        due.clock.poll_again();
+    }
+    if storage.placement() == Placement::Portable && (copy_queued(storage)? || backfill(storage, due.clock.now())?) {
         return Ok(true);
     }
-    Ok(!due.is_copy && delete_expired(&mut storage.portable(), due.now)?)
+    Ok(!due.is_copy && delete_expired(&mut storage.portable(), &due.clock)?)
 }
 
 fn next_page(storage: &mut Storage<'_>, folder: &str, after: Option<String>) -> Result<Vec<String>, BarrierError> {
@@ -90,10 +94,9 @@ fn backfill(storage: &mut Storage<'_>, now: Timestamp) -> Result<bool, EngineErr
     Ok(true)
 }
 
-fn delete_expired(copies: &mut Storage<'_>, now: Timestamp) -> Result<bool, BarrierError> {
-    let end = time_name(now.secs().saturating_sub(RETENTION_SECS));
+fn delete_expired(copies: &mut Storage<'_>, clock: &AlarmClock) -> Result<bool, BarrierError> {
     let mut names = next_page(copies, EXPIRES, None)?;
-    names.retain(|name| *name < end);
+    names.retain(|name| certs::time_in_name(name).is_some_and(|end| clock.is_after_second(end.saturating_add(RETENTION_SECS))));
     for name in &names {
         let serial = name.rsplit('.').next().unwrap_or(name);
         revoke::forget(copies, serial)?;

@@ -57,7 +57,7 @@ pub(super) fn work(due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Resu
         let page = Page { after: after.take(), ..Page::default() };
         let names = storage.list(QUEUE, &page)?;
         for (ms, serial) in names.iter().filter_map(|name| name.split_once('.')) {
-            match revoke::revoke_if_stored(storage, serial, due.now) {
+            match revoke::revoke_if_stored(storage, serial, due.clock.now()) {
                 // A full list must not stop the revocations of other issuers, or the tidy that shortens it.
                 Err(EngineError::AsFailure(_)) => is_postponed = true,
                 result => revoked += usize::from(result?),

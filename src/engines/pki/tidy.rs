@@ -239,22 +239,22 @@ pub(super) fn write_config(call: &Call<'_>, storage: &mut Storage<'_>) -> Result
 /// Deletes the next part. Returns whether there is more. `started`: time of the first call on this node.
 pub(super) fn periodic(due: &PeriodicContext<'_>, started: Timestamp, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
     // ACME orders are created by unauthenticated clients, so they are deleted whatever the configuration is.
-    if acme::tidy::orders(storage, due.now)? {
+    if acme::tidy::orders(storage, &due.clock)? {
         return Ok(true);
     }
     let status: Status = storage.get_json(STATUS)?.unwrap_or_default();
     if status.state == State::Running {
-        return if status.is_paused(due.now) { Ok(false) } else { part(due, storage, status) };
+        return if status.is_paused(due.clock.now()) { Ok(false) } else { part(due, storage, status) };
     }
     let config: Config = storage.get_json(CONFIG)?.unwrap_or_default();
     let last = Timestamp(status.finished_ms);
     // The milliseconds of the start are the jitter.
     let (min, max) = (config.min_startup_backoff_duration, config.max_startup_backoff_duration);
     let backoff = min + max.saturating_sub(min).saturating_mul(started.0 % 1000) / 1000;
-    let is_due =
-        config.enabled && due.now.since(started).as_secs() >= backoff && due.now.since(last).as_secs() >= config.interval_duration.max(60);
+    let next_run = started.plus(Ttl(backoff)).max(last.plus(Ttl(config.interval_duration.max(60))));
+    let is_due = config.enabled && due.clock.has_reached(next_run);
     if is_due {
-        storage.put_json(STATUS, &Status::begin(config.wanted, due.now));
+        storage.put_json(STATUS, &Status::begin(config.wanted, due.clock.now()));
     }
     Ok(is_due)
 }
@@ -263,14 +263,14 @@ fn part(due: &PeriodicContext<'_>, storage: &mut Storage<'_>, mut status: Status
     let has_more = if status.is_at_accounts { accounts(due, storage, &mut status)? } else { certificates(due, storage, &mut status)? };
     if !has_more {
         status.state = State::Finished;
-        status.finished_ms = due.now.0;
+        status.finished_ms = due.clock.now().0;
     }
     storage.put_json(STATUS, &status);
     Ok(has_more)
 }
 
 fn accounts(due: &PeriodicContext<'_>, storage: &mut Storage<'_>, status: &mut Status) -> Result<bool, EngineError> {
-    let end = due.now.secs().saturating_sub(status.wanted.acme_account_safety_buffer);
+    let end = due.clock.now().secs().saturating_sub(status.wanted.acme_account_safety_buffer);
     let (removed, after) = acme::tidy::accounts(storage, status.after.take(), end)?;
     status.accounts += removed;
     status.after = after;
@@ -279,7 +279,7 @@ fn accounts(due: &PeriodicContext<'_>, storage: &mut Storage<'_>, status: &mut S
 
 fn certificates(due: &PeriodicContext<'_>, storage: &mut Storage<'_>, status: &mut Status) -> Result<bool, EngineError> {
     let wanted = status.wanted.clone();
-    let end = time_name(due.now.secs().saturating_sub(wanted.safety_buffer));
+    let end = time_name(due.clock.now().secs().saturating_sub(wanted.safety_buffer));
     let names = match wanted.tidy_cert_store || wanted.tidy_revoked_certs {
         true => storage.list(EXPIRES, &Page { after: status.after.clone(), limit: PART })?,
         false => Vec::new(),
@@ -291,14 +291,14 @@ fn certificates(due: &PeriodicContext<'_>, storage: &mut Storage<'_>, status: &m
         remove(storage, status, name, serial)?;
     }
     if status.revoked > before {
-        crl::changed(storage, due.now)?;
+        crl::changed(storage, due.clock.now())?;
     }
     if ended.len() == PART {
         status.after = names.last().cloned();
         return Ok(true);
     }
     if wanted.tidy_revocation_queue && !due.is_copy {
-        let end = due.now.0.saturating_sub(wanted.revocation_queue_safety_buffer.saturating_mul(1000));
+        let end = due.clock.now().0.saturating_sub(wanted.revocation_queue_safety_buffer.saturating_mul(1000));
         let forgotten = revocation_queue::forget(storage, Timestamp(end))?;
         status.requests += forgotten as u64;
         if forgotten > 0 {
@@ -306,14 +306,14 @@ fn certificates(due: &PeriodicContext<'_>, storage: &mut Storage<'_>, status: &m
         }
     }
     if wanted.tidy_cross_cluster_revoked_certs && !due.is_copy {
-        let forgotten = unified::forget(storage, due.now.secs().saturating_sub(wanted.safety_buffer))?;
+        let forgotten = unified::forget(storage, due.clock.now().secs().saturating_sub(wanted.safety_buffer))?;
         status.told += forgotten as u64;
         if forgotten > 0 {
             return Ok(true);
         }
     }
     if wanted.tidy_expired_issuers && !due.is_copy {
-        status.issuers = remove_issuers(storage, due.now.secs().saturating_sub(wanted.issuer_safety_buffer))?;
+        status.issuers = remove_issuers(storage, due.clock.now().secs().saturating_sub(wanted.issuer_safety_buffer))?;
     }
     status.after = None;
     status.is_at_accounts = wanted.tidy_acme;

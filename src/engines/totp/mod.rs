@@ -25,7 +25,7 @@ use coffer_sdk::totp::TotpKey;
 use coffer_sdk::{
     Call, Endpoint, Engine, EngineError, EngineKind, Field, Fields, MountClass, Page, PeriodicContext, Reply, Storage, WriteScope, open,
 };
-use coffer_types::Ttl;
+use coffer_types::{Timestamp, Ttl};
 
 const KEYS: &str = "key/";
 const USED: &str = "used/";
@@ -79,7 +79,7 @@ struct Totp;
 impl Engine for Totp {
     fn periodic(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
         let mut names = storage.list(USED, &Page { after: None, limit: PART })?;
-        names.retain(|name| end_of(name).is_none_or(|end| end <= due.now.secs()));
+        names.retain(|name| end_of(name).is_none_or(|end| due.clock.has_reached(Timestamp::from_secs(end))));
         names.iter().for_each(|name| storage.delete(&[USED, name].concat()));
         Ok(names.len() == PART)
     }

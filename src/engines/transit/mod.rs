@@ -44,8 +44,8 @@ use open_keys::OpenKeys;
 
 use coffer_pool::run_blocking_in_place;
 use coffer_sdk::{Call, Engine, EngineError, EngineKind, MountClass, Page, PeriodicContext, Storage, open};
-use coffer_types::RowKey;
 use coffer_types::text::is_name;
+use coffer_types::{RowKey, Timestamp};
 
 /// Interval of checks for scheduled rotations.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -73,7 +73,7 @@ impl Engine for Transit {
     fn periodic(&self, due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
         let first = Page { after: None, limit: 1 };
         let Some(time) = storage.list(transit_key::DUE, &first)?.pop() else { return Ok(false) };
-        if due.is_copy || time.trim_end_matches('/').parse::<u64>().is_ok_and(|time| time > due.now.secs()) {
+        if due.is_copy || time.trim_end_matches('/').parse::<u64>().is_ok_and(|time| !due.clock.has_reached(Timestamp::from_secs(time))) {
             return Ok(false);
         }
         let folder = [transit_key::DUE, &time].concat();
@@ -85,7 +85,7 @@ impl Engine for Transit {
             return Ok(true);
         };
         let created = run_blocking_in_place(|| material::generate(before.key_type, before.key_size, due.mount.entropy.as_ref()))?;
-        manage::rotated(storage, &name, &before, created, due.now);
+        manage::rotated(storage, &name, &before, created, due.clock.now());
         Ok(true)
     }
 

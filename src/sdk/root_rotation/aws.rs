@@ -41,8 +41,8 @@ pub fn signing_key(access_key: &str, secret_key: &str, retired: Option<&RetiredK
 impl RetiredKey {
     /// Returns the key for a task that deletes it, if that is due, and schedules the next attempt.
     pub fn start_deletion(&mut self, due: &PeriodicContext<'_>) -> Option<Self> {
-        (!due.is_copy && self.until_ms <= due.now.0).then(|| {
-            self.until_ms = due.now.plus(DELETE_AGAIN_AFTER).0;
+        (!due.is_copy && due.clock.has_reached(Timestamp(self.until_ms))).then(|| {
+            self.until_ms = due.clock.now().plus(DELETE_AGAIN_AFTER).0;
             self.clone()
         })
     }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use super::account::check_exclusive;
 use super::initial::Fingerprint;
 use crate::toolkit::Schedule;
-use crate::{BarrierError, Engine, EngineError, ExternalTask, FieldData, Mount, Page, Storage};
+use crate::{AlarmClock, BarrierError, Engine, EngineError, ExternalTask, FieldData, Mount, Page, Storage};
 use coffer_types::{Timestamp, Ttl, object};
 
 const JOBS: &str = "root-rotation/job/";
@@ -152,9 +152,10 @@ pub fn api_path(engine: &dyn Engine, row: &str) -> Option<String> {
 ///
 /// # Errors
 /// If storage fails.
-pub fn due_paths(storage: &mut Storage<'_>, now: Timestamp, limit: usize) -> Result<Vec<(u64, String)>, BarrierError> {
+pub fn due_paths(storage: &mut Storage<'_>, clock: &AlarmClock, limit: usize) -> Result<Vec<(u64, String)>, BarrierError> {
     let entries = storage.list(QUEUE, &Page { after: None, limit })?;
-    Ok(entries.iter().filter_map(|entry| split_queue_entry(entry)).take_while(|(due, _)| *due <= now.secs()).collect())
+    let entries = entries.iter().filter_map(|entry| split_queue_entry(entry));
+    Ok(entries.take_while(|(due, _)| clock.has_reached(Timestamp::from_secs(*due))).collect())
 }
 
 /// Runs the next transaction for an entry of the queue.

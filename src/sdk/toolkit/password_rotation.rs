@@ -87,12 +87,12 @@ pub trait PasswordRotation: StoredObject + Clone {
     fn rotate_next_due(due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<ExternalTask>, EngineError> {
         let Some(name) = rotation_queue::take_next_due(due, storage)? else { return Ok(None) };
         let Some(role) = Self::load(storage, &name)? else { return Ok(None) };
-        match role.clone().start_rotation(RotationTrigger::Schedule, &name, Some(&role), (due.now, due.mount), storage) {
+        match role.clone().start_rotation(RotationTrigger::Schedule, &name, Some(&role), (due.clock.now(), due.mount), storage) {
             // An operator must correct the configuration. Other roles must not wait for that.
             Err(EngineError::Invalid(error) | EngineError::AsFailure(error)) => {
                 tracing::warn!(role = name, error, "failed to rotate a password");
                 let mut postponed = role.clone();
-                postponed.set_due(due.now.secs() + RETRY_AFTER);
+                postponed.set_due(due.clock.now().secs() + RETRY_AFTER);
                 postponed.store(storage, &name, Some(&role));
                 Ok(None)
             }

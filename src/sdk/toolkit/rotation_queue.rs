@@ -1,6 +1,7 @@
 //! Queue of scheduled rotations: a row `due/TIME/NAME` for each, so that finding the next one reads no others.
 
 use crate::{BarrierError, Page, PeriodicContext, Storage};
+use coffer_types::Timestamp;
 
 const PREFIX: &str = "due/";
 
@@ -25,7 +26,7 @@ pub(super) fn cancel(storage: &mut Storage<'_>, name: &str, at: u64) {
 pub(super) fn take_next_due(due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<Option<String>, BarrierError> {
     let first = Page { after: None, limit: 1 };
     let Some(time) = storage.list(PREFIX, &first)?.pop() else { return Ok(None) };
-    if due.is_copy || time.trim_end_matches('/').parse::<u64>().is_ok_and(|time| time > due.now.secs()) {
+    if due.is_copy || time.trim_end_matches('/').parse::<u64>().is_ok_and(|time| !due.clock.has_reached(Timestamp::from_secs(time))) {
         return Ok(None);
     }
     // Names may contain slashes.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use serde_json::{Value, json};
 
 use super::KIND;
+use coffer_sdk::AlarmClock;
 use coffer_sdk::Operation::{Read, Update};
 use coffer_sdk::PeriodicContext;
 use coffer_sdk::external::web;
@@ -92,7 +93,7 @@ async fn the_old_key_deletes_itself_if_the_configured_one_is_cleared() {
 async fn a_promoted_cluster_deletes_the_key_that_its_predecessor_has_left() {
     let (mut harness, keys) = configured().await;
     harness.now = harness.now.plus(Ttl(60));
-    let (due, mut txn) = (PeriodicContext { mount: &harness.mount, now: harness.now, is_copy: false }, harness.begin());
+    let (due, mut txn) = (PeriodicContext { mount: &harness.mount, clock: AlarmClock::new(harness.now), is_copy: false }, harness.begin());
     let lost = harness.engine.engine().next_external_task(&due, &mut txn.storage(&harness.mount.id, harness.mount.scope, KIND.local));
     assert!(lost.unwrap().is_some() && harness.commit(txn));
     for tasks in [1, 0] {

@@ -9,7 +9,7 @@ use coffer_sdk::external::aws::{AwsClient, AwsRequest, AwsService};
 use coffer_sdk::external::rest::encode;
 use coffer_sdk::external::xml::texts;
 use coffer_sdk::harness::Harness;
-use coffer_sdk::{Body, EngineError, ExternalTask, PeriodicContext};
+use coffer_sdk::{AlarmClock, Body, EngineError, ExternalTask, PeriodicContext};
 use coffer_testkit::moto::{Moto, between};
 use coffer_types::Ttl;
 
@@ -62,7 +62,8 @@ async fn a_static_role_has_a_valid_key_until_it_is_deleted() {
 
     harness.call(Update, "static-roles/app", json!({ "rotation_period": "2h" })).await.unwrap();
     assert_eq!((rotate_after(&mut harness, 7199).await, current_key(&mut harness).await), (0, first.clone()));
-    let (secondary, mut txn) = (PeriodicContext { mount: &harness.mount, now: harness.now.plus(Ttl(1)), is_copy: true }, harness.begin());
+    let (secondary, mut txn) =
+        (PeriodicContext { mount: &harness.mount, clock: AlarmClock::new(harness.now.plus(Ttl(1))), is_copy: true }, harness.begin());
     let task = harness.engine.engine().next_external_task(&secondary, &mut txn.storage(&harness.mount.id, harness.mount.scope, &[]));
     assert!(task.unwrap().is_none() && txn.is_read_only(), "a secondary rotates nothing");
     assert_eq!(rotate_after(&mut harness, 1).await, 1);
@@ -149,7 +150,7 @@ async fn sessions_are_issued_for_groups_and_moved_static_roles_rotate() {
 
 /// Starts the scheduled task without running it, as a primary does that is replaced then.
 fn lose_task(harness: &mut Harness) -> ExternalTask {
-    let (due, mut txn) = (PeriodicContext { mount: &harness.mount, now: harness.now, is_copy: false }, harness.begin());
+    let (due, mut txn) = (PeriodicContext { mount: &harness.mount, clock: AlarmClock::new(harness.now), is_copy: false }, harness.begin());
     let task = harness.engine.engine().next_external_task(&due, &mut txn.storage(&harness.mount.id, harness.mount.scope, &[]));
     assert!(harness.commit(txn));
     task.unwrap().expect("a task is due")

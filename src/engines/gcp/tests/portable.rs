@@ -1,6 +1,7 @@
 //! A portable lease needs no local row, so any site can revoke it.
 
 use super::*;
+use coffer_sdk::AlarmClock;
 use coffer_sdk::PeriodicContext;
 use coffer_types::Scope;
 
@@ -17,7 +18,7 @@ async fn a_key_is_revoked_with_shared_rows_alone() {
     assert!(harness.commit(txn));
     assert_eq!(keys_of(&cloud, EXISTING).len(), 1);
 
-    let at_secondary = PeriodicContext { mount: &harness.mount, now: harness.now, is_copy: true };
+    let at_secondary = PeriodicContext { mount: &harness.mount, clock: AlarmClock::new(harness.now), is_copy: true };
     let mut txn = harness.begin();
     let mut storage = txn.storage(&harness.mount.id, Scope::Shared, KIND.local).for_lease(true);
     harness.engine.engine().revoke(&lease, &at_secondary, &mut storage).await.unwrap();

@@ -22,7 +22,7 @@ use crate::pki::x509::request::SigningRequest;
 use crate::pki::x509::subject::{COMMON_NAME, part};
 use crate::pki::x509::{extensions, pem};
 use coffer_crypto::entropy::random_uuid;
-use coffer_sdk::{FieldData, Page, Reply, Storage};
+use coffer_sdk::{AlarmClock, FieldData, Page, Reply, Storage};
 use coffer_types::Ttl;
 
 pub const ORDERS: &str = "acme/order/";
@@ -251,10 +251,10 @@ pub fn certificate(ctx: &AccountRequest<'_>, storage: &mut Storage<'_>, id: &str
     Ok(crate::pki::fetch::raw("application/pem-certificate-chain", chain.collect::<String>()))
 }
 
-/// Deletes at most `most` orders that expired before `end`. Returns whether there may be more.
-pub fn remove_ended(storage: &mut Storage<'_>, end: u64, most: usize) -> Result<bool, AcmeError> {
-    let (names, end) = (storage.list(ENDS, &Page { after: None, limit: most })?, time_name(end));
-    let ended: Vec<&String> = names.iter().filter(|name| **name < end).collect();
+/// Deletes at most `most` expired orders. Returns whether there may be more.
+pub fn remove_ended(storage: &mut Storage<'_>, clock: &AlarmClock, most: usize) -> Result<bool, AcmeError> {
+    let mut ended = storage.list(ENDS, &Page { after: None, limit: most })?;
+    ended.retain(|name| certs::time_in_name(name).is_some_and(|end| clock.is_after_second(end)));
     for name in &ended {
         storage.delete(&[ENDS, name].concat());
         let mut parts = name.splitn(3, '.').skip(1);

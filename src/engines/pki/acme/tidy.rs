@@ -3,8 +3,7 @@
 use super::account::{self, ACCOUNTS};
 use super::order;
 use super::problem::AcmeError;
-use coffer_sdk::{EngineError, Page, Storage};
-use coffer_types::Timestamp;
+use coffer_sdk::{AlarmClock, EngineError, Page, Storage};
 
 /// Maximum number of orders or accounts per transaction.
 const PART: usize = 100;
@@ -17,8 +16,8 @@ fn engine(refusal: AcmeError) -> EngineError {
 }
 
 /// Deletes a part of the expired orders with their authorizations. Returns whether there may be more.
-pub fn orders(storage: &mut Storage<'_>, now: Timestamp) -> Result<bool, EngineError> {
-    order::remove_ended(storage, now.secs(), PART).map_err(engine)
+pub fn orders(storage: &mut Storage<'_>, clock: &AlarmClock) -> Result<bool, EngineError> {
+    order::remove_ended(storage, clock, PART).map_err(engine)
 }
 
 /// Deletes accounts after `after` without orders since `end`, in seconds since 1970. Returns their number, and where to continue.
