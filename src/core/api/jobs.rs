@@ -104,10 +104,13 @@ fn retry(api: &JobsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineE
 
 fn cancel(api: &JobsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let job = api.find_incomplete(call, txn)?;
-    if matches!(job.spec.kind, JobKind::TidyMount { .. }) {
-        return Err(EngineError::invalid(
-            "this job can't be cancelled, because it also starts the mount's rotations. Stop a PKI tidy with tidy-cancel",
-        ));
+    let obstacle = match job.spec.kind {
+        JobKind::TidyMount { .. } => Some("it also starts the mount's rotations. Stop a PKI tidy with tidy-cancel"),
+        JobKind::ReportMount { .. } => Some("other clusters would miss revocations. To stop it, turn unified_crl off"),
+        _ => None,
+    };
+    if let Some(reason) = obstacle {
+        return Err(EngineError::Invalid(format!("this job can't be cancelled, because {reason}")));
     }
     api.jobs.cancel(txn, job);
     Ok(Reply::empty())

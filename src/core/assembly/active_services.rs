@@ -28,6 +28,7 @@ impl Services {
             jobs: self.jobs.clone(),
             mounts: self.mounts.clone(),
             leases: self.leases.clone(),
+            reports: Arc::<Pipeline>::downgrade(pipeline),
         });
         vec![
             Arc::new(TimelineService::new(self.context.clone())),
@@ -55,7 +56,7 @@ impl Services {
             Arc::new(ReplicationService::new(self.replication.clone(), Arc::new(self.audit_trials.clone()))),
             Arc::new(ReplicationService::new(self.dr_replication.clone(), Arc::new(self.audit_trials.clone()))),
             Arc::new(AutoFailoverService::new(self.replication.supervisor.clone())),
-            Arc::new(ClusterReportService::new(pipeline.clone())),
+            Arc::new(ClusterReportService::new(pipeline.clone(), self.jobs.clone())),
             Arc::new(FreshnessService::new(pipeline.clone())),
             Arc::new(SharedKeyService::new(pipeline.clone(), self.jobs.clone())),
             Arc::new(HistoryService::new(self.history.clone())),

@@ -31,6 +31,8 @@ pub enum JobKind {
     RevokeEntities,
     /// Runs the periodic function of a mount until it has no more work.
     TidyMount { mount_id: String },
+    /// Publishes the reports of a mount to the other clusters until it has no more.
+    ReportMount { mount_id: String },
 }
 
 impl JobKind {
@@ -52,6 +54,7 @@ impl JobKind {
             Self::CleanUpIdentity { .. } => "clean-up-identity",
             Self::RevokeEntities => "revoke-entities",
             Self::TidyMount { .. } => "tidy-mount",
+            Self::ReportMount { .. } => "report-mount",
         }
     }
 

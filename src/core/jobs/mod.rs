@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 
 pub use job::{Job, JobKind, JobSpec, JobState, Progress, ProgressCounter};
 pub use rows::{PagedScan, count_rows};
-pub use runner::{JobExecutor, JobRunner};
+pub use runner::{JobExecutor, JobRunner, ReportPublisher};
 
 use crate::base::{NodeContext, WriteError, keys};
 use coffer_barrier::{BarrierError, Txn};

@@ -42,6 +42,16 @@ pub trait JobExecutor: Send + Sync + 'static {
     fn complete(&self, spec: &JobSpec, txn: &mut Txn) -> Result<(), EngineError>;
 }
 
+/// Does the work of `report-mount` jobs, which call the primary.
+#[async_trait]
+pub trait ReportPublisher: Send + Sync {
+    /// Ends early if the mount is disabled.
+    ///
+    /// # Errors
+    /// If reports are left.
+    async fn publish_backlog(&self, mount_id: &str, progress: &ProgressCounter) -> Result<(), EngineError>;
+}
+
 /// The service that runs jobs.
 pub struct JobRunner {
     worker: Worker,

@@ -15,7 +15,7 @@ mod namespace_cleanup;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -25,7 +25,7 @@ pub(crate) use discovery::CleanupDiscovery;
 use crate::access::lease::{LeaseManager, OnFailure};
 use crate::base::{NodeContext, WriteError, keys};
 use crate::history::{HistoryReader, Retention};
-use crate::jobs::{JobExecutor, JobKind, JobSpec, JobStore, ProgressCounter};
+use crate::jobs::{JobExecutor, JobKind, JobSpec, JobStore, ProgressCounter, ReportPublisher};
 use crate::mounts::{MountTable, tidy_mount};
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
@@ -41,6 +41,7 @@ pub(crate) struct Maintenance {
     pub jobs: Arc<JobStore>,
     pub mounts: Arc<MountTable>,
     pub leases: Arc<LeaseManager>,
+    pub reports: Weak<dyn ReportPublisher>,
 }
 
 #[async_trait]
@@ -54,6 +55,10 @@ impl JobExecutor for Maintenance {
             JobKind::CleanUpIdentity { id } => self.clean_up_identity(id, progress).await,
             JobKind::RevokeEntities => self.leases.expire_earlier_epochs(&self.jobs, progress).await,
             JobKind::TidyMount { mount_id } => tidy_mount(&self.ctx, &self.mounts, &self.leases, mount_id, progress).await,
+            JobKind::ReportMount { mount_id } => {
+                let reports = self.reports.upgrade().ok_or_else(|| EngineError::Unavailable("the core has stopped".to_owned()))?;
+                reports.publish_backlog(mount_id, progress).await
+            }
             JobKind::CleanUpNamespace { id } => self.clean_up_namespace(id, &spec.path, progress).await,
         }
     }

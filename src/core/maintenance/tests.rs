@@ -14,7 +14,13 @@ async fn clean_up(world: &TokenFixture, kinds: &'static [&'static EngineKind]) {
     let system = SystemTtls { default: Ttl(3600), max: Ttl(3600) };
     let mounts = Arc::new(MountTable::new(ctx.clone(), kinds, system, None, coffer_plugin::HostConfig::default()));
     mounts.load().await.unwrap();
-    let maintenance = Arc::new(Maintenance { ctx, jobs: world.jobs.clone(), mounts, leases: world.leases.clone() });
+    let maintenance = Arc::new(Maintenance {
+        ctx,
+        jobs: world.jobs.clone(),
+        mounts,
+        leases: world.leases.clone(),
+        reports: Weak::<crate::pipeline::Pipeline>::new(),
+    });
     world.job_runner.stop().await;
     CleanupDiscovery::new(maintenance.clone()).start().await.unwrap();
     eventually("jobs are submitted", || world.rows("sys/job/") > 0).await;

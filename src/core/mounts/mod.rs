@@ -234,7 +234,7 @@ impl MountTable {
     }
 
     /// Reports whether a mount's namespace exists. Mounts of a deleted one stay in the table while the history retains them.
-    fn has_namespace(&self, mounted: &MountedEngine) -> bool {
+    pub(crate) fn has_namespace(&self, mounted: &MountedEngine) -> bool {
         self.namespaces().is_ok_and(|namespaces| namespaces.by_id(&mounted.mount.namespace.id).is_some())
     }
 

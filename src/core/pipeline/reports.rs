@@ -13,6 +13,7 @@ use serde_json::{Map, Value, json};
 use super::Pipeline;
 use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::{ActiveNodeService, BackgroundTask, RequestError, StartError};
+use crate::jobs::{JobKind, JobSpec, JobStore, ProgressCounter, ReportPublisher};
 use crate::mounts::{MountSchedule, MountedEngine};
 use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::entropy::random_uuid;
@@ -29,6 +30,9 @@ const REJECTED_DELAY: Duration = Duration::from_secs(300);
 /// Delay between two parts of a report, so that requests are served first.
 const PART_DELAY: Duration = Duration::from_millis(10);
 
+/// Parts before a report becomes a job, so that it delays no other mount.
+const INLINE_PARTS_MAX: usize = 4;
+
 /// Message with a report.
 #[derive(Debug, Serialize, Deserialize)]
 struct ClusterReport {
@@ -41,6 +45,7 @@ struct ClusterReport {
 #[derive(Debug, PartialEq, Eq)]
 enum ReportState {
     Complete,
+    HasMore,
     /// The primary accepts no writes, or this cluster doesn't receive them.
     Postponed,
 }
@@ -48,13 +53,14 @@ enum ReportState {
 /// Publishes the reports of each mount at the interval of its engine.
 pub struct ClusterReportService {
     pipeline: Arc<Pipeline>,
+    jobs: Arc<JobStore>,
     task: BackgroundTask,
 }
 
 impl ClusterReportService {
     /// Creates the service, which does nothing until it is started.
-    pub fn new(pipeline: Arc<Pipeline>) -> Self {
-        Self { pipeline, task: BackgroundTask::default() }
+    pub fn new(pipeline: Arc<Pipeline>, jobs: Arc<JobStore>) -> Self {
+        Self { pipeline, jobs, task: BackgroundTask::default() }
     }
 }
 
@@ -65,7 +71,7 @@ impl ActiveNodeService for ClusterReportService {
     }
 
     async fn start(&self) -> Result<(), StartError> {
-        self.task.start(run(self.pipeline.clone()));
+        self.task.start(run(self.pipeline.clone(), self.jobs.clone()));
         Ok(())
     }
 
@@ -74,14 +80,14 @@ impl ActiveNodeService for ClusterReportService {
     }
 }
 
-async fn run(pipeline: Arc<Pipeline>) {
+async fn run(pipeline: Arc<Pipeline>, jobs: Arc<JobStore>) {
     let mut schedule = MountSchedule::periodic(pipeline.mounts.clone());
     loop {
         for mounted in schedule.next().await {
             let path = &mounted.mount.path;
-            match pipeline.publish_report(&mounted).await {
+            match begin_report(&pipeline, &jobs, &mounted).await {
                 Ok(ReportState::Complete) => schedule.suspend(&mounted.mount.id, None),
-                Ok(ReportState::Postponed) => {}
+                Ok(ReportState::HasMore | ReportState::Postponed) => {}
                 // Logged elsewhere. A primary that returns accepts writes only after a while.
                 Err(error @ (RequestError::UpstreamUnreachable { .. } | RequestError::Upstream { status: 500.., .. })) => {
                     tracing::debug!(%error, path, "report of a mount waits for the primary")
@@ -96,8 +102,36 @@ async fn run(pipeline: Arc<Pipeline>) {
     }
 }
 
+async fn begin_report(pipeline: &Pipeline, jobs: &JobStore, mounted: &MountedEngine) -> Result<ReportState, RequestError> {
+    let mount = &mounted.mount;
+    let kind = JobKind::ReportMount { mount_id: mount.id.to_string() };
+    if jobs.contains(&kind).map_err(EngineError::from)? {
+        return Ok(ReportState::HasMore);
+    }
+    let state = pipeline.publish_report(mounted).await?;
+    if state == ReportState::HasMore {
+        jobs.submit_cleanup(&JobSpec { kind, namespace: mount.namespace.id.clone(), path: mount.path.clone() }).await?;
+    }
+    Ok(state)
+}
+
+#[async_trait]
+impl ReportPublisher for Pipeline {
+    async fn publish_backlog(&self, mount_id: &str, progress: &ProgressCounter) -> Result<(), EngineError> {
+        while let Some(mounted) = self.mounts.router()?.by_id(mount_id).filter(|mounted| self.mounts.has_namespace(mounted)) {
+            match self.publish_report(mounted).await {
+                Ok(ReportState::Complete) => break,
+                Ok(ReportState::HasMore) => progress.advance(INLINE_PARTS_MAX),
+                Ok(ReportState::Postponed) => return Err(EngineError::Unavailable("the report waits for the primary".to_owned())),
+                Err(error) => return Err(EngineError::Unavailable((self.error_status)(&error).1.join("; "))),
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Pipeline {
-    /// Publishes the current report of a mount to all clusters.
+    /// Publishes up to [`INLINE_PARTS_MAX`] parts of the report of a mount to all clusters.
     ///
     /// # Errors
     /// If the rest of the report must wait.
@@ -105,7 +139,7 @@ impl Pipeline {
         let Some((kind, engine)) = mounted.engine() else { return Ok(ReportState::Complete) };
         let mount = &mounted.mount;
         let mut before = None;
-        loop {
+        for _ in 0..INLINE_PARTS_MAX {
             let role = self.context.store.role();
             let is_replica = mount.scope == Scope::Shared && role.is_secondary();
             let may = self.context.store.capabilities();
@@ -131,6 +165,7 @@ impl Pipeline {
             }
             tokio::time::sleep(PART_DELAY).await;
         }
+        Ok(ReportState::HasMore)
     }
 
     /// Sends a report to the primary. Returns whether its write is replicated: before that, the engine would repeat the report.
@@ -177,7 +212,7 @@ mod tests {
     use std::sync::atomic::Ordering;
 
     use super::*;
-    use crate::testing::TestCore;
+    use crate::testing::{TestCore, eventually};
     use coffer_sdk::Handler::SyncHandler;
     use coffer_sdk::Operation::{Read, Update};
     use coffer_sdk::{Endpoint, Engine, EngineKind, MountClass, Reply, Storage, WriteScope, open};
@@ -259,6 +294,22 @@ mod tests {
         for name in ["a", "b"] {
             assert_eq!(reporter(&test, name).await, Some(json!(cluster)));
         }
+    }
+
+    #[tokio::test]
+    async fn a_long_report_continues_as_a_job() {
+        let test = watching().await;
+        for name in 'c'..='z' {
+            test.call(Update, &format!("watch/see/{name}"), Value::Null).await.unwrap();
+        }
+        let mounted = mount(&test, "watch/");
+        let jobs = JobStore::new(test.node.context.clone(), Duration::ZERO);
+        assert_eq!(begin_report(&test.core.pipeline, &jobs, &mounted).await.unwrap(), ReportState::HasMore);
+        let kind = JobKind::ReportMount { mount_id: mounted.mount.id.to_string() };
+        let refused = test.call(Update, &format!("sys/jobs/{}/cancel", kind.job_id()), Value::Null).await.unwrap_err();
+        assert!(refused.to_string().contains("unified_crl"), "{refused}");
+        eventually("the job has ended", || !jobs.contains(&kind).unwrap()).await;
+        assert!(reporter(&test, "z").await.is_some());
     }
 
     #[tokio::test]

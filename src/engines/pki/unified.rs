@@ -5,7 +5,7 @@
 //! has reported; and `unified/reports`, the number of the last report. A list stores the last report that it includes, so a delta list has
 //! all later ones, however old their revocations are.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -15,13 +15,15 @@ use super::crl::Config;
 use super::revoke::{LISTED, RevocationEntry};
 use super::x509::serial;
 use coffer_sdk::{BarrierError, Body, Call, EngineError, Page, Reply, Storage};
-use coffer_types::{Secret, fields_of};
+use coffer_types::{Secret, Timestamp, fields_of};
 
 pub(super) const CERTS: &str = "unified/certs/";
 const ALL_LISTED: &str = "unified/listed/";
 const ENDS: &str = "unified/ends/";
 const TOLD: &str = "unified/told/";
 const REPORTS: &str = "unified/reports";
+/// A write of this row rebuilds the complete lists of all clusters.
+pub(super) const BACKLOG: &str = "unified/backlog";
 
 /// Maximum number of revocations per report, and per transaction that deletes them. Each has three rows.
 const PART: usize = 300;
@@ -57,6 +59,48 @@ struct Report {
     revoked: Vec<ReportedRevocation>,
     /// The last reported name in the folder of each authority.
     up_to: BTreeMap<String, String>,
+    #[serde(default)]
+    has_more: bool,
+}
+
+/// Revocations that lists lack for longer than usual: those from before `unified_crl`, and those that need several reports.
+#[derive(Default, Serialize, Deserialize)]
+struct Backlog {
+    enabled_ms: u64,
+    /// Clusters that have announced a further report.
+    clusters: BTreeSet<String>,
+}
+
+impl Backlog {
+    fn load(storage: &mut Storage<'_>) -> Result<Self, BarrierError> {
+        Ok(storage.get_json(BACKLOG)?.unwrap_or_default())
+    }
+
+    fn record(storage: &mut Storage<'_>, cluster: &str, report: &Report) -> Result<(), BarrierError> {
+        let mut backlog = Self::load(storage)?;
+        let has_begun_or_ended = if report.has_more {
+            backlog.clusters.insert(cluster.to_owned())
+        } else {
+            backlog.clusters.remove(cluster) || report.revoked.iter().any(|entry| entry.revoked.at_ms < backlog.enabled_ms)
+        };
+        if has_begun_or_ended {
+            storage.put_json(BACKLOG, &backlog);
+        }
+        Ok(())
+    }
+}
+
+/// Records that `unified_crl` was turned on, and returns a warning.
+pub(super) fn enable(storage: &mut Storage<'_>, now: Timestamp) -> &'static str {
+    storage.put_json(BACKLOG, &Backlog { enabled_ms: now.0, clusters: BTreeSet::new() });
+    "Unified CRLs and OCSP lack the earlier revocations of a cluster until it has reported them. \
+     Each cluster begins within seconds, and lists a long report in coffer jobs."
+}
+
+/// Returns a warning while clusters have reported only a part of their revocations.
+pub(super) fn backlog_warning(storage: &mut Storage<'_>) -> Result<Option<String>, BarrierError> {
+    let clusters = Vec::from_iter(Backlog::load(storage)?.clusters).join(", ");
+    Ok((!clusters.is_empty()).then(|| format!("Unified CRLs and OCSP are incomplete. These clusters are still reporting: {clusters}")))
 }
 
 /// Returns the row that adds a certificate to the list of all clusters.
@@ -84,10 +128,12 @@ pub(super) fn report(cluster: &str, storage: &mut Storage<'_>) -> Result<Option<
             has_room = report.add(storage, cluster, authority, Some(since), result.as_deref())?;
         }
         if !has_room {
+            report.has_more = true;
             break;
         }
     }
-    if report.revoked.is_empty() { Ok(None) } else { Ok(Some(fields_of(&report))) }
+    let is_announced = Backlog::load(storage)?.clusters.contains(cluster);
+    Ok((is_announced || !report.revoked.is_empty()).then(|| fields_of(&report)))
 }
 
 impl Report {
@@ -150,9 +196,10 @@ pub(super) fn merge_report(cluster: &str, report: &Map<String, Value>, storage: 
         |news: &ReportedRevocation| is_name(&news.revoked.authority) && serial::parse(&news.serial).as_ref() == Some(&news.serial);
     let report = serde_json::from_value::<Report>(Value::Object(report.clone())).ok();
     let report = report.filter(|report| is_name(cluster) && report.revoked.len() <= PART && report.revoked.iter().all(is_good));
-    let Some(Report { revoked, up_to }) = report else { return Err(EngineError::invalid("the report of revocations is invalid")) };
+    let Some(report) = report else { return Err(EngineError::invalid("the report of revocations is invalid")) };
+    Backlog::record(storage, cluster, &report)?;
     let number = reports(storage)? + 1;
-    for ReportedRevocation { serial, revoked, ends } in revoked {
+    for ReportedRevocation { serial, revoked, ends } in report.revoked {
         let row = [CERTS, &serial].concat();
         let mut known = match storage.get_json(&row)? {
             Some(known) => known,
@@ -169,7 +216,7 @@ pub(super) fn merge_report(cluster: &str, report: &Map<String, Value>, storage: 
         }
     }
     storage.put_json(REPORTS, &number);
-    storage.put_json(&[TOLD, cluster].concat(), &up_to);
+    storage.put_json(&[TOLD, cluster].concat(), &report.up_to);
     Ok(())
 }
 

@@ -102,7 +102,13 @@ impl TokenFixture {
         let jobs = Arc::new(JobStore::new(ctx.clone(), std::time::Duration::from_secs(90)));
         let system = SystemTtls { default: Ttl(3600), max: Ttl(36_000) };
         let table = Arc::new(MountTable::new(ctx.clone(), &[], system, None, Default::default()));
-        let maintenance = Maintenance { ctx: ctx.clone(), jobs: jobs.clone(), mounts: table, leases: leases.clone() };
+        let maintenance = Maintenance {
+            ctx: ctx.clone(),
+            jobs: jobs.clone(),
+            mounts: table,
+            leases: leases.clone(),
+            reports: std::sync::Weak::<crate::pipeline::Pipeline>::new(),
+        };
         let job_runner = JobRunner::new(jobs.clone(), Arc::new(maintenance));
         job_runner.start().await.unwrap();
         let wrapping = Arc::new(ResponseWrapper::new(ctx.clone(), tokens.clone(), "http://127.0.0.1:1".to_owned()));

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::super::fields;
+use super::super::{fields, unified};
 use coffer_sdk::toolkit::with_fields;
 use coffer_sdk::{BarrierError, Call, EngineError, Reply, Storage};
 use coffer_types::Ttl;
@@ -120,17 +120,27 @@ impl Config {
 
 /// `GET config/crl`.
 pub(in super::super) fn read_config(storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    Ok(Reply::fields(&Config::load(storage)?))
+    let config = Config::load(storage)?;
+    let mut reply = Reply::fields(&config);
+    if config.unified_crl {
+        reply.warnings.extend(unified::backlog_warning(storage)?);
+    }
+    Ok(reply)
 }
 
 /// `POST config/crl`: fields that are left out stay the same.
 pub(in super::super) fn write_config(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
-    let mut config = with_fields(&Config::load(storage)?, fields::OF_CRL, call.data())?;
+    let before = Config::load(storage)?;
+    let mut config = with_fields(&before, fields::OF_CRL, call.data())?;
     // Terraform sends an empty text for the default.
     if config.expiry.is_empty() {
         config.expiry = Config::default().expiry;
     }
     config.check()?;
     storage.put_json(ROW, &config);
-    Ok(Reply::fields(&config))
+    let mut reply = Reply::fields(&config);
+    if config.unified_crl && !before.unified_crl {
+        reply = reply.warn(unified::enable(storage, call.now));
+    }
+    Ok(reply)
 }

@@ -24,6 +24,7 @@ use super::issuer_cache::LoadedIssuer;
 use super::issuers;
 use super::references::ISSUERS;
 use super::revoke;
+use super::unified;
 use coffer_sdk::{BarrierError, Call, EngineError, Reply, Storage};
 use coffer_types::{Revision, Timestamp};
 
@@ -61,15 +62,20 @@ pub(super) struct CrlSelector {
 /// The rows that a list is built from, besides revocations of certificates. A cached list is valid as long as they stay the same.
 #[derive(Clone, PartialEq, Debug)]
 struct CrlInputs {
-    revisions: [Option<Revision>; 4],
+    revisions: [Option<Revision>; 5],
     revoked_issuers: Vec<(String, Option<Revision>)>,
 }
 
 impl CrlInputs {
     fn load(storage: &mut Storage<'_>, issuer_id: &str) -> Result<Self, BarrierError> {
         let issuer = [ISSUERS.rows, issuer_id].concat();
-        let revisions =
-            [storage.revision(&issuer)?, storage.revision(config::ROW)?, storage.revision(CHANGED)?, storage.portable().revision(CHANGED)?];
+        let revisions = [
+            storage.revision(&issuer)?,
+            storage.revision(config::ROW)?,
+            storage.revision(CHANGED)?,
+            storage.portable().revision(CHANGED)?,
+            storage.revision(unified::BACKLOG)?,
+        ];
         let mut revoked_issuers = Vec::new();
         for serial in storage.list_all(revoke::ISSUERS)? {
             let revision = storage.revision(&[revoke::ISSUERS, &serial].concat())?;

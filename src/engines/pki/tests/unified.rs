@@ -220,3 +220,24 @@ async fn an_invalid_report_changes_nothing() {
     primary.merge_report("b", &good).unwrap();
     assert_eq!(primary.rows(), taken, "it may come twice");
 }
+
+#[tokio::test]
+async fn a_list_from_before_the_end_of_a_backlog_is_rebuilt() {
+    let openssl = OpenSsl::new();
+    for count in [5, 600] {
+        let ([mut primary, mut secondary], root) = two().await;
+        let certificate = ParsedCertificate::new(pem::find(pem::CERTIFICATE, &root).unwrap()).unwrap();
+        openssl.write("root.pem", root);
+        (0..count).for_each(|number| plant(&mut secondary, &certificate, number, 60));
+        let mut warnings = Vec::new();
+        while let Some(report) = secondary.report("b").unwrap() {
+            assert!(on_list(&openssl, &mut primary, "unified-crl/pem").await.len() < count as usize);
+            primary.merge_report("b", &report).unwrap();
+            secondary.merge_report("b", &report).unwrap();
+            warnings.push(primary.call(Read, "config/crl", Value::Null).await.unwrap().warnings.concat());
+        }
+        assert_eq!(on_list(&openssl, &mut primary, "unified-crl/pem").await.len(), count as usize);
+        assert_eq!(warnings.pop().unwrap(), "");
+        assert!(warnings.iter().all(|warning| warning.ends_with("still reporting: b")), "{warnings:?}");
+    }
+}
