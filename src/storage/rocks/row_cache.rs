@@ -15,8 +15,8 @@ use super::UNPOISONED;
 use coffer_state_machine::StoredRow;
 use coffer_types::{Revision, RowKey, Scope};
 
-/// Largest cached row: larger ones would evict many small ones.
-const ROW_BYTES_MAX: usize = 16 * 1024;
+/// Larger rows are cached only once they are read, because each evicts many small ones.
+const WRITTEN_ROW_BYTES_MAX: usize = 16 * 1024;
 /// Estimated overhead of a row.
 const ROW_OVERHEAD: usize = 160;
 /// Typical row size, to estimate the capacity.
@@ -64,7 +64,7 @@ impl RowCache {
     /// Adds a row of the read view of commit `view`, unless a later commit has begun.
     pub(super) fn add(&self, key: &RowKey, row: Option<&StoredRow>, view: CommitNumber) {
         let newest = self.newest.read().expect(UNPOISONED);
-        if *newest == view && value_len(row) <= ROW_BYTES_MAX {
+        if *newest == view {
             self.rows.insert(key.clone(), CachedRow { since: view, row: row.cloned() });
         }
     }
@@ -77,7 +77,7 @@ impl RowCache {
     /// Replaces the row at `key` if it is shared or cached.
     pub(super) fn update(&self, key: &RowKey, revision: Revision, value: &[u8], commit: CommitNumber) {
         let is_cached = || self.rows.remove(key).is_some_and(|(_, cached)| cached.row.is_some());
-        if value.len() > ROW_BYTES_MAX {
+        if value.len() > WRITTEN_ROW_BYTES_MAX {
             self.remove(key);
         } else if key.scope == Scope::Shared || is_cached() {
             // A copy, because the value shares the buffer of a complete Raft message. With an owner, its first clone allocates nothing.
@@ -146,12 +146,13 @@ mod tests {
     }
 
     #[test]
-    fn a_large_row_evicts_its_older_version_and_is_not_cached() {
-        let (cache, key, large) = (RowCache::with_capacity_bytes(1 << 20), RowKey::local("a"), row(2, ROW_BYTES_MAX + 1));
+    fn a_large_row_evicts_its_older_version_and_is_cached_by_a_read() {
+        let (cache, key, large) = (RowCache::with_capacity_bytes(64 << 20), RowKey::shared("a"), row(2, WRITTEN_ROW_BYTES_MAX + 1));
         cache.add(&key, Some(&row(1, 1)), 0);
         write(&cache, &key, &large, 1);
-        cache.add(&key, Some(&large), 1);
         assert_eq!(cache.get(&key, 1), None);
+        cache.add(&key, Some(&large), 1);
+        assert_eq!(cache.get(&key, 1), Some(Some(large)));
     }
 
     #[test]
