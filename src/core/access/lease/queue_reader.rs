@@ -12,9 +12,11 @@ use tokio::sync::Notify;
 use crate::base::{DerivedState, NodeContext, keys};
 use coffer_barrier::BarrierError;
 use coffer_storage::ReadView;
-use coffer_types::{Clock, RowKey, Scope};
+use coffer_types::{Clock, KeyPrefix, RowKey, Scope};
 
 const PAGE_ROWS: usize = 256;
+/// How far a scan looks for the next entry. Each lease that was revoked early has left a tombstone at its former expiration.
+const LOOKAHEAD_MS: u64 = 1000;
 /// Longest pause between reads, which bounds the delay after a jump of the clock.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -24,7 +26,7 @@ struct State {
     cursor: Option<Arc<str>>,
     /// The cursor may have passed all entries up to this time; `None` before the first scan.
     horizon_ms: Option<u64>,
-    /// No entry after the horizon is due before this time. Saves scans over the tombstones of leases that were revoked early.
+    /// No entry after the horizon is due before this time.
     next_ms: u64,
     /// Entries up to the horizon that were written or deleted since the last read.
     changed: BTreeSet<RowKey>,
@@ -47,6 +49,14 @@ pub(crate) struct DueEntries {
 
 fn due_ms(path: &str) -> u64 {
     keys::split_expiration(path).map_or(0, |(due_ms, _)| due_ms)
+}
+
+/// Returns the longest prefix of all entries from `cursor` to `end_ms`.
+fn prefix_between(scope: Scope, cursor: Option<&str>, end_ms: u64) -> KeyPrefix {
+    let Some(cursor) = cursor else { return keys::expirations(scope) };
+    let end = keys::expiration(end_ms, "").path;
+    let common: String = end.chars().zip(cursor.chars()).map_while(|(a, b)| (a == b).then_some(a)).collect();
+    KeyPrefix::new(scope, common)
 }
 
 impl DerivedState for QueueReader {
@@ -113,11 +123,12 @@ impl QueueReader {
     /// Returns a page of due entries after the cursor, and moves the cursor.
     fn scan(&self, view: &dyn ReadView, now_ms: u64) -> Result<Vec<RowKey>, BarrierError> {
         let cursor = self.state().cursor.clone();
-        let page = view.list(&keys::expirations(self.scope), cursor.as_deref(), PAGE_ROWS)?;
+        let end_ms = now_ms + LOOKAHEAD_MS;
+        let page = view.list(&prefix_between(self.scope, cursor.as_deref(), end_ms), cursor.as_deref(), PAGE_ROWS)?;
         let (due, later) = page.split_at(page.partition_point(|path| due_ms(path) <= now_ms));
         let (cursor, next_ms) = match due.last() {
             Some(last) if due.len() == PAGE_ROWS => (last.clone(), now_ms),
-            _ => (keys::expiration(now_ms + 1, "").path, later.first().map_or(u64::MAX, |path| due_ms(path))),
+            _ => (keys::expiration(now_ms + 1, "").path, later.first().map_or(end_ms, |path| due_ms(path))),
         };
         let mut state = self.state();
         // Without a horizon, the state was replaced during the scan.
@@ -131,5 +142,22 @@ impl QueueReader {
     /// Waits until an entry that is due soon has changed, or returns at once if one has since the last call.
     pub(super) async fn due_soon(&self) {
         self.due_soon.notified().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scan_covers_its_time_and_rarely_the_entries_of_the_next_hour() {
+        let entry = |ms| keys::expiration(ms, "token/a");
+        let mut wide_scans = 0;
+        for now_ms in (1_799_999_000_000..).step_by(997).take(10_000) {
+            let prefix = prefix_between(Scope::Local, Some(&entry(now_ms).path), now_ms + LOOKAHEAD_MS);
+            assert!([0, 1, LOOKAHEAD_MS].iter().all(|ms| prefix.contains(&entry(now_ms + ms))), "{now_ms}");
+            wide_scans += usize::from(prefix.contains(&entry(now_ms + 3_600_000)));
+        }
+        assert!(wide_scans < 20, "{wide_scans}");
     }
 }
