@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use super::connection::ConnectionConfig;
 use super::plugin::Plugin;
 use super::static_role::StaticRole;
-use super::{Database, DatabaseTask, connection, password};
+use super::{Database, DatabaseTask, connection, password, statement};
 use coffer_sdk::root_rotation::{CredentialFields, RootCredential};
 use coffer_sdk::toolkit::{PasswordRotation, StoredObject};
 use coffer_sdk::{EngineError, ExternalTask, Mount, Reply, Storage};
@@ -68,6 +68,9 @@ pub(super) async fn run_role_rotation(
         after.store(storage, name, Some(&role));
         return Ok(object(json!({ ExternalTask::MISSED_WINDOW: true })));
     }
+    if connection.is_self_managed() {
+        check_statements(&connection, &role.rotation_statements)?;
+    }
     let plugin = plugin(engine, &connection, &role, storage)?;
     let changed = plugin.set_password(&role.username, &next, &role.rotation_statements).await;
     changed.map_err(|error| error.of(&role.db_name).into_retryable())?;
@@ -122,7 +125,17 @@ fn rotatable(storage: &mut Storage<'_>, name: &str) -> Result<ConnectionConfig, 
         let text = "unable to rotate root credentials: connection_url lacks the placeholder {{password}}";
         return Err(EngineError::invalid(text));
     }
+    check_statements(&connection, &connection.root_rotation_statements)?;
     Ok(connection)
+}
+
+/// The login after a rotation would find such a mistake too late: no stored password would be valid.
+fn check_statements(connection: &ConnectionConfig, statements: &[String]) -> Result<(), EngineError> {
+    if !connection.is_external && statement::alters_password(statements) {
+        let text = "the rotation statements would set another password than Coffer stores: write '{{password}}' alone in its quotes";
+        return Err(EngineError::invalid_as_failure(text));
+    }
+    Ok(())
 }
 
 /// `POST rotate-root/:name`: changes the password of Coffer's user to one that only Coffer knows.
@@ -141,6 +154,7 @@ pub(super) async fn run_root_rotation(engine: &Database, name: &str, storage: &m
     let Some(mut connection) = storage.get_json::<ConnectionConfig>(&row)? else { return Ok(()) };
     let (Some(next), Some(revision)) = (connection.next_password.clone(), storage.revision(&row)?) else { return Ok(()) };
     let Some(_lock) = engine.rotation_locks.lock_if_current(&row, revision).await else { return Ok(()) };
+    check_statements(&connection, &connection.root_rotation_statements)?;
     let plugin = engine.plugins.open(storage, name)?;
     let changed = plugin.set_password(connection.text("username"), &next, &connection.root_rotation_statements).await;
     changed.map_err(|error| error.of(name).into_retryable())?;

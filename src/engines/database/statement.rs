@@ -41,6 +41,25 @@ pub(super) fn expand(text: &str) -> Vec<String> {
     json_list(&text).unwrap_or_else(|| vec![text.into_owned()])
 }
 
+/// Reports whether a literal has other characters beside the placeholder, as in `'{{password}} '`.
+pub(super) fn alters_password(texts: &[String]) -> bool {
+    const PLACEHOLDER: &str = "{{password}}";
+    const QUOTES: [char; 2] = ['\'', '"'];
+    let is_altered = |before: &str, after: &str| {
+        // PostgreSQL's MD5 hash covers the password and the name.
+        let is_hashed = before.to_lowercase().ends_with("md5('");
+        let is_closed = after.trim_start_matches('\\').starts_with(QUOTES);
+        match (before.ends_with(QUOTES), is_closed) {
+            (true, true) => false,
+            (true, false) => !is_hashed,
+            (false, true) => true,
+            (false, false) => before.trim_end().ends_with(QUOTES) && after.trim_start().starts_with(QUOTES),
+        }
+    };
+    let mut statements = texts.iter().flat_map(|text| expand(text));
+    statements.any(|text| text.match_indices(PLACEHOLDER).any(|(at, _)| is_altered(&text[..at], &text[at + PLACEHOLDER.len()..])))
+}
+
 /// Returns the statements of texts one by one: splits them at semicolons outside of quotes.
 pub(super) fn split(texts: &[String]) -> Vec<String> {
     let mut statements = Vec::new();
@@ -96,6 +115,17 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn characters_beside_a_quoted_password_alter_it() {
+        let alters = |literal: &str| alters_password(&[format!("ALTER ROLE \"a\" PASSWORD {literal}")]);
+        for literal in ["' {{password}}'", "'{{password}}}'", "'${{password}}'", "' {{password}} '", "\"{{password}}!\""] {
+            assert!(alters(literal), "{literal}");
+        }
+        for literal in ["N'{{password}}'", "''{{password}}''", r"\'{{password}}\'", "$${{password}}$$", "MD5('{{password}}{{name}}')"] {
+            assert!(!alters(literal), "{literal}");
+        }
+    }
 
     #[track_caller]
     fn check(statement: &str, expected: &str) {

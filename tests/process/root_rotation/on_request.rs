@@ -54,6 +54,10 @@ fn wrong_statements_a_shared_account_and_a_repeated_configuration_lock_nothing_o
     assert!(rotation_error(&cluster).contains("Both passwords are kept"));
     check_login(node, root);
 
+    node.put_ok(DATABASE, root, &json!({"root_rotation_statements": "ALTER ROLE \"{{username}}\" PASSWORD '{{password}} '"}));
+    assert!(rotation_error(&cluster).contains("alone in its quotes"));
+    check_login(node, root);
+
     node.put_ok(DATABASE, root, &json!({"root_rotation_statements": []}));
     node.put_ok(ROTATE, root, &json!({}));
     let response = node.put_ok(DATABASE, root, &json!({"password": "first", "rotation_period": "24h", "verify_connection": false}));
