@@ -3,9 +3,11 @@
 //! The founder serves neither clients nor joining nodes until all requests have succeeded and the root token is revoked. A marker file
 //! exists during that time, so that the next start discards an incomplete cluster.
 
+mod access;
 mod evaluate;
 mod founder;
 mod redact;
+mod request_fields;
 mod requests;
 
 use std::path::Path;
@@ -18,6 +20,7 @@ pub use founder::wait_until_founder;
 use super::config::Config;
 use super::data_folder::write_whole;
 use super::node::Node;
+use access::AccessCheck;
 use coffer_core::node::seal::SelfInitStatus;
 use evaluate::Evaluator;
 use requests::Runner;
@@ -102,7 +105,7 @@ async fn create_cluster(node: &Node, config: &Config) -> anyhow::Result<()> {
     write_whole(&marker, b"the process was stopped").with_context(|| format!("cannot write {}", marker.display()))?;
     let steps = async {
         let root_token = seal.begin_self_init().await?;
-        Runner { node, root_token, evaluator, has_access: false }.run(&config.initialize).await?;
+        Runner { node, root_token, evaluator, access: AccessCheck::default() }.run(&config.initialize).await?;
         seal.commit_self_init(auto_seal).await.context("store the auto-unseal key")
     };
     if let Err(error) = steps.await {

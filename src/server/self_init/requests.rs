@@ -6,7 +6,9 @@ use anyhow::{Context as _, bail, ensure};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
+use super::access::AccessCheck;
 use super::evaluate::Evaluator;
+use super::request_fields::{is_read, texts, writes_below};
 use crate::server::config::{InitializeStanza, RequestStanza};
 use crate::server::node::Node;
 use coffer_core::{NodeState, RawRequest, RequestServer as _};
@@ -24,8 +26,8 @@ pub struct Runner<'n> {
     pub root_token: Secret<String>,
     /// Evaluator with the inputs.
     pub evaluator: Evaluator,
-    /// Whether a request has created access that outlasts the root token.
-    pub has_access: bool,
+    /// The access that outlasts the root token.
+    pub access: AccessCheck,
 }
 
 impl Runner<'_> {
@@ -40,7 +42,7 @@ impl Runner<'_> {
                 self.run_request(&stanza.name, request).await.with_context(|| format!("{stanza:?}, request {:?}", request.name))?;
             }
         }
-        ensure!(self.has_access, "no client could ever log in: no request has enabled an auth method or created an orphan token");
+        self.access.check()?;
         let (status, _) = self.send(&json!({ "operation": "update", "path": "auth/token/revoke-self" })).await?;
         // 403: a request has revoked the token already.
         let is_revoked = matches!(status, 204 | 403) && !self.node.core.is_token_valid(&self.root_token);
@@ -73,7 +75,9 @@ impl Runner<'_> {
             ensure!(fields["allow_failure"] == true, "status {status}: {errors}");
             tracing::warn!(initialize, request = request.name, status, errors, "a request with allow_failure failed");
         }
-        self.has_access |= is_success && grants_access(&fields, &response);
+        if is_success {
+            self.access.record(&fields, &response);
+        }
         self.evaluator.record(initialize, &request.name, fields, is_success.then_some(response));
         Ok(())
     }
@@ -87,32 +91,6 @@ impl Runner<'_> {
             return Ok((response.status, serde_json::from_slice(&response.body).unwrap_or_default()));
         }
         bail!("the node is not active")
-    }
-}
-
-fn writes_below(fields: &Value, prefixes: &[&str]) -> bool {
-    let path = fields["path"].as_str().unwrap_or_default();
-    !is_read(fields) && fields["operation"] != "delete" && prefixes.iter().any(|prefix| path.contains(prefix))
-}
-
-/// Recovery keys generate a root token, and a secondary gets the auth methods of its primary.
-fn grants_access(fields: &Value, response: &Value) -> bool {
-    let enables_auth_method = writes_below(fields, &["sys/auth/"]) && fields["data"]["type"].is_string();
-    enables_auth_method
-        || response["auth"]["orphan"] == true
-        || writes_below(fields, &["secondary/enable", "sys/rotate/recovery", "sys/rekey-recovery-key"])
-}
-
-fn is_read(fields: &Value) -> bool {
-    matches!(fields["operation"].as_str(), Some("read" | "list"))
-}
-
-fn texts(value: &Value) -> Vec<String> {
-    match value {
-        Value::Null => Vec::new(),
-        Value::Array(values) => values.iter().flat_map(texts).collect(),
-        Value::String(text) => vec![text.clone()],
-        other => vec![other.to_string()],
     }
 }
 

@@ -109,3 +109,16 @@ fn a_cluster_without_a_login_is_refused() {
     node.start();
     login(&node);
 }
+
+#[test]
+fn a_typing_error_that_leaves_the_administrator_without_a_policy_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = single(folder.path(), "");
+    for (right, wrong) in [("token_policies", "tokn_policies"), (r#"["admin"]"#, r#"["admn"]"#)] {
+        node.configure(right, wrong);
+        check_failure(&mut node, "no client could ever get a permission");
+        node.configure(wrong, right);
+    }
+    node.start();
+    login(&node);
+}
