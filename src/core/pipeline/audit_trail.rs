@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 use serde_json::{Map, Value};
 
 use crate::access::token::client_id;
+use crate::access::wrapping;
 use crate::api::running_version;
 use crate::audit::ActiveDevices;
 use crate::base::{RequestError, Response};
@@ -197,7 +198,8 @@ impl<'r> AuditTrail<'r> {
         if !self.is_about_wrapping || self.initial_devices.is_empty() {
             return None;
         }
-        let raw = response.raw.as_ref()?;
+        // The raw body of a plugin is no envelope: the fields of a login, which are not hashed, may hold secrets there.
+        let raw = response.raw.as_ref().filter(|raw| raw.content_type != wrapping::raw::BODY_TYPE)?;
         let mut envelope: Map<String, Value> = serde_json::from_slice(&raw.bytes).ok()?;
         let mut object = |name: &str| serde_json::from_value::<Map<String, Value>>(envelope.remove(name)?).ok();
         let auth = object("auth").map(|fields| {

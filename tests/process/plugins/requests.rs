@@ -97,3 +97,16 @@ fn logins_are_audited_limited_and_need_their_second_factor() {
     assert!(!log.contains("s3cr3t"));
     assert_eq!(log.lines().filter(|line| line.contains("\"example/creds/first\"") && line.contains("v1.0.0")).count(), 2);
 }
+
+#[test]
+fn an_unwrapped_raw_body_stays_out_of_the_audit_log() {
+    let (folder, cluster) = start(1);
+    let (api, log) = (active(&cluster), folder.path().join("audit.log"));
+    api.put("sys/audit/file", json!({ "type": "file", "options": { "file_path": log } }));
+    let body = json!({ "auth": { "metadata": { "key": "s3cr3t" } } });
+    let raw = json!({ "http_status_code": 200, "http_content_type": "application/json", "http_raw_body": body.to_string() });
+    let wrapped = api.call("PUT", "example/probe/reply", &json!({ "data": raw, "wrap": 60 }).to_string());
+    assert_eq!(api.call("PUT", "sys/wrapping/unwrap", &json!({ "token": wrapped["wrap_info"]["token"] }).to_string()), body);
+    let records = fs::read_to_string(log).unwrap();
+    assert!(records.contains("sys/wrapping/unwrap") && !records.contains("s3cr3t"));
+}

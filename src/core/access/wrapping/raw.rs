@@ -7,6 +7,8 @@ use coffer_sdk::{Body, EngineError, RawBody, Reply, base64};
 use coffer_types::{Secret, fields_of};
 
 const CONTENT_TYPE: &str = "content-type";
+/// Type of every unpacked body. The type that the plugin has set is a header.
+pub(crate) const BODY_TYPE: &str = "application/octet-stream";
 
 #[derive(Serialize, Deserialize)]
 struct RawFields {
@@ -37,7 +39,7 @@ pub(crate) fn unpack(payload: &Secret<String>) -> Result<Reply, EngineError> {
     let Envelope { data } = serde_json::from_str(payload.expose()).map_err(|_| damaged())?;
     let bytes = base64::decode(&data.http_raw_body).map_err(|_| damaged())?;
     Ok(Reply {
-        body: Body::Raw(RawBody { content_type: "application/octet-stream", bytes: bytes.into(), is_missing: false }),
+        body: Body::Raw(RawBody { content_type: BODY_TYPE, bytes: bytes.into(), is_missing: false }),
         status: data.http_status_code,
         headers: Vec::from_iter(data.http_content_type.map(|value| (CONTENT_TYPE, value))),
         ..Reply::default()
