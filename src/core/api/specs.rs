@@ -15,7 +15,6 @@ use crate::base::SystemHandler::AsyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
 use crate::mounts::{MountBackend, MountTable, MountedEngine};
 use coffer_barrier::Txn;
-use coffer_plugin::PluginRequest;
 use coffer_sdk::Operation::{Read, Update};
 use coffer_sdk::openapi::{Document, RouteBase};
 use coffer_sdk::{Access, Body, Call, EngineError, Field, FieldType, Fields, HandlerFuture, MountClass, RawBody, WriteScope};
@@ -89,7 +88,7 @@ impl SpecsApi {
         if !plugins.is_empty() {
             self.mounts.plugins().check_active()?;
         }
-        let descriptions = join_all(plugins.iter().map(|mounted| timeout(PLUGIN_TIMEOUT, describe_plugin(mounted)))).await;
+        let descriptions = join_all(plugins.iter().map(|mounted| timeout(PLUGIN_TIMEOUT, self.mounts.plugins().describe(mounted)))).await;
 
         let endpoints = self.endpoints.upgrade().ok_or_else(|| EngineError::Internal("the core has stopped".to_owned()))?;
         let mut document = Document::default();
@@ -107,12 +106,6 @@ impl SpecsApi {
         }
         Ok(document.finish(if is_partial { " The document omits further mounts." } else { "" }))
     }
-}
-
-async fn describe_plugin(mounted: &MountedEngine) -> Option<Value> {
-    let instance = mounted.plugin.as_ref()?.supervisor.enter().await.ok()?;
-    let reply = instance.handle(PluginRequest::describe(&mounted.mount, &mounted.row.kind)).await.ok()?;
-    reply.data().ok()??.remove("openapi")
 }
 
 /// Returns the base path of a mount's routes. If `is_generic`, the path of a movable mount is a parameter.

@@ -12,13 +12,14 @@ use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock, PoisonError, Weak};
 
+use serde_json::Value;
 use tokio::runtime::Handle;
 
 pub use leases::LeaseForwarder;
 
-use super::{CachedTable, MountEntry, Router};
+use super::{CachedTable, MountEntry, MountedEngine, Router};
 use crate::base::NodeContext;
-use coffer_plugin::{HostConfig, MountStatus, PluginEntry, PluginHost, PluginMount};
+use coffer_plugin::{HostConfig, MountStatus, PluginEntry, PluginHost, PluginMount, PluginRequest};
 use coffer_sdk::database_plugin::DatabasePlugins;
 use coffer_sdk::{EngineError, Mount, MountClass};
 use coffer_types::{MountId, RowKey, Scope};
@@ -122,6 +123,14 @@ impl Plugins {
     /// Fails on a standby, which then forwards the request.
     pub(crate) fn check_active(&self) -> Result<(), EngineError> {
         if self.is_active() { Ok(()) } else { Err(EngineError::Unavailable("only the active node runs plugins".to_owned())) }
+    }
+
+    /// Returns the OpenAPI document of a plugin. A replaced cluster starts none, because a plugin may call its external system.
+    pub(crate) async fn describe(&self, mounted: &MountedEngine) -> Option<Value> {
+        self.context.permit_external_change(Scope::Local).await.ok()?;
+        let instance = mounted.plugin.as_ref()?.supervisor.enter().await.ok()?;
+        let reply = instance.handle(PluginRequest::describe(&mounted.mount, &mounted.row.kind)).await.ok()?;
+        reply.data().ok()??.remove("openapi")
     }
 
     pub(super) fn deactivate(&self) {
