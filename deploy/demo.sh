@@ -20,7 +20,7 @@ primary_ports=(8200 8210 8220)
 secondary_ports=(8300 8310 8320)
 third_port=8400
 proxy_port=8500
-redis_port=8600
+redis_port=8679
 once=no
 
 bold=$(tput bold 2>/dev/null || true); plain=$(tput sgr0 2>/dev/null || true)
