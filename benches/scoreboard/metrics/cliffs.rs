@@ -9,11 +9,11 @@ use crate::cluster::{Cluster, ClusterConfig, System, coffer};
 use crate::counters::Counters;
 use crate::metric::Metric;
 use crate::result::{CaseRun, Measurement, MetricResult, TableRow};
-use crate::rounds::slowly;
+use crate::rounds::{Rounds, slowly};
 use crate::stage::BenchContext;
 
-const SMALL: &str = "cpu us at a tenth of the size";
-const LARGE: &str = "cpu us";
+pub(super) const SMALL: &str = "cpu us at a tenth of the size";
+pub(super) const LARGE: &str = "cpu us";
 
 impl Operator {
     fn write_policy(&self, name: &str, paths: impl IntoIterator<Item = String>) -> anyhow::Result<Value> {
@@ -26,22 +26,31 @@ impl Operator {
     }
 }
 
-struct Dimension {
-    name: &'static str,
-    size: usize,
-    operations: usize,
+pub(super) struct Dimension {
+    pub name: &'static str,
+    pub size: usize,
+    pub operations: usize,
     /// Creates the object with this number.
-    grow: fn(&Operator, usize) -> anyhow::Result<Value>,
+    pub grow: fn(&Operator, usize) -> anyhow::Result<Value>,
     /// Runs the operation with the result of `grow` for some object, and a unique number.
-    operate: fn(&Operator, &Value, usize) -> anyhow::Result<Value>,
+    pub operate: fn(&Operator, &Value, usize) -> anyhow::Result<Value>,
 }
 
 fn secret() -> String {
     format!("{MOUNT}/data/a")
 }
 
-fn enable_mount(operator: &Operator, number: usize) -> anyhow::Result<Value> {
+pub(super) fn enable_mount(operator: &Operator, number: usize) -> anyhow::Result<Value> {
     operator.call("POST", &format!("sys/mounts/m{number}"), json!({"type": "kv"}))
+}
+
+/// Returns no response, because a million of them would fill the memory.
+pub(super) fn create_entity(operator: &Operator, _: usize) -> anyhow::Result<Value> {
+    operator.call("POST", "identity/entity", json!({})).map(|_| Value::Null)
+}
+
+pub(super) fn create_token(operator: &Operator, _: usize) -> anyhow::Result<Value> {
+    operator.call("POST", "auth/token/create", json!({"policies": ["default"], "ttl": "24h"})).map(|_| Value::Null)
 }
 
 fn write_quota(operator: &Operator, number: usize) -> anyhow::Result<Value> {
@@ -85,7 +94,7 @@ const DIMENSIONS: &[Dimension] = &[
         size: 3000,
         operations: 500,
         grow: |operator, number| enable_mount(operator, number).and_then(|_| write_quota(operator, number)),
-        operate: |operator, _, number| write_quota(operator, number % 100),
+        operate: |operator, _, number| write_quota(operator, number % 30),
     },
     Dimension {
         name: "read the newest, versions of a secret",
@@ -98,8 +107,28 @@ const DIMENSIONS: &[Dimension] = &[
         name: "list a page of 100, entities",
         size: 10_000,
         operations: 100,
-        grow: |operator, _| operator.call("POST", "identity/entity", json!({})),
+        grow: create_entity,
         operate: |operator, _, _| operator.call("LIST", "identity/entity/id?limit=100&after=8", Value::Null),
+    },
+    Dimension {
+        name: "list a page of 100, token accessors",
+        size: 10_000,
+        operations: 100,
+        grow: create_token,
+        operate: |operator, _, _| operator.call("LIST", "auth/token/accessors?limit=100", Value::Null),
+    },
+    Dimension {
+        name: "read after an unrelated write of a policy, policies of the token",
+        size: 1000,
+        operations: 1000,
+        grow: |operator, number| {
+            operator.write_policy(&format!("p{number}"), [secret(), format!("p{number}/*")])?;
+            operator.call("POST", "auth/token/create", json!({"policies": Vec::from_iter((0..=number).map(|number| format!("p{number}")))}))
+        },
+        operate: |operator, login, number| {
+            operator.write_policy("unrelated", [format!("{number}/*")])?;
+            operator.read_as(login)
+        },
     },
 ];
 
@@ -116,15 +145,27 @@ impl Metric for Cliffs {
         "Processor time of one operation at ten times the size"
     }
     fn run(&self, stage: &BenchContext) -> anyhow::Result<MetricResult> {
-        let rounds = slowly(stage, &[System::Coffer], |_| DIMENSIONS.iter().map(|dimension| measure(stage, dimension)).collect())?;
-        let row = |Dimension { name, size, .. }: &Dimension| {
-            let [small, large] = [SMALL, LARGE].map(|value| rounds.reading(System::Coffer, name, value).value());
-            let factor = Measurement::from(large.zip(small).map(|(large, small)| large / small));
-            TableRow::new(format!("{name}: {size}"), "times the processor time at a tenth", false, factor).bar("gate", 1.5)
-        };
-        let lines = DIMENSIONS.iter().map(row).collect();
-        Ok(MetricResult { lines, ..rounds.measured() })
+        compare_sizes(stage, DIMENSIONS)
     }
+}
+
+/// Returns a tenth of `count` with `--quick`.
+pub(super) fn scaled(stage: &BenchContext, count: usize) -> usize {
+    if stage.settings.quick { count / 10 } else { count }
+}
+
+pub(super) fn compare_sizes(stage: &BenchContext, dimensions: &[Dimension]) -> anyhow::Result<MetricResult> {
+    let scale = |full: &Dimension| Dimension { size: scaled(stage, full.size), operations: scaled(stage, full.operations), ..*full };
+    let dimensions: Vec<Dimension> = dimensions.iter().map(scale).collect();
+    let rounds = slowly(stage, &[System::Coffer], |_| dimensions.iter().map(|dimension| measure(stage, dimension)).collect())?;
+    let lines = dimensions.iter().map(|dimension| factor_row(&rounds, dimension.name, dimension.size)).collect();
+    Ok(MetricResult { lines, ..rounds.measured() })
+}
+
+pub(super) fn factor_row(rounds: &Rounds, name: &str, size: usize) -> TableRow {
+    let [small, large] = [SMALL, LARGE].map(|value| rounds.reading(System::Coffer, name, value).value());
+    let factor = Measurement::from(large.zip(small).map(|(large, small)| large / small));
+    TableRow::new(format!("{name}: {size}"), "times the processor time at a tenth", false, factor).bar("gate", 1.5)
 }
 
 fn measure(stage: &BenchContext, dimension: &Dimension) -> anyhow::Result<CaseRun> {

@@ -4,6 +4,7 @@ mod anti_entropy;
 mod applications;
 mod approle;
 mod audit;
+mod bulk;
 mod certificates;
 mod cliffs;
 mod dr;
@@ -24,6 +25,7 @@ mod kv_write;
 mod lag;
 mod listing;
 mod logins;
+mod millions;
 mod move_in;
 mod namespaces;
 mod operator;
@@ -81,5 +83,7 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(applications::Applications),
         Box::new(history::History),
         Box::new(peer_lag::PeerLag),
+        Box::new(bulk::Bulk),
+        Box::new(millions::Millions),
     ]
 }

@@ -1,0 +1,111 @@
+//! Metric 35: processor time of background work in an installation of some size, and in one of ten times that size.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use serde_json::{Value, json};
+
+use super::cliffs::{LARGE, SMALL, enable_mount, factor_row, scaled};
+use super::operator::{concurrently, operator};
+use crate::cluster::vault::VaultCluster;
+use crate::cluster::{Cluster, ClusterConfig, System, coffer, pair};
+use crate::counters::Counters;
+use crate::metric::Metric;
+use crate::result::{CaseRun, MetricResult};
+use crate::rounds::slowly;
+use crate::stage::BenchContext;
+
+const MINUTE: Duration = Duration::from_secs(60);
+const WORK_TIMEOUT: Duration = Duration::from_secs(900);
+
+/// Fills a new cluster to a size, and returns a cost in microseconds.
+type Measure = fn(&BenchContext, &VaultCluster, usize) -> anyhow::Result<f64>;
+
+const CASES: &[(&str, usize, Measure)] = &[
+    ("disable a mount, for each of its secrets", 100_000, disable_mount),
+    ("revoke a token, for each of its children", 50_000, revoke_parent),
+    ("activate a secondary, for each of the mounts", 5000, activate_secondary),
+    ("an idle minute, namespaces with two mounts", 2000, idle_minute),
+];
+
+pub struct Bulk;
+
+impl Metric for Bulk {
+    fn number(&self) -> u8 {
+        35
+    }
+    fn name(&self) -> &'static str {
+        "bulk"
+    }
+    fn title(&self) -> &'static str {
+        "Processor time of background work at ten times the size"
+    }
+    fn run(&self, stage: &BenchContext) -> anyhow::Result<MetricResult> {
+        let run_case = |&(name, size, measure): &(&str, usize, Measure)| {
+            stage.show_progress(name);
+            let cost = |size| measure(stage, &start(stage, "bulk")?, scaled(stage, size));
+            Ok(CaseRun::of_coffer(name, [(SMALL, cost(size / 10)?), (LARGE, cost(size)?)]))
+        };
+        let rounds = slowly(stage, &[System::Coffer], |_| CASES.iter().map(run_case).collect())?;
+        let lines = CASES.iter().map(|&(name, size, _)| factor_row(&rounds, name, scaled(stage, size))).collect();
+        Ok(MetricResult { lines, ..rounds.measured() })
+    }
+}
+
+fn start(stage: &BenchContext, name: &str) -> anyhow::Result<VaultCluster> {
+    coffer::start(&ClusterConfig { folder: stage.folders.subfolder(name), name: name.into(), nodes: Some(1), ..ClusterConfig::default() })
+}
+
+/// Returns the processor time of a request and of the work that follows it, until the node has written nothing for a second.
+fn cost_with_cleanup(cluster: &VaultCluster, method: &str, path: &str, body: Value) -> anyhow::Result<f64> {
+    let deadline = Instant::now() + WORK_TIMEOUT;
+    let before = Counters::of(&cluster.pids(), None);
+    operator(cluster)?.call(method, path, body)?;
+    loop {
+        let last = Counters::of(&cluster.pids(), None);
+        sleep(Duration::from_secs(1));
+        if Counters::of(&cluster.pids(), None).written_bytes <= last.written_bytes {
+            ensure!(last.written_bytes > before.written_bytes, "the file system doesn't count written bytes");
+            return Ok(last.since(&before).cpu_us);
+        }
+        ensure!(Instant::now() < deadline, "the node still writes after {path}");
+    }
+}
+
+fn disable_mount(_: &BenchContext, cluster: &VaultCluster, size: usize) -> anyhow::Result<f64> {
+    operator(cluster)?.call("POST", "sys/mounts/large", json!({"type": "kv-v2"}))?;
+    concurrently(cluster, 0..size, |operator, number| operator.call("POST", &format!("large/data/{number}"), json!({"data": {"v": 1}})))?;
+    Ok(cost_with_cleanup(cluster, "DELETE", "sys/mounts/large", Value::Null)? / size as f64)
+}
+
+fn revoke_parent(_: &BenchContext, cluster: &VaultCluster, size: usize) -> anyhow::Result<f64> {
+    let login = operator(cluster)?.call("POST", "auth/token/create", json!({}))?;
+    let parent = login["auth"]["client_token"].as_str().context("no token")?;
+    let child = json!({"policies": ["default"], "ttl": "1h"});
+    concurrently(cluster, 0..size, |operator, _| operator.0.must("POST", "auth/token/create", parent, &child))?;
+    Ok(cost_with_cleanup(cluster, "POST", "auth/token/revoke", json!({"token": parent}))? / size as f64)
+}
+
+fn activate_secondary(stage: &BenchContext, primary: &VaultCluster, size: usize) -> anyhow::Result<f64> {
+    concurrently(primary, 0..size, enable_mount)?;
+    pair::enable_primary(primary, &[]);
+    let mut secondary = start(stage, "secondary")?;
+    let before = Counters::of(&secondary.pids(), None);
+    pair::activate(primary, &mut secondary, "bench")?;
+    Ok(Counters::of(&secondary.pids(), None).since(&before).cpu_us / size as f64)
+}
+
+fn idle_minute(_: &BenchContext, cluster: &VaultCluster, size: usize) -> anyhow::Result<f64> {
+    const ENGINES: [&str; 4] = ["kv", "pki", "transit", "database"];
+    concurrently(cluster, 0..size, |operator, number| {
+        operator.call("POST", &format!("sys/namespaces/n{number}"), json!({}))?;
+        operator.call("POST", &format!("n{number}/sys/auth/a"), json!({"type": "approle"}))?;
+        operator.call("POST", &format!("n{number}/sys/mounts/m"), json!({"type": ENGINES[number % ENGINES.len()]}))
+    })?;
+    // Each of these mounts has its first run after about a minute.
+    sleep(MINUTE + MINUTE / 4);
+    let before = Counters::of(&cluster.pids(), None);
+    sleep(MINUTE);
+    Ok(Counters::of(&cluster.pids(), None).since(&before).cpu_us)
+}
