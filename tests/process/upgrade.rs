@@ -240,6 +240,23 @@ fn new_features_are_refused_until_the_secondary_is_upgraded() {
     }
 }
 
+#[test]
+fn a_set_with_a_history_rejects_a_secondary_of_an_earlier_release() {
+    let released = released();
+    let mut pair = start_pair_with(1, |_| {});
+    let (primary, root) = (&pair.primary.nodes[0], &pair.primary.root);
+    put_eventually(primary, root, "sys/config/history", &json!({"retention": "1h"}));
+    pair.secondary.nodes[0].terminate();
+    pair.secondary.nodes[0].program = released;
+    pair.secondary.restart(0, &pair.primary.keys);
+    wait_until("the secondary is rejected", TIMEOUT, || {
+        std::fs::read_to_string(primary.log_path()).unwrap().contains("this set keeps a history")
+    });
+
+    primary.put_ok("sys/config/history", root, &json!({"retention": 0}));
+    wait_until_equal(primary, pair.secondary.active());
+}
+
 /// The documentation advises against this order, but it works as long as the roles don't change.
 #[test]
 fn a_primary_may_be_newer_than_its_secondary() {

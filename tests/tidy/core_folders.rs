@@ -16,7 +16,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("node", &["base"]),
     ("snapshots", &["base", "jobs", "mounts", "node"]),
     ("migrate", &["base", "jobs", "access", "audit", "mounts", "node", "snapshots"]),
-    ("replication", &["base", "jobs", "access", "mounts", "node", "snapshots"]),
+    ("replication", &["base", "jobs", "access", "mounts", "history", "node", "snapshots"]),
     ("audit", &["base", "mounts", "replication"]),
     ("api", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "migrate", "replication", "audit"]),
     ("pipeline", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "replication", "audit", "api"]),

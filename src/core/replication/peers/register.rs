@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Peers;
 use crate::base::keys;
+use crate::history::HistoryConfig;
 use crate::replication::protocol::LastRecord;
 use crate::replication::record::{Member, MemberCredentials, ReplicationConfig, RoleRecord, SecondaryRecord, StoredFilter, read_all};
 use coffer_barrier::{BarrierError, Txn};
@@ -17,6 +18,7 @@ struct StreamReport {
     member: Member,
     filter: Option<StoredFilter>,
     last_record: Option<LastRecord>,
+    /// A release with portable tokens also keeps the history.
     #[serde(default)]
     supports_portable: bool,
 }
@@ -39,9 +41,8 @@ impl Peers {
     pub fn check_site_report(&self, id: &str, encoded: &[u8]) -> Result<(), EngineError> {
         let report = decode(id, encoded)?;
         let mut txn = self.site.begin()?;
-        let is_supported = report.as_ref().is_some_and(|report| report.supports_portable);
-        if !is_supported && ReplicationConfig::read(&mut txn)?.is_some_and(|config| config.portable.is_in_use()) {
-            return Err(EngineError::invalid("this set has portable tokens, and that cluster runs an earlier version: upgrade it"));
+        if !report.as_ref().is_some_and(|report| report.supports_portable) {
+            check_earlier_release(&mut txn)?;
         }
         match SecondaryRecord::read(&mut txn, self.log, id)?.zip(report) {
             Some((record, report)) => check_not_replaced(&record, &report.member),
@@ -86,6 +87,17 @@ fn decode(id: &str, encoded: &[u8]) -> Result<Option<StreamReport>, EngineError>
     }
     let report = serde_json::from_slice::<StreamReport>(encoded).ok().filter(|report| report.member.is_within_limits(id));
     report.map(Some).ok_or_else(|| EngineError::invalid("invalid site report"))
+}
+
+/// An earlier release would reject portable tokens, and delete its local rows of a mount that an undo may restore.
+fn check_earlier_release(txn: &mut Txn) -> Result<(), EngineError> {
+    if ReplicationConfig::read(txn)?.is_some_and(|config| config.portable.is_in_use()) {
+        return Err(EngineError::invalid("this set has portable tokens, and that cluster runs an earlier version: upgrade it"));
+    }
+    if HistoryConfig::read(txn)?.is_enabled() {
+        return Err(EngineError::invalid("this set keeps a history, and that cluster runs an earlier version: upgrade it"));
+    }
+    Ok(())
 }
 
 /// A replaced cluster would confirm writes that a promotion never fetches from it.
