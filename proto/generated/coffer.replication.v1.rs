@@ -403,6 +403,9 @@ pub struct PrimaryReply {
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "5")]
     pub position: ::core::option::Option<Position>,
+    /// After a deletion: until when the history keeps the data.
+    #[prost(uint64, optional, tag = "6")]
+    pub retained_until_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WhoIsActiveRequest {}

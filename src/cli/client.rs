@@ -24,7 +24,7 @@ use super::{tls, token_file};
 use coffer_types::Secret;
 use coffer_types::control_group::NEEDS_APPROVAL;
 use coffer_types::http_proxy::proxy_for;
-use coffer_types::point_in_time::{AT_HEADER, AT_WARNING};
+use coffer_types::point_in_time::{AT_HEADER, AT_WARNING, RETAINED_UNTIL_HEADER};
 
 /// Largest response that is read into memory.
 const RESPONSE_BYTES_MAX: u64 = 128 * 1024 * 1024;
@@ -37,8 +37,14 @@ pub(crate) const CONCURRENT_CALLS: usize = 16;
 /// Retries after status 412: the node has not applied the client's last write yet.
 const STALE_RETRIES: u32 = 2;
 
-/// The envelope of a command's first call that a control group has deferred.
-pub(crate) type DeferredResponse = Arc<OnceLock<Map<String, Value>>>;
+/// Parts of responses that any command prints when it ends.
+#[derive(Default)]
+pub(crate) struct Notices {
+    /// The envelope of the first call that a control group has deferred.
+    pub deferred: OnceLock<Map<String, Value>>,
+    /// Until when the history keeps the data of the first deletion.
+    pub retained_until: OnceLock<String>,
+}
 
 /// Client of one command. Clones share connections.
 #[derive(Clone)]
@@ -49,16 +55,16 @@ pub struct Client {
     program: String,
     /// Connection pools, by address.
     agents: Arc<Mutex<HashMap<String, Agent>>>,
-    deferred: DeferredResponse,
+    notices: Arc<Notices>,
 }
 
 impl Client {
     /// Creates a client. `program` is the name of this program in printed calls.
     pub fn new(connection: Connection, token: Option<Secret<String>>, explain: Option<OutputOnly>, program: &str) -> Self {
-        Self { connection, token, explain, program: program.to_owned(), agents: Arc::default(), deferred: Arc::default() }
+        Self { connection, token, explain, program: program.to_owned(), agents: Arc::default(), notices: Arc::default() }
     }
-    pub(crate) fn with_deferred_response(self, deferred: DeferredResponse) -> Self {
-        Self { deferred, ..self }
+    pub(crate) fn with_notices(self, notices: Arc<Notices>) -> Self {
+        Self { notices, ..self }
     }
     /// Creates a client without a token.
     ///
@@ -164,7 +170,7 @@ impl Client {
             }
             return match tried? {
                 response if let Some(envelope) = deferred_envelope(&response.body) => {
-                    self.deferred.get_or_init(|| envelope);
+                    self.notices.deferred.get_or_init(|| envelope);
                     Err(CallError::Deferred)
                 }
                 response if response.status < 400 => Ok(response),
@@ -311,6 +317,9 @@ impl Client {
     fn attempt(&self, call: &ApiCall, url: &str) -> Result<ApiResponse, CallError> {
         let body = call.body.as_ref().map(Value::to_string).unwrap_or_default();
         let response = self.pass(call.method, &url[self.connection.address.len()..], self.headers(call), body.as_bytes())?;
+        if let Some((_, time)) = response.headers.iter().find(|(name, _)| name == RETAINED_UNTIL_HEADER) {
+            self.notices.retained_until.get_or_init(|| String::from_utf8_lossy(time).into_owned());
+        }
         Ok(ApiResponse { status: response.status, body: response.body })
     }
 

@@ -5,12 +5,13 @@
 
 use std::borrow::Cow;
 use std::io::{IsTerminal, Write};
+use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
 use super::args::Parsed;
 use super::call::ApiCall;
-use super::client::{Client, DeferredResponse};
+use super::client::{Client, Notices};
 use super::command::Command;
 use super::config::{Connection, Format};
 use super::explain::OutputOnly;
@@ -38,7 +39,7 @@ pub struct Invocation {
     pub local: LocalTools,
     /// Whether the command created a client.
     has_client: bool,
-    deferred: DeferredResponse,
+    notices: Arc<Notices>,
 }
 
 impl Invocation {
@@ -51,7 +52,7 @@ impl Invocation {
         if format == Format::Raw && command.name != "read" {
             return Err(Failure::local("This command does not support the -format=raw option."));
         }
-        Ok(Self { program: program.to_owned(), command, parsed, format, local, has_client: false, deferred: DeferredResponse::default() })
+        Ok(Self { program: program.to_owned(), command, parsed, format, local, has_client: false, notices: Arc::default() })
     }
 
     /// Checks the number of arguments.
@@ -131,7 +132,7 @@ impl Invocation {
     pub fn client(&mut self) -> Result<Client, Failure> {
         self.has_client = true;
         let client = Client::with_stored_token(Connection::read(&self.parsed)?, self.explain(), &self.program)?;
-        let client = client.with_deferred_response(self.deferred.clone());
+        let client = client.with_notices(self.notices.clone());
         Ok(match self.point_in_time("at")? {
             Some(time) => client.with_header(AT_HEADER, time),
             None => client,
@@ -152,7 +153,13 @@ impl Invocation {
     /// in Vault. The success of any other command would mean that its work is done.
     pub fn show_deferred(&self) -> Option<Outcome> {
         let prints_responses = ["read", "write", "list", "patch", "kv get", "kv put", "kv list"].contains(&self.command.name);
-        Some(self.show_secret(self.deferred.get()?).map(|_| if prints_responses { 0 } else { 2 }))
+        Some(self.show_secret(self.notices.deferred.get()?).map(|_| if prints_responses { 0 } else { 2 }))
+    }
+    /// Prints until when the history keeps the data that the command has deleted.
+    pub fn show_retention(&self) {
+        if let Some(time) = self.notices.retained_until.get() {
+            self.warn(&format!("The deleted data remains in the history until {time}: see \"{} undo -help\".", self.program));
+        }
     }
     /// Checks after the run that a call was printed, if the user requested that.
     pub fn check_printed(&self) -> Result<(), Failure> {

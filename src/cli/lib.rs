@@ -141,6 +141,7 @@ fn dispatch(program: &str, words: &[String], local: LocalTools) -> Outcome {
 fn run_command(program: &str, command: &'static command::Command, parsed: Parsed, local: LocalTools) -> Outcome {
     let mut invocation = Invocation::new(program, command, parsed, local)?;
     let outcome = (command.run)(&mut invocation);
+    invocation.show_retention();
     let code = invocation.show_deferred().unwrap_or(outcome)?;
     invocation.check_printed()?;
     Ok(code)

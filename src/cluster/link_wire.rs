@@ -361,6 +361,7 @@ pub(super) fn primary_reply(reply: PrimaryWriteResponse) -> wire::PrimaryReply {
         data: reply.data.as_ref().map(json),
         warnings: reply.warnings,
         position: position(reply.position),
+        retained_until_ms: reply.retained_until.map(|time| time.0),
     }
 }
 
@@ -371,6 +372,7 @@ pub(super) fn read_primary_reply(reply: wire::PrimaryReply) -> Result<PrimaryWri
         data: reply.data.map(|data| read_json(&data)).transpose()?,
         warnings: reply.warnings,
         position: read_position(reply.position)?,
+        retained_until: reply.retained_until_ms.map(Timestamp),
     })
 }
 

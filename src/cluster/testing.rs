@@ -232,6 +232,7 @@ impl SecondaryService for Fakes {
             errors: vec![secondary_id.to_owned()],
             data: Some(call.data),
             warnings: call.policies,
+            retained_until: None,
             position: Position { wal: WalIndex(7), ..Position::default() },
         })
     }

@@ -3,10 +3,12 @@
 use super::response::HttpResponse;
 use coffer_core::Response;
 use coffer_sdk::Operation;
+use coffer_types::point_in_time::RETAINED_UNTIL_HEADER;
 
 /// Renders the response to a request for `path`.
 pub fn render_response(operation: Operation, path: &str, mut response: Response) -> HttpResponse {
     let index = response.written.map(|written| written.performance.wal.0);
+    response.headers.extend(response.retained_until.map(|time| (RETAINED_UNTIL_HEADER, time.rfc3339())));
     let (headers, plugin_headers) = (std::mem::take(&mut response.headers), std::mem::take(&mut response.plugin_headers));
     let response = body(operation, path, response).with_overrides(plugin_headers);
     let response = headers.into_iter().fold(response, |response, (name, value)| response.with_header(name, value));

@@ -9,6 +9,8 @@ use super::{Timestamp, Ttl};
 pub const AT_HEADER: &str = "x-coffer-at";
 /// Begins the warning of a response that has used this header.
 pub const AT_WARNING: &str = "This is the state at";
+/// Response header of a deletion: until when the history keeps the data. A warning would turn status 204 into 200.
+pub const RETAINED_UNTIL_HEADER: &str = "x-coffer-retained-until";
 
 const TEXT_BYTES_MAX: usize = 64;
 

@@ -174,6 +174,23 @@ fn a_restore_begins_a_new_history_and_a_loaded_snapshot_serves_policies() {
     check(read_at(cluster.active(), &cluster.root, &time, "sys/policies/acl/ci"), 400, "outside the history");
 }
 
+#[test]
+fn a_deletion_names_the_end_of_its_retention() {
+    let folder = tempfile::tempdir().unwrap();
+    let primary = start_primary(folder.path());
+    primary.active().put_ok(CONFIG, &primary.root, &json!({"retention": "72h"}));
+    let mut secondary = Cluster::start(folder.path(), "second", 1);
+    secondary.root = activate(primary.active(), &primary.root, &secondary, "second");
+    let commands = "
+        coffer namespace create team
+        coffer secrets enable -namespace=team kv-v2
+        coffer kv put -namespace=team kv-v2/a v=1
+        coffer kv metadata delete -namespace=team kv-v2/a  # → remains in the history until 2
+        coffer secrets disable -namespace=team kv-v2       # → remains in the history until 2
+        coffer namespace delete team                       # → remains in the history until 2";
+    run_commands(folder.path(), &secondary, commands);
+}
+
 /// A caching proxy would otherwise keep serving the damaged value.
 #[test]
 fn an_undo_sends_the_events_of_its_secrets() {

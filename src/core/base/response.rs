@@ -50,6 +50,8 @@ pub struct Response {
     pub written: Option<WalPositions>,
     /// After a shared write in a replication set: the generation of the primary that committed it.
     pub generation: Option<coffer_types::Generation>,
+    /// After a deletion: until when the history keeps the data.
+    pub retained_until: Option<coffer_types::Timestamp>,
 }
 
 impl std::fmt::Debug for Response {

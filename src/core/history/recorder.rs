@@ -15,7 +15,7 @@ use coffer_barrier::{BarrierError, HistoryNotes, Txn};
 use coffer_sdk::EngineError;
 use coffer_sdk::undo::RowKind;
 use coffer_types::limits::BATCH_BYTES_MAX;
-use coffer_types::{Generation, RowKey, Scope, Term};
+use coffer_types::{Generation, RowKey, Scope, Term, Timestamp, Ttl};
 
 /// Size of an entry beyond which history is written ahead.
 const ENTRY_BYTES: usize = BATCH_BYTES_MAX / 2;
@@ -90,6 +90,15 @@ impl History {
             clock.leadership = leadership;
         }
         Ok(clock.last)
+    }
+
+    /// Returns when the objects that `txn` deletes will leave the history; `None` if it deletes no object with a history.
+    pub(crate) fn retains_deletions_until(&self, txn: &mut Txn) -> Result<Option<Timestamp>, EngineError> {
+        let notes = std::mem::take(txn.history_notes());
+        let changes = if notes.is_exempt { Vec::new() } else { self.changes_of(txn, &notes)? };
+        *txn.history_notes() = notes;
+        let is_retained = |change: &RowChange| change.kind == Some(ChangeKind::Delete) && change.former != FormerState::Removed;
+        Ok(changes.iter().any(is_retained).then(|| self.ctx.now().plus(Ttl(self.config().retention_secs))))
     }
 
     fn changes_of(&self, txn: &mut Txn, notes: &HistoryNotes) -> Result<Vec<RowChange>, EngineError> {

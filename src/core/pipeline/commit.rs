@@ -9,7 +9,7 @@ use coffer_barrier::{Author, PORTABLE_ROWS, Txn};
 use coffer_chaos::failpoint;
 #[cfg(feature = "chaos")]
 use coffer_sdk::CommitFailpoint;
-use coffer_sdk::{Caller, EngineError};
+use coffer_sdk::{Caller, EngineError, Operation};
 use coffer_state_machine::RejectReason;
 use coffer_types::Scope;
 
@@ -27,6 +27,9 @@ impl Pipeline {
         let writes = !txn.is_read_only();
         if writes && self.history.config().is_enabled() {
             txn.history_notes().author = author_of(&request.identity.caller);
+            if request.ctx.request.operation == Operation::Delete {
+                response.retained_until = self.history.retains_deletions_until(&mut txn)?;
+            }
         }
         response.generation = txn.writes(Scope::Shared).then(|| txn.reader().role().generation()).filter(|generation| generation.0 > 0);
         failpoint!("use-count-commit.before", if request.identity.token.as_ref().is_some_and(|token| token.entry.is_limited));

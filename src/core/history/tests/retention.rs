@@ -5,7 +5,8 @@ use serde_json::json;
 use super::{Fixture, assert_has};
 use crate::base::history_keys::OWN;
 use crate::testing::eventually;
-use coffer_types::Scope;
+use coffer_sdk::Operation::Delete;
+use coffer_types::{Scope, Ttl};
 
 const LIMIT: u64 = 1 << 20;
 
@@ -85,4 +86,21 @@ async fn concurrent_writers_of_one_secret_are_all_recorded() {
     futures::future::join_all((0..40).map(|n| test.script_put("v2/data/a", json!({"data": { "v": n }})))).await;
     assert_eq!(test.get("sys/history").await["changes"].as_array().unwrap().len(), 41);
     assert_eq!(test.get_at(&from, "v2/data/a").await.unwrap()["data"]["v"], "good");
+}
+
+#[tokio::test]
+async fn only_the_deletion_of_an_object_with_a_history_is_reported_as_retained() {
+    let test = Fixture::new().await;
+    for path in ["v1/a", "v1/b", "v2/data/a", "cubbyhole/a"] {
+        test.put(path, json!({"data": {"v": 1}})).await;
+    }
+    let delete = async |path: &str| test.call(Delete, path, json!({})).await.unwrap().retained_until;
+    for path in ["v1/missing", "v2/data/a", "cubbyhole/a"] {
+        assert_eq!(delete(path).await, None, "{path}");
+    }
+    for path in ["v1/a", "v2/metadata/a", "sys/mounts/pki"] {
+        assert_eq!(delete(path).await, Some(test.node.context.now().plus(Ttl(72 * 3600))), "{path}");
+    }
+    test.put("sys/config/history", json!({"retention": 0})).await;
+    assert_eq!(delete("v1/b").await, None);
 }

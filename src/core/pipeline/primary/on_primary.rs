@@ -116,7 +116,8 @@ impl Pipeline {
             false => 204,
         };
         let position = response.written.unwrap_or_else(|| self.context.store.positions()).performance;
-        PrimaryWriteResponse { status, errors: Vec::new(), data: response.data, warnings: response.warnings, position }
+        let Response { data, warnings, retained_until, .. } = response;
+        PrimaryWriteResponse { status, errors: Vec::new(), data, warnings, position, retained_until }
     }
 
     /// Returns the response to an internal message, whose handler has returned `result`. `None` if another node must respond.

@@ -95,6 +95,7 @@ impl Pipeline {
             is_accepted: reply.status == 202,
             data: reply.data,
             warnings: reply.warnings,
+            retained_until: reply.retained_until,
             // The position of the write, which this cluster may not have reached, or may have passed.
             written: Some(WalPositions { performance: reply.position, ..self.context.store.positions() }),
             ..request.empty_response()

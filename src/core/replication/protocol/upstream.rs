@@ -21,7 +21,7 @@ use coffer_raft::Member;
 use coffer_replication::AuditTrialResult;
 use coffer_sdk::{ByteStream, Caller, Operation, Request, StreamedBody};
 use coffer_sites::Durability;
-use coffer_types::{Position, Ttl, WalIndex};
+use coffer_types::{Position, Timestamp, Ttl, WalIndex};
 
 /// Marks a forwarded request, which is never forwarded again. A client that sends the header affects only its own request.
 pub const FORWARDED_HEADER: &str = "x-coffer-forwarded";
@@ -168,6 +168,8 @@ pub struct PrimaryWriteResponse {
     pub warnings: Vec<String>,
     /// Position of the primary's shared log after the write.
     pub position: Position,
+    /// After a deletion: until when the history keeps the data.
+    pub retained_until: Option<Timestamp>,
 }
 
 /// An error of a forwarded request.
