@@ -11,6 +11,7 @@ use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::digits;
 use crate::output::value::go_text;
+use coffer_types::Ttl;
 
 pub const COMMANDS: &[Command] = &[
     Command {
@@ -33,7 +34,7 @@ pub const COMMANDS: &[Command] = &[
         examples: &["kv restore -mount=secret -time=2h -dry-run team", "kv restore -mount=secret -time=2026-01-31T08:00:00Z team"],
         flags: &[
             MOUNT,
-            Flag::text("time", "Point in time, or its age. Required."),
+            Flag::text("time", "Point in time, such as 14:06 or RFC 3339, or its age. Required."),
             Flag::switch("dry-run", "Print the changes without making them."),
         ],
         prints: OutputKind::Format,
@@ -86,7 +87,12 @@ fn formatted(value: &Value) -> String {
 
 fn restore(run: &mut Invocation) -> Outcome {
     run.expect_args(usize::from(run.text("mount").is_none()), 1)?;
-    let time = run.text("time").map(str::to_owned).ok_or_else(|| Failure::local("-time is required, such as -time=2h"))?;
+    let time = match run.text("time") {
+        Some(age) if Ttl::parse(age).is_ok() => Some(age.to_owned()),
+        // Scripts expect the exit code of the server's refusal.
+        _ => run.point_in_time("time").map_err(|failure| Failure { code: 2, ..failure })?,
+    };
+    let time = time.ok_or_else(|| Failure::local("-time is required, such as -time=2h"))?;
     let is_dry = run.is("dry-run");
     let (client, secret) = versioned(run)?;
     let path = secret.below("restore");

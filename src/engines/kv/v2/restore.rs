@@ -12,7 +12,7 @@ use super::data::{add, value_of};
 use super::record::{Config, PastState};
 use super::{LAYOUT, load, load_config, save};
 use coffer_sdk::{Call, EngineError, Operation, Reply, Storage};
-use coffer_types::{Timestamp, Ttl};
+use coffer_types::{Timestamp, Ttl, point_in_time};
 
 /// Maximum number of secrets that one request visits.
 const PART: usize = 500;
@@ -77,13 +77,15 @@ pub(super) fn restore(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Repl
     Ok(Reply::data(output))
 }
 
-/// Parses a time, or a duration before now.
 fn moment(call: &Call<'_>) -> Result<Timestamp, EngineError> {
     let text = call.data().required_text("time")?;
-    let ago = |ttl: Ttl| Timestamp(call.now.0.saturating_sub(ttl.0.saturating_mul(1000)));
-    let moment = Timestamp::parse_rfc3339(&text).or_else(|| Ttl::parse(&text).ok().map(ago));
-    let failure = "time must be a moment of the past, as 2026-01-31T08:00:00Z, or how long ago it was, as 2h";
-    moment.filter(|moment| *moment <= call.now).ok_or_else(|| EngineError::invalid(failure))
+    // Only this endpoint takes an age in seconds without a unit.
+    let text = Ttl::parse(&text).map_or_else(|_| text.to_string(), |age| format!("{}s", age.0));
+    let moment = point_in_time::parse_utc(&text, call.now).map_err(|error| EngineError::Invalid(format!("time: {error}")))?;
+    if moment > call.now {
+        return Err(EngineError::Invalid(format!("time must be a moment of the past, and {} is not", moment.rfc3339())));
+    }
+    Ok(moment)
 }
 
 /// Returns false if the write exceeds the maximum size of the request.
@@ -222,6 +224,16 @@ mod tests {
             after = done["next"].clone();
         }
         assert_eq!((restored, parts), (names.len(), 4));
+    }
+
+    #[tokio::test]
+    async fn a_restore_accepts_the_times_of_an_undo_and_plain_seconds() {
+        let (mut kv, moment) = changed().await;
+        let civil = moment["time"].as_str().unwrap().replace('T', " ").replace('Z', "");
+        for time in ["-1h", "1h", "3600", &civil] {
+            let result = kv.data(Update, "restore/app", json!({ "time": time, "dry_run": true })).await;
+            assert_eq!(result["time"], moment["time"], "{time}");
+        }
     }
 
     #[tokio::test]
