@@ -9,6 +9,7 @@ export NEXTEST_TEST_THREADS ?= $(shell echo $$((4 * $$(nproc))))
 export RUST_TEST_THREADS ?= $(shell echo $$((3 * $$(nproc))))
 # Builds with fault injection share the compiled dependencies, but don't replace the program that users and tests run.
 WITH_FAULTS := CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/faults
+OPTIMIZED := $(if $(FAST),--config tests/sim/fast.toml)
 ARGS ?=
 
 .PHONY: help demo dev release package test quick slow-disk surface walks upgrade-test fuzz sim failpoints jepsen smoke check lint mutants transcripts bench clients cold-build docs screenshots proto fmt setup stop
@@ -60,11 +61,11 @@ fuzz: setup ## Fuzz the parsers (ARGS="300 hcl policy": seconds for each target,
 	@deploy/fuzz.sh $(ARGS)
 
 sim: setup ## Run deterministic simulations of clusters with faults (SEEDS=1..20 ARGS=--twice, or SEED=7 ARGS=--trace=FILE; FAST=1 for hundreds)
-	@$(WITH_FAULTS) cargo test --quiet $(if $(FAST),--config tests/sim/fast.toml) --features sim --test sim -- $(if $(SEED),--seed=$(SEED),--seeds=$(or $(SEEDS),1..20)) $(ARGS)
+	@$(WITH_FAULTS) cargo test --quiet $(OPTIMIZED) --features sim --test sim -- $(if $(SEED),--seed=$(SEED),--seeds=$(or $(SEEDS),1..20)) $(ARGS)
 
 # The feature `sim` includes `chaos`, and shares its build with the simulator.
 failpoints: setup ## Run the tests that crash real servers at failpoints
-	@$(WITH_FAULTS) COFFER_NO_BUILD=1 deploy/test.sh --features sim --test failpoints
+	@$(WITH_FAULTS) COFFER_NO_BUILD=1 deploy/test.sh $(OPTIMIZED) --features sim --test failpoints
 	@$(WITH_FAULTS) COFFER_NO_BUILD=1 deploy/test.sh --features sim --package coffer-chaos
 
 jepsen: setup ## Inject faults into real clusters and check their histories, as root (ARGS="run --topo 3 --workload register,set --nemesis partition,kill", ARGS=--help)
