@@ -275,7 +275,11 @@ pub struct Write {
     pub value: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BootstrapRequest {}
+pub struct BootstrapRequest {
+    /// A release with portable tokens also keeps the history.
+    #[prost(bool, tag = "1")]
+    pub supports_portable: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BootstrapReply {
     #[prost(string, tag = "1")]

@@ -71,7 +71,8 @@ impl Link for ReplicationLink {
 /// `Refused` if the primary does not admit this secondary. Other errors may be retried.
 pub async fn bootstrap(addrs: &[String], identity: &PeerCredentials) -> Result<BootstrapPackage, LinkError> {
     let connection = primary::find_active(addrs, identity, PATIENT).await?;
-    let response = tokio::time::timeout(RESPONSE_TIMEOUT, primary::client(connection).bootstrap(BootstrapRequest {})).await;
+    let request = BootstrapRequest { supports_portable: true };
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, primary::client(connection).bootstrap(request)).await;
     let response = response.map_err(|_| LinkError::Unreachable("no response in time".to_owned()))?;
     Ok(link_wire::read_package(response.map_err(|status| link_error(&status))?.into_inner()))
 }

@@ -217,6 +217,9 @@ impl SecondaryService for Fakes {
         let admits = certificate.len() == 64 && self.admits.load(Ordering::SeqCst);
         admits.then_some(()).ok_or("this secondary was revoked")
     }
+    fn admits_earlier_release(&self) -> Result<(), String> {
+        Err("an earlier release".to_owned())
+    }
     async fn note_use(&self, _: &str) -> Result<(), String> {
         Ok(())
     }

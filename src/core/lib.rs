@@ -290,6 +290,9 @@ impl SecondaryService for Core {
     fn admits(&self, secondary_id: &str, certificate: &str) -> Result<(), &'static str> {
         self.replication.admits(secondary_id, certificate)
     }
+    fn admits_earlier_release(&self) -> Result<(), String> {
+        self.replication.admits_earlier_release()
+    }
     async fn note_use(&self, secondary_id: &str) -> Result<(), String> {
         self.replication.note_use(secondary_id).await
     }

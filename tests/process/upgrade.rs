@@ -16,7 +16,9 @@ use super::replication::{Pair, start_pair_with};
 use super::runbooks::by_role;
 use super::switchover::replication;
 use super::sync_replication::{CONFIG, put_eventually};
-use coffer_testkit::cluster::performance::{status, wait_for_role, wait_for_streaming, wait_until_equal};
+use coffer_testkit::cluster::performance::{
+    activation_token, enable_primary, enable_secondary, status, wait_for_role, wait_for_streaming, wait_until_equal,
+};
 use coffer_testkit::cluster::{Cluster, Node};
 use coffer_testkit::wait_until;
 
@@ -255,6 +257,29 @@ fn a_set_with_a_history_rejects_a_secondary_of_an_earlier_release() {
 
     primary.put_ok("sys/config/history", root, &json!({"retention": 0}));
     wait_until_equal(primary, pair.secondary.active());
+}
+
+#[test]
+fn a_cluster_of_an_earlier_release_keeps_its_data_when_a_set_with_a_history_rejects_it() {
+    let released = released();
+    let folder = tempfile::tempdir().unwrap();
+    let primary = Cluster::start_with(folder.path(), "primary", 1, |_| {});
+    let mut old = Cluster::start_with(folder.path(), "old", 1, |node| node.program.clone_from(&released));
+    enable_primary(&primary, &json!({}));
+    put_eventually(primary.active(), &primary.root, "sys/config/history", &json!({"retention": "1h"}));
+    old.active().put_ok("cubbyhole/note", &old.root, &json!({"v": "kept"}));
+
+    let token = activation_token(primary.active(), &primary.root, "old");
+    let (code, response) = old.active().put("sys/replication/performance/secondary/enable", &old.root, &json!({ "token": token })).unwrap();
+    assert_eq!(code, 400, "{response}");
+    assert!(response.to_string().contains("this set keeps a history"), "{response}");
+    assert_eq!(old.active().must("GET", "cubbyhole/note", &old.root, &Value::Null).unwrap()["data"]["v"], "kept");
+
+    old.nodes[0].terminate();
+    old.nodes[0].program.clone_from(&primary.nodes[0].program);
+    let keys = old.keys.clone();
+    old.restart(0, &keys);
+    enable_secondary(&old, &token);
 }
 
 /// The documentation advises against this order, but it works as long as the roles don't change.

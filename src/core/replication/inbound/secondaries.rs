@@ -14,6 +14,9 @@ impl SecondaryService for Replication {
     fn admits(&self, secondary_id: &str, certificate: &str) -> Result<(), &'static str> {
         self.site.admits(secondary_id, certificate)
     }
+    fn admits_earlier_release(&self) -> Result<(), String> {
+        self.peers.check_earlier_release().map_err(|error| error.to_string())
+    }
     async fn note_use(&self, secondary_id: &str) -> Result<(), String> {
         self.activation.note_use(secondary_id).await.map_err(|error| error.to_string())
     }

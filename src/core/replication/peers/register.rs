@@ -42,12 +42,24 @@ impl Peers {
         let report = decode(id, encoded)?;
         let mut txn = self.site.begin()?;
         if !report.as_ref().is_some_and(|report| report.supports_portable) {
-            check_earlier_release(&mut txn)?;
+            self.check_earlier_release()?;
         }
         match SecondaryRecord::read(&mut txn, self.log, id)?.zip(report) {
             Some((record, report)) => check_not_replaced(&record, &report.member),
             None => Ok(()),
         }
+    }
+
+    /// An earlier release would reject portable tokens, and delete its local rows of a mount that an undo may restore.
+    pub fn check_earlier_release(&self) -> Result<(), EngineError> {
+        let mut txn = self.site.begin()?;
+        if ReplicationConfig::read(&mut txn)?.is_some_and(|config| config.portable.is_in_use()) {
+            return Err(EngineError::invalid("this set has portable tokens, and the secondary runs an earlier version: upgrade it"));
+        }
+        if HistoryConfig::read(&mut txn)?.is_enabled() {
+            return Err(EngineError::invalid("this set keeps a history, and the secondary runs an earlier version: upgrade it"));
+        }
+        Ok(())
     }
 
     /// Stores the report of the secondary `id`, and returns its last record. The report is empty if the secondary's version sends none.
@@ -87,17 +99,6 @@ fn decode(id: &str, encoded: &[u8]) -> Result<Option<StreamReport>, EngineError>
     }
     let report = serde_json::from_slice::<StreamReport>(encoded).ok().filter(|report| report.member.is_within_limits(id));
     report.map(Some).ok_or_else(|| EngineError::invalid("invalid site report"))
-}
-
-/// An earlier release would reject portable tokens, and delete its local rows of a mount that an undo may restore.
-fn check_earlier_release(txn: &mut Txn) -> Result<(), EngineError> {
-    if ReplicationConfig::read(txn)?.is_some_and(|config| config.portable.is_in_use()) {
-        return Err(EngineError::invalid("this set has portable tokens, and that cluster runs an earlier version: upgrade it"));
-    }
-    if HistoryConfig::read(txn)?.is_enabled() {
-        return Err(EngineError::invalid("this set keeps a history, and that cluster runs an earlier version: upgrade it"));
-    }
-    Ok(())
 }
 
 /// A replaced cluster would confirm writes that a promotion never fetches from it.

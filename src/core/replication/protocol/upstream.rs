@@ -268,6 +268,11 @@ pub trait SecondaryService: Send + Sync + 'static {
     /// # Errors
     /// The reason, for the secondary's operator.
     fn admits(&self, secondary_id: &str, certificate: &str) -> Result<(), &'static str>;
+    /// Checks that the set uses neither portable tokens nor a history.
+    ///
+    /// # Errors
+    /// The reason, for the secondary's operator.
+    fn admits_earlier_release(&self) -> Result<(), String>;
     /// Records that the secondary has connected: its activation token can't expire unused any more.
     ///
     /// # Errors
