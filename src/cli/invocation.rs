@@ -158,7 +158,10 @@ impl Invocation {
     /// Prints until when the history keeps the data that the command has deleted.
     pub fn show_retention(&self) {
         if let Some(time) = self.notices.retained_until.get() {
-            self.warn(&format!("The deleted data remains in the history until {time}: see \"{} undo -help\".", self.program));
+            self.warn(&format!(
+                "Deleted data remains in the history until {time}, within its size limit: see \"{} undo -help\".",
+                self.program
+            ));
         }
     }
     /// Checks after the run that a call was printed, if the user requested that.

@@ -93,12 +93,22 @@ impl History {
     }
 
     /// Returns when the objects that `txn` deletes will leave the history; `None` if it deletes no object with a history.
+    ///
+    /// A missing object counts too, because the caller may lack the permission to read it.
     pub(crate) fn retains_deletions_until(&self, txn: &mut Txn) -> Result<Option<Timestamp>, EngineError> {
-        let notes = std::mem::take(txn.history_notes());
-        let changes = if notes.is_exempt { Vec::new() } else { self.changes_of(txn, &notes)? };
-        *txn.history_notes() = notes;
-        let is_retained = |change: &RowChange| change.kind == Some(ChangeKind::Delete) && change.former != FormerState::Removed;
-        Ok(changes.iter().any(is_retained).then(|| self.ctx.now().plus(Ttl(self.config().retention_secs))))
+        if txn.history_notes().is_exempt {
+            return Ok(None);
+        }
+        let rows: Vec<RowKey> = txn.written_rows().map(|(row, _)| row.clone()).collect();
+        for row in rows {
+            if txn.exists(&row)? || !matches!(row_kind(&self.mounts, &row)?, Some(RowKind::Object(..))) {
+                continue;
+            }
+            if txn.stored(&row)?.is_none_or(|stored| is_retained(&row, &stored.value, txn.history_notes())) {
+                return Ok(Some(self.ctx.now().plus(Ttl(self.config().retention_secs))));
+            }
+        }
+        Ok(None)
     }
 
     fn changes_of(&self, txn: &mut Txn, notes: &HistoryNotes) -> Result<Vec<RowChange>, EngineError> {
@@ -118,8 +128,8 @@ impl History {
             };
             let former = match stored {
                 None => FormerState::Absent,
-                Some(stored) if notes.purged.contains(&row) || stored.value.len() > BATCH_BYTES_MAX => FormerState::Removed,
-                Some(stored) => FormerState::Present(stored.value),
+                Some(stored) if is_retained(&row, &stored.value, notes) => FormerState::Present(stored.value),
+                Some(_) => FormerState::Removed,
             };
             changes.push(RowChange { row, former, kind: is_object.then_some(kind) });
         }
@@ -148,6 +158,10 @@ impl History {
         }
         Ok(parts)
     }
+}
+
+fn is_retained(row: &RowKey, ciphertext: &[u8], notes: &HistoryNotes) -> bool {
+    !notes.purged.contains(row) && ciphertext.len() <= BATCH_BYTES_MAX
 }
 
 struct ChangeWriter {
