@@ -219,9 +219,9 @@ impl<'a> Catalog<'a> {
         self.locate(namespace, &mount_api_path(class, path), Some(&full_path(class, path)))
     }
 
-    pub(super) fn has_mount_at(&self, path: &str) -> bool {
+    pub(super) fn has_restored_mount_at(&self, path: &str) -> bool {
         let path = MountPath::parse(&self.namespaces, path);
-        self.router.check_free(&path.namespace.id, &path.full()).is_err()
+        self.router.at(&path.namespace.id, &path.full()).is_some_and(|mounted| mounted.row.config.restored_ms.is_some())
     }
 
     /// A namespace is an object of the nearest existing one above it.

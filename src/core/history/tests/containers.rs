@@ -57,6 +57,10 @@ async fn a_replaced_mount_returns_only_at_another_path() {
     }
     test.undo(&from, json!({"mount_paths": "v1=old"})).await;
     assert_eq!([&test.get("old/a").await["v"], &test.get("v1/a").await["v"]], ["good", "new"]);
+    for (mount_paths, matched) in [("v1=old", json!(["v1"])), ("v1=pki", json!([]))] {
+        let page = test.put("sys/history/undo", json!({"from": from, "mount_paths": mount_paths, "dry_run": true})).await;
+        assert_eq!(page["matched_mounts"], matched, "{mount_paths}");
+    }
 }
 
 #[tokio::test]

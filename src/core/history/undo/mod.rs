@@ -140,7 +140,7 @@ impl<'a> UndoRun<'a> {
         let is_matched = match object.handler {
             Handler::Core(_, CoreObject::MountTombstone) => true,
             // An undo that is repeated has removed the tombstone.
-            Handler::Core(_, CoreObject::Mount) => self.catalog.has_mount_at(new_path),
+            Handler::Core(_, CoreObject::Mount) => self.catalog.has_restored_mount_at(new_path),
             _ => false,
         };
         if is_matched {
