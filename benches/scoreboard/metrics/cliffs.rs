@@ -92,35 +92,35 @@ const DIMENSIONS: &[Dimension] = &[
     Dimension {
         name: "write a quota, quotas",
         size: 3000,
-        operations: 500,
+        operations: 5000,
         grow: |operator, number| enable_mount(operator, number).and_then(|_| write_quota(operator, number)),
         operate: |operator, _, number| write_quota(operator, number % 30),
     },
     Dimension {
         name: "read the newest, versions of a secret",
         size: 1000,
-        operations: 2000,
+        operations: 20_000,
         grow: |operator, number| operator.call("POST", &secret(), json!({"data": {"v": number}})),
         operate: |operator, _, _| operator.call("GET", &secret(), Value::Null),
     },
     Dimension {
         name: "list a page of 100, entities",
         size: 10_000,
-        operations: 100,
+        operations: 2000,
         grow: create_entity,
         operate: |operator, _, _| operator.call("LIST", "identity/entity/id?limit=100&after=8", Value::Null),
     },
     Dimension {
         name: "list a page of 100, token accessors",
         size: 10_000,
-        operations: 100,
+        operations: 2000,
         grow: create_token,
         operate: |operator, _, _| operator.call("LIST", "auth/token/accessors?limit=100", Value::Null),
     },
     Dimension {
         name: "read after an unrelated write of a policy, policies of the token",
         size: 1000,
-        operations: 1000,
+        operations: 3000,
         grow: |operator, number| {
             operator.write_policy(&format!("p{number}"), [secret(), format!("p{number}/*")])?;
             operator.call("POST", "auth/token/create", json!({"policies": Vec::from_iter((0..=number).map(|number| format!("p{number}")))}))

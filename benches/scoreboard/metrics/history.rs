@@ -6,7 +6,7 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 
 use super::operator::{Operator, concurrently, operator};
-use crate::cluster::vault::MOUNT;
+use crate::cluster::vault::{MOUNT, VaultCluster};
 use crate::cluster::{Cluster, ClusterConfig, System, coffer};
 use crate::counters::Counters;
 use crate::metric::Metric;
@@ -15,6 +15,8 @@ use crate::rounds::slowly;
 use crate::stage::BenchContext;
 
 const SECRETS: usize = 10_000;
+/// The clusters take turns, because the speed of a machine drifts by more than the gate allows.
+const REQUESTS_PER_TURN: usize = 500;
 const OFF: &str = "history off";
 const ON: &str = "history on";
 const WRITE: &str = "cpu us for a write";
@@ -37,7 +39,7 @@ impl Metric for History {
     }
 
     fn run(&self, stage: &BenchContext) -> anyhow::Result<MetricResult> {
-        let rounds = slowly(stage, &[System::Coffer], |_| [OFF, ON].iter().map(|case| measure(stage, case)).collect())?;
+        let rounds = slowly(stage, &[System::Coffer], |_| measure(stage))?;
         let factor = |name: &str, value| {
             let [off, on] = [OFF, ON].map(|case| rounds.reading(System::Coffer, case, value).value());
             TableRow::new(name, "times the processor time without history", false, Measurement::from(on.zip(off).map(|(on, off)| on / off)))
@@ -48,28 +50,41 @@ impl Metric for History {
     }
 }
 
-fn measure(stage: &BenchContext, case: &str) -> anyhow::Result<CaseRun> {
-    stage.show_progress(case);
-    let config =
-        ClusterConfig { folder: stage.folders.subfolder("history"), name: "history".into(), nodes: Some(1), ..ClusterConfig::default() };
-    let cluster = coffer::start(&config)?;
-    let cost = |method: &str, body: Value| {
-        let before = Counters::of(&cluster.pids(), None);
-        concurrently(&cluster, 0..SECRETS, |operator, number| operator.call(method, &format!("{MOUNT}/data/{number}"), body.clone()))?;
-        anyhow::Ok(Counters::of(&cluster.pids(), None).since(&before).cpu_us / SECRETS as f64)
+fn measure(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
+    stage.show_progress("with and without a history");
+    let start = |name: &str| {
+        coffer::start(&ClusterConfig {
+            folder: stage.folders.subfolder(name),
+            name: name.into(),
+            nodes: Some(1),
+            ..ClusterConfig::default()
+        })
     };
+    let clusters = [start("off")?, start("on")?];
+    let with_history = operator(&clusters[1])?;
     let secret = |letter: &str| json!({"data": {"v": letter.repeat(100)}});
-    cost("POST", secret("a"))?;
-    if case == ON {
-        operator(&cluster)?.call("POST", "sys/config/history", json!({"retention": "72h"}))?;
+    cpu_us_per_request(&clusters, "POST", &secret("a"))?;
+    with_history.call("POST", "sys/config/history", json!({"retention": "72h"}))?;
+    let [write_off, write_on] = cpu_us_per_request(&clusters, "POST", &secret("b"))?;
+    let [read_off, read_on] = cpu_us_per_request(&clusters, "GET", &Value::Null)?;
+    let began = Instant::now();
+    undo_all(&with_history)?;
+    Ok(vec![
+        CaseRun::of_coffer(OFF, [(WRITE, write_off), (READ, read_off)]),
+        CaseRun::of_coffer(ON, [(WRITE, write_on), (READ, read_on), (UNDO, began.elapsed().as_secs_f64())]),
+    ])
+}
+
+/// Sends one request for each secret to both clusters.
+fn cpu_us_per_request(clusters: &[VaultCluster; 2], method: &str, body: &Value) -> anyhow::Result<[f64; 2]> {
+    let before = clusters.each_ref().map(|cluster| (cluster, Counters::of(&cluster.pids(), None)));
+    let request = |operator: &Operator, number| operator.call(method, &format!("{MOUNT}/data/{number}"), body.clone());
+    for first in (0..SECRETS).step_by(REQUESTS_PER_TURN) {
+        for cluster in clusters {
+            concurrently(cluster, first..first + REQUESTS_PER_TURN, request)?;
+        }
     }
-    let mut values = vec![(WRITE, cost("POST", secret("b"))?), (READ, cost("GET", Value::Null)?)];
-    if case == ON {
-        let began = Instant::now();
-        undo_all(&operator(&cluster)?)?;
-        values.push((UNDO, began.elapsed().as_secs_f64()));
-    }
-    Ok(CaseRun::of_coffer(case, values))
+    Ok(before.map(|(cluster, before)| Counters::of(&cluster.pids(), None).since(&before).cpu_us / SECRETS as f64))
 }
 
 fn undo_all(operator: &Operator) -> anyhow::Result<()> {
