@@ -32,8 +32,8 @@ pub(super) struct Dimension {
     pub operations: usize,
     /// Creates the object with this number.
     pub grow: fn(&Operator, usize) -> anyhow::Result<Value>,
-    /// Runs the operation with the result of `grow` for some object, and a unique number.
-    pub operate: fn(&Operator, &Value, usize) -> anyhow::Result<Value>,
+    /// Runs the operation with the results of `grow` in any order, and a unique number.
+    pub operate: fn(&Operator, &[Value], usize) -> anyhow::Result<Value>,
 }
 
 fn secret() -> String {
@@ -67,7 +67,7 @@ const DIMENSIONS: &[Dimension] = &[
             operator.write_policy(&name, [format!("{name}/*"), secret()])?;
             operator.call("POST", "auth/token/create", json!({"policies": [name, "shared"]}))
         },
-        operate: |operator, login, _| operator.read_as(login),
+        operate: |operator, logins, number| operator.read_as(&logins[number % logins.len()]),
     },
     Dimension {
         name: "read, entities with a templated rule",
@@ -80,7 +80,7 @@ const DIMENSIONS: &[Dimension] = &[
                 json!({"policies": ["shared", "own"], "entity_alias": format!("user{number}")}),
             )
         },
-        operate: |operator, login, _| operator.read_as(login),
+        operate: |operator, logins, number| operator.read_as(&logins[number % logins.len()]),
     },
     Dimension {
         name: "enable a mount, mounts",
@@ -125,9 +125,11 @@ const DIMENSIONS: &[Dimension] = &[
             operator.write_policy(&format!("p{number}"), [secret(), format!("p{number}/*")])?;
             operator.call("POST", "auth/token/create", json!({"policies": Vec::from_iter((0..=number).map(|number| format!("p{number}")))}))
         },
-        operate: |operator, login, number| {
+        operate: |operator, logins, number| {
+            // Reading with all tokens would square the size: ten times the tokens, with ten times the policies each.
+            let largest = logins.iter().max_by_key(|login| login["auth"]["policies"].as_array().map(Vec::len));
             operator.write_policy("unrelated", [format!("{number}/*")])?;
-            operator.read_as(login)
+            operator.read_as(largest.context("no token")?)
         },
     },
 ];
@@ -181,7 +183,7 @@ fn measure(stage: &BenchContext, dimension: &Dimension) -> anyhow::Result<CaseRu
         objects.extend(concurrently(&cluster, objects.len()..size, dimension.grow)?);
         let mut run_pass = || {
             numbers = numbers.end..numbers.end + dimension.operations;
-            concurrently(&cluster, numbers.clone(), |operator, number| (dimension.operate)(operator, &objects[number % size], number))
+            concurrently(&cluster, numbers.clone(), |operator, number| (dimension.operate)(operator, &objects, number))
         };
         // Fills the caches.
         run_pass()?;
