@@ -57,9 +57,21 @@ async fn a_replaced_mount_returns_only_at_another_path() {
     }
     test.undo(&from, json!({"mount_paths": "v1=old"})).await;
     assert_eq!([&test.get("old/a").await["v"], &test.get("v1/a").await["v"]], ["good", "new"]);
-    for (mount_paths, matched) in [("v1=old", json!(["v1"])), ("v1=pki", json!([]))] {
-        let page = test.put("sys/history/undo", json!({"from": from, "mount_paths": mount_paths, "dry_run": true})).await;
-        assert_eq!(page["matched_mounts"], matched, "{mount_paths}");
+    assert!(matches_a_mount(&test, &from, "v1=old").await);
+    assert!(!matches_a_mount(&test, &from, "v1=pki").await);
+}
+
+/// Reports whether any page of a dry run matches `mount_paths`.
+async fn matches_a_mount(test: &Fixture, from: &str, mount_paths: &str) -> bool {
+    let mut body = json!({"from": from, "accessor": test.accessor, "mount_paths": mount_paths, "dry_run": true});
+    loop {
+        let page = test.put("sys/history/undo", body.clone()).await;
+        if page["matched_mounts"] != json!([]) {
+            return true;
+        }
+        let Some(next) = page["next"].as_str() else { return false };
+        body["after"] = next.into();
+        body["to"] = page["to"].clone();
     }
 }
 
