@@ -166,11 +166,8 @@ impl Replication for LinkService {
 
     async fn bootstrap(&self, request: Request<BootstrapRequest>) -> Result<Response<BootstrapReply>, Status> {
         let secondary = self.secondary(&request)?;
-        // The secondary deletes its data once it has the package.
-        if !request.get_ref().supports_portable {
-            secondary.services.secondaries.admits_earlier_release().map_err(Status::failed_precondition)?;
-        }
-        let package = secondary.services.secondaries.bootstrap(&secondary.id).await.map_err(Status::failed_precondition)?;
+        let package = secondary.services.secondaries.bootstrap(&secondary.id, request.get_ref().supports_portable).await;
+        let package = package.map_err(Status::failed_precondition)?;
         tracing::info!(secondary = secondary.id, "sent the bootstrap package to a secondary");
         Ok(Response::new(link_wire::package(package)))
     }

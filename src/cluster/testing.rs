@@ -217,9 +217,6 @@ impl SecondaryService for Fakes {
         let admits = certificate.len() == 64 && self.admits.load(Ordering::SeqCst);
         admits.then_some(()).ok_or("this secondary was revoked")
     }
-    fn admits_earlier_release(&self) -> Result<(), String> {
-        Err("an earlier release".to_owned())
-    }
     async fn note_use(&self, _: &str) -> Result<(), String> {
         Ok(())
     }
@@ -239,7 +236,7 @@ impl SecondaryService for Fakes {
             position: Position { wal: WalIndex(7), ..Position::default() },
         })
     }
-    async fn bootstrap(&self, secondary_id: &str) -> Result<BootstrapPackage, String> {
+    async fn bootstrap(&self, secondary_id: &str, _: bool) -> Result<BootstrapPackage, String> {
         Ok(BootstrapPackage {
             set: SetId::new(secondary_id),
             generation: Generation(3),

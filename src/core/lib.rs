@@ -290,17 +290,14 @@ impl SecondaryService for Core {
     fn admits(&self, secondary_id: &str, certificate: &str) -> Result<(), &'static str> {
         self.replication.admits(secondary_id, certificate)
     }
-    fn admits_earlier_release(&self) -> Result<(), String> {
-        self.replication.admits_earlier_release()
-    }
     async fn note_use(&self, secondary_id: &str) -> Result<(), String> {
         self.replication.note_use(secondary_id).await
     }
     async fn serve_call(&self, secondary_id: &str, call: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
         self.pipeline.serve_secondary(secondary_id, call).await
     }
-    async fn bootstrap(&self, secondary_id: &str) -> Result<BootstrapPackage, String> {
-        self.replication.bootstrap(secondary_id).await
+    async fn bootstrap(&self, secondary_id: &str, supports_portable: bool) -> Result<BootstrapPackage, String> {
+        self.replication.bootstrap(secondary_id, supports_portable).await
     }
     fn is_in_service(&self) -> bool {
         self.replication.is_in_service()

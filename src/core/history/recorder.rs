@@ -94,7 +94,7 @@ impl History {
 
     /// Returns when the objects that `txn` deletes will leave the history; `None` if it deletes no object with a history.
     ///
-    /// A missing object counts too, because the caller may lack the permission to read it.
+    /// The deletion of a missing row counts too, because the caller may lack the permission to read it.
     pub(crate) fn retains_deletions_until(&self, txn: &mut Txn) -> Result<Option<Timestamp>, EngineError> {
         if txn.history_notes().is_exempt {
             return Ok(None);

@@ -14,9 +14,6 @@ impl SecondaryService for Replication {
     fn admits(&self, secondary_id: &str, certificate: &str) -> Result<(), &'static str> {
         self.site.admits(secondary_id, certificate)
     }
-    fn admits_earlier_release(&self) -> Result<(), String> {
-        self.peers.check_earlier_release().map_err(|error| error.to_string())
-    }
     async fn note_use(&self, secondary_id: &str) -> Result<(), String> {
         self.activation.note_use(secondary_id).await.map_err(|error| error.to_string())
     }
@@ -24,8 +21,12 @@ impl SecondaryService for Replication {
     async fn serve_call(&self, _: &str, call: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
         Some(self.divergence.serve_dr_hand_over(call).await)
     }
-    async fn bootstrap(&self, secondary_id: &str) -> Result<BootstrapPackage, String> {
+    async fn bootstrap(&self, secondary_id: &str, supports_portable: bool) -> Result<BootstrapPackage, String> {
         self.ctx.raft.read_barrier().await.map_err(|error| error.to_string())?;
+        // The secondary deletes its data once it has the package.
+        if !supports_portable {
+            self.peers.check_earlier_release().map_err(|error| error.to_string())?;
+        }
         self.activation.note_use(secondary_id).await.map_err(|error| error.to_string())?;
         self.activation.bootstrap(secondary_id)
     }

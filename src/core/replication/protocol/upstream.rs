@@ -268,11 +268,6 @@ pub trait SecondaryService: Send + Sync + 'static {
     /// # Errors
     /// The reason, for the secondary's operator.
     fn admits(&self, secondary_id: &str, certificate: &str) -> Result<(), &'static str>;
-    /// Checks that the set uses neither portable tokens nor a history.
-    ///
-    /// # Errors
-    /// The reason, for the secondary's operator.
-    fn admits_earlier_release(&self) -> Result<(), String>;
     /// Records that the secondary has connected: its activation token can't expire unused any more.
     ///
     /// # Errors
@@ -285,7 +280,7 @@ pub trait SecondaryService: Send + Sync + 'static {
     ///
     /// # Errors
     /// With a text for the secondary's operator.
-    async fn bootstrap(&self, secondary_id: &str) -> Result<BootstrapPackage, String>;
+    async fn bootstrap(&self, secondary_id: &str, supports_portable: bool) -> Result<BootstrapPackage, String>;
     /// Reports whether this cluster may be followed. If not, secondaries try other addresses: this is a DR secondary, or was replaced by one.
     fn is_in_service(&self) -> bool;
     /// Reports whether this cluster is a secondary itself. Calls then come from members that have yet to find the next primary.
