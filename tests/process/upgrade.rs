@@ -243,6 +243,31 @@ fn new_features_are_refused_until_the_secondary_is_upgraded() {
 }
 
 #[test]
+fn a_restarted_primary_has_the_features_of_a_stopped_secondary() {
+    let mut pair = start_pair_with(1, |_| {});
+    let keys = pair.primary.keys.clone();
+    pair.primary.active().put_ok("sys/mounts/shared", &pair.primary.root, &json!({"type": "kv"}));
+    let is_refused = |primary: &Cluster| {
+        let (code, response) =
+            primary.active().put("sys/mounts/shared/tune", &primary.root, &json!({"deletion_protection": true})).unwrap();
+        assert!(code < 300 || response.to_string().contains("upgrade it first"), "{code}: {response}");
+        code >= 300
+    };
+    pair.secondary.nodes[0].terminate();
+    for (program, is_earlier) in [(released(), true), (env!("CARGO_BIN_EXE_coffer").into(), false)] {
+        pair.secondary.nodes[0].program = program;
+        pair.secondary.restart(0, &keys);
+        wait_until("the secondary has reported its features", TIMEOUT, || is_refused(&pair.primary) == is_earlier);
+
+        pair.secondary.nodes[0].terminate();
+        pair.primary.nodes[0].terminate();
+        pair.primary.restart(0, &keys);
+        wait_for_role(pair.primary.active(), "primary");
+        assert_eq!(is_refused(&pair.primary), is_earlier);
+    }
+}
+
+#[test]
 fn a_set_with_a_history_rejects_a_secondary_of_an_earlier_release() {
     let released = released();
     let mut pair = start_pair_with(1, |_| {});

@@ -15,7 +15,7 @@ use super::applier::{Applier, ApplyAction, ApplyEvent, Phase};
 use crate::link::{Duplex, FromPrimary, FromSecondary, LinkError};
 use crate::rows::copied_rows;
 use crate::{ActiveServices, AuditProbe, AuditReport, AuditTrial, AuditTrialResult, Shared, StreamDeps};
-use coffer_raft::{BULK_CHANGES, CONTROL_GROUPS, CommitError, DELETION_PROTECTION, EXTENDED_SCHEDULES, NAMESPACES, PATHS_FILTERS, PLUGINS};
+use coffer_raft::{CONTROL_GROUPS, CommitError, NAMESPACES, PATHS_FILTERS, PLUGINS};
 use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, SyncState, WalLog, page_of};
 use coffer_storage::StorageError;
 use coffer_types::{SetId, Timestamp, WalIndex};
@@ -236,9 +236,8 @@ impl<'s> ApplySession<'s> {
     }
 
     fn heartbeat(&self, audit: AuditReport) -> FromSecondary {
-        let features = [NAMESPACES, PATHS_FILTERS, PLUGINS, CONTROL_GROUPS, BULK_CHANGES, EXTENDED_SCHEDULES, DELETION_PROTECTION]
-            .map(str::to_owned)
-            .into();
+        // For primaries of earlier releases. Later features are in the site report.
+        let features = [NAMESPACES, PATHS_FILTERS, PLUGINS, CONTROL_GROUPS].map(str::to_owned).into();
         FromSecondary::Heartbeat {
             sent: self.parts().clock.now(),
             audit: Some(audit),

@@ -10,7 +10,6 @@ use crate::replication::site::cannot;
 use crate::replication::{Replication, dry_run};
 use coffer_barrier::Txn;
 use coffer_crypto::cert::{ClusterCa, SECONDARY_LIFE};
-use coffer_raft::{CONTROL_GROUPS, NAMESPACES, PATHS_FILTERS, PLUGINS};
 use coffer_sdk::{Body, Call, EngineError, Reply};
 use coffer_state_machine::{PrimaryState, ReplicationRole};
 use coffer_types::limits::SECONDARIES_MAX;
@@ -119,13 +118,16 @@ impl Replication {
     /// # Errors
     /// With a text for the operator that names one that has not reported it.
     pub(crate) fn require_feature_of_secondaries(&self, feature: &str) -> Result<(), EngineError> {
-        // Versions that report their site support these features. For later ones, only a heartbeat is evidence.
-        let is_early = [NAMESPACES, PATHS_FILTERS, PLUGINS, CONTROL_GROUPS].contains(&feature);
+        if !self.site.role().is_primary() {
+            return Ok(());
+        }
         let members = members(&mut self.site.begin()?, self.log)?;
-        let has_sent_features = |id: &str| self.streams.has_feature(id, NAMESPACES);
-        let is_assumed = |id: &str| members.contains_key(id) && (is_early || !has_sent_features(id));
-        let lacks_feature = |id: &&String| self.site.role().is_primary() && !is_assumed(id) && !self.streams.has_feature(id, feature);
-        match self.site.known_secondaries().iter().find(lacks_feature) {
+        let supports = |id: &str| match members.get(id) {
+            Some(member) => member.supports(feature),
+            // A release without site reports lists its features in its heartbeats.
+            None => self.streams.has_feature(id, feature),
+        };
+        match self.site.known_secondaries().iter().find(|id| !supports(id)) {
             Some(id) => Err(EngineError::Unavailable(format!(
                 "the secondary {id:?} is not connected, or runs an earlier version without support for this ({feature}): connect or upgrade it first"
             ))),

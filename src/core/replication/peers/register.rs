@@ -64,7 +64,10 @@ impl Peers {
 
     /// Stores the report of the secondary `id`, and returns its last record. The report is empty if the secondary's version sends none.
     pub async fn store_site_report(&self, id: &str, encoded: &[u8]) -> Result<Option<LastRecord>, EngineError> {
-        let Some(StreamReport { member, filter, last_record, .. }) = decode(id, encoded)? else { return Ok(None) };
+        let Some(StreamReport { member, filter, last_record, .. }) = decode(id, encoded)? else {
+            self.clear_features(id).await?;
+            return Ok(None);
+        };
 
         let stored = self.ctx.write(|txn| {
             let mut records = read_all::<SecondaryRecord>(txn, &keys::secondaries(self.log))?;
@@ -90,6 +93,21 @@ impl Peers {
         });
         stored.await?;
         Ok(last_record)
+    }
+
+    /// Records that a member has returned to a release without site reports.
+    async fn clear_features(&self, id: &str) -> Result<(), EngineError> {
+        let cleared = self.ctx.write(|txn| {
+            if let Some(mut record) = SecondaryRecord::read(txn, self.log, id)?
+                && let Some(member) = record.member.as_mut().filter(|member| !member.features.is_empty())
+            {
+                member.features.clear();
+                txn.put(keys::secondary(self.log, id), record.row());
+            }
+            Ok(())
+        });
+        cleared.await?;
+        Ok(())
     }
 }
 

@@ -37,7 +37,7 @@ pub struct SurveyResult {
 #[derive(Debug)]
 pub enum Backlog {
     /// Records of a member, whose log ends at `tip`.
-    Member { id: String, member: Member, tip: LogTip, records: u64 },
+    Member { id: String, member: Box<Member>, tip: LogTip, records: u64 },
     /// Records of the primary up to this one, which arrive on its stream.
     Stream(WalIndex),
     /// Records that a connected primary has announced, such as those of its demotion.
@@ -60,7 +60,12 @@ impl Peers {
             });
             if let Ok(tip) = tip {
                 result.survey.latest = result.survey.latest.max(Generation(tip.latest));
-                result.backlogs.push(Backlog::Member { id: id.clone(), member, tip, records: tip.wal.saturating_sub(own_wal) });
+                result.backlogs.push(Backlog::Member {
+                    id: id.clone(),
+                    member: Box::new(member),
+                    tip,
+                    records: tip.wal.saturating_sub(own_wal),
+                });
             }
             result.survey.tips.insert(id, tip);
         }
@@ -95,7 +100,7 @@ impl Peers {
             if response.records_ahead > records {
                 records = response.records_ahead;
                 let tip = LogTip { wal: own_tip.wal.saturating_add(records), ..own_tip };
-                result.backlogs = vec![Backlog::Member { id, member, tip, records }];
+                result.backlogs = vec![Backlog::Member { id, member: Box::new(member), tip, records }];
             }
         }
         // A candidate that reaches its primary is not cut off, and gets the records from there.

@@ -18,6 +18,7 @@ use crate::base::{NodeContext, keys};
 use crate::mounts::all_paths;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::cert::{ClusterCa, PeerCredentials};
+use coffer_raft::{CONTROL_GROUPS, NAMESPACES, PATHS_FILTERS, PLUGINS};
 use coffer_sdk::EngineError;
 use coffer_state_machine::{ReplicationRole, WalLog};
 use coffer_types::{Scope, Secret, Timestamp};
@@ -29,6 +30,9 @@ const AUTHORITIES_BYTES_MAX: usize = 16 * 1024;
 pub const NO_CREDENTIALS: &str = "this cluster has no credentials as a member";
 /// Maximum number of stored addresses of a cluster.
 pub const ADDRS_MAX: usize = 16;
+const FEATURES_MAX: usize = 256;
+/// Features of every release that reports its site.
+const BASE_FEATURES: [&str; 4] = [NAMESPACES, PATHS_FILTERS, PLUGINS, CONTROL_GROUPS];
 
 /// Addresses and certificate authorities of a cluster, as reported by that cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +59,9 @@ pub struct Member {
     /// Of a performance member that is a DR primary: its DR set and its generation there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dr_generation: Option<(String, u64)>,
+    /// The features of its release, beyond those of every member.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub features: Vec<String>,
 }
 
 /// The id and certificate of this cluster as a member.
@@ -100,7 +107,12 @@ impl Site {
 impl Member {
     pub(crate) fn is_within_limits(&self, id: &str) -> bool {
         let dr_set = self.dr_generation.as_ref().map_or("", |(set, _)| set);
-        self.site.is_within_limits() && [id, &self.fingerprint, dr_set].iter().all(|text| text.len() <= TEXT_BYTES_MAX)
+        let mut texts = self.features.iter().map(String::as_str).chain([id, &self.fingerprint, dr_set]);
+        self.site.is_within_limits() && self.features.len() <= FEATURES_MAX && texts.all(|text| text.len() <= TEXT_BYTES_MAX)
+    }
+
+    pub(crate) fn supports(&self, feature: &str) -> bool {
+        BASE_FEATURES.contains(&feature) || self.features.iter().any(|reported| reported == feature)
     }
 
     /// Reports whether a DR failover has given the membership of `other` to this cluster.
@@ -117,6 +129,7 @@ impl Member {
         let theirs = &newer.site;
         (&self.fingerprint, &ours.cluster_id, &ours.ca_pem) == (&newer.fingerprint, &theirs.cluster_id, &theirs.ca_pem)
             && self.dr_generation == newer.dr_generation
+            && self.features == newer.features
             && theirs.cluster_addrs.iter().all(|addr| ours.cluster_addrs.contains(addr))
     }
 }

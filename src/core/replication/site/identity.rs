@@ -8,6 +8,7 @@ use crate::replication::record::{
     complete_members, default_id, own_authority, own_identity, promotions,
 };
 use coffer_barrier::Txn;
+use coffer_raft::{BULK_CHANGES, DELETION_PROTECTION, EXTENDED_SCHEDULES};
 use coffer_sdk::EngineError;
 use coffer_sites::{Candidate, InSyncList, LogTip};
 use coffer_state_machine::SyncState;
@@ -39,7 +40,8 @@ impl LocalSite {
         let dr_role = txn.reader().dr_role();
         let dr_set = if self.is_dr() { None } else { dr_role.set() };
         let dr_generation = dr_set.map(|set| (set.to_string(), dr_role.generation().0));
-        Ok(Member { fingerprint: certificate.fingerprint, site: self.own_site(txn)?, dr_generation })
+        let features = [BULK_CHANGES, EXTENDED_SCHEDULES, DELETION_PROTECTION].map(str::to_owned).into();
+        Ok(Member { fingerprint: certificate.fingerprint, site: self.own_site(txn)?, dr_generation, features })
     }
 
     pub fn site_state(&self) -> Result<SiteState, EngineError> {
