@@ -25,10 +25,10 @@ impl Coverage {
     pub fn summary(&self) -> String {
         let names = || Action::ALL.iter().map(|(action, _)| format!("{action:?}"));
         let pairs = names().flat_map(|first| names().map(move |second| (first.clone(), second)));
-        let missing: Vec<String> =
-            pairs.filter(|pair| !self.0.contains(pair)).take(30).map(|(first, second)| format!("{first}>{second}")).collect();
+        let (covered, missing): (Vec<_>, Vec<_>) = pairs.partition(|pair| self.0.contains(pair));
+        let missing: Vec<String> = missing.iter().take(30).map(|(first, second)| format!("{first}>{second}")).collect();
         let missing = if missing.is_empty() { String::new() } else { format!(", not {} …", missing.join(" ")) };
-        format!("{} of {} ordered pairs of actions covered{missing}", self.0.len(), Action::ALL.len().pow(2))
+        format!("{} of {} ordered pairs of actions covered{missing}", covered.len(), Action::ALL.len().pow(2))
     }
 }
 
