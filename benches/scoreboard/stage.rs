@@ -133,6 +133,11 @@ impl BenchContext {
         })
     }
 
+    /// Returns the configuration of a cluster of one node, in a new folder.
+    pub fn single_node(&self, name: &str) -> ClusterConfig {
+        ClusterConfig { folder: self.folders.subfolder(name), name: name.into(), nodes: Some(1), ..ClusterConfig::default() }
+    }
+
     /// Returns the plan of a write load with the settings of this run.
     pub fn write_plan(&self, target: Target, pace: LoadModel, clients: u32) -> Plan {
         let Settings { keys, value_bytes, warm_up_seconds, seconds, .. } = self.settings;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::cliffs::{LARGE, SMALL, enable_mount, factor_row, scaled};
 use super::operator::{concurrently, operator};
 use crate::cluster::vault::VaultCluster;
-use crate::cluster::{Cluster, ClusterConfig, System, coffer, pair};
+use crate::cluster::{Cluster, System, coffer, pair};
 use crate::counters::Counters;
 use crate::metric::Metric;
 use crate::result::{CaseRun, MetricResult};
@@ -44,17 +44,13 @@ impl Metric for Bulk {
     fn run(&self, stage: &BenchContext) -> anyhow::Result<MetricResult> {
         let run_case = |&(name, size, measure): &(&str, usize, Measure)| {
             stage.show_progress(name);
-            let cost = |size| measure(stage, &start(stage, "bulk")?, scaled(stage, size));
+            let cost = |size| measure(stage, &coffer::start(&stage.single_node("bulk"))?, scaled(stage, size));
             Ok(CaseRun::of_coffer(name, [(SMALL, cost(size / 10)?), (LARGE, cost(size)?)]))
         };
         let rounds = slowly(stage, &[System::Coffer], |_| CASES.iter().map(run_case).collect())?;
         let lines = CASES.iter().map(|&(name, size, _)| factor_row(&rounds, name, scaled(stage, size))).collect();
         Ok(MetricResult { lines, ..rounds.measured() })
     }
-}
-
-fn start(stage: &BenchContext, name: &str) -> anyhow::Result<VaultCluster> {
-    coffer::start(&ClusterConfig { folder: stage.folders.subfolder(name), name: name.into(), nodes: Some(1), ..ClusterConfig::default() })
 }
 
 /// Returns the processor time of a request and of the work that follows it, until the node has written nothing for a second.
@@ -90,7 +86,7 @@ fn revoke_parent(_: &BenchContext, cluster: &VaultCluster, size: usize) -> anyho
 fn activate_secondary(stage: &BenchContext, primary: &VaultCluster, size: usize) -> anyhow::Result<f64> {
     concurrently(primary, 0..size, enable_mount)?;
     pair::enable_primary(primary, &[]);
-    let mut secondary = start(stage, "secondary")?;
+    let mut secondary = coffer::start(&stage.single_node("secondary"))?;
     let before = Counters::of(&secondary.pids(), None);
     pair::activate(primary, &mut secondary, "bench")?;
     Ok(Counters::of(&secondary.pids(), None).since(&before).cpu_us / size as f64)

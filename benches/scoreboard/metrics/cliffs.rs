@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::operator::{Operator, concurrently, operator};
 use crate::cluster::vault::MOUNT;
-use crate::cluster::{Cluster, ClusterConfig, System, coffer};
+use crate::cluster::{Cluster, System, coffer};
 use crate::counters::Counters;
 use crate::metric::Metric;
 use crate::result::{CaseRun, Measurement, MetricResult, TableRow};
@@ -172,9 +172,7 @@ pub(super) fn factor_row(rounds: &Rounds, name: &str, size: usize) -> TableRow {
 
 fn measure(stage: &BenchContext, dimension: &Dimension) -> anyhow::Result<CaseRun> {
     stage.show_progress(dimension.name);
-    let config =
-        ClusterConfig { folder: stage.folders.subfolder("cliffs"), name: "cliffs".into(), nodes: Some(1), ..ClusterConfig::default() };
-    let cluster = coffer::start(&config)?;
+    let cluster = coffer::start(&stage.single_node("cliffs"))?;
     prepare(&operator(&cluster)?)?;
     let mut objects = Vec::new();
     let mut numbers = dimension.size..dimension.size;

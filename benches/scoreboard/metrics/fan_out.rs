@@ -2,7 +2,7 @@
 
 use crate::cluster::pair::{activate, enable_primary};
 use crate::cluster::vault::VaultCluster;
-use crate::cluster::{Cluster, ClusterConfig, LONG, System, coffer, wait_for};
+use crate::cluster::{Cluster, LONG, System, coffer, wait_for};
 use crate::counters::Counters;
 use crate::load::generator::generate;
 use crate::load::plan::{LoadModel, Plan};
@@ -47,9 +47,7 @@ fn case(secondaries: u32, clients: u32) -> String {
 }
 
 fn measure(stage: &BenchContext, counts: &[u32]) -> anyhow::Result<Vec<CaseRun>> {
-    let start = |name: &str| {
-        coffer::start(&ClusterConfig { folder: stage.folders.subfolder(name), name: name.into(), nodes: Some(1), ..Default::default() })
-    };
+    let start = |name: &str| coffer::start(&stage.single_node(name));
     let mut runs = Vec::<CaseRun>::new();
     for &count in counts {
         // A new primary, so that secondaries have no data to copy.

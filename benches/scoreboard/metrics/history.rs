@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::operator::{Operator, concurrently, operator};
 use crate::cluster::vault::{MOUNT, VaultCluster};
-use crate::cluster::{Cluster, ClusterConfig, System, coffer};
+use crate::cluster::{Cluster, System, coffer};
 use crate::counters::Counters;
 use crate::metric::Metric;
 use crate::result::{CaseRun, Measurement, MetricResult, TableRow};
@@ -52,14 +52,7 @@ impl Metric for History {
 
 fn measure(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
     stage.show_progress("with and without a history");
-    let start = |name: &str| {
-        coffer::start(&ClusterConfig {
-            folder: stage.folders.subfolder(name),
-            name: name.into(),
-            nodes: Some(1),
-            ..ClusterConfig::default()
-        })
-    };
+    let start = |name: &str| coffer::start(&stage.single_node(name));
     let clusters = [start("off")?, start("on")?];
     let with_history = operator(&clusters[1])?;
     let secret = |letter: &str| json!({"data": {"v": letter.repeat(100)}});

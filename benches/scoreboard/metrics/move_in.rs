@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 
 use crate::cluster::vault::{Program, VaultCluster};
-use crate::cluster::{Cluster, ClusterConfig, System, coffer};
+use crate::cluster::{Cluster, System, coffer};
 use crate::counters::{Counters, peak_resident_mib};
 use crate::load::generator::fill_folder;
 use crate::metric::Metric;
@@ -57,10 +57,8 @@ impl Metric for MoveIn {
 }
 
 fn measure(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
-    let config =
-        |name: &str| ClusterConfig { folder: stage.folders.subfolder(name), name: name.into(), nodes: Some(1), ..Default::default() };
     let vault = Program::vault(stage.binary(System::Vault)?);
-    let old_config = config("vault");
+    let old_config = stage.single_node("vault");
     let old = VaultCluster::start(&vault, &old_config)?;
     let folders = if stage.settings.quick { FOLDERS_QUICK } else { FOLDERS };
     for folder in 0..folders {
@@ -71,7 +69,7 @@ fn measure(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
     fs::write(&keys, &old.keys[0])?;
     run(stage, &old, &old, &["raft", "snapshot", "save", &snapshot])?;
 
-    let new = VaultCluster::start_uninitialized(&coffer::program(), &config("coffer"))?;
+    let new = VaultCluster::start_uninitialized(&coffer::program(), &stage.single_node("coffer"))?;
     let moved = run(stage, &new, &old, &["migrate", &format!("-keys-file={keys}"), &snapshot])?;
     new.active()?;
     let source = format!("-source=http://{}", old.nodes[0].address);

@@ -7,7 +7,7 @@ use coffer_testkit::Postgres;
 use serde_json::json;
 
 use super::operator::{concurrently, operator};
-use crate::cluster::{Cluster, ClusterConfig, System, coffer, etcd, pair};
+use crate::cluster::{Cluster, System, coffer, etcd, pair};
 use crate::lag::samples::Lags;
 use crate::lag::{LagProbe, MARKERS_PER_S, READS_PER_S, now_ns};
 use crate::load::generator::generate;
@@ -67,13 +67,9 @@ fn case_name(rate: u32) -> String {
     format!("{rate} writes/s")
 }
 
-fn site(stage: &BenchContext, name: &str) -> ClusterConfig {
-    ClusterConfig { folder: stage.folders.subfolder(name), name: name.into(), nodes: Some(1), ..ClusterConfig::default() }
-}
-
 fn measure_coffer(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
-    let primary = coffer::start(&site(stage, "primary"))?;
-    let mut secondary = coffer::start(&site(stage, "secondary"))?;
+    let primary = coffer::start(&stage.single_node("primary"))?;
+    let mut secondary = coffer::start(&stage.single_node("secondary"))?;
     pair::enable_primary(&primary, &[]);
     pair::activate(&primary, &mut secondary, "bench")?;
     let link = Link { stage, system: System::Coffer, primary: primary.target()?, secondary: secondary.target()? };
@@ -93,8 +89,8 @@ fn measure_postgres(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
 
 fn measure_etcd(stage: &BenchContext) -> anyhow::Result<Vec<CaseRun>> {
     let binary = stage.binary(System::Etcd)?;
-    let source = etcd::start(binary, &site(stage, "source"))?;
-    let destination = etcd::start(binary, &site(stage, "destination"))?;
+    let source = etcd::start(binary, &stage.single_node("source"))?;
+    let destination = etcd::start(binary, &stage.single_node("destination"))?;
     let link = Link { stage, system: System::Etcd, primary: source.target()?, secondary: destination.target()? };
     let _mirror = etcd::mirror(&link.primary, &link.secondary, stage.folders.subfolder("mirror"))?;
     link.measure_rates()
