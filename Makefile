@@ -10,6 +10,8 @@ export RUST_TEST_THREADS ?= $(shell echo $$((3 * $$(nproc))))
 # Builds with fault injection share the compiled dependencies, but don't replace the program that users and tests run.
 WITH_FAULTS := CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/faults
 OPTIMIZED := $(if $(FAST),--config tests/sim/fast.toml)
+# The variables that `cargo clippy -- -D warnings` sets. With them, `cargo doc` reuses the crates that `make lint` has checked.
+LIKE_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$$(rustc --print sysroot)/bin/clippy-driver CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
 ARGS ?=
 
 .PHONY: help demo dev release package test quick slow-disk surface walks upgrade-test fuzz sim failpoints jepsen smoke check lint mutants transcripts bench clients cold-build docs screenshots proto fmt setup stop
@@ -94,7 +96,7 @@ bench: setup ## Run the benchmarks against Vault, OpenBao and etcd (ARGS="--only
 	cargo bench --bench scoreboard -- $(ARGS)
 
 check: lint ## Check the format, lints, docs, licences, advisories and project rules
-	RUSTDOCFLAGS="-D warnings" cargo doc --all-features --no-deps --document-private-items --quiet
+	$(LIKE_CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc --all-features --no-deps --document-private-items --quiet
 	@deploy/licences.sh
 	cargo test --quiet --test tidy
 
