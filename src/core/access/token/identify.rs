@@ -8,11 +8,11 @@ use crate::access::entity_epoch;
 use crate::base::{SealedError, keys, portable};
 use coffer_barrier::Txn;
 use coffer_sdk::{Caller, ClientConnection};
-use coffer_types::limits::TOKEN_BYTES_MAX;
+use coffer_types::limits::{BATCH_BYTES_MAX, TOKEN_BYTES_MAX};
 use coffer_types::{Accessor, Cidr, Secret, Timestamp};
 
-/// Maximum number of ancestors that a request checks. The sweep reaches tokens below more distant ones.
-const ANCESTORS_MAX: usize = 64;
+/// A token with more ancestors is invalid. None can be created, because each ancestor is a precondition in one log entry.
+const ANCESTORS_MAX: usize = BATCH_BYTES_MAX / 32;
 
 /// Valid token.
 #[derive(Clone, Debug)]
@@ -196,15 +196,15 @@ impl TokenStore {
         for _ in 0..ANCESTORS_MAX {
             let key = above.as_ref().map_or(first, |entry: &Arc<TokenEntry>| &entry.parent);
             if key.is_empty() {
-                break;
+                return Ok(false);
             }
-            let Some(entry) = self.entries.get(txn, &keys::token(key))?.filter(|entry| !entry.spares_children) else { break };
+            let Some(entry) = self.entries.get(txn, &keys::token(key))?.filter(|entry| !entry.spares_children) else { return Ok(false) };
             if matches(txn, &entry)? {
                 return Ok(true);
             }
             above = Some(entry);
         }
-        Ok(false)
+        Err(TokenError::Unknown)
     }
 }
 

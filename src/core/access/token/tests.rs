@@ -106,6 +106,22 @@ async fn a_large_tree_dies_in_steps() {
     assert_eq!(world.rows("sys/token/parent/") + world.rows("sys/lease/"), 0);
 }
 
+#[tokio::test]
+async fn a_deep_chain_is_invalid_before_the_sweep() {
+    let world = TokenFixture::new().await;
+    let first = world.token(&world.root, "auth/token/create", json!({"policies": ["root"], "ttl": "1h"})).await;
+    let mut last = first.clone();
+    for _ in 0..500 {
+        let parent = world.find(&last).unwrap().key;
+        last = world.make(TokenSpec { parent: Some(parent), ttl: Ttl(60), ..TokenSpec::default() }).await;
+    }
+    assert!(world.find(&last).is_some());
+    world.call(Some(&first), Update, "auth/token/revoke-self", json!({})).await.unwrap();
+    assert!(world.find(&last).is_none());
+    world.sweep().await;
+    assert_eq!(world.rows("sys/token/id/"), 1);
+}
+
 /// Together, the rows exceed the maximum size of a log entry.
 #[tokio::test]
 async fn tokens_with_much_metadata_end_as_others_do() {
