@@ -149,7 +149,7 @@ impl LeaseManager {
             if entry.spares_children {
                 orphan(txn, key, &child)?;
             } else {
-                tokens.revoke_tree(txn, &child, now, 2)?;
+                tokens.revoke_tree(txn, &child, now, 1)?;
                 txn.delete(keys::token_child(key, &child));
             }
         }
