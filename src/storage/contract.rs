@@ -83,6 +83,45 @@ fn children(reader: &dyn ReadView, path: &str, after: Option<&str>, limit: usize
     reader.children(&KeyPrefix::new(Scope::Shared, path), after, limit).unwrap()
 }
 
+fn listings_are_complete_for_prefixes_of_any_length(store: &dyn StateStore) {
+    let mut log = LoggedStore::new(store);
+    let stems: Vec<String> = (0..48).map(|length| "m".repeat(length)).collect();
+    let path_of = |stem: &str, letter: &str| format!("{stem}{}", letter.repeat(40));
+    let mut paths = BTreeSet::new();
+    // Two files and the memtable, each with prefixes that the others lack.
+    for letter in ["a", "c", "e"] {
+        store.flush().unwrap();
+        for path in stems.iter().map(|stem| path_of(stem, letter)) {
+            log.put(RowKey::local(path.as_str()), "1");
+            paths.insert(path);
+        }
+    }
+    for path in stems.iter().step_by(3).map(|stem| path_of(stem, "c")) {
+        log.write(vec![delete(RowKey::local(path.as_str()))]);
+        paths.remove(&path);
+    }
+    let reader = store.reader();
+    for stem in &stems {
+        let after = path_of(stem, "b");
+        let mut expected: Vec<Arc<str>> = paths.range(after.clone()..).map(|path| Arc::from(path.as_str())).collect();
+        let rows = reader.rows(Scope::Local, Some(&after), usize::MAX).unwrap();
+        assert_eq!(rows.into_iter().map(|(path, _)| path).collect::<Vec<_>>(), expected);
+
+        expected.retain(|path| path.starts_with(stem));
+        let prefix = KeyPrefix::new(Scope::Local, stem.as_str());
+        assert_eq!(reader.list(&prefix, Some(&after), usize::MAX).unwrap(), expected);
+        assert_eq!(reader.children(&prefix, Some(&after[stem.len()..]), usize::MAX).unwrap().len(), expected.len());
+    }
+
+    // The file with the range deletion has none of these prefixes.
+    store.flush().unwrap();
+    log.run(Command::Adopt { role: secondary(true), ops: Vec::new(), encrypted: KeyUse::default() });
+    store.flush().unwrap();
+    for stem in &stems {
+        assert_eq!(store.reader().list(&KeyPrefix::new(Scope::Local, stem.as_str()), None, 1).unwrap(), []);
+    }
+}
+
 fn rows_are_kept_with_their_revision(store: &dyn StateStore) {
     let mut driven = LoggedStore::new(store);
     let key = RowKey::shared("m/a");
@@ -463,7 +502,7 @@ macro_rules! contract {
             use super::*;
 
             contract!(@each $make, rows_are_kept_with_their_revision, listings_are_in_order_and_paged, a_read_view_does_not_change,
-                rows_are_read_in_pages, a_restore_replaces_all_but_node_rows,
+                listings_are_complete_for_prefixes_of_any_length, rows_are_read_in_pages, a_restore_replaces_all_but_node_rows,
                 wiping_leaves_the_nodes_own_rows, records_are_retained_only_with_replication,
                 dr_records_are_not_shipped_with_shared_records_of_another_history,
                 records_follow_each_other_until_they_are_trimmed, uses_of_keys_are_counted, a_rejected_entry_changes_nothing);

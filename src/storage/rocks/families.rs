@@ -29,7 +29,9 @@ use coffer_types::{HistoryHash, Position, Revision, Scope, WalIndex};
 pub(super) const END: [u8; 9] = [0xFF; 9];
 
 /// Length of [`page_key`].
-pub(super) const PAGE_KEY_BYTES: usize = 3;
+const PAGE_KEY_BYTES: usize = 3;
+/// Long enough to tell the folders of different tokens apart. Most of these are empty, and each revocation lists them.
+const LOCAL_PREFIX_BYTES: usize = 32;
 
 const ROW_VERSION: u8 = 1;
 const RECORD_VERSION: u8 = 1;
@@ -67,6 +69,16 @@ impl Family {
             Scope::Shared => Self::Shared,
             Scope::Local => Self::Local,
             Scope::Node => Self::Node,
+        }
+    }
+
+    /// Returns the length of the key prefixes in the family's filters or hash tables. A seek finds only keys with its own prefix, unless
+    /// it requests total order.
+    pub(super) fn prefix_bytes(self) -> Option<usize> {
+        match self {
+            Self::Local => Some(LOCAL_PREFIX_BYTES),
+            Self::PageIndex => Some(PAGE_KEY_BYTES),
+            Self::Shared | Self::Node | Self::Meta | Self::Tree | Self::Wal => None,
         }
     }
 

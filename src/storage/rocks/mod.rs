@@ -184,6 +184,23 @@ impl StateStore for RocksStore {
 mod tests {
     use super::*;
     use crate::contract::LoggedStore;
+    use coffer_types::KeyPrefix;
+
+    #[test]
+    fn a_listing_includes_files_whose_filter_has_no_prefixes() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = RocksStore::open(RocksOptions::new(folder.path())).unwrap();
+        let database = store.now().at.database.clone();
+        database.db.set_options_cf(Family::Local.handle(&database.db), &[("prefix_extractor", "nullptr")]).unwrap();
+        let prefix = KeyPrefix::new(Scope::Local, "folder/".repeat(8));
+        let key = RowKey::local(format!("{}a", prefix.path));
+        LoggedStore::new(&store).put(key.clone(), "1");
+        store.flush().unwrap();
+        drop((store, database));
+
+        let store = RocksStore::open(RocksOptions::new(folder.path())).unwrap();
+        assert_eq!(store.reader().list(&prefix, None, 10).unwrap(), [key.path]);
+    }
 
     #[test]
     fn a_read_of_an_older_view_does_not_cache_its_row() {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, LogLevel, MemtableFactory, Options, SliceTransform};
 
 use super::direct_io;
-use super::families::{Family, PAGE_KEY_BYTES};
+use super::families::Family;
 use coffer_state_machine::PAGES;
 
 /// Most memtables of a column family, including those that wait for a flush.
@@ -96,9 +96,11 @@ pub(super) fn family(family: Family, options: &RocksOptions, cache: &Cache, stag
     rocks.set_level_zero_file_num_compaction_trigger(8);
     rocks.set_level_zero_slowdown_writes_trigger(32);
     rocks.set_level_zero_stop_writes_trigger(48);
+    if let Some(bytes) = family.prefix_bytes() {
+        rocks.set_prefix_extractor(SliceTransform::create_fixed_prefix(bytes));
+    }
     if family == Family::PageIndex {
         // Its keys are random, and read by page only. A hash table finds a page with fewer cache misses than a skip list.
-        rocks.set_prefix_extractor(SliceTransform::create_fixed_prefix(PAGE_KEY_BYTES));
         rocks.set_memtable_factory(MemtableFactory::HashLinkList { bucket_count: PAGES });
     }
     rocks

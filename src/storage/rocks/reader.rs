@@ -100,6 +100,7 @@ impl RocksReader {
     /// Iterates over keys of `family` with `prefix`, starting at `start`.
     fn from(&self, family: Family, prefix: &[u8], start: &[u8]) -> DBRawIterator<'_> {
         let mut options = ReadOptions::default();
+        options.set_total_order_seek(family.prefix_bytes().is_none_or(|bytes| prefix.len() < bytes));
         if let Some(end) = successor(prefix) {
             options.set_iterate_upper_bound(end);
         }
@@ -168,6 +169,7 @@ impl ReadView for RocksReader {
         let start = after.map_or_else(Vec::new, |after| [after.as_bytes(), &[0]].concat());
         let mut options = ReadOptions::default();
         options.fill_cache(false);
+        options.set_total_order_seek(true);
         let mut rows = self.held.borrow_dependent().raw_iterator_cf_opt(Family::of(scope).handle(&self.at.database.db), options);
         rows.seek(start);
         let (mut rows_found, mut bytes) = (Vec::new(), 0);
