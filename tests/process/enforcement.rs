@@ -151,7 +151,7 @@ fn an_alias_has_the_spelling_of_its_login_and_the_metadata_of_its_role() {
         let role = json!({ "role_id": "AbC", "bind_secret_id": false, "token_bound_cidrs": "127.0.0.1/32", "alias_metadata": metadata });
         dev.write("auth/approle/role/r", role);
         let entity = text(&dev.ok("POST", "auth/approle/login", json!({ "role_id": "AbC" }))["auth"]["entity_id"]);
-        dev.read(&format!("identity/entity/id/{entity}"))["aliases"][0].take()
+        dev.read(&format!("identity/entity/id/{entity}"))["aliases"][0].clone()
     };
     let first = alias_after(json!({ "team": "blue" }));
     assert_eq!((&first["name"], &first["custom_metadata"]), (&json!("AbC"), &json!({ "team": "blue" })));

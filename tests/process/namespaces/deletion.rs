@@ -68,7 +68,7 @@ fn database_users_are_dropped_although_one_lease_is_irrevocable() {
     assert_eq!(server.user_count(), 3);
     root.expect("DELETE sys/namespaces/team?recursive=true", 200);
     wait_until("the other users are dropped", TIMEOUT, || server.user_count() == 1 && is_cleaned_up(root.node, &ids[1]));
-    let irrevocable = || root.expect("GET sys/leases?type=irrevocable&include_child_namespaces=true", 200)["data"]["leases"][0].take();
+    let irrevocable = || root.expect("GET sys/leases?type=irrevocable&include_child_namespaces=true", 200)["data"]["leases"][0].clone();
     wait_until("the failed revocation is listed", TIMEOUT, || !irrevocable().is_null());
     assert!(text(&irrevocable()["lease_id"]).starts_with("team/db/creds/broken/"), "{}", irrevocable());
     root.put("sys/leases/revoke-force/team/db", Value::Null);
