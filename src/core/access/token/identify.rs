@@ -11,8 +11,10 @@ use coffer_sdk::{Caller, ClientConnection};
 use coffer_types::limits::{BATCH_BYTES_MAX, TOKEN_BYTES_MAX};
 use coffer_types::{Accessor, Cidr, Secret, Timestamp};
 
+/// Lower bound for the size of a precondition on a token, whose key contains its hash.
+const PRECONDITION_BYTES_MIN: usize = 32;
 /// A token with more ancestors is invalid. None can be created, because each ancestor is a precondition in one log entry.
-const ANCESTORS_MAX: usize = BATCH_BYTES_MAX / 32;
+const ANCESTORS_MAX: usize = BATCH_BYTES_MAX / PRECONDITION_BYTES_MIN;
 
 /// Valid token.
 #[derive(Clone, Debug)]
