@@ -14,9 +14,12 @@ pub(super) struct SecretData {
 
 impl SecretData {
     pub(super) fn load(storage: &mut Storage<'_>, row: &str) -> Result<Option<Self>, EngineError> {
-        let Some(json) = storage.get(row)? else { return Ok(None) };
+        storage.get(row)?.as_ref().map(Self::parse).transpose()
+    }
+
+    pub(super) fn parse(json: &Secret<Vec<u8>>) -> Result<Self, EngineError> {
         let fields = serde_json::from_slice(json.expose()).map_err(|_| EngineError::Internal("a stored secret is damaged".to_owned()))?;
-        Ok(Some(Self { exact_numbers: ExactNumbers::find(json.expose(), &fields), fields }))
+        Ok(Self { exact_numbers: ExactNumbers::find(json.expose(), &fields), fields })
     }
 
     /// Applies a JSON merge patch (RFC 7396).

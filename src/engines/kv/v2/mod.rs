@@ -11,6 +11,7 @@ pub(super) mod migrate;
 mod newest;
 mod record;
 mod restore;
+mod rollback;
 pub(super) mod undo;
 mod versions;
 

@@ -7,10 +7,10 @@ use serde_json::{Map, Value, json};
 
 use super::super::as_folder;
 use super::super::walk::{Walk, WalkItem};
-use super::attribution::Attribution;
-use super::data::{add, value_of};
-use super::record::{Config, PastState};
-use super::{LAYOUT, load, load_config, save};
+use super::data::value_of;
+use super::record::PastState;
+use super::rollback::{Rollback, newest_value};
+use super::{LAYOUT, load};
 use coffer_sdk::{Call, EngineError, Operation, Reply, Storage};
 use coffer_types::{Timestamp, Ttl, point_in_time};
 
@@ -42,7 +42,6 @@ impl Outcome {
 pub(super) fn restore(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply, EngineError> {
     let (folder, data) = (as_folder(call.captures.get("path")), call.data());
     let (moment, is_dry) = (moment(call)?, data.flag("dry_run")?.unwrap_or(false));
-    let config = load_config(storage)?;
     let mut walk = Walk::begin(call, LAYOUT, &folder, &data.text("after")?.unwrap_or_default());
     let (mut outcome, mut next) = (Outcome::default(), None);
     let mut last = String::new();
@@ -52,7 +51,7 @@ pub(super) fn restore(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Repl
         let below = path.strip_prefix(&folder).unwrap_or(path).to_owned();
         match &matched {
             WalkItem::Closed(_) => outcome.denied.push(below.clone()),
-            WalkItem::Secret(path) if !one(call, storage, (path, &below), (moment, is_dry, &config), &mut outcome)? => {
+            WalkItem::Secret(path) if !restore_secret(call, storage, (path, &below), (moment, is_dry), &mut outcome)? => {
                 next = Some(last);
                 break;
             }
@@ -89,47 +88,47 @@ fn moment(call: &Call<'_>) -> Result<Timestamp, EngineError> {
 }
 
 /// Returns false if the write exceeds the maximum size of the request.
-fn one(
+fn restore_secret(
     call: &Call<'_>,
     storage: &mut Storage<'_>,
     (path, below): (&str, &str),
-    (moment, is_dry, config): (Timestamp, bool, &Config),
+    (moment, is_dry): (Timestamp, bool),
     outcome: &mut Outcome,
 ) -> Result<bool, EngineError> {
-    let Some(mut record) = load(storage, path)? else { return Ok(true) };
+    let Some(record) = load(storage, path)? else { return Ok(true) };
     let past = record.at(moment, call.now);
-    let value = match past {
-        PastState::Version(from) => Some(value_of(storage, path, &record, from)?),
+    let former = match past {
+        PastState::Version(from) => Some(value_of(storage, path, &record, from)?.into_row()?),
         _ => None,
     };
     // The record is written with the value, and both have preconditions.
-    let size = 4 * path.len() + value.as_ref().map_or(0, |value| json!(value.fields).to_string().len());
+    let size = 4 * path.len() + former.as_ref().map_or(0, |value| value.expose().len());
     let size = if past == PastState::Same { size } else { size + json!(record).to_string().len() };
     if !outcome.has_room(size) {
         return Ok(false);
     }
-    let may = |operations: &[Operation]| operations.iter().all(|operation| call.is_allowed(*operation, &["data/", path].concat()));
-    match (past, value) {
-        (PastState::Lost, _) => outcome.lost.push(below.to_owned()),
-        (PastState::Absent, _) if !may(&[Operation::Delete]) => outcome.denied.push(below.to_owned()),
-        (PastState::Absent, _) => {
-            outcome.deleted.push(below.to_owned());
-            if !is_dry && record.delete(&[record.current], call.now, Some(Attribution::new(call, "delete"))) {
-                save(storage, path, &record);
-            }
+    let required: &[Operation] = match past {
+        PastState::Same => return Ok(true),
+        PastState::Lost => {
+            outcome.lost.push(below.to_owned());
+            return Ok(true);
         }
-        (PastState::Version(_), _) if !may(&[Operation::Read, Operation::Update]) => outcome.denied.push(below.to_owned()),
-        (PastState::Version(from), Some(value)) => {
-            let is_there = record.version(0).is_some_and(|(_, newest)| newest.is_readable(call.now));
-            if is_there && value_of(storage, path, &record, record.current)? == value {
-                return Ok(true);
-            }
-            outcome.restored.insert(below.to_owned(), json!({ "from": from, "version": record.current + 1 }));
-            if !is_dry {
-                add(call, storage, path, record, config, value.into_row()?);
-            }
-        }
-        _ => {}
+        PastState::Absent => &[Operation::Delete],
+        PastState::Version(_) => &[Operation::Read, Operation::Update],
+    };
+    if !required.iter().all(|operation| call.is_allowed(*operation, &["data/", path].concat())) {
+        outcome.denied.push(below.to_owned());
+        return Ok(true);
+    }
+    let current = newest_value(storage, path, &record, call.now)?;
+    let Some(rollback) = Rollback::between(former, current.as_ref())? else { return Ok(true) };
+    if let PastState::Version(from) = past {
+        outcome.restored.insert(below.to_owned(), json!({ "from": from, "version": record.current + 1 }));
+    } else {
+        outcome.deleted.push(below.to_owned());
+    }
+    if !is_dry {
+        rollback.apply(call, storage, path, record)?;
     }
     Ok(true)
 }
@@ -194,6 +193,16 @@ mod tests {
         kv.now = kv.now.plus(Ttl(60));
         kv.data(Update, "restore/app", json!({ "time": "2m" })).await;
         assert_eq!(get(&mut kv, "app/changed").await.as_deref(), Some("old"), "two minutes ago is before the changes");
+    }
+
+    #[tokio::test]
+    async fn reordered_fields_are_no_change() {
+        let mut kv = Harness::new(&KIND, &[("version", "2")]);
+        for data in [json!({ "a": 1, "b": 2 }), json!({ "b": 2, "a": 1 })] {
+            kv.call(Update, "data/app", json!({ "data": data })).await.unwrap();
+            kv.now = kv.now.plus(Ttl(3600));
+        }
+        assert_eq!(kv.data(Update, "restore/", json!({ "time": "90m" })).await["restored"], json!({}));
     }
 
     #[tokio::test]

@@ -1,14 +1,12 @@
-//! Undo of secrets. A former value becomes a new version, so that a stale compare-and-set still fails.
+//! Undo of secrets, with their settings and erased versions.
 
-use super::attribution::Attribution;
-use super::data::add;
 use super::record::KeyRecord;
+use super::rollback::{Rollback, newest_value};
 use super::{load, load_config, record_name, save, value_name, version_name};
+use coffer_sdk::EngineError;
 use coffer_sdk::Operation::{Delete, Update};
 use coffer_sdk::undo::{Undo, UndoOutcome, if_retained};
-use coffer_sdk::{EngineError, Storage};
 use coffer_types::limits::BATCH_BYTES_MAX;
-use coffer_types::{Secret, Timestamp};
 
 /// Size of the earlier versions that return with an erased secret, which is one log entry.
 const VERSION_BYTES_MAX: usize = BATCH_BYTES_MAX / 4;
@@ -51,33 +49,20 @@ pub(in crate::kv) fn restore_secret(undo: &mut Undo<'_>) -> Result<UndoOutcome, 
     };
     restore_settings(undo, &mut record, &former);
     let current_value = newest_value(&mut undo.current, path, &record, now)?;
-    match (UndoOutcome::of_values(former_value.as_ref(), current_value.as_ref()), former_value) {
-        (UndoOutcome::Restored, Some(value)) => {
-            // A secret that was erased and written again has reused its numbers.
-            record.current = record.current.max(former.current);
-            let config = load_config(&mut undo.current)?;
-            add(undo.call, &mut undo.current, path, record, &config, value);
+    let Some(rollback) = Rollback::between(former_value, current_value.as_ref())? else {
+        if current.as_ref() == Some(&record) {
+            return Ok(UndoOutcome::Unchanged);
         }
-        (UndoOutcome::Deleted, _) => {
-            undo.require(Delete, &format!("data/{path}"));
-            record.delete(&[record.current], now, Some(Attribution::new(undo.call, "delete")));
-            save(&mut undo.current, path, &record);
-        }
-        _ if current.as_ref() == Some(&record) => return Ok(UndoOutcome::Unchanged),
-        _ => save(&mut undo.current, path, &record),
+        save(&mut undo.current, path, &record);
+        return Ok(UndoOutcome::Restored);
+    };
+    match rollback {
+        // A secret that was erased and written again has reused its numbers.
+        Rollback::Write(_) => record.current = record.current.max(former.current),
+        Rollback::Delete => undo.require(Delete, &format!("data/{path}")),
     }
+    rollback.apply(undo.call, &mut undo.current, path, record)?;
     Ok(UndoOutcome::Restored)
-}
-
-fn newest_value(
-    storage: &mut Storage<'_>,
-    path: &str,
-    record: &KeyRecord,
-    time: Timestamp,
-) -> Result<Option<Secret<Vec<u8>>>, EngineError> {
-    let Some((number, _)) = record.version(0).filter(|(_, version)| version.is_readable(time)) else { return Ok(None) };
-    let value = storage.get(&value_name(path, record, number))?;
-    value.map(Some).ok_or_else(|| EngineError::Invalid(format!("version {number} is no longer in the history")))
 }
 
 fn erase(undo: &mut Undo<'_>, record: &KeyRecord) -> UndoOutcome {
