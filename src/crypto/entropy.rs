@@ -62,7 +62,7 @@ impl Entropy for DerivedEntropy {
 }
 
 /// Adapter for libraries that use `rand_core` 0.6.
-pub(crate) struct EntropyRng<'a>(pub(crate) &'a dyn Entropy);
+pub struct EntropyRng<'a>(pub &'a dyn Entropy);
 
 impl RngCore for EntropyRng<'_> {
     fn next_u32(&mut self) -> u32 {

@@ -12,7 +12,6 @@ pub mod jws;
 pub mod kdf;
 pub mod mac;
 pub mod oci_signature;
-pub mod pgp;
 pub mod shamir;
 
 pub use entropy::{Entropy, OsEntropy};

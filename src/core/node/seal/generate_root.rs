@@ -14,8 +14,8 @@ use super::recipients::{encrypt_token, recipient};
 use super::stored::UnsealKey;
 use super::{Seal, SealError, ShareRequest};
 use crate::base::{RootKey, UnsealedKeys};
-use coffer_crypto::pgp::PgpKey;
 use coffer_crypto::{Entropy, entropy};
+use coffer_pgp::PgpKey;
 use coffer_types::Secret;
 
 /// Length of a root token (`hvs.` and 24 characters), and of the one-time password for it.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::collector::base64_any;
 use super::{RekeyTarget, SealError};
 use coffer_crypto::Entropy;
-use coffer_crypto::pgp::PgpKey;
+use coffer_pgp::PgpKey;
 use coffer_types::{RowKey, Secret, Timestamp};
 
 /// Parses a key in base64.

@@ -1,11 +1,13 @@
 //! Encryption for holders of OpenPGP keys (RFC 9580), with `pgp`. Reads public keys only.
+//!
+//! Not a part of `crypto`, because development builds optimize that crate, and `pgp`'s generic code would be most of it.
 
 use pgp::composed::{Deserializable, MessageBuilder, SignedPublicKey, SignedPublicSubKey};
 use pgp::crypto::sym::SymmetricKeyAlgorithm;
 use pgp::packet::{KeyFlags, Signature, SignatureType};
 use pgp::types::{KeyDetails, Tag};
 
-use super::entropy::{Entropy, EntropyRng, OsEntropy};
+use coffer_crypto::entropy::{Entropy, EntropyRng, OsEntropy};
 use coffer_types::Timestamp;
 
 /// Maximum size of a key, in bytes. Keys with many signatures and a photo are smaller.
