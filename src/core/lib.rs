@@ -66,7 +66,7 @@ use node::lifecycle::Lifecycle;
 use node::seal::join::JoinHandler;
 use node::seal::{InitRows, Seal};
 use pipeline::Pipeline;
-use replication::{FenceError, HistoryResponse, PromotionAck, PromotionNotice, Replication, SiteState};
+use replication::{FeatureUsage, FenceError, HistoryResponse, PromotionAck, PromotionNotice, Replication, SiteState};
 use snapshots::Snapshots;
 
 /// Services of one node, for the layers above.
@@ -82,6 +82,7 @@ pub struct Core {
     seal: Arc<Seal>,
     lifecycle: Arc<Lifecycle>,
     joins: Arc<JoinHandler>,
+    feature_usage: Arc<FeatureUsage>,
     replication: Arc<Replication>,
     dr_replication: Arc<Replication>,
     snapshots: Arc<Snapshots>,
@@ -243,6 +244,10 @@ impl Core {
     /// Returns the service that adds nodes to the cluster.
     pub fn joins(&self) -> &Arc<JoinHandler> {
         &self.joins
+    }
+    /// Returns the features in use that exclude earlier releases.
+    pub fn feature_usage(&self) -> &FeatureUsage {
+        &self.feature_usage
     }
     /// Returns performance replication.
     pub fn replication(&self) -> &Arc<Replication> {

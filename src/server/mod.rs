@@ -15,6 +15,7 @@ mod data_folder;
 mod dev;
 mod dev_tls;
 mod diagnose;
+mod downgrade_guard;
 mod gauges;
 mod hardening;
 mod hsm;

@@ -13,6 +13,7 @@ use super::addresses::{self, AdvertisedAddresses};
 use super::assembly::{Assembly, NodeDeps};
 use super::config::{Config, Listener, Registration, StorageConfig};
 use super::data_folder::DataFolder;
+use super::downgrade_guard;
 use super::gauges::Gauges;
 use super::join_client::{HttpJoinClient, api_host};
 use super::registration::consul::ConsulRegistry;
@@ -92,7 +93,8 @@ impl Node {
         let identity = Arc::new(aged(NodeIdentity::open(folder.path()).context("read node-identity.json")?));
 
         let dialer = cluster::Dialer::new(identity.subscribe());
-        let mut options = raft::RaftConfig::new(NodeId::of_name(&name), folder.path().join("raft"));
+        let raft_folder = folder.path().join("raft");
+        let mut options = raft::RaftConfig::new(NodeId::of_name(&name), &raft_folder);
         tune(&mut options, storage);
         let (contact, primary) = watch::channel(None);
         let (dr_contact, dr_primary) = watch::channel(None);
@@ -168,6 +170,7 @@ impl Node {
             lifecycle.spawn("kept snapshots", kept.tidy(Arc::new(SystemClock), lifecycle.stop_token()));
         }
         lifecycle.spawn("gauges", gauges.run(lifecycle.stop_token()));
+        lifecycle.spawn("downgrade guard", downgrade_guard::run(core.clone(), raft_folder, lifecycle.stop_token()));
         #[cfg(feature = "chaos")]
         lifecycle.spawn("chaos", super::chaos::serve(folder.path().to_owned(), store.clone(), raft.clone(), lifecycle.stop_token()));
         if config.ui {

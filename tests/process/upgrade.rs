@@ -273,11 +273,14 @@ fn a_set_with_a_history_rejects_a_secondary_of_an_earlier_release() {
     let mut pair = start_pair_with(1, |_| {});
     let (primary, root) = (&pair.primary.nodes[0], &pair.primary.root);
     put_eventually(primary, root, "sys/config/history", &json!({"retention": "1h"}));
+    let guard = downgrade_guard(&pair.secondary.nodes[0]);
+    wait_until("the secondary has its guard", TIMEOUT, || guard.exists());
     pair.secondary.nodes[0].terminate();
+    std::fs::remove_file(guard).unwrap();
     pair.secondary.nodes[0].program = released;
     pair.secondary.restart(0, &pair.primary.keys);
     wait_until("the secondary is rejected", TIMEOUT, || {
-        std::fs::read_to_string(primary.log_path()).unwrap().contains("this set keeps a history")
+        std::fs::read_to_string(primary.log_path()).unwrap().contains("this set uses history")
     });
 
     primary.put_ok("sys/config/history", root, &json!({"retention": 0}));
@@ -286,18 +289,27 @@ fn a_set_with_a_history_rejects_a_secondary_of_an_earlier_release() {
 
 #[test]
 fn a_cluster_of_an_earlier_release_keeps_its_data_when_a_set_with_a_history_rejects_it() {
+    check_activation_is_refused("history", "sys/config/history", &json!({"retention": "1h"}));
+}
+
+#[test]
+fn a_set_with_deletion_protection_refuses_a_new_secondary_of_an_earlier_release() {
+    check_activation_is_refused("deletion protection", "sys/mounts/shared", &json!({"type": "kv", "deletion_protection": true}));
+}
+
+fn check_activation_is_refused(feature: &str, path: &str, body: &Value) {
     let released = released();
     let folder = tempfile::tempdir().unwrap();
     let primary = Cluster::start_with(folder.path(), "primary", 1, |_| {});
     let mut old = Cluster::start_with(folder.path(), "old", 1, |node| node.program.clone_from(&released));
     enable_primary(&primary, &json!({}));
-    put_eventually(primary.active(), &primary.root, "sys/config/history", &json!({"retention": "1h"}));
+    put_eventually(primary.active(), &primary.root, path, body);
     old.active().put_ok("cubbyhole/note", &old.root, &json!({"v": "kept"}));
 
     let token = activation_token(primary.active(), &primary.root, "old");
     let (code, response) = old.active().put("sys/replication/performance/secondary/enable", &old.root, &json!({ "token": token })).unwrap();
     assert_eq!(code, 400, "{response}");
-    assert!(response.to_string().contains("this set keeps a history"), "{response}");
+    assert!(response.to_string().contains(&format!("this set uses {feature}")), "{response}");
     assert_eq!(old.active().must("GET", "cubbyhole/note", &old.root, &Value::Null).unwrap()["data"]["v"], "kept");
 
     old.nodes[0].terminate();
@@ -354,4 +366,44 @@ fn a_node_can_return_to_the_old_program() {
         objects.push(ClientObjects::create(cluster.active(), &root, &format!("life{}", objects.len())));
     }
     objects.iter().for_each(|objects| objects.unwrap(cluster.active()));
+}
+
+fn downgrade_guard(node: &Node) -> PathBuf {
+    node.folder().join("raft/log/0000000000000000.log")
+}
+
+#[test]
+fn a_node_cannot_return_to_the_old_program_while_a_new_feature_is_in_use() {
+    let released = released();
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(folder.path(), "guard", 3);
+    let (keys, root) = (cluster.keys.clone(), cluster.root.clone());
+    enable_primary(&cluster, &json!({}));
+    put_eventually(cluster.active(), &root, "sys/mounts/shared", &json!({"type": "kv"}));
+    put_eventually(cluster.active(), &root, "shared/a", &json!({"v": "kept"}));
+    let standby = (cluster.active_index() + 1) % 3;
+    for (path, field, on, off) in [
+        ("sys/config/history", "retention", "1h", "0"),
+        ("sys/mounts/shared/tune", "deletion_protection", "true", "false"),
+        (CONFIG, "portable", "true", "false"),
+    ] {
+        put_eventually(cluster.active(), &root, path, &json!({ field: on }));
+        wait_until("all nodes have a guard", TIMEOUT, || cluster.nodes.iter().all(|node| downgrade_guard(node).exists()));
+        let node = &mut cluster.nodes[standby];
+        node.terminate();
+        let current = std::mem::replace(&mut node.program, released.clone());
+        node.spawn();
+        assert!(node.wait_for_failure().contains("another version of Coffer wrote this data folder"), "{field}");
+
+        node.program = current;
+        cluster.restart(standby, &keys);
+        put_eventually(cluster.active(), &root, path, &json!({ field: off }));
+        wait_until("no node has a guard", TIMEOUT, || !cluster.nodes.iter().any(|node| downgrade_guard(node).exists()));
+    }
+    cluster.nodes[standby].terminate();
+    cluster.nodes[standby].program = released;
+    cluster.restart(standby, &keys);
+    wait_until("the old program serves the secret", TIMEOUT, || {
+        cluster.nodes[standby].get("shared/a", &root).is_some_and(|(_, response)| response["data"]["v"] == "kept")
+    });
 }

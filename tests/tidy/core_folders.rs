@@ -23,8 +23,21 @@ const FOLDERS: &[(&str, &[&str])] = &[
 ];
 
 /// Modules of `core/replication`. Each may import only those before it.
-const REPLICATION_LAYERS: &[&str] =
-    &["dry_run", "record", "protocol", "site", "peers", "gate", "dr", "filter", "divergence", "activation", "controller", "auto_failover"];
+const REPLICATION_LAYERS: &[&str] = &[
+    "dry_run",
+    "record",
+    "protocol",
+    "feature_usage",
+    "site",
+    "peers",
+    "gate",
+    "dr",
+    "filter",
+    "divergence",
+    "activation",
+    "controller",
+    "auto_failover",
+];
 
 /// Resolves a path in `file` that begins with `super::`, relative to `core`.
 fn named_in_core(file: &Path, path: &str) -> Option<String> {

@@ -6,10 +6,10 @@ use serde_json::{Map, Value, json};
 
 use super::hold;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
-use crate::base::{NodeContext, SystemApi, SystemEndpoint, WriteError, keys};
-use crate::history::HistoryConfig;
+use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::node::autopilot::{Autopilot, settings};
 use crate::node::seal::join::JoinHandler;
+use crate::replication::FeatureUsage;
 use crate::replication::dr::operation_token;
 use crate::snapshots::{LoadedSnapshots, RestoreOptions, Snapshots};
 use coffer_barrier::Txn;
@@ -24,6 +24,8 @@ pub struct RaftApi {
     pub context: Arc<NodeContext>,
     /// Adds nodes to the cluster.
     pub joins: Arc<JoinHandler>,
+    /// Features that a joining node must support.
+    pub feature_usage: Arc<FeatureUsage>,
     /// Health of the nodes.
     pub autopilot: Arc<Autopilot>,
     /// Saves and restores snapshots.
@@ -264,11 +266,11 @@ impl RaftApi {
     }
 
     async fn admit(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        let supports_history = call.data().texts("features")?.iter().flatten().any(|feature| feature == coffer_raft::HISTORY);
-        if !supports_history && HistoryConfig::read(&mut self.context.begin().map_err(WriteError::from)?)?.is_enabled() {
-            return Err(EngineError::invalid(
-                "this cluster keeps a history, which the joining node's release would damage: upgrade the node",
-            ));
+        let supported = call.data().texts("features")?.unwrap_or_default();
+        if let Some(feature) = self.feature_usage.in_use()?.into_iter().find(|feature| !supported.iter().any(|name| name == feature)) {
+            return Err(EngineError::Invalid(format!(
+                "this cluster uses {feature}, which the joining node's release lacks: upgrade the node"
+            )));
         }
         let name = text(call, "server_id")?;
         let member = Member { name: name.clone(), cluster_addr: text(call, "cluster_addr")?, api_addr: text(call, "api_addr")? };

@@ -65,6 +65,7 @@ impl Services {
             Arc::new(api::RaftApi {
                 context: self.context.clone(),
                 joins: self.joins.clone(),
+                feature_usage: self.feature_usage.clone(),
                 autopilot: self.autopilot.clone(),
                 snapshots: self.snapshots.clone(),
                 loaded: self.loaded_snapshots.clone(),

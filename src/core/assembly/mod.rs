@@ -31,7 +31,7 @@ use super::node::seal::{InitRows, Seal, SealParts};
 use super::pipeline::{AdmissionController, Pipeline, PrimaryForwarder, ReadIndexRounds};
 use super::replication::dr::operation_token::OperationTokens;
 use super::replication::{
-    Divergence, PrimaryCircuitBreaker, PrimaryClient, PrimaryContact, Replication, ReplicationDeps, SyncGate, Upstream,
+    Divergence, FeatureUsage, PrimaryCircuitBreaker, PrimaryClient, PrimaryContact, Replication, ReplicationDeps, SyncGate, Upstream,
 };
 use super::snapshots::auto::{AutoSnapshots, ObjectStorage};
 use super::snapshots::{LoadedSnapshots, Snapshots};
@@ -102,6 +102,7 @@ struct Services {
     seal: Arc<Seal>,
     lifecycle: Arc<Lifecycle>,
     joins: Arc<JoinHandler>,
+    feature_usage: Arc<FeatureUsage>,
     autopilot: Arc<Autopilot>,
     divergence: Arc<Divergence>,
     gate: Arc<SyncGate>,
@@ -138,6 +139,7 @@ impl Core {
             seal: services.seal,
             lifecycle: services.lifecycle,
             joins: services.joins,
+            feature_usage: services.feature_usage,
             replication: services.replication,
             dr_replication: services.dr_replication,
             snapshots: services.snapshots,
@@ -184,6 +186,7 @@ impl Services {
             mounts: mounts.clone(),
             upstream: upstream.clone(),
             gate: gate.clone(),
+            feature_usage: FeatureUsage::new(context.clone()),
         };
         let [replication, dr_replication] = replication_deps.assemble();
         let seal = Seal::new(SealParts {
@@ -218,6 +221,7 @@ impl Services {
             wrapping: Arc::new(ResponseWrapper::new(context.clone(), tokens.clone(), options.api_addr.clone())),
             lifecycle: Lifecycle::new(context.clone(), seal.clone()),
             joins: JoinHandler::new(context.clone(), seal.clone()),
+            feature_usage: replication_deps.feature_usage,
             autopilot: Autopilot::new(context.clone()),
             auto_snapshots: AutoSnapshots::new(context.clone(), snapshots.clone(), deps.objects),
             loaded_snapshots: LoadedSnapshots::new(context.clone(), options.loaded_snapshots.clone()),

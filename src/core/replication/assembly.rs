@@ -11,6 +11,7 @@ use super::api::MerkleRootCache;
 use super::auto_failover::Supervisor;
 use super::controller::{Controller, PeerResponses};
 use super::divergence::{Divergence, Reconciler};
+use super::feature_usage::FeatureUsage;
 use super::filter::Filters;
 use super::gate::{InSyncTracker, SyncGate};
 use super::peers::Peers;
@@ -52,6 +53,8 @@ pub struct ReplicationDeps {
     pub upstream: Arc<dyn Upstream>,
     /// Tracks which writes secondaries have confirmed.
     pub gate: Arc<SyncGate>,
+    /// Features that a secondary must support.
+    pub feature_usage: Arc<FeatureUsage>,
 }
 
 impl ReplicationDeps {
@@ -85,6 +88,7 @@ impl ReplicationDeps {
             streams: site.streams.clone(),
             site: site.clone(),
             primary_client: self.primary_client.clone(),
+            feature_usage: self.feature_usage.clone(),
         });
         let in_sync = Arc::new(InSyncTracker {
             log,

@@ -15,6 +15,7 @@
 //! | `gate` | `SyncGate`, `InSyncTracker` | holds responses, external tasks and shipments |
 //! | `peers` | `Peers` | the directory, and calls to other sites |
 //! | `site` | `LocalSite` | this cluster's role, identity and addresses |
+//! | `feature_usage` | `FeatureUsage` | features that exclude earlier releases |
 //! | `protocol` | | messages |
 //! | `record` | | stored rows |
 //!
@@ -28,6 +29,7 @@ mod controller;
 mod divergence;
 pub(crate) mod dr;
 mod dry_run;
+mod feature_usage;
 mod filter;
 mod gate;
 mod inbound;
@@ -55,6 +57,7 @@ pub use coffer_replication::AuditTrialResult;
 pub use controller::{OutageReturnConfig, OutageReturnService};
 pub use divergence::{Divergence, DivergenceApi, TimelineService};
 pub use dry_run::DRY_RUN;
+pub use feature_usage::FeatureUsage;
 pub use gate::SyncGate;
 pub use peers::PrimaryCircuitBreaker;
 pub use protocol::{

@@ -25,6 +25,10 @@ pub const FRAME_HEAD: usize = 8;
 const RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Format of this build. Format 1 had the leader's node in each log id.
 pub const FORMAT: u8 = 2;
+/// Number of the segment of `log::downgrade_guard`. Segments with entries begin at 1.
+pub const GUARD_SEGMENT: u64 = 0;
+/// Format in the head of the guard. A release raises it while it stores data that this one would damage.
+pub const GUARD_FORMAT: u8 = 3;
 
 /// Kinds of records.
 pub mod kind {
@@ -58,11 +62,11 @@ pub fn segment_path(folder: &Path, segment: u64) -> PathBuf {
     folder.join(format!("{segment:016x}.log"))
 }
 
-/// Lists the segments in `folder`, in order. Ignores other files.
+/// Lists the segments in `folder`, in order. Ignores the guard and other files.
 pub fn segments(disk: &dyn LogFileSystem, folder: &Path) -> io::Result<Vec<u64>> {
     let names = disk.names(folder)?;
     let number = |name: &String| name.strip_suffix(".log").and_then(|hex| u64::from_str_radix(hex, 16).ok());
-    let mut numbers: Vec<u64> = names.iter().filter_map(number).collect();
+    let mut numbers: Vec<u64> = names.iter().filter_map(number).filter(|segment| *segment != GUARD_SEGMENT).collect();
     numbers.sort_unstable();
     Ok(numbers)
 }
@@ -119,7 +123,20 @@ pub fn unsupported_format(disk: &dyn LogFileSystem, folder: &Path) -> io::Result
     let Some(&first) = segments(disk, folder).unwrap_or_default().first() else {
         return Ok(None);
     };
-    let file = disk.open(&segment_path(folder, first), OpenMode::Read)?;
+    for (segment, supported) in [(GUARD_SEGMENT, GUARD_FORMAT), (first, FORMAT)] {
+        if let Some(format) = read_format(disk, &segment_path(folder, segment))?.filter(|format| *format != supported) {
+            return Ok(Some(format));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns `None` for a missing or damaged segment.
+fn read_format(disk: &dyn LogFileSystem, segment: &Path) -> io::Result<Option<u8>> {
+    let file = match disk.open(segment, OpenMode::Read) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened?,
+    };
     let mut frame = vec![0; FRAME_HEAD];
     if file.read_at(&mut frame, 0).is_err() {
         return Ok(None);
@@ -129,8 +146,7 @@ pub fn unsupported_format(disk: &dyn LogFileSystem, folder: &Path) -> io::Result
     if file.read_at(&mut frame, 0).is_err() {
         return Ok(None);
     }
-    let format = take_frame(&mut Bytes::from(frame)).filter(|head| head[0] == kind::HEAD).and_then(|head| head.get(1).copied());
-    Ok(format.filter(|format| *format != FORMAT))
+    Ok(take_frame(&mut Bytes::from(frame)).filter(|head| head[0] == kind::HEAD).and_then(|head| head.get(1).copied()))
 }
 
 /// Reads the entry at `slot`.

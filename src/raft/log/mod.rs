@@ -7,6 +7,7 @@
 #[cfg(target_os = "linux")]
 mod direct_file;
 pub mod disk;
+pub(crate) mod downgrade_guard;
 pub(crate) mod entry;
 pub(crate) mod file;
 #[cfg(test)]

@@ -12,7 +12,8 @@ use openraft::{EntryPayload, RaftLogReader};
 use super::super::CommitError;
 use super::super::types::{Payload, log_id as id};
 use super::disk::{DiskFile, SystemDisk};
-use super::file::FRAME_HEAD;
+use super::downgrade_guard::set_downgrade_guard;
+use super::file::{FRAME_HEAD, GUARD_FORMAT, GUARD_SEGMENT, kind, put_frame, unsupported_format};
 use super::hooked_disk::{DiskCall, hooked_disk};
 use super::*;
 
@@ -442,4 +443,31 @@ async fn a_read_of_a_segment_does_not_block_the_runtime() {
     let mut store = open(&disk, folder.path(), None).unwrap();
     assert_eq!(tokio::spawn(async move { indexes(&mut store).await }).await.unwrap(), [(1, 0)]);
     assert_eq!(has_run.try_iter().last(), Some(true));
+}
+
+#[tokio::test]
+async fn a_log_opens_with_its_own_downgrade_guard_but_not_with_that_of_a_later_release() {
+    let folder = tempfile::tempdir().unwrap();
+    let files = folder.path().join(LOG);
+    let guard = segment_path(&files, GUARD_SEGMENT);
+    let mut store = reopen(folder.path(), None).unwrap();
+    append(&mut store, [entry(1, 0)]).await;
+    store.control().stop().await;
+
+    set_downgrade_guard(&SystemDisk, folder.path(), true).unwrap();
+    let head = std::fs::read(&guard).unwrap();
+    // A crash may tear the guard.
+    for len in [head.len(), FRAME_HEAD, 0] {
+        std::fs::write(&guard, &head[..len]).unwrap();
+        assert_eq!(unsupported_format(&SystemDisk, &files).unwrap(), None);
+        let mut store = reopen(folder.path(), None).unwrap();
+        assert_eq!(indexes(&mut store).await, [(1, 0)]);
+        store.control().stop().await;
+        assert!(guard.exists());
+    }
+
+    let mut later = Vec::new();
+    put_frame(&mut later, kind::HEAD, |out| out.push(GUARD_FORMAT + 1));
+    std::fs::write(&guard, later).unwrap();
+    assert_eq!(unsupported_format(&SystemDisk, &files).unwrap(), Some(GUARD_FORMAT + 1));
 }

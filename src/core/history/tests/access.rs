@@ -114,5 +114,15 @@ async fn invalid_selections_are_refused() {
 async fn a_node_of_an_earlier_release_cannot_join() {
     let test = Fixture::new().await;
     let body = json!({"server_id": "old", "answer": "YQ==", "cluster_addr": "old:8201", "api_addr": "http://old:8200"});
-    assert_has(&test.call(Update, "sys/storage/raft/bootstrap/answer", body).await.unwrap_err().to_string(), "upgrade the node");
+    let join_error = async || test.call(Update, "sys/storage/raft/bootstrap/answer", body.clone()).await.unwrap_err().to_string();
+    assert_has(&join_error().await, "uses history, which the joining node's release lacks: upgrade the node");
+
+    test.put("sys/config/history", json!({"retention": 0})).await;
+    test.put("sys/mounts/shared", json!({"type": "kv", "deletion_protection": true})).await;
+    test.put("sys/mounts/own", json!({"type": "kv", "local": true, "deletion_protection": true})).await;
+    for mount in ["shared", "own"] {
+        assert_has(&join_error().await, "uses deletion protection");
+        test.put(&format!("sys/mounts/{mount}/tune"), json!({"deletion_protection": false})).await;
+    }
+    assert!(!join_error().await.contains("upgrade"));
 }

@@ -13,6 +13,7 @@ pub use directory::inherit;
 pub use survey::{Backlog, SurveyResult};
 
 use crate::base::{NodeContext, keys};
+use crate::replication::feature_usage::FeatureUsage;
 use crate::replication::protocol::PrimaryClient;
 use crate::replication::record::{SecondaryRecord, members};
 use crate::replication::site::LocalSite;
@@ -28,6 +29,7 @@ pub struct Peers {
     pub streams: ReplicationHandle,
     pub site: Arc<LocalSite>,
     pub primary_client: Arc<dyn PrimaryClient>,
+    pub feature_usage: Arc<FeatureUsage>,
 }
 
 impl Peers {

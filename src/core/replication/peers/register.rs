@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Peers;
 use crate::base::keys;
-use crate::history::HistoryConfig;
 use crate::replication::protocol::LastRecord;
-use crate::replication::record::{Member, MemberCredentials, ReplicationConfig, RoleRecord, SecondaryRecord, StoredFilter, read_all};
+use crate::replication::record::{Member, MemberCredentials, RoleRecord, SecondaryRecord, StoredFilter, read_all};
 use coffer_barrier::{BarrierError, Txn};
+use coffer_raft::DELETION_PROTECTION;
 use coffer_sdk::EngineError;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -18,9 +18,6 @@ struct StreamReport {
     member: Member,
     filter: Option<StoredFilter>,
     last_record: Option<LastRecord>,
-    /// A release with portable tokens also keeps the history.
-    #[serde(default)]
-    supports_portable: bool,
 }
 
 impl Peers {
@@ -32,7 +29,6 @@ impl Peers {
             member: self.site.own_member(&mut txn, &credentials)?,
             filter: RoleRecord::read(&mut txn, self.log)?.filter,
             last_record: self.site.last_record(&mut txn),
-            supports_portable: true,
         };
         Ok(serde_json::to_vec(&report).expect("texts and numbers are JSON").into())
     }
@@ -41,8 +37,9 @@ impl Peers {
     pub fn check_site_report(&self, id: &str, encoded: &[u8]) -> Result<(), EngineError> {
         let report = decode(id, encoded)?;
         let mut txn = self.site.begin()?;
-        if !report.as_ref().is_some_and(|report| report.supports_portable) {
-            self.check_earlier_release()?;
+        if report.as_ref().is_none_or(|report| report.member.features.is_empty()) {
+            // The primary enforces the protection of shared mounts. Without its stream, a secondary would lose writes in a promotion.
+            self.check_earlier_release(&[DELETION_PROTECTION])?;
         }
         match SecondaryRecord::read(&mut txn, self.log, id)?.zip(report) {
             Some((record, report)) => check_not_replaced(&record, &report.member),
@@ -50,21 +47,19 @@ impl Peers {
         }
     }
 
-    /// An earlier release would reject portable tokens, and delete its local rows of a mount that an undo may restore.
-    pub fn check_earlier_release(&self) -> Result<(), EngineError> {
-        let mut txn = self.site.begin()?;
-        if ReplicationConfig::read(&mut txn)?.is_some_and(|config| config.portable.is_in_use()) {
-            return Err(EngineError::invalid("this set has portable tokens, and the secondary runs an earlier version: upgrade it"));
+    /// Checks that a secondary of an earlier release lacks no feature in use, except the `tolerated` ones.
+    pub fn check_earlier_release(&self, tolerated: &[&str]) -> Result<(), EngineError> {
+        match self.feature_usage.in_use()?.into_iter().find(|feature| !tolerated.contains(feature)) {
+            Some(feature) => {
+                Err(EngineError::Invalid(format!("this set uses {feature}, and the secondary runs an earlier version: upgrade it")))
+            }
+            None => Ok(()),
         }
-        if HistoryConfig::read(&mut txn)?.is_enabled() {
-            return Err(EngineError::invalid("this set keeps a history, and the secondary runs an earlier version: upgrade it"));
-        }
-        Ok(())
     }
 
     /// Stores the report of the secondary `id`, and returns its last record. The report is empty if the secondary's version sends none.
     pub async fn store_site_report(&self, id: &str, encoded: &[u8]) -> Result<Option<LastRecord>, EngineError> {
-        let Some(StreamReport { member, filter, last_record, .. }) = decode(id, encoded)? else {
+        let Some(StreamReport { member, filter, last_record }) = decode(id, encoded)? else {
             self.clear_features(id).await?;
             return Ok(None);
         };

@@ -59,7 +59,7 @@ pub struct Member {
     /// Of a performance member that is a DR primary: its DR set and its generation there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dr_generation: Option<(String, u64)>,
-    /// The features of its release, beyond those of every member.
+    /// The features of its release; empty for 0.1.0.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub features: Vec<String>,
 }

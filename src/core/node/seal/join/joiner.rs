@@ -266,7 +266,7 @@ impl Seal {
             "cluster_addr": me.cluster_addr,
             "api_addr": me.api_addr,
             "non_voter": join.non_voter,
-            "features": [coffer_raft::HISTORY],
+            "features": coffer_raft::FEATURES,
         });
         let answer: Value = self.join_client().post(target, "sys/storage/raft/bootstrap/answer", body).await?;
         let malformed = || "the leader's response is malformed".to_owned();

@@ -1,0 +1,121 @@
+//! Features in use that an earlier release would ignore or damage. They keep such a release out of the cluster and the set.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Notify;
+
+use super::record::ReplicationConfig;
+use crate::base::{ChangeLog, DerivedState, NamespaceRow, NodeContext, RowSet, WriteError, history_keys, keys};
+use crate::history::HistoryConfig;
+use crate::mounts::{MountEntry, all_paths};
+use coffer_barrier::{BarrierError, Txn};
+use coffer_raft::{DELETION_PROTECTION, HISTORY, PORTABLE};
+use coffer_sdk::EngineError;
+use coffer_types::{KeyPrefix, RowKey, Scope};
+
+/// Derives the features in use from stored rows, because a standby may have no mount table.
+pub struct FeatureUsage {
+    ctx: Arc<NodeContext>,
+    changes: Mutex<ChangeLog<RowKey>>,
+    changed: Notify,
+    protected: Mutex<Option<ProtectedRows>>,
+}
+
+/// Rows of the mounts and namespaces with deletion protection, at a version of the change log.
+struct ProtectedRows {
+    version: u64,
+    rows: BTreeSet<RowKey>,
+}
+
+impl FeatureUsage {
+    pub(crate) fn new(ctx: Arc<NodeContext>) -> Arc<Self> {
+        let usage = Arc::new(Self { ctx, changes: Mutex::default(), changed: Notify::new(), protected: Mutex::default() });
+        let settings = [history_keys::config(), keys::replication_config(Scope::Shared), keys::replication_config(Scope::Node)];
+        let rows = settings.map(RowSet::from).into_iter().chain(protectable_rows().map(RowSet::from));
+        usage.ctx.caches.register("feature usage", rows, &usage);
+        usage
+    }
+
+    /// Returns the names of the features, as in [`coffer_raft::FEATURES`].
+    ///
+    /// # Errors
+    /// While sealed, or if storage cannot be read.
+    pub fn in_use(&self) -> Result<Vec<&'static str>, EngineError> {
+        let mut txn = self.ctx.begin().map_err(WriteError::from)?;
+        let features = [
+            (HISTORY, HistoryConfig::read(&mut txn)?.is_enabled()),
+            (PORTABLE, ReplicationConfig::read(&mut txn)?.is_some_and(|config| config.portable.is_in_use())),
+            (DELETION_PROTECTION, self.has_protected_rows()?),
+        ];
+        Ok(features.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature)).collect())
+    }
+
+    /// Waits until the features in use may have changed. Wakes only one task.
+    pub async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    fn has_protected_rows(&self) -> Result<bool, EngineError> {
+        let mut cached = self.protected.lock().unwrap_or_else(PoisonError::into_inner);
+        let changes = self.changes();
+        let version = changes.version();
+        let pending = cached.take().and_then(|cached| Some((cached.rows, changes.since(cached.version)?.cloned().collect())));
+        drop(changes);
+
+        // The read view must include all changes up to `version`.
+        let mut txn = self.ctx.begin().map_err(WriteError::from)?;
+        let (mut rows, unchecked) = match pending {
+            Some(pending) => pending,
+            None => (BTreeSet::new(), list_protectable_rows(&txn)?),
+        };
+        for row in unchecked {
+            if is_protected(&mut txn, &row)? {
+                rows.insert(row);
+            } else {
+                rows.remove(&row);
+            }
+        }
+        let has_rows = !rows.is_empty();
+        *cached = Some(ProtectedRows { version, rows });
+        Ok(has_rows)
+    }
+
+    fn changes(&self) -> MutexGuard<'_, ChangeLog<RowKey>> {
+        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl DerivedState for FeatureUsage {
+    fn invalidate(&self, changed: &[&RowKey]) {
+        let prefixes = protectable_rows();
+        for &row in changed.iter().filter(|row| prefixes.iter().any(|prefix| prefix.contains(row))) {
+            self.changes().push(row.clone());
+        }
+        self.changed.notify_one();
+    }
+
+    fn invalidate_all(&self) {
+        self.changes().push_unknown();
+        self.changed.notify_one();
+    }
+}
+
+fn protectable_rows() -> [KeyPrefix; 3] {
+    [keys::namespaces(), keys::all_mounts(Scope::Shared), keys::all_mounts(Scope::Local)]
+}
+
+fn list_protectable_rows(txn: &Txn) -> Result<Vec<RowKey>, BarrierError> {
+    let mut rows = Vec::new();
+    for prefix in protectable_rows() {
+        rows.extend(all_paths(txn, &prefix)?);
+    }
+    Ok(rows)
+}
+
+fn is_protected(txn: &mut Txn, row: &RowKey) -> Result<bool, BarrierError> {
+    if keys::namespaces().contains(row) {
+        return Ok(txn.get_json(row)?.is_some_and(|namespace: NamespaceRow| namespace.deletion_protection));
+    }
+    Ok(txn.get_json(row)?.is_some_and(|mount: MountEntry| mount.config.is_protected()))
+}
