@@ -18,11 +18,12 @@ source=$(mktemp -d "$home/source.XXXXXX")
 trap 'rm -rf "$source"' EXIT
 git archive "$commit" | tar -x -m -C "$source"
 
-# Use today's build profile, which compiles faster.
+# Use today's build settings, so that the compiled dependencies are reused. Few tests run the release, so its own crates aren't optimized.
+[ ! -d "$source/.cargo" ] || cp .cargo/config.toml "$source/.cargo"
 profile='/^\[profile\.dev/,/^\[profile\.release/'
 {
   sed "$profile{/^\[profile\.release/!d;}" "$source/Cargo.toml"
-  sed -n "$profile{/^\[profile\.release/!p;}" Cargo.toml
+  sed -n "$profile{/^\[profile\.release/!p;}" Cargo.toml | grep -v '^coffer-'
 } >"$source/Cargo.new"
 mv "$source/Cargo.new" "$source/Cargo.toml"
 
