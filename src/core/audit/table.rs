@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, timeout};
 
-use crate::base::{NodeContext, RowValue, RowVersion, keys};
+use crate::base::{NodeContext, RowValue, RowVersion, keys, prove_sync};
 use crate::mounts::{MountTableError, all_paths};
 use coffer_audit as audit;
 use coffer_audit::{AuditDevice, AuditError, AuditHealth, Broker, Device, Event, Hasher, LastResort, RetryOpen};
@@ -86,6 +86,8 @@ pub struct AuditTable {
     /// Destination of records that no device accepts.
     pub last_resort: LastResort,
 }
+
+prove_sync!(AuditTable: context, kinds, devices, rows, opened, replacing, opening, is_blocked, last_resort);
 
 impl AuditTable {
     /// Creates a table without open devices.

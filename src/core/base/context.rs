@@ -23,6 +23,7 @@ pub use site_set::SiteSet;
 use super::combining::Combiner;
 use super::durability::DurabilityGate;
 use super::namespaces::NamespaceTable;
+use super::prove_sync;
 use super::row_cache::CacheRegistry;
 use super::row_locks::RowLocks;
 use coffer_barrier::{BarrierError, Keyring};
@@ -145,6 +146,11 @@ pub struct NodeContext {
     /// A rotation holds it for reading while it changes an external system, and a restore for writing.
     pub(crate) rotations: RwLock<()>,
 }
+
+prove_sync!(
+    NodeContext: store, raft, clock, entropy, connector, host_access, api_version, redacts_cluster_name, caches, namespaces, keys,
+    row_locks, combiner, paused, is_closed, gate, sites, auditor, recorder, portable_writes, rotations
+);
 
 /// Writes that wait: shared ones for performance replication, all for disaster recovery replication.
 #[derive(Clone, Copy, Debug, Default)]

@@ -44,7 +44,7 @@ pub use host_access::{HostAccess, KmsLibrary};
 pub use namespaces::{NamespaceRow, Namespaces, hash_unlock_key, namespace_label};
 pub use node_state::NodeState;
 pub use parsed_rows::ParsedRows;
-pub use proven_sync::ProvenSync;
+pub(crate) use proven_sync::prove_sync;
 pub use response::{AuthInfo, RequestError, Response, WrapInfo};
 pub use row_cache::{CacheRegistry, DerivedState, RowCache, RowSet};
 pub use row_value::{RowValue, RowVersion, VersionedValue};

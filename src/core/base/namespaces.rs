@@ -14,7 +14,7 @@ use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 use serde::{Deserialize, Serialize};
 
 use super::row_cache::{CacheRegistry, DerivedState};
-use super::{NodeContext, ProvenSync, SealedError, keys};
+use super::{NodeContext, SealedError, keys, prove_sync};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
 use coffer_types::limits::PAGE_NAMES_MAX;
@@ -59,10 +59,12 @@ pub struct NamespaceEntry {
 /// Immutable table of all namespaces except root.
 #[derive(Clone, Default)]
 pub struct Namespaces {
-    by_path: ProvenSync<RedBlackTreeMapSync<String, Arc<NamespaceEntry>>>,
-    by_id: ProvenSync<HashTrieMapSync<NamespaceId, Arc<NamespaceEntry>>>,
+    by_path: RedBlackTreeMapSync<String, Arc<NamespaceEntry>>,
+    by_id: HashTrieMapSync<NamespaceId, Arc<NamespaceEntry>>,
     root: Arc<Namespace>,
 }
+
+prove_sync!(Namespaces: by_path, by_id, root);
 
 impl Namespaces {
     /// Reports whether root is the only namespace.

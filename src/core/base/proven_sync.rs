@@ -1,37 +1,24 @@
 //! Shortens the compilation of this crate: `Send` and `Sync` of a deeply nested type are proven once.
 //!
-//! In an `#[async_trait]` method, rustc doesn't cache these proofs: it repeats them for every type that the future can reach. With
-//! persistent maps or openraft's handle among those types, that takes seconds per method.
+//! In an async function, rustc doesn't cache these proofs: it repeats them for every type that the future can reach. With the services
+//! of a node or persistent maps among those types, that takes seconds per function. An explicit impl ends the search.
 
-use std::ops::{Deref, DerefMut};
+/// Implements `Send` and `Sync` for a struct. Compiles only if the list has all of its fields, and each of them has both traits.
+macro_rules! prove_sync {
+    ($name:ident: $($field:ident),+) => {
+        const _: fn(&$name) = |$name { $($field),+ }| {
+            fn require_sync(_: &(impl Send + Sync)) {}
+            $(require_sync($field);)+
+        };
 
-/// A value that was `Send` and `Sync` when it was created.
-#[derive(Clone, Debug)]
-pub struct ProvenSync<T>(T);
+        #[expect(unsafe_code, reason = "the automatic impl would be proven again at each use")]
+        // SAFETY: the constant above requires that each field is `Send`.
+        unsafe impl Send for $name {}
 
-impl<T: Default + Send + Sync> Default for ProvenSync<T> {
-    fn default() -> Self {
-        Self(T::default())
-    }
+        #[expect(unsafe_code, reason = "the automatic impl would be proven again at each use")]
+        // SAFETY: the constant above requires that each field is `Sync`.
+        unsafe impl Sync for $name {}
+    };
 }
 
-#[expect(unsafe_code, reason = "a bound would be proven again at each use")]
-// SAFETY: the field is private, and `default`, which creates every first value, requires `T: Send`.
-unsafe impl<T> Send for ProvenSync<T> {}
-
-#[expect(unsafe_code, reason = "a bound would be proven again at each use")]
-// SAFETY: the field is private, and `default`, which creates every first value, requires `T: Sync`.
-unsafe impl<T> Sync for ProvenSync<T> {}
-
-impl<T> Deref for ProvenSync<T> {
-    type Target = T;
-    fn deref(&self) -> &T {
-        &self.0
-    }
-}
-
-impl<T> DerefMut for ProvenSync<T> {
-    fn deref_mut(&mut self) -> &mut T {
-        &mut self.0
-    }
-}
+pub(crate) use prove_sync;

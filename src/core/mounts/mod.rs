@@ -49,7 +49,7 @@ pub use settings::{Cors, DEFAULT_AUDITED_HEADERS, RuntimeSettings, read_audited_
 
 use crate::access::oidc::Oidc;
 use crate::access::password_policy::PasswordPolicyStore;
-use crate::base::{DerivedState, Namespaces, NodeContext, RowSet, SealedError, WriteError, keys};
+use crate::base::{DerivedState, Namespaces, NodeContext, RowSet, SealedError, WriteError, keys, prove_sync};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::Entropy;
 use coffer_plugin::HostConfig;
@@ -172,6 +172,8 @@ pub struct MountTable {
     /// Held during a refresh: one at a time.
     replacing: Mutex<()>,
 }
+
+prove_sync!(MountTable: context, kinds, system, dev_kv, passwords, plugins, accounts, oidc, managed_keys, cache, replacing);
 
 impl MountTable {
     /// Creates an empty table.

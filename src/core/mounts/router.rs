@@ -9,21 +9,23 @@ use std::sync::Arc;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 
 use super::{MountedEngine, RetiredEngine};
-use crate::base::ProvenSync;
+use crate::base::prove_sync;
 use coffer_types::{MountId, NamespaceId};
 
 /// Mounts of one namespace, by path within it.
-type MountsByPath = ProvenSync<RedBlackTreeMapSync<String, Arc<MountedEngine>>>;
+type MountsByPath = RedBlackTreeMapSync<String, Arc<MountedEngine>>;
 
 /// Immutable table of all mounts.
 #[derive(Clone, Debug, Default)]
 pub struct Router {
-    by_namespace: ProvenSync<HashTrieMapSync<NamespaceId, MountsByPath>>,
-    by_id: ProvenSync<HashTrieMapSync<MountId, Arc<MountedEngine>>>,
-    by_accessor: ProvenSync<HashTrieMapSync<String, Arc<MountedEngine>>>,
-    scheduled: ProvenSync<HashTrieMapSync<MountId, Arc<MountedEngine>>>,
-    retired: ProvenSync<HashTrieMapSync<MountId, RetiredEngine>>,
+    by_namespace: HashTrieMapSync<NamespaceId, MountsByPath>,
+    by_id: HashTrieMapSync<MountId, Arc<MountedEngine>>,
+    by_accessor: HashTrieMapSync<String, Arc<MountedEngine>>,
+    scheduled: HashTrieMapSync<MountId, Arc<MountedEngine>>,
+    retired: HashTrieMapSync<MountId, RetiredEngine>,
 }
+
+prove_sync!(Router: by_namespace, by_id, by_accessor, scheduled, retired);
 
 /// Conflict with an existing mount. Texts are for the client, with paths without `auth/`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

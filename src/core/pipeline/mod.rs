@@ -80,7 +80,7 @@ use super::access::token::TokenStore;
 use super::access::wrapping::ResponseWrapper;
 use super::api::{CoreEndpoints, EventsApi, FeatureGate, InFlightApi, StandbyReads};
 use super::audit::AuditTable;
-use super::base::{NodeContext, RequestError, Response, RowValue};
+use super::base::{NodeContext, RequestError, Response, RowValue, prove_sync};
 use super::history::History;
 use super::mounts::{MountConfig, MountTable, RuntimeSettings};
 use super::node::lifecycle::Lifecycle;
@@ -154,6 +154,12 @@ pub struct Pipeline {
     /// HTTP status and texts of an error, which secondaries pass on to their clients.
     pub error_status: fn(&RequestError) -> (u16, Vec<String>),
 }
+
+prove_sync!(
+    Pipeline: context, lifecycle, mounts, endpoints, features, audit, settings, tokens, dr_tokens, policies, identities, mfa, leases,
+    lockouts, quotas, wrapping, history, loaded_snapshots, admission, in_flight, events, standby_reads, durations, promotions, cluster_id,
+    primary, read_index_rounds, replication, gate, error_status
+);
 
 impl fmt::Debug for Pipeline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

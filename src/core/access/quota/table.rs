@@ -6,7 +6,7 @@ use rpds::RedBlackTreeSetSync;
 
 use super::leases::{CountedQuota, folder};
 use super::rules::{LeaseCount, QuotaConfig, QuotaTarget, RateLimit, RuleIndex};
-use crate::base::{ProvenSync, keys};
+use crate::base::{keys, prove_sync};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_types::{Revision, RowKey};
 
@@ -27,14 +27,16 @@ pub struct QuotaRules {
     /// Settings of all rate limits.
     pub config: QuotaConfig,
     /// Rate limits.
-    pub rate_limits: ProvenSync<RuleIndex<OpenRateLimit>>,
+    pub rate_limits: RuleIndex<OpenRateLimit>,
     /// Lease count quotas.
-    pub lease_counts: ProvenSync<RuleIndex<CountedQuota>>,
+    pub lease_counts: RuleIndex<CountedQuota>,
     /// The [`position`] and the name of each lease count quota.
-    positions: ProvenSync<RedBlackTreeSetSync<(String, String)>>,
+    positions: RedBlackTreeSetSync<(String, String)>,
     /// Revision of [`keys::quota_epoch`].
     pub(super) epoch: Option<Revision>,
 }
+
+prove_sync!(QuotaRules: config, rate_limits, lease_counts, positions, epoch);
 
 /// Returns the folder by which a quota is nested in others. The logins of a role are within the folder of their mount.
 fn position(quota: &CountedQuota) -> String {

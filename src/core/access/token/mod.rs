@@ -48,7 +48,7 @@ pub use token_type::TokenType;
 pub use usage::{CountByLabel, TokenCounts, ttl_range};
 
 use super::mount_directory::MountDirectory;
-use crate::base::{NodeContext, ParsedRows, RowCache, WriteError};
+use crate::base::{NodeContext, ParsedRows, RowCache, WriteError, prove_sync};
 use activity::ActivityLog;
 use coffer_types::Scope;
 use salts::TokenKeys;
@@ -61,6 +61,8 @@ pub struct TokenStore {
     entries: ParsedRows<TokenEntry>,
     activity: Arc<ActivityLog>,
 }
+
+prove_sync!(TokenStore: ctx, mounts, keys, entries, activity);
 
 impl fmt::Debug for TokenStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rpds::RedBlackTreeMapSync;
 
-use crate::base::ProvenSync;
+use crate::base::prove_sync;
 use coffer_state_machine::{Batch, Precondition, StoredRow};
 use coffer_types::limits::BATCH_BYTES_MAX;
 use coffer_types::{Revision, RowKey, Term};
@@ -13,7 +13,7 @@ use coffer_types::{Revision, RowKey, Term};
 const BYTES_MAX: usize = BATCH_BYTES_MAX / 8;
 
 /// Rows after the batches; `None` for a deleted one.
-pub(super) type ProposedRows = ProvenSync<RedBlackTreeMapSync<RowKey, Option<StoredRow>>>;
+pub(super) type ProposedRows = RedBlackTreeMapSync<RowKey, Option<StoredRow>>;
 
 /// Contains overwritten values too, because secondaries derive events from each write.
 #[derive(Default)]
@@ -26,6 +26,8 @@ pub(super) struct CombinedBatch {
     writes: Batch,
     bytes: usize,
 }
+
+prove_sync!(CombinedBatch: term, rows, reads, writes, bytes);
 
 /// Reports whether another batch of this size would fit beside `batch`.
 pub(super) fn is_small(batch: &Batch) -> bool {

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::CommitGroup;
 use super::batch::ProposedRows;
+use crate::base::prove_sync;
 use coffer_state_machine::{KeyUses, PageId, PageSum, ReplicationRole, StoredRow, WalPositions};
 use coffer_storage::{ReadView, StorageError};
 use coffer_types::{KeyPrefix, RowKey, Scope};
@@ -16,6 +17,8 @@ pub struct ProposedView {
     rows: ProposedRows,
     has_missed_rows: AtomicBool,
 }
+
+prove_sync!(ProposedView: group, stored, rows, has_missed_rows);
 
 impl ProposedView {
     pub(super) fn new(group: Arc<CommitGroup>, stored: Arc<dyn ReadView>, rows: ProposedRows) -> Self {

@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 pub use leases::LeaseForwarder;
 
 use super::{CachedTable, MountEntry, MountedEngine, Router};
-use crate::base::NodeContext;
+use crate::base::{NodeContext, prove_sync};
 use coffer_plugin::{HostConfig, MountStatus, PluginEntry, PluginHost, PluginMount, PluginRequest};
 use coffer_sdk::database_plugin::DatabasePlugins;
 use coffer_sdk::{EngineError, Mount, MountClass};
@@ -32,6 +32,8 @@ pub struct MountedPlugin {
     services: Arc<CoreServices>,
     started: Once,
 }
+
+prove_sync!(MountedPlugin: supervisor, services, started);
 
 impl MountedPlugin {
     /// Returns the catalog entry of the running instance.

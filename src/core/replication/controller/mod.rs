@@ -38,7 +38,7 @@ pub use outage_return::{OutageReturnConfig, OutageReturnService};
 pub use promotion::{Cause, PromotionOutcome};
 pub use refusals::INTERRUPTED_REPAIR;
 
-use crate::base::NodeContext;
+use crate::base::{NodeContext, prove_sync};
 use crate::replication::divergence::Reconciler;
 use crate::replication::gate::{InSyncTracker, SyncGate};
 use crate::replication::peers::Peers;
@@ -64,6 +64,8 @@ pub struct Controller {
     pub role_changed: Notify,
     pub responses: PeerResponses,
 }
+
+prove_sync!(Controller: log, ctx, streams, site, peers, gate, in_sync, reconciler, performance, role_changed, responses);
 
 /// The responses of other sites since this node became active.
 #[derive(Default)]

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::withdrawal::Withdrawal;
 use super::{LENIENT_TIMEOUT, SyncGate};
-use crate::base::{DurabilityGate, ProvenSync, WriteError, keys};
+use crate::base::{DurabilityGate, WriteError, keys, prove_sync};
 use coffer_failover::Group;
 use coffer_sites::{Durability, Rank, Reliance, VoterId};
 use coffer_state_machine::WalLog;
@@ -21,7 +21,7 @@ const NO_LEASE: &str = "this primary has no lease from a majority of the failove
 /// The state of automatic failover on the active node.
 #[derive(Default)]
 pub struct Supervision {
-    pub group: ProvenSync<ArcSwapOption<Group>>,
+    pub group: ArcSwapOption<Group>,
     /// See [`Withdrawal::CannotCommit`].
     pub cannot_commit: AtomicBool,
     /// By log: whether this node has committed that no secondary of it is a candidate.
@@ -30,6 +30,8 @@ pub struct Supervision {
     /// Wakes the service after a role change.
     pub wake: Notify,
 }
+
+prove_sync!(Supervision: group, cannot_commit, is_released, first_lease_deadline, wake);
 
 impl Supervision {
     /// Reports whether the group has allowed this primary to continue without the secondaries of `log`.
