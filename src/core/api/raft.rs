@@ -266,8 +266,9 @@ impl RaftApi {
     }
 
     async fn admit(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
-        let supported = call.data().texts("features")?.unwrap_or_default();
-        if let Some(feature) = self.feature_usage.in_use()?.into_iter().find(|feature| !supported.iter().any(|name| name == feature)) {
+        let reported = call.data().texts("features")?.unwrap_or_default();
+        let supports = |feature: &str| reported.iter().any(|name| name == feature);
+        if let Some(feature) = self.feature_usage.unsupported(supports)?.first() {
             return Err(EngineError::Invalid(format!(
                 "this cluster uses {feature}, which the joining node's release lacks: upgrade the node"
             )));

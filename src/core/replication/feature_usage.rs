@@ -42,18 +42,35 @@ impl FeatureUsage {
     /// # Errors
     /// While sealed, or if storage cannot be read.
     pub fn in_use(&self) -> Result<Vec<&'static str>, EngineError> {
-        let mut txn = self.ctx.begin().map_err(WriteError::from)?;
-        let features = [
-            (HISTORY, HistoryConfig::read(&mut txn)?.is_enabled()),
-            (PORTABLE, ReplicationConfig::read(&mut txn)?.is_some_and(|config| config.portable.is_in_use())),
-            (DELETION_PROTECTION, self.has_protected_rows()?),
-        ];
-        Ok(features.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature)).collect())
+        self.unsupported(|_| false)
+    }
+
+    /// Returns the features in use that another release lacks. Reads no rows for a feature that the release `supports`.
+    pub(crate) fn unsupported(&self, supports: impl Fn(&str) -> bool) -> Result<Vec<&'static str>, EngineError> {
+        let checks: [(_, fn(&Self) -> _); 3] =
+            [(HISTORY, Self::has_history), (PORTABLE, Self::has_portable_rows), (DELETION_PROTECTION, Self::has_protected_rows)];
+        let mut features = Vec::new();
+        for (feature, is_used) in checks {
+            if !supports(feature) && is_used(self)? {
+                features.push(feature);
+            }
+        }
+        Ok(features)
     }
 
     /// Waits until the features in use may have changed. Wakes only one task.
     pub async fn changed(&self) {
         self.changed.notified().await;
+    }
+
+    fn has_history(&self) -> Result<bool, EngineError> {
+        let mut txn = self.ctx.begin().map_err(WriteError::from)?;
+        Ok(HistoryConfig::read(&mut txn)?.is_enabled())
+    }
+
+    fn has_portable_rows(&self) -> Result<bool, EngineError> {
+        let mut txn = self.ctx.begin().map_err(WriteError::from)?;
+        Ok(ReplicationConfig::read(&mut txn)?.is_some_and(|config| config.portable.is_in_use()))
     }
 
     fn has_protected_rows(&self) -> Result<bool, EngineError> {

@@ -3,6 +3,8 @@
 use serde_json::json;
 
 use super::{Fixture, assert_has, data_of};
+use coffer_raft::{HISTORY, PORTABLE};
+use coffer_replication::ControlPlane;
 use coffer_sdk::Operation::{Delete, Read, Update};
 use coffer_types::Secret;
 
@@ -125,4 +127,17 @@ async fn a_node_of_an_earlier_release_cannot_join() {
         test.put(&format!("sys/mounts/{mount}/tune"), json!({"deletion_protection": false})).await;
     }
     assert!(!join_error().await.contains("upgrade"));
+}
+
+#[tokio::test]
+async fn a_secondary_must_report_each_feature_in_use() {
+    let test = Fixture::new().await;
+    let admit = |features: &[&str]| {
+        let report = json!({"member": {"features": features}});
+        test.core.replication().admit("eu", report.to_string().as_bytes())
+    };
+    for features in [&[][..], &[PORTABLE]] {
+        assert_has(&admit(features).unwrap_err(), "this set uses history");
+    }
+    assert_eq!(admit(&[HISTORY]), Ok(()));
 }

@@ -25,7 +25,7 @@ impl SecondaryService for Replication {
         self.ctx.raft.read_barrier().await.map_err(|error| error.to_string())?;
         // The secondary deletes its data once it has the package.
         if !supports_portable {
-            self.peers.check_earlier_release(&[]).map_err(|error| error.to_string())?;
+            self.peers.check_release(|_| false).map_err(|error| error.to_string())?;
         }
         self.activation.note_use(secondary_id).await.map_err(|error| error.to_string())?;
         self.activation.bootstrap(secondary_id)

@@ -36,20 +36,20 @@ impl Peers {
     /// Checks the report of the secondary `id`, before its stream displaces an open one.
     pub fn check_site_report(&self, id: &str, encoded: &[u8]) -> Result<(), EngineError> {
         let report = decode(id, encoded)?;
+        let supports = |feature: &str| report.as_ref().is_some_and(|report| report.member.supports(feature));
+        // The primary enforces the protection of shared mounts. Without its stream, a secondary would lose writes in a promotion.
+        self.check_release(|feature| feature == DELETION_PROTECTION || supports(feature))?;
+
         let mut txn = self.site.begin()?;
-        if report.as_ref().is_none_or(|report| report.member.features.is_empty()) {
-            // The primary enforces the protection of shared mounts. Without its stream, a secondary would lose writes in a promotion.
-            self.check_earlier_release(&[DELETION_PROTECTION])?;
-        }
         match SecondaryRecord::read(&mut txn, self.log, id)?.zip(report) {
             Some((record, report)) => check_not_replaced(&record, &report.member),
             None => Ok(()),
         }
     }
 
-    /// Checks that a secondary of an earlier release lacks no feature in use, except the `tolerated` ones.
-    pub fn check_earlier_release(&self, tolerated: &[&str]) -> Result<(), EngineError> {
-        match self.feature_usage.in_use()?.into_iter().find(|feature| !tolerated.contains(feature)) {
+    /// Checks that the release of a secondary `supports` each feature in use.
+    pub fn check_release(&self, supports: impl Fn(&str) -> bool) -> Result<(), EngineError> {
+        match self.feature_usage.unsupported(supports)?.first() {
             Some(feature) => {
                 Err(EngineError::Invalid(format!("this set uses {feature}, and the secondary runs an earlier version: upgrade it")))
             }
