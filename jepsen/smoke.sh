@@ -44,11 +44,12 @@ step "a DR failover and back" simulate SEEDS=600021..600021 ARGS=--operators
 step "accidents and their undo" simulate SEEDS=800000..800003 ARGS=--operators
 
 echo "smoke: planted bugs"
-# Numbers, each with the seed that found it last.
+# Numbers of the bugs that the simulator finds, each with the seed that found it last.
 found=()
 for file in jepsen/bugs/*.patch; do
   number=${file#jepsen/bugs/}
-  found+=("$((10#${number%%-*})):$(sed -n 's/^Found-by: make sim SEED=\([0-9]*\).*/\1/p' "$file")")
+  seed=$(sed -n 's/^Found-by: make sim SEED=\([0-9]*\).*/\1/p' "$file")
+  [ -z "$seed" ] || found+=("$((10#${number%%-*})):$seed")
 done
 # The hash of the commit's files, which a rebase without changes keeps.
 tree=$(git rev-parse 'HEAD^{tree}' 2>/dev/null || echo 0)
@@ -61,7 +62,7 @@ turns_red() { # NUMBER SEED
   export ARGS
   [ -z "$ARGS" ] || green=$(seq "${2:0:1}00000" "${2:0:1}00003")
   # Any change of timing in the product can move a bug to another seed.
-  for seed in "$2" $(grep -vx "$2" <<<"$green"); do
+  for seed in $({ echo "$2" "$green"; seq $(($2 + 1)) $(($2 + 12)); } | xargs -n 1 | awk '!tried[$0]++'); do
     COFFER_BUG=$1 simulate SEEDS="$seed..$seed" | tee "$runs/bug-$1"
     grep -q '^0 passed, 1 failed' "$runs/bug-$1" || continue
     # A seed that was killed has no verdict.

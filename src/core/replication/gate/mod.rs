@@ -219,3 +219,34 @@ impl SyncGate {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::keys;
+    use crate::replication::record::HighWatermark;
+    use crate::testing::TestCore;
+
+    #[tokio::test]
+    async fn a_stall_does_not_outlive_a_dr_failover() {
+        let test = TestCore::new(&[]).await;
+        let gate = &test.core.replication().gate;
+        let store_dr_watermark = async |generation, wal| {
+            let watermark = HighWatermark { generation, wal, ..HighWatermark::default() };
+            let stored = test.node.context.write(|txn| {
+                txn.put_json(keys::high_watermark(WalLog::Dr), &watermark);
+                Ok(())
+            });
+            stored.await.unwrap();
+        };
+        store_dr_watermark(1, 5).await;
+        gate.progress(WalLog::Performance).stalled_at = Some(WalIndex(7));
+
+        store_dr_watermark(1, 6).await;
+        assert!(gate.progress(WalLog::Performance).is_stalled());
+
+        // Another cluster was the DR primary in generation 2, and may lack record 7.
+        store_dr_watermark(3, 6).await;
+        assert!(!gate.progress(WalLog::Performance).is_stalled());
+    }
+}
