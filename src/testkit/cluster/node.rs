@@ -63,6 +63,11 @@ impl Node {
         fs::write(&self.config, text.replace(from, to)).unwrap();
     }
 
+    /// Multiplies the heartbeat interval and the election timeouts of a node that is not running by ten.
+    pub fn lengthen_raft_timeouts(&self) {
+        self.configure("storage \"raft\" {", "storage \"raft\" {\n  performance_multiplier = 10");
+    }
+
     /// Starts the process and waits until it responds.
     pub fn start(&mut self) {
         self.spawn();

@@ -16,7 +16,8 @@ use coffer_testkit::cluster::Cluster;
 #[test]
 fn the_cost_of_requests_is_within_limits() {
     let folder = tempfile::tempdir().unwrap();
-    let cluster = Cluster::start(folder.path(), "counted", 3);
+    // The checks read the counters of one active node, so a busy machine must not cause an election.
+    let cluster = Cluster::start_with(folder.path(), "counted", 3, |node| node.lengthen_raft_timeouts());
     let root = cluster.root.clone();
     let node = cluster.active();
     node.put_ok("sys/mounts/secret", &root, &json!({"type": "kv", "options": {"version": "2"}}));

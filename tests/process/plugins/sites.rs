@@ -98,10 +98,11 @@ fn a_dr_secondary_starts_plugins_at_its_promotion() {
     let (lease, node) = (api.put("example/creds/a", json!({}))["lease_id"].take(), &copy.nodes[0]);
     api.put("example/local/a", json!({ "v": 1 }));
     dr::wait_until_equal(primary.active(), node);
-    assert_eq!(
-        (child_count(node), api.get("sys/plugins/status")["binaries"]["auth/example"]["DR site dr, node dr-0"].take()),
-        (0, json!("ok"))
-    );
+    // A busy node may not hash its binaries within the time limit of one query.
+    wait_until("the DR secondary reports the binary", TIMEOUT, || {
+        api.get("sys/plugins/status")["binaries"]["auth/example"]["DR site dr, node dr-0"] == "ok"
+    });
+    assert_eq!(child_count(node), 0);
     let (before, token) = (pid(api, "example"), operation_token(node, &primary.keys));
     node.put_ok("sys/replication/dr/secondary/promote", "", &json!({ "dr_operation_token": token, "force": true }));
     let api = Api { port: node.port, ..api };
