@@ -1,7 +1,7 @@
 //! Shortens the compilation of this crate: `Send` and `Sync` of a deeply nested type are proven once.
 //!
 //! In an async function, rustc doesn't cache these proofs: it repeats them for every type that the future can reach. With the services
-//! of a node or persistent maps among those types, that takes seconds per function. An explicit impl ends the search.
+//! of a node or persistent maps among those types, that takes up to a second per function. An explicit impl ends the search.
 
 /// Implements `Send` and `Sync` for a struct. Compiles only if the list has all of its fields, and each of them has both traits.
 macro_rules! prove_sync {
