@@ -274,11 +274,11 @@ pub struct Write {
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub value: ::core::option::Option<::prost::bytes::Bytes>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BootstrapRequest {
-    /// A release with portable tokens also keeps the history.
-    #[prost(bool, tag = "1")]
-    pub supports_portable: bool,
+    /// Features that the secondary's release supports. Earlier releases send none.
+    #[prost(string, repeated, tag = "2")]
+    pub features: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BootstrapReply {

@@ -166,7 +166,8 @@ impl Replication for LinkService {
 
     async fn bootstrap(&self, request: Request<BootstrapRequest>) -> Result<Response<BootstrapReply>, Status> {
         let secondary = self.secondary(&request)?;
-        let package = secondary.services.secondaries.bootstrap(&secondary.id, request.get_ref().supports_portable).await;
+        let features: Vec<&str> = request.get_ref().features.iter().map(String::as_str).collect();
+        let package = secondary.services.secondaries.bootstrap(&secondary.id, &features).await;
         let package = package.map_err(Status::failed_precondition)?;
         tracing::info!(secondary = secondary.id, "sent the bootstrap package to a secondary");
         Ok(Response::new(link_wire::package(package)))

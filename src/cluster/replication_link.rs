@@ -17,6 +17,7 @@ use super::{link_wire, primary};
 use coffer_core::replication::{FenceError, HistoryResponse, PromotionAck, PromotionNotice, SiteState};
 use coffer_core::{BootstrapPackage, PrimaryContact};
 use coffer_crypto::cert::PeerCredentials;
+use coffer_raft::FEATURES;
 use coffer_replication::link::{Duplex, FromPrimary, FromSecondary, Link, LinkError};
 use coffer_state_machine::WalLog;
 use coffer_types::{Generation, Position, WalIndex};
@@ -71,7 +72,7 @@ impl Link for ReplicationLink {
 /// `Refused` if the primary does not admit this secondary. Other errors may be retried.
 pub async fn bootstrap(addrs: &[String], identity: &PeerCredentials) -> Result<BootstrapPackage, LinkError> {
     let connection = primary::find_active(addrs, identity, PATIENT).await?;
-    let request = BootstrapRequest { supports_portable: true };
+    let request = BootstrapRequest { features: FEATURES.iter().copied().map(str::to_owned).collect() };
     let response = tokio::time::timeout(RESPONSE_TIMEOUT, primary::client(connection).bootstrap(request)).await;
     let response = response.map_err(|_| LinkError::Unreachable("no response in time".to_owned()))?;
     Ok(link_wire::read_package(response.map_err(|status| link_error(&status))?.into_inner()))

@@ -236,7 +236,7 @@ impl SecondaryService for Fakes {
             position: Position { wal: WalIndex(7), ..Position::default() },
         })
     }
-    async fn bootstrap(&self, secondary_id: &str, _: bool) -> Result<BootstrapPackage, String> {
+    async fn bootstrap(&self, secondary_id: &str, _: &[&str]) -> Result<BootstrapPackage, String> {
         Ok(BootstrapPackage {
             set: SetId::new(secondary_id),
             generation: Generation(3),

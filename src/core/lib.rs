@@ -301,8 +301,8 @@ impl SecondaryService for Core {
     async fn serve_call(&self, secondary_id: &str, call: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
         self.pipeline.serve_secondary(secondary_id, call).await
     }
-    async fn bootstrap(&self, secondary_id: &str, supports_portable: bool) -> Result<BootstrapPackage, String> {
-        self.replication.bootstrap(secondary_id, supports_portable).await
+    async fn bootstrap(&self, secondary_id: &str, features: &[&str]) -> Result<BootstrapPackage, String> {
+        self.replication.bootstrap(secondary_id, features).await
     }
     fn is_in_service(&self) -> bool {
         self.replication.is_in_service()

@@ -224,7 +224,7 @@ impl Services {
                 Some(rejection) => rejection,
             },
             Request::Bootstrap(proof) => match self.rejection(&proof) {
-                None => Reply::Package(Box::new(self.secondaries(proof.log()).bootstrap(&proof.id, true).await)),
+                None => Reply::Package(Box::new(self.secondaries(proof.log()).bootstrap(&proof.id, raft::FEATURES).await)),
                 Some(rejection) => rejection,
             },
             Request::History(proof, wals) => match self.rejection(&proof) {

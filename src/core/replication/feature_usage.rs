@@ -48,7 +48,7 @@ impl FeatureUsage {
     /// Returns the features in use that another release lacks. Reads no rows for a feature that the release `supports`.
     pub(crate) fn unsupported(&self, supports: impl Fn(&str) -> bool) -> Result<Vec<&'static str>, EngineError> {
         let checks: [(_, fn(&Self) -> _); 3] =
-            [(HISTORY, Self::has_history), (PORTABLE, Self::has_portable_rows), (DELETION_PROTECTION, Self::has_protected_rows)];
+            [(HISTORY, Self::has_history), (PORTABLE, Self::is_portable_in_use), (DELETION_PROTECTION, Self::has_protected_rows)];
         let mut features = Vec::new();
         for (feature, is_used) in checks {
             if !supports(feature) && is_used(self)? {
@@ -68,7 +68,7 @@ impl FeatureUsage {
         Ok(HistoryConfig::read(&mut txn)?.is_enabled())
     }
 
-    fn has_portable_rows(&self) -> Result<bool, EngineError> {
+    fn is_portable_in_use(&self) -> Result<bool, EngineError> {
         let mut txn = self.ctx.begin().map_err(WriteError::from)?;
         Ok(ReplicationConfig::read(&mut txn)?.is_some_and(|config| config.portable.is_in_use()))
     }

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::{Fixture, assert_has, data_of};
+use crate::SecondaryService;
 use coffer_raft::{HISTORY, PORTABLE};
 use coffer_replication::ControlPlane;
 use coffer_sdk::Operation::{Delete, Read, Update};
@@ -140,4 +141,14 @@ async fn a_secondary_must_report_each_feature_in_use() {
         assert_has(&admit(features).unwrap_err(), "this set uses history");
     }
     assert_eq!(admit(&[HISTORY]), Ok(()));
+}
+
+#[tokio::test]
+async fn a_secondary_without_a_feature_in_use_gets_no_bootstrap_package() {
+    let test = Fixture::new().await;
+    let error = async |features: &[&str]| test.core.bootstrap("eu", features).await.err().unwrap_or_default();
+    for features in [&[][..], &[PORTABLE]] {
+        assert_has(&error(features).await, "this set uses history");
+    }
+    assert!(!error(&[HISTORY]).await.contains("upgrade"));
 }

@@ -21,12 +21,10 @@ impl SecondaryService for Replication {
     async fn serve_call(&self, _: &str, call: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
         Some(self.divergence.serve_dr_hand_over(call).await)
     }
-    async fn bootstrap(&self, secondary_id: &str, supports_portable: bool) -> Result<BootstrapPackage, String> {
+    async fn bootstrap(&self, secondary_id: &str, features: &[&str]) -> Result<BootstrapPackage, String> {
         self.ctx.raft.read_barrier().await.map_err(|error| error.to_string())?;
         // The secondary deletes its data once it has the package.
-        if !supports_portable {
-            self.peers.check_release(|_| false).map_err(|error| error.to_string())?;
-        }
+        self.peers.check_release(|feature| features.contains(&feature)).map_err(|error| error.to_string())?;
         self.activation.note_use(secondary_id).await.map_err(|error| error.to_string())?;
         self.activation.bootstrap(secondary_id)
     }

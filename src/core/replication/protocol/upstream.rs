@@ -276,11 +276,11 @@ pub trait SecondaryService: Send + Sync + 'static {
     /// Runs a shared write for a secondary, after authorizing it again with this cluster's policies. `None` if this node is no longer
     /// active: nothing has happened.
     async fn serve_call(&self, secondary_id: &str, call: PrimaryWriteRequest) -> Option<PrimaryWriteResponse>;
-    /// Returns what a new secondary needs.
+    /// Returns what a new secondary needs, if the `features` of its release include those in use.
     ///
     /// # Errors
     /// With a text for the secondary's operator.
-    async fn bootstrap(&self, secondary_id: &str, supports_portable: bool) -> Result<BootstrapPackage, String>;
+    async fn bootstrap(&self, secondary_id: &str, features: &[&str]) -> Result<BootstrapPackage, String>;
     /// Reports whether this cluster may be followed. If not, secondaries try other addresses: this is a DR secondary, or was replaced by one.
     fn is_in_service(&self) -> bool;
     /// Reports whether this cluster is a secondary itself. Calls then come from members that have yet to find the next primary.
