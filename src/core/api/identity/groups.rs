@@ -40,7 +40,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "group",
         &[Update],
         "Creates or updates a group.",
-        AsyncHandler(|api, call, txn| Box::pin(write(api, call, txn, None, None))),
+        AsyncHandler(|api, call, txn| Box::pin(write_by_fields(api, call, txn))),
     )
     .fields(Fields::Typed(&[&[ID, NAME], COMMON, MEMBERS]))
     .id("group-create"),
@@ -48,14 +48,9 @@ static ENDPOINTS: &[Endpoint] = &[
         .id("group-list-by-id"),
     Endpoint::new("group/id/:id", &[Read], "Reads a group.", SyncHandler(|api, call, txn| api.read(txn, by_id(call))))
         .id("group-read-by-id"),
-    Endpoint::new(
-        "group/id/:id",
-        &[Update],
-        "Updates a group.",
-        AsyncHandler(|api, call, txn| Box::pin(write(api, call, txn, by_id(call), None))),
-    )
-    .fields(Fields::Typed(&[&[NAME], COMMON, MEMBERS]))
-    .id("group-update-by-id"),
+    Endpoint::new("group/id/:id", &[Update], "Updates a group.", AsyncHandler(|api, call, txn| Box::pin(write_by_id(api, call, txn))))
+        .fields(Fields::Typed(&[&[NAME], COMMON, MEMBERS]))
+        .id("group-update-by-id"),
     Endpoint::new("group/id/:id", &[Delete], "Deletes a group.", SyncHandler(|_, call, txn| delete(call, txn, by_id(call))))
         .id("group-delete-by-id"),
     Endpoint::new("group/name", &[List], "Lists the names of all groups.", SyncHandler(names))
@@ -106,9 +101,18 @@ fn names(_: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineEr
     list_names(call, txn, &keys::group_names(&call.mount.namespace.id), keys::group)
 }
 
+async fn write_by_fields(api: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    let id = call.data().text("id")?.filter(|id| !id.is_empty());
+    write(api, call, txn, id, name_in(call)?).await
+}
+
+async fn write_by_id(api: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
+    write(api, call, txn, by_id(call), name_in(call)?).await
+}
+
+/// The path alone selects the group, because policies grant access by path.
 async fn write_by_name(api: &GroupApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    let id = by_name(call, txn)?;
-    write(api, call, txn, id, Some(call.captures.get("name").to_owned())).await
+    write(api, call, txn, None, Some(call.captures.get("name").to_owned())).await
 }
 
 fn delete(call: &Call<'_>, txn: &mut Txn, id: Option<String>) -> Result<Reply, EngineError> {
@@ -119,11 +123,9 @@ fn delete(call: &Call<'_>, txn: &mut Txn, id: Option<String>) -> Result<Reply, E
     Ok(Reply::empty())
 }
 
-/// Writes the group `id` or `name` from the request's path, or the one that the fields name.
+/// Updates the group `id`. Without an id, creates or updates the group `name`.
 async fn write(api: &GroupApi, call: &Call<'_>, txn: &mut Txn, id: Option<String>, name: Option<String>) -> Result<Reply, EngineError> {
     let data = call.data();
-    let name = name.or(name_in(call)?);
-    let id = id.or(data.text("id")?.filter(|id| !id.is_empty()));
     let existing: Option<GroupRow> = match (&id, &name) {
         (Some(id), _) => Some(txn.get_json(&keys::group(id))?.ok_or_else(|| EngineError::invalid("invalid group ID"))?),
         (None, Some(name)) => match txn.get_json::<String>(&keys::group_name(&call.mount.namespace.id, name))? {

@@ -103,6 +103,29 @@ async fn capitals_in_a_name_bypass_no_policy_rule() {
 }
 
 #[tokio::test]
+async fn the_field_id_selects_no_other_object_than_the_path() {
+    let (test, token, ann) = with_ann().await;
+    let rules = r#"path "identity/+/name/team-*" { capabilities = ["update"], denied_parameters = { "policies" = [] } }"#;
+    test.call(Update, "sys/policies/acl/lead", json!({ "policy": rules })).await.unwrap();
+    test.call(Update, &format!("identity/entity/id/{ann}"), json!({ "policies": "lead" })).await.unwrap();
+    for kind in ["group", "entity"] {
+        let read = async |name: &str| test.data(Read, &format!("identity/{kind}/name/{name}"), Value::Null).await;
+        test.call(Update, &format!("identity/{kind}/name/admins"), json!({ "policies": "admin" })).await.unwrap();
+        let admins = read("admins").await;
+
+        let takeover = json!({ "id": admins["id"], "member_entity_ids": [ann] });
+        test.call_as(&token, Update, &format!("identity/{kind}/name/team-x"), takeover).await.unwrap();
+        let team = read("team-x").await;
+        assert_ne!(team["id"], admins["id"], "{kind}");
+
+        let by_id = format!("identity/{kind}/id/{}", team["id"].as_str().unwrap());
+        test.call(Update, &by_id, json!({ "id": admins["id"], "name": "team-y" })).await.unwrap();
+        assert_eq!(read("admins").await, admins, "{kind}");
+    }
+    assert_eq!(login(&test).await.unwrap().1["identity_policies"], json!(["lead"]));
+}
+
+#[tokio::test]
 async fn a_disabled_entity_is_denied_immediately() {
     let (test, token, id) = with_ann().await;
     let lookup = async || test.call_as(&token, Read, "auth/token/lookup-self", Value::Null).await;
