@@ -164,6 +164,13 @@ impl Node {
 
     /// Runs the command line against this node with additional environment variables. Returns the exit code and the complete output.
     pub fn coffer(&self, args: &[&str], env: &[(&str, &str)]) -> (i32, String) {
+        let output = self.command(args).envs(env.iter().copied()).output().unwrap();
+        let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        (output.status.code().unwrap_or(-1), text)
+    }
+
+    /// Returns the command line with `args`, as a client of this node.
+    pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(program());
         command
             .args(args)
@@ -171,9 +178,7 @@ impl Node {
             .without_cloud()
             .env("HOME", self.config.parent().unwrap())
             .env("VAULT_ADDR", format!("http://127.0.0.1:{}", self.port));
-        let output = command.envs(env.iter().copied()).output().unwrap();
-        let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-        (output.status.code().unwrap_or(-1), text)
+        command
     }
 
     /// Provides unseal keys until the node serves.

@@ -1,12 +1,12 @@
 //! `operator raft snapshot`: saves the state of the cluster to a file, and restores it.
 //!
-//! `save` verifies the snapshot while receiving it, and renames the file when it is complete.
+//! `save` verifies the snapshot while receiving it, and replaces a regular file only when the snapshot is complete.
 //! Not here: showing the contents of a file (`inspect`).
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::inspect::byte_size;
@@ -44,6 +44,8 @@ pub const COMMANDS: &[Command] = &[
 
 /// Interval of progress updates.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+/// Longest chain of symbolic links, as in Linux.
+const LINKS_MAX: usize = 40;
 
 /// Shows progress on a terminal.
 struct Progress {
@@ -99,23 +101,15 @@ fn save(run: &mut Invocation) -> Outcome {
     }
     let source =
         client_with_dr_token(run)?.download(&ApiCall::get("sys/storage/raft/snapshot")).map_err(|error| error.during(SAVE_ERROR))?;
-    let part = format!("{path}.part");
-    let saved = receive(source, &part).and_then(|saved| {
-        fs::rename(&part, &path).and_then(|()| sync_folder_of(Path::new(&path))).map_err(|error| failed(&error))?;
-        Ok(saved)
-    });
-    match saved {
-        Ok((saved, bytes)) => {
-            if io::stderr().is_terminal() {
-                run.warn(&saved_message(&saved, bytes));
-            }
-            Ok(0)
-        }
-        Err(failure) => {
-            let _ = fs::remove_file(&part);
-            Err(failure)
-        }
+    let path = Path::new(&path);
+    let (saved, bytes) = match regular_file_at(path).map_err(|error| failed(&error))? {
+        Some(file) => replace(source, &file)?,
+        None => receive(source, path)?,
+    };
+    if io::stderr().is_terminal() {
+        run.warn(&saved_message(&saved, bytes));
     }
+    Ok(0)
 }
 
 const SAVE_ERROR: &str = "Error taking the snapshot";
@@ -124,18 +118,57 @@ fn failed(error: &dyn std::error::Error) -> Failure {
     Failure::remote(format!("{SAVE_ERROR}: {error}"))
 }
 
-fn receive(source: impl Read, part: &str) -> Result<(SnapshotOrigin, u64), Failure> {
-    let file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(part).map_err(|error| failed(&error))?;
+/// Follows links to the regular file that `path` names or would create. `None` for a pipe, a device or a file descriptor.
+fn regular_file_at(path: &Path) -> io::Result<Option<PathBuf>> {
+    let mut path = path.to_owned();
+    for _ in 0..LINKS_MAX {
+        let metadata = match fs::symlink_metadata(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Some(path)),
+            metadata => metadata?,
+        };
+        if !metadata.is_symlink() {
+            return Ok(metadata.is_file().then_some(path));
+        }
+        let folder = fs::canonicalize(folder_of(&path))?;
+        // `/dev/stdout` leads to `/proc/PID/fd/1`. The owner of a descriptor would not see a file that replaces the open one.
+        if folder.starts_with("/proc") {
+            return Ok(None);
+        }
+        path = folder.join(fs::read_link(&path)?);
+    }
+    Err(io::Error::other("too many levels of symbolic links"))
+}
+
+/// Keeps the former contents of `file` until the snapshot is complete and durable.
+fn replace(source: impl Read, file: &Path) -> Result<(SnapshotOrigin, u64), Failure> {
+    let part = file.with_added_extension("part");
+    let saved = receive(source, &part).and_then(|saved| {
+        fs::rename(&part, file).and_then(|()| File::open(folder_of(file))?.sync_all()).map_err(|error| failed(&error))?;
+        Ok(saved)
+    });
+    if saved.is_err() {
+        // The first error is the one to report.
+        let _ = fs::remove_file(&part);
+    }
+    saved
+}
+
+fn receive(source: impl Read, path: &Path) -> Result<(SnapshotOrigin, u64), Failure> {
+    let file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path).map_err(|error| failed(&error))?;
     let mut source = TeeReader { source, file, progress: Progress::new("received") };
     let saved = check(&mut source).map_err(|error| failed(&error))?;
-    source.file.sync_all().map_err(|error| failed(&error))?;
+    sync_if_stored(&source.file).map_err(|error| failed(&error))?;
     Ok((saved, source.progress.bytes))
 }
 
-/// Makes a new file name durable.
-fn sync_folder_of(path: &Path) -> io::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(folder)?.sync_all()
+/// Pipes and character devices reject an fsync.
+fn sync_if_stored(file: &File) -> io::Result<()> {
+    let kind = file.metadata()?.file_type();
+    if kind.is_file() || kind.is_block_device() { file.sync_all() } else { Ok(()) }
+}
+
+fn folder_of(path: &Path) -> &Path {
+    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 fn saved_message(saved: &SnapshotOrigin, bytes: u64) -> String {
@@ -186,13 +219,16 @@ fn restore(run: &mut Invocation) -> Outcome {
 
 #[cfg(test)]
 mod tests {
+    use std::os::fd::AsRawFd;
+    use std::os::unix::fs::symlink;
+
     use super::*;
     use coffer_snapshot::{SnapshotMetadata, Writer};
 
     #[test]
     fn incomplete_snapshots_are_rejected() {
         let folder = tempfile::tempdir().unwrap();
-        let part = folder.path().join("a.part").display().to_string();
+        let part = folder.path().join("a.part");
         let (writer, mut snapshot) =
             Writer::begin(SnapshotMetadata { cluster_name: "blue".to_owned(), index: 7, ..SnapshotMetadata::default() });
         snapshot.extend(writer.end(b"sealed"));
@@ -205,5 +241,31 @@ mod tests {
             (2, "Error taking the snapshot: the snapshot is incomplete or damaged: unexpected end of the file")
         );
         assert!(receive(&b"<html>"[..], &part).unwrap_err().text.ends_with("not a snapshot of Coffer"));
+    }
+
+    #[test]
+    fn a_failed_save_keeps_the_former_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("backup.snap");
+        fs::write(&file, "former").unwrap();
+        replace(&b"<html>"[..], &file).unwrap_err();
+        assert_eq!(fs::read_to_string(&file).unwrap(), "former");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn only_regular_files_are_replaced() {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = temporary.path().canonicalize().unwrap();
+        let open = File::create(folder.join("existing")).unwrap();
+        let behind_link = |name: &str, target: &str| {
+            symlink(target, folder.join(name)).unwrap();
+            regular_file_at(&folder.join(name))
+        };
+        assert_eq!(behind_link("latest", "existing").unwrap(), Some(folder.join("existing")));
+        assert_eq!(behind_link("next", "new").unwrap(), Some(folder.join("new")));
+        assert_eq!(behind_link("device", "/dev/null").unwrap(), None);
+        assert_eq!(behind_link("descriptor", &format!("/proc/self/fd/{}", open.as_raw_fd())).unwrap(), None);
+        assert!(behind_link("loop", "loop").is_err());
     }
 }
