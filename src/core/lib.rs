@@ -194,6 +194,10 @@ impl Core {
     pub fn can_share(&self) -> bool {
         self.pipeline.can_share()
     }
+    /// Reports whether `error` has rejected a portable token that no current site accepts.
+    pub fn is_final_rejection(&self, token: &Secret<String>, error: &RequestError) -> bool {
+        self.pipeline.is_final_rejection(token, error)
+    }
     fn is_closed(&self) -> bool {
         !self.context.store.capabilities().is_ready || self.pipeline.gate.staleness().is_some()
     }

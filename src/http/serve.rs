@@ -22,8 +22,9 @@ use super::redaction::{self, Redaction};
 use super::response::HttpResponse;
 use super::{admission, cors, forward, node_local, page, rate_limit, render, status};
 use coffer_core::base::outage::{Outage, outlasts_failover};
-use coffer_core::{Core, NodeState, RateLimitDecision, RawRequest, RawResponse, RequestServer};
+use coffer_core::{Core, NodeState, RateLimitDecision, RawRequest, RawResponse, RequestError, RequestServer};
 use coffer_types::limits::{BODY_BYTES_FREE, FAILOVER_POLL_INTERVAL, FAILOVER_WAIT_MAX};
+use coffer_types::site_headers::FINAL;
 use coffer_types::{NodeId, RequestId};
 use coffer_ui::Ui;
 
@@ -270,10 +271,16 @@ impl Api {
         match served {
             Ok(response) => ForwardOutcome::Answered(finish(render::render_response(head.operation, head.path.as_str(), response))),
             Err(error) => {
-                let response = finish(status::error_response(&error, has_token));
+                let response = finish(self.mark_if_final(status::error_response(&error, has_token), raw, &error));
                 if error.is_leadership_lost() { ForwardOutcome::NotYet(response) } else { ForwardOutcome::Answered(response) }
             }
         }
+    }
+
+    fn mark_if_final(&self, response: HttpResponse, raw: &RawRequest, error: &RequestError) -> HttpResponse {
+        let token = parse::token(raw).ok().flatten();
+        let is_final = token.is_some_and(|token| self.core.is_final_rejection(&token, error));
+        if is_final { response.with_header(FINAL, "true".to_owned()) } else { response }
     }
 
     /// Serves a read on this standby. Returns `None` if the active node must serve the request.

@@ -8,3 +8,5 @@ pub const REPEATED: &str = "x-coffer-repeated";
 pub const WANTS_INDEX: &str = "x-coffer-wants-index";
 /// A position in the shared log, which later requests wait for.
 pub const INDEX: &str = "x-vault-index";
+/// Marks a 403 for a portable token that is invalid at all sites. Only a site that has missed its revocation would accept it.
+pub const FINAL: &str = "x-coffer-final";

@@ -15,12 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Starts a primary with one node that is reachable only through a relay, with secrets and a user. Also returns an activation token.
 fn relayed_primary(folder: &Path) -> (Cluster, Relay, String) {
     let mut relay = None;
-    let primary = Cluster::start_with(folder, "first", 1, |node| {
-        let relay_result = Relay::to(node.port + 1);
-        let announced = |port: u16| format!("cluster_addr = \"https://127.0.0.1:{port}\"");
-        node.configure(&announced(node.port + 1), &announced(relay_result.port));
-        relay = Some(relay_result);
-    });
+    let primary = Cluster::start_with(folder, "first", 1, |node| relay = Some(Relay::to_cluster_port(node)));
     let (node, root) = (&primary.nodes[0], primary.root.as_str());
     node.put_ok("sys/mounts/shared", root, &json!({"type": "kv"}));
     node.put_ok("sys/replication/performance/primary/enable", root, &json!({}));

@@ -4,6 +4,7 @@ mod certificates;
 mod clients;
 mod engines;
 mod leases;
+mod rejections;
 mod tokens;
 
 use std::path::Path;

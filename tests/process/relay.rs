@@ -10,6 +10,8 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use coffer_testkit::cluster::Node;
+
 type Recording = Arc<Mutex<Vec<u8>>>;
 
 /// Listens on a free port and forwards connections to `target`.
@@ -46,6 +48,14 @@ impl Relay {
             }
         });
         Self { port, recordings, is_stopped, passed }
+    }
+
+    /// Makes other nodes reach `node`, which has not started yet, through a relay.
+    pub fn to_cluster_port(node: &Node) -> Self {
+        let relay = Self::to(node.port + 1);
+        let announced = |port: u16| format!("cluster_addr = \"https://127.0.0.1:{port}\"");
+        node.configure(&announced(node.port + 1), &announced(relay.port));
+        relay
     }
 
     /// Delays all connections.

@@ -23,11 +23,8 @@ const LARGE: usize = 200_000;
 fn relayed_cluster(folder: &std::path::Path, name: &str, size: usize) -> (Cluster, Vec<Relay>) {
     let mut relays = Vec::new();
     let cluster = Cluster::start_with(folder, name, size, |node| {
-        let relay = Relay::to(node.port + 1);
-        let announced = |port: u16| format!("cluster_addr = \"https://127.0.0.1:{port}\"");
-        node.configure(&announced(node.port + 1), &announced(relay.port));
         node.configure("log_level = \"info\"", "log_level = \"trace\"");
-        relays.push(relay);
+        relays.push(Relay::to_cluster_port(node));
     });
     (cluster, relays)
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::Sites;
 use super::site::{Health, Site, best_of};
 use crate::{CallError, Client, Failure, ProxiedResponse};
-use coffer_types::site_headers::{IDEMPOTENCY_KEY, INDEX, REPEATED, WANTS_INDEX};
+use coffer_types::site_headers::{FINAL, IDEMPOTENCY_KEY, INDEX, REPEATED, WANTS_INDEX};
 
 /// Time for which a request waits for a failover.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -138,7 +138,8 @@ impl Failover<'_> {
 
     fn should_retry(&mut self, site: &Arc<Site>, outcome: &Outcome) -> bool {
         match outcome {
-            // The token may be a local one of another site.
+            Ok(response) if response.headers.iter().any(|(name, _)| name == FINAL) => return false,
+            // The token may be a local one of another site, or belong to a mount that this site lacks.
             Ok(response) if response.status == 403 => return mentions(response, "invalid token") || self.request.is_at(&[PREFLIGHT]),
             Ok(response) if response.status == 400 && mentions(response, "DR secondary mode") => site.suspect(),
             Ok(response) if response.status == 412 => {

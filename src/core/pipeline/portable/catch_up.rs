@@ -2,7 +2,7 @@
 
 use tokio::time::sleep;
 
-use crate::access::token::id;
+use crate::access::token::{TokenError, id};
 use crate::base::{NodeState, Placement, RequestError, SiteSet as _, keys, portable};
 use crate::pipeline::permit::AuthorizedRequest;
 use crate::pipeline::repetition::is_login;
@@ -11,7 +11,7 @@ use coffer_barrier::Txn;
 use coffer_sdk::{EngineError, Request};
 use coffer_storage::ReadView;
 use coffer_types::limits::FAILOVER_POLL_INTERVAL;
-use coffer_types::{RowKey, Scope};
+use coffer_types::{NamespaceId, RowKey, Scope, Secret};
 
 /// Endpoints that report success for an unknown token or lease, or call an external system before their commit.
 const BLIND_PATHS: [&str; 5] = ["auth/token/revoke", "sys/leases/revoke", "sys/leases/renew", "sys/revoke", "sys/renew"];
@@ -66,6 +66,31 @@ impl Pipeline {
             _ => false,
         };
         is_about_portable_id && matches!(ctx.origin, RequestOrigin::Client) && self.context.store.role().set().is_some()
+    }
+
+    /// Reports whether `error` has rejected a portable token that no current site accepts.
+    pub fn is_final_rejection(&self, token: &Secret<String>, error: &RequestError) -> bool {
+        let Some(home_mount) = id::home_mount(token.expose()) else { return false };
+        // These errors follow a catch-up: see `may_be_behind`.
+        let is_rejection = matches!(error, RequestError::BadToken | RequestError::Engine(EngineError::Denied | EngineError::Forbidden(_)));
+        let is_member = self.context.store.role().set().is_some() && !self.has_left();
+        is_rejection && is_member && self.receives_tokens_of(home_mount, &id::namespace(token.expose())) && self.is_unknown_token(token)
+    }
+
+    fn is_unknown_token(&self, token: &Secret<String>) -> bool {
+        let Ok(mut txn) = self.context.begin() else { return false };
+        matches!(self.tokens.find(&mut txn, token, self.context.now()), Err(TokenError::Unknown))
+    }
+
+    fn receives_tokens_of(&self, home_mount: &str, namespace: &NamespaceId) -> bool {
+        let store = &self.context.store;
+        if !store.role().is_secondary() || !store.positions().performance.is_filtered() {
+            return true;
+        }
+        if home_mount == portable::NO_MOUNT {
+            return self.mounts.namespaces().is_ok_and(|namespaces| namespaces.by_id(namespace).is_some());
+        }
+        self.mounts.router().is_ok_and(|router| router.by_id(home_mount).is_some())
     }
 
     /// Catches up after a rejected login at a portable mount. Reports whether that has changed a shared row that `txn` has read.
