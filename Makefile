@@ -20,55 +20,55 @@ help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 13
 
 demo: setup ## Start three sites, run the guide's commands, and destroy the primary's site under writes (ARGS=--once stops them afterwards)
-	@deploy/setup.sh --demo
-	@deploy/demo.sh $(ARGS)
+	@scripts/setup.sh --demo
+	@scripts/demo.sh $(ARGS)
 
 dev: setup ## Start one development server that keeps its data in memory (ARGS="-dev-root-token-id=root")
-	@deploy/build.sh
+	@scripts/build.sh
 	cargo run --quiet -- server -dev $(ARGS)
 
 release: setup ## Build the optimized binary
-	@deploy/build.sh --release
+	@scripts/build.sh --release
 	@echo "$(CARGO_TARGET_DIR)/release/coffer"
 
 package: setup ## Build a .deb, a .tar.gz and the files for a container image (PROFILE=dev builds faster, PROFILE=pgo runs faster)
-	@deploy/package.sh $(PROFILE)
+	@scripts/package.sh $(PROFILE)
 
 stop: ## Stop the clusters that `make demo` left running
-	@deploy/demo.sh --stop
+	@scripts/demo.sh --stop
 
 test: setup ## Install the servers that tests need, run all tests, and list what was skipped (ARGS="--test process dr::")
-	@deploy/test.sh $(ARGS)
+	@scripts/test.sh $(ARGS)
 
 quick: lint ## Before a commit: format, lints, and the tests of the crates that differ from BASE, by default main
-	@deploy/quick.sh $(BASE)
+	@scripts/quick.sh $(BASE)
 
 slow-disk: setup ## Run the tests of real servers with random delays in their fsyncs, to find races (ARGS=runbooks::)
 	@$(CC) -Wall -Wextra -Werror -shared -fPIC tests/slow_disk.c -o $(CARGO_TARGET_DIR)/slow_disk.so
-	@LD_PRELOAD=$(CARGO_TARGET_DIR)/slow_disk.so deploy/test.sh --test process $(ARGS)
+	@LD_PRELOAD=$(CARGO_TARGET_DIR)/slow_disk.so scripts/test.sh --test process $(ARGS)
 
 VAULT_HOME := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/coffer/vault
 surface: setup ## Check that each operation and request field of Vault is implemented or refused (installs Vault with micromamba)
-	@COFFER_TEST_SKIP= deploy/test.sh --test process surface::
+	@COFFER_TEST_SKIP= scripts/test.sh --test process surface::
 
 walks: setup ## Send random requests to Coffer and to Vault, and compare the effects (SEEDS=1..20 ARGS=tokens; SURVEY=1 lists all differences)
-	@WALK_SEEDS=$(or $(SEEDS),1..20) $(if $(SURVEY),WALK_SURVEY=1) COFFER_TEST_SKIP= deploy/test.sh --test process --success-output=final beside_vault::$(ARGS)
+	@WALK_SEEDS=$(or $(SEEDS),1..20) $(if $(SURVEY),WALK_SURVEY=1) COFFER_TEST_SKIP= scripts/test.sh --test process --success-output=final beside_vault::$(ARGS)
 
 upgrade-test: setup ## Test rolling upgrades from an earlier release, which is built from git (RELEASED=COMMIT)
-	@deploy/build.sh
-	released=$$(deploy/released.sh $(RELEASED)) && failover=$$(deploy/released.sh 17148a5) && \
-		COFFER_RELEASED=$$released COFFER_RELEASED_FAILOVER=$$failover deploy/test.sh --test process upgrade:: $(ARGS)
+	@scripts/build.sh
+	released=$$(scripts/released.sh $(RELEASED)) && failover=$$(scripts/released.sh 17148a5) && \
+		COFFER_RELEASED=$$released COFFER_RELEASED_FAILOVER=$$failover scripts/test.sh --test process upgrade:: $(ARGS)
 
 fuzz: setup ## Fuzz the parsers (ARGS="300 hcl policy": seconds for each target, and the targets)
-	@deploy/fuzz.sh $(ARGS)
+	@scripts/fuzz.sh $(ARGS)
 
 sim: setup ## Run deterministic simulations of clusters with faults (SEEDS=1..20 ARGS=--twice, or SEED=7 ARGS=--trace=FILE; FAST=1 for hundreds)
 	@$(WITH_FAULTS) cargo test --quiet $(OPTIMIZED) --features sim --test sim -- $(if $(SEED),--seed=$(SEED),--seeds=$(or $(SEEDS),1..20)) $(ARGS)
 
 # The feature `sim` includes `chaos`, and shares its build with the simulator.
 failpoints: setup ## Run the tests that crash real servers at failpoints
-	@$(WITH_FAULTS) COFFER_NO_BUILD=1 deploy/test.sh $(OPTIMIZED) --features sim --test failpoints
-	@$(WITH_FAULTS) COFFER_NO_BUILD=1 deploy/test.sh --features sim --package coffer-chaos
+	@$(WITH_FAULTS) COFFER_NO_BUILD=1 scripts/test.sh $(OPTIMIZED) --features sim --test failpoints
+	@$(WITH_FAULTS) COFFER_NO_BUILD=1 scripts/test.sh --features sim --package coffer-chaos
 
 jepsen: setup ## Inject faults into real clusters and check their histories, as root (ARGS="run --topo 3 --workload register,set --nemesis partition,kill", ARGS=--help)
 	@cargo build --quiet
@@ -77,7 +77,7 @@ jepsen: setup ## Inject faults into real clusters and check their histories, as 
 smoke: setup ## Run a few minutes of every kind of fault-injection test (SMOKE_REAL=0 leaves out real clusters)
 	@jepsen/smoke.sh
 	@[ "$(SMOKE_REAL)" = 0 ] || $(MAKE) --no-print-directory -C $(CARGO_TARGET_DIR)/planted failpoints
-	@[ "$(SMOKE_REAL)" = 0 ] || COFFER_TEST_SKIP= deploy/test.sh suite::jepsen::
+	@[ "$(SMOKE_REAL)" = 0 ] || COFFER_TEST_SKIP= scripts/test.sh suite::jepsen::
 
 mutants: setup ## Run mutation tests on lines that differ from BASE, by default main (ARGS=--list)
 	@command -v cargo-mutants >/dev/null || cargo install --quiet --locked cargo-mutants
@@ -86,40 +86,40 @@ mutants: setup ## Run mutation tests on lines that differ from BASE, by default 
 
 # Vault runs in a network namespace of its own, because its plugins call the services that transcripts configure.
 transcripts: setup ## Record responses of Vault, and Coffer's where they differ, in all transcripts
-	@deploy/servers.sh >/dev/null
+	@scripts/servers.sh >/dev/null
 	@cargo test --quiet --lib --no-run
 	TRANSCRIPTS_WRITE=$(VAULT_HOME)/bin/vault unshare --net --map-root-user sh -c 'ip link set lo up && cargo test --offline --quiet --lib responses_are_those_of_another_server'
 	TRANSCRIPTS_WRITE=own cargo test --quiet --lib responses_are_those_of_another_server
 
 bench: setup ## Run the benchmarks against Vault, OpenBao and etcd (ARGS="--only kv-write --quick", --help)
-	@deploy/peers.sh
+	@scripts/peers.sh
 	cargo bench --bench scoreboard -- $(ARGS)
 
 check: lint ## Check the format, lints, docs, licences, advisories and project rules
 	$(LIKE_CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc --all-features --no-deps --document-private-items --quiet
-	@deploy/licences.sh
+	@scripts/licences.sh
 	cargo test --quiet --test tidy
 
 lint: setup
 	cargo fmt --all --check
 	cargo clippy --all-features --all-targets --quiet -- -D warnings
-	@deploy/lint.sh
+	@scripts/lint.sh
 
 clients: setup ## Run the test suites of client libraries, Terraform, Vault's proxy and agent, Prometheus and HAProxy against this build (ARGS="hvac -k transit")
-	@deploy/build.sh
-	@deploy/build.sh --examples
-	@deploy/clients.sh $(ARGS)
-	@$(if $(ARGS),true,COFFER_TEST_SKIP= deploy/test.sh --test process consumers:: behind_haproxy)
+	@scripts/build.sh
+	@scripts/build.sh --examples
+	@scripts/clients.sh $(ARGS)
+	@$(if $(ARGS),true,COFFER_TEST_SKIP= scripts/test.sh --test process consumers:: behind_haproxy)
 
 cold-build: setup ## Measure a build from scratch, and list its slowest steps
-	@deploy/build.sh --cold
+	@scripts/build.sh --cold
 
 docs: setup ## Write docs/reference, the list of engines in README.md, and the results in docs/reference/performance.md and benches/README.md
 	DOCS_WRITE=1 cargo test --quiet --lib reference_pages
 	DOCS_WRITE=1 cargo test --quiet --test tidy performance_page
 
 screenshots: setup ## Take the pictures of docs/images in Chromium
-	COFFER_TEST_PICTURES=$(CARGO_TARGET_DIR) COFFER_TEST_SKIP= deploy/test.sh --test process the_page_of_all_sites the_overview_of_an_authority
+	COFFER_TEST_PICTURES=$(CARGO_TARGET_DIR) COFFER_TEST_SKIP= scripts/test.sh --test process the_page_of_all_sites the_overview_of_an_authority
 	cp $(CARGO_TARGET_DIR)/sites.png $(CARGO_TARGET_DIR)/pki.png docs/images
 
 proto: ## Generate Rust code from proto/*.proto
@@ -129,5 +129,5 @@ fmt: ## Format the code
 	cargo fmt --all
 
 setup:
-	@deploy/setup.sh
-	@deploy/own-target.sh
+	@scripts/setup.sh
+	@scripts/own-target.sh

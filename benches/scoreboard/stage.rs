@@ -68,7 +68,7 @@ impl BenchContext {
                 find(System::OpenBao, openbao::binary()),
                 find(System::Etcd, etcd::binary()),
                 find(System::Vault, programs::program("COFFER_BENCH_VAULT", "vault")),
-                find(System::Postgres, Postgres::find("postgres").context("no `postgres` found; deploy/peers.sh installs it")),
+                find(System::Postgres, Postgres::find("postgres").context("no `postgres` found; scripts/peers.sh installs it")),
             ]),
             is_watched: !bar.is_hidden(),
             bar,

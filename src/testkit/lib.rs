@@ -70,7 +70,7 @@ pub fn checkout() -> PathBuf {
     package.ancestors().find(|folder| folder.join("src/testkit").is_dir()).expect("tests run in a checkout").to_owned()
 }
 
-/// Returns the folder in which `deploy/servers.sh` and `deploy/peers.sh` install programs.
+/// Returns the folder in which `scripts/servers.sh` and `scripts/peers.sh` install programs.
 pub fn cache() -> PathBuf {
     let in_home = || std::env::home_dir().unwrap_or_default().join(".cache");
     std::env::var_os("XDG_CACHE_HOME").map_or_else(in_home, PathBuf::from).join("coffer")

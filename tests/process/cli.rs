@@ -185,7 +185,7 @@ fn a_server_continues_after_its_standard_output_is_closed() {
     assert!(server.end(), "the server shuts down cleanly");
 }
 
-/// Differences that `deploy/clients/cli.py` has found.
+/// Differences that `tests/clients/cli.py` has found.
 fn commands_match_vault(shell: &Shell<'_>) {
     for (line, code, error) in [
         ("kv patch -method=nope secret/a b=c", 2, "Unsupported method provided to -method flag: nope"),

@@ -1,4 +1,4 @@
-"""Applies, changes, imports and destroys resources with Terraform's Vault provider. Start it with deploy/clients.sh."""
+"""Applies, changes, imports and destroys resources with Terraform's Vault provider. Start it with scripts/clients.sh."""
 
 import argparse
 import fnmatch
@@ -129,7 +129,7 @@ def prepare(folder: Path, groups: list[str], plugins: Path) -> dict[str, str]:
 
 
 def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="deploy/clients.sh terraform", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/clients.sh terraform", description=__doc__)
     parser.add_argument("groups", nargs="*", metavar="GROUP", help=f"{', '.join(GROUPS)}; default: all")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--vault", action="store_true", help="run against Vault instead of Coffer, without Enterprise features")
@@ -155,7 +155,7 @@ def main() -> int:
     server = "vault" if arguments.vault else arguments.coffer
     programs = ("terraform", "openssl", "ssh-keygen", server, *(program for _, program in needed))
     if missing := [program for program in programs if not shutil.which(program)]:
-        sys.exit(f"terraform: missing {', '.join(missing)}: deploy/servers.sh installs the servers")
+        sys.exit(f"terraform: missing {', '.join(missing)}: scripts/servers.sh installs the servers")
     expected = tomllib.loads((HERE / "expected.toml").read_text())
     addresses = addresses_in(arguments.groups)
 

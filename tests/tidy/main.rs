@@ -318,7 +318,7 @@ fn bugs_are_planted_in_copies_only() {
 fn no_recipe_builds_chaos_by_default() {
     let manifest = fs::read_to_string("Cargo.toml").expect("Cargo.toml can be read");
     assert!(!manifest.lines().any(|line| line.starts_with("default =")), "there are no default features");
-    for file in walk_files("deploy") {
+    for file in ["deploy", "scripts"].into_iter().flat_map(walk_files) {
         let text = fs::read_to_string(&file).unwrap_or_default();
         assert!(!text.contains("--features chaos") && !text.contains("--all-features"), "{} builds with chaos", file.display());
     }

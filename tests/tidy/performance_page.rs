@@ -142,7 +142,7 @@ fn origin(run: &Run, metrics: &str) -> String {
     let length = if *quick { "--quick".to_owned() } else { format!("--rounds {rounds}") };
     let commit = commit.get(..7).unwrap_or(commit);
     let make = format!("make bench ARGS=\"--only {metrics} {length} --seconds {seconds}\"");
-    let pgo = is_profile_guided(run).then(|| "COFFER_BENCH_COFFER=$(deploy/pgo.sh)".to_owned());
+    let pgo = is_profile_guided(run).then(|| "COFFER_BENCH_COFFER=$(scripts/pgo.sh)".to_owned());
     let command = [&run.profile_overrides[..], pgo.as_slice(), &[make]].concat().join(" ");
     format!("`{command}`, {cores} cores of {cpu}, commit [{commit}](../{RESULTS}/{file})")
 }

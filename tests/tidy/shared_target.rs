@@ -13,7 +13,7 @@ fn checkout(folder: PathBuf, own: &str, outside: &str) -> PathBuf {
         ("lib/Cargo.toml", "[package]\nname = 'coffer-lib'\nedition = '2024'"),
         ("lib/src/lib.rs", &format!("pub const OWN: &str = {own:?};")),
         ("outside", outside),
-        ("deploy/own-target.sh", &fs::read_to_string("deploy/own-target.sh").expect("the script can be read")),
+        ("scripts/own-target.sh", &fs::read_to_string("scripts/own-target.sh").expect("the script can be read")),
     ];
     for (name, content) in files {
         let file = folder.join(name);
@@ -26,7 +26,7 @@ fn checkout(folder: PathBuf, own: &str, outside: &str) -> PathBuf {
 /// Returns the output of the program, and the number of crates that were compiled.
 fn run(checkout: &Path) -> (String, usize) {
     let mut shell = Command::new("bash");
-    shell.args(["-ec", "git init --quiet; bash deploy/own-target.sh; cargo run --offline --color=never"]);
+    shell.args(["-ec", "git init --quiet; bash scripts/own-target.sh; cargo run --offline --color=never"]);
     let output = shell.current_dir(checkout).env("CARGO_TARGET_DIR", checkout.with_file_name("target")).output().expect("bash runs");
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{log}");

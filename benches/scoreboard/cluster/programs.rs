@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::Context;
 
-/// Finds a program: in the environment variable `variable`, in the cache of `deploy/peers.sh`, or in the search path.
+/// Finds a program: in the environment variable `variable`, in the cache of `scripts/peers.sh`, or in the search path.
 ///
 /// # Errors
 /// If it is not installed. The error contains instructions.
@@ -16,7 +16,7 @@ pub fn program(variable: &str, name: &str) -> anyhow::Result<PathBuf> {
         return Ok(std::path::absolute(path)?);
     }
     let program_path = coffer_testkit::find(name, [coffer_testkit::cache().join("peers/bin")]);
-    program_path.with_context(|| format!("no `{name}` found; deploy/peers.sh installs it, or set {variable} to its path"))
+    program_path.with_context(|| format!("no `{name}` found; scripts/peers.sh installs it, or set {variable} to its path"))
 }
 
 /// Returns the first line of a program's output.

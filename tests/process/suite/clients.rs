@@ -6,7 +6,7 @@ use coffer_testkit::{require, require_programs};
 #[track_caller]
 fn run_client(name: &str) {
     require("netns", succeeds("unshare", &["--map-root-user", "--net", "true"]));
-    run(script("deploy/clients.sh").arg(name));
+    run(script("scripts/clients.sh").arg(name));
 }
 
 #[test]

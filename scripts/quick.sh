@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the project's rules, the unit tests of the crates that differ from BASE, and the changed modules of tests/process.
 #
-#   deploy/quick.sh [BASE]    by default main
+#   scripts/quick.sh [BASE]    by default main
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -29,8 +29,8 @@ done < <(git diff --name-only "$base" && git ls-files --others --exclude-standar
 mapfile -t selection < <(printf '%s\n' "${selection[@]}" | sort -u)
 mapfile -t filters < <(printf '%s\n' "${filters[@]}" | sort -u)
 printf 'quick: %s\n' "${filters[@]}"
-[[ ${selection[*]} != *--test=process* ]] || deploy/build.sh --examples
-PATH=$PATH:$(deploy/servers.sh)
+[[ ${selection[*]} != *--test=process* ]] || scripts/build.sh --examples
+PATH=$PATH:$(scripts/servers.sh)
 # `cargo test` has no such filters, so it runs all tests of the selection.
 cargo nextest --version &>/dev/null || filters=()
-COFFER_NO_BUILD=1 exec deploy/test.sh "${selection[@]}" "${filters[@]/#/--filterset=}"
+COFFER_NO_BUILD=1 exec scripts/test.sh "${selection[@]}" "${filters[@]/#/--filterset=}"

@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
 # Starts three sites on loopback, runs the guide's commands, and destroys the primary's site under writes.
 #
-#   deploy/demo.sh          keep the clusters running
-#   deploy/demo.sh --once   stop the clusters afterwards
-#   deploy/demo.sh --stop   stop the clusters of an earlier run
+#   scripts/demo.sh          keep the clusters running
+#   scripts/demo.sh --once   stop the clusters afterwards
+#   scripts/demo.sh --stop   stop the clusters of an earlier run
 #
 # Outside a checkout, such as in a package, the script uses the installed binary. Set COFFER to use another one.
 set -euo pipefail
 self=$(realpath "$0")
 cd "$(dirname "$0")/.."
-[ -e deploy/build.sh ] || COFFER=${COFFER:-$(command -v coffer)}
+[ -e scripts/build.sh ] || COFFER=${COFFER:-$(command -v coffer)}
 
 # The same folder as in the Makefile, to reuse its builds.
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/coffer/target}
@@ -59,7 +59,7 @@ case ${1:-} in
   *) die "unknown argument $1; use --once, --stop, or none" ;;
 esac
 
-if [ -z "${COFFER:-}${COFFER_NO_BUILD:-}" ]; then title "Building"; deploy/build.sh; fi
+if [ -z "${COFFER:-}${COFFER_NO_BUILD:-}" ]; then title "Building"; scripts/build.sh; fi
 [ -x "$coffer" ] || die "no binary at $coffer"
 
 if [ -n "$(running_pids)" ]; then echo "demo: an earlier demo is still running; stopping it"; stop_all; fi

@@ -68,5 +68,5 @@ if [ ! -e "$python/bin/moto_server" ] || [ ! -e "$python/bin/openapi-spec-valida
   { python3 -m venv "$python" && "$python/bin/pip" install --quiet --disable-pip-version-check 'moto[server]' openapi-spec-validator; } ||
     failed moto
 fi
-deploy/peers.sh
+scripts/peers.sh
 echo "$servers/bin:$servers-2/bin:$python/bin:$cache/vault/bin:$cache/nextest/bin" >&3

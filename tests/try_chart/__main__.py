@@ -1,6 +1,6 @@
 """Installs HashiCorp's Helm chart on a real Kubernetes API, and runs its pods from the image's file system.
 
-    python3 -B deploy/kubernetes/try_chart ROOT CHART [SCENARIO...]    called by deploy/try-image.sh, in a network namespace of its own
+    python3 -B tests/try_chart ROOT CHART [SCENARIO...]    called by scripts/try-image.sh, in a network namespace of its own
 
 Needs helm, kubectl, etcd, kube-apiserver and kube-controller-manager. `kubelet.py` does the work of the scheduler and the kubelet. The chart's
 injector and CSI provider don't run: `injector.py` and `csi.py` reproduce their pods and requests from their source code.

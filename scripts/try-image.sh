@@ -2,9 +2,9 @@
 # Tests the container image without a container engine: creates its file system from the Containerfile, starts a server there like
 # HashiCorp's Helm chart, and stops it with the chart's preStop hook. Needs root and debootstrap.
 #
-#   deploy/try-image.sh FOLDER [CHART [SCENARIO...]]    the output folder of `make package`, and the chart as for `helm install`
+#   scripts/try-image.sh FOLDER [CHART [SCENARIO...]]    the output folder of `make package`, and the chart as for `helm install`
 #
-# With CHART, it also installs the chart on a Kubernetes API and runs its pods: deploy/kubernetes/try_chart lists the scenarios.
+# With CHART, it also installs the chart on a Kubernetes API and runs its pods: tests/try_chart lists the scenarios.
 set -euo pipefail
 
 package=$(realpath "${1:?the folder that make package names}") chart=${2:-} here=$(realpath "$(dirname "$0")")
@@ -50,5 +50,5 @@ rm "$root/vault/config/witness.hcl" "$root"/vault/data/*
 echo "try-image: the witness starts and stops"
 
 if [ -n "$chart" ]; then
-  unshare --net --mount-proc --pid --fork --kill-child python3 -B "$here/kubernetes/try_chart" "$root" "${@:2}"
+  unshare --net --mount-proc --pid --fork --kill-child python3 -B "$here/../tests/try_chart" "$root" "${@:2}"
 fi

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests in one queue, and ends with the requirements whose tests were skipped.
 #
-#   deploy/test.sh [ARGUMENTS OF CARGO NEXTEST RUN]
+#   scripts/test.sh [ARGUMENTS OF CARGO NEXTEST RUN]
 #
 # COFFER_TEST_SKIP lists the requirements (tests/requirements.txt) whose tests are skipped, such as postgres,browser. The default,
 # `missing`, stands for all that this machine doesn't meet. If it is empty, such tests fail.
@@ -9,8 +9,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # The servers are installed while the tests are compiled.
-exec {folders}< <(deploy/servers.sh)
-[ -n "${COFFER_NO_BUILD:-}" ] || deploy/build.sh --tests --examples
+exec {folders}< <(scripts/servers.sh)
+[ -n "${COFFER_NO_BUILD:-}" ] || scripts/build.sh --tests --examples
 read -r -u "$folders" path
 PATH=$PATH:$path
 

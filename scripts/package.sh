@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
 # Builds a .deb, a .tar.gz and the folder for a container image.
 #
-#   deploy/package.sh [PROFILE]    release (default); dev, which builds faster; or pgo, which runs faster (deploy/pgo.sh)
+#   scripts/package.sh [PROFILE]    release (default); dev, which builds faster; or pgo, which runs faster (scripts/pgo.sh)
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 profile=${1:-release}
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/coffer/target}
 if [ "$profile" = pgo ]; then
-  built=$(deploy/pgo.sh)
+  built=$(scripts/pgo.sh)
 else
-  [ -n "${COFFER_NO_BUILD:-}" ] || deploy/build.sh --profile "$profile"
+  [ -n "${COFFER_NO_BUILD:-}" ] || scripts/build.sh --profile "$profile"
   built=$CARGO_TARGET_DIR/${profile/#dev/debug}/coffer
 fi
 version=$(cargo pkgid --offline); version=${version##*[#@]}
@@ -47,7 +47,7 @@ install_files() { # configuration folder, prefix, zsh's folder
   # Pages keep their folders, so that links between them work.
   find README.md CHANGELOG.md LICENSE benches docs src -type f \( -name '*.md' -o -name '*.png' -o -name LICENSE \) -exec sh -c \
     'for file; do install -D -m 644 "$file" "$0/$file"; done' "$doc" {} +
-  install deploy/demo.sh "$doc/demo.sh"
+  install scripts/demo.sh "$doc/demo.sh"
 }
 
 name=coffer-$version-$(uname -s | tr '[:upper:]' '[:lower:]')-$(uname -m)

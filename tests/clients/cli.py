@@ -4,7 +4,7 @@ exit codes, output and errors.
 
     cli.py COFFER BAO [PART OF A COMMAND LINE]
 
-Needs OpenBao: deploy/peers.sh
+Needs OpenBao: scripts/peers.sh
 """
 import json
 import os

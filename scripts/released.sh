@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the binary of an earlier release from git, unless it is cached, and prints its path.
 #
-#   deploy/released.sh [COMMIT]
+#   scripts/released.sh [COMMIT]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 die() { printf 'released: %s\n' "$*" >&2; exit 1; }

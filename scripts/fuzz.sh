@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Fuzzes the parsers with libFuzzer. Inputs that crash a target are stored in its folder; after the fix, add them to tests/fuzz/seeds.
 #
-#   deploy/fuzz.sh [SECONDS [TARGET...]]    SECONDS for each target, by default 60; without TARGET, runs all
+#   scripts/fuzz.sh [SECONDS [TARGET...]]    SECONDS for each target, by default 60; without TARGET, runs all
 #
 # In tests/fuzz, `cargo fuzz run --fuzz-dir . TARGET` does the same, but compiles all dependencies again.
 set -euo pipefail

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the test suites of third-party client libraries against this build. Needs Linux, for a network namespace.
 #
-#   deploy/clients.sh [CLIENT [TEST RUNNER ARGUMENTS]]    without CLIENT, runs all suites
+#   scripts/clients.sh [CLIENT [TEST RUNNER ARGUMENTS]]    without CLIENT, runs all suites
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -53,7 +53,7 @@ hvac() {
     # Expect a schedule's request as the response, with numbers as strings. Coffer returns the fields of Vault's documentation.
     api/system_backend/test_raft.py::TestRaft::test_{create,read,update}_raft_auto_config
   )
-  export PYTHONPATH="$PWD/deploy/clients" PYTHONDONTWRITEBYTECODE=1
+  export PYTHONPATH="$PWD/tests/clients" PYTHONDONTWRITEBYTECODE=1
   (cd "$home" && isolated "$home.venv/bin/python" -m pytest -p hvac_coffer -o addopts= -n "$(nproc)" --dist loadscope --quiet --tb short \
     "${excluded[@]/#/--deselect=$tests/}" "$tests" "$@")
 }
@@ -102,25 +102,25 @@ checkout() { # name, repository, commit
 # Rust: https://github.com/jmgilman/vaultrs
 vaultrs() {
   checkout vaultrs https://github.com/jmgilman/vaultrs 342816da2a1fffa945db134b1b7ee5585f005e8b
-  deploy/clients/vaultrs.sh "$cache/vaultrs" "$program" "$@"
+  tests/clients/vaultrs.sh "$cache/vaultrs" "$program" "$@"
 }
 
 # Node.js: https://github.com/nodevault/node-vault
 node-vault() {
   checkout node-vault https://github.com/nodevault/node-vault bd429e885926d2599d4ac8edef41ea5335587ca2
-  deploy/clients/node-vault.sh "$cache/node-vault" "$program" "$@"
+  tests/clients/node-vault.sh "$cache/node-vault" "$program" "$@"
 }
 
 # Ruby: https://github.com/hashicorp/vault-ruby
 vault-ruby() {
   checkout vault-ruby https://github.com/hashicorp/vault-ruby 98497c232c280889bbb5e368384e3be19244fa90
-  isolated deploy/clients/vault-ruby.sh "$cache/vault-ruby" "$@"
+  isolated tests/clients/vault-ruby.sh "$cache/vault-ruby" "$@"
 }
 
 # Terraform's Vault provider, with the configurations in tests/terraform.
 terraform() {
   local home="${cache%/clients}/vault" servers
-  servers=$(deploy/servers.sh)
+  servers=$(scripts/servers.sh)
   # With --vault, `vault` must be the real one.
   isolated env PATH="$home/bin:$servers:$PATH:/usr/sbin" python3 -B tests/terraform/run.py --coffer "$program" --plugins "$home/plugins" "$@"
 }

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Builds Coffer, and prints the progress of long builds. It estimates no time: a few crates take most of it, in an order that varies.
 #
-#   deploy/build.sh [ARGUMENTS OF CARGO BUILD]
-#   deploy/build.sh --cold    builds in an empty folder, and prints the slowest steps
+#   scripts/build.sh [ARGUMENTS OF CARGO BUILD]
+#   scripts/build.sh --cold    builds in an empty folder, and prints the slowest steps
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

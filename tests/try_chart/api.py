@@ -7,7 +7,7 @@ import tempfile
 import time
 from pathlib import Path
 
-DEPLOY = Path(__file__).resolve().parents[2]
+DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 ROOT, CHART = Path(sys.argv[1]).resolve(), sys.argv[2]
 WORK = Path(tempfile.mkdtemp(dir=ROOT.parent))
 HOST, TOKEN, NAMESPACE = "10.244.0.1", "of-the-admin", "secrets"
