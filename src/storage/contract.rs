@@ -448,6 +448,17 @@ fn entries() -> impl Strategy<Value = Vec<(u8, u8, u8)>> {
     prop::collection::vec((0..40u8, 0..NAMES, 0..3u8), 1..60)
 }
 
+/// Values of [`entries`] that have found bugs.
+#[rustfmt::skip]
+const REGRESSIONS: [&[(u8, u8, u8)]; 2] = [
+    &[(13, 1, 0), (0, 8, 1)],
+    &[
+        (3, 3, 1), (26, 10, 1), (37, 2, 0), (26, 6, 2), (14, 2, 2), (27, 9, 2), (28, 8, 0), (10, 10, 1),
+        (1, 9, 0), (33, 6, 2), (10, 7, 2), (30, 0, 1), (17, 8, 1), (31, 4, 1), (32, 5, 2), (27, 8, 0),
+        (37, 8, 1), (23, 2, 0), (7, 8, 2), (9, 1, 2), (15, 2, 0), (7, 9, 0), (5, 5, 2), (21, 10, 1),
+    ],
+];
+
 fn pages_cover_the_rows(store: &dyn StateStore, entries: &[(u8, u8, u8)]) {
     let mut driven = LoggedStore::new(store);
     for (what, name, scope) in entries {
@@ -506,6 +517,16 @@ macro_rules! contract {
                 wiping_leaves_the_nodes_own_rows, records_are_retained_only_with_replication,
                 dr_records_are_not_shipped_with_shared_records_of_another_history,
                 records_follow_each_other_until_they_are_trimmed, uses_of_keys_are_counted, a_rejected_entry_changes_nothing);
+
+            #[test]
+            fn listings_are_right_after_histories_that_once_failed() {
+                for entries in REGRESSIONS {
+                    for check in [super::pages_cover_the_rows, super::children_are_those_of_the_read_view] {
+                        let (store, _folder) = $make;
+                        check(&store, entries);
+                    }
+                }
+            }
 
             proptest! {
                 #![proptest_config(ProptestConfig::with_cases(8))]
