@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -54,23 +55,26 @@ impl Group {
     ///
     /// # Errors
     /// If `stored` is inconsistent.
-    pub async fn start(
+    pub fn start(
         id: VoterId,
         config: GroupConfig,
         identity: PeerCredentials,
         stored: StoredGroup,
         host: Arc<dyn Host>,
         client: Arc<dyn VoterClient>,
-    ) -> Result<Arc<Self>, String> {
-        let store = Store::new(host.clone(), &config.id, stored);
-        let network = Network::new(client, config.clone(), identity);
-        let raft = openraft::Raft::new(id.clone(), Arc::new(config.raft()), network.clone(), store.clone(), store.clone());
-        let raft = raft.await.map_err(|error| error.to_string())?;
-        let detector = Mutex::new(Detector::new(config.timeout, store.state()));
-        let install_gate = Default::default();
-        let group = Arc::new(Self { id, timeout: config.timeout, host, raft, store, network, detector, install_gate });
-        tokio::spawn(group.store.stop.clone().run_until_cancelled_owned(group.clone().run(config)));
-        Ok(group)
+    ) -> BoxFuture<'static, Result<Arc<Self>, String>> {
+        // Boxed, so that openraft is compiled in this crate, which development builds optimize, and not in the caller's.
+        Box::pin(async move {
+            let store = Store::new(host.clone(), &config.id, stored);
+            let network = Network::new(client, config.clone(), identity);
+            let raft = openraft::Raft::new(id.clone(), Arc::new(config.raft()), network.clone(), store.clone(), store.clone());
+            let raft = raft.await.map_err(|error| error.to_string())?;
+            let detector = Mutex::new(Detector::new(config.timeout, store.state()));
+            let install_gate = Default::default();
+            let group = Arc::new(Self { id, timeout: config.timeout, host, raft, store, network, detector, install_gate });
+            tokio::spawn(group.store.stop.clone().run_until_cancelled_owned(group.clone().run(config)));
+            Ok(group)
+        })
     }
 
     /// Applies a later configuration. Returns false if the voter must be started again instead.

@@ -138,12 +138,13 @@ impl Supervisor {
             return Ok(());
         }
         let group = self.run_voter(config).await?;
+        // Boxed: nested in the task, these futures exceed the compiler's limit of recursion.
         if self.is_primary() {
-            self.lead(&group, &policy, tracker).await
+            Box::pin(self.lead(&group, &policy, tracker)).await
         } else {
             self.gate.supervision.revoke_permissions();
             self.recover_handoff(&group).await?;
-            self.run_for_election(&group, policy.config.failover.cooldown).await
+            Box::pin(self.run_for_election(&group, policy.config.failover.cooldown)).await
         }
     }
 
