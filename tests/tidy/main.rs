@@ -351,18 +351,18 @@ fn crates(edges: &str, packages: &[&str]) -> HashSet<String> {
 /// Each additional crate makes every first build longer (`make cold-build`), so raise the limit only with a reason. Templates of the web
 /// page need three crates, LDAP six, MySQL five, MongoDB's driver 40, YAML two, WebSockets two, backups of Vault one. The mount table needs three, so
 /// that copies share contents. PGP needs 85, for keys of all algorithms and ages, and security modules need three. Kerberos needs ten.
-/// Versions and socket folders of plugins need three, and time zones one.
+/// Versions and socket folders of plugins need three, and time zones one. The features that `jepsen` enables need six.
 #[test]
 fn few_crates_are_compiled() {
-    const CRATES_MAX: usize = 526;
+    const CRATES_MAX: usize = 532;
     let count = crates("normal,build", &["--package", "coffer"]).len();
     assert!((200..=CRATES_MAX).contains(&count), "{count} crates, at most {CRATES_MAX}");
 }
 
-/// If a test dependency enables additional features of a crate, that crate is compiled twice.
+/// If a test dependency or `jepsen` enables additional features of a crate, that crate is compiled twice.
 #[test]
 fn test_dependencies_enable_no_additional_features() {
-    let with_tests = crates("normal,build,dev", &[]);
+    let with_tests = crates("normal,build,dev", &["--workspace", "--exclude", "coffer-fuzz"]);
     let compiled_twice: Vec<_> = crates("normal,build", &[]).into_iter().filter(|name| !with_tests.contains(name)).collect();
     assert!(compiled_twice.is_empty(), "add these to [dependencies], with the features that tests need: {compiled_twice:?}");
 }
