@@ -12,12 +12,20 @@ WITH_FAULTS := CARGO_BUILD_BUILD_DIR=$(CARGO_TARGET_DIR) CARGO_TARGET_DIR=$(CARG
 OPTIMIZED := $(if $(FAST),--config tests/sim/fast.toml)
 # The variables that `cargo clippy -- -D warnings` sets. With them, `cargo doc` reuses the crates that `make lint` has checked.
 LIKE_CLIPPY = RUSTC_WORKSPACE_WRAPPER=$$(rustc --print sysroot)/bin/clippy-driver CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
+LINTED := --workspace --exclude coffer-fuzz --all-features
 ARGS ?=
+# Incremental compilation makes a first build a fifth slower. `make quick` turns it on, and later builds keep using its state.
+ifeq ($(filter quick,$(MAKECMDGOALS))$(wildcard $(CARGO_TARGET_DIR)/debug/incremental/*),)
+export CARGO_INCREMENTAL ?= 0
+endif
+# To scripts/try-image.sh, this variable names a release of Debian.
+unexport SUITE
+MAKEFLAGS += --no-print-directory
 
-.PHONY: help demo dev release package test quick slow-disk surface walks upgrade-test fuzz sim failpoints jepsen smoke check lint mutants transcripts bench clients cold-build docs screenshots proto fmt setup stop
+.DEFAULT_GOAL := help
+.PHONY: demo dev test release quick fmt check lint docs proto screenshots test-all clients surface walks transcripts upgrade-test fuzz mutants slow-disk smoke sim failpoints jepsen bench cold-build package stop help setup
 
-help: ## List the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 13
+##@ Start here
 
 demo: setup ## Start three sites, run the guide's commands, and destroy the primary's site under writes (ARGS=--once stops them afterwards)
 	@scripts/setup.sh --demo
@@ -27,40 +35,89 @@ dev: setup ## Start one development server that keeps its data in memory (ARGS="
 	@scripts/build.sh
 	cargo run --quiet -- server -dev $(ARGS)
 
+test: setup ## Run the basic tests, which need only Coffer (SUITE=sites, services, vault, browser or release; ARGS="kv::" selects from all)
+	@scripts/test.sh $(if $(SUITE),--suite=$(SUITE)) $(ARGS)
+
 release: setup ## Build the optimized binary
 	@scripts/build.sh --release
 	@echo "$(CARGO_TARGET_DIR)/release/coffer"
 
-package: setup ## Build a .deb, a .tar.gz and the files for a container image (PROFILE=dev builds faster, PROFILE=pgo runs faster)
-	@scripts/package.sh $(PROFILE)
-
-stop: ## Stop the clusters that `make demo` left running
-	@scripts/demo.sh --stop
-
-test: setup ## Install the servers that tests need, run all tests, and list what was skipped (ARGS="--test process dr::")
-	@scripts/test.sh $(ARGS)
+##@ Before a commit
 
 quick: lint ## Before a commit: format, lints, and the tests of the crates that differ from BASE, by default main
 	@scripts/quick.sh $(BASE)
 
-slow-disk: setup ## Run the tests of real servers with random delays in their fsyncs, to find races (ARGS=runbooks::)
-	@$(CC) -Wall -Wextra -Werror -shared -fPIC tests/slow_disk.c -o $(CARGO_TARGET_DIR)/slow_disk.so
-	@LD_PRELOAD=$(CARGO_TARGET_DIR)/slow_disk.so scripts/test.sh --test process $(ARGS)
+fmt: ## Format the code
+	cargo fmt --all
 
-VAULT_HOME := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/coffer/vault
-surface: setup ## Check that each operation and request field of Vault is implemented or refused (installs Vault with micromamba)
+check: lint ## Check the format, lints, docs, licences, advisories and project rules
+	$(LIKE_CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc $(LINTED) --no-deps --document-private-items --quiet
+	@scripts/licences.sh
+	cargo test --quiet --test tidy
+
+lint: setup ## Check only the format and lints
+	cargo fmt --all --check
+	cargo clippy $(LINTED) --all-targets --quiet -- -D warnings
+	@scripts/lint.sh
+
+docs: setup ## Write docs/reference, the list of engines in README.md, and the results in docs/reference/performance.md and benches/README.md
+	DOCS_WRITE=1 cargo test --quiet --lib reference_pages
+	DOCS_WRITE=1 cargo test --quiet --test tidy performance_page
+
+proto: ## Generate Rust code from proto/*.proto
+	cd proto && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)-tools cargo run --quiet --locked
+
+screenshots: setup ## Take the pictures of docs/images in Chromium
+	COFFER_TEST_PICTURES=$(CARGO_TARGET_DIR) COFFER_TEST_SKIP= scripts/test.sh --test process the_page_of_all_sites the_overview_of_an_authority
+	cp $(CARGO_TARGET_DIR)/sites.png $(CARGO_TARGET_DIR)/pki.png docs/images
+
+##@ More tests
+
+test-all: setup ## Install what all suites need, and run them, the simulator and the fuzzers; continues after an interruption
+	@$(if $(SUITE)$(ARGS),$(error test-all takes neither SUITE nor ARGS: use make test))scripts/test-all.sh
+
+clients: setup ## Run the test suites of client libraries, Terraform, Vault's proxy and agent, Prometheus and HAProxy against this build (ARGS="hvac -k transit")
+	@scripts/build.sh
+	@scripts/build.sh --examples
+	@scripts/clients.sh $(ARGS)
+	@$(if $(ARGS),true,COFFER_TEST_SKIP= scripts/test.sh --test process consumers:: behind_haproxy)
+
+surface: setup ## Check that each operation and request field of Vault is implemented or refused
 	@COFFER_TEST_SKIP= scripts/test.sh --test process surface::
 
 walks: setup ## Send random requests to Coffer and to Vault, and compare the effects (SEEDS=1..20 ARGS=tokens; SURVEY=1 lists all differences)
-	@WALK_SEEDS=$(or $(SEEDS),1..20) $(if $(SURVEY),WALK_SURVEY=1) COFFER_TEST_SKIP= scripts/test.sh --test process --success-output=final beside_vault::$(ARGS)
+	@WALK_SEEDS=$(or $(SEEDS),1..20) $(if $(SURVEY),WALK_SURVEY=1) COFFER_TEST_SKIP= scripts/test.sh --test process --success-output=final -E 'test(/^vault::walks::beside_vault::(.*::)?$(ARGS)/)'
 
-upgrade-test: setup ## Test rolling upgrades from an earlier release, which is built from git (RELEASED=COMMIT)
+# Vault runs in a network namespace of its own, because its plugins call the services that transcripts configure.
+transcripts: setup ## Record responses of Vault, and Coffer's where they differ, in all transcripts
+	@scripts/servers.sh vault
+	@cargo test --quiet --lib --no-run
+	TRANSCRIPTS_WRITE=$$(bash -c '. scripts/requirements.sh && command -v vault') unshare --net --map-root-user sh -c 'ip link set lo up && cargo test --offline --quiet --lib responses_are_those_of_another_server'
+	TRANSCRIPTS_WRITE=own cargo test --quiet --lib responses_are_those_of_another_server
+
+upgrade-test: setup ## Test rolling upgrades from 3a83311 (RELEASED=COMMIT), and with automatic failover from 73e40c8 and 17148a5
 	@scripts/build.sh
-	released=$$(scripts/released.sh $(RELEASED)) && failover=$$(scripts/released.sh 17148a5) && \
-		COFFER_RELEASED=$$released COFFER_RELEASED_FAILOVER=$$failover scripts/test.sh --test process upgrade:: $(ARGS)
+	released=$$(scripts/released.sh $(RELEASED)) && COFFER_RELEASED=$$released scripts/test.sh --suite=release --test process upgrade:: $(ARGS)
+	released=$$(scripts/released.sh 17148a5) && COFFER_RELEASED_FAILOVER=$$released scripts/test.sh --suite=release --test process released_failover::
 
 fuzz: setup ## Fuzz the parsers (ARGS="300 hcl policy": seconds for each target, and the targets)
 	@scripts/fuzz.sh $(ARGS)
+
+mutants: setup ## Run mutation tests on lines that differ from BASE, by default main (ARGS=--list)
+	@command -v cargo-mutants >/dev/null || cargo install --quiet --locked cargo-mutants
+	@git diff $(or $(BASE),main) -- src >$(CARGO_TARGET_DIR)/mutants.diff
+	cargo mutants --in-diff $(CARGO_TARGET_DIR)/mutants.diff --output $(CARGO_TARGET_DIR) --jobs 1 $(ARGS) -- --lib
+
+slow-disk: setup ## Run the tests of real servers with random delays in their fsyncs, to find races (ARGS=runbooks::)
+	@$(CC) -Wall -Wextra -Werror -shared -fPIC tests/slow_disk.c -o $(CARGO_TARGET_DIR)/slow_disk.so
+	@LD_PRELOAD=$(CARGO_TARGET_DIR)/slow_disk.so scripts/test.sh $(if $(SUITE),--suite=$(SUITE)) --test process $(ARGS)
+
+##@ Fault injection
+
+smoke: setup ## Run a few minutes of every kind of fault-injection test (SMOKE_REAL=0 leaves out real clusters)
+	@jepsen/smoke.sh
+	@[ "$(SMOKE_REAL)" = 0 ] || $(MAKE) -C $(CARGO_TARGET_DIR)/planted failpoints
+	@[ "$(SMOKE_REAL)" = 0 ] || scripts/test.sh --suite=release release::jepsen::
 
 sim: setup ## Run deterministic simulations of clusters with faults (SEEDS=1..20 ARGS=--twice, or SEED=7 ARGS=--trace=FILE; FAST=1 for hundreds)
 	@$(WITH_FAULTS) cargo test --quiet $(OPTIMIZED) --features sim --test sim -- $(if $(SEED),--seed=$(SEED),--seeds=$(or $(SEEDS),1..20)) $(ARGS)
@@ -71,62 +128,28 @@ failpoints: setup ## Run the tests that crash real servers at failpoints
 	@$(WITH_FAULTS) COFFER_NO_BUILD=1 scripts/test.sh --features sim --package coffer-chaos
 
 jepsen: setup ## Inject faults into real clusters and check their histories, as root (ARGS="run --topo 3 --workload register,set --nemesis partition,kill", ARGS=--help)
-	@cargo build --quiet
+	@scripts/build.sh --workspace --exclude coffer-fuzz --bins
 	@$(CARGO_TARGET_DIR)/debug/jepsen $(ARGS)
 
-smoke: setup ## Run a few minutes of every kind of fault-injection test (SMOKE_REAL=0 leaves out real clusters)
-	@jepsen/smoke.sh
-	@[ "$(SMOKE_REAL)" = 0 ] || $(MAKE) --no-print-directory -C $(CARGO_TARGET_DIR)/planted failpoints
-	@[ "$(SMOKE_REAL)" = 0 ] || COFFER_TEST_SKIP= scripts/test.sh suite::jepsen::
-
-mutants: setup ## Run mutation tests on lines that differ from BASE, by default main (ARGS=--list)
-	@command -v cargo-mutants >/dev/null || cargo install --quiet --locked cargo-mutants
-	@git diff $(or $(BASE),main) -- src >$(CARGO_TARGET_DIR)/mutants.diff
-	cargo mutants --in-diff $(CARGO_TARGET_DIR)/mutants.diff --output $(CARGO_TARGET_DIR) --jobs 1 $(ARGS) -- --lib
-
-# Vault runs in a network namespace of its own, because its plugins call the services that transcripts configure.
-transcripts: setup ## Record responses of Vault, and Coffer's where they differ, in all transcripts
-	@scripts/servers.sh >/dev/null
-	@cargo test --quiet --lib --no-run
-	TRANSCRIPTS_WRITE=$(VAULT_HOME)/bin/vault unshare --net --map-root-user sh -c 'ip link set lo up && cargo test --offline --quiet --lib responses_are_those_of_another_server'
-	TRANSCRIPTS_WRITE=own cargo test --quiet --lib responses_are_those_of_another_server
+##@ Measure and ship
 
 bench: setup ## Run the benchmarks against Vault, OpenBao and etcd (ARGS="--only kv-write --quick", --help)
 	@scripts/peers.sh
 	cargo bench --bench scoreboard -- $(ARGS)
 
-check: lint ## Check the format, lints, docs, licences, advisories and project rules
-	$(LIKE_CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc --all-features --no-deps --document-private-items --quiet
-	@scripts/licences.sh
-	cargo test --quiet --test tidy
-
-lint: setup
-	cargo fmt --all --check
-	cargo clippy --all-features --all-targets --quiet -- -D warnings
-	@scripts/lint.sh
-
-clients: setup ## Run the test suites of client libraries, Terraform, Vault's proxy and agent, Prometheus and HAProxy against this build (ARGS="hvac -k transit")
-	@scripts/build.sh
-	@scripts/build.sh --examples
-	@scripts/clients.sh $(ARGS)
-	@$(if $(ARGS),true,COFFER_TEST_SKIP= scripts/test.sh --test process consumers:: behind_haproxy)
-
 cold-build: setup ## Measure a build from scratch, and list its slowest steps
 	@scripts/build.sh --cold
 
-docs: setup ## Write docs/reference, the list of engines in README.md, and the results in docs/reference/performance.md and benches/README.md
-	DOCS_WRITE=1 cargo test --quiet --lib reference_pages
-	DOCS_WRITE=1 cargo test --quiet --test tidy performance_page
+package: setup ## Build a .deb, a .tar.gz and the files for a container image (PROFILE=dev builds faster, PROFILE=pgo runs faster)
+	@scripts/package.sh $(PROFILE)
 
-screenshots: setup ## Take the pictures of docs/images in Chromium
-	COFFER_TEST_PICTURES=$(CARGO_TARGET_DIR) COFFER_TEST_SKIP= scripts/test.sh --test process the_page_of_all_sites the_overview_of_an_authority
-	cp $(CARGO_TARGET_DIR)/sites.png $(CARGO_TARGET_DIR)/pki.png docs/images
+##@ Other
 
-proto: ## Generate Rust code from proto/*.proto
-	cd proto && CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)-tools cargo run --quiet --locked
+stop: ## Stop the clusters that `make demo` left running
+	@scripts/demo.sh --stop
 
-fmt: ## Format the code
-	cargo fmt --all
+help: ## List the targets
+	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z-]+):.*## (.*)/  \1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
 
 setup:
 	@scripts/setup.sh

@@ -119,10 +119,13 @@ vault-ruby() {
 
 # Terraform's Vault provider, with the configurations in tests/terraform.
 terraform() {
-  local home="${cache%/clients}/vault" servers
-  servers=$(scripts/servers.sh)
+  local home path
+  scripts/servers.sh terraform
+  [[ " $* " != *" --vault "* ]] || scripts/servers.sh vault
+  home=$(. scripts/requirements.sh && echo "$servers/terraform")
+  path=$(. scripts/requirements.sh && echo "$PATH")
   # With --vault, `vault` must be the real one.
-  isolated env PATH="$home/bin:$servers:$PATH:/usr/sbin" python3 -B tests/terraform/run.py --coffer "$program" --plugins "$home/plugins" "$@"
+  isolated env PATH="$home/bin:$path:/usr/sbin" python3 -B tests/terraform/run.py --coffer "$program" --plugins "$home/plugins" "$@"
 }
 
 [ $# -gt 0 ] || { for client in "${clients[@]}"; do "$client"; done; exit; }

@@ -6,8 +6,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 base=$(git merge-base "${1:-main}" HEAD)
-# Together, these two packages enable all features of the dependencies, so nothing is compiled a second time.
-selection=(--package=coffer --package=jepsen --lib --test=tidy)
+# The package `coffer` enables all features of the dependencies, so nothing is compiled a second time.
+selection=(--package=coffer --lib --test=tidy)
 filters=('binary(tidy)')
 while IFS=/ read -r top folder rest; do
   case $top/$folder/$rest in
@@ -18,10 +18,15 @@ while IFS=/ read -r top folder rest; do
       selection+=("--package=coffer-${folder//_/-}")
       filters+=("package(=coffer-${folder//_/-})")
       ;;
-    jepsen/src/*) filters+=('package(=jepsen)') ;;
+    jepsen/src/*)
+      selection+=(--package=jepsen)
+      filters+=('package(=jepsen)')
+      ;;
     tests/process/*)
       selection+=(--test=process)
-      filters+=("binary(process) & test(/^${rest%%[./]*}::/)")
+      module=${rest%.*}
+      module=${module%/mod}
+      filters+=("binary(process) & test(/^${module//\//::}::/)")
       ;;
   esac
 done < <(git diff --name-only "$base" && git ls-files --others --exclude-standard)
@@ -30,7 +35,4 @@ mapfile -t selection < <(printf '%s\n' "${selection[@]}" | sort -u)
 mapfile -t filters < <(printf '%s\n' "${filters[@]}" | sort -u)
 printf 'quick: %s\n' "${filters[@]}"
 [[ ${selection[*]} != *--test=process* ]] || scripts/build.sh --examples
-PATH=$PATH:$(scripts/servers.sh)
-# `cargo test` has no such filters, so it runs all tests of the selection.
-cargo nextest --version &>/dev/null || filters=()
 COFFER_NO_BUILD=1 exec scripts/test.sh "${selection[@]}" "${filters[@]/#/--filterset=}"

@@ -9,7 +9,7 @@ die() { printf 'released: %s\n' "$*" >&2; exit 1; }
 revision=${1:-3a83311}
 commit=$(git rev-parse --verify --quiet "$revision^{commit}") || die "git has no commit $revision; in a shallow clone, run: git fetch --unshallow"
 home=${XDG_CACHE_HOME:-$HOME/.cache}/coffer/released
-program=$home/coffer-${commit:0:12}
+program=$home/coffer-${commit:0:7}
 if [ -x "$program" ]; then echo "$program"; exit; fi
 
 echo "building $revision: this takes some minutes, once" >&2

@@ -17,6 +17,10 @@ has_libclang() {
   return 1
 }
 has_libclang || missing+=(libclang-dev)
+# Tests check certificates with OpenSSL, unpack the data of earlier releases, and apply patches.
+command -v openssl >/dev/null || missing+=(openssl)
+command -v xz >/dev/null || missing+=(xz-utils)
+command -v git >/dev/null || missing+=(git)
 can_install() { command -v apt-get >/dev/null && [ "$(id -u)" = 0 ]; }
 # These are optional: they are installed if possible, but never reported as missing.
 [ -e /usr/lib/ccache/cc ] || ! can_install || missing+=(ccache)

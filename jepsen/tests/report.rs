@@ -77,32 +77,36 @@ fn dump(browser: &str, page: &Path, profile: &Path) -> String {
 }
 
 #[test]
-fn a_browser_shows_the_verdict_and_every_plot_and_its_script_runs_to_the_end() {
-    let run = tempfile::tempdir().expect("a folder for this test");
-    folder(run.path());
-    let output = report(run.path());
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let page = run.path().join("report.html");
-    let browser = coffer_testkit::require("browser", browser());
-    let profile = tempfile::tempdir().expect("a folder for this test");
-    let tree = dump(browser, &page, profile.path());
-    let root = tree.split_once("<head>").expect("a page has a head").0;
-    assert!(root.contains("data-plots=\"6\"") && !root.contains("data-error"), "{root}");
-    assert!(root.contains("data-verdict=\"false\""), "{root}");
-    for id in ["latency", "rate", "nodes", "stale", "roots", "timeline"] {
-        assert!(tree.contains(&format!("id=\"{id}\"")), "there is no plot `{id}`");
-    }
-    for mark in ["dot ok", "dot fail", "dot info", "band fault0", "line applied", "class=\"active\"", "class=\"cursor\""] {
-        assert!(tree.contains(mark), "nothing is marked `{mark}`");
-    }
-    assert!(tree.contains("<strong>restart</strong> &lt;b&gt;broken&lt;/b&gt;"));
-    assert!(tree.contains("dataset.evil") && !root.contains("data-evil"), "text of the history became a script");
-}
-
-#[test]
 fn a_folder_without_a_history_is_refused() {
     let empty = tempfile::tempdir().expect("a folder for this test");
     let output = report(empty.path());
     assert_eq!(output.status.code(), Some(3));
     assert!(String::from_utf8_lossy(&output.stderr).contains("no history.jsonl or history.edn in this folder"));
+}
+
+mod browser {
+    use super::*;
+
+    #[test]
+    fn a_browser_shows_the_verdict_and_every_plot_and_its_script_runs_to_the_end() {
+        let run = tempfile::tempdir().expect("a folder for this test");
+        folder(run.path());
+        let output = report(run.path());
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let page = run.path().join("report.html");
+        let browser = coffer_testkit::require("browser", browser());
+        let profile = tempfile::tempdir().expect("a folder for this test");
+        let tree = dump(browser, &page, profile.path());
+        let root = tree.split_once("<head>").expect("a page has a head").0;
+        assert!(root.contains("data-plots=\"6\"") && !root.contains("data-error"), "{root}");
+        assert!(root.contains("data-verdict=\"false\""), "{root}");
+        for id in ["latency", "rate", "nodes", "stale", "roots", "timeline"] {
+            assert!(tree.contains(&format!("id=\"{id}\"")), "there is no plot `{id}`");
+        }
+        for mark in ["dot ok", "dot fail", "dot info", "band fault0", "line applied", "class=\"active\"", "class=\"cursor\""] {
+            assert!(tree.contains(mark), "nothing is marked `{mark}`");
+        }
+        assert!(tree.contains("<strong>restart</strong> &lt;b&gt;broken&lt;/b&gt;"));
+        assert!(tree.contains("dataset.evil") && !root.contains("data-evil"), "text of the history became a script");
+    }
 }

@@ -63,22 +63,26 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn all_secrets_engines_conform() {
-        for kind in super::ALL {
-            conforms(kind, &[]).await;
-        }
-        conforms(&super::kv::KIND, &[("version", "2")]).await;
-        conforms(&super::example::KIND, &[]).await;
-    }
+    mod slow {
+        use super::*;
 
-    #[tokio::test]
-    async fn all_secrets_engines_update_in_one_way() {
-        let (mut report, root) = (UpdateReport::default(), Path::new("."));
-        for kind in super::ALL.iter().chain([&&super::example::KIND]) {
-            check_updates(kind, &[], servers(kind.name), &root.join(kind.name).join("updates.txt"), &mut report).await;
+        #[tokio::test]
+        async fn all_secrets_engines_conform() {
+            for kind in crate::ALL {
+                conforms(kind, &[]).await;
+            }
+            conforms(&crate::kv::KIND, &[("version", "2")]).await;
+            conforms(&crate::example::KIND, &[]).await;
         }
-        check_updates(&super::kv::KIND, &[("version", "2")], None, &root.join("kv/v2/updates.txt"), &mut report).await;
-        report.finish();
+
+        #[tokio::test]
+        async fn all_secrets_engines_update_in_one_way() {
+            let (mut report, root) = (UpdateReport::default(), Path::new("."));
+            for kind in crate::ALL.iter().chain([&&crate::example::KIND]) {
+                check_updates(kind, &[], servers(kind.name), &root.join(kind.name).join("updates.txt"), &mut report).await;
+            }
+            check_updates(&crate::kv::KIND, &[("version", "2")], None, &root.join("kv/v2/updates.txt"), &mut report).await;
+            report.finish();
+        }
     }
 }

@@ -167,7 +167,7 @@ fn is_expired(key: &impl KeyDetails, signature: &Signature, seconds: u64) -> boo
 mod tests {
     use super::*;
 
-    /// Encryption is tested with `gpg`: `tests/process/pgp.rs`.
+    /// Encryption is tested with `gpg`: `tests/process/services/gpg/pgp.rs`.
     #[test]
     fn only_public_keys_of_limited_size_are_parsed() {
         let now = Timestamp::from_secs(0);

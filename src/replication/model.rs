@@ -598,13 +598,6 @@ fn planned_role_changes_lose_no_write_in_any_interleaving() {
 }
 
 #[test]
-fn unplanned_promotions_end_with_one_history_in_any_interleaving() {
-    let left = ModelBudget { writes: 3, demotions: 1, promotions: 2, cuts: 1, failures: 0, rewinds: 0, filters: 0 };
-    let states = explore(WalLog::Performance, Scenario::AnyOrder, left).unwrap();
-    assert!(states > 1000, "only {states} states were reached");
-}
-
-#[test]
 fn planned_role_changes_of_dr_clusters_lose_no_write_in_any_interleaving() {
     let left = ModelBudget { writes: 2, demotions: 1, promotions: 1, cuts: 1, failures: 0, rewinds: 0, filters: 0 };
     let states = explore(WalLog::Dr, Scenario::InOrder, left).unwrap();
@@ -616,4 +609,15 @@ fn unplanned_promotions_of_dr_secondaries_end_with_one_history_in_any_interleavi
     let left = ModelBudget { writes: 2, demotions: 0, promotions: 1, cuts: 1, failures: 0, rewinds: 0, filters: 0 };
     let states = explore(WalLog::Dr, Scenario::AnyOrder, left).unwrap();
     assert!(states > 50, "only {states} states were reached");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn unplanned_promotions_end_with_one_history_in_any_interleaving() {
+        let left = ModelBudget { writes: 3, demotions: 1, promotions: 2, cuts: 1, failures: 0, rewinds: 0, filters: 0 };
+        let states = explore(WalLog::Performance, Scenario::AnyOrder, left).unwrap();
+        assert!(states > 1000, "only {states} states were reached");
+    }
 }

@@ -440,18 +440,6 @@ fn no_order_of_elections_loses_an_acknowledged_write() {
 }
 
 #[test]
-fn no_order_of_handoffs_loses_an_acknowledged_write() {
-    check(with_handoffs(Model::manual(3)));
-    check(with_handoffs(Model::automatic(2)));
-    check(with_handoffs(Model::automatic(3)));
-}
-
-#[test]
-fn no_eviction_loses_a_confirmed_write() {
-    check(EVICTING);
-}
-
-#[test]
 fn each_rule_is_needed() {
     for (bug, model) in [
         (Bug::NoFence, Model::manual(3)),
@@ -467,5 +455,21 @@ fn each_rule_is_needed() {
         (Bug::HandsOffEarly, with_handoffs(Model::manual(3))),
     ] {
         assert!(Model { bug: Some(bug), ..model }.explore().is_err(), "{bug:?} was not found");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn no_order_of_handoffs_loses_an_acknowledged_write() {
+        check(with_handoffs(Model::manual(3)));
+        check(with_handoffs(Model::automatic(2)));
+        check(with_handoffs(Model::automatic(3)));
+    }
+
+    #[test]
+    fn no_eviction_loses_a_confirmed_write() {
+        check(EVICTING);
     }
 }

@@ -1,4 +1,4 @@
-//! Tests that need the failpoints and the admin socket of a build with the feature `chaos`. `make smoke` runs them.
+//! Tests that need the failpoints and the admin socket of a build with the feature `chaos`. `make failpoints` runs them.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -102,46 +102,6 @@ fn ordinary_work_hits_every_failpoint() {
     assert_eq!(missing, [""; 0]);
 }
 
-/// Wherever a node crashes during a request, no user without a lease and no lease without a user remains.
-#[test]
-fn a_crash_leaves_no_user_without_a_lease() {
-    let server = Postgres::start();
-    server.create_manager();
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(folder.path(), "database", 1);
-    let (root, keys) = (cluster.root.clone(), cluster.keys.clone());
-    set_up(cluster.active(), &root, &server);
-    new_user(cluster.active(), &root);
-    // Crash after the log entry; and after creating the user, before the result is written or applied.
-    for point in ["lease-persist.after kill", "log-sync.before kill:2", "apply-batch.before kill:2"] {
-        assert_eq!(cluster.nodes[0].chaos(&format!("failpoint {point}")), "ok");
-        wait_until("the node crashes", TIMEOUT, || {
-            let _ = cluster.nodes[0].get("database/creds/app", &root);
-            cluster.nodes[0].has_exited()
-        });
-        cluster.nodes[0].kill();
-        cluster.restart(0, &keys);
-        let node = cluster.active();
-        assert_eq!(node.chaos("clock offset 70000"), "ok");
-        let leases = || node.call("LIST", "sys/leases/lookup/database/creds/app", &root, None).unwrap().1["data"]["keys"].clone();
-        wait_until("users without a lease are dropped", TIMEOUT, || {
-            let leased_users: BTreeSet<String> = leases()
-                .as_array()
-                .into_iter()
-                .flatten()
-                .map(|id| json!({"lease_id": format!("database/creds/app/{}", id.as_str().unwrap())}))
-                .filter(|id| node.put("sys/leases/lookup", &root, id).unwrap().0 == 200)
-                .map(|id| id.to_string())
-                .collect();
-            leased_users.len() == server.user_count()
-        });
-    }
-    let node = cluster.active();
-    assert!(server.user_count() > 0, "the first user remains");
-    node.put_ok("sys/leases/revoke-prefix/database", &root, &json!({}));
-    assert_eq!(server.user_count(), 0);
-}
-
 /// The old shares are valid until the commit, and the new ones after it.
 #[test]
 fn a_rekey_that_breaks_off_leaves_shares_that_unseal() {
@@ -180,5 +140,51 @@ fn a_crash_while_replacing_the_pointer_leaves_a_valid_state() {
         unhook();
         assert!(broken_off.is_err(), "{point}");
         open().unwrap();
+    }
+}
+
+mod services {
+    mod postgres {
+        use super::super::*;
+
+        /// Wherever a node crashes during a request, no user without a lease and no lease without a user remains.
+        #[test]
+        fn a_crash_leaves_no_user_without_a_lease() {
+            let server = Postgres::start();
+            server.create_manager();
+            let folder = tempfile::tempdir().unwrap();
+            let mut cluster = Cluster::start(folder.path(), "database", 1);
+            let (root, keys) = (cluster.root.clone(), cluster.keys.clone());
+            set_up(cluster.active(), &root, &server);
+            new_user(cluster.active(), &root);
+            // Crash after the log entry; and after creating the user, before the result is written or applied.
+            for point in ["lease-persist.after kill", "log-sync.before kill:2", "apply-batch.before kill:2"] {
+                assert_eq!(cluster.nodes[0].chaos(&format!("failpoint {point}")), "ok");
+                wait_until("the node crashes", TIMEOUT, || {
+                    let _ = cluster.nodes[0].get("database/creds/app", &root);
+                    cluster.nodes[0].has_exited()
+                });
+                cluster.nodes[0].kill();
+                cluster.restart(0, &keys);
+                let node = cluster.active();
+                assert_eq!(node.chaos("clock offset 70000"), "ok");
+                let leases = || node.call("LIST", "sys/leases/lookup/database/creds/app", &root, None).unwrap().1["data"]["keys"].clone();
+                wait_until("users without a lease are dropped", TIMEOUT, || {
+                    let leased_users: BTreeSet<String> = leases()
+                        .as_array()
+                        .into_iter()
+                        .flatten()
+                        .map(|id| json!({"lease_id": format!("database/creds/app/{}", id.as_str().unwrap())}))
+                        .filter(|id| node.put("sys/leases/lookup", &root, id).unwrap().0 == 200)
+                        .map(|id| id.to_string())
+                        .collect();
+                    leased_users.len() == server.user_count()
+                });
+            }
+            let node = cluster.active();
+            assert!(server.user_count() > 0, "the first user remains");
+            node.put_ok("sys/leases/revoke-prefix/database", &root, &json!({}));
+            assert_eq!(server.user_count(), 0);
+        }
     }
 }

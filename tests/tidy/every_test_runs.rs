@@ -1,6 +1,6 @@
 //! Every test runs in a step of CI. The main build enables no feature, so other builds must select the tests behind one.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::fs;
 use std::path::Path;
 
@@ -136,20 +136,4 @@ fn hidden_tests_are_detected() {
     for visible in ["GATE\nfn a() {}\n#[test]\nfn b() {}", "GATE\nmod untested;", "GATE\nmod a {\n}\n#[test]\nfn b() {}"] {
         assert_eq!(features(&visible.replace("GATE", gate)), [""; 0], "{visible}");
     }
-}
-
-/// A renamed test would lose its place in the queue, or no longer be skipped.
-#[test]
-fn the_queue_and_the_requirements_name_existing_tests() {
-    let sources = all_sources();
-    let [queue, requirements] = [".config/nextest.toml", "tests/requirements.txt"].map(|path| fs::read_to_string(path).expect(path));
-    let in_queue = queue.split("test(").skip(1).filter_map(|rest| rest.split(')').next());
-    let required = requirements.lines().filter_map(|line| line.strip_prefix("test "));
-    let mut names = BTreeSet::new();
-    for marker in ["fn ", "mod ", "\""] {
-        names.extend(sources.iter().flat_map(|file| file.text.split(marker).skip(1)));
-    }
-    let exists = |prefix| names.range::<&str, _>(prefix..).next().is_some_and(|name| name.starts_with(prefix));
-    let unknown: Vec<&str> = in_queue.chain(required).filter(|pattern| !pattern.split_terminator("::").all(exists)).collect();
-    assert!(unknown.is_empty(), "no test has these names: {unknown:?}");
 }

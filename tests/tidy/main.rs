@@ -5,6 +5,7 @@ mod every_test_runs;
 mod fault_injection;
 mod performance_page;
 mod shared_target;
+mod suites;
 #[path = "../../proto/sum.rs"]
 mod sum;
 

@@ -78,7 +78,7 @@ fn main() -> ExitCode {
         _ => {}
     }
     let trials = CASES.iter().map(|(vice, _)| {
-        Trial::test(format!("suite::jepsen::toy_server_with_the_defect_{}", vice.replace('-', "_")), || run_in_a_process(vice))
+        Trial::test(format!("release::jepsen::toy_server_with_the_defect_{}", vice.replace('-', "_")), || run_in_a_process(vice))
     });
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit_code()
 }

@@ -1,4 +1,4 @@
-//! Tests with a store in memory. `tests/process/cert.rs` uses real TLS handshakes.
+//! Tests with a store in memory. `tests/process/basic/cert.rs` uses real TLS handshakes.
 
 use std::sync::{Arc, Mutex};
 

@@ -149,15 +149,19 @@ async fn invalid_input_is_refused_with_the_reason() {
     assert_eq!(harness.connector.called().len(), 1);
 }
 
-#[tokio::test]
-async fn vault_works_with_the_stand_in() {
-    let (harness, members) = configured().await;
-    let vault = Vault::start(harness.connector.clone(), "auth/github").await;
-    *members.lock().unwrap() = vec![("b0b", "Bob", vec![team("Core Team", "core-team", 7)]), ("m", "Mallory", Vec::new())];
-    vault.write("auth/github/config", json!({ "organization": "acme", "base_url": "http://github.example/api/v3/" })).await;
-    vault.write("auth/github/map/teams/core-team", json!({ "value": "core" })).await;
-    let log_in = |token| vault.call("POST", "auth/github/login", json!({ "token": token }));
-    assert_eq!(log_in("b0b").await.unwrap()["auth"]["policies"], json!(["core", "default"]));
-    assert!(log_in("m").await.unwrap_err().contains("not part of required org"));
-    assert!(log_in("x").await.unwrap_err().contains("401"));
+mod vault {
+    use super::*;
+
+    #[tokio::test]
+    async fn vault_works_with_the_stand_in() {
+        let (harness, members) = configured().await;
+        let vault = Vault::start(harness.connector.clone(), "auth/github").await;
+        *members.lock().unwrap() = vec![("b0b", "Bob", vec![team("Core Team", "core-team", 7)]), ("m", "Mallory", Vec::new())];
+        vault.write("auth/github/config", json!({ "organization": "acme", "base_url": "http://github.example/api/v3/" })).await;
+        vault.write("auth/github/map/teams/core-team", json!({ "value": "core" })).await;
+        let log_in = |token| vault.call("POST", "auth/github/login", json!({ "token": token }));
+        assert_eq!(log_in("b0b").await.unwrap()["auth"]["policies"], json!(["core", "default"]));
+        assert!(log_in("m").await.unwrap_err().contains("not part of required org"));
+        assert!(log_in("x").await.unwrap_err().contains("401"));
+    }
 }

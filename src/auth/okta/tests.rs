@@ -165,16 +165,20 @@ async fn invalid_settings_are_refused_with_the_reason() {
     assert!(reply.warnings[0].contains("api_token"));
 }
 
-#[tokio::test]
-async fn vault_works_with_the_stand_in() {
-    let (harness, organization) = organization().await;
-    let vault = Vault::start(harness.connector.clone(), "auth/okta").await;
-    vault.write("auth/okta/config", json!({ "org_name": "acme", "base_url": "okta.example", "api_token": "key" })).await;
-    vault.write("auth/okta/groups/ops", json!({ "policies": "ops" })).await;
-    for (user, totp) in [("ann", ""), ("bob", "123456"), ("bob", "")] {
-        let login = vault.write(&format!("auth/okta/login/{user}"), json!({ "password": "right", "totp": totp, "nonce": "n" })).await;
-        assert_eq!(login["auth"]["policies"], json!(["default", "ops"]));
+mod vault {
+    use super::*;
+
+    #[tokio::test]
+    async fn vault_works_with_the_stand_in() {
+        let (harness, organization) = organization().await;
+        let vault = Vault::start(harness.connector.clone(), "auth/okta").await;
+        vault.write("auth/okta/config", json!({ "org_name": "acme", "base_url": "okta.example", "api_token": "key" })).await;
+        vault.write("auth/okta/groups/ops", json!({ "policies": "ops" })).await;
+        for (user, totp) in [("ann", ""), ("bob", "123456"), ("bob", "")] {
+            let login = vault.write(&format!("auth/okta/login/{user}"), json!({ "password": "right", "totp": totp, "nonce": "n" })).await;
+            assert_eq!(login["auth"]["policies"], json!(["default", "ops"]));
+        }
+        assert_eq!(organization.asked.load(Ordering::Relaxed), 3);
+        vault.call("POST", "auth/okta/login/ann", json!({ "password": "wrong" })).await.unwrap_err();
     }
-    assert_eq!(organization.asked.load(Ordering::Relaxed), 3);
-    vault.call("POST", "auth/okta/login/ann", json!({ "password": "wrong" })).await.unwrap_err();
 }

@@ -100,15 +100,21 @@ async fn generic_paths_have_the_mount_as_a_parameter() {
     }
 }
 
-#[tokio::test]
-async fn a_validator_accepts_the_document() {
-    let [validator] = require_programs("openapi", ["openapi-spec-validator"]);
-    let (test, folder) = (with_mounts().await, tempfile::tempdir().unwrap());
-    for is_generic in [false, true] {
-        let response = test.call(Operation::Read, PATH, json!({ "generic_mount_paths": is_generic })).await.unwrap();
-        let file = folder.path().join("openapi.json");
-        std::fs::write(&file, response.raw.unwrap().bytes).unwrap();
-        let output = Command::new(&validator).arg(&file).output().unwrap();
-        assert!(output.status.success(), "{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+mod services {
+    mod openapi {
+        use super::super::*;
+
+        #[tokio::test]
+        async fn a_validator_accepts_the_document() {
+            let [validator] = require_programs("openapi", ["openapi-spec-validator"]);
+            let (test, folder) = (with_mounts().await, tempfile::tempdir().unwrap());
+            for is_generic in [false, true] {
+                let response = test.call(Operation::Read, PATH, json!({ "generic_mount_paths": is_generic })).await.unwrap();
+                let file = folder.path().join("openapi.json");
+                std::fs::write(&file, response.raw.unwrap().bytes).unwrap();
+                let output = Command::new(&validator).arg(&file).output().unwrap();
+                assert!(output.status.success(), "{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+            }
+        }
     }
 }

@@ -100,8 +100,12 @@ mod tests {
 
     static KINDS: LazyLock<Vec<&'static EngineKind>> = LazyLock::new(|| [coffer_engines::ALL, coffer_auth::ALL].concat());
 
-    #[test]
-    fn changed_rows_are_translated_or_rejected() {
-        inputs::check(|bytes| translation(bytes, &KINDS), 150, "translation");
+    mod slow {
+        use super::*;
+
+        #[test]
+        fn changed_rows_are_translated_or_rejected() {
+            inputs::check(|bytes| translation(bytes, &KINDS), 150, "translation");
+        }
     }
 }

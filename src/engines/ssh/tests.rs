@@ -1,5 +1,5 @@
-//! Tests of the engine on in-memory storage. The transcripts have the responses that clients receive. `tests/process/ssh.rs` verifies
-//! certificates with OpenSSH.
+//! Tests of the engine on in-memory storage. The transcripts have the responses that clients receive.
+//! `tests/process/services/ssh.rs` verifies certificates with OpenSSH.
 
 use serde_json::{Value, json};
 use ssh_key::certificate::{CertType, Certificate};

@@ -74,16 +74,20 @@ impl World {
     }
 }
 
-#[test]
-fn a_changed_filter_never_leaves_wrong_rows() {
-    let left = ModelBudget { writes: 3, filters: 2, ..ModelBudget::default() };
-    let states = explore(WalLog::Performance, Scenario::Filters, left).unwrap();
-    assert!(states > 500, "only {states} states were reached");
-}
-
 /// The event is part of no other play.
 #[test]
 fn filters_change_only_while_allowed() {
     let world = World::new(WalLog::Performance, Scenario::InOrder, ModelBudget::default());
     assert!(!world.can(ModelEvent::Filter(1)));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_changed_filter_never_leaves_wrong_rows() {
+        let left = ModelBudget { writes: 3, filters: 2, ..ModelBudget::default() };
+        let states = explore(WalLog::Performance, Scenario::Filters, left).unwrap();
+        assert!(states > 500, "only {states} states were reached");
+    }
 }

@@ -98,14 +98,18 @@ fn writes_that_a_reset_primary_lacks_are_set_aside() {
 }
 
 #[test]
-fn writes_that_a_reset_and_a_promoted_cluster_lack_are_set_aside() {
-    let left = ModelBudget { writes: 2, demotions: 1, promotions: 1, cuts: 0, failures: 0, rewinds: 1, filters: 0 };
-    let states = explore(WalLog::Performance, Scenario::Histories { sets_aside: true }, left).unwrap();
-    assert!(states > 500, "only {states} states were reached");
-}
-
-#[test]
 fn without_setting_writes_aside_a_reset_primary_loses_them() {
     let violation = explore(WalLog::Performance, Scenario::Histories { sets_aside: false }, REWINDS).unwrap_err();
     assert!(violation.contains("is missing"), "{violation}");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn writes_that_a_reset_and_a_promoted_cluster_lack_are_set_aside() {
+        let left = ModelBudget { writes: 2, demotions: 1, promotions: 1, cuts: 0, failures: 0, rewinds: 1, filters: 0 };
+        let states = explore(WalLog::Performance, Scenario::Histories { sets_aside: true }, left).unwrap();
+        assert!(states > 500, "only {states} states were reached");
+    }
 }

@@ -91,8 +91,12 @@ fn without_notifications_a_returning_site_causes_a_split_brain() {
     assert!(violation.starts_with("two clusters accept shared writes"), "{violation}");
 }
 
-#[test]
-fn two_sites_with_dr_replication_never_both_accept_writes() {
-    let states = explore(WalLog::Dr, Scenario::Sites { fences: true }, FAILURES).unwrap();
-    assert!(states > 300, "only {states} states were reached");
+mod slow {
+    use super::*;
+
+    #[test]
+    fn two_sites_with_dr_replication_never_both_accept_writes() {
+        let states = explore(WalLog::Dr, Scenario::Sites { fences: true }, FAILURES).unwrap();
+        assert!(states > 300, "only {states} states were reached");
+    }
 }

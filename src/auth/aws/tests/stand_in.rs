@@ -1,6 +1,6 @@
 //! Stand-ins for AWS: documents that `openssl` signs in AWS's formats, and responses of EC2 and IAM.
 //!
-//! These do not verify signatures of requests: `tests/process/aws_login.rs` uses moto for that.
+//! These do not verify signatures of requests: `tests/process/services/moto/aws_login.rs` uses moto for that.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, Mutex};

@@ -54,20 +54,26 @@ fn resource(request: &RecordedRequest) -> (u16, Value) {
     (200, response)
 }
 
-#[tokio::test]
-async fn vault_works_with_the_stand_in() {
-    let (mut harness, signer) = (Harness::new(&KIND, &[]), Signer::new("RS256", "k"));
-    let hosts = ["login.microsoftonline.com", "management.azure.com"];
-    serve(&harness.connector, &signer, hosts, "https://management.core.windows.net//.default");
-    let vault = Vault::start(harness.connector.clone(), "auth/azure").await;
-    let config = json!({ "tenant_id": "tenant-1", "resource": "https://coffer.example", "client_id": "app", "client_secret": "hunter2&" });
-    vault.write("auth/azure/config", config).await;
-    vault.write("auth/azure/role/app", json!({ "bound_group_ids": "g1", "bound_resource_groups": "Shop" })).await;
-    harness.now = SystemClock.now();
-    let site = id("Microsoft.Web/sites/fun");
-    for (field, value, changes) in [("vm_name", "web", json!({})), ("resource_id", &site, json!({ "xms_mirid": site }))] {
-        let token = signer.sign(&claims(&harness, &changes));
-        let login = json!({ "role": "app", "jwt": token, "subscription_id": SUBSCRIPTION, "resource_group_name": "Shop", field: value });
-        assert_eq!(vault.write("auth/azure/login", login).await["auth"]["metadata"][field], value);
+mod vault {
+    use super::*;
+
+    #[tokio::test]
+    async fn vault_works_with_the_stand_in() {
+        let (mut harness, signer) = (Harness::new(&KIND, &[]), Signer::new("RS256", "k"));
+        let hosts = ["login.microsoftonline.com", "management.azure.com"];
+        serve(&harness.connector, &signer, hosts, "https://management.core.windows.net//.default");
+        let vault = Vault::start(harness.connector.clone(), "auth/azure").await;
+        let config =
+            json!({ "tenant_id": "tenant-1", "resource": "https://coffer.example", "client_id": "app", "client_secret": "hunter2&" });
+        vault.write("auth/azure/config", config).await;
+        vault.write("auth/azure/role/app", json!({ "bound_group_ids": "g1", "bound_resource_groups": "Shop" })).await;
+        harness.now = SystemClock.now();
+        let site = id("Microsoft.Web/sites/fun");
+        for (field, value, changes) in [("vm_name", "web", json!({})), ("resource_id", &site, json!({ "xms_mirid": site }))] {
+            let token = signer.sign(&claims(&harness, &changes));
+            let login =
+                json!({ "role": "app", "jwt": token, "subscription_id": SUBSCRIPTION, "resource_group_name": "Shop", field: value });
+            assert_eq!(vault.write("auth/azure/login", login).await["auth"]["metadata"][field], value);
+        }
     }
 }

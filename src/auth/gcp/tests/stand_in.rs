@@ -92,20 +92,24 @@ async fn the_compute_endpoint_may_include_the_base_path() {
     log_in(&mut harness, &token).await.unwrap();
 }
 
-#[tokio::test]
-async fn vault_works_with_the_stand_in() {
-    let (mut harness, signers) = cloud(json!({})).await;
-    let vault = Vault::start(harness.connector.clone(), "auth/gcp").await;
-    vault.write("auth/gcp/config", json!({ "credentials": credentials(), "custom_endpoint": endpoints() })).await;
-    harness.now = SystemClock.now();
-    let iam = json!({ "type": "iam", "bound_service_accounts": EMAIL, "add_group_aliases": true });
-    let gce = json!({ "type": "gce", "bound_zones": "europe-west1-b", "bound_labels": "env:prod", "bound_instance_groups": "pool" });
-    for (name, role, token) in [
-        ("iam", iam, signers.account.sign(&own(&harness, &json!({ "aud": "vault/iam" })))),
-        ("gce", gce, signers.google.sign(&instance(&harness, &json!({ "aud": "vault/gce" })))),
-    ] {
-        vault.write(&format!("auth/gcp/role/{name}"), role).await;
-        let login = vault.write("auth/gcp/login", json!({ "role": name, "jwt": token })).await;
-        assert_eq!(login["auth"]["metadata"]["service_account_email"], EMAIL);
+mod vault {
+    use super::*;
+
+    #[tokio::test]
+    async fn vault_works_with_the_stand_in() {
+        let (mut harness, signers) = cloud(json!({})).await;
+        let vault = Vault::start(harness.connector.clone(), "auth/gcp").await;
+        vault.write("auth/gcp/config", json!({ "credentials": credentials(), "custom_endpoint": endpoints() })).await;
+        harness.now = SystemClock.now();
+        let iam = json!({ "type": "iam", "bound_service_accounts": EMAIL, "add_group_aliases": true });
+        let gce = json!({ "type": "gce", "bound_zones": "europe-west1-b", "bound_labels": "env:prod", "bound_instance_groups": "pool" });
+        for (name, role, token) in [
+            ("iam", iam, signers.account.sign(&own(&harness, &json!({ "aud": "vault/iam" })))),
+            ("gce", gce, signers.google.sign(&instance(&harness, &json!({ "aud": "vault/gce" })))),
+        ] {
+            vault.write(&format!("auth/gcp/role/{name}"), role).await;
+            let login = vault.write("auth/gcp/login", json!({ "role": name, "jwt": token })).await;
+            assert_eq!(login["auth"]["metadata"]["service_account_email"], EMAIL);
+        }
     }
 }

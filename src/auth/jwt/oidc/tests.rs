@@ -1,4 +1,4 @@
-//! Logins with a browser, with a provider in memory. `tests/process/oidc.rs` uses a real one.
+//! Logins with a browser, with a provider in memory. `tests/process/services/nodejs/oidc.rs` uses a real one.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

@@ -87,37 +87,42 @@ mod tests {
         names.clone().all(|name| *name != "deny") && names.any(|name| *name == capability)
     }
 
-    #[test]
-    fn random_policies_decide_as_documented() {
-        let paths = vec(parts(&["a", "b", "ab", "c"]), 12);
-        always((blocks(), paths), 5_000, |(policies, paths)| {
-            let text = |blocks: &Vec<Block>| {
-                let lines = blocks.iter().map(|(pattern, names)| format!("path {pattern:?} {{ capabilities = {names:?} }}\n"));
-                lines.collect::<String>()
-            };
-            let parsed: Vec<Policy> = policies.iter().map(|blocks| Policy::parse(&text(blocks)).unwrap()).collect();
-            let acl = Acl::compile(parsed.iter().map(|policy| ("p", policy)), None);
-            let blocks = policies.concat();
-            for path in paths {
-                for (operation, capability) in [(Operation::Read, "read"), (Operation::Update, "update"), (Operation::Delete, "delete")] {
-                    let decision = acl.decide(operation, &path, &FieldData::default(), None);
-                    let pattern = deciding(&blocks, &path);
-                    let expected = pattern.is_some_and(|pattern| allow(&blocks, pattern, capability));
-                    assert_eq!(decision.is_allowed, expected, "{operation:?} {path}, decided by {pattern:?}");
-                    let is_sudo = pattern.is_some_and(|pattern| allow(&blocks, pattern, "sudo"));
-                    assert_eq!(decision.is_sudo, expected && is_sudo, "sudo {operation:?} {path}, decided by {pattern:?}");
+    mod slow {
+        use super::*;
+
+        #[test]
+        fn random_policies_decide_as_documented() {
+            let paths = vec(parts(&["a", "b", "ab", "c"]), 12);
+            always((blocks(), paths), 5_000, |(policies, paths)| {
+                let text = |blocks: &Vec<Block>| {
+                    let lines = blocks.iter().map(|(pattern, names)| format!("path {pattern:?} {{ capabilities = {names:?} }}\n"));
+                    lines.collect::<String>()
+                };
+                let parsed: Vec<Policy> = policies.iter().map(|blocks| Policy::parse(&text(blocks)).unwrap()).collect();
+                let acl = Acl::compile(parsed.iter().map(|policy| ("p", policy)), None);
+                let blocks = policies.concat();
+                for path in paths {
+                    for (operation, capability) in [(Operation::Read, "read"), (Operation::Update, "update"), (Operation::Delete, "delete")]
+                    {
+                        let decision = acl.decide(operation, &path, &FieldData::default(), None);
+                        let pattern = deciding(&blocks, &path);
+                        let expected = pattern.is_some_and(|pattern| allow(&blocks, pattern, capability));
+                        assert_eq!(decision.is_allowed, expected, "{operation:?} {path}, decided by {pattern:?}");
+                        let is_sudo = pattern.is_some_and(|pattern| allow(&blocks, pattern, "sudo"));
+                        assert_eq!(decision.is_sudo, expected && is_sudo, "sudo {operation:?} {path}, decided by {pattern:?}");
+                    }
+                    // A rule for the folder precedes one for its name, but doesn't bypass a `deny` of the name.
+                    let folder = format!("{path}/");
+                    let exact = [folder.as_str(), &path].into_iter().find(|exact| blocks.iter().any(|(pattern, _)| pattern == exact));
+                    let pattern = exact.or_else(|| deciding(&blocks, &folder)).or_else(|| deciding(&blocks, &path));
+                    let expected = pattern.is_some_and(|pattern| allow(&blocks, pattern, "list"));
+                    let is_denied =
+                        |pattern: &str| ["read", "list", "update", "delete", "sudo"].iter().all(|name| !allow(&blocks, pattern, name));
+                    let may_be_stricter = deciding(&blocks, &path).is_some_and(is_denied);
+                    let is_allowed = acl.decide(Operation::List, &folder, &FieldData::default(), None).is_allowed;
+                    assert!(is_allowed == expected || expected && may_be_stricter, "list {folder}, decided by {pattern:?}: {is_allowed}");
                 }
-                // A rule for the folder precedes one for its name, but doesn't bypass a `deny` of the name.
-                let folder = format!("{path}/");
-                let exact = [folder.as_str(), &path].into_iter().find(|exact| blocks.iter().any(|(pattern, _)| pattern == exact));
-                let pattern = exact.or_else(|| deciding(&blocks, &folder)).or_else(|| deciding(&blocks, &path));
-                let expected = pattern.is_some_and(|pattern| allow(&blocks, pattern, "list"));
-                let is_denied =
-                    |pattern: &str| ["read", "list", "update", "delete", "sudo"].iter().all(|name| !allow(&blocks, pattern, name));
-                let may_be_stricter = deciding(&blocks, &path).is_some_and(is_denied);
-                let is_allowed = acl.decide(Operation::List, &folder, &FieldData::default(), None).is_allowed;
-                assert!(is_allowed == expected || expected && may_be_stricter, "list {folder}, decided by {pattern:?}: {is_allowed}");
-            }
-        });
+            });
+        }
     }
 }

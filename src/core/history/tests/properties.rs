@@ -125,11 +125,15 @@ async fn check(rounds: Vec<Vec<(u8, usize, usize)>>) {
     }
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, rng_seed: RngSeed::Fixed(1), failure_persistence: None, max_shrink_iters: 100, ..ProptestConfig::default() })]
+mod slow {
+    use super::*;
 
-    #[test]
-    fn reads_and_undos_return_to_any_time(rounds in prop::collection::vec(prop::collection::vec((0..22_u8, 0..12_usize, 0..8_usize), 0..30), 4)) {
-        check(rounds);
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 24, rng_seed: RngSeed::Fixed(1), failure_persistence: None, max_shrink_iters: 100, ..ProptestConfig::default() })]
+
+        #[test]
+        fn reads_and_undos_return_to_any_time(rounds in prop::collection::vec(prop::collection::vec((0..22_u8, 0..12_usize, 0..8_usize), 0..30), 4)) {
+            check(rounds);
+        }
     }
 }

@@ -61,23 +61,6 @@ fn has_memberships(test: &TestCore) -> bool {
 }
 
 #[tokio::test]
-async fn a_group_of_23000_members_is_created_and_deleted_with_one_entry_each() {
-    let test = TestCore::new(&[]).await;
-    let ids = seed_entities(&test, 23_000).await;
-    set_members(&test, &ids).await;
-    check_members(&test, &ids, &ids).await;
-    assert!(!has_memberships(&test), "the job has not run");
-    complete_jobs(&test).await;
-    check_members(&test, &ids, &ids).await;
-
-    test.call(Delete, GROUP, json!({})).await.unwrap();
-    let member = test.core.pipeline.identities.entity(&ids[0]).unwrap().unwrap();
-    assert!(member.entity.policies.is_empty() && member.direct.is_empty() && has_memberships(&test));
-    complete_jobs(&test).await;
-    assert!(!has_memberships(&test));
-}
-
-#[tokio::test]
 async fn changes_of_a_group_apply_in_order_whether_or_not_its_job_has_run() {
     let test = TestCore::new(&[]).await;
     let ids = seed_entities(&test, 3000).await;
@@ -176,4 +159,25 @@ async fn a_secret_has_24000_versions() {
     test.call(Delete, "kv/data/a", json!({})).await.unwrap();
     assert!(test.call(Read, "kv/data/a", json!({})).await.unwrap().is_missing);
     test.call(Delete, "kv/metadata/a", json!({})).await.unwrap();
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_group_of_23000_members_is_created_and_deleted_with_one_entry_each() {
+        let test = TestCore::new(&[]).await;
+        let ids = seed_entities(&test, 23_000).await;
+        set_members(&test, &ids).await;
+        check_members(&test, &ids, &ids).await;
+        assert!(!has_memberships(&test), "the job has not run");
+        complete_jobs(&test).await;
+        check_members(&test, &ids, &ids).await;
+
+        test.call(Delete, GROUP, json!({})).await.unwrap();
+        let member = test.core.pipeline.identities.entity(&ids[0]).unwrap().unwrap();
+        assert!(member.entity.policies.is_empty() && member.direct.is_empty() && has_memberships(&test));
+        complete_jobs(&test).await;
+        assert!(!has_memberships(&test));
+    }
 }

@@ -1,6 +1,6 @@
 //! The engine with a stand-in for IAM and STS that keeps users as AWS does: it deletes none that has something, and gives two keys to each.
 
-mod moto;
+mod services;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

@@ -115,19 +115,29 @@ mod tests {
     use super::*;
     use coffer_sdk::external::TestConnector;
 
-    #[tokio::test]
-    async fn only_this_process_reaches_the_server() {
-        let [program] = coffer_testkit::require_programs("python", ["python3"]);
-        let connector = Arc::new(TestConnector::default());
-        connector.listen("db.example", 1, |mut stream| async move { stream.write_all(b"hi").await.unwrap() });
-        let relay = Relay::start(("db.example".to_owned(), 1), None, connector.clone()).unwrap();
-        let script = "import socket, sys; s = socket.socket(socket.AF_UNIX); s.connect(bytes.fromhex(sys.argv[1])); print(s.recv(2))";
-        let mut other = tokio::process::Command::new(program);
-        let output = other.args(["-c", script, &hex::encode(relay.path.as_os_str().as_encoded_bytes())]).output().await.unwrap();
-        assert_eq!((&output.stdout[..], connector.called().len()), (&b"b''\n"[..], 0));
+    mod services {
+        mod python {
+            use super::super::*;
 
-        let mut received = String::new();
-        UnixStream::connect(&relay.path).await.unwrap().read_to_string(&mut received).await.unwrap();
-        assert_eq!((received.as_str(), relay.failure().await), ("hi", broken("db.example:1: the server has closed the connection")));
+            #[tokio::test]
+            async fn only_this_process_reaches_the_server() {
+                let [program] = coffer_testkit::require_programs("python", ["python3"]);
+                let connector = Arc::new(TestConnector::default());
+                connector.listen("db.example", 1, |mut stream| async move { stream.write_all(b"hi").await.unwrap() });
+                let relay = Relay::start(("db.example".to_owned(), 1), None, connector.clone()).unwrap();
+                let script =
+                    "import socket, sys; s = socket.socket(socket.AF_UNIX); s.connect(bytes.fromhex(sys.argv[1])); print(s.recv(2))";
+                let mut other = tokio::process::Command::new(program);
+                let output = other.args(["-c", script, &hex::encode(relay.path.as_os_str().as_encoded_bytes())]).output().await.unwrap();
+                assert_eq!((&output.stdout[..], connector.called().len()), (&b"b''\n"[..], 0));
+
+                let mut received = String::new();
+                UnixStream::connect(&relay.path).await.unwrap().read_to_string(&mut received).await.unwrap();
+                assert_eq!(
+                    (received.as_str(), relay.failure().await),
+                    ("hi", broken("db.example:1: the server has closed the connection"))
+                );
+            }
+        }
     }
 }

@@ -135,24 +135,28 @@ async fn users_are_created_completely_or_not_at_all() {
     assert_eq!(harness.data(Read, "static-creds/old", Value::Null).await["password"], user("legacy").0);
 }
 
-#[tokio::test]
-async fn vault_works_with_the_stand_in() {
-    let harness = Harness::new(&KIND, &[]);
-    let users = cassandra(&harness);
-    let vault = Vault::start(harness.connector.clone(), "mounts/database").await;
-    let served = users.clone();
-    let port = listen(move |stream| session(stream, served.clone())).await;
-    let connection = json!({
-        "plugin_name": "cassandra-database-plugin", "allowed_roles": "*", "hosts": "127.0.0.1", "port": port, "protocol_version": 4,
-        "consistency": "local_quorum", "local_datacenter": "east", "username": "manager", "password": "first", "connect_timeout": "30s",
-    });
-    vault.write("database/config/c", connection).await;
-    vault.write("database/rotate-root/c", json!({})).await;
-    assert_ne!(users.lock().unwrap()["manager"].0, "first");
+mod vault {
+    use super::*;
 
-    vault.write("database/roles/app", json!({ "db_name": "c" })).await;
-    let user = vault.read("database/creds/app").await;
-    assert_eq!(users.lock().unwrap()[user["data"]["username"].as_str().unwrap()].0, user["data"]["password"]);
-    vault.revoke(&user).await.unwrap();
-    assert_eq!(users.lock().unwrap().len(), 2);
+    #[tokio::test]
+    async fn vault_works_with_the_stand_in() {
+        let harness = Harness::new(&KIND, &[]);
+        let users = cassandra(&harness);
+        let vault = Vault::start(harness.connector.clone(), "mounts/database").await;
+        let served = users.clone();
+        let port = listen(move |stream| session(stream, served.clone())).await;
+        let connection = json!({
+            "plugin_name": "cassandra-database-plugin", "allowed_roles": "*", "hosts": "127.0.0.1", "port": port, "protocol_version": 4,
+            "consistency": "local_quorum", "local_datacenter": "east", "username": "manager", "password": "first", "connect_timeout": "30s",
+        });
+        vault.write("database/config/c", connection).await;
+        vault.write("database/rotate-root/c", json!({})).await;
+        assert_ne!(users.lock().unwrap()["manager"].0, "first");
+
+        vault.write("database/roles/app", json!({ "db_name": "c" })).await;
+        let user = vault.read("database/creds/app").await;
+        assert_eq!(users.lock().unwrap()[user["data"]["username"].as_str().unwrap()].0, user["data"]["password"]);
+        vault.revoke(&user).await.unwrap();
+        assert_eq!(users.lock().unwrap().len(), 2);
+    }
 }

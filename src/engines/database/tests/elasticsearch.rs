@@ -108,23 +108,27 @@ async fn invalid_connections_are_rejected() {
     }
 }
 
-#[tokio::test]
-async fn vault_works_with_the_stand_in() {
-    let harness = Harness::new(&KIND, &[]);
-    let objects = elasticsearch(&harness);
-    let object = |path: &str| objects.lock().unwrap()[path].clone();
-    let vault = Vault::start(harness.connector.clone(), "mounts/database").await;
-    vault.write("database/config/es", connection("url", "https://db.example:9200")).await;
-    vault.write("database/rotate-root/es", json!({})).await;
-    assert_ne!(object("user/manager")["password"], "first");
+mod vault {
+    use super::*;
 
-    let definition = json!({ "indices": [{ "names": ["*"], "privileges": ["read"] }] });
-    let statement = json!({ "elasticsearch_role_definition": definition }).to_string();
-    vault.write("database/roles/app", json!({ "db_name": "es", "creation_statements": statement })).await;
-    let user = vault.read("database/creds/app").await;
-    let name = user["data"]["username"].as_str().unwrap();
-    assert_eq!(object(&format!("user/{name}")), json!({ "password": user["data"]["password"], "roles": [name] }));
-    assert_eq!(object(&format!("role/{name}")), definition);
-    vault.revoke(&user).await.unwrap();
-    assert_eq!(objects.lock().unwrap().len(), 2);
+    #[tokio::test]
+    async fn vault_works_with_the_stand_in() {
+        let harness = Harness::new(&KIND, &[]);
+        let objects = elasticsearch(&harness);
+        let object = |path: &str| objects.lock().unwrap()[path].clone();
+        let vault = Vault::start(harness.connector.clone(), "mounts/database").await;
+        vault.write("database/config/es", connection("url", "https://db.example:9200")).await;
+        vault.write("database/rotate-root/es", json!({})).await;
+        assert_ne!(object("user/manager")["password"], "first");
+
+        let definition = json!({ "indices": [{ "names": ["*"], "privileges": ["read"] }] });
+        let statement = json!({ "elasticsearch_role_definition": definition }).to_string();
+        vault.write("database/roles/app", json!({ "db_name": "es", "creation_statements": statement })).await;
+        let user = vault.read("database/creds/app").await;
+        let name = user["data"]["username"].as_str().unwrap();
+        assert_eq!(object(&format!("user/{name}")), json!({ "password": user["data"]["password"], "roles": [name] }));
+        assert_eq!(object(&format!("role/{name}")), definition);
+        vault.revoke(&user).await.unwrap();
+        assert_eq!(objects.lock().unwrap().len(), 2);
+    }
 }

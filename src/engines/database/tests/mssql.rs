@@ -162,31 +162,37 @@ async fn a_rotation_skips_rows_and_changes_nothing_if_it_fails() {
     assert_eq!(server.logins.lock().unwrap()["legacy"], password);
 }
 
-#[tokio::test]
-async fn freetds_works_with_the_stand_in() {
-    let [program] = require_programs("freetds", ["tsql"]);
-    let (server, listener) =
-        (Arc::new(SqlServer { tls: Some(tls().0), ..SqlServer::new() }), TcpListener::bind("127.0.0.1:0").await.unwrap());
-    let (folder, port, served) = (tempfile::tempdir().unwrap(), listener.local_addr().unwrap().port(), server.clone());
-    tokio::spawn(async move { served.serve(Box::new(listener.accept().await.unwrap().0)).await });
-    let config = folder.path().join("freetds.conf");
-    std::fs::write(&config, format!("[db]\nhost = 127.0.0.1\nport = {port}\ntds version = 7.4\nencryption = require\n")).unwrap();
-    let mut client = tokio::process::Command::new(program);
-    client.env_clear().env("FREETDSCONF", config).args(["-S", "db", "-U", "manager", "-P", "first", "-D", "shop"]);
-    let mut client = client.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
-    let batches = [
-        "BEGIN TRANSACTION",
-        "CREATE LOGIN [a] WITH PASSWORD = 'b'",
-        "COMMIT TRANSACTION",
-        "IF EXISTS ('a') PRINT 'there'",
-        "SELECT * FROM samples",
-        "WRONG",
-        "quit\n",
-    ];
-    client.stdin.take().unwrap().write_all(batches.join("\ngo\n").as_bytes()).await.unwrap();
-    let output = client.wait_with_output().await.unwrap();
-    let output = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(output.contains("there") && output.contains("Msg 102") && output.contains("Incorrect syntax near 'WRONG'"), "{output}");
-    assert!(["123.45", "short", "long", "3 rows affected"].iter().all(|part| output.contains(part)), "{output}");
-    assert_eq!(*server.log.lock().unwrap(), ["shop: CREATE LOGIN [a] WITH PASSWORD = 'b'"]);
+mod services {
+    mod freetds {
+        use super::super::*;
+
+        #[tokio::test]
+        async fn freetds_works_with_the_stand_in() {
+            let [program] = require_programs("freetds", ["tsql"]);
+            let (server, listener) =
+                (Arc::new(SqlServer { tls: Some(tls().0), ..SqlServer::new() }), TcpListener::bind("127.0.0.1:0").await.unwrap());
+            let (folder, port, served) = (tempfile::tempdir().unwrap(), listener.local_addr().unwrap().port(), server.clone());
+            tokio::spawn(async move { served.serve(Box::new(listener.accept().await.unwrap().0)).await });
+            let config = folder.path().join("freetds.conf");
+            std::fs::write(&config, format!("[db]\nhost = 127.0.0.1\nport = {port}\ntds version = 7.4\nencryption = require\n")).unwrap();
+            let mut client = tokio::process::Command::new(program);
+            client.env_clear().env("FREETDSCONF", config).args(["-S", "db", "-U", "manager", "-P", "first", "-D", "shop"]);
+            let mut client = client.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+            let batches = [
+                "BEGIN TRANSACTION",
+                "CREATE LOGIN [a] WITH PASSWORD = 'b'",
+                "COMMIT TRANSACTION",
+                "IF EXISTS ('a') PRINT 'there'",
+                "SELECT * FROM samples",
+                "WRONG",
+                "quit\n",
+            ];
+            client.stdin.take().unwrap().write_all(batches.join("\ngo\n").as_bytes()).await.unwrap();
+            let output = client.wait_with_output().await.unwrap();
+            let output = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            assert!(output.contains("there") && output.contains("Msg 102") && output.contains("Incorrect syntax near 'WRONG'"), "{output}");
+            assert!(["123.45", "short", "long", "3 rows affected"].iter().all(|part| output.contains(part)), "{output}");
+            assert_eq!(*server.log.lock().unwrap(), ["shop: CREATE LOGIN [a] WITH PASSWORD = 'b'"]);
+        }
+    }
 }

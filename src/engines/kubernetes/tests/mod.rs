@@ -1,6 +1,6 @@
 //! The engine with a stand-in for the API of a cluster that keeps what is made there.
 
-mod server;
+mod services;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -55,28 +55,6 @@ fn text(fields: &Value, name: &str) -> String {
 const ANY: fn() -> Value = || json!({ "allow_any_name": true, "key_type": "ec" });
 
 #[tokio::test]
-async fn openssl_verifies_certificates_of_all_key_types() {
-    let openssl = OpenSsl::new();
-    for root_type in ["ec", "rsa", "ed25519"] {
-        let (mut harness, root) = with_root(root_type).await;
-        openssl.write("root.pem", &root);
-        for key_type in ["ec", "ed25519", "rsa"] {
-            write(&mut harness, "roles/r", json!({ "allow_any_name": true, "key_type": key_type, "use_pss": true })).await;
-            let requested = json!({ "common_name": "a.example.com", "alt_names": "b.example.com", "ip_sans": "10.0.0.1" });
-            let issued = write(&mut harness, "issue/r", requested).await;
-            openssl.write("leaf.pem", text(&issued, "certificate"));
-            openssl.write("leaf.key", text(&issued, "private_key"));
-            openssl.run("verify -x509_strict -CAfile root.pem -verify_hostname b.example.com -purpose sslserver leaf.pem");
-            openssl.run("verify -CAfile root.pem -verify_ip 10.0.0.1 -purpose sslclient leaf.pem");
-            let public = openssl.run("x509 -in leaf.pem -noout -pubkey");
-            assert_eq!(openssl.run("pkey -in leaf.key -pubout"), public, "{root_type} {key_type}");
-            let serial = text(&issued, "serial_number").replace(':', "").to_uppercase();
-            assert_eq!(openssl.run("x509 -in leaf.pem -noout -serial").trim(), format!("serial={serial}"));
-        }
-    }
-}
-
-#[tokio::test]
 async fn a_certificate_has_the_settings_of_its_role() {
     let openssl = OpenSsl::new();
     let (mut harness, _) = with_root("ec").await;
@@ -308,4 +286,30 @@ async fn long_lists_come_in_pages() {
         paged.extend(page);
     }
     assert_eq!((paged.len(), Value::from(paged)), (6, all));
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn openssl_verifies_certificates_of_all_key_types() {
+        let openssl = OpenSsl::new();
+        for root_type in ["ec", "rsa", "ed25519"] {
+            let (mut harness, root) = with_root(root_type).await;
+            openssl.write("root.pem", &root);
+            for key_type in ["ec", "ed25519", "rsa"] {
+                write(&mut harness, "roles/r", json!({ "allow_any_name": true, "key_type": key_type, "use_pss": true })).await;
+                let requested = json!({ "common_name": "a.example.com", "alt_names": "b.example.com", "ip_sans": "10.0.0.1" });
+                let issued = write(&mut harness, "issue/r", requested).await;
+                openssl.write("leaf.pem", text(&issued, "certificate"));
+                openssl.write("leaf.key", text(&issued, "private_key"));
+                openssl.run("verify -x509_strict -CAfile root.pem -verify_hostname b.example.com -purpose sslserver leaf.pem");
+                openssl.run("verify -CAfile root.pem -verify_ip 10.0.0.1 -purpose sslclient leaf.pem");
+                let public = openssl.run("x509 -in leaf.pem -noout -pubkey");
+                assert_eq!(openssl.run("pkey -in leaf.key -pubout"), public, "{root_type} {key_type}");
+                let serial = text(&issued, "serial_number").replace(':', "").to_uppercase();
+                assert_eq!(openssl.run("x509 -in leaf.pem -noout -serial").trim(), format!("serial={serial}"));
+            }
+        }
+    }
 }

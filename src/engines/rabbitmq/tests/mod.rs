@@ -1,6 +1,6 @@
 //! Promises of the engine, over a store in memory and a stand-in for RabbitMQ's management API.
 
-mod server;
+mod services;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -104,13 +104,17 @@ async fn okta_verifies_push_notifications_and_passcodes() {
     refused(test.call(Update, &path, json!({ "org_name": "other" })).await, "api_token must be set");
 }
 
-#[tokio::test]
-async fn vault_works_with_the_stand_in() {
-    let (connector, okta) = serve();
-    let settings = json!({ "org_name": "acme", "base_url": "okta.example", "api_token": "t0ken" });
-    let vault = start_vault(connector, "okta", settings).await;
-    log_in_to_vault(&vault).await.unwrap();
-    okta.lock().unwrap().result = "REJECTED";
-    refused(log_in_to_vault(&vault).await, "explicitly rejected");
-    assert_eq!(okta.lock().unwrap().pushes, 2);
+mod vault {
+    use super::*;
+
+    #[tokio::test]
+    async fn vault_works_with_the_stand_in() {
+        let (connector, okta) = serve();
+        let settings = json!({ "org_name": "acme", "base_url": "okta.example", "api_token": "t0ken" });
+        let vault = start_vault(connector, "okta", settings).await;
+        log_in_to_vault(&vault).await.unwrap();
+        okta.lock().unwrap().result = "REJECTED";
+        refused(log_in_to_vault(&vault).await, "explicitly rejected");
+        assert_eq!(okta.lock().unwrap().pushes, 2);
+    }
 }

@@ -103,10 +103,14 @@ async fn the_settings_file_is_checked_and_its_secrets_are_not_returned() {
     }
 }
 
-#[tokio::test]
-async fn vault_works_with_the_stand_in() {
-    let (connector, pushes) = serve();
-    let vault = start_vault(connector, "pingid", settings(&FILE.replace('\r', ""))).await;
-    log_in_to_vault(&vault).await.unwrap();
-    assert_eq!(*pushes.lock().unwrap(), ["ann"]);
+mod vault {
+    use super::*;
+
+    #[tokio::test]
+    async fn vault_works_with_the_stand_in() {
+        let (connector, pushes) = serve();
+        let vault = start_vault(connector, "pingid", settings(&FILE.replace('\r', ""))).await;
+        log_in_to_vault(&vault).await.unwrap();
+        assert_eq!(*pushes.lock().unwrap(), ["ann"]);
+    }
 }

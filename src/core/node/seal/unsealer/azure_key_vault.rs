@@ -121,17 +121,6 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn vault_works_with_the_stand_in() {
-        let seal = json!({
-            "tenant_id": "tenant", "client_id": "app", "client_secret": "s&cret", "resource": "vault.example", "vault_name": "v",
-            "key_name": "unseal",
-        });
-        let vault = Vault::with_config(stand_in(), &json!({ "seal": { "azurekeyvault": seal } }).to_string()).await;
-        let status = vault.read("sys/seal-status").await;
-        assert_eq!((&status["type"], &status["sealed"]), (&json!("azurekeyvault"), &json!(false)));
-    }
-
-    #[tokio::test]
     async fn a_key_is_wrapped_by_the_newest_version_and_unwrapped_by_the_same() {
         let connector = stand_in();
         let source = AzureSource::ClientSecret {
@@ -157,5 +146,20 @@ mod tests {
         assert_eq!(logins(), 1);
         seal.encrypt(&Secret::new(b"key??".to_vec())).await.unwrap();
         assert_eq!(logins(), 2);
+    }
+
+    mod vault {
+        use super::*;
+
+        #[tokio::test]
+        async fn vault_works_with_the_stand_in() {
+            let seal = json!({
+                "tenant_id": "tenant", "client_id": "app", "client_secret": "s&cret", "resource": "vault.example", "vault_name": "v",
+                "key_name": "unseal",
+            });
+            let vault = Vault::with_config(stand_in(), &json!({ "seal": { "azurekeyvault": seal } }).to_string()).await;
+            let status = vault.read("sys/seal-status").await;
+            assert_eq!((&status["type"], &status["sealed"]), (&json!("azurekeyvault"), &json!(false)));
+        }
     }
 }

@@ -1,0 +1,5 @@
+//! Tests with other programs.
+
+mod moto;
+
+use super::*;

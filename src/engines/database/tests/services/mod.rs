@@ -1,0 +1,8 @@
+//! Tests with real databases.
+
+mod mariadb;
+mod mongodb;
+mod postgres;
+mod redis;
+
+use super::*;

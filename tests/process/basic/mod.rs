@@ -1,0 +1,46 @@
+//! Short tests that need only Coffer: `make test`.
+
+mod agent;
+mod agent_clouds {
+    mod azure;
+    mod gcp;
+}
+mod api;
+mod approle;
+mod auto_failover;
+mod cert;
+mod cli;
+mod completion;
+mod crossings;
+mod dashboards;
+mod dev;
+mod enforcement;
+mod events;
+mod folders;
+mod injector;
+mod local_rows;
+mod manual;
+mod migrate;
+mod namespaces;
+mod operation;
+mod paths_filters;
+mod portable {
+    mod rejections;
+    mod tokens;
+}
+mod recover;
+mod registration;
+mod released;
+mod replication;
+mod safety_snapshot;
+mod secrecy;
+mod self_signed;
+mod service;
+mod settings;
+mod single;
+mod slow_connections;
+mod snapshots;
+mod ssh;
+mod sync_replication;
+mod transit;
+mod undo;

@@ -1,0 +1,88 @@
+//! A client with several addresses accepts the rejection of a portable token by a current site.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::json;
+
+use crate::support::portable::{enable, log_in, token_in, wait_until_invalid};
+use crate::support::relay::Relay;
+use crate::support::roles::TIMEOUT;
+use crate::support::sync_replication::check;
+use coffer_testkit::cluster::performance::{activate, enable_primary, replication_put, wait_until_equal};
+use coffer_testkit::cluster::{Cluster, Node, Set};
+use coffer_testkit::{free_ports, wait_until};
+
+fn addresses(nodes: [&Node; 2]) -> String {
+    nodes.map(|node| format!("http://{}", node.address)).join(",")
+}
+
+fn start_proxy(folder: &Path, addresses: &str) -> Node {
+    let mut proxy = Node::new(folder, "proxy", "proxy", free_ports(), &[]);
+    let listener = format!("listener \"tcp\" {{\naddress = {:?}\ntls_disable = true\n}}", proxy.address);
+    fs::write(proxy.config(), format!("vault {{ address = {addresses:?} }}\napi_proxy {{}}\n{listener}\n")).unwrap();
+    proxy.spawn_as("proxy");
+    wait_until("the proxy serves", TIMEOUT, || proxy.health() == 200);
+    proxy
+}
+
+#[test]
+fn a_site_that_is_cut_off_gets_no_token_that_the_primary_has_rejected() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut relay = None;
+    let first = Cluster::start_with(folder.path(), "first", 1, |node| relay = Some(Relay::to_cluster_port(node)));
+    let root = first.root.clone();
+    first.active().put_ok("sys/mounts/shared", &root, &json!({"type": "kv"}));
+    first.active().put_ok("shared/app", &root, &json!({"v": "confidential"}));
+    enable_primary(&first, &json!({}));
+    let mut second = Cluster::start(folder.path(), "second", 1);
+    second.token = activate(first.active(), &root, &second, "second");
+    let sites = [first, second];
+    enable(&sites);
+    let (primary, cut_off) = (sites[0].active(), sites[1].active());
+    let addresses = addresses([primary, cut_off]);
+    let proxy = start_proxy(folder.path(), &addresses);
+    let token = log_in(primary);
+    wait_until_equal(primary, cut_off);
+
+    let relay = relay.unwrap();
+    relay.hold();
+    primary.put_ok("auth/token/revoke", &root, &json!({ "token": token }));
+    check(cut_off.get("shared/app", &token), 200, "confidential");
+
+    check(proxy.get("shared/app", &token), 403, "invalid token");
+    check(proxy.get("sys/internal/ui/mounts/shared/app", &token), 403, "permission denied");
+    let (code, output) = primary.coffer(&["read", "shared/app"], &[("VAULT_ADDR", &addresses), ("VAULT_TOKEN", &token)]);
+    assert!(code == 2 && output.contains("invalid token"), "{output}");
+    // A local token is valid at one site only.
+    check(proxy.get("shared/app", &sites[1].token), 200, "confidential");
+}
+
+#[test]
+fn the_rejection_by_a_filtered_site_is_final_only_for_tokens_that_it_receives() {
+    let folder = tempfile::tempdir().unwrap();
+    let sites: [Cluster; 2] = Set::new(folder.path()).filtered("second", "hidden/").start();
+    let (primary, filtered, root) = (sites[0].active(), sites[1].active(), &sites[0].root);
+    primary.put_ok("sys/auth/staff", root, &json!({"type": "userpass"}));
+    primary.put_ok("auth/staff/users/ann", root, &json!({"password": "p"}));
+    for namespace in ["eu", "all"] {
+        primary.put_ok(&format!("sys/namespaces/{namespace}"), root, &json!({}));
+    }
+    replication_put(primary, root, "primary/paths-filter/second", &json!({"mode": "deny", "paths": "hidden/,auth/staff/,eu/"}));
+    enable(&sites);
+    let orphan_in =
+        |namespace| token_in(&primary.put_ok(&format!("{namespace}/auth/token/create-orphan"), root, &json!({"policies": "default"})));
+
+    let addresses = addresses([filtered, primary]);
+    for hidden in [token_in(&primary.put_ok("auth/staff/login/ann", "", &json!({"password": "p"}))), orphan_in("eu")] {
+        let (code, output) = primary.coffer(&["token", "lookup"], &[("VAULT_ADDR", &addresses), ("VAULT_TOKEN", &hidden)]);
+        assert_eq!(code, 0, "{output}");
+    }
+    for revoked in [log_in(primary), orphan_in("all")] {
+        primary.put_ok("auth/token/revoke-self", &revoked, &json!({}));
+        wait_until_invalid(filtered, &revoked);
+        let request = ureq::get(format!("http://{}/v1/auth/token/lookup-self", filtered.address)).header("X-Vault-Token", &revoked);
+        let response = request.config().http_status_as_error(false).proxy(None).build().call().unwrap();
+        assert!(response.status() == 403 && response.headers().contains_key("X-Coffer-Final"), "{response:?}");
+    }
+}

@@ -1,0 +1,13 @@
+//! Tests of the web interface in Chromium: `make test SUITE=browser`.
+
+mod control_groups;
+mod long_list;
+mod page;
+mod plugins {
+    mod page;
+}
+mod postgres {
+    mod jobs;
+}
+mod site_switch;
+mod task_pages;

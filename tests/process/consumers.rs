@@ -1,4 +1,0 @@
-//! Real programs that consume events and metrics.
-
-mod prometheus;
-mod vault;

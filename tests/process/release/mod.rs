@@ -1,0 +1,19 @@
+//! Upgrades, packages, and the tests with runners of their own: `make test SUITE=release`.
+
+mod debootstrap {
+    mod packages;
+}
+mod hvac;
+mod jepsen;
+mod released {
+    mod plugins {
+        mod catalog;
+    }
+    mod upgrade;
+}
+mod released_failover {
+    mod alone {
+        mod upgrade;
+    }
+}
+mod terraform;

@@ -1,0 +1,60 @@
+//! Longer tests that need only Coffer, mostly with several sites: `make test SUITE=sites`.
+
+mod audited;
+mod auto_failover;
+mod auto_snapshots;
+mod auto_unseal;
+mod contention;
+mod control_groups;
+mod divergence;
+mod dr;
+mod dr_errors;
+mod dr_hand_over;
+mod dr_keys;
+mod dr_runbooks;
+mod durability;
+mod failing_primary;
+mod health_signals;
+mod heavy {
+    mod fan_out;
+    mod far_behind;
+    mod gates;
+    mod undo;
+}
+mod histories;
+mod identity;
+mod jobs;
+mod members;
+mod migrate {
+    mod auto_unseal;
+    mod failover;
+    mod verify;
+}
+mod move_out;
+mod moving;
+mod namespaces {
+    mod deletion;
+    mod tenants;
+}
+mod pki;
+mod plugins {
+    mod catalog;
+    mod faults;
+    mod page;
+    mod requests;
+    mod sites;
+}
+mod recovery;
+mod replication_set;
+mod roles;
+mod rollback;
+mod runbooks;
+mod seal;
+mod self_init;
+mod snapshots;
+mod staleness;
+mod standby_reads;
+mod switchover;
+mod sync_replication;
+mod traffic;
+mod watching;

@@ -1,0 +1,28 @@
+//! Tests beside real Vault and OpenBao: `make test SUITE=vault`.
+
+mod consumers;
+mod moto {
+    mod mount_identity;
+}
+mod move_out;
+mod openbao {
+    mod migrate {
+        mod namespace_identity;
+        mod second_run;
+    }
+}
+mod plugins;
+mod postgres {
+    mod haproxy {
+        mod alone {
+            mod portable {
+                mod clients;
+            }
+        }
+    }
+    mod migrate {
+        mod openbao;
+    }
+}
+mod surface;
+mod walks;
