@@ -3,6 +3,9 @@
 mod debootstrap {
     mod packages;
 }
+mod deny {
+    mod advisories;
+}
 mod hvac;
 mod jepsen;
 mod released {
