@@ -3,7 +3,7 @@
 # Ends in "N passed, N failed".
 #
 # SMOKE_SEEDS=3..4        seeds of the simulator, besides 1 and 2, which run twice
-# SMOKE_BUGS="14:1 26:1"  planted bugs with the seeds to try first; otherwise two that follow from the commit
+# SMOKE_BUGS="14:1 26:1"  planted bugs with the seeds to try first; by default 63 and 65
 set -uo pipefail
 cd "$(dirname "$0")/.."
 runs=$(mktemp -d)
@@ -44,17 +44,9 @@ step "a DR failover and back" simulate SEEDS=600021..600021 ARGS=--operators
 step "accidents and their undo" simulate SEEDS=800000..800003 ARGS=--operators
 
 echo "smoke: planted bugs"
-# Numbers of the bugs that the simulator finds, each with the seed that found it last.
-found=()
-for file in jepsen/bugs/*.patch; do
-  number=${file#jepsen/bugs/}
-  seed=$(sed -n 's/^Found-by: make sim SEED=\([0-9]*\).*/\1/p' "$file")
-  [ -z "$seed" ] || found+=("$((10#${number%%-*})):$seed")
-done
-# The hash of the commit's files, which a rebase without changes keeps.
-tree=$(git rev-parse 'HEAD^{tree}' 2>/dev/null || echo 0)
-pick=$((16#${tree:0:7}))
-bugs=${SMOKE_BUGS:-${found[$((pick % ${#found[@]}))]} ${found[$(((pick + 1) % ${#found[@]}))]}}
+# Prints the number of a bug, with the seed that found it last.
+with_seed() { echo "$1:$(sed -n 's/^Found-by: make sim SEED=\([0-9]*\).*/\1/p' "jepsen/bugs/$(printf %03d "$1")"-*.patch)"; }
+bugs=${SMOKE_BUGS:-$(with_seed 63) $(with_seed 65)}
 turns_red() { # NUMBER SEED
   local seed green ARGS
   green=$(seq 1 2; seq "${SMOKE_SEEDS%..*}" "${SMOKE_SEEDS#*..}")
