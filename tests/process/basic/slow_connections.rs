@@ -32,8 +32,23 @@ fn request(stream: &mut TcpStream) {
     assert!(response.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&response));
 }
 
+/// A server is not dumpable, so only root may list its files. Other users count the sockets that it holds on its ports.
 fn open_files(node: &Node) -> usize {
-    fs::read_dir(format!("/proc/{}/fd", node.pid().unwrap())).unwrap().count()
+    match fs::read_dir(format!("/proc/{}/fd", node.pid().unwrap())) {
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => open_sockets([node.port, node.port + 1]),
+        files => files.unwrap().count(),
+    }
+}
+
+fn open_sockets(ports: [u16; 2]) -> usize {
+    let suffixes = ports.map(|port| format!(":{port:04X}"));
+    let is_open = |row: &&str| {
+        let columns: Vec<&str> = row.split_whitespace().collect();
+        let (local_address, inode) = (columns[1], columns[9]);
+        // A socket that its process has closed has no inode.
+        suffixes.iter().any(|suffix| local_address.ends_with(suffix)) && inode != "0"
+    };
+    fs::read_to_string("/proc/net/tcp").unwrap().lines().skip(1).filter(is_open).count()
 }
 
 fn resident_kib(node: &Node) -> u64 {
@@ -60,6 +75,7 @@ fn slow_and_silent_connections_are_closed_and_block_no_other_client() {
     let mut keep_alive = dial(node.port, b"");
     request(&mut keep_alive);
     let (files, resident) = (open_files(node), resident_kib(node));
+    assert!(files > 0, "the node's listeners are counted");
 
     let mut connections = Vec::new();
     for n in 0..300 {
