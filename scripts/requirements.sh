@@ -21,7 +21,14 @@ check_names() {
   done
 }
 
-# Prints the requirements, followed by those that they need.
+# Reads COFFER_TEST_SKIP into the array `skipped`. Fails for an unknown name.
+read_skipped() {
+  local name
+  IFS=, read -r -a skipped <<<"${COFFER_TEST_SKIP:-}"
+  for name in "${skipped[@]}"; do [ "$name" = missing ] || check_names "$name"; done
+}
+
+# Prints the requirements and those that they need.
 with_needs() {
   local name
   for name; do echo "$name $(field "$name" needs)"; done | xargs -r -n 1 | sort -u

@@ -33,8 +33,7 @@ inputs() {
 
 has_passed() { grep -qs "^$1 passed" "$record"; }
 
-IFS=, read -r -a skipped <<<"$COFFER_TEST_SKIP"
-for name in "${skipped[@]}"; do [ "$name" = missing ] || check_names "$name"; done
+read_skipped
 mapfile -t wanted < <(requirements | grep -vxFf <(printf '%s\n' "${skipped[@]}"))
 echo "test-all: the steps are ${steps[*]}. They take an hour or more on two cores; run this again to continue after an interruption."
 scripts/servers.sh "${wanted[@]}" || true

@@ -26,8 +26,7 @@ if [[ -n $suite && " ${suites[*]} sample " != *" $suite "* ]]; then
   echo "test: there is no suite $suite; use one of: ${suites[*]}" >&2
   exit 2
 fi
-IFS=, read -r -a skipped <<<"${COFFER_TEST_SKIP:-}"
-for name in "${skipped[@]}"; do [ "$name" = missing ] || check_names "$name"; done
+read_skipped
 
 # `cargo nextest list` takes the arguments that select tests, but not those that control a run.
 selection=() options=() after_dashes=()
