@@ -1,8 +1,8 @@
 //! Messages between voters, and the interfaces of their transport. All requests are idempotent.
 
 use async_trait::async_trait;
-use openraft::alias::VoteOf;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::alias::{LogIdOf, VoteOf};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
 
 use crate::detector::VoterStatus;
@@ -55,10 +55,44 @@ pub struct Response(pub(crate) Box<Reply>);
 pub(crate) enum Reply {
     Status(VoterStatus),
     Vote(VoteResponse<Types>),
-    Append(AppendEntriesResponse<Types>),
+    Append(AppendResponse),
     Snapshot(SnapshotResponse<Types>),
     Executed { is_applied: bool, state: GroupState },
     Configured,
+}
+
+/// The result of an append, in the form of all releases.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum AppendResponse {
+    Success,
+    PartialSuccess(Option<LogIdOf<Types>>),
+    Conflict,
+    HigherVote(VoteOf<Types>),
+}
+
+impl AppendResponse {
+    pub fn new(request_end: Option<LogIdOf<Types>>, result: AppendResult<Types>) -> Self {
+        match result {
+            Ok(matched) if matched == request_end => Self::Success,
+            Ok(matched) => Self::PartialSuccess(matched),
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+
+    /// Returns `None` for a conflict at the start of the log, which no voter reports.
+    pub fn into_result(self, request: &AppendEntriesRequest<Types>) -> Option<AppendResult<Types>> {
+        Some(match self {
+            Self::Success => Ok(last_log_id(request)),
+            Self::PartialSuccess(matched) => Ok(matched),
+            Self::Conflict => Err(AppendError::Conflict { log_id: request.prev_log_id?, hint: None }),
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        })
+    }
+}
+
+pub(crate) fn last_log_id(request: &AppendEntriesRequest<Types>) -> Option<LogIdOf<Types>> {
+    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
 }
 
 /// Sends messages to voters.
@@ -82,4 +116,16 @@ pub trait VoterService: Send + Sync + 'static {
     /// # Errors
     /// With a text for the sender's operator.
     async fn handle(&self, fingerprint: &str, envelope: Envelope) -> Result<Response, String>;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn append_responses_are_those_of_earlier_releases() {
+        let released = r#"["Success",{"PartialSuccess":{"leader_id":3,"index":17}},"Conflict",{"HigherVote":{"leader_id":{"term":3,"voted_for":"a"},"committed":true}}]"#;
+        let responses: Vec<AppendResponse> = serde_json::from_str(released).unwrap();
+        assert_eq!(serde_json::to_string(&responses).unwrap(), released);
+    }
 }

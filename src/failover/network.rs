@@ -116,10 +116,10 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         // The limit is that of a heartbeat, but entries are also committed within the receiving cluster.
-        match self.send(Request::Append(rpc), option.hard_ttl() * 4).await {
-            Ok(Reply::Append(response)) => Ok(response),
+        match self.send(Request::Append(rpc.clone()), option.hard_ttl() * 4).await {
+            Ok(Reply::Append(response)) => response.into_result(&rpc).ok_or_else(|| Unreachable::from_string("unexpected conflict").into()),
             other => Err(unreachable(other).into()),
         }
     }

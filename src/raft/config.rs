@@ -1,5 +1,7 @@
 //! Configuration of openraft. With its defaults, acknowledged writes can be lost.
 
+use std::time::Duration;
+
 use openraft::{Config, SnapshotPolicy};
 
 use super::{RaftConfig, StartError};
@@ -16,8 +18,7 @@ const INSTALL_SNAPSHOT_MS: u64 = 10 * 60 * 1000;
 /// # Errors
 /// If the timings contradict each other.
 pub fn config(options: &RaftConfig) -> Result<Config, StartError> {
-    let millis = |time: std::time::Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    let life = options.heartbeat_interval.max(options.election_timeout.0 * 5 / 6);
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let config = Config {
         cluster_name: "coffer".to_owned(),
         // A leader that restarts must win an election. If it were restored into its old term, it would assign log ids whose entries were
@@ -25,9 +26,7 @@ pub fn config(options: &RaftConfig) -> Result<Config, StartError> {
         enable_leader_restore: Some(false),
         // A node that was disconnected sends a pre-vote first, so it doesn't disturb a working leader with a higher term.
         enable_pre_vote: Some(true),
-        // openraft also uses this as the timeout of a heartbeat, and a round trip may be longer than the interval at which `service` sends
-        // them.
-        heartbeat_interval: millis(life),
+        heartbeat_interval: millis(options.heartbeat_interval),
         election_timeout_min: millis(options.election_timeout.0),
         // Also the length of the leader lease, during which it serves reads alone.
         election_timeout_max: millis(options.election_timeout.1),
@@ -38,12 +37,17 @@ pub fn config(options: &RaftConfig) -> Result<Config, StartError> {
         // `compaction` purges entries: only those that are durable in the state, with a margin for slow followers.
         max_in_snapshot_log_to_keep: u64::MAX,
         // Waiting to batch proposals costs a third of the throughput; the log thread batches anyway.
-        api_batch_linger_ms: 0,
-        // `service` enables elections once no leader lease from before a restart can be valid.
+        api_batch_linger_ms: Some(0),
+        // `service` enables elections once this node has caught up.
         enable_elect: false,
         ..Config::default()
     };
     config.validate().map_err(|error| StartError::Raft(error.to_string()))
+}
+
+/// Time for the response to a heartbeat, which delays the next one. A round trip may be longer than their interval.
+pub fn heartbeat_timeout(config: &Config) -> Duration {
+    Duration::from_millis(config.heartbeat_interval.max(config.election_timeout_min * 5 / 6))
 }
 
 #[cfg(test)]
@@ -59,6 +63,6 @@ mod tests {
         assert_eq!(config.snapshot_policy, SnapshotPolicy::Never);
         assert_eq!(config.max_in_snapshot_log_to_keep, u64::MAX);
         assert!(config.install_snapshot_timeout >= 60_000);
-        assert_eq!(config.api_batch_linger_ms, 0);
+        assert_eq!(config.api_batch_linger_ms, Some(0));
     }
 }

@@ -8,15 +8,13 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use openraft::ServerState;
-use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{Mutex as AsyncMutex, Notify, RwLock, watch};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 use super::apply::adapter::{StateMachine, stored_state};
 use super::apply::compaction::Compaction;
 use super::apply::snapshot::SnapshotStore;
-use super::config::config;
+use super::config::{config, heartbeat_timeout};
 use super::handle::Raft;
 use super::leader::fast_election::{FastElection, campaign_until_led};
 use super::leader::latency::LatencyMonitor;
@@ -59,7 +57,7 @@ pub struct RaftConfig {
     pub folder: PathBuf,
     /// File system of the log.
     pub disk: Arc<dyn LogFileSystem>,
-    /// Interval of heartbeats, and timeout of an append message.
+    /// Interval of heartbeats.
     pub heartbeat_interval: Duration,
     /// Shortest and longest election timeout. The longest is also the length of the leader lease.
     pub election_timeout: (Duration, Duration),
@@ -204,6 +202,7 @@ pub async fn start(
         me,
         removal_notice: removal_notice.clone(),
         stall,
+        heartbeat_timeout: heartbeat_timeout(&config),
         round_trips: round_trips.clone(),
         leader_lease: leader_lease.clone(),
         addresses: addresses.clone(),
@@ -211,13 +210,7 @@ pub async fn start(
         applied: last_applied.clone(),
     };
 
-    // A leader serves reads under a lease that its followers granted. A follower that restarts has lost the time of its last response, so
-    // it waits for the longest lease before it starts an election or votes for another node than that leader. The leader itself may get the
-    // vote at once, because a node that requests votes has no lease. A node that voted for itself last has granted no lease.
-    let vote = log_control.vote();
-    let promised_to = vote.map(|vote| vote.leader_id.voted_for).filter(|leader| *leader != me);
-    let wait = if promised_to.is_some() { options.election_timeout.1 } else { Duration::ZERO };
-    let has_led = vote.is_some_and(|vote| vote.committed && vote.leader_id.voted_for == me);
+    let has_led = log_control.vote().is_some_and(|vote| vote.committed && vote.leader_id.voted_for == me);
 
     let raft = openraft::Raft::build(me, config, network.clone(), log, state_machine).await;
     let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
@@ -242,8 +235,6 @@ pub async fn start(
         snapshot_store,
         gate: Arc::new(RwLock::new(())),
         installing: Arc::default(),
-        votes_from: Instant::now() + wait,
-        promised_to,
         leader_last_seen: leader_last_seen.clone(),
         leader_disconnected: leader_disconnected.clone(),
         latency_monitor: latency_monitor.clone(),
@@ -264,7 +255,6 @@ pub async fn start(
         let (raft, again, give_up) = (raft.clone(), options.heartbeat_interval, Instant::now() + options.election_timeout.1 * 2);
         let catch_up = catch_up.clone();
         tokio::spawn(async move {
-            tokio::time::sleep(wait).await;
             catch_up.completed(&raft).await;
             raft.runtime_config().elect(true);
             if has_led {
@@ -297,12 +287,12 @@ pub async fn start(
     );
     let (member, api_hosts, folder) = (options.member.clone(), options.api_hosts.clone(), options.folder.clone());
     let compaction = Compaction { raft: raft.clone(), store: store.clone(), log: log_control.clone(), options };
-    let beats = tokio::spawn(beat(raft.clone(), status.clone(), compaction.options.heartbeat_interval));
+    let removal = tokio::spawn(pause_while_removed(raft.clone(), status.clone(), compaction.options.heartbeat_interval));
     let latency_task = tokio::spawn(latency_monitor.watch(round_trips.clone(), transfer_target));
     let quorum = tokio::spawn(Quorum { transport: transport.clone(), status: status.clone(), patience: stall }.run());
     let space = tokio::spawn(log_control.space.clone().watch());
     let mut tasks =
-        vec![elections, watching, beats, latency_task, quorum, space, tokio::spawn(compaction.run()), tokio::spawn(succession.run())];
+        vec![elections, watching, removal, latency_task, quorum, space, tokio::spawn(compaction.run()), tokio::spawn(succession.run())];
     let (counter, unrecovered_writes) = UnrecoveredWrites::new(transport.clone(), status.clone(), log_control.clone(), folder);
     tasks.push(tokio::spawn(counter.run()));
     let follower_reads = FollowerReads::new(raft.clone(), transport.clone(), last_applied);
@@ -334,25 +324,17 @@ pub async fn start(
     ))
 }
 
-/// Sends a leader's heartbeats. openraft alone would send one only when the one before has timed out.
-///
 /// A node that was notified of its removal may still have followers that were left out with it. It stops sending heartbeats and starts no
 /// more elections, so that they start elections themselves and are notified too.
-async fn beat(raft: openraft::Raft<Types, StateMachine>, status: watch::Receiver<RaftStatus>, interval: Duration) {
-    let mut ticks = tokio::time::interval(interval);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut was_out = false;
-    loop {
-        ticks.tick().await;
-        let is_out = status.borrow().is_removed;
-        if is_out || was_out {
-            raft.runtime_config().elect(!is_out);
-            raft.runtime_config().heartbeat(!is_out);
+async fn pause_while_removed(raft: openraft::Raft<Types, StateMachine>, mut status: watch::Receiver<RaftStatus>, interval: Duration) {
+    while status.wait_for(|status| status.is_removed).await.is_ok() {
+        raft.runtime_config().heartbeat(false);
+        // Repeated, because a node enables its elections some time after its start.
+        while status.borrow().is_removed {
+            raft.runtime_config().elect(false);
+            tokio::time::sleep(interval).await;
         }
-        was_out = is_out;
-        let leads = raft.metrics().borrow_watched().state == ServerState::Leader;
-        if leads && !is_out && raft.trigger().heartbeat().await.is_err() {
-            return;
-        }
+        raft.runtime_config().elect(true);
+        raft.runtime_config().heartbeat(true);
     }
 }

@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::VoteRequest;
+use openraft::raft::{VoteRequest, VoteResponse};
 
 use super::apply::adapter::stored_state;
 use super::network::transport::RaftRpc;
-use super::network::wire::encode;
+use super::network::wire::{decode, encode};
 use super::testing::{Group, MessageDirection, StateLocation, member, options, put, wait_until, write};
 use super::types::{Types, Vote, log_id as id};
 use super::{CommitError, Consensus, MembershipError, RaftConfig, StartError};
@@ -322,8 +322,9 @@ const LEASE_MAX: Duration = Duration::from_secs(120);
 
 /// Restarted nodes wait for the expiration of the lease that they may have granted. The holder of the lease need not wait.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_complete_restart_the_last_leader_is_elected_before_leases_expire() {
-    let mut group = Group::of_three(StateLocation::Memory, |options| options.election_timeout.1 = LEASE_MAX).await;
+async fn after_a_complete_restart_the_last_leader_is_elected_before_any_follower_campaigns() {
+    let lengthen = |options: &mut RaftConfig| options.election_timeout = (Duration::from_secs(2), Duration::from_secs(3));
+    let mut group = Group::of_three(StateLocation::Memory, lengthen).await;
     let leader = group.leader(None).await;
     write(&group.nodes[leader], "a").await;
     group.check_same().await;
@@ -346,14 +347,15 @@ async fn a_restarted_node_votes_for_no_other_node_before_its_granted_lease_expir
     write(&group.nodes[leader], "a").await;
     let (at, other) = ((leader + 1) % 3, (leader + 2) % 3);
     group.crash(at).await;
+    // No heartbeat renews the lease.
+    group.cut(at, true);
     group.start(at).await;
     let receiver = group.nodes[at].raft().receiver();
-    let request = |of: usize| encode(&VoteRequest::<Types>::new(Vote::new(99, group.nodes[of].id.0), Some(id(98, 999))));
+    let request = encode(&VoteRequest::<Types>::new(Vote::new(99, group.nodes[other].id.0), Some(id(98, 999))));
     for call in [RaftRpc::PreVote, RaftRpc::Vote] {
-        let refused = receiver.call(call, request(other)).await.unwrap_err();
-        assert!(refused.contains("cannot vote yet"), "{refused}");
+        let response: VoteResponse<Types> = decode(&receiver.call(call, request.clone()).await.unwrap()).unwrap();
+        assert!(!response.vote_granted, "{response:?}");
     }
-    receiver.call(RaftRpc::PreVote, request(leader)).await.unwrap();
 }
 
 /// Another node may have the entry too, and commit it later as leader.
@@ -594,8 +596,13 @@ async fn a_leader_that_is_deposed_during_its_removal_reports_the_outcome() {
     leader.raft().remove_peer(group.nodes[(at + 1) % 3].id).await.unwrap();
     group.wires.lock().unwrap().all_take = Duration::from_millis(50);
     let lose_acknowledgement = async {
-        leader.raft().openraft().wait(None).voter_ids([group.nodes[last].id.0], "the second entry").await.unwrap();
+        leader.raft().openraft().wait(None).voter_ids([group.nodes[last].id.0], "the removal").await.unwrap();
         group.hold(last, at, MessageDirection::Answers, true);
+        group.nodes[last].raft().openraft().wait(None).voter_ids([group.nodes[last].id.0], "its arrival").await.unwrap();
+        // Without heartbeats, the last voter elects itself.
+        group.hold(at, last, MessageDirection::Requests, true);
+        wait_until(&group.nodes[last], |status| status.is_leader).await;
+        group.hold(at, last, MessageDirection::Requests, false);
     };
     let (removed, ()) = tokio::join!(leader.raft().remove_peer(leader.id), lose_acknowledgement);
     assert_eq!(removed, Ok(()));
@@ -622,7 +629,7 @@ async fn a_learner_votes_after_the_stabilization_time() {
     wait_until(leader, |status| voters(status) == 4).await;
 }
 
-/// The new node catches up between the two entries of the removal, because the second one is proposed after the first was applied.
+/// The new node catches up while the removal is not committed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn a_voter_is_removed_while_another_joins() {
     let mut group = Group::of_three(StateLocation::Memory, |_| {}).await;
@@ -632,23 +639,18 @@ async fn a_voter_is_removed_while_another_joins() {
     group.hold(leader, comes, MessageDirection::Requests, true);
     let raft = group.nodes[leader].raft();
     raft.add_peer(NodeId(4), member(NodeId(4)), true).await.unwrap();
-    let holds = |is_held| group.nodes[leader].held.0.store(is_held, Ordering::Release);
-    holds(true);
+    group.wires.lock().unwrap().all_take = Duration::from_millis(50);
+    // The removal needs the remaining follower.
+    let holds = |is_held| group.hold((leader + 2) % 3, leader, MessageDirection::Answers, is_held);
     let catches_up = async {
-        wait_until(&group.nodes[leader], |status| status.is_halfway).await;
+        let remaining = [leader, (leader + 2) % 3].map(|at| group.nodes[at].id.0);
+        raft.openraft().wait(None).voter_ids(remaining, "the removal").await.unwrap();
+        holds(true);
         group.hold(leader, comes, MessageDirection::Requests, false);
         tokio::time::sleep(Duration::from_millis(200)).await;
         holds(false);
     };
-    let command = put("a", "a");
-    let goes = async {
-        while !group.nodes[leader].has("a") {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-        tokio::join!(raft.remove_peer(gone), catches_up).0
-    };
-    let (written, removed) = tokio::join!(raft.propose(&command), goes);
-    assert_eq!((written.is_ok(), removed), (true, Ok(())));
+    assert_eq!(tokio::join!(raft.remove_peer(gone), catches_up).0, Ok(()));
     let is_done = |status: &super::RaftStatus| status.peers.len() == 3 && status.peers.iter().all(|peer| peer.is_voter && peer.id != gone);
     wait_until(&group.nodes[leader], is_done).await;
 }

@@ -4,12 +4,12 @@ use std::error::Error;
 
 use futures::future::select_ok;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse};
 use openraft::{ChangeMembers, ReadPolicy};
 use tokio::time::timeout;
 
 use super::Group;
-use crate::message::{Operation, Reply, Request};
+use crate::message::{AppendResponse, Operation, Reply, Request, last_log_id};
 use crate::store::Store;
 use crate::{Envelope, GroupState, Response, Types, lock};
 
@@ -111,7 +111,7 @@ impl Group {
             Request::Probe => Ok(self.status()),
             Request::PreVote(request) => Ok(Reply::Vote(self.raft.pre_vote(request).await?)),
             Request::Vote(request) => Ok(Reply::Vote(self.raft.vote(request).await?)),
-            Request::Append(heartbeat) if heartbeat.entries.is_empty() => Ok(Reply::Append(self.raft.append_entries(heartbeat).await?)),
+            Request::Append(heartbeat) if heartbeat.entries.is_empty() => append(&self.raft, heartbeat).await,
             Request::Execute(operation) => timeout(self.timeout, self.execute(operation)).await?,
             Request::Relay(operation) => self.send_to_leader(operation).await,
             request => {
@@ -125,14 +125,19 @@ impl Group {
     }
 }
 
+async fn append(raft: &openraft::Raft<Types, Store>, request: AppendEntriesRequest<Types>) -> HandlerResult {
+    let request_end = last_log_id(&request);
+    Ok(Reply::Append(AppendResponse::new(request_end, raft.append_entries(request).await?)))
+}
+
 async fn replicate(raft: &openraft::Raft<Types, Store>, store: &Store, request: Request) -> HandlerResult {
     match request {
-        Request::Append(request) => Ok(Reply::Append(raft.append_entries(request).await?)),
+        Request::Append(request) => append(raft, request).await,
         // Installing a snapshot within the log would move openraft's progress backwards.
         Request::Snapshot(vote, applied) if store.contains(applied.meta.last_log_id) => {
             let last = applied.meta.last_log_id;
             let commit = AppendEntriesRequest { vote: vote.clone(), prev_log_id: last, entries: Vec::new(), leader_commit: last };
-            let vote = if let AppendEntriesResponse::HigherVote(higher) = raft.append_entries(commit).await? { higher } else { vote };
+            let vote = if let Err(AppendError::HigherVote(higher)) = raft.append_entries(commit).await? { higher } else { vote };
             Ok(Reply::Snapshot(SnapshotResponse::new(vote)))
         }
         Request::Snapshot(vote, applied) => Ok(Reply::Snapshot(raft.install_full_snapshot(vote, applied.into_snapshot()).await?)),

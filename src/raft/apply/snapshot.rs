@@ -51,6 +51,18 @@ impl Drop for StoredSnapshot {
     }
 }
 
+/// Returns `None` if a crash has interrupted the removal of the snapshot.
+fn read_head(path: &Path) -> io::Result<Option<SnapshotMeta>> {
+    let bytes = match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        bytes => bytes?,
+    };
+    serde_json::from_slice(&bytes).map(Some).map_err(|error| {
+        let remedy = "Start the release that wrote it. If it is damaged, move its folder away";
+        io::Error::new(io::ErrorKind::InvalidData, format!("failed to parse {}: {error}. {remedy}", path.display()))
+    })
+}
+
 /// All snapshots of this node.
 pub struct SnapshotStore {
     folder: PathBuf,
@@ -64,7 +76,7 @@ impl SnapshotStore {
     /// Opens the store in `folder`: keeps the newest complete snapshot and removes everything else.
     ///
     /// # Errors
-    /// If the folder cannot be read or written.
+    /// If the folder cannot be read or written, or a complete snapshot has an invalid head.
     pub fn open(folder: &Path) -> io::Result<Self> {
         let (snapshot_store, staging, scratch) = (folder.join("snapshots"), folder.join("staging"), folder.join("restoring"));
         for left in [&staging, &scratch] {
@@ -77,10 +89,10 @@ impl SnapshotStore {
         let mut newest: Option<(SnapshotMeta, PathBuf)> = None;
         for entry in fs::read_dir(&snapshot_store)? {
             let entry = entry?.path();
-            let head = fs::read(entry.join(HEAD)).ok().and_then(|bytes| serde_json::from_slice::<SnapshotMeta>(&bytes).ok());
             let is_whole = entry.extension().is_none() && entry.join(STATE).is_dir();
+            let head = if is_whole { read_head(&entry.join(HEAD))? } else { None };
             let old = match head {
-                Some(head) if is_whole && newest.as_ref().is_none_or(|(newest, _)| newest.last_log_id < head.last_log_id) => {
+                Some(head) if newest.as_ref().is_none_or(|(newest, _)| newest.last_log_id < head.last_log_id) => {
                     newest.replace((head, entry)).map(|(_, path)| path)
                 }
                 _ => Some(entry),
@@ -196,4 +208,20 @@ fn copy_files(from: &Path, to: &Path) -> io::Result<()> {
         }
     }
     sync_folder(to)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_with_an_invalid_head_stops_the_start_and_is_kept() {
+        let folder = tempfile::tempdir().unwrap();
+        let snapshot = folder.path().join("snapshots/1");
+        fs::create_dir_all(snapshot.join(STATE)).unwrap();
+        fs::write(snapshot.join(HEAD), "{}").unwrap();
+        let error = SnapshotStore::open(folder.path()).err().unwrap();
+        assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+        assert!(snapshot.join(STATE).is_dir());
+    }
 }

@@ -83,8 +83,8 @@ impl FastElection {
     }
 }
 
-/// Requests votes until there is a leader. When a whole cluster restarts, the other nodes may start later than this one, and can vote
-/// immediately only for their last leader.
+/// Requests votes until there is a leader. When a whole cluster restarts, the other nodes may start later than this one, and vote only
+/// once the lease that they may have granted has expired.
 pub async fn campaign_until_led(raft: &openraft::Raft<Types, StateMachine>, every: Duration, give_up: Instant) {
     ask_for_votes(raft, every, give_up, || raft.metrics().borrow_watched().current_leader.is_some()).await;
 }

@@ -3,8 +3,8 @@
 //! A commit takes as long as the round trip from the leader to a majority. Raft replaces a leader that is silent, but not one whose packets
 //! are late or lost now and then: every write is slow as long as that lasts. So a leader measures its heartbeats. If they stay slow, each
 //! voter sends some pings to all others and reports the round trip to a majority. If a follower is much faster than the leader, it becomes
-//! the transfer target in the status, and `core::node` transfers leadership to it. The leader's pings must be slow too: the response to a
-//! heartbeat also waits for the follower's disk, which no transfer speeds up.
+//! the transfer target in the status, and `core::node` transfers leadership to it. The leader's pings must be slow too: a heartbeat can
+//! also wait for the follower's Raft core, which no transfer speeds up.
 //!
 //! If all connections are long (nodes on three continents), no follower is faster, and nothing happens. Nor does it if the leader is slow
 //! because of its load, which would move with leadership: a leader whose timers are late doesn't measure, and a node that received

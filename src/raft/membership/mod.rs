@@ -58,7 +58,7 @@ pub async fn add(raft: &Core, id: NodeId, seat: MemberInfo) -> Result<(), Member
         let metrics = raft.metrics();
         let now = metrics.borrow_watched();
         let membership = now.membership_config.membership();
-        (membership.get_node(&id.0).cloned(), membership.learner_ids().any(|learner| learner == id.0))
+        (membership.get_node(&id.0).cloned(), membership.non_write_voter_ids().any(|learner| learner == id.0))
     };
     if is_learner {
         // The peer may have an empty data folder. That is harmless for a learner, which is part of no quorum; a voter must be removed
@@ -223,7 +223,7 @@ fn has_answered(voter: u64, within: Duration, now: &RaftMetrics<Types>) -> bool 
 }
 
 fn patience(raft: &Core) -> Duration {
-    Duration::from_millis(raft.config().heartbeat_interval) * HEARTBEATS_MISSED
+    crate::config::heartbeat_timeout(raft.config()) * HEARTBEATS_MISSED
 }
 
 /// Returns a voter that is nearly up to date. The choice varies with the term, as the first choice may have transferred leadership back.

@@ -34,7 +34,7 @@ impl Promotions {
     /// Records which learners respond. Returns one that should vote now, if this node leads and can change the membership.
     pub fn observe(&mut self, metrics: &RaftMetrics<Types>) -> Option<u64> {
         let membership = metrics.membership_config.membership();
-        let responding = membership.learner_ids().filter(|id| has_answered(*id, self.silence_max, metrics));
+        let responding = membership.non_write_voter_ids().filter(|id| has_answered(*id, self.silence_max, metrics));
         self.stable_since = responding.map(|id| (id, self.stable_since.get(&id).copied().unwrap_or_else(Instant::now))).collect();
 
         let replication = metrics.replication.as_ref()?;

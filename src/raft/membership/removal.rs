@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{CONTACT_TIMEOUT, Core};
 use crate::network::transport::{RaftRpc, Transport};
-use crate::network::wire::{REMOVED, encode};
+use crate::network::wire::{REMOVED, encode_vote_request};
 use crate::types::{Types, Vote};
 use coffer_types::NodeId;
 
@@ -51,7 +51,7 @@ impl RemovalNotice {
 /// Waits until a member reports that the removal of this former leader is committed.
 ///
 /// A leader that is deposed during its own removal receives no more entries, and so no result. That is likely with two voters: the other
-/// one elects itself as soon as it has the entry.
+/// one needs no vote once it has the entry.
 pub async fn until_reported(raft: &Core, transport: &dyn Transport) {
     loop {
         sleep(QUERY_INTERVAL).await;
@@ -60,7 +60,7 @@ pub async fn until_reported(raft: &Core, transport: &dyn Transport) {
             continue;
         }
         // A pre-vote changes nothing, and all releases respond to that of a removed node with the notice.
-        let request = encode(&VoteRequest::<Types>::new(Vote::new(now.current_term, now.id), None));
+        let request = encode_vote_request(&VoteRequest::<Types>::new(Vote::new(now.current_term, now.id), None));
         for (id, seat) in now.membership_config.nodes() {
             let call = transport.call(NodeId(*id), &seat.member, RaftRpc::PreVote, request.clone());
             if matches!(timeout(CONTACT_TIMEOUT, call).await, Ok(Ok(response)) if response == REMOVED) {

@@ -20,8 +20,8 @@ use openraft::base::BoxFuture;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, timeout};
@@ -38,7 +38,7 @@ use coffer_types::NodeId;
 use commit_limit::limit_commit;
 use contact::{PeerHeartbeats, RoundTrips};
 use transport::{RaftRpc, Transport, TransportError};
-use wire::{REMOVED, SnapshotHead, decode, decode_append_response, encode, encode_append};
+use wire::{REMOVED, SnapshotHead, decode, decode_append_response, encode, encode_append, encode_vote_request};
 
 /// Maximum number of append messages in flight to one peer: enough for a connection with a long round trip, few enough to bound memory.
 const WINDOW: usize = 64;
@@ -55,6 +55,8 @@ pub struct Network {
     pub removal_notice: Arc<watch::Sender<bool>>,
     /// A stream with unanswered messages is closed if nothing arrives for this time.
     pub stall: Duration,
+    /// See [`crate::config::heartbeat_timeout`].
+    pub heartbeat_timeout: Duration,
     /// Heartbeat statistics by peer.
     pub round_trips: RoundTrips,
     /// Records the messages that peers accepted.
@@ -175,7 +177,7 @@ impl PeerNetwork {
         rpc: &VoteRequest<Types>,
         option: &RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let response = self.call(RPCTypes::Vote, call, encode(rpc), option).await?;
+        let response = self.call(RPCTypes::Vote, call, encode_vote_request(rpc), option).await?;
         if response == REMOVED {
             return Err(self.removal_notice());
         }
@@ -194,10 +196,10 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let mut responses = RaftNetworkV2::stream_append(self, futures::stream::iter([rpc]), option).await?;
         match responses.next().await {
-            Some(response) => Ok(response?.into()),
+            Some(response) => response,
             None => Err(RPCError::Network(NetworkError::from_string("the stream closed without a response"))),
         }
     }
@@ -206,14 +208,16 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
-            let (this, stall) = (&*self, self.network.stall);
-            // One message per stream: openraft opens a stream for each heartbeat, and drops it when the timeout expires.
-            let beat = self.beats.as_ref().map(|line| HeartbeatGuard { line, at: Instant::now(), missed_counts_as: Some(stall) });
+            let this = &*self;
+            // openraft opens a stream for each heartbeat.
+            let stall = if self.beats.is_some() { self.network.heartbeat_timeout } else { self.network.stall };
+            let beat =
+                self.beats.as_ref().map(|line| HeartbeatGuard { line, at: Instant::now(), missed_counts_as: Some(self.network.stall) });
             let (unanswered, acknowledged) = (InFlightAppends::default(), AcknowledgedIndex::default());
             let window = Arc::new(Semaphore::new(WINDOW));
             let messages = {
@@ -273,7 +277,7 @@ impl RaftNetworkV2<Types> for PeerNetwork {
                     Err(error) => Err(this.failed(RPCTypes::AppendEntries, stall, &error)),
                 };
                 // A follower that lacks earlier entries still accepts this node as its leader.
-                if let (Some(sent), Ok(Ok(_) | Err(StreamAppendError::Conflict(_)))) = (&sent, &result) {
+                if let (Some(sent), Ok(Ok(_) | Err(AppendError::Conflict { .. }))) = (&sent, &result) {
                     this.network.leader_lease.confirmed(this.target, sent.term, sent.round);
                     this.network.leader_lease.answered(this.target, sent.term, sent.at);
                 }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderRequest, VoteRequest};
 use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedRwLockReadGuard, RwLock};
 use tokio::time::Instant;
 
@@ -22,8 +22,8 @@ use super::addresses::Addresses;
 use super::contact::LeaderLastSeen;
 use super::transport::{RaftRpc, Receiver};
 use super::wire::{
-    AppendResponse, FEATURES, FEATURES_REQUEST, KNOWS_RESTORE, LeaderClaim, REMOVED, SnapshotHead, decode, decode_append, encode,
-    encode_append_response,
+    AppendResponse, FEATURES, FEATURES_REQUEST, KNOWS_RESTORE, LeaderClaim, REMOVED, SnapshotHead, decode, decode_append,
+    decode_vote_request, encode, encode_append_response,
 };
 use crate::apply::adapter::StateMachine;
 use crate::apply::snapshot::{SnapshotFiles, SnapshotStore};
@@ -49,10 +49,6 @@ pub struct GatedReceiver {
     pub gate: Arc<RwLock<()>>,
     /// Locked by an installation.
     pub installing: Arc<AsyncMutex<()>>,
-    /// This node doesn't vote before this time: a leader may still hold a lease that this node granted before it restarted.
-    pub votes_from: Instant,
-    /// The node that may hold that lease. This node votes for it earlier, because a node that requests votes doesn't lead.
-    pub promised_to: Option<u64>,
     /// Time of the last message from a leader.
     pub leader_last_seen: Arc<LeaderLastSeen>,
     /// Notifies `fast_election` of a broken connection to a leader.
@@ -100,17 +96,13 @@ impl GatedReceiver {
         if !self.catch_up.may_elect(request.last_log_id) {
             return Err("this node is new and does not vote for candidates that may lack committed entries".to_owned());
         }
-        let was_promised = self.promised_to == Some(request.vote.leader_id.voted_for);
-        if request.leadership_transfer || was_promised || Instant::now() >= self.votes_from {
-            return Ok(());
-        }
-        Err("this node has just started and cannot vote yet".to_owned())
+        Ok(())
     }
 
     async fn answer(&self, call: RaftRpc, message: Bytes) -> Result<Bytes, String> {
         match call {
             RaftRpc::Vote => {
-                let request = decode(&message)?;
+                let request = decode_vote_request(&message, self.log.vote())?;
                 if self.was_removed(&request) {
                     return Ok(Bytes::from_static(REMOVED));
                 }
@@ -121,7 +113,7 @@ impl GatedReceiver {
                 Ok(encode(&self.raft.vote(request).await.map_err(|error| error.to_string())?))
             }
             RaftRpc::PreVote => {
-                let request = decode(&message)?;
+                let request = decode_vote_request(&message, self.log.vote())?;
                 if self.was_removed(&request) {
                     return Ok(Bytes::from_static(REMOVED));
                 }
@@ -254,7 +246,7 @@ impl Receiver for GatedReceiver {
                 // accepted.
                 let request = AppendEntriesRequest { vote, prev_log_id: Some(last), entries: Vec::new(), leader_commit: Some(last) };
                 let response = raft.append_entries(request).await.map_err(|error| error.to_string())?;
-                let vote = if let AppendEntriesResponse::HigherVote(higher) = response { higher } else { vote };
+                let vote = if let Err(AppendError::HigherVote(higher)) = response { higher } else { vote };
                 return Ok(encode(&SnapshotResponse::<Types>::new(vote)));
             }
             let snapshot = Snapshot { meta, snapshot: SnapshotFiles::Staged(folder) };

@@ -1,14 +1,14 @@
 //! Encoding of openraft's messages between nodes. Appends are binary and contain commands unchanged; other messages are rare and use JSON.
 
 use bytes::{Buf, BufMut, Bytes};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::log::entry::{
     DecodeError, entry_len, get_entry, get_log_id, get_log_id_opt, get_vote, put_entry, put_log_id, put_log_id_opt, put_vote,
 };
-use crate::types::{SnapshotMeta, Types, Vote};
+use crate::types::{LogId, SnapshotMeta, Types, Vote};
 
 const VERSION: u8 = 2;
 
@@ -61,6 +61,30 @@ pub fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<T, String> {
     serde_json::from_slice(bytes).map_err(|error| format!("malformed raft message: {error}"))
 }
 
+/// A vote request in the form of all releases. Those up to 0.2.0 mark a leadership transfer without naming the leader.
+#[derive(Serialize, Deserialize)]
+struct WireVoteRequest {
+    vote: Vote,
+    last_log_id: Option<LogId>,
+    #[serde(default)]
+    leadership_transfer: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    leadership_transfer_from: Option<Vote>,
+}
+
+pub fn encode_vote_request(request: &VoteRequest<Types>) -> Bytes {
+    let VoteRequest { vote, last_log_id, leadership_transfer_from } = *request;
+    encode(&WireVoteRequest { vote, last_log_id, leadership_transfer: leadership_transfer_from.is_some(), leadership_transfer_from })
+}
+
+/// `own_vote` stands for the leader of an unnamed transfer, if it is of the term before the request's.
+pub fn decode_vote_request(bytes: &Bytes, own_vote: Option<Vote>) -> Result<VoteRequest<Types>, String> {
+    let WireVoteRequest { vote, last_log_id, leadership_transfer, leadership_transfer_from } = decode(bytes)?;
+    let precedes = |own: &Vote| own.leader_id.term.checked_add(1) == Some(vote.leader_id.term);
+    let unnamed_leader = own_vote.filter(|own| leadership_transfer && precedes(own));
+    Ok(VoteRequest { vote, last_log_id, leadership_transfer_from: leadership_transfer_from.or(unnamed_leader) })
+}
+
 pub fn encode_append(request: &AppendEntriesRequest<Types>) -> Bytes {
     let mut out = Vec::with_capacity(128 + request.entries.iter().map(entry_len).sum::<usize>());
     out.put_u8(VERSION);
@@ -93,7 +117,7 @@ pub fn decode_append(mut from: Bytes) -> Result<AppendEntriesRequest<Types>, Dec
 #[derive(Clone, Debug, PartialEq)]
 pub struct AppendResponse {
     /// Whether the entries match the follower's log.
-    pub result: StreamAppendResult<Types>,
+    pub result: AppendResult<Types>,
     /// Whether the follower is sealed. `None` from versions that don't report it.
     pub is_sealed: Option<bool>,
 }
@@ -105,11 +129,11 @@ pub fn encode_append_response(response: &AppendResponse) -> Bytes {
             out.put_u8(0);
             put_log_id_opt(&mut out, matched.as_ref());
         }
-        Err(StreamAppendError::Conflict(at)) => {
+        Err(AppendError::Conflict { log_id: at, .. }) => {
             out.put_u8(1);
             put_log_id(&mut out, at);
         }
-        Err(StreamAppendError::HigherVote(vote)) => {
+        Err(AppendError::HigherVote(vote)) => {
             out.put_u8(2);
             put_vote(&mut out, vote);
         }
@@ -122,8 +146,8 @@ pub fn encode_append_response(response: &AppendResponse) -> Bytes {
 pub fn decode_append_response(mut from: Bytes) -> Result<AppendResponse, DecodeError> {
     let result = match from.try_get_u8()? {
         0 => Ok(get_log_id_opt(&mut from)?),
-        1 => Err(StreamAppendError::Conflict(get_log_id(&mut from)?)),
-        2 => Err(StreamAppendError::HigherVote(get_vote(&mut from)?)),
+        1 => Err(AppendError::Conflict { log_id: get_log_id(&mut from)?, hint: None }),
+        2 => Err(AppendError::HigherVote(get_vote(&mut from)?)),
         _ => return Err(DecodeError::Unknown("append result")),
     };
     Ok(AppendResponse { result, is_sealed: from.first().map(|sealed| *sealed != 0) })
@@ -134,10 +158,46 @@ mod tests {
     use openraft::EntryPayload;
 
     use super::*;
-    use crate::types::{Entry, LogId, Payload, log_id};
+    use crate::types::{Entry, MemberInfo, Payload, log_id};
 
     fn id(index: u64) -> LogId {
         log_id(3, index)
+    }
+
+    /// JSON as written by 0.2.0, with openraft 0.10.0-alpha.37.
+    fn released(name: &str) -> Bytes {
+        encode(&serde_json::from_str::<serde_json::Value>(include_str!("released_formats.json")).unwrap()[name])
+    }
+
+    #[track_caller]
+    fn check_unchanged<T: Serialize + DeserializeOwned>(name: &str) {
+        assert_eq!(encode(&decode::<T>(&released(name)).unwrap()), released(name));
+    }
+
+    #[test]
+    fn json_of_openraft_is_that_of_earlier_releases() {
+        use openraft::raft::{SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteResponse};
+        check_unchanged::<LogId>("log_id");
+        check_unchanged::<openraft::Membership<u64, MemberInfo>>("membership");
+        check_unchanged::<SnapshotMeta>("snapshot_head");
+        check_unchanged::<VoteResponse<Types>>("vote_response");
+        check_unchanged::<TransferLeaderRequest<Types>>("transfer_request");
+        check_unchanged::<Vec<TransferLeaderResponse<Types>>>("transfer_responses");
+        check_unchanged::<SnapshotResponse<Types>>("snapshot_response");
+    }
+
+    #[test]
+    fn leadership_transfers_work_in_both_directions_with_earlier_releases() {
+        let leader = Vote::new_committed(3, 1);
+        let transfer = decode_vote_request(&released("transfer_vote_request"), Some(leader)).unwrap();
+        assert_eq!(transfer.leadership_transfer_from, Some(leader));
+        assert_eq!(decode::<serde_json::Value>(&encode_vote_request(&transfer)).unwrap()["leadership_transfer"], true);
+
+        let delayed = decode_vote_request(&released("transfer_vote_request"), Some(Vote::new_committed(4, 3))).unwrap();
+        assert_eq!(delayed.leadership_transfer_from, None);
+
+        let election = decode_vote_request(&released("vote_request"), Some(leader)).unwrap();
+        assert_eq!(encode_vote_request(&election), released("vote_request"));
     }
 
     #[test]
@@ -158,8 +218,8 @@ mod tests {
 
     #[test]
     fn append_responses_round_trip() {
-        let higher = StreamAppendError::HigherVote(Vote::new(9, 1));
-        for result in [Ok(None), Ok(Some(id(8))), Err(StreamAppendError::Conflict(id(2))), Err(higher)] {
+        let higher = AppendError::HigherVote(Vote::new(9, 1));
+        for result in [Ok(None), Ok(Some(id(8))), Err(AppendError::Conflict { log_id: id(2), hint: None }), Err(higher)] {
             for is_sealed in [None, Some(false), Some(true)] {
                 let response = AppendResponse { result: result.clone(), is_sealed };
                 assert_eq!(decode_append_response(encode_append_response(&response)).unwrap(), response);

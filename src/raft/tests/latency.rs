@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::Consensus;
 use crate::log::hooked_disk::hooked_disk;
-use crate::testing::{Group, Node, StateLocation, wait_until, write};
+use crate::testing::{Group, StateLocation, wait_until, write};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_slow_connections_publishes_a_transfer_target() {
@@ -31,7 +31,12 @@ async fn slow_disks_cause_no_leadership_transfer() {
     })
     .await;
     DELAY_MS.store(100, Ordering::Relaxed);
-    check_no_transfer_target(&group, async |leader| write(leader, "a").await).await;
+    let leader = &group.nodes[group.leader(None).await];
+    // Five seconds: time for several checks of the leader, and a measurement.
+    for _ in 0..50 {
+        write(leader, "a").await;
+        assert_eq!(leader.raft().status().borrow().transfer_target, None);
+    }
 }
 
 /// The leader's pings time out, and those between the followers don't.
@@ -44,16 +49,11 @@ async fn slightly_slower_connections_cause_no_leadership_transfer() {
     .await;
     group.wires.lock().unwrap().all_take = Duration::from_millis(28);
     group.slow_down(group.leader(None).await);
-    check_no_transfer_target(&group, async |_| tokio::time::sleep(Duration::from_millis(10)).await).await;
-}
-
-/// Repeats `step` on the leader until it has compared its round trips with those of its followers.
-async fn check_no_transfer_target(group: &Group, step: impl AsyncFn(&Node)) {
     let leader = &group.nodes[group.leader(None).await];
     let steps = async {
         // A measurement asks two followers. The second one begins after the leader has evaluated the first.
         while group.wires.lock().unwrap().latency_requests <= 2 {
-            step(leader).await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
             assert_eq!(leader.raft().status().borrow().transfer_target, None);
         }
     };
