@@ -205,6 +205,11 @@ pub trait Link: Send + Sync + 'static {
     /// # Errors
     /// See [`LinkError`].
     async fn connect(&self, addrs: &[String]) -> Result<Duplex<FromSecondary, FromPrimary>, LinkError>;
+
+    /// Bytes that have arrived on the open stream, also of a message that is incomplete. Zero if messages arrive at once.
+    fn received_bytes(&self) -> u64 {
+        0
+    }
 }
 
 /// The primary's side. `cluster` passes each accepted stream to it, with the id in the client certificate.

@@ -19,8 +19,11 @@ use coffer_state_machine::{Command, DrCommand, DrState, Op, PageId, PageSum};
 use coffer_types::limits::{BATCH_OPS_MAX, FRAME_BYTES_MAX};
 use coffer_types::{Generation, Position, RowKey, Scope, SetId, Timestamp};
 
-/// Number of pages in one request.
+/// Number of pages after which their rows are proposed, even if they fill no part.
 const WINDOW: usize = 128;
+
+/// Maximum number of pages in one request. Two requests are in flight, so the line never idles. Flow control bounds the rows in memory.
+const REQUEST_PAGES_MAX: usize = 8192;
 
 /// Maximum size of a row in a command besides path and value.
 const ROW_OVERHEAD_BYTES: usize = 32;
@@ -211,6 +214,10 @@ impl Resync {
             for path in own.into_keys() {
                 self.gather(Op::Delete { key: RowKey::new(self.scope, path) });
             }
+            let ends_window = self.progress.pages_done.is_multiple_of(WINDOW) && !self.asked.is_empty();
+            if ends_window && !self.is_proposing && self.parts.is_empty() && !self.part.is_empty() {
+                self.close_part();
+            }
         } else {
             self.own = Some(own);
         }
@@ -258,13 +265,10 @@ impl Resync {
     }
 
     fn advance(&mut self, out: &mut Vec<ResyncAction>) {
-        if self.asked.is_empty() && !self.to_fetch.is_empty() {
-            if !self.is_proposing && self.parts.is_empty() && !self.part.is_empty() {
-                self.close_part();
-            }
-            let next = self.to_fetch.len().min(WINDOW);
-            self.asked = self.to_fetch.drain(..next).collect();
-            out.push(ResyncAction::Send(FromSecondary::FetchPages { scope: self.scope, pages: self.asked.iter().copied().collect() }));
+        while self.asked.len() <= REQUEST_PAGES_MAX && !self.to_fetch.is_empty() {
+            let pages = Vec::from_iter(self.to_fetch.drain(..self.to_fetch.len().min(REQUEST_PAGES_MAX)));
+            self.asked.extend(&pages);
+            out.push(ResyncAction::Send(FromSecondary::FetchPages { scope: self.scope, pages }));
         }
         let is_all_here = self.is_compared && self.asked.is_empty() && self.to_fetch.is_empty();
         if is_all_here && !self.next_scopes.is_empty() {
@@ -395,6 +399,18 @@ mod tests {
         let mut ours = Rows::new();
         let (_, done) = run(&mut ours, &theirs, 9, 1);
         assert!(!done && !ours.is_empty());
+    }
+
+    #[test]
+    fn the_next_request_is_sent_before_the_last_one_is_complete() {
+        let mut actions = Vec::new();
+        let mut resync = Resync::begin(target(), Arc::default(), &mut actions);
+        resync.differing((0..=u16::MAX).map(PageId).collect(), &mut actions);
+        for page in 0..u16::try_from(3 * REQUEST_PAGES_MAX).unwrap() {
+            resync.own_rows([]);
+            resync.rows(PageId(page), Vec::new(), true, &mut actions).unwrap();
+            assert!((REQUEST_PAGES_MAX..=2 * REQUEST_PAGES_MAX).contains(&resync.asked.len()));
+        }
     }
 
     #[test]

@@ -20,8 +20,12 @@ use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, SyncState, Wa
 use coffer_storage::StorageError;
 use coffer_types::{SetId, Timestamp, WalIndex};
 
-/// Silence of the primary after which the stream is closed. A primary sends a heartbeat each second.
+/// Time without a byte after which the stream is closed. A primary sends a heartbeat each second.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
+
+/// Time without a complete message after which the secondary sends heartbeats unasked. On a thin line, those of the primary queue behind
+/// records, and the primary would take the missing responses for silence.
+const KEEP_ALIVE_AFTER: Duration = Duration::from_secs(1);
 
 /// Time for a replaced primary to read the greeting and close the stream. If the secondary closed it at once, that primary might never
 /// learn of its successor.
@@ -85,6 +89,8 @@ impl<'s> ApplySession<'s> {
     async fn serve(&mut self, stream: Duplex<FromSecondary, FromPrimary>) -> String {
         let Duplex { out, mut incoming } = stream;
         let mut last_message_at = Instant::now();
+        let mut last_byte_at = Instant::now();
+        let mut received_bytes = self.parts().link.received_bytes();
         let mut tick = tokio::time::interval(Duration::from_secs(1));
         let mut event = Some(ApplyEvent::Connected);
         loop {
@@ -141,7 +147,11 @@ impl<'s> ApplySession<'s> {
                         let now = self.parts().clock.now();
                         self.shared.status.of_primary(|primary| primary.listened = now);
                     }
-                    if last_message_at.elapsed() > SILENCE_MAX {
+                    if std::mem::replace(&mut received_bytes, self.parts().link.received_bytes()) != received_bytes {
+                        last_byte_at = Instant::now();
+                        self.record_progress(last_message_at.elapsed());
+                    }
+                    if last_message_at.max(last_byte_at).elapsed() > SILENCE_MAX {
                         return "received nothing from the primary for too long".to_owned();
                     }
                     if self.stale.as_ref().is_some_and(|(since, _)| since.elapsed() > STALE_MAX) {
@@ -151,6 +161,17 @@ impl<'s> ApplySession<'s> {
                 }
             };
         }
+    }
+
+    /// Handles bytes that have arrived since the last tick.
+    fn record_progress(&mut self, since_last_message: Duration) {
+        if since_last_message < KEEP_ALIVE_AFTER {
+            return;
+        }
+        let now = self.parts().clock.now();
+        self.shared.status.of_primary(|primary| primary.listened = now);
+        let heartbeat = self.heartbeat(self.services.audit.report());
+        self.outbox.push_back(heartbeat);
     }
 
     fn handle_event(&mut self, event: ApplyEvent) -> Result<(), StorageError> {
