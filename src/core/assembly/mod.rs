@@ -177,6 +177,10 @@ impl Services {
             streams: [streams, dr_streams],
             primary_client: primary_client.clone(),
             voter_client: deps.voter_client.clone(),
+            is_unaudited: {
+                let audit = audit.clone();
+                Arc::new(move || audit.health().is_total)
+            },
             contacts: [deps.primary_contact, dr_contact],
             first_rows: first_rows.clone(),
             divergence: divergence.clone(),

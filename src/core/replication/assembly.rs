@@ -53,6 +53,8 @@ pub struct ReplicationDeps {
     pub upstream: Arc<dyn Upstream>,
     /// Tracks which writes secondaries have confirmed.
     pub gate: Arc<SyncGate>,
+    /// Reports whether all audit devices fail.
+    pub is_unaudited: Arc<dyn Fn() -> bool + Send + Sync>,
     /// Features that a secondary must support.
     pub feature_usage: Arc<FeatureUsage>,
 }
@@ -66,6 +68,7 @@ impl ReplicationDeps {
             ctx: self.context.clone(),
             gate: self.gate.clone(),
             voter_client: self.voter_client.clone(),
+            is_unaudited: self.is_unaudited.clone(),
             performance,
             dr,
         });

@@ -1,6 +1,7 @@
-//! Automatic failover of a primary that still runs: its disks are rolled back, or it reaches no other site.
+//! Automatic failover of a primary that still runs: its disks are rolled back, its audit devices fail, or it reaches no other site.
 
 use std::fs;
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
@@ -111,4 +112,22 @@ fn a_primary_that_is_cut_off_warns_rekeys_nothing_and_closes_after_max_staleness
 
     signal_others(Signal::SIGCONT);
     wait_until("the node serves again", TIMEOUT, || node.get("shared/old", token).unwrap().0 == 200);
+}
+
+#[test]
+fn a_primary_whose_audit_devices_fail_is_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let sites = start_sites(folder.path());
+    let (primary, others): (Vec<_>, Vec<_>) = sites.iter().partition(|site| is_primary(site));
+    let node = &primary[0].nodes[0];
+    put_eventually(node, &primary[0].token, "shared/app", &json!({"v": "acknowledged"}));
+    let collector = TcpListener::bind("127.0.0.1:0").unwrap();
+    let device = json!({"type": "socket", "local": true, "options": {"address": collector.local_addr().unwrap()}});
+    put_eventually(node, &primary[0].token, "sys/audit/socket", &device);
+
+    drop(collector);
+    wait_until("requests fail", TIMEOUT, || node.get("shared/app", &primary[0].token).unwrap().0 == 500);
+    wait_until("another site takes over", TIMEOUT, || others.iter().any(|site| is_primary(site)));
+    put_eventually(&others[0].nodes[0], &others[0].token, "shared/later", &json!({"v": "later"}));
+    check(others[0].nodes[0].get("shared/app", &others[0].token), 200, "acknowledged");
 }

@@ -1,6 +1,7 @@
 //! A candidate's side of a failover: it reports its role to the other voters, and is promoted once they miss the primary.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -69,8 +70,14 @@ impl Supervisor {
 
     /// This cluster's role, for the probes of the voters.
     pub(super) fn report(&self) -> SiteReport {
+        // The site keeps voting, and a primary keeps its lease until another site is elected: the device may fail at all sites, and only a
+        // primary can disable it.
+        if (self.is_unaudited)() {
+            return SiteReport::Ineligible;
+        }
         if self.ctx.store.capabilities().shared_writes {
-            return SiteReport::Primary;
+            let is_overdue = self.gate.supervision.is_commit_overdue.load(Ordering::SeqCst);
+            return if is_overdue { SiteReport::Ineligible } else { SiteReport::Primary };
         }
         let report_of = |controller: &Controller| self.report_role(&controller.site).ok().flatten();
         report_of(&self.dr).or_else(|| report_of(&self.performance)).unwrap_or(SiteReport::Ineligible)

@@ -15,6 +15,7 @@ impl Supervisor {
     /// Commits an empty entry four times per `failover_timeout`. Runs on the active node until it is dropped.
     pub(super) async fn probe_commits(&self) {
         let cannot_commit = &self.gate.supervision.cannot_commit;
+        let is_overdue = &self.gate.supervision.is_commit_overdue;
         loop {
             let group_timeout = self.gate.policy().config.failover.group.as_ref().map(|group| group.timeout);
             let Some(group_timeout) = group_timeout else {
@@ -22,13 +23,17 @@ impl Supervisor {
                 continue;
             };
             let mut commit = std::pin::pin!(self.commit_empty_entry());
-            if timeout(group_timeout / 2, &mut commit).await.is_err() {
+            let overdue_after = group_timeout / 20;
+            let is_late = timeout(overdue_after, &mut commit).await.is_err();
+            is_overdue.store(is_late, Ordering::SeqCst);
+            if is_late && timeout(group_timeout / 2 - overdue_after, &mut commit).await.is_err() {
                 tracing::error!("this site can't commit, leaving the failover group");
                 cannot_commit.store(true, Ordering::SeqCst);
                 commit.await;
                 cannot_commit.store(false, Ordering::SeqCst);
                 tracing::info!("this site commits again, rejoining the failover group");
             }
+            is_overdue.store(false, Ordering::SeqCst);
             self.gate.supervision.wake.notify_one();
             sleep(group_timeout / 4).await;
         }

@@ -37,6 +37,8 @@ pub struct Supervisor {
     pub performance: Arc<Controller>,
     pub dr: Arc<Controller>,
     pub voter_client: Arc<dyn VoterClient>,
+    /// Reports whether all audit devices fail, as the readiness probe does.
+    pub is_unaudited: Arc<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl Supervisor {

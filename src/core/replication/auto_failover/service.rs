@@ -76,6 +76,7 @@ impl ActiveNodeService for AutoFailoverService {
             _ => supervisor.stop_voter().await,
         }
         self.supervisor.gate.supervision.cannot_commit.store(false, Ordering::SeqCst);
+        self.supervisor.gate.supervision.is_commit_overdue.store(false, Ordering::SeqCst);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::Controller;
 use super::role_change::concurrent_change;
+use crate::replication::gate::Withdrawal;
 use crate::replication::protocol::{PromotionNotice, SiteState};
 use crate::replication::record::{LastCommonWal, LatestPrimary, PromotionRecord, RoleRecord, Site, SuccessorCluster};
 use coffer_barrier::Txn;
@@ -85,6 +86,10 @@ impl Controller {
     pub async fn handle_tip_request(&self, reservation: Option<u64>) -> Result<LogTip, EngineError> {
         if self.site.role_record()?.may_lack_confirmed {
             return Err(EngineError::Unavailable(MAY_LACK_CONFIRMED.to_owned()));
+        }
+        // The candidate would wait for this site to store its fence.
+        if self.gate.withdrawal() == Some(Withdrawal::CannotCommit) {
+            return Err(EngineError::Unavailable("it can't commit".to_owned()));
         }
         if let Some(generation) = reservation.map(Generation) {
             let observation = Observation::new(generation, Evidence::Reservation);

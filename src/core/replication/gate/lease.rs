@@ -24,6 +24,8 @@ pub struct Supervision {
     pub group: ArcSwapOption<Group>,
     /// See [`Withdrawal::CannotCommit`].
     pub cannot_commit: AtomicBool,
+    /// Precedes `cannot_commit`. The voters count the failover timeout from then on.
+    pub is_commit_overdue: AtomicBool,
     /// By log: whether this node has committed that no secondary of it is a candidate.
     is_released: [AtomicBool; 2],
     first_lease_deadline: Mutex<Option<(Rank, Instant)>>,
@@ -31,7 +33,7 @@ pub struct Supervision {
     pub wake: Notify,
 }
 
-prove_sync!(Supervision: group, cannot_commit, is_released, first_lease_deadline, wake);
+prove_sync!(Supervision: group, cannot_commit, is_commit_overdue, is_released, first_lease_deadline, wake);
 
 impl Supervision {
     /// Reports whether the group has allowed this primary to continue without the secondaries of `log`.

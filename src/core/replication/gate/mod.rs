@@ -28,6 +28,7 @@ use tokio::time::timeout;
 
 pub use in_sync::InSyncTracker;
 pub use policy::SyncPolicy;
+pub use withdrawal::Withdrawal;
 
 use crate::base::{DurabilityGate, LogMark, NodeContext, RowValue, VersionedValue};
 use coffer_replication::{ReplicationHandle, Shipment};
