@@ -12,6 +12,7 @@ use http::{Request, Response, Uri};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rustls::CertificateError;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::body::Body;
@@ -76,9 +77,10 @@ impl Connection {
     /// # Errors
     /// See [`DialError`].
     pub async fn dial(addr: &str, identity: &PeerCredentials, expected: Option<&str>, keep_alive: KeepAlive) -> Result<Self, DialError> {
-        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, Self::handshake(addr, identity, expected, keep_alive)).await;
+        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, Self::open(addr, identity, keep_alive, FRAME_BYTES)).await;
         let result = match dialled {
-            Ok(Ok(connection)) => return Ok(connection),
+            Ok(Ok((connection, name))) if expected.is_none_or(|expected| name == expected) => return Ok(connection),
+            Ok(Ok(_)) => DialError::Failed { addr: addr.to_owned(), why: "another node responds at this address".to_owned() },
             Ok(Err(why)) => DialError::Failed { addr: addr.to_owned(), why },
             Err(_) => DialError::Timeout(addr.to_owned()),
         };
@@ -86,25 +88,26 @@ impl Connection {
         Err(result)
     }
 
-    async fn handshake(addr: &str, identity: &PeerCredentials, expected: Option<&str>, keep_alive: KeepAlive) -> Result<Self, String> {
+    /// Connects without a time limit, and returns the name of the node.
+    pub(super) async fn open(
+        addr: &str,
+        identity: &PeerCredentials,
+        keep_alive: KeepAlive,
+        frame_bytes: u32,
+    ) -> Result<(Self, String), String> {
         // Connect before reading the certificates: a stopped node is dialled again and again.
         let tcp = TcpStream::connect(addr).await.map_err(|error| error.to_string())?;
         let config = tls::client_config(identity).map_err(|error| error.to_string())?;
         tcp.set_nodelay(true).map_err(|error| error.to_string())?;
-        let stream = TlsConnector::from(config).connect(tls::server_name(), tcp).await.map_err(|error| error.to_string())?;
-        let peer = tls::peer_of(stream.get_ref().1).map(|described| described.peer);
-        match (&peer, expected) {
-            (Some(PeerId::Node(name)), Some(expected)) if name != expected => {
-                return Err("another node responds at this address".to_owned());
-            }
-            (Some(PeerId::Node(_)), _) => {}
-            _ => return Err("the server at this address is not a node of the cluster".to_owned()),
-        }
+        let stream = TlsConnector::from(config).connect(tls::server_name(), tcp).await.map_err(|error| handshake_error(&error))?;
+        let Some(PeerId::Node(name)) = tls::peer_of(stream.get_ref().1).map(|described| described.peer) else {
+            return Err("the server at this address is not a node of the cluster".to_owned());
+        };
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_frame_size(FRAME_BYTES)
+            .max_frame_size(frame_bytes)
             .keep_alive_interval(keep_alive.0)
             .keep_alive_timeout(keep_alive.1)
             .keep_alive_while_idle(true)
@@ -112,12 +115,21 @@ impl Connection {
             .await
             .map_err(|error| error.to_string())?;
         tokio::spawn(connection.map(|_| ()));
-        Ok(Self(sender))
+        Ok((Self(sender), name))
     }
 
     /// Reports whether the connection can no longer be used.
     pub fn is_closed(&self) -> bool {
         self.0.is_closed()
+    }
+}
+
+fn handshake_error(error: &std::io::Error) -> String {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)) => {
+            "another cluster responds at this address".to_owned()
+        }
+        _ => error.to_string(),
     }
 }
 

@@ -6,7 +6,6 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -45,7 +44,6 @@ struct Slot {
 }
 
 struct DialedConnection {
-    dialed_at: Instant,
     as_whom: Arc<PeerCredentials>,
     connection: Shared<BoxFuture<'static, Result<Connection, DialError>>>,
 }
@@ -82,17 +80,6 @@ impl Dialer {
         self.shared(slot, identity).await
     }
 
-    /// Returns a connection to the node of another cluster at `addr`.
-    pub(super) async fn connect_as(&self, addr: &str, identity: &PeerCredentials) -> Result<Connection, DialError> {
-        self.shared(Slot { addr: addr.to_owned(), node: None, lane: ConnectionLane::Control }, Arc::new(identity.clone())).await
-    }
-
-    /// Removes the connections to `addr` that are older than `age`.
-    pub(super) fn evict(&self, addr: &str, age: Duration) {
-        let mut dialled = self.dialled.lock().expect("no holder of this lock panics");
-        dialled.retain(|slot, connection| slot.addr != addr || connection.dialed_at.elapsed() < age);
-    }
-
     fn shared(&self, slot: Slot, identity: Arc<PeerCredentials>) -> Shared<BoxFuture<'static, Result<Connection, DialError>>> {
         let mut dialled = self.dialled.lock().expect("no holder of this lock panics");
         if let Some(connection) = dialled.get(&slot).filter(|connection| connection.serves(&identity)) {
@@ -105,7 +92,7 @@ impl Dialer {
         let dialling = tokio::spawn(async move { Connection::dial(&to.addr, &identity, to.node.as_deref(), to.lane.keep_alive()).await });
         let gone = DialError::Timeout(slot.addr.clone());
         let connection = dialling.map(|done| done.unwrap_or(Err(gone))).boxed().shared();
-        dialled.insert(slot, DialedConnection { dialed_at: Instant::now(), as_whom, connection: connection.clone() });
+        dialled.insert(slot, DialedConnection { as_whom, connection: connection.clone() });
         connection
     }
 }

@@ -15,13 +15,13 @@ use super::connection::{Failure, origin};
 use super::dialer::{ConnectionLane, Dialer};
 use super::forward_service::{FORWARD_MESSAGE_BYTES_MAX, RESPONSE_BYTES_MAX};
 use super::metrics;
-use super::primary::{self, Primary};
+use super::sites::PrimaryLink;
 use super::wire::cluster as wire;
 use super::wire::cluster::forward_client::ForwardClient;
 use coffer_core::mounts::managed_keys::KeyTest;
 use coffer_core::{
-    AuditTrialResult, FORWARDED_HEADER, FileReport, ForwardError, PluginFile, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,
-    RawRequest, RawResponse, Upstream,
+    AuditTrialResult, FORWARDED_HEADER, FileReport, ForwardError, PluginFile, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest,
+    RawResponse, Upstream,
 };
 use coffer_raft::{Member, Peer, RaftStatus};
 
@@ -33,13 +33,13 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(90);
 pub struct Forwarder {
     dialer: Dialer,
     status: watch::Receiver<RaftStatus>,
-    primary: Primary,
+    primary: PrimaryLink,
 }
 
 impl Forwarder {
-    /// Forwards to the active node in `status`, and to the primary in `primary` if this cluster is a secondary.
-    pub fn new(dialer: Dialer, status: watch::Receiver<RaftStatus>, primary: watch::Receiver<Option<PrimaryContact>>) -> Self {
-        Self { dialer, status, primary: Primary::new(primary) }
+    /// Forwards to the active node in `status`, and to `primary` if this cluster is a secondary.
+    pub fn new(dialer: Dialer, status: watch::Receiver<RaftStatus>, primary: PrimaryLink) -> Self {
+        Self { dialer, status, primary }
     }
 
     fn active(&self) -> Result<Peer, ForwardError> {
@@ -89,9 +89,8 @@ impl Upstream for Forwarder {
 
     async fn to_primary(&self, call: PrimaryWriteRequest) -> Result<PrimaryWriteResponse, ForwardError> {
         let began = Instant::now();
-        let sent = tokio::time::timeout(FORWARD_TIMEOUT, primary::call(&self.primary, call)).await;
+        let result = self.primary.write(&call).await;
         ::metrics::histogram!(metrics::FORWARD_SHARED).record(coffer_telemetry::millis(began.elapsed()));
-        let result = sent.unwrap_or_else(|_| Err(ForwardError::Unknown("no response in time".to_owned())));
         count("primary", &result);
         result
     }

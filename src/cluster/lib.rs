@@ -13,8 +13,8 @@
 //! | others | none: the connection is closed |
 //!
 //! For outgoing calls, this folder implements the interfaces of lower layers: [`RaftTransport`] for `raft::transport::Transport`,
-//! [`Forwarder`] for `core::Upstream`, [`ReplicationLink`] for `replication::link::Link`. All of them use a [`Dialer`], which follows this
-//! node's identity when it is renewed.
+//! and [`Forwarder`] for `core::Upstream`. Within the cluster, they use a [`Dialer`], which follows this node's identity when it is renewed.
+//! All traffic to other sites uses the [`SiteTransport`].
 //!
 //! Order of construction: identity → [`Dialer`] → [`RaftTransport`] → `raft` → [`Forwarder`] → `core` → [`start`].
 //!
@@ -37,14 +37,13 @@ mod listener;
 mod member_verifier;
 mod metered;
 mod metrics;
-mod primary;
 mod probe;
 #[cfg(any(test, fuzzing))]
 pub mod properties;
 mod raft_service;
 mod raft_transport;
 mod renew;
-mod replication_link;
+mod sites;
 mod snapshot;
 mod voter;
 mod wire;
@@ -66,11 +65,9 @@ use tonic::service::Routes;
 
 pub use dialer::Dialer;
 pub use forward::Forwarder;
-pub use primary::call_primary;
-pub use probe::probe;
 pub use raft_transport::RaftTransport;
-pub use replication_link::{ReplicationLink, announce_generation, bootstrap, discover, request_history, send_promotion_notice};
-pub use voter::{VoterTransport, start_witness};
+pub use sites::{GrpcDialer, Lane, NodeReport, PrimaryApi, PrimaryLink, SiteClient, SiteConnection, SiteDialer, SiteError, SiteTransport};
+pub use voter::start_witness;
 
 use coffer_core::{NodeState, PeerNodeService, RequestServer, SecondaryService};
 use coffer_crypto::cert::PeerCredentials;

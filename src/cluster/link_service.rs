@@ -18,13 +18,12 @@ use tonic::{Request, Response, Status, Streaming};
 use super::forward_service::{FORWARD_MESSAGE_BYTES_MAX, not_active};
 use super::link_encoder::{LinkBody, LinkEncoder};
 use super::listener::PeerInfo;
-use super::replication_link::MESSAGES_AHEAD;
 use super::wire::replication::replication_server::{Replication, ReplicationServer};
 use super::wire::replication::{
     BootstrapReply, BootstrapRequest, FenceReply, FenceRequest, FromPrimary, FromSecondary, HistoryReply, HistoryRequest, PrimaryCall,
     PrimaryReply, SiteState, WhoIsActiveReply, WhoIsActiveRequest,
 };
-use super::{ReplicationServices, Services, link_wire, metrics};
+use super::{NodeReport, ReplicationServices, Services, link_wire, metrics};
 use coffer_core::PeerNodeService;
 use coffer_core::replication::FenceError;
 use coffer_crypto::cert::PeerId;
@@ -33,6 +32,8 @@ use coffer_replication::link::{Duplex, LinkError};
 use coffer_state_machine::HISTORY_PROBES_MAX;
 use coffer_types::WalIndex;
 
+/// Number of messages of a link that may wait for the network in each direction. Then sending waits.
+pub(super) const MESSAGES_AHEAD: usize = 8;
 /// Interval of admission checks on an open link.
 const ADMISSION_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -221,15 +222,7 @@ impl Replication for LinkService {
 
     async fn who_is_active(&self, request: Request<WhoIsActiveRequest>) -> Result<Response<WhoIsActiveReply>, Status> {
         let secondaries = self.caller(&request)?.services.secondaries;
-        let is_active = self.node.is_active() && secondaries.is_in_service();
-        if let Some(cluster_addrs) = secondaries.configured_cluster_addrs() {
-            return Ok(Response::new(WhoIsActiveReply { is_active, active: None, cluster_addrs }));
-        }
-        let status = self.status.borrow();
-        Ok(Response::new(WhoIsActiveReply {
-            is_active,
-            active: status.leader_peer().map(|leader| leader.member.cluster_addr.clone()),
-            cluster_addrs: status.peers.iter().map(|peer| peer.member.cluster_addr.clone()).collect(),
-        }))
+        let NodeReport { is_active, active, cluster_addrs } = NodeReport::of(self.node.as_ref(), secondaries.as_ref(), &self.status);
+        Ok(Response::new(WhoIsActiveReply { is_active, active, cluster_addrs }))
     }
 }

@@ -246,6 +246,9 @@ impl SecondaryService for Fakes {
             dev_root_token: None,
         })
     }
+    fn outer_addrs(&self) -> Option<Vec<String>> {
+        self.configured_cluster_addrs()
+    }
     fn configured_cluster_addrs(&self) -> Option<Vec<String>> {
         self.told.lock().unwrap().clone()
     }

@@ -1,7 +1,6 @@
-//! Transport of the failover group: the client, the service, and the port of a witness. Not here: the messages (`failover`).
+//! Serves the voters of the failover group, on a cluster or a witness. Not here: the messages (`failover`), sending them (`sites`).
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use serde::Serialize;
@@ -10,45 +9,15 @@ use tokio::sync::watch;
 use tonic::service::Routes;
 use tonic::{Request, Status};
 
-use super::connection::origin;
+use super::Handle;
 use super::listener::{ClusterListener, PeerInfo};
 use super::wire::replication::VoterMessage;
-use super::wire::replication::failover_client::FailoverClient;
 use super::wire::replication::failover_server::{Failover, FailoverServer};
-use super::{Dialer, Handle};
 use coffer_crypto::cert::PeerCredentials;
-use coffer_failover::{Envelope, Response, VoterClient, VoterService};
-use coffer_types::{Clock, host_and_port};
+use coffer_failover::VoterService;
+use coffer_types::Clock;
 
-/// A connection that returns errors is replaced at this interval: behind a load balancer, the next one may reach the active node.
-const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Sends messages to voters on pooled connections.
-#[derive(Debug)]
-pub struct VoterTransport {
-    dialer: Dialer,
-}
-
-impl Default for VoterTransport {
-    fn default() -> Self {
-        Self { dialer: Dialer::new(watch::channel(None).1) }
-    }
-}
-
-#[async_trait]
-impl VoterClient for VoterTransport {
-    async fn send(&self, addr: &str, identity: &PeerCredentials, envelope: &Envelope) -> Result<Response, String> {
-        let addr = host_and_port(addr);
-        let connection = self.dialer.connect_as(addr, identity).await.map_err(|error| error.to_string())?;
-        let response = FailoverClient::with_origin(connection, origin()).deliver(encode(envelope)).await.map_err(|status| {
-            self.dialer.evict(addr, REDIAL_INTERVAL);
-            format!("{addr}: {}", status.message())
-        })?;
-        serde_json::from_slice(&response.into_inner().json).map_err(|error| error.to_string())
-    }
-}
-
-fn encode(message: &impl Serialize) -> VoterMessage {
+pub(super) fn encode(message: &impl Serialize) -> VoterMessage {
     VoterMessage { json: serde_json::to_vec(message).expect("texts and numbers are JSON").into() }
 }
 

@@ -314,6 +314,10 @@ impl SecondaryService for Core {
     fn is_secondary(&self) -> bool {
         self.replication.is_secondary()
     }
+    fn outer_addrs(&self) -> Option<Vec<String>> {
+        self.replication.outer_addrs()
+    }
+
     fn configured_cluster_addrs(&self) -> Option<Vec<String>> {
         self.replication.configured_cluster_addrs()
     }

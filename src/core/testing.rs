@@ -243,9 +243,10 @@ pub struct NoPrimary;
 impl coffer_failover::VoterClient for NoPrimary {
     async fn send(
         &self,
-        _: &str,
+        _: &[String],
         _: &coffer_crypto::cert::PeerCredentials,
         _: &coffer_failover::Envelope,
+        _: std::time::Duration,
     ) -> Result<coffer_failover::Response, String> {
         Err("this node has no network".to_owned())
     }

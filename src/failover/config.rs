@@ -48,6 +48,9 @@ impl GroupConfig {
     /// The valid values of `timeout`.
     pub const TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(600);
 
+    /// The number of round trips that `timeout` must cover. A probe has two fifths of it, and may need a hedge, TCP, TLS and its request.
+    pub const ROUND_TRIPS_PER_TIMEOUT: u32 = 12;
+
     /// Reports whether a voter has the certificate with this `fingerprint`.
     pub fn knows_certificate(&self, fingerprint: &str) -> bool {
         self.voters.values().any(|voter| voter.fingerprints.contains(fingerprint))

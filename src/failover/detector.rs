@@ -2,6 +2,7 @@
 //! failover. A wrong result costs availability, never a confirmed write.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hasher};
 use std::time::Duration;
 
 use openraft::alias::LogIdOf;
@@ -57,6 +58,15 @@ pub(crate) struct VoterStatus {
     pub committed: Option<LogIdOf<Types>>,
     #[serde(default)]
     pub rehearsal: Rehearsal,
+}
+
+impl VoterStatus {
+    /// Covers all but `failover_age`. If two releases compute different digests, they only transfer more.
+    pub fn digest(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&serde_json::to_vec(&Self { failover_age: None, ..self.clone() }).expect("texts and numbers are JSON"));
+        hasher.finish()
+    }
 }
 
 pub(crate) struct Detector {

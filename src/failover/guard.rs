@@ -1,14 +1,16 @@
-//! Keeps a voter out of Raft's elections in two cases that Raft doesn't cover.
+//! Keeps a voter out of Raft's elections in three cases that Raft doesn't cover.
 //!
 //! - Behind a firewall that rejects inbound connections, a leader keeps its followers, but receives none of their proposals.
 //! - A voter whose disks were rolled back may have lost a committed entry, and would elect a leader that lacks it.
+//! - Between regions, two pre-votes often cross on the way. Both would succeed, and split the vote.
 
 use std::time::Duration;
 
 use openraft::alias::LogIdOf;
+use openraft::raft::VoteRequest;
 use tokio::time::Instant;
 
-use crate::Types;
+use crate::{GroupConfig, Types, VoterId};
 
 /// Three times the longest interval between probes.
 const SILENCE_MAX: Duration = Duration::from_millis(1500);
@@ -21,11 +23,29 @@ pub(crate) struct ElectionGuard {
     has_probed: bool,
     /// The last entry that any voter has reported as committed.
     committed: Option<LogIdOf<Types>>,
+    /// The longest round trip that fits the failover timeout.
+    round_trip_max: Duration,
+    /// This voter's last pre-vote, and when it was sent.
+    candidacy: Option<(Candidate, Instant)>,
+}
+
+/// Of two candidates, the greater one prevails.
+type Candidate = (Option<LogIdOf<Types>>, VoterId);
+
+fn candidate(request: &VoteRequest<Types>) -> Candidate {
+    (request.last_log_id, request.vote.leader_id.voted_for.clone())
 }
 
 impl ElectionGuard {
     pub fn new(failover_timeout: Duration) -> Self {
-        Self { lead_timeout: SILENCE_MAX.max(failover_timeout / 2), last_request_at: Instant::now(), has_probed: false, committed: None }
+        Self {
+            lead_timeout: SILENCE_MAX.max(failover_timeout / 2),
+            last_request_at: Instant::now(),
+            has_probed: false,
+            committed: None,
+            round_trip_max: failover_timeout / GroupConfig::ROUND_TRIPS_PER_TIMEOUT,
+            candidacy: None,
+        }
     }
 
     pub fn record_request(&mut self) {
@@ -38,6 +58,18 @@ impl ElectionGuard {
 
     pub fn record_first_probes(&mut self) {
         self.has_probed = true;
+    }
+
+    pub fn record_pre_vote(&mut self, own: &VoteRequest<Types>) {
+        self.candidacy = Some((candidate(own), Instant::now()));
+    }
+
+    /// Rejects the pre-vote of a lesser candidate that has crossed this voter's.
+    pub fn check_rival(&self, theirs: &VoteRequest<Types>) -> Result<(), &'static str> {
+        match &self.candidacy {
+            Some((own, sent)) if sent.elapsed() < self.round_trip_max && *own > candidate(theirs) => Err("this voter is a candidate too"),
+            _ => Ok(()),
+        }
     }
 
     pub fn is_reachable(&self) -> bool {
@@ -54,5 +86,24 @@ impl ElectionGuard {
             return Err("this voter has just started");
         }
         if last < self.committed { Err("the candidate lacks a committed entry") } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::alias::VoteOf;
+
+    use super::*;
+
+    #[test]
+    fn of_two_crossing_pre_votes_exactly_one_passes() {
+        let requests = ["a", "b"].map(|id| VoteRequest::<Types>::new(VoteOf::<Types>::new(2, id.to_owned()), None));
+        let passes = |own, theirs| {
+            let mut guard = ElectionGuard::new(Duration::from_secs(600));
+            assert_eq!(guard.check_rival(theirs), Ok(()));
+            guard.record_pre_vote(own);
+            guard.check_rival(theirs).is_ok()
+        };
+        assert_eq!((passes(&requests[0], &requests[1]), passes(&requests[1], &requests[0])), (true, false));
     }
 }

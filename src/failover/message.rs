@@ -1,5 +1,7 @@
 //! Messages between voters, and the interfaces of their transport. All requests are idempotent.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use openraft::alias::{LogIdOf, VoteOf};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
@@ -16,6 +18,9 @@ pub struct Envelope {
     pub(crate) group: String,
     pub(crate) to: VoterId,
     pub(crate) request: Box<Request>,
+    /// Of a probe: the digest of the recipient's last status. Earlier releases ignore it, and respond with the whole status.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) known_status: Option<u64>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -54,10 +59,15 @@ pub struct Response(pub(crate) Box<Reply>);
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reply {
     Status(VoterStatus),
+    /// The status is the known one. Has its `failover_age`.
+    Unchanged(Option<Duration>),
     Vote(VoteResponse<Types>),
     Append(AppendResponse),
     Snapshot(SnapshotResponse<Types>),
-    Executed { is_applied: bool, state: GroupState },
+    Executed {
+        is_applied: bool,
+        state: GroupState,
+    },
     Configured,
 }
 
@@ -98,11 +108,11 @@ pub(crate) fn last_log_id(request: &AppendEntriesRequest<Types>) -> Option<LogId
 /// Sends messages to voters.
 #[async_trait]
 pub trait VoterClient: Send + Sync + 'static {
-    /// Sends `envelope` to the node at `addr`. The caller sets the time limit.
+    /// Sends `envelope` to the active node of the voter at `addrs`, and waits for at most `limit`.
     ///
     /// # Errors
     /// With a text for the operator. The node may have handled the request.
-    async fn send(&self, addr: &str, identity: &PeerCredentials, envelope: &Envelope) -> Result<Response, String>;
+    async fn send(&self, addrs: &[String], identity: &PeerCredentials, envelope: &Envelope, limit: Duration) -> Result<Response, String>;
 }
 
 /// Receives the messages of voters.

@@ -1,31 +1,26 @@
-//! Delivers requests to the active node of a voter, for the group and for openraft.
+//! Addresses requests to voters, for the group and for openraft.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::future::select_ok;
 use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
-use tokio::time::{sleep, timeout};
+use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 
+use crate::detector::VoterStatus;
 use crate::guard::ElectionGuard;
 use crate::message::{Reply, Request};
 use crate::store::AppliedState;
 use crate::{Envelope, GroupConfig, GroupState, Types, Voter, VoterClient, VoterId, Voters, lock};
 use coffer_crypto::cert::PeerCredentials;
 
-/// Hedged requests: the node that responded last gets this head start over the other nodes of its cluster.
-const HEDGE_DELAY: Duration = Duration::from_millis(100);
-
 pub(crate) struct Directory {
     pub config: GroupConfig,
     pub identity: PeerCredentials,
     /// Raft's membership. It keeps a removed voter reachable until the removal is committed.
     pub members: Voters,
-    active_addrs: BTreeMap<VoterId, String>,
 }
 
 impl Directory {
@@ -44,36 +39,35 @@ pub(crate) struct Network {
 impl Network {
     pub fn new(client: Arc<dyn VoterClient>, config: GroupConfig, identity: PeerCredentials) -> Self {
         let guard = Arc::new(Mutex::new(ElectionGuard::new(config.timeout)));
-        let directory = Directory { config, identity, members: Voters::new(), active_addrs: BTreeMap::new() };
+        let directory = Directory { config, identity, members: Voters::new() };
         Self { client, directory: Arc::new(Mutex::new(directory)), guard }
     }
 
     pub async fn send(&self, to: &VoterId, request: Request, limit: Duration) -> Result<Reply, String> {
-        let (addrs, active, identity, envelope) = {
+        self.deliver(to, request, None, limit).await
+    }
+
+    /// Returns the status of a voter, which is transferred only if it differs from `known`.
+    pub async fn probe(&self, to: &VoterId, known: Option<VoterStatus>, limit: Duration) -> Result<VoterStatus, String> {
+        match (self.deliver(to, Request::Probe, known.as_ref().map(VoterStatus::digest), limit).await?, known) {
+            (Reply::Status(status), _) => Ok(status),
+            (Reply::Unchanged(failover_age), Some(known)) => Ok(VoterStatus { failover_age, ..known }),
+            _ => Err("unexpected response".to_owned()),
+        }
+    }
+
+    async fn deliver(&self, to: &VoterId, request: Request, known_status: Option<u64>, limit: Duration) -> Result<Reply, String> {
+        let (addrs, identity, envelope) = {
             let directory = lock(&self.directory);
             let voters = directory.all();
-            let addrs =
-                voters.get(to).map(|voter| voter.addrs.clone()).filter(|addrs| !addrs.is_empty()).ok_or("its address is unknown")?;
-            // A promoted DR secondary takes over the authority of another voter.
-            let identity = PeerCredentials { ca_pem: voters.values().map(|voter| &*voter.ca_pem).collect(), ..directory.identity.clone() };
-            let envelope = Envelope { group: directory.config.id.clone(), to: to.clone(), request: Box::new(request) };
-            (addrs, directory.active_addrs.get(to).cloned(), identity, envelope)
+            let recipient = voters.get(to).ok_or("its address is unknown")?;
+            // A promoted DR secondary takes over the authority of the member that it replaces.
+            let authorities = voters.values().filter(|voter| voter.member == recipient.member).map(|voter| &*voter.ca_pem);
+            let identity = PeerCredentials { ca_pem: authorities.collect(), ..directory.identity.clone() };
+            let envelope = Envelope { group: directory.config.id.clone(), to: to.clone(), request: Box::new(request), known_status };
+            (Vec::from_iter(recipient.addrs.clone()), identity, envelope)
         };
-        let mut attempts = Vec::new();
-        let identity = &identity;
-        let envelope = &envelope;
-        for addr in addrs {
-            let is_hedge = active.as_ref().is_some_and(|active| *active != addr);
-            attempts.push(Box::pin(async move {
-                if is_hedge {
-                    sleep(HEDGE_DELAY).await;
-                }
-                self.client.send(&addr, identity, envelope).await.map(|response| (addr, response))
-            }));
-        }
-        let ((addr, response), _) = timeout(limit, select_ok(attempts)).await.map_err(|_| "no response in time")??;
-        lock(&self.directory).active_addrs.insert(to.clone(), addr);
-        Ok(*response.0)
+        Ok(*self.client.send(&addrs, &identity, &envelope, limit).await?.0)
     }
 }
 
@@ -97,6 +91,9 @@ impl Peer {
         lock(&network.guard).check_leadership()?;
         if let Request::PreVote(vote) | Request::Vote(vote) = &request {
             lock(&network.guard).check_vote(vote.last_log_id)?;
+        }
+        if let Request::PreVote(vote) = &request {
+            lock(&network.guard).record_pre_vote(vote);
         }
         network.send(target, request, limit).await
     }

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use tokio::sync::Notify;
 
 use crate::config::LOG_ENTRIES;
-use crate::message::{Operation, Request};
+use crate::message::{Operation, Reply, Request};
 use crate::*;
 use coffer_crypto::cert::PeerCredentials;
 use coffer_crypto::entropy::OsEntropy;
@@ -31,14 +31,17 @@ fn through_json<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T) ->
 
 #[async_trait]
 impl VoterClient for Port {
-    async fn send(&self, addr: &str, identity: &PeerCredentials, envelope: &Envelope) -> Result<Response, String> {
+    async fn send(&self, addrs: &[String], identity: &PeerCredentials, envelope: &Envelope, limit: Duration) -> Result<Response, String> {
+        let addr = addrs[0].as_str();
         let is_cut = lock(&self.0.cut).iter().any(|link| link.contains(&self.1) && link.contains(&addr));
         let witness = lock(&self.0.witnesses)
             .get(addr)
             .filter(|_| !is_cut && !lock(&self.0.firewalled).contains(addr))
             .cloned()
             .ok_or("unreachable")?;
-        Ok(through_json(&witness.handle(&identity.describe().unwrap().fingerprint, through_json(envelope)).await?))
+        let fingerprint = identity.describe().unwrap().fingerprint;
+        let response = tokio::time::timeout(limit, witness.handle(&fingerprint, through_json(envelope))).await;
+        Ok(through_json(&response.map_err(|_| "no response in time")??))
     }
 }
 
@@ -214,7 +217,7 @@ async fn a_message_after_a_shutdown_that_abandoned_a_save_gets_an_error() {
     host.saving.notified().await;
     group.shutdown().await;
 
-    let envelope = Envelope { group: "group".to_owned(), to: id, request: Box::new(Request::Execute(Operation::Read)) };
+    let envelope = Envelope { group: "group".to_owned(), to: id, request: Box::new(Request::Execute(Operation::Read)), known_status: None };
     assert!(group.handle(&fingerprint, envelope).await.is_err());
 }
 
@@ -227,4 +230,24 @@ async fn a_join_token_pairs_once() {
     {
         assert_eq!(net.pair(&tokens, 0, secret, is_dry_run).await.is_ok(), is_accepted);
     }
+}
+
+#[tokio::test]
+async fn a_status_is_transferred_only_if_it_has_changed() {
+    let (_net, [a, b, _]) = Net::of_three().await;
+    register(&a, 1).await;
+    let fingerprint = a.voters()[a.id()].fingerprints.first().unwrap().clone();
+    let probe = async |known_status| {
+        let envelope = Envelope { group: "group".to_owned(), to: b.id().clone(), request: Box::new(Request::Probe), known_status };
+        *b.handle(&fingerprint, envelope).await.unwrap().0
+    };
+    let digest = loop {
+        let Reply::Status(status) = probe(None).await else { panic!("a sender without a status must get it") };
+        let digest = through_json(&status).digest();
+        if matches!(probe(Some(digest)).await, Reply::Unchanged(None)) {
+            break digest;
+        }
+    };
+    register(&b, 2).await;
+    assert!(matches!(probe(Some(digest)).await, Reply::Status(_)));
 }

@@ -17,7 +17,7 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn primary_addrs(&self) -> Vec<String>;
     /// Of a secondary: stores new addresses that the primary has sent.
     async fn store_primary_addrs(&self, addrs: Vec<String>);
-    /// Of a primary: configured addresses for secondaries; `None` if they get those of the nodes.
+    /// Configured addresses for other sites; `None` if they get those of the nodes.
     fn configured_addrs(&self) -> Option<Vec<String>>;
     /// Of a secondary: its description for the greeting.
     ///

@@ -13,6 +13,8 @@ pub struct AdvertisedAddresses {
     pub api: String,
     /// Cluster address as `host:port`.
     pub cluster: String,
+    /// `host:port` of the load balancer that other sites use instead of `cluster`.
+    pub site: Option<String>,
     /// Warning for the operator if `api` is a guess that others may not be able to reach.
     pub warning: Option<String>,
 }
@@ -78,7 +80,19 @@ pub fn advertised(config: &Config, api_bound: SocketAddr, cluster_bound: SocketA
             format!("{host}:{}", cluster_bound.port())
         }
     };
-    Ok(AdvertisedAddresses { api, cluster, warning })
+    let site = config.site_addr.as_deref().map(site_addr).transpose()?;
+    Ok(AdvertisedAddresses { api, cluster, site, warning })
+}
+
+fn site_addr(configured: &str) -> Result<String, ConfigError> {
+    let bare = host_and_port(configured);
+    let has_host = |addr: &http::uri::Authority| !["", "0.0.0.0", "[::]"].contains(&addr.host());
+    if bare.parse().is_ok_and(|addr| has_host(&addr) && addr.port_u16().is_some_and(|port| port > 0)) && !bare.contains(['@', ',']) {
+        return Ok(bare.to_owned());
+    }
+    Err(ConfigError::whole(format!(
+        "site_addr must be one host and port that other sites reach, such as eu.example.com:8201, but is {configured:?}"
+    )))
 }
 
 fn split(address: &str) -> Result<(&str, u16), ConfigError> {
@@ -96,6 +110,15 @@ fn next(port: u16) -> Result<u16, ConfigError> {
 mod tests {
     use super::*;
     use crate::server::config::{Listener, StorageConfig};
+
+    #[test]
+    fn site_addr_is_one_host_with_a_port() {
+        assert_eq!(site_addr("https://eu.example.com:8201/").unwrap(), "eu.example.com:8201");
+        assert_eq!(site_addr("[2001:db8::1]:8201").unwrap(), "[2001:db8::1]:8201");
+        for invalid in ["eu.example.com", ":8201", "0.0.0.0:8201", "a:0", "a:8201,b:8201", "a b:8201"] {
+            assert!(site_addr(invalid).is_err(), "{invalid}");
+        }
+    }
 
     #[track_caller]
     fn check(address: &str, api_addr: Option<&str>, cluster_addr: Option<&str>, expected: (&str, &str)) {

@@ -11,17 +11,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::replication::Observers;
 use crate::{audit, auth, core, engines, raft, replication};
+use coffer_cluster::{PrimaryApi, PrimaryLink, SiteClient, SiteDialer, SiteTransport};
 use coffer_core::node::identity::NodeIdentity;
 use coffer_core::node::seal::join::JoinClient;
-use coffer_core::replication::PrimaryClient;
 use coffer_core::snapshots::auto::ObjectStorage;
-use coffer_core::{Core, CoreObserver, NodeContext, NodeService, PrimaryContact, Upstream};
+use coffer_core::{Core, CoreObserver, NodeContext, NodeService, Upstream};
 use coffer_crypto::Entropy;
-use coffer_failover::VoterClient;
 use coffer_http::{self as http, Api};
 use coffer_raft::transport::Transport;
 use coffer_raft::{Consensus, RaftStatus, StartError};
-use coffer_replication::link::Link;
 use coffer_replication::{Feed, RetentionPolicy};
 use coffer_sdk::EngineKind;
 use coffer_sdk::external::Connector;
@@ -37,14 +35,10 @@ pub struct NodeDeps {
     pub raft: raft::RaftConfig,
     /// Transport for Raft messages.
     pub transport: Arc<dyn Transport>,
-    /// Link from a secondary to its primary.
-    pub link: Arc<dyn Link>,
-    /// Creates the client that forwards requests, from the status of the Raft group.
-    pub upstream: Box<dyn FnOnce(watch::Receiver<RaftStatus>) -> Arc<dyn Upstream> + Send>,
-    /// The primary of this cluster, for `link` and `upstream`.
-    pub contact: watch::Sender<Option<PrimaryContact>>,
-    /// How a DR secondary's streams reach its primary, and where that is.
-    pub dr: (Arc<dyn Link>, watch::Sender<Option<PrimaryContact>>),
+    /// Opens connections to other sites.
+    pub site_dialer: Arc<dyn SiteDialer>,
+    /// Creates the client that forwards requests, from the status of the Raft group and the link to the primary.
+    pub upstream: Box<dyn FnOnce(watch::Receiver<RaftStatus>, PrimaryLink) -> Arc<dyn Upstream> + Send>,
     /// Wall time.
     pub clock: Arc<dyn Clock>,
     /// Random number generator.
@@ -57,10 +51,8 @@ pub struct NodeDeps {
     pub identity: Arc<NodeIdentity>,
     /// Client for a leader that this node joins.
     pub join_client: Arc<dyn JoinClient>,
-    /// Client for a primary that this cluster follows.
-    pub primary_client: Arc<dyn PrimaryClient>,
-    /// Calls the voters of the failover group.
-    pub voter_client: Arc<dyn VoterClient>,
+    /// Client for the API of a primary that activates this cluster.
+    pub primary_api: Arc<dyn PrimaryApi>,
     /// Storages for automated snapshots.
     pub objects: Arc<dyn ObjectStorage>,
     /// Limits for retained WAL records.
@@ -97,18 +89,15 @@ impl Assembly {
             store,
             raft: raft_options,
             transport,
-            link,
+            site_dialer,
             upstream,
-            contact,
-            dr: (dr_link, dr_contact),
             clock,
             entropy,
             connector,
             me,
             identity,
             join_client,
-            primary_client,
-            voter_client,
+            primary_api,
             objects,
             keep,
             options,
@@ -119,12 +108,16 @@ impl Assembly {
         let observers = Arc::new(Observers { core: observer.clone(), feeds: feeds.clone() });
         let raft_options = raft::RaftConfig { member: Some(me.clone()), ..raft_options };
         let raft = Arc::new(raft::start(raft_options, store.clone(), transport, observers).await?);
-        let streams_of = |log, link, feed: &Arc<Feed>| {
+        let sites = SiteTransport::new(site_dialer);
+        let (contact, dr_contact) = (watch::Sender::new(None), watch::Sender::new(None));
+        let link = PrimaryLink::new(sites.clone(), WalLog::Performance, contact.subscribe());
+        let dr_link = PrimaryLink::new(sites.clone(), WalLog::Dr, dr_contact.subscribe());
+        let streams_of = |log, link: PrimaryLink, feed: &Arc<Feed>| {
             let deps = replication::StreamDeps {
                 log,
                 store: store.clone(),
                 raft: raft.clone(),
-                link,
+                link: Arc::new(link),
                 clock: clock.clone(),
                 me: me.clone(),
                 role_key: core::base::keys::replication_role(log),
@@ -132,7 +125,7 @@ impl Assembly {
             };
             replication::ReplicationHandle::new(deps, feed.clone())
         };
-        let streams = streams_of(WalLog::Performance, link, &feeds[0]);
+        let streams = streams_of(WalLog::Performance, link.clone(), &feeds[0]);
         let dr_streams = streams_of(WalLog::Dr, dr_link, &feeds[1]);
         let mut context = NodeContext::new(store, raft.clone(), clock, entropy, connector);
         context.host_access = options.host_access.clone();
@@ -143,7 +136,7 @@ impl Assembly {
             context: context.clone(),
             kinds: kinds(),
             audit_kinds: audit::ALL,
-            upstream: upstream(raft.status()),
+            upstream: upstream(raft.status(), link),
             error_status: http::refusal,
             node_routes: http::node_routes(),
             options,
@@ -152,8 +145,8 @@ impl Assembly {
             join_client,
             streams: streams.clone(),
             dr: (dr_streams.clone(), dr_contact),
-            primary_client,
-            voter_client,
+            primary_client: Arc::new(SiteClient { transport: sites.clone(), api: primary_api }),
+            voter_client: Arc::new(sites),
             objects,
             primary_contact: contact,
         });

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use tokio::sync::watch;
 
 use super::addresses::{self, AdvertisedAddresses};
 use super::assembly::{Assembly, NodeDeps};
@@ -18,7 +17,7 @@ use super::gauges::Gauges;
 use super::join_client::{HttpJoinClient, api_host};
 use super::registration::consul::ConsulRegistry;
 use super::registration::{self, Registry};
-use super::replication::ToPrimary;
+use super::replication::HttpPrimaryApi;
 use super::s3::S3;
 use super::tasks::Tasks;
 use crate::{cluster, core, http, raft};
@@ -28,7 +27,6 @@ use coffer_crypto::entropy::OsEntropy;
 use coffer_http::{Api, BoundListener, Limits, Redaction, TlsFiles, TlsIdentity};
 use coffer_raft::Consensus;
 use coffer_replication::RetentionPolicy;
-use coffer_state_machine::WalLog;
 use coffer_storage::{RocksOptions, RocksStore, StateStore};
 use coffer_types::{Clock, NodeId, SystemClock};
 
@@ -96,11 +94,9 @@ impl Node {
         let raft_folder = folder.path().join("raft");
         let mut options = raft::RaftConfig::new(NodeId::of_name(&name), &raft_folder);
         tune(&mut options, storage);
-        let (contact, primary) = watch::channel(None);
-        let (dr_contact, dr_primary) = watch::channel(None);
         let upstream = {
-            let (dialer, primary) = (dialer.clone(), primary.clone());
-            Box::new(move |status| -> Arc<dyn Upstream> { Arc::new(cluster::Forwarder::new(dialer, status, primary)) })
+            let dialer = dialer.clone();
+            Box::new(move |status, primary| -> Arc<dyn Upstream> { Arc::new(cluster::Forwarder::new(dialer, status, primary)) })
         };
         // Dev mode removes the folder, so its data needs no fsync.
         let kept = (dev_kv.is_none() || config.replication.kept_snapshots_path.is_some()).then(|| kept_snapshots(config, folder.path()));
@@ -108,18 +104,15 @@ impl Node {
             store: store.clone(),
             raft: options,
             transport: Arc::new(cluster::RaftTransport::new(dialer.clone())),
-            link: Arc::new(cluster::ReplicationLink::new(WalLog::Performance, primary)),
+            site_dialer: Arc::new(cluster::GrpcDialer),
             upstream,
-            contact,
-            dr: (Arc::new(cluster::ReplicationLink::new(WalLog::Dr, dr_primary)), dr_contact),
             clock: Arc::new(SystemClock),
             entropy: Arc::new(OsEntropy),
             connector: Arc::new(super::connector::Network),
             me,
             identity: identity.clone(),
             join_client: Arc::new(HttpJoinClient { kubernetes: config.kubernetes.clone() }),
-            primary_client: Arc::new(ToPrimary),
-            voter_client: Arc::new(cluster::VoterTransport::default()),
+            primary_api: Arc::new(HttpPrimaryApi),
             objects: Arc::new(S3),
             keep: RetentionPolicy { bytes: config.replication.keep_bytes, age: config.replication.keep },
             options: core::CoreOptions {
@@ -274,6 +267,7 @@ fn core_options(config: &Config, addresses: &AdvertisedAddresses, dev_kv: Option
         redacts_cluster_name: config.listeners.iter().any(|listener| listener.redactions.contains(&Redaction::ClusterName)),
         usage_gauge_period: config.usage_gauge_period.unwrap_or(defaults.usage_gauge_period),
         api_addr: addresses.api.clone(),
+        site_addr: addresses.site.clone(),
         ui: config.ui,
         wal_wait: config.replication.wal_wait,
         after_outage: config.replication.after_outage,

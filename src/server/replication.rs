@@ -1,64 +1,31 @@
-//! Connects replication with the network and the log: calls to other clusters, and the observers of applied entries.
+//! Connects replication with the network and the log: calls to the API of a primary, and the observers of applied entries.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::join_client::{get, post};
-use coffer_cluster as cluster;
+use coffer_cluster::PrimaryApi;
+use coffer_core::CoreObserver;
 use coffer_core::node::seal::join::JoinTarget;
-use coffer_core::replication::claim::CLAIM;
-use coffer_core::replication::{FenceError, HistoryResponse, PortCheckError, PrimaryClient, PromotionAck, PromotionNotice, SiteState};
-use coffer_core::{BootstrapPackage, CoreObserver};
-use coffer_core::{ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
-use coffer_crypto::cert::PeerCredentials;
 use coffer_raft::ApplyObserver;
 use coffer_replication::Feed;
 use coffer_state_machine::AppliedEntry;
-use coffer_types::{Generation, Secret, WalIndex};
+use coffer_types::Secret;
 
-/// Calls to a primary: over HTTP first, then over mutual TLS.
-pub struct ToPrimary;
+/// Calls the API of a primary over HTTP.
+pub struct HttpPrimaryApi;
 
 #[async_trait]
-impl PrimaryClient for ToPrimary {
-    async fn unwrap(&self, target: &JoinTarget, token: &Secret<String>, claim: &Secret<String>) -> Result<Value, String> {
-        let (target, token) = (target.clone(), token.clone());
-        let body = json!({ (CLAIM): claim.expose() });
-        let call = tokio::task::spawn_blocking(move || post(&target, "sys/wrapping/unwrap", Some(&token), &body));
-        call.await.map_err(|error| error.to_string())?
-    }
-    async fn bootstrap(&self, addrs: &[String], identity: &PeerCredentials) -> Result<BootstrapPackage, String> {
-        cluster::bootstrap(addrs, identity).await.map_err(|error| error.to_string())
-    }
-    async fn look(&self, target: &JoinTarget, path: &str, token: Option<&Secret<String>>) -> Result<Value, String> {
+impl PrimaryApi for HttpPrimaryApi {
+    async fn request(&self, target: &JoinTarget, path: &str, token: Option<&Secret<String>>, body: Option<Value>) -> Result<Value, String> {
         let (target, path, token) = (target.clone(), path.to_owned(), token.cloned());
-        let call = tokio::task::spawn_blocking(move || get(&target, &path, token.as_ref()));
+        let call = tokio::task::spawn_blocking(move || match body {
+            Some(body) => post(&target, &path, token.as_ref(), &body),
+            None => get(&target, &path, token.as_ref()),
+        });
         call.await.map_err(|error| error.to_string())?
-    }
-    async fn probe(&self, addr: &str) -> Result<(), PortCheckError> {
-        cluster::probe(addr).await
-    }
-    async fn fence(&self, addrs: &[String], identity: &PeerCredentials, notice: &PromotionNotice) -> Result<PromotionAck, FenceError> {
-        cluster::send_promotion_notice(addrs, identity, notice).await
-    }
-    async fn history(&self, addrs: &[String], identity: &PeerCredentials, wals: &[WalIndex]) -> Result<HistoryResponse, FenceError> {
-        cluster::request_history(addrs, identity, wals).await
-    }
-    async fn discover(&self, addrs: &[String], identity: &PeerCredentials, state: &SiteState) -> Result<SiteState, FenceError> {
-        cluster::discover(addrs, identity, state).await
-    }
-    async fn call(
-        &self,
-        addrs: &[String],
-        identity: &PeerCredentials,
-        request: PrimaryWriteRequest,
-    ) -> Result<PrimaryWriteResponse, ForwardError> {
-        cluster::call_primary(addrs, identity, request).await
-    }
-    async fn greet(&self, addrs: &[String], identity: &PeerCredentials, generation: Generation) -> Result<(), String> {
-        cluster::announce_generation(addrs, identity, generation).await.map_err(|error| error.to_string())
     }
 }
 

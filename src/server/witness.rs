@@ -13,7 +13,7 @@ use super::args::Args;
 use super::data_folder::{DataFolder, write_whole};
 use super::signals::Signals;
 use super::{console, systemd};
-use coffer_cluster::{VoterTransport, start_witness};
+use coffer_cluster::{GrpcDialer, SiteTransport, start_witness};
 use coffer_config_file::{Log, Shape, StanzaReader, load, unknown};
 use coffer_crypto::entropy::OsEntropy;
 use coffer_failover::{Witness, WitnessRecord};
@@ -86,7 +86,8 @@ async fn run(config: WitnessConfig) -> anyhow::Result<()> {
         open(&file).with_context(|| format!("cannot open {}. If it is damaged, clear the folder and pair again", file.display()))?;
     write_whole(&token_file, record.join_token(&addr)?.as_bytes()).context("cannot write the join token")?;
     let identity = record.server.clone();
-    let witness = Arc::new(Witness::new(record, Box::new(move |record| save(&file, record)), Arc::new(VoterTransport::default())));
+    let transport = Arc::new(SiteTransport::new(Arc::new(GrpcDialer)));
+    let witness = Arc::new(Witness::new(record, Box::new(move |record| save(&file, record)), transport));
     let port = start_witness(listener, identity, Arc::new(SystemClock), witness.clone())?;
     witness.maintain().await.map_err(anyhow::Error::msg)?;
     console::print_line(&format!("Witness started at {addr}."));

@@ -1,10 +1,11 @@
-//! Tests that need the failpoints and the admin socket of a build with the feature `chaos`. `make failpoints` runs them.
+//! Tests that need the failpoints and the admin socket of a build with the feature `sim`, or its paused time. `make failpoints` runs them.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 #[path = "../tidy/fault_injection.rs"]
 mod fault_injection;
 mod promotion;
+mod site_transport;
 mod switchover;
 
 use std::collections::BTreeSet;

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coffer::cluster::NodeReport;
 use coffer::core::node::identity::NodeIdentity;
 use coffer::core::node::seal::{NamedKey, StaticKey, UnsealerSet};
 use coffer::core::snapshots::SafetySnapshotConfig;
@@ -22,17 +23,17 @@ use coffer::types::{NodeId, Secret, Ttl};
 use coffer::{core, http, raft, replication};
 use futures::StreamExt;
 use jepsen::operators::testbed::SealConfig;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 use crate::disk::CrashLoss;
-use crate::net::{Delivery, HostId, until};
+use crate::net::{Delivery, HostId, balancer_addr, until};
 use crate::rng::Rng;
 use crate::store::SimStore;
 use crate::talk::{Reply, Request, SecondaryIdentity};
 use crate::trace;
-use crate::transport::{Forwarder, ToPrimary, Wire};
+use crate::transport::{Forwarder, Wire};
 use crate::world::{HostCommand, Running, Simulation};
 
 /// Interval at which a primary checks that a connected secondary is still admitted.
@@ -115,33 +116,28 @@ fn node_deps(world: &Arc<Simulation>, id: HostId) -> Result<NodeDeps, String> {
     let starts = slot.next_start();
     let me = Member { name: name.clone(), cluster_addr: format!("{name}:8201"), api_addr: format!("http://{name}:8200") };
     let wire = Wire { net: world.net.clone(), me: id, names: world.names.clone() };
-    let (contact, primary) = watch::channel(None);
-    let (dr_contact, dr_primary) = watch::channel(None);
-    let to_primary = ToPrimary { wire: wire.clone(), contact: primary };
     let upstream = {
-        let primary = to_primary.clone();
-        Box::new(move |status| -> Arc<dyn Upstream> { Arc::new(Forwarder { primary, status }) })
+        let wire = wire.clone();
+        Box::new(move |status, primary| -> Arc<dyn Upstream> { Arc::new(Forwarder { wire, primary, status }) })
     };
     Ok(NodeDeps {
         store: Arc::new(SimStore::new(slot.store(), world.clone(), id)),
         raft: raft_config(world, id),
         transport: Arc::new(wire.clone()),
-        link: Arc::new(to_primary.clone()),
+        site_dialer: Arc::new(wire.clone()),
         upstream,
-        contact,
-        dr: (Arc::new(ToPrimary { wire: wire.clone(), contact: dr_primary }), dr_contact),
         clock: slot.clock.clone(),
         entropy: Arc::new(SeededEntropy::new(Rng::new(plan.seed, &format!("entropy {name} {starts}")).number())),
         connector: world.connector.clone(),
         identity: Arc::new(NodeIdentity::open(&slot.folder).map_err(|error| error.to_string())?),
-        join_client: Arc::new(wire),
-        voter_client: Arc::new(to_primary.wire.clone()),
-        primary_client: Arc::new(to_primary),
+        join_client: Arc::new(wire.clone()),
+        primary_api: Arc::new(wire),
         objects: Arc::new(NoObjects),
         keep: RetentionPolicy { bytes: plan.keep_bytes, ..RetentionPolicy::default() },
         options: core::CoreOptions {
             cluster_name: Some(name[..1].to_owned()),
             api_addr: me.api_addr.clone(),
+            site_addr: plan.conditions.location(slot.cluster).has_balancer.then(|| balancer_addr(slot.cluster)),
             // After a bootstrap, the operator has no token for the cluster and generates one with the unseal keys.
             kept_snapshots: Some(SafetySnapshotConfig { folder: slot.folder.join("kept-snapshots"), age: Ttl(86_400), count: 3 }),
             seals: unsealers(*slot.seals.lock().expect("no holder of this lock panics")),
@@ -217,7 +213,10 @@ impl Services {
                 None => Reply::NotActive,
             },
             Request::Forward(_) => Reply::NotActive,
-            Request::WhoIsActive(log) => self.who_is_active(log),
+            Request::Handshake => Reply::Accepted,
+            Request::WhoIsActive(log) => {
+                Reply::Active(NodeReport::of(self.node.as_ref(), self.secondaries(log).as_ref(), &self.raft.status()))
+            }
             Request::ForPrimary(proof, _) if self.secondaries(proof.log()).is_secondary() => Reply::NotActive,
             Request::ForPrimary(proof, call) => match self.rejection(&proof) {
                 None => self.secondaries(proof.log()).serve_call(&proof.id, *call).await.map_or(Reply::NotActive, Reply::Primary),
@@ -308,17 +307,5 @@ impl Services {
             WalLog::Performance => self.core.clone(),
             WalLog::Dr => self.core.dr_replication().clone(),
         }
-    }
-
-    fn who_is_active(&self, log: WalLog) -> Reply {
-        let secondaries = self.secondaries(log);
-        let is_active = self.node.is_active() && secondaries.is_in_service();
-        if let Some(addrs) = secondaries.configured_cluster_addrs() {
-            return Reply::Active(is_active, None, addrs);
-        }
-        let status = self.raft.status();
-        let status = status.borrow();
-        let active = status.leader_peer().map(|leader| leader.member.cluster_addr.clone());
-        Reply::Active(is_active, active, status.peers.iter().map(|peer| peer.member.cluster_addr.clone()).collect())
     }
 }

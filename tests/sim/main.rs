@@ -51,6 +51,7 @@ mod seal;
 mod secret_versions;
 mod seeds;
 mod settings;
+mod site_connection;
 mod sites;
 mod store;
 mod talk;

@@ -24,8 +24,16 @@ pub struct HostId(pub usize);
 /// Time limit for opening a connection.
 pub const CONNECT: Duration = Duration::from_secs(2);
 
+/// Longest wait of a small message in the queue of a saturated line.
+const QUEUE_MAX: Duration = Duration::from_millis(500);
+
 /// Messages on connections that their receiver has opened.
 const SERVER_MESSAGES: [&str; 4] = ["response", "appended", "link down", "reset"];
+
+/// The outer address of a cluster with a load balancer.
+pub fn balancer_addr(cluster: usize) -> String {
+    format!("balancer-{cluster}:8201")
+}
 
 /// Sleeps until `at`, in simulated time.
 pub async fn until(at: Duration) {
@@ -101,6 +109,12 @@ struct Inner {
     inboxes: BTreeMap<HostId, mpsc::UnboundedSender<Delivery>>,
     /// Hosts without power. They don't even reset connections.
     powered_off: BTreeSet<HostId>,
+    /// Number of starts of each host.
+    processes: BTreeMap<HostId, u64>,
+    /// Number of connections that the load balancer of each cluster has accepted.
+    balanced: BTreeMap<usize, usize>,
+    /// When the line from one cluster to another has sent its queue.
+    busy_until: BTreeMap<(usize, usize), Duration>,
     lost: Vec<oneshot::Sender<(Duration, Reply)>>,
 }
 
@@ -117,6 +131,9 @@ impl Net {
             links: BTreeMap::new(),
             inboxes: BTreeMap::new(),
             powered_off: BTreeSet::new(),
+            processes: BTreeMap::new(),
+            balanced: BTreeMap::new(),
+            busy_until: BTreeMap::new(),
             lost: Vec::new(),
         })))
     }
@@ -131,6 +148,7 @@ impl Net {
         let mut inner = self.inner();
         inner.inboxes.insert(host, inbox);
         inner.powered_off.remove(&host);
+        *inner.processes.entry(host).or_default() += 1;
         drop(inner);
         arriving
     }
@@ -157,6 +175,48 @@ impl Net {
     /// Reports whether `host` listens.
     pub fn listens(&self, host: HostId) -> bool {
         self.inner().inboxes.contains_key(&host)
+    }
+
+    /// Identifies the process that listens on `host`, or did last.
+    pub fn process(&self, host: HostId) -> u64 {
+        self.inner().processes.get(&host).copied().unwrap_or_default()
+    }
+
+    /// Reports whether `peer` knows that `process` of `host` has ended.
+    pub fn has_reset(&self, host: HostId, process: u64, peer: HostId) -> bool {
+        let has_ended = !self.listens(host) || self.process(host) != process;
+        let inner = self.inner();
+        has_ended && !inner.powered_off.contains(&host) && !inner.links.get(&(host, peer)).is_some_and(|link| link.is_cut)
+    }
+
+    /// Returns the next node behind the load balancer at `addr`, which has no health checks.
+    pub fn balance(&self, addr: &str) -> Option<HostId> {
+        let mut inner = self.inner();
+        let clusters = inner.conditions.clusters.clone();
+        let cluster = clusters.iter().copied().find(|cluster| addr.ends_with(&balancer_addr(*cluster)))?;
+        let hosts = Vec::from_iter((0..clusters.len()).filter(|host| clusters[*host] == cluster));
+        let count = inner.balanced.entry(cluster).or_default();
+        *count += 1;
+        Some(HostId(hosts[*count % hosts.len()]))
+    }
+
+    /// Reports whether `from` can resolve the cluster address of `host`.
+    pub fn resolves(&self, from: HostId, host: HostId) -> bool {
+        let conditions = &self.inner().conditions;
+        conditions.line(from, host).is_none_or(|(_, cluster)| !conditions.location(cluster).has_balancer)
+    }
+
+    /// Occupies the line between two clusters for `bytes`. Returns once the rest of its queue is short, as a socket's buffer does.
+    pub async fn transmit(&self, from: HostId, to: HostId, bytes: usize) {
+        let sent_at = {
+            let Inner { conditions, busy_until, .. } = &mut *self.inner();
+            let Some(line) = conditions.line(from, to).filter(|_| bytes > 0) else { return };
+            let Some(rate) = conditions.location(line.0).rate_to(&conditions.location(line.1)) else { return };
+            let busy_until = busy_until.entry(line).or_default();
+            *busy_until = now().max(*busy_until) + Duration::from_micros(bytes as u64 * 1_000_000 / rate);
+            *busy_until
+        };
+        until(sent_at.saturating_sub(QUEUE_MAX)).await;
     }
 
     /// Cuts the link from one host to another, or restores it.
@@ -199,13 +259,17 @@ impl Net {
     fn draw(&self, from: HostId, to: HostId, what: &'static str, can_send: bool) -> MessageFate {
         let mut inner = self.inner();
         let listens = inner.inboxes.contains_key(&to);
-        let Inner { conditions, rng, links, .. } = &mut *inner;
+        let Inner { conditions, rng, links, powered_off, busy_until, .. } = &mut *inner;
+        let line = conditions.line(from, to);
+        // Within a site, a router reports a machine that is off.
+        let is_silent = line.is_some() && powered_off.contains(&to);
+        let queue = line.and_then(|line| busy_until.get(&line)).map_or(Duration::ZERO, |until| until.saturating_sub(now()));
         let link = links.entry((from, to)).or_default();
         link.messages += 1;
         let delay = conditions.delay(rng, from, to);
-        let at = now() + delay;
+        let at = now() + queue.min(QUEUE_MAX) + delay;
         let is_rejected = link.is_firewalled && !SERVER_MESSAGES.contains(&what);
-        let fate = if !can_send || link.is_cut {
+        let fate = if !can_send || link.is_cut || is_silent {
             MessageFate::Lost
         } else if !listens || is_rejected {
             link.is_open = false;
@@ -270,6 +334,22 @@ impl Net {
                 Err(CallError::Unknown("no response in time"))
             }
         }
+    }
+
+    /// Passes `request` to `to` at the time `at`, and waits for the response. Returns `None` if the connection is reset.
+    pub async fn deliver(&self, from: HostId, to: HostId, at: Duration, request: Request) -> Option<Reply> {
+        let (tx, rx) = oneshot::channel();
+        let responder = ResponseSender { net: self.clone(), from: to, to: from, tx };
+        let inbox = self.inner().inboxes.get(&to).cloned()?;
+        inbox.send(Delivery { at, request, responder }).ok()?;
+        drop(inbox);
+        let Ok((at, reply)) = rx.await else {
+            let MessageFate::Arrives(at) = self.reset(to, from) else { return std::future::pending().await };
+            until(at).await;
+            return None;
+        };
+        until(at).await;
+        Some(reply)
     }
 
     /// Opens a connection: sends `request` without waiting for the response. Returns false if no process listens there.

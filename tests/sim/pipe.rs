@@ -23,7 +23,7 @@ impl Connection {
     }
 
     /// Breaks the connection. Both ends detect it after `detection_delay`.
-    fn break_after(&self, detection_delay: Duration) {
+    pub fn break_after(&self, detection_delay: Duration) {
         let at = now() + detection_delay;
         self.0.send_if_modified(|known| {
             let is_new = known.is_none();
@@ -33,7 +33,7 @@ impl Connection {
     }
 
     /// Waits until the connection is detected as broken.
-    async fn broken(&self) {
+    pub async fn broken(&self) {
         let mut broken = self.0.subscribe();
         let at = broken.wait_for(Option::is_some).await.map_or(None, |at| *at);
         match at {
@@ -53,8 +53,12 @@ impl Connection {
         }
     }
 
-    fn is_broken(&self) -> bool {
+    pub fn is_broken(&self) -> bool {
         self.0.borrow().is_some()
+    }
+
+    pub fn is_detected_as_broken(&self) -> bool {
+        self.0.borrow().is_some_and(|at| at <= now())
     }
 }
 
@@ -74,6 +78,7 @@ pub struct PipeSender<T> {
     connection: Connection,
     items: mpsc::Sender<(Duration, PipeItem<T>)>,
     last: Duration,
+    size_of: fn(&T) -> usize,
     detection_delay: Duration,
 }
 
@@ -96,16 +101,33 @@ pub fn pipe<T: Send + 'static>(
     detection_delay: Duration,
 ) -> (PipeSender<T>, PipeReceiver<T>) {
     let (items, arriving) = mpsc::channel(WINDOW);
-    let sending =
-        PipeSender { net: net.clone(), from, to, what, connection: connection.clone(), items, last: Duration::ZERO, detection_delay };
+    let sending = PipeSender {
+        net: net.clone(),
+        from,
+        to,
+        what,
+        connection: connection.clone(),
+        items,
+        last: Duration::ZERO,
+        size_of: |_| 0,
+        detection_delay,
+    };
     (sending, PipeReceiver { net: net.clone(), from, to, connection: connection.clone(), items: arriving, detection_delay })
 }
 
 impl<T: Send + 'static> PipeSender<T> {
+    /// Makes each item occupy a thin line for its size.
+    pub fn sized_by(self, size_of: fn(&T) -> usize) -> Self {
+        Self { size_of, ..self }
+    }
+
     /// Sends an item. Returns false if the connection is broken.
     async fn send(&mut self, item: PipeItem<T>) -> bool {
         if self.connection.is_broken() {
             return false;
+        }
+        if let PipeItem::Item(item) = &item {
+            self.net.transmit(self.from, self.to, (self.size_of)(item)).await;
         }
         match self.net.fate(self.from, self.to, self.what) {
             MessageFate::Arrives(at) => {

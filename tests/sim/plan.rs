@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::bursts;
 use crate::net::HostId;
 use crate::rng::Rng;
+use jepsen::operators::geography::Location;
 use jepsen::operators::script::Script;
 
 /// Faults and operations of a run.
@@ -135,20 +136,32 @@ pub struct NetworkConditions {
     pub loss_permille: u64,
     /// The cluster of each host. Clients are near all clusters.
     pub clusters: Arc<Vec<usize>>,
+    /// By cluster; empty if all are in one region.
+    pub locations: Arc<Vec<Location>>,
 }
 
 impl NetworkConditions {
+    pub fn location(&self, cluster: usize) -> Location {
+        self.locations.get(cluster).cloned().unwrap_or_default()
+    }
+
+    /// Returns the clusters of two hosts, if they differ.
+    pub fn line(&self, from: HostId, to: HostId) -> Option<(usize, usize)> {
+        let cluster = |host: HostId| self.clusters.get(host.0).copied();
+        cluster(from).zip(cluster(to)).filter(|(from, to)| from != to)
+    }
+
     /// Returns the delay of a message.
     pub fn delay(&self, rng: &mut Rng, from: HostId, to: HostId) -> Duration {
-        let cluster = |host: HostId| self.clusters.get(host.0);
-        let is_far = cluster(from).zip(cluster(to)).is_some_and(|(from, to)| from != to);
-        let (low, high) = if is_far { self.far } else { self.near };
+        let line = self.line(from, to);
+        let distance = line.map_or(Duration::ZERO, |(from, to)| self.location(from).delay_to(&self.location(to)));
+        let (low, high) = if line.is_some() { self.far } else { self.near };
         let mut micros = rng.between(low, high);
         // Some messages take much longer.
         if rng.permille(10) {
             micros *= 8;
         }
-        Duration::from_micros(micros)
+        distance + Duration::from_micros(micros)
     }
 }
 
@@ -263,6 +276,7 @@ impl Plan {
                 far,
                 loss_permille: *rng.pick(&[0, 0, 2, 10]),
                 clusters: Arc::new(hosts.iter().map(|host| host.cluster).collect()),
+                locations: Arc::default(),
             },
             heartbeat: Duration::from_millis(rng.between(30, 100).min(shortest / 4)),
             election: (Duration::from_millis(shortest), Duration::from_millis(shortest * 2)),
@@ -304,9 +318,10 @@ impl Plan {
         Self {
             conditions: NetworkConditions {
                 near: (300, 1500),
-                far: *rng.pick(&[(1000, 4000), (10_000, 40_000)]),
+                far: if script.is_distant() { (0, 4000) } else { *rng.pick(&[(1000, 4000), (10_000, 40_000)]) },
                 loss_permille: 0,
                 clusters,
+                locations: Arc::new(script.locations.clone()),
             },
             heartbeat: Duration::from_millis(200),
             election: (Duration::from_millis(800), Duration::from_millis(1600)),

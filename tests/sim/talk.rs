@@ -1,6 +1,7 @@
 //! Messages between hosts: the product's own types or encoded bytes. Not here: their delivery (`net`).
 
 use bytes::Bytes;
+use coffer::cluster::NodeReport;
 use coffer::core::replication::{FenceError, HistoryResponse, PromotionAck, PromotionNotice, SiteState};
 use coffer::core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse, RawRequest, RawResponse};
 use coffer::failover::{Envelope, Response};
@@ -41,6 +42,8 @@ pub enum Request {
     Client(RawRequest),
     /// A client's request that a standby forwards.
     Forward(RawRequest),
+    /// The TLS handshake of a connection between sites.
+    Handshake,
     /// Requests the active node's address, for this type of secondary.
     WhoIsActive(WalLog),
     /// A write that a secondary forwards to its primary.
@@ -73,6 +76,7 @@ impl Request {
             Self::Snapshot(..) => "snapshot",
             Self::Client(_) => "client",
             Self::Forward(_) => "forward",
+            Self::Handshake => "handshake",
             Self::WhoIsActive(_) => "who is active",
             Self::ForPrimary(..) => "for primary",
             Self::Bootstrap(_) => "bootstrap",
@@ -95,8 +99,7 @@ pub enum Reply {
     NotActive,
     /// The secondary is not admitted.
     Denied(String),
-    /// Whether the node is active, the address of the node that it considers active, and all addresses of its cluster.
-    Active(bool, Option<String>, Vec<String>),
+    Active(NodeReport),
     /// Result of a forwarded write.
     Primary(PrimaryWriteResponse),
     /// Keys for a new secondary.

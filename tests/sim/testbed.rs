@@ -219,6 +219,16 @@ impl Testbed for SimulatedSites {
         }
     }
 
+    fn power_off_active_node(&self, site: usize) -> Option<usize> {
+        let host = active(&self.world, site).filter(|_| self.standby(site).is_some())?;
+        self.stop_host(host);
+        Some(host.0)
+    }
+
+    fn power_on_node(&self, node: usize) {
+        self.start_host(HostId(node));
+    }
+
     fn set_link(&self, from: usize, to: usize, is_cut: bool) {
         for host in self.world.plan.all_of(from) {
             for peer in self.world.plan.all_of(to) {

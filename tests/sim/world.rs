@@ -244,7 +244,7 @@ impl Simulation {
             cluster: host.cluster,
             folder: folder.join(&host.name),
             disk: SimDisk::new(faults.clone(), Rng::new(plan.seed, &format!("disk {}", host.name))),
-            clock: Arc::default(),
+            clock: Arc::new(SimClock { offset: plan.conditions.location(host.cluster).skew_ms.into() }),
             has_lost_log: AtomicBool::new(false),
             recovers: AtomicBool::new(false),
             seals: Mutex::default(),

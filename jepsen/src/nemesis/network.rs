@@ -57,7 +57,7 @@ impl Network {
 fn worst(one: &Rule, other: &Rule) -> Rule {
     Rule {
         drop: one.drop || other.drop,
-        blocked_port: one.blocked_port.or(other.blocked_port),
+        blocked_port: other.blocked_port.or(one.blocked_port),
         delay_us: one.delay_us.max(other.delay_us),
         jitter_us: one.jitter_us.max(other.jitter_us),
         loss: one.loss.max(other.loss),

@@ -13,9 +13,8 @@ use super::testbed::Request;
 use super::{STEP_TIMEOUT, Sites};
 use crate::core::Rng;
 
-const TIMEOUT_SECS: u64 = 2;
-/// Time limit from the loss of the primary to the next acknowledged write, on a simulated clock.
-const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(TIMEOUT_SECS + 5);
+/// Time limit from `failover_timeout` to the next acknowledged write, on a simulated clock.
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_STALENESS: Duration = Duration::from_secs(10);
 
 impl Sites {
@@ -25,6 +24,15 @@ impl Sites {
             (true, 0) => "sync",
             (true, _) => "sync-strict",
         }
+    }
+
+    /// The default for distant sites, and a short one within a region.
+    fn failover_timeout(&self) -> Duration {
+        Duration::from_secs(if self.script.is_distant() { 5 } else { 2 })
+    }
+
+    fn takeover_time(&self) -> Duration {
+        self.failover_timeout() + PROMOTION_TIMEOUT
     }
 
     fn initial_max_staleness(&self) -> Option<Duration> {
@@ -50,7 +58,7 @@ impl Sites {
         let body = json!({
             "durability": durability,
             "auto_failover": true,
-            "failover_timeout": TIMEOUT_SECS,
+            "failover_timeout": self.failover_timeout().as_secs(),
             "failover_cooldown": 0,
             "max_staleness": self.initial_max_staleness().unwrap_or_default().as_secs(),
         });
@@ -99,8 +107,26 @@ impl Sites {
         if self.script.sites.len() == 5 && rng.chance(0.6) {
             // Five voters survive two losses.
             self.stop(self.pick(rng, |site| site != old)?).await;
-            sleep(TAKEOVER_TIMEOUT).await;
+            sleep(self.takeover_time()).await;
         }
+        let silent_nodes = if self.script.is_full_size && rng.chance(0.7) { self.power_off_active_nodes(old).await } else { Vec::new() };
+        let result = self.fail_primary(old, rng).await;
+        silent_nodes.into_iter().for_each(|node| self.testbed.power_on_node(node));
+        result
+    }
+
+    /// Turns off the active machine of each site but `primary`, and returns them once their sites follow again.
+    async fn power_off_active_nodes(&self, primary: usize) -> Vec<usize> {
+        let nodes = self.all().filter(|site| *site != primary).filter_map(|site| self.testbed.power_off_active_node(site)).collect();
+        sleep(self.takeover_time()).await;
+        if let Err(statuses) = self.wait_until_healed().await {
+            self.violate("9: a site survives the loss of a machine", statuses);
+        }
+        nodes
+    }
+
+    async fn fail_primary(self: &Arc<Self>, old: usize, rng: &mut Rng) -> Option<()> {
+        let has_witness = self.script.sites[2] == SiteKind::FilteredSecondary;
         let has_lost_filter = has_witness && self.is_complete(2);
         if self.group_status(old).await["ready"] == true && !self.can_be_ready() && !has_lost_filter {
             self.violate("7: a set that is ready survives the loss of its primary", "no secondary could confirm writes".to_owned());
@@ -117,7 +143,7 @@ impl Sites {
     }
 
     fn takeover_timeout(&self) -> Duration {
-        if self.can_inspect_rows { TAKEOVER_TIMEOUT } else { STEP_TIMEOUT / 3 }
+        if self.can_inspect_rows { self.takeover_time() } else { STEP_TIMEOUT / 3 }
     }
 
     /// Waits until another site than `lost` accepts writes.
@@ -141,11 +167,11 @@ impl Sites {
     async fn lose_lone_primary(&self, primary: usize) -> Option<()> {
         let candidate = self.all().find(|site| *site != primary && self.is_complete(*site))?;
         self.set_isolated(candidate, true);
-        sleep(TAKEOVER_TIMEOUT).await;
+        sleep(self.takeover_time()).await;
         self.write_to(primary, 0).await;
         self.stop(primary).await;
         self.set_isolated(candidate, false);
-        sleep(TAKEOVER_TIMEOUT).await;
+        sleep(self.takeover_time()).await;
         self.restart(primary).await;
         Some(())
     }
@@ -168,7 +194,7 @@ impl Sites {
         let rolled_back = self.testbed.roll_back_disks(site);
         self.restart(site).await;
         // The site has lost confirmed writes, so the loss of another one would be a second failure.
-        sleep(TAKEOVER_TIMEOUT).await;
+        sleep(self.takeover_time()).await;
         self.heal().await?;
         rolled_back.ok()
     }

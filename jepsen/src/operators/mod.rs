@@ -14,6 +14,7 @@ mod broker;
 mod clients;
 mod durability;
 mod faults;
+pub mod geography;
 mod inspect;
 mod keys;
 mod ledger;

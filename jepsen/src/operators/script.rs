@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use super::geography::Location;
 use crate::core::Rng;
 
 macro_rules! actions {
@@ -207,7 +208,11 @@ pub struct Script {
     pub is_portable: bool,
     /// Whether the set keeps a history, and accidents are undone.
     pub has_history: bool,
-    /// The site with three nodes. The others have one, because most faults are between sites.
+    /// By site; empty if all are in one region.
+    pub locations: Vec<Location>,
+    /// Whether every site has three nodes.
+    pub is_full_size: bool,
+    /// Otherwise, the site with three nodes. The others have one, because most faults are between sites.
     with_standbys: Option<usize>,
     /// The steps, in order.
     pub steps: Vec<Step>,
@@ -251,6 +256,10 @@ impl Script {
             actions.extend([Action::PauseSite, Action::CutOneWay, Action::FlapLinks, Action::ImpairSite, Action::SilenceBroker]);
         }
         let with_standbys = (rng.chance(0.2) || focus.contains(&Action::RecoverQuorum)).then(|| rng.index(2));
+        let mut network_rng = Rng::new(seed).fork("network");
+        let shares_times = is_portable || has_history || sites.iter().any(|kind| matches!(kind, SiteKind::DrSecondaryOf(_)));
+        let locations = if network_rng.chance(0.7) { Location::draw(&mut network_rng, sites.len(), shares_times) } else { Vec::new() };
+        let is_full_size = has_auto_failover && is_strict && sites.len() == 3 && network_rng.chance(0.5);
         let mut draw = |number| {
             let delay = Duration::from_millis(*rng.choose(&[0, 50, 300, 300, 1000, 3000]));
             Step { number, action: *rng.choose(&actions), seed: rng.next_u64(), delay }
@@ -262,6 +271,8 @@ impl Script {
             has_auto_failover,
             is_portable,
             has_history,
+            locations,
+            is_full_size,
             with_standbys,
             steps: (0..STEPS).map(&mut draw).collect(),
         }
@@ -272,9 +283,14 @@ impl Script {
         self.has_auto_failover && self.is_strict
     }
 
+    /// Reports whether the sites are regions apart.
+    pub fn is_distant(&self) -> bool {
+        !self.locations.is_empty()
+    }
+
     /// Returns the number of nodes of a site.
     pub fn nodes(&self, site: usize) -> usize {
-        if self.with_standbys == Some(site) { 3 } else { 1 }
+        if self.is_full_size || self.with_standbys == Some(site) { 3 } else { 1 }
     }
 }
 

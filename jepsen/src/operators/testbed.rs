@@ -210,6 +210,12 @@ pub trait Testbed: Send + Sync + 'static {
     /// Sends a request to the active node of a site.
     async fn send(&self, site: usize, request: Request) -> Response;
 
+    /// Turns off the machine of the active node, so that it drops all packets. Returns that node; `None` if the site can't spare it.
+    fn power_off_active_node(&self, site: usize) -> Option<usize>;
+
+    /// Undoes [`Self::power_off_active_node`].
+    fn power_on_node(&self, node: usize);
+
     /// Ends all processes of a site.
     async fn stop(&self, site: usize);
     /// Starts them again, with these seals.

@@ -48,6 +48,8 @@ pub struct RealSites {
     unseal_keys: Arc<Mutex<Vec<Vec<String>>>>,
     /// The network rules of cut links, by pair of sites.
     cuts: Mutex<BTreeMap<(usize, usize), u64>>,
+    /// Those of machines that are off, by link.
+    silenced: Mutex<BTreeMap<usize, u64>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -82,9 +84,16 @@ impl RealSites {
             storage: String::new(),
             stanzas: STANZAS.to_owned(),
             env: Vec::new(),
+            has_balancers: script.locations.iter().any(|location| location.has_balancer),
         };
         let world = Arc::new(World::new(folder, &options, &Rng::new(script.seed).fork("network"))?);
         let (network, status) = (Network::new(world.clone()), StatusCache::new(script.sites.len()));
+        for (from, here) in script.locations.iter().enumerate() {
+            for (to, there) in script.locations.iter().enumerate().filter(|(to, _)| *to != from) {
+                let delay_us = u64::try_from(here.delay_to(there).as_micros()).unwrap_or(u64::MAX);
+                network.install(world.line(from, to, &Rule { delay_us, rate: here.rate_to(there).unwrap_or(0), ..Rule::default() }));
+            }
+        }
         Ok(Self {
             world,
             network,
@@ -93,6 +102,7 @@ impl RealSites {
             is_broker_silent: Arc::default(),
             unseal_keys: Arc::default(),
             cuts: Mutex::default(),
+            silenced: Mutex::default(),
         })
     }
 
@@ -210,12 +220,22 @@ impl Testbed for RealSites {
         }
     }
 
+    fn power_off_active_node(&self, site: usize) -> Option<usize> {
+        let node = self.active(site).filter(|_| self.standby(site).is_some())?;
+        lock(&self.silenced).insert(node.link, self.network.install(self.world.silence(node)));
+        self.change(|| node.kill());
+        Some(node.link)
+    }
+
+    fn power_on_node(&self, link: usize) {
+        lock(&self.silenced).remove(&link).into_iter().for_each(|rules| self.network.remove(rules));
+        self.world.nodes().filter(|node| node.link == link).for_each(|node| self.start_node(node));
+    }
+
     fn set_link(&self, from: usize, to: usize, is_cut: bool) {
         let (mut cuts, sites) = (lock(&self.cuts), (from, to));
-        let links = |site: usize| self.cluster(site).nodes.iter().map(|node| node.link);
-        let pairs = links(from).flat_map(|from| links(to).map(move |to| (from, to)));
         if is_cut {
-            cuts.entry(sites).or_insert_with(|| self.network.install(pairs.map(|pair| (pair, Rule::cut())).collect()));
+            cuts.entry(sites).or_insert_with(|| self.network.install(self.world.line(from, to, &Rule::cut())));
         } else if let Some(rules) = cuts.remove(&sites) {
             self.network.remove(rules);
         }
@@ -227,6 +247,10 @@ impl Testbed for RealSites {
         let mut rules = Vec::new();
         for from in self.world.nodes().filter(|node| !inside.contains(&node.link)) {
             rules.extend(inside.iter().map(|to| ((from.link, *to), Rule { blocked_port: Some(cluster_port), ..Rule::default() })));
+        }
+        if let Some(balancer) = self.world.balancers.get(site) {
+            let closed = Rule { blocked_port: Some(balancer.address.port()), ..Rule::default() };
+            rules = self.world.nodes().map(|from| ((from.link, balancer.link), closed.clone())).collect();
         }
         let installed = self.network.install(rules);
         sleep(duration).await;

@@ -103,6 +103,7 @@ pub fn run(config: &RunConfig, watch: &dyn Watch) -> Result<Verdict, String> {
         disk_mib: has("disk").then_some(192),
         has_bad_disks: !has("disk") && (has("power") || has("bad-disk") || has("gray")),
         has_stoppable_clocks: has("freeze"),
+        has_balancers: false,
         storage: config.storage.clone(),
         stanzas: config.stanzas.clone(),
         env: config.env.clone(),

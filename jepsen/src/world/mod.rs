@@ -3,6 +3,7 @@
 //! A run has a network namespace without a connection to the machine's network. In it, each node has a namespace of its own, whose only
 //! device leads to the switch. Clients are a node of that network too. Control connections do not use it.
 
+pub mod balancer;
 pub mod chaos;
 pub mod clean;
 pub mod cluster;
@@ -28,11 +29,13 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use crate::core::Rng;
+use balancer::Balancer;
 use cluster::Cluster;
 use link::Link;
 use netns::Namespace;
 use node::{Node, Settings};
-use switch::Switch;
+use rule::Rule;
+use switch::{Pair, Switch};
 use topo::{Part, Topology};
 
 /// Configuration of the environment.
@@ -54,6 +57,8 @@ pub struct Options {
     pub stanzas: String,
     /// Environment variables of each process.
     pub env: Vec<(String, String)>,
+    /// Whether each cluster has a load balancer as its outer address.
+    pub has_balancers: bool,
 }
 
 /// Link number of the clients.
@@ -65,6 +70,8 @@ pub const CLIENTS_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 pub struct World {
     /// In the order of the topology: the primary first.
     pub clusters: Vec<Cluster>,
+    /// By cluster, or empty.
+    pub balancers: Vec<Balancer>,
     /// The network between all nodes.
     pub switch: Switch,
     /// Namespace of the clients.
@@ -83,10 +90,19 @@ impl World {
         let clients = Namespace::new()?;
         let mut links = vec![Link::new(&clients, CLIENTS_ADDRESS)?];
         let mut clusters = Vec::new();
+        let mut balancers = Vec::new();
         for (number, (cluster, part, size)) in options.topology.clusters.iter().enumerate() {
             let subnet = u8::try_from(number + 1).map_err(|_| "too many clusters")?;
             let addresses: Vec<Ipv4Addr> =
                 (1..=*size).filter_map(|n| u8::try_from(n).ok()).map(|n| Ipv4Addr::new(198, 18, subnet, n)).collect();
+            let mut settings = settings.clone();
+            if options.has_balancers {
+                let (namespace, address) = (Namespace::new()?, Ipv4Addr::new(198, 18, subnet, 100));
+                links.push(Link::new(&namespace, address)?);
+                let balancer = Balancer::start(folder, links.len() - 1, address, &namespace, &addresses)?;
+                settings.stanzas += &format!("site_addr = \"{}\"\n", balancer.address);
+                balancers.push(balancer);
+            }
             let mut nodes = Vec::new();
             for (n, address) in addresses.iter().enumerate() {
                 let name = format!("{cluster}{}", n + 1);
@@ -102,7 +118,7 @@ impl World {
             }
             clusters.push(Cluster::new(cluster, *part, nodes));
         }
-        Ok(Self { clusters, switch: Switch::start(links, rng), clients, folder: folder.to_owned() })
+        Ok(Self { clusters, balancers, switch: Switch::start(links, rng), clients, folder: folder.to_owned() })
     }
 
     /// Starts the clusters one after the other, then replication between them.
@@ -119,6 +135,24 @@ impl World {
             Part::DrSecondary => dr::copy(primary, other),
             _ => replicate::activate(primary, other, &other.name),
         })
+    }
+
+    /// The links of the nodes of the cluster with this number, and that of its load balancer.
+    pub fn site_links(&self, site: usize) -> Vec<usize> {
+        self.clusters[site].nodes.iter().map(|node| node.link).chain(self.balancers.get(site).map(|balancer| balancer.link)).collect()
+    }
+
+    /// Returns `rule` for each connection from one cluster to another. Where there is a load balancer, the cluster ports are closed.
+    pub fn line(&self, from: usize, to: usize, rule: &Rule) -> Vec<(Pair, Rule)> {
+        let rule = Rule { blocked_port: rule.blocked_port.or(self.balancers.get(to).map(|_| node::PORT + 1)), ..rule.clone() };
+        let pairs = self.site_links(from).into_iter().flat_map(|from| self.site_links(to).into_iter().map(move |to| (from, to)));
+        pairs.map(|pair| (pair, rule.clone())).collect()
+    }
+
+    /// Returns the rules that drop all packets from and to `node`.
+    pub fn silence(&self, node: &Node) -> Vec<(Pair, Rule)> {
+        let others = (0..self.clusters.len()).flat_map(|site| self.site_links(site)).filter(|link| *link != node.link);
+        others.flat_map(|other| [(node.link, other), (other, node.link)]).map(|pair| (pair, Rule::cut())).collect()
     }
 
     /// All nodes of all clusters.

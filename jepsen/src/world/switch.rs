@@ -36,6 +36,8 @@ pub struct Count {
     pub sent: u64,
     /// Delivered packets.
     pub delivered: u64,
+    /// Their size, with the headers of IP.
+    pub delivered_bytes: u64,
     /// Packets that a rule dropped.
     pub lost: u64,
 }
@@ -196,6 +198,7 @@ impl Loop {
             }
             let is_delivered = self.links[to].deliver(&packet).is_ok();
             count.delivered += u64::from(is_delivered);
+            count.delivered_bytes += if is_delivered { packet.len() as u64 } else { 0 };
             count.lost += u64::from(!is_delivered);
         }
     }

@@ -17,10 +17,11 @@ use super::testing::{FixedClock, ListenerFixture, authority, dialer, expired, no
 use super::wire::raft::CallRequest;
 use super::wire::raft::raft_client::RaftClient;
 use super::wire::replication::WhoIsActiveRequest;
-use super::{
-    Forwarder, RaftTransport, ReplicationLink, announce_generation, bootstrap, primary, probe, request_history, send_promotion_notice,
-};
-use coffer_core::replication::{FenceError, PortCheckError, PromotionNotice, SuccessorCluster};
+use super::{Forwarder, GrpcDialer, PrimaryApi, PrimaryLink, RaftTransport, SiteClient, SiteTransport};
+use crate::probe::probe;
+use crate::wire::replication::replication_client::ReplicationClient;
+use coffer_core::node::seal::join::JoinTarget;
+use coffer_core::replication::{FenceError, PortCheckError, PrimaryClient, PromotionNotice, SuccessorCluster};
 use coffer_core::{AuditTrialResult, FORWARDED_HEADER, ForwardError, PrimaryContact, PrimaryWriteRequest, RawRequest, Upstream};
 use coffer_crypto::cert::{PeerCredentials, PeerId};
 use coffer_raft::Member;
@@ -30,7 +31,9 @@ use coffer_replication::page_hashes::{Differences, PageHashes};
 use coffer_replication::{AuditReport, AuditTrial};
 use coffer_sdk::Operation;
 use coffer_state_machine::{HISTORY_PROBES_MAX, Op, PAGES, PageId, PageSum, WalLog};
+use coffer_types::Secret;
 use coffer_types::{Clock, Generation, HistoryHash, NodeId, Position, RowKey, Scope, SetId, SystemClock, Timestamp, WalIndex};
+use serde_json::Value;
 
 /// Calls the Raft service at `addr` as `identity`. Returns the error if there is no response.
 async fn reaches_raft(addr: &str, identity: &PeerCredentials) -> Result<(), String> {
@@ -42,7 +45,11 @@ async fn reaches_raft(addr: &str, identity: &PeerCredentials) -> Result<(), Stri
 
 async fn reaches_replication(addr: &str, identity: &PeerCredentials) -> Result<(), String> {
     let connection = Connection::dial(addr, identity, None, PATIENT).await.map_err(|error| error.to_string())?;
-    primary::client(connection).who_is_active(WhoIsActiveRequest {}).await.map(|_| ()).map_err(|status| format!("{:?}", status.code()))
+    ReplicationClient::with_origin(connection, origin())
+        .who_is_active(WhoIsActiveRequest {})
+        .await
+        .map(|_| ())
+        .map_err(|status| format!("{:?}", status.code()))
 }
 
 #[tokio::test]
@@ -230,7 +237,7 @@ async fn a_snapshot_arrives_file_by_file() {
 /// Returns the forwarder of a standby to `rig`, the active node `a`.
 fn standby(ours: &coffer_crypto::cert::ClusterCa, rig: &ListenerFixture) -> Forwarder {
     let known = watch::Sender::new(status("b", false, &[rig.member("a")]));
-    Forwarder::new(dialer(&node(ours, "b")), known.subscribe(), watch::Sender::new(None).subscribe())
+    Forwarder::new(dialer(&node(ours, "b")), known.subscribe(), primary_link(watch::Sender::new(None).subscribe()))
 }
 
 #[tokio::test]
@@ -297,6 +304,23 @@ fn at(wal: u64) -> Position {
     Position { wal: WalIndex(wal), history: HistoryHash([u8::try_from(wal).unwrap(); 32]) }
 }
 
+struct NoApi;
+
+#[async_trait::async_trait]
+impl PrimaryApi for NoApi {
+    async fn request(&self, _: &JoinTarget, _: &str, _: Option<&Secret<String>>, _: Option<Value>) -> Result<Value, String> {
+        Err("these tests have no API".to_owned())
+    }
+}
+
+fn client() -> SiteClient {
+    SiteClient { transport: SiteTransport::new(Arc::new(GrpcDialer)), api: Arc::new(NoApi) }
+}
+
+fn primary_link(contact: watch::Receiver<Option<PrimaryContact>>) -> PrimaryLink {
+    PrimaryLink::new(client().transport, WalLog::Performance, contact)
+}
+
 fn contact(identity: &Arc<PeerCredentials>, addrs: &[&str]) -> watch::Receiver<Option<PrimaryContact>> {
     let cluster_addrs = addrs.iter().map(|addr| (*addr).to_owned()).collect();
     watch::Sender::new(Some(PrimaryContact { cluster_addrs, identity: (**identity).clone() })).subscribe()
@@ -309,7 +333,7 @@ async fn all_messages_of_a_link_arrive_unchanged() {
     // The known address belongs to a standby, which returns that of the active node.
     let other = ListenerFixture::with(&ours, Some(node(&ours, "b")), Arc::new(SystemClock)).await;
     other.status.send_replace(status("b", false, &[rig.member("a"), other.member("b")]));
-    let link = ReplicationLink::new(WalLog::Performance, contact(&secondary(&ours, "emea"), &["127.0.0.1:1"]));
+    let link = primary_link(contact(&secondary(&ours, "emea"), &["127.0.0.1:1"]));
     let mut here = link.connect(&[format!("https://{}", other.addr)]).await.unwrap();
     let (id, mut there) = rig.links.recv().await.unwrap();
     assert_eq!(id, "emea");
@@ -410,7 +434,7 @@ async fn a_secondary_uses_only_the_announced_addresses() {
     let active = ListenerFixture::active(&ours, "a").await;
     let standby = ListenerFixture::with(&ours, Some(node(&ours, "b")), Arc::new(SystemClock)).await;
     standby.status.send_replace(status("b", false, &[active.member("a"), standby.member("b")]));
-    let link = ReplicationLink::new(WalLog::Performance, contact(&secondary(&ours, "emea"), &[&standby.addr]));
+    let link = primary_link(contact(&secondary(&ours, "emea"), &[&standby.addr]));
     *standby.fakes.told.lock().unwrap() = Some(vec!["127.0.0.1:1".to_owned()]);
     let refused = link.connect(&[]).await.err();
     assert!(matches!(&refused, Some(LinkError::Unreachable(why)) if why.contains("127.0.0.1:1")), "{refused:?}");
@@ -441,7 +465,7 @@ async fn a_client_without_a_certificate_recognizes_the_port_of_a_node() {
 async fn a_revoked_secondary_is_disconnected() {
     let ours = authority();
     let mut rig = ListenerFixture::active(&ours, "a").await;
-    let link = ReplicationLink::new(WalLog::Performance, contact(&secondary(&ours, "emea"), &[&rig.addr]));
+    let link = primary_link(contact(&secondary(&ours, "emea"), &[&rig.addr]));
     let mut here = link.connect(&[]).await.unwrap();
     let _there = rig.links.recv().await.unwrap();
     rig.fakes.admits.store(false, Ordering::SeqCst);
@@ -454,7 +478,7 @@ async fn a_revoked_secondary_is_disconnected() {
 async fn a_step_down_of_the_primary_closes_the_link_without_revoking_it() {
     let ours = authority();
     let mut rig = ListenerFixture::active(&ours, "a").await;
-    let link = ReplicationLink::new(WalLog::Performance, contact(&secondary(&ours, "emea"), &[&rig.addr]));
+    let link = primary_link(contact(&secondary(&ours, "emea"), &[&rig.addr]));
     let mut here = link.connect(&[]).await.unwrap();
     let _there = rig.links.recv().await.unwrap();
     rig.fakes.is_active.store(false, Ordering::SeqCst);
@@ -504,7 +528,7 @@ async fn writes_are_forwarded_to_the_current_primary() {
     let contact = |rig: &ListenerFixture| Some(PrimaryContact { cluster_addrs: addrs(rig), identity: (*identity).clone() });
     let followed = watch::Sender::new(contact(&before));
     let nobody = watch::Sender::new(status("s", true, &[]));
-    let forwarder = Forwarder::new(dialer(&node(&authority(), "s")), nobody.subscribe(), followed.subscribe());
+    let forwarder = Forwarder::new(dialer(&node(&authority(), "s")), nobody.subscribe(), primary_link(followed.subscribe()));
     forwarder.to_primary(a_write()).await.unwrap();
     followed.send_replace(contact(&now));
     now.fakes.admits.store(false, Ordering::SeqCst);
@@ -517,18 +541,20 @@ async fn a_secondary_receives_its_bootstrap_package_and_its_writes_are_run() {
     let ours = authority();
     let rig = ListenerFixture::active(&ours, "a").await;
     let identity = secondary(&ours, "emea");
-    let package = bootstrap(std::slice::from_ref(&rig.addr), &identity).await.unwrap();
+    let package = client().bootstrap(std::slice::from_ref(&rig.addr), &identity).await.unwrap();
     assert_eq!((package.set.as_str(), package.generation, package.root_key.expose().as_slice()), ("emea", Generation(3), &[1, 2, 3][..]));
     assert_eq!(package.raw_rows, [("keyring".to_owned(), Bytes::from_static(b"\0raw"))]);
     let nobody = watch::Sender::new(status("s", true, &[]));
-    let forwarder = Forwarder::new(dialer(&node(&authority(), "s")), nobody.subscribe(), contact(&identity, &[&rig.addr]));
+    let forwarder = Forwarder::new(dialer(&node(&authority(), "s")), nobody.subscribe(), primary_link(contact(&identity, &[&rig.addr])));
     let call = a_write();
     let reply = forwarder.to_primary(call.clone()).await.unwrap();
     assert_eq!((reply.status, reply.errors, reply.warnings), (200, vec!["emea".to_owned()], vec!["dev".to_owned()]));
     assert_eq!((reply.data.as_ref(), reply.position.wal), (Some(&call.data), WalIndex(7)));
     rig.fakes.admits.store(false, Ordering::SeqCst);
     assert!(matches!(forwarder.to_primary(call).await, Err(ForwardError::Refused(_))));
-    assert!(matches!(bootstrap(std::slice::from_ref(&rig.addr), &identity).await, Err(LinkError::Refused(_))));
+    assert!(
+        client().bootstrap(std::slice::from_ref(&rig.addr), &identity).await.is_err_and(|reason| reason.contains("rejects this secondary"))
+    );
 }
 
 #[tokio::test]
@@ -538,13 +564,13 @@ async fn a_replaced_primary_is_notified_and_an_older_version_gets_a_greeting() {
     let (identity, addrs) = (secondary(&ours, "emea"), [rig.addr.clone()]);
     let successor = SuccessorCluster { cluster_id: "c".to_owned(), cluster_addrs: vec!["s:1".to_owned()], api_addr: "http://s".to_owned() };
     let said = PromotionNotice { set: SetId::new("set"), generation: Generation(4), successor, last_common_wal: Some(7) };
-    let heard = send_promotion_notice(&addrs, &identity, &said).await.unwrap();
+    let heard = client().fence(&addrs, &identity, &said).await.unwrap();
     assert_eq!((heard.latest, heard.is_accepted, heard.position.wal), (Generation(4), true, WalIndex(7)));
     assert_eq!(*rig.fakes.heard.lock().unwrap(), [format!("emea tells of {:?}", said.successor)]);
 
     let telling = tokio::spawn({
         let (addrs, identity) = (addrs.clone(), identity.clone());
-        async move { announce_generation(&addrs, &identity, Generation(4)).await }
+        async move { client().greet(&addrs, &identity, Generation(4)).await }
     });
     let (id, mut there) = rig.links.recv().await.unwrap();
     let greeting = there.incoming.next().await.unwrap().unwrap();
@@ -552,9 +578,9 @@ async fn a_replaced_primary_is_notified_and_an_older_version_gets_a_greeting() {
     telling.abort();
 
     rig.fakes.admits.store(false, Ordering::SeqCst);
-    assert!(matches!(send_promotion_notice(&addrs, &identity, &said).await, Err(FenceError::Refused(why)) if why.contains("revoked")));
+    assert!(matches!(client().fence(&addrs, &identity, &said).await, Err(FenceError::Refused(why)) if why.contains("revoked")));
     rig.fakes.is_active.store(false, Ordering::SeqCst);
-    assert!(matches!(send_promotion_notice(&addrs, &identity, &said).await, Err(FenceError::Unreachable(_))));
+    assert!(matches!(client().fence(&addrs, &identity, &said).await, Err(FenceError::Unreachable(_))));
 }
 
 #[tokio::test]
@@ -563,13 +589,13 @@ async fn positions_of_the_history_are_limited_and_for_secondaries_only() {
     let rig = ListenerFixture::active(&ours, "a").await;
     let (identity, addrs) = (secondary(&ours, "emea"), [rig.addr.clone()]);
     let wals: Vec<WalIndex> = (0..=HISTORY_PROBES_MAX as u64).map(WalIndex).collect();
-    let history = request_history(&addrs, &identity, &wals[1..]).await.unwrap();
+    let history = client().history(&addrs, &identity, &wals[1..]).await.unwrap();
     assert_eq!((history.range.first.wal, history.range.last.wal), (WalIndex(2), WalIndex(7)));
     assert_eq!(history.positions.iter().map(|position| position.wal).collect::<Vec<_>>(), wals[1..]);
-    let refused = request_history(&addrs, &identity, &wals).await;
+    let refused = client().history(&addrs, &identity, &wals).await;
     assert!(matches!(&refused, Err(FenceError::Unreachable(why)) if why.contains("65 records, the limit is 64")), "{refused:?}");
     rig.fakes.admits.store(false, Ordering::SeqCst);
-    assert!(matches!(request_history(&addrs, &identity, &[]).await, Err(FenceError::Refused(_))));
+    assert!(matches!(client().history(&addrs, &identity, &[]).await, Err(FenceError::Refused(_))));
 }
 
 #[tokio::test]

@@ -51,6 +51,8 @@ pub struct CoreOptions {
     pub usage_gauge_period: Duration,
     /// URL of this node for clients.
     pub api_addr: String,
+    /// `host:port` at which other sites reach any node of this cluster, if they can't use the nodes' own addresses.
+    pub site_addr: Option<String>,
     /// Whether the web interface is enabled.
     pub ui: bool,
     /// Maximum time that a secondary waits until a forwarded write is replicated.
@@ -96,6 +98,7 @@ impl Default for CoreOptions {
             redacts_cluster_name: false,
             usage_gauge_period: USAGE_GAUGE_PERIOD_DEFAULT,
             api_addr: String::new(),
+            site_addr: None,
             ui: false,
             wal_wait: WAL_WAIT_DEFAULT,
             max_request_duration: Duration::from_secs(90),

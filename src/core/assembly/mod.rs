@@ -185,6 +185,7 @@ impl Services {
             first_rows: first_rows.clone(),
             divergence: divergence.clone(),
             api_addr: options.api_addr.clone(),
+            site_addr: options.site_addr.clone(),
             own_cluster_addr: deps.me.cluster_addr.clone(),
             snapshots: snapshots.clone(),
             mounts: mounts.clone(),

@@ -43,6 +43,8 @@ pub struct ReplicationDeps {
     pub divergence: Arc<Divergence>,
     /// URL in activation tokens; may be empty.
     pub api_addr: String,
+    /// The address at which other sites reach any node of this cluster.
+    pub site_addr: Option<String>,
     /// `host:port` of this node for other nodes, as configured.
     pub own_cluster_addr: String,
     /// Saves the cluster before its rows are replaced.
@@ -80,6 +82,7 @@ impl ReplicationDeps {
             log,
             ctx: self.context.clone(),
             api_addr: self.api_addr.clone(),
+            site_addr: self.site_addr.as_deref().map(coffer_types::url_of),
             own_cluster_addr: self.own_cluster_addr.clone(),
             streams: self.streams[log as usize].clone(),
             dr_streams: self.streams[WalLog::Dr as usize].clone(),

@@ -61,7 +61,7 @@ pub use feature_usage::FeatureUsage;
 pub use gate::SyncGate;
 pub use peers::PrimaryCircuitBreaker;
 pub use protocol::{
-    BootstrapPackage, FORWARDED_HEADER, FenceError, FileReport, ForwardError, HistoryResponse, PeerNodeService, PortCheckError,
+    BootstrapPackage, Distance, FORWARDED_HEADER, FenceError, FileReport, ForwardError, HistoryResponse, PeerNodeService, PortCheckError,
     PrimaryClient, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse, PromotionAck, PromotionNotice, RawRequest, RawResponse,
     RequestServer, SecondaryService, SiteState, Upstream,
 };

@@ -13,8 +13,7 @@ use futures::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use crate::detector::Detector;
-use crate::message::{Reply, Request};
+use crate::detector::{Detector, VoterStatus};
 use crate::network::Network;
 use crate::store::Store;
 use crate::{GroupConfig, GroupState, Rank, SiteReport, StoredGroup, Types, VoterClient, VoterId, Voters, lock};
@@ -233,16 +232,16 @@ impl Group {
 
     async fn probe(&self, id: VoterId) -> VoterId {
         let sent = Instant::now();
-        let reply = if id == self.id { Ok(self.status()) } else { self.network.send(&id, Request::Probe, self.timeout * 2 / 5).await };
-        let reply = reply.inspect_err(|error| tracing::debug!(error, voter = id, "failed to probe a voter"));
-        let status = if let Ok(Reply::Status(status)) = reply { Some(status) } else { None };
+        let known = lock(&self.detector).response_of(&id).cloned();
+        let status = if id == self.id { Ok(self.status()) } else { self.network.probe(&id, known, self.timeout * 2 / 5).await };
+        let status = status.inspect_err(|error| tracing::debug!(error, voter = id, "failed to probe a voter")).ok();
         lock(&self.network.guard).record_commit(status.as_ref().and_then(|status| status.committed));
         self.detector().record(&id, sent, status);
         id
     }
 
-    fn status(&self) -> Reply {
+    fn status(&self) -> VoterStatus {
         let report = self.host.report();
-        Reply::Status(self.detector().status(report, self.store.last_applied()))
+        self.detector().status(report, self.store.last_applied())
     }
 }

@@ -100,16 +100,25 @@ impl Group {
             return Err("the message is for another voter or failover group".to_owned());
         }
         lock(&self.network.guard).record_request();
-        self.dispatch(*envelope.request).await.map(|reply| Response(Box::new(reply))).map_err(|error| error.to_string())
+        self.dispatch(*envelope.request, envelope.known_status)
+            .await
+            .map(|reply| Response(Box::new(reply)))
+            .map_err(|error| error.to_string())
     }
 
-    async fn dispatch(&self, request: Request) -> HandlerResult {
+    async fn dispatch(&self, request: Request, known_status: Option<u64>) -> HandlerResult {
         if let Request::PreVote(vote) | Request::Vote(vote) = &request {
             lock(&self.network.guard).check_vote(vote.last_log_id)?;
         }
         match request {
-            Request::Probe => Ok(self.status()),
-            Request::PreVote(request) => Ok(Reply::Vote(self.raft.pre_vote(request).await?)),
+            Request::Probe => Ok(match self.status() {
+                status if known_status == Some(status.digest()) => Reply::Unchanged(status.failover_age),
+                status => Reply::Status(status),
+            }),
+            Request::PreVote(request) => {
+                lock(&self.network.guard).check_rival(&request)?;
+                Ok(Reply::Vote(self.raft.pre_vote(request).await?))
+            }
             Request::Vote(request) => Ok(Reply::Vote(self.raft.vote(request).await?)),
             Request::Append(heartbeat) if heartbeat.entries.is_empty() => append(&self.raft, heartbeat).await,
             Request::Execute(operation) => timeout(self.timeout, self.execute(operation)).await?,

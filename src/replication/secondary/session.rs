@@ -238,6 +238,7 @@ impl<'s> ApplySession<'s> {
         let cluster_addr = match self.parts().log {
             WalLog::Performance => me.cluster_addr.clone(),
             // The primary's performance secondaries must find any node of this cluster after its promotion.
+            WalLog::Dr if let Some(outer_addrs) = self.services.control.configured_addrs() => outer_addrs.join(","),
             WalLog::Dr => {
                 let status = self.parts().raft.status();
                 let others: Vec<String> = status.borrow().peers.iter().map(|peer| peer.member.cluster_addr.clone()).collect();

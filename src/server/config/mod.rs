@@ -100,6 +100,8 @@ pub struct Config {
     pub api_addr: Option<String>,
     /// URL or `host:port` of this node's cluster port for others.
     pub cluster_addr: Option<String>,
+    /// URL or `host:port` of a load balancer before the cluster ports of all nodes, for other sites.
+    pub site_addr: Option<String>,
     /// Name of the cluster, which `sys/health` returns.
     pub cluster_name: Option<String>,
     /// Whether to serve the web page at `/ui/`.
@@ -160,6 +162,7 @@ impl Default for Config {
             storage: None,
             api_addr: None,
             cluster_addr: None,
+            site_addr: None,
             cluster_name: None,
             ui: true,
             report_enterprise: true,

@@ -16,6 +16,7 @@ pub fn merge(config: &mut Config, file: &str, root: &Stanza) -> Result<(), Confi
     let mut fields = StanzaReader::of(file, root);
     set(&mut config.api_addr, fields.address("api_addr")?);
     set(&mut config.cluster_addr, fields.address("cluster_addr")?);
+    set(&mut config.site_addr, fields.address("site_addr")?);
     set(&mut config.cluster_name, fields.text("cluster_name")?);
     config.log.merge(&mut fields)?;
     set(&mut config.pid_file, fields.text("pid_file")?.map(PathBuf::from));
@@ -178,6 +179,7 @@ pub fn environment(config: &mut Config, env: &dyn Fn(&str) -> Option<String>) ->
         set(&mut config.api_addr, address(name)?);
     }
     set(&mut config.cluster_addr, address("VAULT_CLUSTER_ADDR")?);
+    set(&mut config.site_addr, address("COFFER_SITE_ADDR")?);
     if let Some(level) = env("VAULT_LOG_LEVEL") {
         config.log.set_level("VAULT_LOG_LEVEL", &level)?;
     }

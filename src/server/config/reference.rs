@@ -14,6 +14,11 @@ pub const STANZAS: &[StanzaKeys] = &[
                 "",
                 "Address of this node for other nodes and clusters. Default: `api_addr` with the next port. `VAULT_CLUSTER_ADDR`",
             ),
+            key(
+                "site_addr",
+                "",
+                "`host:port` of a TCP load balancer before the cluster ports of all nodes. Other sites then use only this. `COFFER_SITE_ADDR`",
+            ),
             key("cluster_name", "", "Name of the cluster. Default: generated"),
             key("default_lease_ttl", "768h", "TTL of leases and tokens that request none"),
             key("max_lease_ttl", "768h", "Maximum TTL of leases and tokens"),

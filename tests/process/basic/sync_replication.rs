@@ -32,7 +32,7 @@ fn a_strict_set_loses_no_write_with_its_primary() {
     third.nodes[0].kill();
     let (written, promote) = (load.stop().written, format!("{API}/secondary/promote"));
     assert_eq!(read(b, &at_b, written.last().unwrap()), None);
-    check(b.put(&promote, &at_b, &json!({})), 503, "third: it does not respond). Nothing was changed");
+    check(b.put(&promote, &at_b, &json!({})), 503, &format!("third: it does not respond (127.0.0.1:{}: ", third.nodes[0].port + 1));
 
     third.restart(0, &first.keys);
     put_eventually(b, &at_b, &promote, &json!({}));

@@ -51,6 +51,7 @@ mod rollback;
 mod runbooks;
 mod seal;
 mod self_init;
+mod site_addr;
 mod snapshots;
 mod staleness;
 mod standby_reads;

@@ -25,10 +25,9 @@ fn a_switchover_to_a_site_that_is_away_changes_nothing() {
     wait_until_healthy(a, root, "performance", 2);
 
     second.nodes[0].signal(Signal::SIGSTOP);
-    // "does not respond" or "no response", depending on whether the call or its connection times out first.
-    check_refusal(a, root, "second", " respon");
+    check_refusal(a, root, "second", "it does not respond");
     second.nodes[0].kill();
-    check_refusal(a, root, "second", "the call failed");
+    check_refusal(a, root, "second", &format!("it does not respond (127.0.0.1:{}: ", second.nodes[0].port + 1));
     put(a, root, "after", "the refusals");
     let (_, table) = replication(a, root, &["topology"]);
     assert!(table.contains("No status of second") && table.contains("Best candidate for a promotion: none"), "{table}");

@@ -142,6 +142,24 @@ impl Replication {
         }))
     }
 
+    /// Returns a warning if the voters can't replace a broken connection, or elect their leader, within the timeout.
+    pub(super) fn warn_of_distance(&self, settings: &FailoverSettings) -> Result<Option<String>, EngineError> {
+        let Some(group) = &settings.group else { return Ok(None) };
+        let mut members = members(&mut self.site.begin()?, self.log)?;
+        members.retain(|_, member| group.voters.contains_key(&member.site.cluster_id));
+        let round_trips = members.iter().filter_map(|(id, member)| Some((self.peers.distance(&member.site).round_trip?, id)));
+        let Some((round_trip, id)) = round_trips.max() else { return Ok(None) };
+        let needed = round_trip * GroupConfig::ROUND_TRIPS_PER_TIMEOUT;
+        Ok((needed > settings.timeout).then(|| {
+            format!(
+                "The round trip to {id:?} is {} ms, so a failover_timeout of {} can cause needless failovers. Set failover_timeout={}s.",
+                round_trip.as_millis(),
+                go_duration(settings.timeout),
+                needed.as_millis().div_ceil(1000)
+            )
+        }))
+    }
+
     async fn close_group(&self, is_dry_run: bool) -> bool {
         let Some(group) = self.gate.group().filter(|group| group.has_quorum()) else { return false };
         match group.state().close(group.id(), self.gate.rank()) {

@@ -29,6 +29,10 @@ const STRICT_MOUNT: &str = "an automatic failover at durability=async could lose
 const NO_DR: &str = "Tokens, leases and local mounts are lost with their site, unless it has a DR secondary, and so are its certificates \
                      and their revocations. portable=true shares all but local mounts.";
 
+/// The longest `failover_timeout` after which a held request still gets its response within the 60 seconds of Vault's clients.
+const HELD_TIMEOUT_MAX: std::time::Duration = std::time::Duration::from_secs(45);
+const LONG_TIMEOUT: &str = "Logins and renewals wait for a failover. With a failover_timeout above 45s, most clients time out before.";
+
 impl Replication {
     pub(crate) fn read_config(&self, txn: &mut Txn) -> Result<Reply, EngineError> {
         self.describe_config(&ReplicationConfig::read(txn)?.unwrap_or_default())
@@ -57,6 +61,10 @@ impl Replication {
         }
         reply.warnings.extend(self.check_portable(&before, &config).await?);
         reply.warnings.extend(self.prepare_group(call, &before, &config, &join_secret).await?);
+        if config.portable.is_in_use() && config.failover.group.as_ref().is_some_and(|group| group.timeout > HELD_TIMEOUT_MAX) {
+            reply = reply.warn(LONG_TIMEOUT);
+        }
+        reply.warnings.extend(self.warn_of_distance(&config.failover)?);
         if dry_run::is_requested(call)? {
             return Ok(dry_run::instead_of(reply));
         }

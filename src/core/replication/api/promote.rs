@@ -42,6 +42,9 @@ impl Replication {
             return reply.warn(LOSSLESS);
         }
         reply.warnings.extend(outcome.surveyed.backlogs.iter().filter_map(backlog_warning));
+        reply.warnings.extend(outcome.surveyed.silent.iter().map(|(id, reason)| {
+            format!("The member {id:?} has not responded ({reason}). It may reach the old primary, or have writes that this cluster lacks.")
+        }));
         if let Some(id) = &outcome.surveyed.survey.reached_by {
             reply = reply.warn(format!("The old primary is running: the member {id:?} reaches it."));
         }

@@ -52,11 +52,14 @@ impl Replication {
         if package.set.as_str() != bundle.set {
             return Err(cannot("the primary belongs to another replication set than the token"));
         }
-        let record = RoleRecord { primary: Some(known(bundle)), ..RoleRecord::default() };
+        let primary = known(bundle);
+        let addr_warning = self.peers.request_addr_check(&primary, package.set.as_str()).await?;
+        let record = RoleRecord { primary: Some(primary), ..RoleRecord::default() };
         let snapshot = if self.activation.keeps_own(call)? { self.snapshots.take_safety_snapshot().await? } else { None };
         self.activation.adopt(package, &record).await?;
         self.site.refresh();
-        let reply = Reply::empty().warn(FOUND);
+        let mut reply = Reply::empty().warn(FOUND);
+        reply.warnings.extend(addr_warning);
         Ok(snapshot.iter().fold(reply, |reply, snapshot| reply.warn(snapshot.told.as_str())))
     }
 

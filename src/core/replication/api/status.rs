@@ -72,7 +72,8 @@ impl Replication {
         match &role {
             ReplicationRole::Alone => {}
             ReplicationRole::Primary { state, .. } => {
-                status.insert("primary_cluster_addr".to_owned(), json!(record.primary_cluster_addr));
+                let configured = Some(&record.primary_cluster_addr).filter(|addrs| !addrs.is_empty()).or(self.site.site_addr.as_ref());
+                status.insert("primary_cluster_addr".to_owned(), json!(configured.map_or("", String::as_str)));
                 status.insert("known_secondaries".to_owned(), json!(self.site.known_secondaries()));
                 status.extend(streams);
                 status.extend(self.in_sync.durability_status());

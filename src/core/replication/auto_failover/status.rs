@@ -1,13 +1,16 @@
 //! Status and metrics of automatic failover, as this cluster's voter sees it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{OptionFuture, join_all};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::Supervisor;
-use crate::replication::record::members;
+use crate::replication::peers::Peers;
+use crate::replication::record::{Member, members};
 use coffer_failover::Group;
 use coffer_sdk::EngineError;
 use coffer_sites::{Mandate, Rehearsal, Survey, check_readiness, plan_promotion};
@@ -54,22 +57,28 @@ impl Supervisor {
         loop {
             if let Some(group) = self.gate.group() {
                 let refused = |error: EngineError| Rehearsal { obstacle: Some(error.to_string()), ..Rehearsal::default() };
-                group.set_rehearsal(self.rehearse_promotion(&group).unwrap_or_else(refused));
+                group.set_rehearsal(self.rehearse_promotion(&group).await.unwrap_or_else(refused));
             }
             sleep(REHEARSAL_INTERVAL).await;
         }
     }
 
-    fn rehearse_promotion(&self, group: &Group) -> Result<Rehearsal, EngineError> {
-        let site = if self.dr.site.role().is_secondary() { &self.dr.site } else { &self.performance.site };
+    async fn rehearse_promotion(&self, group: &Group) -> Result<Rehearsal, EngineError> {
+        if (self.is_unaudited)() {
+            return Err(EngineError::Unavailable("all its audit devices fail".to_owned()));
+        }
+        let controller = if self.dr.site.role().is_secondary() { &self.dr } else { &self.performance };
+        let site = &controller.site;
         let state = group.state();
-        let mut txn = site.begin()?;
-        let mut survivors = members(&mut txn, site.log)?;
+        let mut survivors = members(&mut site.begin()?, site.log)?;
         survivors.retain(|_, member| member.site.cluster_id != state.primary && !group.misses(&member.site.cluster_id));
+        let unreachable = if site.role().is_secondary() { connect(&controller.peers, group, &survivors).await } else { BTreeMap::new() };
+        survivors.retain(|id, _| !unreachable.contains_key(id));
         let mandate = Mandate::Election { is_synchronous: state.is_synchronous };
-        let candidate = site.as_candidate(&mut txn)?;
+        let candidate = site.as_candidate(&mut site.begin()?)?;
         let plan = plan_promotion(&candidate, &Survey::caught_up_with(survivors.keys()), mandate);
-        plan.map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        let reasons: String = unreachable.iter().map(|(id, reason)| format!("; it can't call {id:?} ({reason})")).collect();
+        plan.map_err(|error| EngineError::Unavailable(format!("{error}{reasons}")))?;
 
         let mut rehearsal = Rehearsal::default();
         let voters = group.voters();
@@ -87,4 +96,24 @@ impl Supervisor {
             .group()
             .filter(|group| self.gate.policy().config.failover.group.as_ref().is_some_and(|config| config.voters.contains_key(group.id())))
     }
+}
+
+/// Opens the connections that a failover needs to the voters among `survivors`. Returns the members that fail, with the reasons.
+async fn connect(peers: &Peers, group: &Group, survivors: &BTreeMap<String, Member>) -> BTreeMap<String, String> {
+    let state = group.state();
+    let voters = group.voters();
+    let misses_primary = group.misses(&state.primary);
+    let connect_to = async |(id, member): (&String, &Member)| {
+        let may_succeed = misses_primary && state.candidates.contains_key(&member.site.cluster_id);
+        let preparation = OptionFuture::from(may_succeed.then(|| peers.prepare_to_follow(&member.site)));
+        let (connected, _) = tokio::join!(peers.connect(&member.site), preparation);
+        Some((id.clone(), connected.err()?))
+    };
+    let mut calls = Vec::new();
+    for survivor in survivors {
+        if voters.contains_key(&survivor.1.site.cluster_id) {
+            calls.push(connect_to(survivor));
+        }
+    }
+    join_all(calls).await.into_iter().flatten().collect()
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Controller;
 use crate::replication::peers::Backlog;
@@ -24,11 +24,25 @@ impl Controller {
         let deadline = Instant::now() + time_limit(mandate);
         while backlogs.iter().any(|backlog| self.lacks(backlog)) && Instant::now() < deadline {
             for backlog in backlogs {
-                self.fetch(backlog, deadline).await;
+                self.fetch(backlog, mandate, deadline).await;
             }
             sleep(POLL_INTERVAL).await;
         }
         Ok(())
+    }
+
+    /// Refuses an operator's promotion that would lose records which a member has reported.
+    pub(super) fn check_fetched(&self, backlogs: &[Backlog], mandate: Mandate) -> Result<(), EngineError> {
+        if mandate != (Mandate::Operator { is_strict: false }) {
+            return Ok(());
+        }
+        match backlogs.iter().find(|backlog| self.lacks(backlog)) {
+            Some(Backlog::Member { id, .. }) => Err(EngineError::Unavailable(format!(
+                "The member {id:?} has records that this cluster lacks, and could not fetch. Nothing was changed. Try again, promote that \
+                 member, or accept the loss with the \"force\" argument."
+            ))),
+            _ => Ok(()),
+        }
     }
 
     fn lacks(&self, backlog: &Backlog) -> bool {
@@ -50,10 +64,15 @@ impl Controller {
     }
 
     /// Only performance secondaries return records on request. All other records arrive on the stream.
-    async fn fetch(&self, backlog: &Backlog, deadline: Instant) {
+    async fn fetch(&self, backlog: &Backlog, mandate: Mandate, deadline: Instant) {
         let Backlog::Member { member, .. } = backlog else { return };
         while !self.site.is_dr() && self.lacks(backlog) {
-            if self.peers.fetch_records(member, deadline).await.is_none() {
+            let fetched = match mandate {
+                // An operator waits as long as records arrive.
+                Mandate::Operator { .. } => self.peers.fetch_records(member).await,
+                _ => timeout_at(deadline, self.peers.fetch_records(member)).await.ok().flatten(),
+            };
+            if fetched.is_none() {
                 sleep(FETCH_RETRY_DELAY).await;
                 return;
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::Controller;
 use crate::replication::protocol::{Handoff, MemberRequest};
@@ -14,7 +14,8 @@ use coffer_sdk::EngineError;
 use coffer_sites::RoleEvent;
 use coffer_types::{Generation, Scope};
 
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time that the target has for its promotion.
+const PROMOTION_TIME: Duration = Duration::from_secs(3);
 /// First and longest delay after a failed step.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(2);
@@ -103,8 +104,8 @@ impl Controller {
     async fn deliver_handoff(&self, pending: &PendingSwitchover) -> Result<(), EngineError> {
         let request = MemberRequest::Handoff(Handoff::new(pending, self.ctx.store.positions().of(self.log)));
         let failed = |reason: String| EngineError::Unavailable(format!("{:?} has not taken over: {reason}", pending.to));
-        let response = timeout(DELIVERY_TIMEOUT, self.peers.request_member(&pending.site, request)).await;
-        let theirs = response.map_err(|_| failed("no response in time".to_owned()))?.map_err(|error| failed(error.to_string()))?;
+        let response = self.peers.within(&pending.site, PROMOTION_TIME, self.peers.request_member(&pending.site, request)).await;
+        let theirs = response.map_err(|error| failed(error.to_string()))?;
         self.observe_response(&theirs).await?;
         if self.site.role().is_demoting() { Err(failed(theirs.rejection())) } else { Ok(()) }
     }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use tokio::time::timeout;
 
 use super::Controller;
 use super::promotion::Cause;
@@ -15,7 +14,7 @@ use coffer_sdk::EngineError;
 use coffer_types::Generation;
 
 /// Shorter than the time for which the primary waits for this cluster.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+const QUERY_TIME: Duration = Duration::from_secs(2);
 
 impl Controller {
     /// Of DR replication: checks that no DR secondary was promoted. The clusters that this one has replaced need not respond.
@@ -24,10 +23,10 @@ impl Controller {
         let mut secondaries = members(&mut self.site.begin()?, self.log)?;
         secondaries.retain(|_, member| !replaced.iter().any(|former| former.is_at(self.log, &member.site)));
         let check = async |(id, member): (String, Member)| {
-            let reason = match timeout(QUERY_TIMEOUT, self.peers.query(&member, None)).await {
-                Ok(Some(state)) if state.generation <= self.site.role().generation().0 && state.claim.is_none() => return Ok(()),
-                Ok(Some(_)) => "reports another DR promotion",
-                Ok(None) | Err(_) => "does not respond, and may have replaced it. Start or revoke that DR secondary",
+            let reason = match self.peers.within(&member.site, QUERY_TIME, self.peers.query(&member, None)).await {
+                Ok(state) if state.generation <= self.site.role().generation().0 && state.claim.is_none() => return Ok(()),
+                Ok(_) => "reports another DR promotion",
+                Err(_) => "does not respond, and may have replaced it. Start or revoke that DR secondary",
             };
             Err(EngineError::Unavailable(format!("its DR secondary {id:?} {reason}")))
         };

@@ -26,7 +26,8 @@ use coffer_sites::Evidence;
 use coffer_state_machine::{PrimaryState, ReplicationRole};
 use coffer_types::{Generation, Position, SetId};
 
-/// Time limits for notifying the primary before a promotion. The limit is shorter without a link, because the primary has probably failed.
+/// Time limits for notifying the primary before a promotion, besides the time on the network. The limit is shorter without a link, because
+/// the primary has probably failed.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 const ANNOUNCE_UNLINKED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay after a cluster was not reached. A cluster that returns is notified within this time, plus the time to connect.
@@ -62,6 +63,7 @@ impl Controller {
         let Some(primary) = self.site.role_record()?.primary.filter(|primary| !primary.cluster_addrs.is_empty()) else { return Ok(fence) };
         let mut notice = PromotionNotice { set, generation, successor: self.as_successor(), last_common_wal: None };
         let limit = if self.streams.sync_status().is_connected { ANNOUNCE_TIMEOUT } else { ANNOUNCE_UNLINKED_TIMEOUT };
+        let limit = limit + self.peers.primary_client.distance(&primary.cluster_addrs, &primary.identity).allowance;
         let result = timeout(limit, self.claim_generation(&primary, &mut notice)).await;
         fence.generation = notice.generation;
         match result.unwrap_or_else(|_| Err(FenceError::Unreachable("no response in time".to_owned()))) {

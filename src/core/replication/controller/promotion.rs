@@ -69,6 +69,7 @@ impl Controller {
         let mandate = self.mandate(cause);
         let surveyed = self.survey(cause, mandate).await?;
         self.catch_up(&surveyed.backlogs, mandate).await?;
+        self.check_fetched(&surveyed.backlogs, mandate)?;
         let plan = self.plan_before_fencing(&surveyed.survey, mandate).await?;
 
         let generation = reserve_generation(cause, plan.generation).await?;

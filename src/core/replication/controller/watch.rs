@@ -86,7 +86,7 @@ impl Controller {
     }
 
     pub async fn exchange_states(&self, id: String, member: Member) {
-        let Some(theirs) = self.peers.query(&member, None).await else { return };
+        let Ok(theirs) = self.peers.query(&member, None).await else { return };
         match self.observe_response(&theirs).await {
             Ok(()) => self.responded_members().extend([id]),
             Err(error) => tracing::warn!(%error, member = id, "failed to store what a member has reported, retrying"),

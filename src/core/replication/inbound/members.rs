@@ -40,6 +40,7 @@ impl Replication {
             MemberRequest::Tip { fence } => self.controller.handle_tip_request(fence).await.map(MemberResponse::Tip),
             MemberRequest::Clusters => self.supervisor.own_clusters().map(MemberResponse::Clusters),
             MemberRequest::CheckPlugins(files) => Ok(MemberResponse::Plugins(self.check_nodes(&files).await)),
+            MemberRequest::CheckAddrs(site) => Box::pin(self.peers.check_addrs(sender, &site)).await.map(|()| MemberResponse::Accepted),
             MemberRequest::CheckSupport => self.check_support(SetFeature::Config).await.map(|()| MemberResponse::Accepted),
             MemberRequest::CheckPortable => self.check_support(SetFeature::Portable).await.map(|()| MemberResponse::Accepted),
             MemberRequest::CheckHistory => self.check_support(SetFeature::History).await.map(|()| MemberResponse::Accepted),

@@ -34,6 +34,10 @@ impl SecondaryService for Replication {
     fn is_secondary(&self) -> bool {
         self.site.role().is_secondary()
     }
+    fn outer_addrs(&self) -> Option<Vec<String>> {
+        self.site.outer_addrs()
+    }
+
     fn configured_cluster_addrs(&self) -> Option<Vec<String>> {
         self.site.configured_cluster_addrs()
     }

@@ -6,22 +6,28 @@ use futures::future::try_join_all;
 use tokio::time::timeout;
 
 use super::Peers;
-use crate::replication::protocol::{Candidacy, FenceError, MemberRequest, MemberResponse, MemberStatus, SetFeature, SiteState};
+use crate::replication::protocol::{Candidacy, Distance, FenceError, MemberRequest, MemberResponse, MemberStatus, SetFeature, SiteState};
 use crate::replication::record::{KnownPrimary, Member, MemberCredentials, NO_CREDENTIALS, SecondaryRecord, Site, members};
+use coffer_crypto::cert::PeerCredentials;
 use coffer_sdk::EngineError;
 
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time limit for the response of a member.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time that a member has for a request, besides the time on the network.
+const RESPONSE_TIME: Duration = Duration::from_secs(3);
 
 impl Peers {
-    /// Sends this cluster's state to `member`. Returns its state, if it belongs to the same set.
-    pub async fn query(&self, member: &Member, candidacy: Option<Candidacy>) -> Option<SiteState> {
-        let theirs = self.exchange(&member.site, SiteState { candidacy, ..self.site.site_state().ok()? }).await;
-        theirs.inspect_err(|error| tracing::debug!(%error, member = member.site.api_addr, "failed to query a member")).ok()
+    /// Sends this cluster's state to `member`, and returns that of the member.
+    pub async fn query(&self, member: &Member, candidacy: Option<Candidacy>) -> Result<SiteState, FenceError> {
+        let ours = self.site.site_state().map_err(|error| FenceError::Unreachable(error.to_string()))?;
+        let theirs = self.exchange(&member.site, SiteState { candidacy, ..ours }).await;
+        theirs.inspect_err(|error| tracing::debug!(%error, member = member.site.api_addr, "failed to query a member"))
     }
 
     async fn exchange(&self, site: &Site, ours: SiteState) -> Result<SiteState, FenceError> {
+        let theirs = self.primary_client.discover(&site.cluster_addrs, &self.identity_for(site)?, &ours).await?;
+        if theirs.set == ours.set { Ok(theirs) } else { Err(FenceError::Refused("it has left the replication set".to_owned())) }
+    }
+
+    fn identity_for(&self, site: &Site) -> Result<PeerCredentials, FenceError> {
         let credentials = self.site.begin().ok().and_then(|mut txn| MemberCredentials::read(&mut txn, self.log).ok()?);
         let credentials = credentials.ok_or_else(|| FenceError::Unreachable(NO_CREDENTIALS.to_owned()))?;
         let mut identity = credentials.for_site(site);
@@ -29,8 +35,35 @@ impl Peers {
             // A promoted DR secondary has taken over the authority that issued this certificate.
             identity.ca_pem.push_str(&credentials.identity.ca_pem);
         }
-        let theirs = self.primary_client.discover(&site.cluster_addrs, &identity, &ours).await?;
-        if theirs.set == ours.set { Ok(theirs) } else { Err(FenceError::Refused("it has left the replication set".to_owned())) }
+        Ok(identity)
+    }
+
+    pub fn distance(&self, site: &Site) -> Distance {
+        self.identity_for(site).map(|identity| self.primary_client.distance(&site.cluster_addrs, &identity)).unwrap_or_default()
+    }
+
+    /// Waits for `call` to `site` for `response_time`, and for the time on the network.
+    pub async fn within<T>(
+        &self,
+        site: &Site,
+        response_time: Duration,
+        call: impl Future<Output = Result<T, FenceError>>,
+    ) -> Result<T, FenceError> {
+        let limit = response_time + self.distance(site).allowance;
+        let timed_out = || FenceError::Unreachable(format!("{}: no response in time", site.cluster_addrs.join(", ")));
+        timeout(limit, call).await.unwrap_or_else(|_| Err(timed_out()))
+    }
+
+    /// Opens the connection for calls to `site`, unless it is open.
+    pub async fn connect(&self, site: &Site) -> Result<(), String> {
+        let identity = self.identity_for(site).map_err(|error| error.to_string())?;
+        self.primary_client.connect(&site.cluster_addrs, &identity).await
+    }
+
+    pub async fn prepare_to_follow(&self, site: &Site) {
+        if let Ok(identity) = self.identity_for(site) {
+            self.primary_client.prepare_to_follow(&site.cluster_addrs, &identity).await;
+        }
     }
 
     /// Sends `request` to the member at `site`. Returns its state, with the response.
@@ -40,8 +73,11 @@ impl Peers {
 
     /// Returns the response of `member` within a time limit, or the reason for the operator why it has not run `request`.
     pub async fn call_member(&self, member: &Member, request: MemberRequest) -> Result<MemberResponse, String> {
-        let response = timeout(RESPONSE_TIMEOUT, self.request_member(&member.site, request)).await;
-        let theirs = response.ok().and_then(Result::ok).ok_or("it does not respond")?;
+        let response = self.within(&member.site, RESPONSE_TIME, self.request_member(&member.site, request)).await;
+        let theirs = response.map_err(|error| match error {
+            FenceError::Unreachable(reason) => format!("it does not respond ({reason})"),
+            error => format!("the call failed ({error})"),
+        })?;
         match theirs.response.as_deref() {
             None | Some(MemberResponse::Invalid(_) | MemberResponse::Unavailable(_)) => Err(theirs.rejection()),
             Some(response) => Ok(response.clone()),
@@ -64,11 +100,9 @@ impl Peers {
     /// # Errors
     /// With a text for the operator.
     pub async fn member_status(&self, member: &Member) -> Result<MemberStatus, String> {
-        let response = timeout(STATUS_TIMEOUT, self.request_member(&member.site, MemberRequest::Status)).await;
-        let theirs = response.map_err(|_| "it does not respond".to_owned())?.map_err(|error| format!("the call failed ({error})"))?;
-        match theirs.response.as_deref() {
-            Some(MemberResponse::Status(status)) => Ok(status.clone()),
-            _ => Err(theirs.rejection()),
+        match self.call_member(member, MemberRequest::Status).await? {
+            MemberResponse::Status(status) => Ok(status),
+            _ => Err("its response is unexpected".to_owned()),
         }
     }
 
@@ -78,7 +112,8 @@ impl Peers {
         }
         let unsupported = |id: &str, reason: &str| {
             EngineError::Unavailable(format!(
-                "all sites must enforce these settings, and {id:?} may not: {reason}. Upgrade, start or revoke it"
+                "all sites must enforce these settings, and {id:?} may not: {reason}. Upgrade, start or revoke it, or set its \
+                 site_addr if this site can't reach its nodes"
             ))
         };
         let mut txn = self.site.begin()?;

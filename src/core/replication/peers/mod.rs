@@ -1,5 +1,6 @@
 //! The other members of the set: their directory, and calls to them. Returns their responses, and changes no role.
 
+mod addresses;
 mod calls;
 mod circuit_breaker;
 mod directory;

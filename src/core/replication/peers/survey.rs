@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::join_all;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use super::Peers;
 use crate::base::keys;
@@ -21,16 +21,20 @@ use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::limits::FRAME_BYTES_MAX;
 use coffer_types::{Generation, WalIndex};
 
-/// Time limit for the response of a member.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time limit for a member to reach the primary, within [`SURVEY_TIMEOUT`].
-const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
+/// Time that a member has for its response. It calls the primary first, whose distance the candidate doesn't know.
+const CANDIDACY_TIME: Duration = Duration::from_secs(6);
+/// Time that the primary has for its response.
+const PROBE_TIME: Duration = Duration::from_secs(1);
+/// Size of the records in one response. On a line of 256 kbit/s, they arrive within the time limit of a call.
+const FETCH_BYTES_MAX: usize = 256 * 1024;
 
 /// The responses of the other members.
 #[derive(Debug, Default)]
 pub struct SurveyResult {
     pub survey: Survey,
     pub backlogs: Vec<Backlog>,
+    /// Ids of the members that have not responded to a candidacy, with the reasons.
+    pub silent: Vec<(String, String)>,
 }
 
 /// Records that a candidate lacks.
@@ -76,16 +80,19 @@ impl Peers {
     pub async fn send_candidacy(&self, members: BTreeMap<String, Member>) -> Result<SurveyResult, EngineError> {
         let own_tip = self.site.log_tip(&mut self.site.begin()?).unwrap_or_default();
         let candidacy = Candidacy::at(self.ctx.store.positions().of(self.log), false);
-        let query = async |(id, member)| {
-            let state = timeout(SURVEY_TIMEOUT, self.query(&member, Some(candidacy.clone()))).await.ok()??;
-            Some((id, member, state))
-        };
-        let mut responses: Vec<(String, Member, SiteState)> =
-            join_all(members.into_iter().map(query)).await.into_iter().flatten().collect();
+        let queries = members.values().map(|member| self.within(&member.site, CANDIDACY_TIME, self.query(member, Some(candidacy.clone()))));
+        let states = join_all(queries).await;
+        let mut result = SurveyResult::default();
+        let mut responses = Vec::new();
+        for ((id, member), state) in members.into_iter().zip(states) {
+            match state {
+                Ok(state) => responses.push((id, member, state)),
+                Err(error) => result.silent.push((id, error.to_string())),
+            }
+        }
         responses.retain(|(.., state)| state.generation >= self.site.role().generation().0);
 
         let states = || responses.iter().map(|(.., state)| state);
-        let mut result = SurveyResult::default();
         result.survey.latest = Generation(states().map(|state| state.generation).max().unwrap_or_default());
         if let Some(primary) = states().filter(|state| state.claim.is_some()).max_by_key(|state| state.generation) {
             result.backlogs.push(Backlog::OtherPrimary(Box::new(primary.clone())));
@@ -106,7 +113,7 @@ impl Peers {
         // A candidate that reaches its primary is not cut off, and gets the records from there.
         let may_stream_records = records > 0 && self.site.has_active_primary();
         let needs_probe = result.survey.reached_by.is_some() || may_stream_records;
-        if needs_probe && self.reaches_primary(SURVEY_TIMEOUT).await {
+        if needs_probe && self.reaches_primary().await {
             result.survey.reached_by = None;
             result.backlogs.clear();
         }
@@ -114,9 +121,9 @@ impl Peers {
     }
 
     /// Applies the next records of `source`. Returns `None` if there are none, or they were not applied.
-    pub async fn fetch_records(&self, source: &Member, deadline: Instant) -> Option<()> {
+    pub async fn fetch_records(&self, source: &Member) -> Option<()> {
         let after = self.ctx.store.positions().performance;
-        let state = tokio::time::timeout_at(deadline, self.query(source, Some(Candidacy::at(after, true)))).await.ok()??;
+        let state = self.query(source, Some(Candidacy::at(after, true))).await.ok()?;
         let records = state.candidacy_response?.records.into_iter().map(|record| STANDARD.decode(record).map(Into::into));
         let records = records.collect::<Result<Vec<_>, _>>().ok().filter(|records| !records.is_empty())?;
         tracing::info!(records = records.len(), source = source.site.api_addr, "applying records of another member before the promotion");
@@ -127,12 +134,12 @@ impl Peers {
     pub async fn handle_candidacy(&self, id: &str, candidacy: &Candidacy) -> Result<CandidacyResponse, EngineError> {
         let mut response = CandidacyResponse { records_ahead: self.records_ahead_of(id, candidacy)?, ..CandidacyResponse::default() };
         if !candidacy.wants_records {
-            response.reaches_primary = self.site.has_active_primary() && self.reaches_primary(PROBE_TIMEOUT).await;
+            response.reaches_primary = self.site.has_active_primary() && self.reaches_primary().await;
         } else if response.records_ahead > 0 {
             let store = self.ctx.store.clone();
             let log = self.log;
             let after = WalIndex(candidacy.wal);
-            let records = run_blocking(move || store.records(log, after, FRAME_BYTES_MAX)).await;
+            let records = run_blocking(move || store.records(log, after, FRAME_BYTES_MAX.min(FETCH_BYTES_MAX))).await;
             let records = records.map_err(|error| EngineError::Internal(error.to_string()))?.map_err(BarrierError::from)?;
             response.records = records.unwrap_or_default().iter().map(|record| STANDARD.encode(record)).collect();
         }
@@ -158,10 +165,11 @@ impl Peers {
     }
 
     /// Reports whether this secondary's primary responds now, and accepts writes. A stream takes seconds to notice that it is gone.
-    async fn reaches_primary(&self, limit: Duration) -> bool {
+    async fn reaches_primary(&self) -> bool {
         let (Ok(Some(primary)), Ok(ours)) = (self.site.role_record().map(|record| record.primary), self.site.site_state()) else {
             return false;
         };
+        let limit = PROBE_TIME + self.primary_client.distance(&primary.cluster_addrs, &primary.identity).allowance;
         let response = timeout(limit, self.primary_client.discover(&primary.cluster_addrs, &primary.identity, &ours)).await;
         matches!(response, Ok(Ok(SiteState { claim: Some(_), .. })))
     }

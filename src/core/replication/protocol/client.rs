@@ -1,4 +1,6 @@
-//! Calls to other clusters. `server` implements them with HTTP and gRPC.
+//! Calls to other clusters. `cluster` implements them.
+
+use std::time::Duration;
 
 use async_trait::async_trait;
 use serde_json::Value;
@@ -19,7 +21,16 @@ pub enum PortCheckError {
     NoNode(String),
 }
 
-/// Calls of a secondary to its primary.
+/// What the transport has measured of the way to another site.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Distance {
+    /// The shortest round trip; `None` before the first response.
+    pub round_trip: Option<Duration>,
+    /// The time that a call may spend on the network, if it must find the active node first.
+    pub allowance: Duration,
+}
+
+/// Calls to other members. They fail by themselves when a site is silent, after a time that follows from its round trips.
 #[async_trait]
 pub trait PrimaryClient: Send + Sync + 'static {
     /// Unwraps `token` at the primary's API and returns the envelope. Idempotent with the same claim.
@@ -42,6 +53,26 @@ pub trait PrimaryClient: Send + Sync + 'static {
     /// # Errors
     /// See [`PortCheckError`].
     async fn probe(&self, addr: &str) -> Result<(), PortCheckError>;
+    /// Checks that `addr` leads to a node of a cluster that `identity` trusts.
+    ///
+    /// # Errors
+    /// With a text for the operator.
+    async fn check_addr(&self, _addr: &str, _identity: &PeerCredentials) -> Result<(), String> {
+        Ok(())
+    }
+    /// Returns the distance of the cluster at `addrs`, without calling it.
+    fn distance(&self, _addrs: &[String], _identity: &PeerCredentials) -> Distance {
+        Distance::default()
+    }
+    /// Opens the connection that calls to the cluster at `addrs` use, unless it is open.
+    ///
+    /// # Errors
+    /// With a text for the operator.
+    async fn connect(&self, _addrs: &[String], _identity: &PeerCredentials) -> Result<(), String> {
+        Ok(())
+    }
+    /// Opens the connections that a secondary of the cluster at `addrs` needs, because it may become the primary.
+    async fn prepare_to_follow(&self, _addrs: &[String], _identity: &PeerCredentials) {}
     /// Notifies the cluster at `addrs` that a generation has begun. `identity` names this cluster as its secondary.
     ///
     /// # Errors
@@ -52,7 +83,7 @@ pub trait PrimaryClient: Send + Sync + 'static {
     /// # Errors
     /// See [`FenceError`]; [`FenceError::Older`] if its version does not return them.
     async fn history(&self, addrs: &[String], identity: &PeerCredentials, wals: &[WalIndex]) -> Result<HistoryResponse, FenceError>;
-    /// Sends a request to the active node of the primary at `addrs`, on a connection of its own.
+    /// Sends a request to the active node of the primary at `addrs`.
     ///
     /// # Errors
     /// See [`ForwardError`].

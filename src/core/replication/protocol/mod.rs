@@ -9,7 +9,7 @@ mod status;
 mod switchover;
 mod upstream;
 
-pub use client::{PortCheckError, PrimaryClient};
+pub use client::{Distance, PortCheckError, PrimaryClient};
 pub use notice::{FenceError, HistoryResponse, PromotionAck, PromotionNotice};
 pub use plugin_files::{FileReport, FileReports};
 pub use requests::{MemberRequest, MemberResponse, SetFeature};

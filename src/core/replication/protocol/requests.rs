@@ -6,7 +6,7 @@ use super::plugin_files::FileReports;
 use super::state::SiteState;
 use super::status::MemberStatus;
 use super::switchover::{Handoff, SwitchoverReport, SwitchoverRequest};
-use crate::replication::record::Member;
+use crate::replication::record::{Member, Site};
 use coffer_plugin::PluginFile;
 use coffer_sites::LogTip;
 
@@ -37,6 +37,8 @@ pub enum MemberRequest {
     Clusters,
     /// Requests which of the member's nodes have these binaries.
     CheckPlugins(Vec<PluginFile>),
+    /// Of a cluster that is being activated: checks that the primary reaches it at its addresses.
+    CheckAddrs(Site),
 }
 
 /// A feature that all nodes of all sites must have.

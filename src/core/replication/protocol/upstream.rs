@@ -285,7 +285,9 @@ pub trait SecondaryService: Send + Sync + 'static {
     fn is_in_service(&self) -> bool;
     /// Reports whether this cluster is a secondary itself. Calls then come from members that have yet to find the next primary.
     fn is_secondary(&self) -> bool;
-    /// The configured addresses for secondaries; `None` if they get those of the nodes.
+    /// The configured addresses of this cluster itself; `None` if other sites use those of the nodes.
+    fn outer_addrs(&self) -> Option<Vec<String>>;
+    /// The configured addresses for secondaries, with those of DR secondaries; `None` if they get those of the nodes.
     fn configured_cluster_addrs(&self) -> Option<Vec<String>>;
     /// Handles a promotion notice from a current or former secondary. Must run on the active node. This method also checks admission.
     ///

@@ -13,26 +13,33 @@ const SINGLE_ADDRESS: &str = "Secondaries get only this address. It must lead to
                               If it leads to one node, list the addresses of all nodes, separated by commas.";
 
 impl LocalSite {
-    /// The addresses for secondaries, if the operator configured some, because secondaries may not reach the nodes' own addresses. If one
-    /// of them is a node's own address, the other nodes' addresses are added, or secondaries could not find the next active node. A sealed
-    /// node cannot read the configuration and returns none; secondaries know the other nodes.
-    pub fn configured_cluster_addrs(&self) -> Option<Vec<String>> {
-        if let Some(successor) = self.dr_successor_addrs() {
-            return Some(successor);
-        }
-        let Some(record) = self.ctx.begin().ok().and_then(|mut txn| RoleRecord::read(&mut txn, self.log).ok()) else {
-            return Some(Vec::new());
-        };
+    /// The addresses at which other sites reach this cluster, if the operator has configured some: `primary_cluster_addr`, or else
+    /// `site_addr`. If one of them is a node's own address, the other nodes' addresses are added, or secondaries could not find the next
+    /// active node. A sealed node can't read `primary_cluster_addr`, so it returns none of the nodes' addresses.
+    pub fn outer_addrs(&self) -> Option<Vec<String>> {
+        let Ok(record) = self.role_record() else { return Some(Vec::from_iter(self.site_addr.clone())) };
         let mut named: Vec<String> = record.primary_cluster_addr.split(',').filter(|addr| !addr.is_empty()).map(str::to_owned).collect();
-        let dr_secondaries = self.dr_secondary_addrs();
-        let has_only_dr_addrs = named.is_empty() && !dr_secondaries.is_empty();
-        if self.is_any_a_nodes_own(&named) || has_only_dr_addrs {
+        if named.is_empty() {
+            named.extend(self.site_addr.clone());
+        }
+        if self.is_any_a_nodes_own(&named) {
             named.extend(self.node_addrs());
             let mut seen = HashSet::new();
             named.retain(|addr| seen.insert(host_and_port(addr).to_owned()));
         }
-        named.extend(dr_secondaries);
         (!named.is_empty()).then_some(named)
+    }
+
+    /// The addresses for secondaries, unless they are just those of the nodes. They include the clusters that may replace this one.
+    pub fn configured_cluster_addrs(&self) -> Option<Vec<String>> {
+        if let Some(successor) = self.dr_successor_addrs() {
+            return Some(successor);
+        }
+        let dr_secondaries = self.dr_secondary_addrs();
+        if dr_secondaries.is_empty() {
+            return self.outer_addrs();
+        }
+        Some([self.outer_addrs().unwrap_or_else(|| self.node_addrs()), dr_secondaries].concat())
     }
 
     fn is_any_a_nodes_own(&self, addrs: &[String]) -> bool {

@@ -33,6 +33,8 @@ pub struct LocalSite {
     pub contact: watch::Sender<Option<PrimaryContact>>,
     pub api_addr: String,
     pub own_cluster_addr: String,
+    /// URL of a load balancer before the cluster ports of all nodes.
+    pub site_addr: Option<String>,
 }
 
 impl LocalSite {

@@ -1,0 +1,155 @@
+//! The connections of one lane to one site. Once the active node is found, only its connection stays open.
+//!
+//! Dials run as tasks, so a caller with a short time limit still leaves a connection for the next one. Not here: which addresses are dialed
+//! (`search`).
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use tokio::time::{Instant, timeout};
+
+use super::connection::{Lane, SiteConnection, SiteDialer};
+use super::round_trip::RoundTripEstimator;
+use super::{NO_RESPONSE, lock};
+use coffer_crypto::cert::PeerCredentials;
+
+pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A connection to a node that is not active is replaced at this age: behind a load balancer, the next one may reach another node.
+const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// One of the concurrent connections to an address.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Slot {
+    pub addr: String,
+    pub index: usize,
+}
+
+/// An open connection.
+#[derive(Clone)]
+pub(super) struct Node {
+    pub slot: Slot,
+    pub connection: Arc<dyn SiteConnection>,
+    connected_at: Instant,
+}
+
+impl Node {
+    pub fn has_same_connection(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.connection, &other.connection)
+    }
+}
+
+type Dial = Shared<BoxFuture<'static, Result<Node, String>>>;
+
+/// The callers that may use the last active node without a search.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Confirmation {
+    #[default]
+    None,
+    /// The addresses lead to several clusters, and the node's cluster prevails in this order.
+    ForOrder(Vec<String>),
+    ForAnyOrder,
+}
+
+#[derive(Default)]
+struct State {
+    /// The node that last responded as the active one.
+    active: Option<Node>,
+    confirmation: Confirmation,
+    dials: BTreeMap<Slot, Dial>,
+}
+
+pub(super) struct Route {
+    dialer: Arc<dyn SiteDialer>,
+    identity: Arc<PeerCredentials>,
+    lane: Lane,
+    /// Shared by the lanes of a site.
+    estimator: Arc<Mutex<RoundTripEstimator>>,
+    state: Mutex<State>,
+}
+
+impl Route {
+    pub fn new(dialer: Arc<dyn SiteDialer>, identity: Arc<PeerCredentials>, lane: Lane, estimator: Arc<Mutex<RoundTripEstimator>>) -> Self {
+        Self { dialer, identity, lane, estimator, state: Mutex::default() }
+    }
+
+    pub fn estimate(&self) -> RoundTripEstimator {
+        *lock(&self.estimator)
+    }
+
+    pub fn record_round_trip(&self, sample: Duration) {
+        lock(&self.estimator).record(sample);
+    }
+
+    pub fn last_active(&self) -> Option<Node> {
+        lock(&self.state).active.clone().filter(|node| !node.connection.is_closed())
+    }
+
+    /// Returns the active node, unless a search must confirm it first.
+    pub fn confirmed(&self, addrs: &[String]) -> Option<Node> {
+        let state = lock(&self.state);
+        let is_confirmed = match &state.confirmation {
+            Confirmation::None => false,
+            Confirmation::ForOrder(order) => order == addrs,
+            Confirmation::ForAnyOrder => true,
+        };
+        state.active.clone().filter(|node| is_confirmed && !node.connection.is_closed())
+    }
+
+    /// Closes the connections to all other nodes.
+    pub fn set_active(&self, node: &Node, confirmation: Confirmation) {
+        let mut state = lock(&self.state);
+        let is_new = !state.active.as_ref().is_some_and(|active| active.has_same_connection(node));
+        if is_new || confirmation != Confirmation::None {
+            state.confirmation = confirmation;
+        }
+        state.active = Some(node.clone());
+        state.dials.clear();
+    }
+
+    /// Records that `node` has failed a call, or is silent.
+    pub fn suspect(&self, node: &Node) {
+        let mut state = lock(&self.state);
+        if state.active.as_ref().is_some_and(|active| active.has_same_connection(node)) {
+            state.confirmation = Confirmation::None;
+        }
+    }
+
+    /// Drops all connections. Calls in flight keep theirs.
+    pub fn clear(&self) {
+        *lock(&self.state) = State::default();
+    }
+
+    /// Returns the connection of `slot`. Concurrent callers share one dial.
+    pub fn connect(&self, slot: &Slot) -> Dial {
+        let mut state = lock(&self.state);
+        state.dials.retain(|_, dial| is_reusable(dial));
+        state.dials.entry(slot.clone()).or_insert_with(|| self.dial(slot.clone())).clone()
+    }
+
+    fn dial(&self, slot: Slot) -> Dial {
+        let dialer = self.dialer.clone();
+        let identity = self.identity.clone();
+        let estimator = self.estimator.clone();
+        let lane = self.lane;
+        let dialing = async move {
+            let began = Instant::now();
+            let connection = timeout(DIAL_TIMEOUT, dialer.dial(&slot.addr, &identity, lane)).await.map_err(|_| NO_RESPONSE)??;
+            lock(&estimator).record(began.elapsed() / 2);
+            Ok(Node { slot, connection, connected_at: Instant::now() })
+        };
+        let dial = dialing.boxed().shared();
+        tokio::spawn(dial.clone().map(drop));
+        dial
+    }
+}
+
+fn is_reusable(dial: &Dial) -> bool {
+    match dial.peek() {
+        None => true,
+        Some(Ok(node)) => !node.connection.is_closed() && node.connected_at.elapsed() < REDIAL_INTERVAL,
+        Some(Err(_)) => false,
+    }
+}
