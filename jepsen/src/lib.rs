@@ -2,7 +2,7 @@
 //!
 //! In reading order: `core` has operations, histories and seeds; `check` the checkers; `world` processes, networks, disks and clocks;
 //! `client` the HTTP client; `work` the workloads; `nemesis` the faults; `damage` file corruption; `report` the page of a run;
-//! `operators` the random operators, and `sites` their real processes; `cli` the commands.
+//! `operators` the random operators, and `sites` their real processes; `distance` measurements between regions; `cli` the commands.
 //!
 //! Not here: any code of the product. The harness knows its program, its API and a socket for tests.
 
@@ -16,6 +16,7 @@ pub mod operators;
 pub mod cli;
 pub mod client;
 pub mod damage;
+pub mod distance;
 pub mod nemesis;
 pub mod report;
 pub mod sites;

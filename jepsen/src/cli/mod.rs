@@ -7,6 +7,7 @@ mod check;
 mod child_runs;
 mod clean;
 mod damage;
+mod distance;
 mod edn;
 mod grid;
 mod operators;
@@ -41,6 +42,7 @@ enum Command {
     PlantedBugs(planted_bugs::PlantedBugs),
     Clean(clean::Clean),
     Damage(damage::Damage),
+    Distance(distance::Distance),
     Edn(edn::Edn),
     Grid(grid::Grid),
     Operators(operators::Operators),
@@ -65,6 +67,7 @@ pub fn main() -> ExitCode {
         Command::Check(command) => command.run(),
         Command::Clean(command) => command.run(),
         Command::Damage(command) => command.run(),
+        Command::Distance(command) => command.run(),
         Command::Edn(command) => command.run(),
         Command::Grid(command) => command.run(),
         Command::Operators(command) => command.run(),
