@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::support::load::{Load, check_all};
 use crate::support::roles::{TIMEOUT, put, read};
 use crate::support::switchover::{replication, switch_over, topology, wait_until_healthy};
-use crate::support::sync_replication::put_eventually;
+use crate::support::sync_replication::{put_eventually, set_durability};
 use coffer_testkit::cluster::performance::{status, wait_until_equal};
 use coffer_testkit::cluster::{Cluster, Node, Set, dr};
 use coffer_testkit::wait_until;
@@ -31,6 +31,28 @@ fn a_switchover_to_a_site_that_is_away_changes_nothing() {
     put(a, root, "after", "the refusals");
     let (_, table) = replication(a, root, &["topology"]);
     assert!(table.contains("No status of second") && table.contains("Best candidate for a promotion: none"), "{table}");
+}
+
+#[test]
+fn a_dr_switchover_waits_until_a_slow_performance_secondary_confirms_the_last_write() {
+    let folder = tempfile::tempdir().unwrap();
+    let [main, edge, _copy] = Set::new(folder.path()).secondary("edge").dr_secondary("copy").start();
+    let (primary, root) = (&main.nodes[0], &main.root);
+    wait_until_healthy(primary, root, "performance", 2);
+    wait_until_healthy(primary, root, "dr", 2);
+    set_durability(primary, root, "sync-strict");
+    let last_wal = || status(primary)["last_performance_wal"].as_u64();
+    let before = last_wal();
+
+    edge.nodes[0].signal(Signal::SIGSTOP);
+    std::thread::scope(|scope| {
+        scope.spawn(|| primary.put_ok("shared/last", root, &json!({"v": "last"})));
+        wait_until("the write is committed", TIMEOUT, || last_wal() > before);
+        scope.spawn(|| primary.put_ok("sys/replication/dr/switchover", root, &json!({"to": "copy"})));
+        // Longer than the interval at which the primary checks the admission of its secondaries.
+        std::thread::sleep(std::time::Duration::from_millis(1500));
+        edge.nodes[0].signal(Signal::SIGCONT);
+    });
 }
 
 #[test]

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::LocalSite;
 use crate::base::keys;
-use crate::replication::record::SecondaryRecord;
+use crate::replication::record::{RoleRecord, SecondaryRecord};
+use coffer_state_machine::WalLog;
 use coffer_types::WalIndex;
 use coffer_types::limits::SECONDARIES_MAX;
 
@@ -66,7 +67,7 @@ impl LocalSite {
     /// The reason, for the secondary's operator.
     pub fn admits(&self, secondary_id: &str, fingerprint: &str) -> Result<(), &'static str> {
         let role = self.role();
-        if !self.is_in_service() {
+        if !self.is_in_service() && !self.prepares_dr_handoff() {
             return Err(REPLACED);
         }
         let mut txn = self.ctx.begin().map_err(|_| "this node is sealed")?;
@@ -77,6 +78,12 @@ impl LocalSite {
             Ok(_) => Err(if self.is_dr() { DR_REVOKED } else { REVOKED }),
             Err(_) => Err("failed to read the record of this secondary"),
         }
+    }
+
+    /// Reports whether a DR switchover has begun, and can still be cancelled. It waits until secondaries confirm the last writes.
+    fn prepares_dr_handoff(&self) -> bool {
+        let record = self.ctx.begin().ok().and_then(|mut txn| RoleRecord::read(&mut txn, WalLog::Dr).ok());
+        self.ctx.store.dr_role().is_demoting() && record.and_then(|record| record.switchover).is_some_and(|pending| !pending.is_committed)
     }
 
     /// The ids of secondaries that are admitted.
