@@ -98,3 +98,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.job }} has writes that its primary lacks, or follows no primary after a failover" }
+      - alert: CofferClockSkew
+        expr: coffer_replication_clock_skew_seconds > 10
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "The clocks of {{ $labels.job }} and its secondary {{ $labels.secondary }} differ, so tokens and leases expire at different times" }

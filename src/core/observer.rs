@@ -50,6 +50,9 @@ impl ApplyObserver for Core {
             self.replication.on_applied(applied);
             self.dr_replication.on_applied(applied);
         }
+        if applied.rows.iter().any(|row| row.key.scope == Scope::Shared) {
+            self.pipeline.gate.record_received();
+        }
         if applied.dr_role.is_some() || applied.role.as_ref().is_some_and(|role| self.mounts.is_affected_by(role, applied)) {
             // A secondary that has received its data may write mounts of its own.
             self.mounts.invalidate_all();

@@ -82,7 +82,11 @@ impl ReplicationHandle {
         for (secondary, writes) in self.shared.status.diverged_writes(now) {
             ::metrics::gauge!(metrics::DIVERGED_WRITES, labels(&secondary)).set(writes);
         }
+        for (secondary, seconds) in self.shared.status.clock_skews(now) {
+            ::metrics::gauge!(metrics::CLOCK_SKEW, labels(&secondary)).set(seconds);
+        }
         for gone in measured.links.difference(&links) {
+            ::metrics::gauge!(metrics::CLOCK_SKEW, labels(gone)).set(f64::NAN);
             ::metrics::gauge!(metrics::DIVERGED_WRITES, labels(gone)).set(f64::NAN);
             ::metrics::gauge!(metrics::AUDIT_FAILING, labels(gone)).set(f64::NAN);
             ::metrics::gauge!(metrics::LAG_SECONDS, labels(gone)).set(f64::NAN);

@@ -285,6 +285,11 @@ impl ReplicationHandle {
         SyncStatus { is_filtered: self.shared.position().is_filtered(), ..self.shared.status.sync_status(self.shared.parts.clock.now()) }
     }
 
+    /// Of a secondary: the difference between its clock and the primary's, in either direction.
+    pub fn clock_skew(&self) -> std::time::Duration {
+        std::time::Duration::from_millis(self.shared.status.primary_skew_ms())
+    }
+
     /// Of a primary: the secondaries that have connected since this node became active.
     pub fn secondaries(&self) -> Vec<SecondaryLink> {
         let now = self.shared.parts.clock.now();

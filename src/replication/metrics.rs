@@ -43,6 +43,8 @@ pub const AUDIT_FAILING: &str = "coffer_replication_audit_devices_failing";
 /// Number of writes that a secondary has and its primary lacks, and that wait for an operator. Asks: would writes be lost without an
 /// operator? Labels as [`LAG_SECONDS`].
 pub const DIVERGED_WRITES: &str = "coffer_replication_diverged_writes";
+/// On a primary: difference between its clock and that of a secondary.
+pub const CLOCK_SKEW: &str = "coffer_replication_clock_skew_seconds";
 /// Number of records sent to secondaries.
 pub const RECORDS_SENT: &str = "coffer_replication_records_sent_total";
 /// Whether this cluster is a DR primary: 0 or 1.

@@ -343,6 +343,17 @@ impl Status {
         self.inner().secondaries.iter().map(|(id, peer)| (id.clone(), count(peer))).collect()
     }
 
+    /// Of a primary: the difference between its clock and that of each secondary, in seconds. NaN without a working link.
+    pub(super) fn clock_skews(&self, now: Timestamp) -> Vec<(String, f64)> {
+        let skew = |peer: &PeerStatus| if peer.is_linked(now) { coffer_types::to_f64(peer.skew_ms) / 1000.0 } else { f64::NAN };
+        self.inner().secondaries.iter().map(|(id, peer)| (id.clone(), skew(peer))).collect()
+    }
+
+    /// Of a secondary: the difference between its clock and the primary's, as last measured.
+    pub(super) fn primary_skew_ms(&self) -> u64 {
+        self.inner().following.primary.skew_ms
+    }
+
     /// Of a primary: updates its position for disconnected secondaries.
     pub fn set_primary_position(&self, at: WalIndex, now: Timestamp) {
         self.inner().secondaries.values_mut().filter(|peer| !peer.is_linked(now)).for_each(|peer| peer.freshness.set_primary_position(at));

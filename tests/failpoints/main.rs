@@ -148,6 +148,31 @@ mod services {
     mod postgres {
         use super::super::*;
 
+        #[test]
+        fn a_secondary_with_a_slow_clock_issues_users_and_notices_the_loss_of_its_primary() {
+            let server = Postgres::start();
+            server.create_manager();
+            let folder = tempfile::tempdir().unwrap();
+            let [mut primary, secondary] = Set::new(folder.path()).secondary("second").start();
+            let (node, root) = (secondary.active(), primary.root.clone());
+            set_up(primary.active(), &root, &server);
+            assert_eq!(node.chaos("clock offset -120000"), "ok");
+            wait_until("the set has portable leases", TIMEOUT, || {
+                primary.active().put("sys/replication/config", &root, &json!({"portable": true})).unwrap().0 == 200
+            });
+            wait_until("the primary reports the skew", TIMEOUT, || {
+                primary.active().metric("coffer_replication_clock_skew_seconds").is_some_and(|seconds| seconds > 100.0)
+            });
+            let (_, topology) = primary.active().coffer(&["replication", "topology"], &[("VAULT_TOKEN", &root)]);
+            assert!(topology.contains("Clock of second: 1") && topology.contains("s behind"), "{topology}");
+            for _ in 0..20 {
+                new_user(node, &secondary.token);
+            }
+
+            primary.nodes[0].kill();
+            wait_until("the probe fails", TIMEOUT, || node.get("sys/ready/portable", "").unwrap().0 == 503);
+        }
+
         /// Wherever a node crashes during a request, no user without a lease and no lease without a user remains.
         #[test]
         fn a_crash_leaves_no_user_without_a_lease() {

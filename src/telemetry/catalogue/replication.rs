@@ -31,6 +31,7 @@ pub const REPLICATION: &[Metric] = &[
         "writes",
         "Diverged writes, which a secondary has and its primary lacks, and which wait for an operator. On a primary by `secondary`.",
     ),
+    gauge("coffer_replication_clock_skew_seconds", "seconds", "On a primary: difference between its clock and that of each `secondary`."),
     gauge("vault.core.replication.dr.primary", "0 or 1", "Whether this cluster is a DR primary.").by_cluster(),
     gauge("vault.core.replication.dr.secondary", "0 or 1", "Whether this cluster is a DR secondary.").by_cluster(),
     gauge("vault.replication.wal.last_wal", "index", "Last entry with shared or local writes."),

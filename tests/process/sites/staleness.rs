@@ -34,8 +34,9 @@ fn no_node_of_a_secondary_serves_data_beyond_its_limit() {
 
     check(a.put(CONFIG, root, &json!({"max_staleness": "500ms"})), 400, "at least 3s");
     put_eventually(a, root, CONFIG, &json!({"max_staleness": "4s"}));
+    let standby = second.standby();
     a.signal(Signal::SIGSTOP);
-    check(confirmed(second.standby(), "primary"), 503, "the primary has not confirmed");
+    check(confirmed(standby, "primary"), 503, "the primary has not confirmed");
     for node in &second.nodes {
         wait_until("the node is not ready", TIMEOUT, || node.health() == 472);
         check(node.get("shared/x", &token), 503, "max_staleness is 4s");

@@ -52,9 +52,17 @@ fn block(title: &str, set: &Map<String, Value>) -> String {
     lines.extend(set.get("auto_failover").map_or_else(Vec::new, failover_lines));
     lines.push(format!("Portable tokens and leases: {}", if set.get("portable") == Some(&Value::Bool(true)) { "on" } else { "off" }));
     lines.extend(members.iter().filter_map(|member| loss_line(member)));
+    lines.extend(members.iter().filter_map(|member| skew_line(member)));
     let failed = members.iter().filter(|member| member.contains_key("error"));
     lines.extend(failed.map(|member| format!("No status of {}: {}", text(member, "id"), text(member, "error"))));
     lines.join("\n")
+}
+
+/// Describes a clock that differs by at least a second from that of the responding site.
+fn skew_line(member: &Map<String, Value>) -> Option<String> {
+    let seconds = Some(member.get("clock_skew_ms")?.as_i64()? / 1000).filter(|seconds| *seconds != 0)?;
+    let direction = if seconds > 0 { "ahead" } else { "behind" };
+    Some(format!("Clock of {}: {}s {direction}. Synchronize the clocks of all sites", text(member, "id"), seconds.unsigned_abs()))
 }
 
 /// Describes the data that only this site has; `None` if a DR secondary has a copy.

@@ -93,7 +93,9 @@ impl LeaseManager {
             TaskOwner::Lease(id) => (id.to_owned(), true),
             TaskOwner::Cluster | TaskOwner::Primary => (random_base62(self.ctx.entropy.as_ref(), ID_CHARS), false),
         };
-        let due_ms = now.0 + timeout.unwrap_or(ATTEMPT_TIMEOUT).as_secs() * 1000 + ABANDONED_AFTER_MS;
+        // The primary decides by its own clock when the task of a portable lease is abandoned.
+        let skew = self.ctx.sites().ok().filter(|_| portable::is_portable(&id)).map_or(Duration::ZERO, |sites| sites.clock_skew());
+        let due_ms = now.0 + (timeout.unwrap_or(ATTEMPT_TIMEOUT) + skew).as_secs() * 1000 + ABANDONED_AFTER_MS;
         let stored = StoredExternalTask {
             mount_id: mount.id.to_string(),
             is_leased,

@@ -121,6 +121,9 @@ mod tests {
         fn staleness(&self) -> Option<String> {
             None
         }
+        fn clock_skew(&self) -> std::time::Duration {
+            std::time::Duration::ZERO
+        }
         fn has_left(&self) -> bool {
             false
         }

@@ -1,5 +1,7 @@
 //! The replication set, as far as portable rows depend on it. Not here: the implementation (`pipeline::portable`).
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 
 use super::WriteError;
@@ -22,6 +24,9 @@ pub trait SiteSet: Send + Sync + 'static {
 
     /// Reports whether this cluster was a secondary, and still has portable rows that belong to its former set.
     fn has_left(&self) -> bool;
+
+    /// Of a secondary: the difference between its clock and the primary's.
+    fn clock_skew(&self) -> Duration;
 
     /// Returns the id of this site in the set.
     fn own_id(&self) -> String;

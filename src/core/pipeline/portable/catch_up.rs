@@ -133,6 +133,6 @@ impl Pipeline {
             }
             Err(RequestError::BehindSet)
         };
-        tokio::time::timeout(super::CUT_OFF_AGE, caught_up).await.unwrap_or(Err(RequestError::BehindSet))
+        tokio::time::timeout(self.gate.failover_time(), caught_up).await.unwrap_or(Err(RequestError::BehindSet))
     }
 }

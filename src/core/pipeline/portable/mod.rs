@@ -28,8 +28,6 @@ use coffer_types::Position;
 pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// Age of its data at which a site asks clients to prefer another one.
 const CURRENT_AGE_MAX: Duration = Duration::from_secs(4);
-/// Age of its data at which a site no longer expects a failover.
-const CUT_OFF_AGE: Duration = Duration::from_secs(12);
 
 impl Pipeline {
     /// Reports whether this site could commit portable rows a moment ago. True if the set has none.
@@ -45,7 +43,7 @@ impl SiteSet for Pipeline {
     }
 
     fn is_cut_off(&self) -> bool {
-        self.gate.data_age() > CUT_OFF_AGE
+        self.gate.data_age() > self.gate.failover_time()
     }
 
     fn staleness(&self) -> Option<String> {
@@ -54,6 +52,10 @@ impl SiteSet for Pipeline {
 
     fn has_left(&self) -> bool {
         self.gate.policy().has_left_set
+    }
+
+    fn clock_skew(&self) -> Duration {
+        if self.context.store.role().is_secondary() { self.replication.streams.clock_skew() } else { Duration::ZERO }
     }
 
     fn own_id(&self) -> String {

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::CUT_OFF_AGE;
 use crate::base::{CommitError, Durability, Footprint, NodeState, RequestError, SiteSet as _, WriteError, portable};
 use crate::pipeline::Pipeline;
 use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
@@ -125,7 +124,7 @@ impl Pipeline {
 
     /// Sends `message` until a primary has received it. Returns `None` if this cluster has become the primary.
     async fn send_across_failover(&self, message: PrimaryWriteRequest) -> Result<Option<PrimaryWriteResponse>, WriteError> {
-        let deadline = Instant::now() + CUT_OFF_AGE;
+        let deadline = Instant::now() + self.gate.failover_time();
         while self.context.store.role().is_secondary() {
             if self.is_cut_off() || Instant::now() >= deadline || self.lifecycle.node_state() != NodeState::Active {
                 return Err(EngineError::Unavailable(NO_PRIMARY.to_owned()).into());

@@ -10,7 +10,7 @@ use crate::base::cluster_identity::ClusterIdentity;
 use crate::base::keys;
 use crate::replication::Replication;
 use crate::replication::protocol::{MemberState, MemberStatus};
-use crate::replication::record::members;
+use crate::replication::record::{Member, members};
 use coffer_sdk::EngineError;
 use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState, WalLog};
 use coffer_types::limits::SECONDARIES_MAX;
@@ -30,7 +30,10 @@ impl Replication {
         }
         let own_id = self.site.own_id(&mut txn)?;
         let members = members(&mut txn, self.log)?;
-        let responses = join_all(members.values().map(|member| self.peers.member_status(member))).await;
+        let (responses, skews): (Vec<_>, Vec<_>) =
+            join_all(members.values().map(|member| self.status_and_skew(member))).await.into_iter().unzip();
+        let skews: BTreeMap<&str, Option<i64>> = members.keys().map(String::as_str).zip(skews).collect();
+        let round_trip = |id: &str| self.peers.distance(&members.get(id)?.site).round_trip;
         let mut statuses: BTreeMap<&str, Result<MemberStatus, String>> = members.keys().map(String::as_str).zip(responses).collect();
         let secondary_ids = self.site.known_secondaries();
         for id in &secondary_ids {
@@ -50,6 +53,8 @@ impl Replication {
                 "lag_records": primary.and_then(|(_, primary)| status.lag_records(primary)),
                 "lag_seconds": status.lag_ms.map(|ms| Duration::from_millis(ms).as_secs_f64()),
                 "in_sync": primary.filter(|(primary, _)| primary != id).map(|(_, primary)| primary.in_sync.contains(*id)),
+                "round_trip_ms": round_trip(id).map(|time| time.as_millis()),
+                "clock_skew_ms": skews.get(*id),
                 "filtered": status.is_filtered,
                 "version": status.version,
                 "api_address": status.api_addr,
@@ -71,6 +76,15 @@ impl Replication {
             "best_candidate": best_candidate(reached()),
             "members": statuses.iter().map(describe).collect::<Value>(),
         }))
+    }
+
+    /// Returns the status of `member`, and by how much its clock is at least ahead of this node's. Negative if it is behind.
+    async fn status_and_skew(&self, member: &Member) -> (Result<MemberStatus, String>, Option<i64>) {
+        let sent = self.ctx.now().0;
+        let status = self.peers.member_status(member).await;
+        let received = self.ctx.now().0.max(sent);
+        let theirs = status.as_ref().ok().and_then(|status| status.now_ms);
+        (status, theirs.and_then(|theirs| theirs.checked_signed_diff(theirs.clamp(sent, received))))
     }
 
     pub(in crate::replication) fn own_status(&self) -> Result<MemberStatus, EngineError> {
@@ -100,6 +114,7 @@ impl Replication {
             dr_secondaries,
             in_sync: self.in_sync.in_sync_secondaries(),
             local_data: if self.site.is_dr() { None } else { Some(self.local_data(&txn)?) },
+            now_ms: Some(self.ctx.now().0),
         })
     }
 }
@@ -115,6 +130,7 @@ mod tests {
         MemberStatus {
             cluster_id: None,
             local_data: None,
+            now_ms: None,
             in_sync: [].into(),
             state,
             generation,

@@ -20,6 +20,7 @@ mod unconfirmed;
 mod withdrawal;
 mod writes;
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -51,6 +52,8 @@ pub struct SyncGate {
     pub(in crate::replication) supervision: Supervision,
     policy: RowValue<SyncPolicy>,
     logs: [(ReplicationHandle, Mutex<LogProgress>); 2],
+    /// When this node last applied a shared row, by its own clock. At first, when it started.
+    record_received_ms: AtomicU64,
 }
 
 /// Progress of one log in one generation.
@@ -95,8 +98,9 @@ impl SyncGate {
     /// Creates the gate for the streams of performance and DR replication, and connects it to `ctx`.
     pub fn new(ctx: Arc<NodeContext>, streams: [ReplicationHandle; 2]) -> Arc<Self> {
         let policy = RowValue::new(&ctx.caches, "replication settings", SyncPolicy::rows());
-        let gate =
-            Arc::new(Self { ctx, supervision: Supervision::default(), policy, logs: streams.map(|streams| (streams, Mutex::default())) });
+        let logs = streams.map(|streams| (streams, Mutex::default()));
+        let record_received_ms = AtomicU64::new(ctx.now().0);
+        let gate = Arc::new(Self { ctx, supervision: Supervision::default(), policy, logs, record_received_ms });
         gate.ctx.set_gate(&(gate.clone() as Arc<dyn DurabilityGate>));
         gate
     }

@@ -26,6 +26,8 @@ pub struct MemberStatus {
     pub(crate) in_sync: BTreeSet<String>,
     /// Of a performance member whose version reports it.
     pub local_data: Option<LocalData>,
+    /// The member's wall time, if its version reports it.
+    pub(crate) now_ms: Option<u64>,
 }
 
 /// The data that is lost with a site, unless it has a DR secondary.
