@@ -65,6 +65,9 @@ impl Pipeline {
         if self.has_revoked_portable_token(ctx, &response) {
             response.warnings.extend(Box::pin(self.warn_of_absent_sites()).await);
         }
+        if let Ok(Some(warning)) = self.check_revocation(ctx.request) {
+            response.warnings.push(warning.to_owned());
+        }
         let has_data = response.data.is_some() && !response.is_bare && !response.is_missing;
         let has_content = has_data || response.auth.is_some();
         let is_fenced = capabilities.serves_clients && !capabilities.is_ready;
@@ -203,6 +206,7 @@ impl Pipeline {
         let target = routed.into_target()?;
         trail.record_request(&permit).await?;
         target.check_fields(ctx.request)?;
+        self.check_revocation(ctx.request)?;
         past::check_endpoint(ctx.request, &target)?;
         let mut request = permit.into_request(ctx, target, identity, operation, leadership);
         if is_repeated(ctx.request) && !is_idempotent(&request) {

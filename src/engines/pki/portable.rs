@@ -23,9 +23,15 @@ struct Backfill {
     is_complete: bool,
 }
 
-/// Copies a stored certificate with its revocation, or queues it if the mount has been portable and is not now.
+/// Copies a stored certificate with its revocation, or queues it if the mount has been portable and is not now. A certificate that has a
+/// copy stays portable after the setting is turned off.
 pub(super) fn share(storage: &mut Storage<'_>, serial: &str) -> Result<(), EngineError> {
-    if storage.placement() == Placement::Portable {
+    let is_shared = match storage.placement() {
+        Placement::Portable => true,
+        Placement::Fallback => false,
+        Placement::Local => storage.portable().exists(&[CERTS, serial].concat())?,
+    };
+    if is_shared {
         return copy(storage, serial);
     }
     if storage.exists(BACKFILL)? {
@@ -54,7 +60,7 @@ fn copy(storage: &mut Storage<'_>, serial: &str) -> Result<(), EngineError> {
 
 /// Runs one step. Reports whether another one should follow.
 pub(super) fn periodic(due: &PeriodicContext<'_>, storage: &mut Storage<'_>) -> Result<bool, EngineError> {
-    if storage.placement() != Placement::Local {
+    if storage.placement() != Placement::Local || !next_page(&mut storage.portable(), CERTS, None)?.is_empty() {
         // Neither the return of the primary nor a copy from another site is a write to the mount's own rows.
         due.clock.poll_again();
     }

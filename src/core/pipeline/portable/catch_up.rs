@@ -7,11 +7,11 @@ use crate::base::{NodeState, Placement, RequestError, SiteSet as _, keys, portab
 use crate::pipeline::permit::AuthorizedRequest;
 use crate::pipeline::repetition::is_login;
 use crate::pipeline::{Pipeline, RequestContext, RequestOrigin};
-use coffer_barrier::Txn;
+use coffer_barrier::{PORTABLE_ROWS, Txn};
 use coffer_sdk::{EngineError, Request};
 use coffer_storage::ReadView;
 use coffer_types::limits::FAILOVER_POLL_INTERVAL;
-use coffer_types::{NamespaceId, RowKey, Scope, Secret};
+use coffer_types::{KeyPrefix, NamespaceId, RowKey, Scope, Secret};
 
 /// Endpoints that report success for an unknown token or lease, or call an external system before their commit.
 const BLIND_PATHS: [&str; 5] = ["auth/token/revoke", "sys/leases/revoke", "sys/leases/renew", "sys/revoke", "sys/renew"];
@@ -33,10 +33,11 @@ impl Pipeline {
     /// Reports whether the set issues portable credentials, or still has some.
     pub(in crate::pipeline) fn uses_portable_rows(&self) -> bool {
         let has_rows = |folder| self.context.store.reader().list(&folder, None, 1).is_ok_and(|paths| !paths.is_empty());
-        self.gate.policy().config.portable.is_in_use() || has_rows(keys::leases(Scope::Shared, ""))
+        let folders = || [keys::leases(Scope::Shared, ""), KeyPrefix::new(Scope::Shared, PORTABLE_ROWS)];
+        self.gate.policy().config.portable.is_in_use() || folders().into_iter().any(has_rows)
     }
 
-    pub(super) fn is_at(&self, request: &Request, prefixes: &[&str]) -> bool {
+    pub(in crate::pipeline) fn is_at(&self, request: &Request, prefixes: &[&str]) -> bool {
         let path = request.path.as_str();
         let relative = path.get(self.namespace_of(path).len()..).unwrap_or_default();
         prefixes.iter().any(|prefix| relative.starts_with(prefix))
@@ -82,7 +83,7 @@ impl Pipeline {
         matches!(self.tokens.find(&mut txn, token, self.context.now()), Err(TokenError::Unknown))
     }
 
-    fn receives_tokens_of(&self, home_mount: &str, namespace: &NamespaceId) -> bool {
+    pub(super) fn receives_tokens_of(&self, home_mount: &str, namespace: &NamespaceId) -> bool {
         let store = &self.context.store;
         if !store.role().is_secondary() || !store.positions().performance.is_filtered() {
             return true;

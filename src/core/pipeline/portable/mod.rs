@@ -7,6 +7,7 @@ mod catch_up;
 mod placement;
 mod remote_commit;
 mod repeated_login;
+mod revocations;
 mod service;
 
 use std::time::Duration;

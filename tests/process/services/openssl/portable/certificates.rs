@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::support::portable::{enable, promote, snapshot, start_pair, text};
 use crate::support::roles::TIMEOUT;
-use crate::support::sync_replication::check;
+use crate::support::sync_replication::{CONFIG, check, put_eventually};
 use coffer_testkit::cluster::performance::wait_until_equal;
 use coffer_testkit::cluster::{Cluster, Set};
 use coffer_testkit::{require_programs, wait_until};
@@ -79,4 +79,19 @@ fn revocations_from_before_the_setting_and_of_a_site_that_was_cut_off_reach_the_
     assert!(revoke(&second, &later).contains("Only this site has the revocation"));
     first.restart(0, &first.keys.clone());
     wait_until("the primary has the later revocation", TIMEOUT, || is_revoked(folder.path(), &first, &later));
+}
+
+#[test]
+fn a_portable_certificate_is_revoked_everywhere_after_the_setting_is_turned_off() {
+    let folder = tempfile::tempdir().unwrap();
+    let sites: [Cluster; 3] = Set::new(folder.path()).secondary("second").secondary("third").start();
+    enable(&sites);
+    set_up(&sites[1]);
+    let serial = issue(&sites[1]);
+    put_eventually(sites[2].active(), &sites[2].token, CONFIG, &json!({"portable": false}));
+
+    revoke(&sites[2], &serial);
+    for site in &sites {
+        wait_until("the site has the revocation", TIMEOUT, || is_revoked(folder.path(), site, &serial));
+    }
 }
