@@ -194,6 +194,14 @@ impl Core {
     pub fn can_share(&self) -> bool {
         self.pipeline.can_share()
     }
+    /// The performance replication set of this cluster.
+    pub fn replication_set(&self) -> Option<String> {
+        self.context.store.role().set().map(ToString::to_string)
+    }
+    /// The time from the loss of the primary after which no automatic failover is expected.
+    pub fn failover_time(&self) -> std::time::Duration {
+        self.pipeline.gate.failover_time()
+    }
     /// Reports whether `error` has rejected a portable token that no current site accepts.
     pub fn is_final_rejection(&self, token: &Secret<String>, error: &RequestError) -> bool {
         self.pipeline.is_final_rejection(token, error)

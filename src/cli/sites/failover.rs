@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::Sites;
-use super::site::{Health, Site, best_of};
+use super::site::{Health, Site};
 use crate::{CallError, Client, Failure, ProxiedResponse};
 use coffer_types::site_headers::{FINAL, IDEMPOTENCY_KEY, INDEX, REPEATED, WANTS_INDEX};
 
-/// Time for which a request waits for a failover.
-const FAILOVER_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time after which a request accepts older data than an earlier response had, because no reachable site has more.
-const INDEX_TIMEOUT: Duration = Duration::from_secs(12);
+/// Time that a failover may take, unless a site reports a longer one. Then a request accepts older data than an earlier response had,
+/// because no reachable site has more.
+const FAILOVER_TIME_MIN: Duration = Duration::from_secs(12);
+/// Time for which a request is retried after that.
+const RETRY_TIME: Duration = Duration::from_secs(8);
 /// Time for which a request stays at a site that is less healthy than another. Sites recover from a failover one after the other.
 const PATIENCE: Duration = Duration::from_millis(1500);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -119,9 +120,13 @@ impl Failover<'_> {
         earlier.unwrap_or_else(|| self.client.send_to_address(&self.request))
     }
 
+    fn failover_time(&self) -> Duration {
+        self.sites.all().iter().map(|site| site.failover_time()).fold(FAILOVER_TIME_MIN, Duration::max)
+    }
+
     fn next_site(&mut self) -> Option<Arc<Site>> {
-        while self.began.elapsed() < FAILOVER_TIMEOUT && self.refusals < REFUSALS_MAX {
-            let site = best_of(self.client, &self.candidates).or_else(|| self.last_resort())?;
+        while self.began.elapsed() < self.failover_time() + RETRY_TIME && self.refusals < REFUSALS_MAX {
+            let site = self.sites.best_of(self.client, &self.candidates).or_else(|| self.last_resort())?;
             self.candidates.retain(|other| !Arc::ptr_eq(other, &site));
             if !self.is_repeated || site.checks_repetitions() {
                 return Some(site);
@@ -133,7 +138,8 @@ impl Failover<'_> {
     /// Returns a site that has failed its probe, unless another one has rejected the request. All probes may time out on a busy client.
     fn last_resort(&mut self) -> Option<Arc<Site>> {
         self.refusals += 1;
-        self.candidates.first().filter(|_| self.candidates.len() >= self.sites.all().len()).cloned()
+        let member = self.candidates.iter().find(|site| !self.sites.is_foreign(self.client, site));
+        member.filter(|_| self.candidates.len() >= self.sites.all().len()).cloned()
     }
 
     fn should_retry(&mut self, site: &Arc<Site>, outcome: &Outcome) -> bool {
@@ -143,7 +149,7 @@ impl Failover<'_> {
             Ok(response) if response.status == 403 => return mentions(response, "invalid token") || self.request.is_at(&[PREFLIGHT]),
             Ok(response) if response.status == 400 && mentions(response, "DR secondary mode") => site.suspect(),
             Ok(response) if response.status == 412 => {
-                if mentions(response, "lost in a failover") || self.began.elapsed() > INDEX_TIMEOUT {
+                if mentions(response, "lost in a failover") || self.began.elapsed() > self.failover_time() {
                     self.sites.session.reset();
                 }
                 self.refusals += u32::from(site.health(self.client) == Health::Ready);
@@ -195,6 +201,7 @@ impl Failover<'_> {
 
     fn has_healthier_than(&self, site: &Arc<Site>) -> bool {
         let health = site.health(self.client);
-        health < Health::Ready && self.candidates.iter().any(|other| other.health(self.client) > health)
+        health < Health::Ready
+            && self.candidates.iter().any(|other| other.health(self.client) > health && !self.sites.is_foreign(self.client, other))
     }
 }

@@ -16,6 +16,7 @@ pub(crate) use site::Site;
 use crate::config::server_url;
 use crate::{ApiCall, Client};
 use session::Session;
+use site::{Health, Membership};
 
 pub(crate) const SITES_MAX: usize = 16;
 
@@ -29,6 +30,8 @@ pub struct Sites {
     configured: Vec<Arc<Site>>,
     learned: Mutex<Vec<Arc<Site>>>,
     session: Session,
+    /// The replication set of the first site that has reported one.
+    set: Mutex<Option<String>>,
 }
 
 impl Sites {
@@ -44,6 +47,29 @@ impl Sites {
         self.configured.len() > 1 || !lock(&self.learned).is_empty()
     }
 
+    /// Returns the first of the healthiest `candidates` that belong to the set; `None` if all are down.
+    fn best_of(&self, client: &Client, candidates: &[Arc<Site>]) -> Option<Arc<Site>> {
+        let best = |least| candidates.iter().find(|site| site.health(client) >= least && !self.is_foreign(client, site));
+        [Health::Ready, Health::CutOff].into_iter().find_map(best).cloned()
+    }
+
+    /// Reports whether `site` is outside of the set, as the replacement of a lost site is until its activation.
+    fn is_foreign(&self, client: &Client, site: &Site) -> bool {
+        let own_set = match site.membership() {
+            Membership::Unknown => return false,
+            Membership::None => None,
+            Membership::Set(set) if *lock(&self.set).get_or_insert_with(|| set.clone()) == set => return false,
+            Membership::Set(set) => Some(set),
+        };
+        let memberships = Vec::from_iter(self.all().iter().map(|site| {
+            site.health(client);
+            site.membership()
+        }));
+        let mut set = lock(&self.set);
+        *set = current_set(set.take(), &memberships);
+        set.is_some() && *set != own_set
+    }
+
     /// Replaces the learned sites. Tokens are sent there, so only addresses with TLS count.
     fn learn<'a>(&self, addresses: impl Iterator<Item = &'a str>) {
         let previous = self.all();
@@ -56,6 +82,13 @@ impl Sites {
         }
         *lock(&self.learned) = learned;
     }
+}
+
+/// A client stays with its `known` set while any site may belong to it.
+fn current_set(known: Option<String>, memberships: &[Membership]) -> Option<String> {
+    let sets = || memberships.iter().filter_map(|membership| if let Membership::Set(set) = membership { Some(set) } else { None });
+    let may_exist = |known: &String| memberships.contains(&Membership::Unknown) || sets().any(|set| set == known);
+    known.filter(may_exist).or_else(|| sets().next().cloned())
 }
 
 impl Client {
@@ -80,7 +113,7 @@ impl Client {
     #[must_use]
     pub fn at_preferred_site(&self) -> Self {
         let sites = &self.connection().sites;
-        let preferred = sites.has_choice().then(|| site::best_of(self, &sites.all())).flatten();
+        let preferred = sites.has_choice().then(|| sites.best_of(self, &sites.all())).flatten();
         preferred.map_or_else(|| self.clone(), |site| self.at_site(&site))
     }
 }
@@ -88,6 +121,17 @@ impl Client {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_client_changes_its_set_only_when_all_sites_have_left_it() {
+        let set = |name: &str| Membership::Set(name.to_owned());
+        let after = |known: Option<&str>, sites: &[Membership]| current_set(known.map(str::to_owned), sites);
+        assert_eq!(after(None, &[Membership::None, Membership::Unknown]), None);
+        assert_eq!(after(None, &[Membership::None, set("a")]).unwrap(), "a");
+        assert_eq!(after(Some("a"), &[set("b"), set("a")]).unwrap(), "a");
+        assert_eq!(after(Some("a"), &[set("b"), Membership::Unknown]).unwrap(), "a");
+        assert_eq!(after(Some("a"), &[set("b"), Membership::None]).unwrap(), "b");
+    }
 
     #[test]
     fn only_new_addresses_with_tls_are_learned_and_a_removed_site_is_dropped() {

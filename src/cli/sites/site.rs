@@ -13,6 +13,8 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Age of the last result at which a request waits for the next one.
 const RESULT_AGE_MAX: Duration = Duration::from_secs(5);
+/// Limit of what a site reports.
+const FAILOVER_TIME_MAX: Duration = Duration::from_secs(900);
 
 /// From worst to best.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +33,18 @@ struct ProbeState {
     is_probing: bool,
     /// Whether the server has the probe. An earlier version would ignore the mark of a repeated request.
     checks_repetitions: bool,
+    membership: Membership,
+    failover_time: Duration,
+}
+
+/// The replication set that a site has reported.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Membership {
+    /// It has not responded, or its version doesn't report its set.
+    #[default]
+    Unknown,
+    None,
+    Set(String),
 }
 
 impl ProbeState {
@@ -72,6 +86,15 @@ impl Site {
         }
     }
 
+    pub(super) fn membership(&self) -> Membership {
+        lock(&self.state).membership.clone()
+    }
+
+    /// The time that a failover may take, as the site has reported it last.
+    pub(super) fn failover_time(&self) -> Duration {
+        lock(&self.state).failover_time
+    }
+
     pub(super) fn checks_repetitions(&self) -> bool {
         lock(&self.state).checks_repetitions
     }
@@ -86,12 +109,13 @@ impl Site {
         let mut state = lock(&self.state);
         let checks_repetitions =
             if body.is_null() && health == Health::Down { state.checks_repetitions } else { body["ready"].is_boolean() };
-        *state = ProbeState { health, probed_at: Some(Instant::now()), is_probing: false, checks_repetitions };
+        let membership = match (body["replication_set"].as_str(), body.get("replication_set")) {
+            (Some(set), _) => Membership::Set(set.to_owned()),
+            (None, Some(_)) => Membership::None,
+            (None, None) => Membership::Unknown,
+        };
+        let failover_time = body["failover_seconds"].as_u64().map_or(state.failover_time, Duration::from_secs).min(FAILOVER_TIME_MAX);
+        *state = ProbeState { health, probed_at: Some(Instant::now()), is_probing: false, checks_repetitions, membership, failover_time };
         self.probed.notify_all();
     }
-}
-
-/// Returns the first of the healthiest `sites`; `None` if all are down.
-pub(super) fn best_of(client: &Client, sites: &[Arc<Site>]) -> Option<Arc<Site>> {
-    [Health::Ready, Health::CutOff].into_iter().find_map(|least| sites.iter().find(|site| site.health(client) >= least)).cloned()
 }

@@ -95,7 +95,9 @@ static ENDPOINTS: &[Endpoint] = &[
         "ready",
         &[Read],
         "Reports whether requests to this node are served (readiness probe). Status 503 comes with the reason.",
-        SyncHandler(|request| probes::ready(request.core.health_kind(), request.has_lost_active)),
+        SyncHandler(|request| {
+            probes::ready(request.core.health_kind(), request.has_lost_active).respond(request.core, request.head.query("replication_set"))
+        }),
     ),
     endpoint(
         "ready/portable",
@@ -103,13 +105,17 @@ static ENDPOINTS: &[Endpoint] = &[
         "Reports whether this node is ready, and its site can issue and renew portable tokens and leases.",
         SyncHandler(|request| {
             probes::portable(probes::ready(request.core.health_kind(), request.has_lost_active), request.core.can_share())
+                .respond(request.core, request.head.query("replication_set"))
         }),
     ),
     endpoint(
         "ready/primary",
         &[Read],
         "Reports whether this is the active node of the primary, and accepts shared writes.",
-        SyncHandler(|request| probes::primary(request.core.health_kind(), request.core.is_primary())),
+        SyncHandler(|request| {
+            probes::primary(request.core.health_kind(), request.core.is_primary())
+                .respond(request.core, request.head.query("replication_set"))
+        }),
     ),
     endpoint(
         "seal-status",

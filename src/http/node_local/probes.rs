@@ -5,6 +5,7 @@
 use serde_json::json;
 
 use crate::response::HttpResponse;
+use coffer_core::Core;
 use coffer_core::node::health::HealthKind;
 
 /// Liveness probe. Always succeeds: if Raft or storage fail, the process exits.
@@ -12,9 +13,43 @@ pub fn live() -> HttpResponse {
     HttpResponse::json(200, &json!({ "live": true }))
 }
 
+/// The result of a readiness probe.
+#[derive(Debug, Default)]
+pub struct Readiness {
+    /// The reason why the probe fails.
+    obstacle: Option<&'static str>,
+    /// Whether the node serves reads, although the probe fails.
+    serves_reads: bool,
+}
+
+impl Readiness {
+    fn failed(reason: &'static str) -> Self {
+        Self { obstacle: Some(reason), serves_reads: false }
+    }
+
+    /// The response names the cluster's replication set. With `expected_set`, a cluster outside of that set fails.
+    pub fn respond(self, core: &Core, expected_set: Option<&str>) -> HttpResponse {
+        let set = core.replication_set();
+        let is_foreign = expected_set.is_some_and(|expected| set.as_deref() != Some(expected));
+        let readiness = if is_foreign { Self::failed("this cluster is not a member of the replication set in the query") } else { self };
+        let mut body = json!({ "ready": readiness.obstacle.is_none() });
+        if let Some(reason) = readiness.obstacle {
+            body["reason"] = reason.into();
+        }
+        if readiness.serves_reads {
+            body["serves_reads"] = true.into();
+        }
+        if set.is_some() {
+            body["failover_seconds"] = core.failover_time().as_secs().into();
+        }
+        body["replication_set"] = set.into();
+        HttpResponse::json(if readiness.obstacle.is_none() { 200 } else { 503 }, &body)
+    }
+}
+
 /// Readiness probe: whether this node, or the one that it forwards requests to, serves requests.
-pub fn ready(kind: HealthKind, has_lost_active: bool) -> HttpResponse {
-    let reason = match kind {
+pub fn ready(kind: HealthKind, has_lost_active: bool) -> Readiness {
+    Readiness::failed(match kind {
         HealthKind::Uninitialized => "the cluster is not initialized: use `operator init`, or join one",
         HealthKind::Removed => "this node was removed from its cluster",
         HealthKind::Sealed => "this node is sealed: use `operator unseal`",
@@ -22,28 +57,21 @@ pub fn ready(kind: HealthKind, has_lost_active: bool) -> HttpResponse {
         HealthKind::Closed => "the cluster is a DR secondary, is in its initial sync, or was replaced by another primary",
         HealthKind::Unaudited => "all audit devices fail, so requests are rejected: the active node's log contains the reasons",
         HealthKind::Standby | HealthKind::Active if has_lost_active => "requests do not reach the active node",
-        HealthKind::Standby | HealthKind::Active => return HttpResponse::json(200, &json!({ "ready": true })),
-    };
-    HttpResponse::json(503, &json!({ "ready": false, "reason": reason }))
+        HealthKind::Standby | HealthKind::Active => return Readiness::default(),
+    })
 }
 
 /// Readiness probe that only the active node of the primary passes. It fails as soon as a lease of automatic failover has expired.
-pub fn primary(kind: HealthKind, is_primary: bool) -> HttpResponse {
-    if is_primary {
-        return ready(kind, false);
-    }
-    HttpResponse::json(503, &json!({ "ready": false, "reason": "this is not the active node of a primary that accepts shared writes" }))
+pub fn primary(kind: HealthKind, is_primary: bool) -> Readiness {
+    if is_primary { ready(kind, false) } else { Readiness::failed("this is not the active node of a primary that accepts shared writes") }
 }
 
 /// Readiness probe that fails within seconds at a site that has lost its primary, if the set has portable tokens.
-pub fn portable(readiness: HttpResponse, can_share: bool) -> HttpResponse {
-    if can_share || readiness.status != 200 {
+pub fn portable(readiness: Readiness, can_share: bool) -> Readiness {
+    if can_share || readiness.obstacle.is_some() {
         return readiness;
     }
-    HttpResponse::json(
-        503,
-        &json!({ "ready": false, "serves_reads": true, "reason": "this site has no primary, so it cannot renew portable tokens and leases" }),
-    )
+    Readiness { serves_reads: true, ..Readiness::failed("this site has no primary, so it cannot renew portable tokens and leases") }
 }
 
 #[cfg(test)]
@@ -52,15 +80,13 @@ mod tests {
 
     #[test]
     fn a_node_that_serves_or_forwards_is_ready() {
-        let status = |kind, has_lost_active| ready(kind, has_lost_active).status;
+        let is_ready = |kind, has_lost_active| ready(kind, has_lost_active).obstacle.is_none();
         for kind in [HealthKind::Standby, HealthKind::Active] {
-            assert_eq!((status(kind, false), status(kind, true)), (200, 503), "{kind:?}");
+            assert_eq!((is_ready(kind, false), is_ready(kind, true)), (true, false), "{kind:?}");
         }
         let waits = [HealthKind::Uninitialized, HealthKind::Removed, HealthKind::Sealed, HealthKind::Unhealthy, HealthKind::Closed];
         for kind in waits.into_iter().chain([HealthKind::Unaudited]) {
-            let response = ready(kind, false);
-            let body: serde_json::Value = serde_json::from_slice(response.body()).unwrap();
-            assert!(response.status == 503 && body["ready"] == false && body["reason"].is_string(), "{kind:?}: {body}");
+            assert!(!is_ready(kind, false), "{kind:?}");
         }
     }
 }

@@ -110,7 +110,9 @@ fn a_node_is_ready_only_while_it_serves_and_always_live() {
         }
     });
     for node in &cluster.nodes {
-        wait_until("the node serves or forwards requests", TIMEOUT, || probes(node) == (200, json!({"ready": true})));
+        wait_until("the node serves or forwards requests", TIMEOUT, || {
+            probes(node) == (200, json!({"ready": true, "replication_set": null}))
+        });
     }
     let active = cluster.active_index();
     cluster.nodes[1 - active].kill();

@@ -1,11 +1,11 @@
-//! A client with several addresses accepts the rejection of a portable token by a current site.
+//! Whose rejection of a portable token counts for a client with several addresses, and which site may report a revocation.
 
 use std::fs;
 use std::path::Path;
 
 use serde_json::json;
 
-use crate::support::portable::{enable, log_in, token_in, wait_until_invalid};
+use crate::support::portable::{enable, log_in, lookup, start_pair, text, token_in, wait_until_invalid};
 use crate::support::relay::Relay;
 use crate::support::roles::TIMEOUT;
 use crate::support::sync_replication::check;
@@ -85,4 +85,46 @@ fn the_rejection_by_a_filtered_site_is_final_only_for_tokens_that_it_receives() 
         let response = request.config().http_status_as_error(false).proxy(None).build().call().unwrap();
         assert!(response.status() == 403 && response.headers().contains_key("X-Coffer-Final"), "{response:?}");
     }
+}
+
+#[test]
+fn a_filtered_site_refuses_to_revoke_what_it_does_not_receive() {
+    let folder = tempfile::tempdir().unwrap();
+    let sites: [Cluster; 2] = Set::new(folder.path()).filtered("second", "hidden/").start();
+    let (primary, filtered, root) = (sites[0].active(), sites[1].active(), &sites[0].root);
+    primary.put_ok("sys/auth/staff", root, &json!({"type": "userpass"}));
+    primary.put_ok("auth/staff/users/ann", root, &json!({"password": "p"}));
+    replication_put(primary, root, "primary/paths-filter/second", &json!({"mode": "deny", "paths": "hidden/,auth/staff/"}));
+    enable(&sites);
+    let login = primary.put_ok("auth/staff/login/ann", "", &json!({"password": "p"}));
+    let leases = primary.call("LIST", "sys/leases/lookup/auth/staff/login/ann", root, None).unwrap().1;
+    let lease_id = format!("auth/staff/login/ann/{}", text(&leases["data"]["keys"][0]));
+
+    for (path, body) in [
+        ("auth/token/revoke", json!({"token": token_in(&login)})),
+        ("auth/token/revoke-orphan", json!({"token": token_in(&login)})),
+        ("auth/token/revoke-accessor", json!({"accessor": login["auth"]["accessor"]})),
+        ("sys/leases/revoke", json!({"lease_id": lease_id})),
+        (&format!("sys/leases/revoke/{lease_id}"), json!({})),
+        ("sys/leases/revoke-prefix/auth/staff", json!({})),
+        ("sys/leases/revoke-force/hidden/creds", json!({})),
+    ] {
+        check(filtered.put(path, &sites[1].token, &body), 400, "send the request to the primary");
+    }
+    check(filtered.put("sys/leases/revoke-prefix/auth", &sites[1].token, &json!({})), 200, "only the leases of the mounts that it has");
+    assert_eq!(lookup(primary, &token_in(&login)).0, 200);
+}
+
+#[test]
+fn a_cluster_outside_of_the_set_gets_no_request() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, _second] = start_pair(folder.path());
+    let replacement = Cluster::start(folder.path(), "replacement", 1);
+    let set = text(&first.active().get("sys/ready", "").unwrap().1["replication_set"]);
+    let probe = format!("sys/ready?replication_set={set}");
+    check(first.active().get(&probe, ""), 200, &set);
+    check(replacement.active().get(&probe, ""), 503, "not a member");
+
+    let proxy = start_proxy(folder.path(), &addresses([replacement.active(), first.active()]));
+    check(proxy.put("auth/userpass/login/tester", "", &json!({"password": "changeme"})), 200, "client_token");
 }

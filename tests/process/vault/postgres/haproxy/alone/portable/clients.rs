@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use nix::sys::signal::Signal;
+
 use crate::support::deployment::Deployment;
 use crate::support::portable::log_in;
 use coffer_testkit::cluster::database::new_user;
@@ -32,4 +34,21 @@ fn vaults_command_line_behind_haproxy_and_ours_with_a_list_survive_the_loss_of_t
     }
     run(&vault, &url, &token, &["lease", "revoke", "-sync", &lease_id]);
     assert_eq!(deployment.database.user_count(), 0);
+}
+
+#[test]
+fn haproxy_ends_a_request_to_a_silent_site() {
+    let [vault] = require_programs("vault", ["vault"]);
+    let folder = tempfile::tempdir().unwrap();
+    let deployment = Deployment::start(folder.path());
+    let (_haproxy, url) = deployment.start_haproxy(folder.path());
+    let token = log_in(deployment.sites[0].active());
+
+    deployment.sites[0].nodes[0].signal(Signal::SIGSTOP);
+    let env = [("VAULT_ADDR", &url), ("VAULT_TOKEN", &token), ("VAULT_CACERT", &deployment.certificate)];
+    let read = || Command::new(&vault).without_cloud().env("HOME", folder.path()).envs(env).args(["read", "shared/app"]).output().unwrap();
+    let first = read();
+    let error = String::from_utf8_lossy(&first.stderr);
+    assert!(first.status.success() || error.contains("EOF"), "HAProxy must close the connection before the client times out: {error}");
+    assert!(read().status.success());
 }
