@@ -33,6 +33,8 @@ pub struct AuthenticatedSession {
     pub session: Session,
     pub lifetime: Lifetime,
     pub client: Client,
+    /// Whether the token is local, because the site could not store a portable one.
+    pub is_fallback: bool,
 }
 
 /// Mount and connection of a login.
@@ -80,7 +82,7 @@ impl LoginTarget {
         if let Some(wrapped) = response.get("wrap_info").filter(|wrapped| wrapped.is_object()) {
             let token = text_of(wrapped, "token").ok_or("the response contains no wrapping token")?;
             let session = Session { token, wrapped: Some(wrapped.clone()) };
-            return Ok(AuthenticatedSession { session, lifetime: Lifetime::new(0, false, THRESHOLD), client });
+            return Ok(AuthenticatedSession { session, lifetime: Lifetime::new(0, false, THRESHOLD), client, is_fallback: false });
         }
         let auth = response.get("auth").filter(|auth| auth.is_object()).ok_or("the response contains no token")?;
         let token = text_of(auth, "client_token")
@@ -91,6 +93,7 @@ impl LoginTarget {
             session: Session { token, wrapped: None },
             lifetime: Lifetime::new(secs, is_renewable, THRESHOLD),
             client,
+            is_fallback: super::site_watch::is_fallback(response.get("warnings")),
         })
     }
 
@@ -107,7 +110,12 @@ async fn look_up(client: Client, token: Secret<String>) -> Result<AuthenticatedS
     let lookup_client = client.clone().with_token(Some(token.clone()));
     let response = ask(&lookup_client, ApiCall::get("auth/token/lookup-self").unwrapped()).await?.unwrap_or_default();
     let (secs, is_renewable) = ttl_of(response.get("data"), "ttl");
-    Ok(AuthenticatedSession { session: Session { token, wrapped: None }, lifetime: Lifetime::new(secs, is_renewable, THRESHOLD), client })
+    Ok(AuthenticatedSession {
+        session: Session { token, wrapped: None },
+        lifetime: Lifetime::new(secs, is_renewable, THRESHOLD),
+        client,
+        is_fallback: false,
+    })
 }
 
 fn text_of(members: &Value, name: &str) -> Option<Secret<String>> {

@@ -7,6 +7,7 @@ mod cloud;
 mod credentials;
 mod login;
 pub mod sink;
+mod site_watch;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +26,8 @@ use coffer_types::Secret;
 
 /// Shortest interval between lookups after refusals: some clients are refused for good reason, again and again.
 const LOOKUP_INTERVAL_MIN: Duration = Duration::from_secs(5);
+/// Long, because five failed logins in a quarter of an hour lock an AppRole out.
+const REPLACEMENT_RETRY_DELAY: Duration = Duration::from_secs(16 * 60);
 
 /// Result of a login.
 #[derive(Debug)]
@@ -77,16 +80,25 @@ impl AutoAuth {
     /// A failed login, with `exit_on_err`.
     pub async fn run(mut self) -> Result<std::convert::Infallible, String> {
         let mut backoff = Backoff::new(self.login.min_backoff, self.login.max_backoff);
+        let mut replacement = None;
         loop {
-            match self.target.log_in().await {
-                Ok(AuthenticatedSession { session, lifetime, client }) => {
+            let login = match replacement.take() {
+                Some(replacement) => Ok(replacement),
+                None => self.target.log_in().await,
+            };
+            match login {
+                Ok(AuthenticatedSession { session, lifetime, client, is_fallback }) => {
                     backoff.reset();
                     metrics::count(metrics::AUTH_SUCCESS);
                     let secs = lifetime.granted().as_secs();
                     tracing::info!(mount = self.login.mount_path, secs, "logged in");
                     let session = Arc::new(session);
                     self.sessions.send_replace(Some(session.clone()));
-                    self.keep(&session, lifetime, client).await;
+                    let token_client = client.clone().with_token(Some(session.token.clone()));
+                    replacement = tokio::select! {
+                        () = Self::keep(&self.rejections, &session, lifetime, client) => None,
+                        better = Self::replace(&mut self.target, &token_client, is_fallback), if session.wrapped.is_none() => Some(better),
+                    };
                 }
                 Err(reason) => {
                     metrics::count(metrics::AUTH_FAILURE);
@@ -101,8 +113,22 @@ impl AutoAuth {
         }
     }
 
+    /// Logs in once that yields a better token. The present one is renewed until then: the credentials may be spent.
+    async fn replace(target: &mut LoginTarget, client: &Client, is_fallback: bool) -> AuthenticatedSession {
+        loop {
+            let reason = site_watch::until_login_is_better(client, is_fallback).await;
+            tracing::info!(reason, "logging in again");
+            match target.log_in().await {
+                Ok(login) if login.is_fallback && is_fallback => tracing::warn!("the new token is local too, keeping the present one"),
+                Ok(login) => return login,
+                Err(reason) => tracing::warn!(reason, "login failed, keeping the present token"),
+            }
+            tokio::time::sleep(REPLACEMENT_RETRY_DELAY).await;
+        }
+    }
+
     /// Returns when another login is needed.
-    async fn keep(&self, session: &Session, mut lifetime: Lifetime, client: Client) {
+    async fn keep(rejections: &TokenRejectionNotifier, session: &Session, mut lifetime: Lifetime, client: Client) {
         if session.wrapped.is_some() {
             // The client that unwraps the token renews it.
             return std::future::pending().await;
@@ -119,7 +145,7 @@ impl AutoAuth {
             };
             tokio::select! {
                 () = until(due) => {}
-                () = self.rejections.0.notified() => {
+                () = rejections.0.notified() => {
                     if last_lookup.is_some_and(|last_lookup| last_lookup.elapsed() < LOOKUP_INTERVAL_MIN) {
                         continue;
                     }

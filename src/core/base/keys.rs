@@ -450,6 +450,10 @@ pub fn former_token_key() -> RowKey {
 pub fn token(hash: &str) -> RowKey {
     RowKey::of_parts(scope_of(hash), &["sys/token/id/", hash])
 }
+/// Reports whether `row` is that of a service token.
+pub fn is_token(row: &RowKey) -> bool {
+    row.path.starts_with("sys/token/id/")
+}
 /// All service tokens.
 pub fn tokens(scope: Scope) -> KeyPrefix {
     KeyPrefix::new(scope, "sys/token/id/")

@@ -56,6 +56,9 @@ impl Pipeline {
         let mut trail = AuditTrail::open(self, ctx)?;
         let mut outcome = Footprint::scope(footprint.clone(), self.try_until_committed(ctx, &mut trail)).await;
         if let Some(footprint) = &footprint {
+            if outcome.is_ok() {
+                self.forget_accepted_token(ctx.request, footprint);
+            }
             self.confirm(footprint, &mut outcome).await;
         }
         let mut response = match outcome {

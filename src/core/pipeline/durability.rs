@@ -16,6 +16,10 @@ pub(super) const DURABILITY_HEADER: &str = "x-coffer-durability";
 const MOUNT_TABLE_PATHS: [&str; 3] = ["sys/mounts", "sys/auth", "sys/namespaces"];
 /// A deletion there revokes access, as in all auth methods.
 const ACCESS_PATHS: [&str; 5] = ["identity/", "sys/auth/", "sys/namespaces/", "sys/policies/acl/", "sys/policy/"];
+/// Endpoints whose responses may describe a token.
+const TOKEN_PATHS: [&str; 2] = ["auth/token/", "sys/"];
+/// The command line and the agent call it before each read of KV.
+const MOUNT_PREFLIGHT: &str = "sys/internal/ui/mounts/";
 
 /// Reports whether operators need `path` while replication is broken. Such requests wait for no other site.
 pub(super) fn is_operational(path: &str) -> bool {
@@ -58,6 +62,16 @@ impl Pipeline {
         footprint.raise(self.gate.policy().config.durability_of(mounted.mount.id.as_str()));
         footprint.state().is_critical |=
             ctx.request.operation == Operation::Delete && (mounted.class == MountClass::Auth || is_among(&ACCESS_PATHS));
+    }
+
+    /// A request that has succeeded discloses nothing of its token, so it need not wait for an unconfirmed renewal. The token's creation
+    /// was confirmed before a client got it.
+    pub(super) fn forget_accepted_token(&self, request: &Request, footprint: &Footprint) {
+        let mut state = footprint.state();
+        let Some(reads) = state.reads.as_mut().filter(|reads| !reads.is_truncated()) else { return };
+        if !self.is_at(request, &TOKEN_PATHS) || self.is_at(request, &[MOUNT_PREFLIGHT]) {
+            reads.rows.retain(|row| !keys::is_token(row));
+        }
     }
 
     /// Waits until `outcome` may leave this cluster. Errors disclose data too.

@@ -6,6 +6,7 @@ mod auto_snapshots;
 mod auto_unseal;
 mod contention;
 mod control_groups;
+mod cut_off;
 mod divergence;
 mod dr;
 mod dr_errors;

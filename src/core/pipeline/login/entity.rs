@@ -10,13 +10,14 @@ use serde_json::{Map, Value, json};
 use crate::access::identity::login::MatchedEntity;
 use crate::access::identity::rows::log_alias_case;
 use crate::access::identity::{Login, ResolvedEntity, resolve};
-use crate::base::RequestError;
+use crate::base::{DurabilityGate as _, Placement, RequestError};
 use crate::pipeline::permit::AuthorizedRequest;
 use crate::pipeline::route::TargetHandler;
 use crate::pipeline::{Pipeline, RequestContext};
 use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_barrier::Txn;
-use coffer_sdk::{AuthInfo, EngineError, Grant};
+use coffer_sdk::{AuthInfo, EngineError, Grant, Mount};
+use coffer_sites::Action;
 use coffer_types::{NamespaceId, Scope, object};
 
 /// Internal path of a secondary's request for an entity. No endpoint has this path, so clients cannot call it.
@@ -34,6 +35,17 @@ pub(super) struct LoginEntity {
     pub(super) is_new: bool,
     /// Whether the entity is missing because the primary has not created it.
     pub(super) needs_primary: bool,
+}
+
+impl LoginEntity {
+    /// An entity that exists is used, though its metadata may be outdated.
+    fn without_shared_write(matched: MatchedEntity) -> Self {
+        if !matched.is_new {
+            return matched.into();
+        }
+        tracing::warn!("login without an entity: the primary is unreachable");
+        Self { resolved: None, is_new: false, needs_primary: true }
+    }
 }
 
 impl From<MatchedEntity> for LoginEntity {
@@ -68,6 +80,8 @@ impl Pipeline {
         };
         let entity = if txn.reader().role().is_secondary() {
             self.login_entity_on_secondary(*ctx, &login, txn).await?
+        } else if Box::pin(self.is_isolated_primary(&target.mounted.mount, txn)).await {
+            self.stored_entity(*ctx, &login, txn)?.unwrap_or_else(LoginEntity::without_shared_write)
         } else {
             self.identities.admit(txn, &login, ctx.now).map_err(EngineError::from)?.into()
         };
@@ -91,24 +105,45 @@ impl Pipeline {
         }
     }
 
-    async fn login_entity_on_secondary(&self, ctx: RequestContext<'_>, login: &Login, txn: &mut Txn) -> Result<LoginEntity, RequestError> {
+    /// Reports whether this primary has lost its lease, or has failed to store the portable token of this login.
+    async fn is_isolated_primary(&self, mount: &Mount, txn: &Txn) -> bool {
+        if self.gate.lacks_lease(Scope::Shared) {
+            return !self.gate.wait_for_first_lease().await;
+        }
+        let falls_back = txn.reader().role().is_active_primary() && self.context.placement(txn, mount) == Placement::Fallback;
+        falls_back && self.context.permits(Action::AcceptWrite, Scope::Shared).is_err()
+    }
+
+    /// Returns the entity of `login` if that needs no shared write. Otherwise, the error has the entity that the write would store.
+    fn stored_entity(
+        &self,
+        ctx: RequestContext<'_>,
+        login: &Login,
+        txn: &mut Txn,
+    ) -> Result<Result<LoginEntity, MatchedEntity>, RequestError> {
         // A transaction of its own: rows that the primary writes concurrently must not cause a conflict, which would run the handler again.
         let mut probe = self.context.begin().map_err(|_| RequestError::Sealed)?;
         let existing = self.identities.admit(&mut probe, login, ctx.now).map_err(EngineError::from)?;
-        if !probe.writes(Scope::Shared) {
-            if probe.writes(Scope::Local) {
-                return Ok(self.identities.admit(txn, login, ctx.now).map_err(EngineError::from)?.into());
-            }
-            return Ok(existing.into());
+        if probe.writes(Scope::Shared) {
+            return Ok(Err(existing));
         }
+        if probe.writes(Scope::Local) {
+            return Ok(Ok(self.identities.admit(txn, login, ctx.now).map_err(EngineError::from)?.into()));
+        }
+        Ok(Ok(existing.into()))
+    }
+
+    async fn login_entity_on_secondary(&self, ctx: RequestContext<'_>, login: &Login, txn: &mut Txn) -> Result<LoginEntity, RequestError> {
+        let existing = match self.stored_entity(ctx, login, txn)? {
+            Ok(entity) => return Ok(entity),
+            Err(existing) => existing,
+        };
         let no_entity = Ok(LoginEntity { resolved: None, is_new: false, needs_primary: true });
         let response = match self.primary.send(entity_request(ctx, login)).await {
             Ok(response) => response,
-            // The entity exists here, though its metadata may be outdated.
-            Err(_) if !existing.is_new => return Ok(existing.into()),
             Err(error) => {
-                tracing::warn!(%error, "login without an entity: the primary is unreachable");
-                return no_entity;
+                tracing::debug!(%error, "failed to send the entity of a login to the primary");
+                return Ok(LoginEntity::without_shared_write(existing));
             }
         };
         let Some(id) = response.data.as_ref().and_then(|data| data.get("entity_id")).and_then(Value::as_str) else {
