@@ -14,7 +14,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("history", &["base", "jobs", "access", "mounts"]),
     ("maintenance", &["base", "jobs", "access", "mounts", "history"]),
     ("node", &["base"]),
-    ("snapshots", &["base", "jobs", "mounts", "node"]),
+    ("snapshots", &["base", "jobs", "access", "mounts", "node"]),
     ("migrate", &["base", "jobs", "access", "audit", "mounts", "node", "snapshots"]),
     ("replication", &["base", "jobs", "access", "mounts", "history", "node", "snapshots"]),
     ("audit", &["base", "mounts", "replication"]),

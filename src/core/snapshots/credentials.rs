@@ -86,7 +86,7 @@ impl Snapshots {
     }
 
     /// Returns the ciphertexts that `upload` has for the sorted `keys`.
-    async fn read_rows(&self, upload: &str, keys: Vec<RowKey>) -> Result<BTreeMap<RowKey, Bytes>, EngineError> {
+    pub(super) async fn read_rows(&self, upload: &str, keys: Vec<RowKey>) -> Result<BTreeMap<RowKey, Bytes>, EngineError> {
         let mut rows = BTreeMap::new();
         if keys.is_empty() {
             return Ok(rows);

@@ -4,6 +4,7 @@
 
 pub mod auto;
 mod credentials;
+mod ended_tokens;
 mod loaded;
 mod portable;
 mod restore;

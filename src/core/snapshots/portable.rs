@@ -85,6 +85,8 @@ pub(super) struct OverlayPlan {
     pub outdated: Vec<RowKey>,
     /// Rows with the initial counts of lease count quotas. Without them, the leases are counted again.
     pub lease_counts: Vec<RowKey>,
+    /// The snapshot's shared mount table.
+    pub mounts: Vec<(RowKey, Bytes)>,
 }
 
 impl Snapshots {

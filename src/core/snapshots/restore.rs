@@ -61,6 +61,7 @@ struct SnapshotContents {
     /// See [`OverlayPlan`].
     outdated: Vec<RowKey>,
     lease_counts: Vec<RowKey>,
+    mounts: Vec<(RowKey, Bytes)>,
 }
 
 impl SnapshotContents {
@@ -158,6 +159,7 @@ impl Snapshots {
             credentials.check_none_dropped()?;
         }
         plan.warnings.extend(credentials.warning());
+        plan.warnings.extend(self.warn_of_ended_tokens(id, &overlay).await?);
         let portable_guard = self.ctx.freeze_portable_rows().await;
         self.upload_overlay(id, overlay, credentials.rows).await?;
         Ok(vec![rotation_guard, portable_guard])
@@ -279,7 +281,12 @@ impl Snapshots {
             ops: vec![Op::Put { key: keys::former_keys(), value: all.into() }],
             uses: uses.collect(),
             warnings: Vec::from_iter(is_rekeyed.then(|| OTHER_SHARES.to_owned())),
-            overlay: Some(OverlayPlan { keyring: restored, outdated: found.outdated.clone(), lease_counts: found.lease_counts.clone() }),
+            overlay: Some(OverlayPlan {
+                keyring: restored,
+                outdated: found.outdated.clone(),
+                lease_counts: found.lease_counts.clone(),
+                mounts: found.mounts.clone(),
+            }),
         })
     }
 
@@ -367,13 +374,16 @@ fn refuse_foreign(beginning: &[u8]) -> Result<(), EngineError> {
 
 fn look_through(uploaded: ChunkReader) -> Result<SnapshotContents, EngineError> {
     let (mut keyring, mut root_key, mut seal_config, mut former_keys, mut auto_seal) = (None, None, None, None, None);
-    let (mut outdated, mut lease_counts) = (Vec::new(), Vec::new());
+    let (mut outdated, mut lease_counts, mut mounts) = (Vec::new(), Vec::new(), Vec::new());
+    let mount_table = keys::all_mounts(Scope::Shared);
     let initial_counts = keys::leases_before("").path;
     let summary = snapshot::read(uploaded, |row| {
         if is_outdated(&row.key) {
             outdated.push(row.key.clone());
         } else if row.key.path.starts_with(&*initial_counts) {
             lease_counts.push(row.key.clone());
+        } else if row.key.scope == Scope::Shared && row.key.path.starts_with(&*mount_table.path) {
+            mounts.push((row.key.clone(), row.value.clone()));
         }
         for (key, found) in [
             (keys::keyring(), &mut keyring),
@@ -391,7 +401,7 @@ fn look_through(uploaded: ChunkReader) -> Result<SnapshotContents, EngineError> 
     let summary = summary.map_err(|error| EngineError::Invalid(error.to_string()))?;
     match (keyring, root_key, seal_config) {
         (Some(keyring), Some(root_key), Some(_)) => {
-            Ok(SnapshotContents { summary, keyring, root_key, former_keys, auto_seal, outdated, lease_counts })
+            Ok(SnapshotContents { summary, keyring, root_key, former_keys, auto_seal, outdated, lease_counts, mounts })
         }
         _ => Err(EngineError::invalid("the snapshot has no keyring, so its data could never be decrypted")),
     }

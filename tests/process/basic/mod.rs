@@ -26,6 +26,7 @@ mod operation;
 mod paths_filters;
 mod portable {
     mod rejections;
+    mod repairs;
     mod tokens;
 }
 mod recover;

@@ -63,11 +63,12 @@ pub fn new_secret_id(site: &Cluster) -> Value {
     json!({"role_id": "app", "secret_id": response["data"]["secret_id"]})
 }
 
-/// Saves a snapshot to `file`, or restores it.
-pub fn snapshot(site: &Cluster, command: &str, file: &Path) {
+/// Saves a snapshot to `file`, or restores it. Returns the command's output.
+pub fn snapshot(site: &Cluster, command: &str, file: &Path) -> String {
     let args = ["operator", "raft", "snapshot", command, file.to_str().unwrap()];
     let (code, output) = site.active().coffer(&args, &[("VAULT_TOKEN", &site.root)]);
     assert_eq!(code, 0, "{output}");
+    output
 }
 
 pub fn start_database(site: &Cluster) -> Postgres {
