@@ -59,7 +59,7 @@ pub struct Response(pub(crate) Box<Reply>);
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Reply {
     Status(VoterStatus),
-    /// The status is the known one. Has its `failover_age`.
+    /// The status equals the known one, except for this `failover_age`.
     Unchanged(Option<Duration>),
     Vote(VoteResponse<Types>),
     Append(AppendResponse),

@@ -48,7 +48,7 @@ pub struct RealSites {
     unseal_keys: Arc<Mutex<Vec<Vec<String>>>>,
     /// The network rules of cut links, by pair of sites.
     cuts: Mutex<BTreeMap<(usize, usize), u64>>,
-    /// Those of machines that are off, by link.
+    /// The rules that silence the machines that are off, by link.
     silenced: Mutex<BTreeMap<usize, u64>>,
 }
 

@@ -40,7 +40,7 @@ struct ProbeState {
 /// The replication set that a site has reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Membership {
-    /// It has not responded, or its version doesn't report its set.
+    /// The site has not responded, or its version doesn't report its set.
     #[default]
     Unknown,
     None,

@@ -21,7 +21,7 @@ pub enum PortCheckError {
     NoNode(String),
 }
 
-/// What the transport has measured of the way to another site.
+/// The measured latency to another site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Distance {
     /// The shortest round trip; `None` before the first response.

@@ -1,4 +1,4 @@
-//! Whose rejection of a portable token counts for a client with several addresses, and which site may report a revocation.
+//! Rejections and revocations of portable tokens at sites that are cut off, filtered, or outside of the set.
 
 use std::fs;
 use std::path::Path;
