@@ -10,6 +10,8 @@ use crate::distance::{DistantSet, Transfer};
 use crate::world::rule::{CERTAIN, Rule};
 use crate::world::{netns, process, stop};
 
+const SECRETS_DEFAULT: usize = 150;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Scenario {
     /// Time from the loss of the primary to the next acknowledged write.
@@ -43,9 +45,9 @@ pub struct Distance {
     /// Puts HAProxy before each site, and closes the cluster ports of its nodes to other sites.
     #[arg(long)]
     balancers: bool,
-    /// Number of secrets of 10 kB to transfer.
-    #[arg(long, default_value_t = 150)]
-    secrets: usize,
+    /// Number of secrets of 10 kB that copy, catch-up and saturate transfer. Default: 150.
+    #[arg(long)]
+    secrets: Option<usize>,
     /// Folder for the logs and data of the nodes.
     #[arg(long, default_value = "jepsen-runs/distance")]
     out: PathBuf,
@@ -82,6 +84,10 @@ impl Distance {
     }
 
     fn create(&self) -> Result<DistantSet, String> {
+        let transfers_secrets = matches!(self.scenario, Scenario::Copy | Scenario::CatchUp | Scenario::Saturate);
+        if self.secrets.is_some() && !transfers_secrets {
+            return Err("--secrets applies only to copy, catch-up and saturate".to_owned());
+        }
         let program = self.program.find()?;
         if self.out.join("nodes").exists() {
             return Err(format!("{} holds a run already", self.out.display()));
@@ -101,13 +107,14 @@ impl Distance {
     }
 
     fn measure(&self, set: &DistantSet) -> Result<String, String> {
+        let secrets = self.secrets.unwrap_or(SECRETS_DEFAULT);
         Ok(match self.scenario {
             Scenario::Failover => format!("writes resumed after {:.1?}", set.fail_over(false)?),
             Scenario::SilentFailover => format!("writes resumed after {:.1?}", set.fail_over(true)?),
             Scenario::Idle => format!("{} bytes per second between the sites", set.idle_traffic()?),
-            Scenario::Copy => self.describe(set.copy(self.secrets)?),
-            Scenario::CatchUp => self.describe(set.catch_up(self.secrets)?),
-            Scenario::Saturate => format!("no failover in {:.1?}", set.saturate(self.secrets)?),
+            Scenario::Copy => self.describe(set.copy(secrets)?),
+            Scenario::CatchUp => self.describe(set.catch_up(secrets)?),
+            Scenario::Saturate => format!("no failover in {:.1?}", set.saturate(secrets)?),
         })
     }
 
