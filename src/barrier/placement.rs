@@ -1,5 +1,7 @@
 //! The sites that store a new credential.
 
+use coffer_types::site_headers::FALLBACK_REASON;
+
 /// Storage location of a new token, lease or certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placement {
@@ -19,7 +21,6 @@ impl Placement {
 
     /// Returns the warning for the client that receives `credential`.
     pub fn warning(self, credential: &str) -> Option<String> {
-        (self == Self::Fallback)
-            .then(|| format!("This {credential} is local to this site, and is lost with it: the other sites could not store it."))
+        (self == Self::Fallback).then(|| format!("This {credential} is local to this site, and is lost with it: {FALLBACK_REASON}."))
     }
 }

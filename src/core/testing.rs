@@ -254,6 +254,12 @@ impl coffer_failover::VoterClient for NoPrimary {
 
 #[async_trait]
 impl PrimaryClient for NoPrimary {
+    async fn check_addr(&self, _: &str, _: &coffer_crypto::cert::PeerCredentials) -> Result<(), String> {
+        Err("there is no primary".to_owned())
+    }
+    async fn connect(&self, _: &[String], _: &coffer_crypto::cert::PeerCredentials) -> Result<(), String> {
+        Err("there is no primary".to_owned())
+    }
     async fn unwrap(&self, _: &JoinTarget, _: &Secret<String>, _: &Secret<String>) -> Result<Value, String> {
         Err("there is no primary".to_owned())
     }

@@ -1,4 +1,4 @@
-//! Headers with which a client moves between the sites of a set.
+//! Headers and texts with which a client moves between the sites of a set.
 
 /// A random key, with which the repetition of a login gets the same portable token.
 pub const IDEMPOTENCY_KEY: &str = "x-coffer-idempotency-key";
@@ -10,3 +10,8 @@ pub const WANTS_INDEX: &str = "x-coffer-wants-index";
 pub const INDEX: &str = "x-vault-index";
 /// Marks a 403 for a portable token that is invalid at all sites. Only a site that has missed its revocation would accept it.
 pub const FINAL: &str = "x-coffer-final";
+
+/// In the error of a site that refuses portable tokens. The agent logs in again when it finds this text.
+pub const STALENESS_SETTING: &str = "portable_max_staleness";
+/// In the warning of a local credential that was meant to be portable. The agent replaces such a token later.
+pub const FALLBACK_REASON: &str = "the other sites could not store it";

@@ -9,16 +9,13 @@ use tokio::time::sleep;
 use super::ask;
 use crate::{blocking, describe};
 use coffer_cli::{ApiCall, CallError, Client};
+use coffer_types::site_headers::{FALLBACK_REASON, STALENESS_SETTING};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
-/// In the error of a site that refuses portable tokens.
-const STALENESS_SETTING: &str = "portable_max_staleness";
-/// In the warning of a login that could not store a portable token.
-const FALLBACK_WARNING: &str = "the other sites could not store it";
 
 /// Reports whether a login with these `warnings` has returned a local token instead of a portable one.
 pub(super) fn is_fallback(warnings: Option<&Value>) -> bool {
-    warnings.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).any(|warning| warning.contains(FALLBACK_WARNING))
+    warnings.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).any(|warning| warning.contains(FALLBACK_REASON))
 }
 
 /// Waits until a login would yield a better token than that of `client`. Returns the reason.

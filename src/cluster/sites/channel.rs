@@ -11,9 +11,9 @@ use tokio::time::{sleep, timeout};
 
 use super::NO_RESPONSE;
 use super::connection::{Lane, SiteConnection, SiteError};
-use super::pool::Site;
+use super::pool::SiteRoutes;
 use super::route::{Node, Route};
-use super::search::{Found, Search, who_is_active};
+use super::search::{NodeResponse, Search, who_is_active};
 use coffer_failover::{Envelope, Response};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(super) enum Delivery {
 
 /// One lane to one site.
 pub(super) struct Channel {
-    pub site: Arc<Site>,
+    pub site: Arc<SiteRoutes>,
     pub lane: Lane,
     /// `host:port` of the site, in the caller's order of preference.
     pub addrs: Vec<String>,
@@ -54,7 +54,7 @@ impl Channel {
     /// Delivers the message of a voter. It serves as the request of the search, because witnesses and DR secondaries vote too.
     pub async fn deliver(&self, envelope: &Envelope, limit: Duration) -> Result<Response, SiteError> {
         let request = |connection: Arc<dyn SiteConnection>| {
-            async move { Ok(Found::Active { response: connection.deliver(envelope).await?, report: None }) }.boxed()
+            async move { Ok(NodeResponse::Active { response: connection.deliver(envelope).await?, report: None }) }.boxed()
         };
         let (_, response) = Search::new(self.route(), &self.addrs, &request).run(limit).await?;
         Ok(response)

@@ -17,7 +17,7 @@ const LANES: [Lane; 3] = [Lane::Control, Lane::Data, Lane::Stream];
 /// A lane is closed after one to two such periods without a call, unless a replication link to its site is open.
 const IDLE_PERIOD: Duration = Duration::from_secs(120);
 
-pub(super) struct Site {
+pub(super) struct SiteRoutes {
     addrs: BTreeSet<String>,
     identity: Arc<PeerCredentials>,
     /// By lane.
@@ -25,7 +25,7 @@ pub(super) struct Site {
     was_used: [AtomicBool; 3],
 }
 
-impl Site {
+impl SiteRoutes {
     pub fn route(&self, lane: Lane) -> &Route {
         &self.routes[lane as usize]
     }
@@ -44,7 +44,7 @@ impl Site {
     }
 }
 
-type Sites = Mutex<Vec<Arc<Site>>>;
+type Sites = Mutex<Vec<Arc<SiteRoutes>>>;
 
 #[derive(Clone)]
 pub(super) struct Pool {
@@ -65,7 +65,7 @@ impl Pool {
         Channel { site, lane, addrs }
     }
 
-    fn site(&self, addrs: BTreeSet<String>, identity: &PeerCredentials) -> Arc<Site> {
+    fn site(&self, addrs: BTreeSet<String>, identity: &PeerCredentials) -> Arc<SiteRoutes> {
         let mut sites = lock(&self.sites);
         if let Some(site) = sites.iter().find(|site| site.addrs == addrs && *site.identity == *identity) {
             return site.clone();
@@ -73,7 +73,7 @@ impl Pool {
         let identity = Arc::new(identity.clone());
         let estimator = Arc::default();
         let routes = LANES.map(|lane| Route::new(self.dialer.clone(), identity.clone(), lane, Arc::clone(&estimator)));
-        let site = Arc::new(Site { addrs, identity, routes, was_used: Default::default() });
+        let site = Arc::new(SiteRoutes { addrs, identity, routes, was_used: Default::default() });
         tokio::spawn(expire(Arc::downgrade(&self.sites), Arc::downgrade(&site)));
         sites.push(site.clone());
         site
@@ -81,7 +81,7 @@ impl Pool {
 }
 
 /// Removes `site` once it is idle.
-async fn expire(sites: Weak<Sites>, site: Weak<Site>) {
+async fn expire(sites: Weak<Sites>, site: Weak<SiteRoutes>) {
     loop {
         tokio::time::sleep(IDLE_PERIOD).await;
         let Some(sites) = sites.upgrade() else { return };

@@ -26,10 +26,10 @@ const SLOTS_MAX: usize = 32;
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// A request that only the active node accepts.
-pub(super) type Request<'a, T> = dyn Fn(Arc<dyn SiteConnection>) -> BoxFuture<'a, Result<Found<T>, SiteError>> + Send + Sync + 'a;
+pub(super) type Request<'a, T> = dyn Fn(Arc<dyn SiteConnection>) -> BoxFuture<'a, Result<NodeResponse<T>, SiteError>> + Send + Sync + 'a;
 
 /// The response of a node to a [`Request`].
-pub(super) enum Found<T> {
+pub(super) enum NodeResponse<T> {
     /// The node is active. `report` is `None` if the request has named the cluster, so that no other one accepts it.
     Active {
         response: T,
@@ -41,7 +41,7 @@ pub(super) enum Found<T> {
 struct Attempt<T> {
     slot: Slot,
     /// The result of the request, or the error of the dial.
-    result: Result<(Node, Result<Found<T>, SiteError>), String>,
+    result: Result<(Node, Result<NodeResponse<T>, SiteError>), String>,
 }
 
 struct Candidate<T> {
@@ -152,8 +152,8 @@ impl<'a, T: Send + 'a> Search<'a, T> {
     fn handle(&mut self, Attempt { slot, result }: Attempt<T>) {
         self.pending.remove(&slot);
         let reason = match result {
-            Ok((node, Ok(Found::Active { response, report }))) => return self.offer(node, response, report),
-            Ok((node, Ok(Found::Standby(report)))) => {
+            Ok((node, Ok(NodeResponse::Active { response, report }))) => return self.offer(node, response, report),
+            Ok((node, Ok(NodeResponse::Standby(report)))) => {
                 self.widen(&node, Some(&report));
                 self.follow(&report);
                 "not active".to_owned()
@@ -239,7 +239,7 @@ async fn send<'a, T>(route: &'a Route, request: &'a Request<'a, T>, slot: Slot, 
 }
 
 /// The [`Request`] that every node responds to.
-pub(super) async fn who_is_active(connection: Arc<dyn SiteConnection>) -> Result<Found<()>, SiteError> {
+pub(super) async fn who_is_active(connection: Arc<dyn SiteConnection>) -> Result<NodeResponse<()>, SiteError> {
     let report = connection.who_is_active().await?;
-    Ok(if report.is_active { Found::Active { response: (), report: Some(report) } } else { Found::Standby(report) })
+    Ok(if report.is_active { NodeResponse::Active { response: (), report: Some(report) } } else { NodeResponse::Standby(report) })
 }

@@ -30,6 +30,12 @@ pub(super) struct Direct(pub(super) Arc<Core>, pub(super) Arc<AtomicBool>);
 
 #[async_trait]
 impl PrimaryClient for Direct {
+    async fn check_addr(&self, _: &str, _: &PeerCredentials) -> Result<(), String> {
+        Ok(())
+    }
+    async fn connect(&self, _: &[String], _: &PeerCredentials) -> Result<(), String> {
+        Ok(())
+    }
     async fn unwrap(&self, target: &JoinTarget, token: &Secret<String>, claim: &Secret<String>) -> Result<Value, String> {
         assert_eq!(target.leader_api_addr, "http://primary");
         let request = coffer_sdk::Request {

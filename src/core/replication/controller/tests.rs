@@ -32,6 +32,12 @@ pub struct FlakyPrimaryClient {
 
 #[async_trait]
 impl PrimaryClient for FlakyPrimaryClient {
+    async fn check_addr(&self, _: &str, _: &PeerCredentials) -> Result<(), String> {
+        Ok(())
+    }
+    async fn connect(&self, _: &[String], _: &PeerCredentials) -> Result<(), String> {
+        Ok(())
+    }
     async fn unwrap(&self, target: &JoinTarget, token: &Secret<String>, claim: &Secret<String>) -> Result<Value, String> {
         self.direct.unwrap(target, token, claim).await
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::SyncGate;
 use crate::base::DurabilityGate;
+use coffer_types::site_headers::STALENESS_SETTING;
 use coffer_types::{Scope, Timestamp, go_duration};
 
 /// Covers a failover within the primary's cluster, and an automatic one with the default timeout.
@@ -20,7 +21,7 @@ impl SyncGate {
 
     /// Returns the reason why this cluster refuses portable tokens.
     pub fn portable_staleness(&self) -> Option<String> {
-        self.exceeded("portable_max_staleness", self.policy().config.portable.max_staleness())
+        self.exceeded(STALENESS_SETTING, self.policy().config.portable.max_staleness())
     }
 
     /// Returns the time since the shared data was last known to be current.

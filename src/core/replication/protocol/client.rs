@@ -57,9 +57,7 @@ pub trait PrimaryClient: Send + Sync + 'static {
     ///
     /// # Errors
     /// With a text for the operator.
-    async fn check_addr(&self, _addr: &str, _identity: &PeerCredentials) -> Result<(), String> {
-        Ok(())
-    }
+    async fn check_addr(&self, addr: &str, identity: &PeerCredentials) -> Result<(), String>;
     /// Returns the distance of the cluster at `addrs`, without calling it.
     fn distance(&self, _addrs: &[String], _identity: &PeerCredentials) -> Distance {
         Distance::default()
@@ -68,9 +66,7 @@ pub trait PrimaryClient: Send + Sync + 'static {
     ///
     /// # Errors
     /// With a text for the operator.
-    async fn connect(&self, _addrs: &[String], _identity: &PeerCredentials) -> Result<(), String> {
-        Ok(())
-    }
+    async fn connect(&self, addrs: &[String], identity: &PeerCredentials) -> Result<(), String>;
     /// Opens the connections that a secondary of the cluster at `addrs` needs, because it may become the primary.
     async fn prepare_to_follow(&self, _addrs: &[String], _identity: &PeerCredentials) {}
     /// Notifies the cluster at `addrs` that a generation has begun. `identity` names this cluster as its secondary.
