@@ -6,7 +6,9 @@
 use futures::future::BoxFuture;
 
 use super::path_pattern::match_pattern;
-use super::{Access, Call, Captures, CommitFailpoint, EngineError, Fields, Operation, Reply, Route, WriteScope};
+use super::{
+    Access, Call, Captures, CatchUp, CommitFailpoint, EngineError, Fields, Operation, ReadScope, Reply, Revocation, Route, WriteScope,
+};
 
 /// Future of an asynchronous handler.
 pub type HandlerFuture<'a> = BoxFuture<'a, Result<Reply, EngineError>>;
@@ -50,6 +52,60 @@ impl<H, X: Copy> EndpointOf<H, X> {
     #[must_use]
     pub const fn writes(mut self, writes: WriteScope) -> Self {
         self.route.writes = writes;
+        self
+    }
+    /// Sets the read scope.
+    #[must_use]
+    pub const fn reads(mut self, reads: ReadScope) -> Self {
+        self.route.reads = reads;
+        self
+    }
+    /// Sets when a site catches up with its primary.
+    #[must_use]
+    pub const fn catch_up(mut self, catch_up: CatchUp) -> Self {
+        self.route.catch_up = catch_up;
+        self
+    }
+    /// Marks an endpoint that revokes `target`.
+    #[must_use]
+    pub const fn revokes(mut self, target: Revocation) -> Self {
+        self.route.revocation = Some(target);
+        self
+    }
+    /// Sets [`Route::is_idempotent`].
+    #[must_use]
+    pub const fn idempotent(mut self) -> Self {
+        self.route.is_idempotent = true;
+        self
+    }
+    /// Sets [`Route::is_critical`].
+    #[must_use]
+    pub const fn critical(mut self) -> Self {
+        self.route.is_critical = true;
+        self
+    }
+    /// Sets [`Route::reads_mount_table`].
+    #[must_use]
+    pub const fn reads_mount_table(mut self) -> Self {
+        self.route.reads_mount_table = true;
+        self
+    }
+    /// Sets [`Route::hides_token`].
+    #[must_use]
+    pub const fn hides_token(mut self) -> Self {
+        self.route.hides_token = true;
+        self
+    }
+    /// Sets [`Route::is_stream`].
+    #[must_use]
+    pub const fn streams(mut self) -> Self {
+        self.route.is_stream = true;
+        self
+    }
+    /// Sets [`Route::spans_mounts`].
+    #[must_use]
+    pub const fn spans_mounts(mut self) -> Self {
+        self.route.spans_mounts = true;
         self
     }
     /// Sets the operation id for generated clients, where Vault's id does not follow from the pattern. Only for endpoints with one

@@ -34,6 +34,41 @@ pub enum WriteScope {
     Cluster,
 }
 
+/// The state that an endpoint of the core reads. An engine's endpoint with [`WriteScope::Nothing`] reads only its transaction.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum ReadScope {
+    /// The memory of the active node too.
+    ActiveNode,
+    /// Stored rows and their caches, so a standby serves the request.
+    StoredRows,
+    /// Only its transaction, so the request can also read an earlier time or a loaded snapshot.
+    Transaction,
+}
+
+/// When a site catches up with its primary for a request that names a portable token or lease, which another site may just have issued.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CatchUp {
+    /// Only if the caller's own token is unknown.
+    ForCaller,
+    /// After the handler has rejected the request.
+    AfterRejection,
+    /// After any error of the handler, which treats an unknown token like none.
+    AfterError,
+    /// Before the handler, which reports success for an unknown id, or calls an external system before its commit.
+    First,
+}
+
+/// The target of a revocation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Revocation {
+    /// A token.
+    Token,
+    /// A lease.
+    Lease,
+    /// All leases below the placeholder `prefix`.
+    Prefix,
+}
+
 /// Failpoint around the commit of a request: [`coffer_chaos`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CommitFailpoint {
@@ -59,6 +94,24 @@ pub struct Route {
     pub access: Access,
     /// Write scope.
     pub writes: WriteScope,
+    /// Read scope.
+    pub reads: ReadScope,
+    /// When a site catches up with its primary.
+    pub catch_up: CatchUp,
+    /// The target, if the endpoint revokes tokens or leases.
+    pub revocation: Option<Revocation>,
+    /// Whether a client may repeat a write after an unknown outcome. It may repeat any login.
+    pub is_idempotent: bool,
+    /// Whether a write revokes access, and so waits for a secondary at every durability level.
+    pub is_critical: bool,
+    /// Whether the response comes from the cached mounts and namespaces, which no transaction records as read.
+    pub reads_mount_table: bool,
+    /// Whether a response of the core discloses nothing of the caller's token, as those of engines don't.
+    pub hides_token: bool,
+    /// Whether the response is a stream, or describes the node that a client has called. It can't wait for an approval.
+    pub is_stream: bool,
+    /// Whether the response names objects of any mount, so that a site with a paths filter must not receive it.
+    pub spans_mounts: bool,
     /// Operation id in the API description, which generated clients use; derived from pattern and operation if empty.
     pub id: &'static str,
     /// Whether the endpoint has an existence check: policies then tell `create` from `update`.
@@ -88,6 +141,15 @@ impl Route {
             fields: Fields::NONE,
             access: Access::Policy,
             writes: written_by(operations),
+            reads: ReadScope::ActiveNode,
+            catch_up: CatchUp::ForCaller,
+            revocation: None,
+            is_idempotent: false,
+            is_critical: false,
+            reads_mount_table: false,
+            hides_token: false,
+            is_stream: false,
+            spans_mounts: false,
             id: "",
             has_existence_check: false,
             last_resort: false,

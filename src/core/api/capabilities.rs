@@ -11,7 +11,7 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint};
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{Read, Update};
-use coffer_sdk::{Call, Caller, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::{Call, Caller, CatchUp, EngineError, Field, FieldType, Fields, ReadScope, Reply, WriteScope};
 use coffer_types::Secret;
 
 type Endpoint = SystemEndpoint<CapabilitiesApi>;
@@ -26,10 +26,14 @@ const ACCESSOR: &[Field] = &[Field::new("accessor", FieldType::Text, "Accessor o
 
 static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("capabilities", &[Update], "Returns a token's capabilities on paths.", SyncHandler(of_token))
+        .reads(ReadScope::StoredRows)
+        .catch_up(CatchUp::AfterRejection)
         .fields(Fields::Typed(&[PATHS, TOKEN]))
         .writes(WriteScope::Nothing)
         .id("query-token-capabilities"),
     Endpoint::new("capabilities-self", &[Update], "Returns the capabilities of the caller's token on paths.", SyncHandler(of_own))
+        .reads(ReadScope::StoredRows)
+        .catch_up(CatchUp::AfterRejection)
         .fields(Fields::Typed(&[PATHS, TOKEN]))
         .writes(WriteScope::Nothing)
         .id("query-token-self-capabilities"),
@@ -39,10 +43,14 @@ static ENDPOINTS: &[Endpoint] = &[
         "Returns the capabilities of the token with an accessor on paths.",
         SyncHandler(of_accessor),
     )
+    .reads(ReadScope::StoredRows)
+    .catch_up(CatchUp::AfterRejection)
     .fields(Fields::Typed(&[PATHS, ACCESSOR]))
     .writes(WriteScope::Nothing)
     .id("query-token-accessor-capabilities"),
     Endpoint::new("internal/ui/resultant-acl", &[Read], "Returns all policy rules of the caller's token.", SyncHandler(all_of_own))
+        .reads(ReadScope::StoredRows)
+        .catch_up(CatchUp::AfterError)
         .id("internal-ui-read-resultant-acl"),
 ];
 

@@ -13,7 +13,7 @@ use crate::access::policy::PolicyStore;
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, SystemHandler};
 use crate::mounts::{MountTable, MountedEngine};
-use coffer_sdk::{Access, Call, EngineError, Fields, MountClass, Operation, Reply};
+use coffer_sdk::{Access, Call, CatchUp, EngineError, Fields, MountClass, Operation, ReadScope, Reply};
 
 /// `sys/internal/ui/`.
 pub struct InternalUiApi {
@@ -26,7 +26,10 @@ pub struct InternalUiApi {
 type Endpoint = SystemEndpoint<InternalUiApi>;
 
 const fn open_read(pattern: &'static str, help: &'static str, handler: SystemHandler<InternalUiApi>) -> Endpoint {
-    Endpoint::new(pattern, &[Operation::Read], help, handler).fields(Fields::Any).access(Access::Unauthenticated)
+    Endpoint::new(pattern, &[Operation::Read], help, handler)
+        .fields(Fields::Any)
+        .access(Access::Unauthenticated)
+        .catch_up(CatchUp::AfterError)
 }
 
 const NO_MESSAGES: &str = "Returns the banners of the web page, of which there are none.";
@@ -37,12 +40,15 @@ static ENDPOINTS: &[Endpoint] = &[
         "Returns the mounts that the caller may use, by class and path.",
         SyncHandler(|api, call, _| api.list(call)),
     )
+    .reads(ReadScope::StoredRows)
     .id("internal-ui-list-enabled-visible-mounts"),
     open_read(
         "internal/ui/mounts/*path",
         "Returns the mount that serves a path, if the caller may use it.",
         SyncHandler(|api, call, _| api.preflight(call)),
     )
+    .reads(ReadScope::StoredRows)
+    .hides_token()
     .id("internal-ui-read-mount-information"),
     open_read(
         "internal/ui/namespaces",

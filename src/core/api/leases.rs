@@ -13,7 +13,7 @@ use crate::base::{SystemApi, SystemEndpoint, keys, portable};
 use crate::jobs::{JobKind, JobSpec, JobStore};
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{List, Read, Update};
-use coffer_sdk::{Access, Body, Call, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::{Access, Body, Call, CatchUp, CommitFailpoint, EngineError, Field, FieldType, Fields, Reply, Revocation, WriteScope};
 
 type Endpoint = SystemEndpoint<LeasesApi>;
 
@@ -34,10 +34,12 @@ const COUNT: Fields = Fields::Typed(&[&[
 
 static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("leases/lookup", &[Update], "Returns the properties of a lease.", SyncHandler(look_up))
+        .catch_up(CatchUp::AfterRejection)
         .fields(Fields::Typed(&[&[ID]]))
         .writes(WriteScope::Nothing)
         .id("leases-read-lease"),
     Endpoint::new("leases/lookup/*prefix", &[List], "Lists the leases below a prefix.", SyncHandler(list))
+        .catch_up(CatchUp::AfterRejection)
         .access(Access::Sudo)
         .id("leases-look-up-with-prefix"),
     renew("leases/renew/*url_lease_id").id("leases-renew-lease"),
@@ -68,12 +70,16 @@ static ENDPOINTS: &[Endpoint] = &[
 const fn renew(pattern: &'static str) -> Endpoint {
     Endpoint::new(pattern, &[Update], "Renews a lease.", AsyncHandler(|api, call, txn| Box::pin(api.renew(call, txn))))
         .fields(RENEW)
+        .catch_up(CatchUp::First)
+        .idempotent()
         .writes(WriteScope::Local)
 }
 
 const fn revoke(pattern: &'static str) -> Endpoint {
     Endpoint::new(pattern, &[Update], "Revokes a lease.", AsyncHandler(|api, call, txn| Box::pin(api.revoke(call, txn))))
         .fields(Fields::Typed(&[&[ID, SYNC]]))
+        .catch_up(CatchUp::First)
+        .revokes(Revocation::Lease)
         .writes(WriteScope::Local)
         .failpoint(CommitFailpoint::RevokeWrite)
 }
@@ -81,6 +87,8 @@ const fn revoke(pattern: &'static str) -> Endpoint {
 const fn revoke_prefix(pattern: &'static str) -> Endpoint {
     Endpoint::new(pattern, &[Update], "Revokes all leases below a prefix.", AsyncHandler(|api, call, _| Box::pin(api.revoke_prefix(call))))
         .fields(Fields::Typed(&[&[SYNC]]))
+        .catch_up(CatchUp::First)
+        .revokes(Revocation::Prefix)
         .access(Access::Sudo)
         .writes(WriteScope::Local)
         .failpoint(CommitFailpoint::RevokeWrite)
@@ -93,6 +101,8 @@ const fn revoke_force(pattern: &'static str) -> Endpoint {
         "Deletes all leases below a prefix, even if their secrets can't be revoked.",
         AsyncHandler(|api, call, _| Box::pin(api.revoke_force(call))),
     )
+    .catch_up(CatchUp::First)
+    .revokes(Revocation::Prefix)
     .access(Access::Sudo)
     .writes(WriteScope::Local)
     .failpoint(CommitFailpoint::RevokeWrite)

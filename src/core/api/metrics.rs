@@ -16,6 +16,7 @@ const FORMAT: Fields =
     Fields::Typed(&[&[Field::new("format", FieldType::Text, "Format: prometheus, or empty for JSON. Default: by the Accept header.")]]);
 
 static ENDPOINTS: &[Endpoint] = &[Endpoint::new("metrics", &[Operation::Read], "Returns the metrics of this node.", SyncHandler(export))
+    .streams()
     .fields(FORMAT)
     .last_resort()
     .id("metrics")];

@@ -43,6 +43,8 @@ mod quotas;
 mod raft;
 mod remount;
 mod replication;
+#[cfg(test)]
+mod route_table_tests;
 mod seal;
 mod server_info;
 mod shares;

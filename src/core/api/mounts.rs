@@ -18,7 +18,7 @@ use crate::mounts::{MountEntry, MountPath, MountTable, MountedEngine, change_epo
 use coffer_barrier::Txn;
 use coffer_plugin::PluginEntry;
 use coffer_sdk::Operation::{Delete, Read, Update};
-use coffer_sdk::{Access, Call, EngineError, Fields, MountClass, Reply, WriteScope};
+use coffer_sdk::{Access, Call, EngineError, Fields, MountClass, ReadScope, Reply, WriteScope};
 use coffer_types::Scope;
 
 /// `sys/mounts`, or `sys/auth`.
@@ -40,11 +40,16 @@ static SECRET_ENDPOINTS: &[Endpoint] = &[
         "Returns the mounted secrets engines, by path.",
         AsyncHandler(|api, call, _| Box::pin(api.list(call))),
     )
+    .reads(ReadScope::StoredRows)
+    .reads_mount_table()
     .id("mounts-list-secrets-engines"),
     Endpoint::new("mounts/*path/tune", &[Read], "Returns the settings of a secrets engine.", SyncHandler(tune::read))
+        .reads(ReadScope::StoredRows)
+        .reads_mount_table()
         .fields(Fields::Any)
         .id("mounts-read-tuning-information"),
     Endpoint::new("mounts/*path/tune", &[Update], "Changes settings of a secrets engine.", SyncHandler(tune::write))
+        .reads_mount_table()
         .fields(mount_config::TUNE)
         .writes(WriteScope::Dynamic)
         .id("mounts-tune-configuration-parameters"),
@@ -54,6 +59,8 @@ static SECRET_ENDPOINTS: &[Endpoint] = &[
         "Returns the properties of a secrets engine.",
         AsyncHandler(|api, call, _| Box::pin(api.read(call))),
     )
+    .reads(ReadScope::StoredRows)
+    .reads_mount_table()
     .fields(Fields::Any)
     .id("mounts-read-configuration"),
     Endpoint::new(
@@ -62,6 +69,7 @@ static SECRET_ENDPOINTS: &[Endpoint] = &[
         "Mounts a secrets engine at a path.",
         AsyncHandler(|api, call, txn| Box::pin(api.enable(call, txn))),
     )
+    .reads_mount_table()
     .fields(mount_config::ENABLE)
     .writes(WriteScope::Dynamic)
     .id("mounts-enable-secrets-engine"),
@@ -71,6 +79,7 @@ static SECRET_ENDPOINTS: &[Endpoint] = &[
         "Unmounts a secrets engine, revokes its leases and deletes its data.",
         AsyncHandler(|api, call, txn| Box::pin(api.disable(call, txn))),
     )
+    .reads_mount_table()
     .fields(Fields::Any)
     .writes(WriteScope::Dynamic)
     .id("mounts-disable-secrets-engine"),
@@ -78,12 +87,17 @@ static SECRET_ENDPOINTS: &[Endpoint] = &[
 
 static AUTH_ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("auth", &[Read], "Returns the enabled auth methods, by path.", AsyncHandler(|api, call, _| Box::pin(api.list(call))))
+        .reads(ReadScope::StoredRows)
+        .reads_mount_table()
         .id("auth-list-enabled-methods"),
     Endpoint::new("auth/*path/tune", &[Read], "Returns the settings of an auth method.", SyncHandler(tune::read))
+        .reads(ReadScope::StoredRows)
+        .reads_mount_table()
         .fields(Fields::Any)
         .access(Access::Sudo)
         .id("auth-read-tuning-information"),
     Endpoint::new("auth/*path/tune", &[Update], "Changes settings of an auth method.", SyncHandler(tune::write))
+        .reads_mount_table()
         .fields(mount_config::TUNE)
         .access(Access::Sudo)
         .writes(WriteScope::Dynamic)
@@ -94,6 +108,8 @@ static AUTH_ENDPOINTS: &[Endpoint] = &[
         "Returns the properties of an auth method.",
         AsyncHandler(|api, call, _| Box::pin(api.read(call))),
     )
+    .reads(ReadScope::StoredRows)
+    .reads_mount_table()
     .fields(Fields::Any)
     .access(Access::Sudo)
     .id("auth-read-configuration"),
@@ -103,6 +119,7 @@ static AUTH_ENDPOINTS: &[Endpoint] = &[
         "Enables an auth method at a path.",
         AsyncHandler(|api, call, txn| Box::pin(api.enable(call, txn))),
     )
+    .reads_mount_table()
     .fields(mount_config::ENABLE)
     .access(Access::Sudo)
     .writes(WriteScope::Dynamic)
@@ -113,6 +130,8 @@ static AUTH_ENDPOINTS: &[Endpoint] = &[
         "Disables an auth method, revokes its tokens and deletes its data.",
         AsyncHandler(|api, call, txn| Box::pin(api.disable(call, txn))),
     )
+    .reads_mount_table()
+    .critical()
     .fields(Fields::Any)
     .access(Access::Sudo)
     .writes(WriteScope::Dynamic)

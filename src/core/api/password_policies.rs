@@ -12,7 +12,7 @@ use crate::mounts;
 use coffer_barrier::Txn;
 use coffer_crypto::Entropy;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
-use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, ReadScope, Reply};
 
 /// `sys/policies/password`.
 pub struct PasswordPoliciesApi(pub Arc<PasswordPolicyStore>);
@@ -30,11 +30,14 @@ const TRIALS: usize = 10;
 
 static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("policies/password", &[List], "Lists the password policies.", SyncHandler(|_, call, txn| list(call, txn)))
+        .reads(ReadScope::Transaction)
         .id("policies-list-password-policies"),
     Endpoint::new("policies/password/*name/generate", &[Read], "Generates a password that satisfies a policy.", SyncHandler(generate))
+        .reads(ReadScope::Transaction)
         .present_only()
         .id("policies-generate-password-from-password-policy"),
     Endpoint::new("policies/password/*name", &[Read], "Returns a password policy.", SyncHandler(|_, call, txn| read(call, txn)))
+        .reads(ReadScope::Transaction)
         .id("policies-read-password-policy"),
     Endpoint::new(
         "policies/password/*name",

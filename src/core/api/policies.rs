@@ -17,7 +17,7 @@ use crate::mounts;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_raft::CONTROL_GROUPS;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
-use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, ReadScope, Reply};
 use coffer_types::NamespaceId;
 
 type Endpoint = SystemEndpoint<PoliciesApi>;
@@ -27,9 +27,12 @@ const RULES: Field = Field::new("rules", FieldType::Text, "The older name of pol
 
 static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("policies/acl", &[Read], "Lists the names of all ACL policies.", SyncHandler(|_, call, txn| list(call, txn, false)))
+        .reads(ReadScope::Transaction)
         .id("policies-list-acl-policies"),
-    Endpoint::new("policies/acl", &[List], "Lists the names of all ACL policies.", SyncHandler(|_, call, txn| list(call, txn, false))),
+    Endpoint::new("policies/acl", &[List], "Lists the names of all ACL policies.", SyncHandler(|_, call, txn| list(call, txn, false)))
+        .reads(ReadScope::Transaction),
     Endpoint::new("policies/acl/*name", &[Read], "Returns an ACL policy.", SyncHandler(|_, call, txn| read(call, txn, "policy")))
+        .reads(ReadScope::Transaction)
         .id("policies-read-acl-policy"),
     Endpoint::new(
         "policies/acl/*name",
@@ -39,11 +42,16 @@ static ENDPOINTS: &[Endpoint] = &[
     )
     .fields(Fields::Typed(&[&[TEXT]]))
     .id("policies-write-acl-policy"),
-    Endpoint::new("policies/acl/*name", &[Delete], "Deletes an ACL policy.", SyncHandler(delete)).id("policies-delete-acl-policy"),
+    Endpoint::new("policies/acl/*name", &[Delete], "Deletes an ACL policy.", SyncHandler(delete))
+        .critical()
+        .id("policies-delete-acl-policy"),
     Endpoint::new("policy", &[Read], "Lists the names of all ACL policies.", SyncHandler(|_, call, txn| list(call, txn, true)))
+        .reads(ReadScope::Transaction)
         .id("policies-list"),
-    Endpoint::new("policy", &[List], "Lists the names of all ACL policies.", SyncHandler(|_, call, txn| list(call, txn, true))),
+    Endpoint::new("policy", &[List], "Lists the names of all ACL policies.", SyncHandler(|_, call, txn| list(call, txn, true)))
+        .reads(ReadScope::Transaction),
     Endpoint::new("policy/*name", &[Read], "Returns an ACL policy.", SyncHandler(|_, call, txn| read(call, txn, "rules")))
+        .reads(ReadScope::Transaction)
         .id("policies-read-acl-policy2"),
     Endpoint::new(
         "policy/*name",
@@ -53,7 +61,7 @@ static ENDPOINTS: &[Endpoint] = &[
     )
     .fields(Fields::Typed(&[&[TEXT, RULES]]))
     .id("policies-write-acl-policy2"),
-    Endpoint::new("policy/*name", &[Delete], "Deletes an ACL policy.", SyncHandler(delete)).id("policies-delete-acl-policy2"),
+    Endpoint::new("policy/*name", &[Delete], "Deletes an ACL policy.", SyncHandler(delete)).critical().id("policies-delete-acl-policy2"),
 ];
 
 /// `sys/policies/acl`, `sys/policy`.

@@ -36,6 +36,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Returns the log of the node that receives the request, until the client disconnects.",
         SyncHandler(|_, call, _| monitor::follow(call)),
     )
+    .streams()
     .fields(monitor::FIELDS)
     .id("monitor"),
     Endpoint::new("loggers", &[Read], "Returns the log levels of the active node.", SyncHandler(loggers))

@@ -25,7 +25,8 @@ use crate::replication::dr::token_expiry;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{
-    Access, Body, Call, CommitFailpoint, EngineError, Entity, Field, FieldType, Fields, Grant, RenewalRequest, Reply, TokenKind, WriteScope,
+    Access, Body, Call, CatchUp, CommitFailpoint, EngineError, Entity, Field, FieldType, Fields, Grant, ReadScope, RenewalRequest, Reply,
+    Revocation, TokenKind, WriteScope,
 };
 use coffer_types::{KeyPrefix, Scope, Secret, Ttl};
 
@@ -82,16 +83,24 @@ static ENDPOINTS: &[Endpoint] = &[
     .fields(CREATE)
     .id("token-create-against-role"),
     Endpoint::new("lookup", &[Read], "Looks up a token.", SyncHandler(|api, call, txn| api.look_up(call, txn)))
+        .reads(ReadScope::StoredRows)
+        .catch_up(CatchUp::AfterRejection)
         .fields(OF_TOKEN)
         .id("token-look-up-get"),
     Endpoint::new("lookup", &[Update], "Looks up a token.", SyncHandler(|api, call, txn| api.look_up(call, txn)))
+        .reads(ReadScope::StoredRows)
+        .catch_up(CatchUp::AfterRejection)
         .fields(OF_TOKEN)
         .writes(WriteScope::Nothing)
         .id("token-look-up-update"),
     Endpoint::new("lookup-self", &[Read], "Looks up the caller's token.", SyncHandler(|api, call, txn| api.look_up_self(call, txn)))
+        .reads(ReadScope::StoredRows)
+        .catch_up(CatchUp::AfterRejection)
         .fields(OF_TOKEN)
         .id("token-look-up-self-get"),
     Endpoint::new("lookup-self", &[Update], "Looks up the caller's token.", SyncHandler(|api, call, txn| api.look_up_self(call, txn)))
+        .reads(ReadScope::StoredRows)
+        .catch_up(CatchUp::AfterRejection)
         .fields(OF_TOKEN)
         .writes(WriteScope::Nothing)
         .id("token-look-up-self-update"),
@@ -101,13 +110,19 @@ static ENDPOINTS: &[Endpoint] = &[
         "Looks up a token by its accessor.",
         SyncHandler(|api, call, txn| api.look_up_accessor(call, txn)),
     )
+    .reads(ReadScope::StoredRows)
+    .catch_up(CatchUp::AfterRejection)
     .fields(OF_ACCESSOR)
     .writes(WriteScope::Nothing)
     .id("token-look-up-by-accessor"),
     local("renew", "Renews a token.", AsyncHandler(|api, call, txn| Box::pin(api.renew(call, txn, TokenSelector::Field))))
+        .catch_up(CatchUp::AfterRejection)
+        .idempotent()
         .fields(RENEW)
         .id("token-renew"),
     local("renew-self", "Renews the caller's token.", AsyncHandler(|api, call, txn| Box::pin(api.renew(call, txn, TokenSelector::Own))))
+        .catch_up(CatchUp::AfterRejection)
+        .idempotent()
         .fields(RENEW)
         .id("token-renew-self"),
     local(
@@ -115,9 +130,13 @@ static ENDPOINTS: &[Endpoint] = &[
         "Renews a token by its accessor.",
         AsyncHandler(|api, call, txn| Box::pin(api.renew(call, txn, TokenSelector::Accessor))),
     )
+    .catch_up(CatchUp::AfterRejection)
+    .idempotent()
     .fields(RENEW_ACCESSOR)
     .id("token-renew-accessor"),
     local("revoke", "Revokes a token and its children.", SyncHandler(|api, call, txn| api.revoke(call, txn, TokenSelector::Field)))
+        .catch_up(CatchUp::First)
+        .revokes(Revocation::Token)
         .fields(OF_TOKEN)
         .failpoint(CommitFailpoint::RevokeWrite)
         .id("token-revoke"),
@@ -126,6 +145,8 @@ static ENDPOINTS: &[Endpoint] = &[
         "Revokes the caller's token and its children.",
         SyncHandler(|api, call, txn| api.revoke(call, txn, TokenSelector::Own)),
     )
+    .catch_up(CatchUp::First)
+    .revokes(Revocation::Token)
     .failpoint(CommitFailpoint::RevokeWrite)
     .id("token-revoke-self"),
     local(
@@ -133,10 +154,14 @@ static ENDPOINTS: &[Endpoint] = &[
         "Revokes a token and its children by its accessor.",
         SyncHandler(|api, call, txn| api.revoke(call, txn, TokenSelector::Accessor)),
     )
+    .catch_up(CatchUp::First)
+    .revokes(Revocation::Token)
     .fields(OF_ACCESSOR)
     .failpoint(CommitFailpoint::RevokeWrite)
     .id("token-revoke-accessor"),
     local("revoke-orphan", "Revokes a token. Its children become orphans.", SyncHandler(|api, call, txn| api.revoke_orphan(call, txn)))
+        .catch_up(CatchUp::First)
+        .revokes(Revocation::Token)
         .fields(OF_TOKEN)
         .access(Access::Sudo)
         .failpoint(CommitFailpoint::RevokeWrite)
@@ -147,6 +172,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Lists the accessors of all service tokens.",
         SyncHandler(|_, call, txn| list(call, txn, &portable::SCOPES.map(|scope| keys::token_accessors(scope, &call.mount.namespace.id)))),
     )
+    .reads(ReadScope::StoredRows)
     .access(Access::Sudo)
     .id("token-list-accessors"),
     Endpoint::new("tidy", &[Update], "Deletes leftover rows of revoked tokens.", SyncHandler(|_, _, _| Ok(tidy())))
@@ -158,8 +184,10 @@ static ENDPOINTS: &[Endpoint] = &[
         "Lists the token roles.",
         SyncHandler(|_, call, txn| list(call, txn, &[keys::token_roles(&call.mount.namespace.id)])),
     )
+    .reads(ReadScope::Transaction)
     .id("token-list-roles"),
     Endpoint::new("roles/:role_name", &[Read], "Reads a token role.", SyncHandler(|_, call, txn| token_roles::read(call, txn)))
+        .reads(ReadScope::Transaction)
         .id("token-read-role"),
     Endpoint::new(
         "roles/:role_name",

@@ -16,7 +16,7 @@ use crate::base::{SystemApi, SystemEndpoint, SystemHandler, portable};
 use crate::replication::claim;
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::{Read, Update};
-use coffer_sdk::{Access, Body, Call, EngineError, Field, FieldType, Fields, Operation, RawBody, Reply, WriteScope};
+use coffer_sdk::{Access, Body, Call, CatchUp, EngineError, Field, FieldType, Fields, Operation, RawBody, Reply, WriteScope};
 use coffer_types::{Secret, Ttl};
 
 type Endpoint = SystemEndpoint<WrappingApi>;
@@ -27,6 +27,7 @@ const CLAIM: Field =
 
 static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("wrapping/wrap", &[Update], "Wraps the data of the request. Requires the header X-Vault-Wrap-TTL.", SyncHandler(wrap))
+        .catch_up(CatchUp::AfterError)
         .fields(Fields::Any)
         .writes(WriteScope::Local)
         .id("wrap"),
@@ -58,6 +59,7 @@ static ENDPOINTS: &[Endpoint] = &[
     .writes(WriteScope::Nothing)
     .id("read-wrapping-properties"),
     Endpoint::new("wrapping/pubkey", &[Read], "Returns the public key of wrapping tokens in JWT format.", SyncHandler(public_key))
+        .catch_up(CatchUp::AfterError)
         .access(Access::Unauthenticated),
 ];
 
@@ -67,7 +69,11 @@ const fn open(
     help: &'static str,
     handler: SystemHandler<WrappingApi>,
 ) -> Endpoint {
-    Endpoint::new(pattern, operations, help, handler).fields(Fields::Typed(&[&[TOKEN]])).access(Access::Unauthenticated).never_wrapped()
+    Endpoint::new(pattern, operations, help, handler)
+        .fields(Fields::Typed(&[&[TOKEN]]))
+        .access(Access::Unauthenticated)
+        .never_wrapped()
+        .catch_up(CatchUp::AfterError)
 }
 
 /// `sys/wrapping/`.

@@ -74,6 +74,7 @@ static ENDPOINTS: &[Endpoint] = &[Endpoint::new(
     "Sends events whose type matches a pattern such as kv-v2/data-*, over a WebSocket or as lines of JSON.",
     SyncHandler(|api, call, _| api.subscribe(call)),
 )
+.streams()
 .fields(FIELDS)
 .id("events-subscribe")];
 

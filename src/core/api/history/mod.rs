@@ -64,14 +64,17 @@ static ENDPOINTS: &[Endpoint] = &[
     .fields(Fields::Typed(&[config::FIELDS]))
     .access(Access::Sudo),
     Endpoint::new("history", &[Read], "Lists who changed what and when, without values.", SyncHandler(list)).fields(LIST),
-    Endpoint::new("history/undo", &[Update], "Undoes one page of the selected changes.", SyncHandler(undo)).fields(UNDO),
+    Endpoint::new("history/undo", &[Update], "Undoes one page of the selected changes.", SyncHandler(undo)).spans_mounts().fields(UNDO),
     Endpoint::new("history/local/undo", &[Update], "Undoes one page of the selected changes in local mounts.", SyncHandler(undo))
+        .spans_mounts()
         .fields(UNDO)
         .writes(WriteScope::Local),
     Endpoint::new("history/purge", &[Update], "Removes one page of the former values at a path.", SyncHandler(purge))
+        .spans_mounts()
         .fields(Fields::Typed(&[PAGE]))
         .access(Access::Sudo),
     Endpoint::new("history/local/purge", &[Update], "Removes one page of the former values in local mounts.", SyncHandler(purge))
+        .spans_mounts()
         .fields(Fields::Typed(&[PAGE]))
         .access(Access::Sudo)
         .writes(WriteScope::Local),

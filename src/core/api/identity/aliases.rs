@@ -11,7 +11,7 @@ use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
-use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, ReadScope, Reply, WriteScope};
 use coffer_types::{NamespaceId, Scope};
 
 type Endpoint = SystemEndpoint<EntityAliasApi>;
@@ -35,8 +35,10 @@ static ENDPOINTS: &[Endpoint] = &[
         .fields(Fields::Typed(&[ALIAS, MORE, WITH_ID]))
         .id("entity-create-alias"),
     endpoint("entity-alias/id", &[List], "Lists the ids of all entity aliases.", |api, call, txn| api.list(call, txn))
+        .reads(ReadScope::Transaction)
         .id("entity-list-aliases-by-id"),
     endpoint("entity-alias/id/:id", &[Read], "Reads an entity alias.", |api, call, txn| api.read(txn, call.captures.get("id")))
+        .reads(ReadScope::Transaction)
         .id("entity-read-alias-by-id"),
     endpoint("entity-alias/id/:id", &[Update], "Updates an entity alias.", |api, call, txn| {
         api.write(call, txn, Some(call.captures.get("id").to_owned()))

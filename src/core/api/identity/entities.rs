@@ -11,7 +11,7 @@ use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
-use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, PAGE_FIELDS, Reply};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, PAGE_FIELDS, ReadScope, Reply};
 use coffer_types::{NamespaceId, Timestamp, object};
 
 type Endpoint = SystemEndpoint<EntityApi>;
@@ -45,6 +45,7 @@ static ENDPOINTS: &[Endpoint] = &[
         .id("entity-batch-delete"),
     Endpoint::new("entity/merge", &[Update], "Merges entities into one.", SyncHandler(merge_entities)).fields(MERGE).id("entity-merge"),
     Endpoint::new("entity/id", &[List], "Lists the ids of all entities.", SyncHandler(|api, call, txn| api.list(call, txn)))
+        .reads(ReadScope::Transaction)
         .id("entity-list-by-id"),
     Endpoint::new(
         "entity/id/:id",
@@ -52,6 +53,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Reads an entity.",
         SyncHandler(|api, call, txn| api.read(txn, Some(call.captures.get("id").to_owned()))),
     )
+    .reads(ReadScope::Transaction)
     .id("entity-read-by-id"),
     Endpoint::new("entity/id/:id", &[Update], "Updates an entity.", SyncHandler(|api, call, txn| api.write(call, txn, by_id(call))))
         .fields(Fields::Typed(&[&[NAME], COMMON, DISABLED]))
@@ -59,6 +61,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("entity/id/:id", &[Delete], "Deletes an entity.", SyncHandler(|_, call, txn| delete(txn, by_id(call))))
         .id("entity-delete-by-id"),
     Endpoint::new("entity/name", &[List], "Lists the names of all entities.", SyncHandler(names))
+        .reads(ReadScope::Transaction)
         .fields(Fields::Typed(&[PAGE_FIELDS]))
         .id("entity-list-by-name"),
     Endpoint::new(
@@ -67,6 +70,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Reads an entity.",
         SyncHandler(|api, call, txn| by_name(call, txn).and_then(|id| api.read(txn, id))),
     )
+    .reads(ReadScope::Transaction)
     .id("entity-read-by-name"),
     Endpoint::new("entity/name/*name", &[Update], "Creates or updates an entity.", SyncHandler(write_by_name))
         .fields(Fields::Typed(&[COMMON, DISABLED]))

@@ -9,7 +9,7 @@ use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::entropy::random_uuid;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
-use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, ReadScope, Reply};
 
 type Endpoint = SystemEndpoint<GroupAliasApi>;
 
@@ -24,8 +24,11 @@ static ENDPOINTS: &[Endpoint] = &[
         .fields(Fields::Typed(&[ALIAS, WITH_ID]))
         .id("group-create-alias"),
     Endpoint::new("group-alias/id", &[List], "Lists the ids of all group aliases.", SyncHandler(|api, call, txn| api.list(call, txn)))
+        .reads(ReadScope::Transaction)
         .id("group-list-aliases-by-id"),
-    Endpoint::new("group-alias/id/:id", &[Read], "Reads a group alias.", SyncHandler(read)).id("group-read-alias-by-id"),
+    Endpoint::new("group-alias/id/:id", &[Read], "Reads a group alias.", SyncHandler(read))
+        .reads(ReadScope::Transaction)
+        .id("group-read-alias-by-id"),
     Endpoint::new(
         "group-alias/id/:id",
         &[Update],

@@ -12,7 +12,7 @@ use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
 use coffer_raft::BULK_CHANGES;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
-use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, PAGE_FIELDS, Reply};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, PAGE_FIELDS, ReadScope, Reply};
 use coffer_types::{NamespaceId, Timestamp, object};
 
 type Endpoint = SystemEndpoint<GroupApi>;
@@ -45,8 +45,10 @@ static ENDPOINTS: &[Endpoint] = &[
     .fields(Fields::Typed(&[&[ID, NAME], COMMON, MEMBERS]))
     .id("group-create"),
     Endpoint::new("group/id", &[List], "Lists the ids of all groups.", SyncHandler(|api, call, txn| api.list(call, txn)))
+        .reads(ReadScope::Transaction)
         .id("group-list-by-id"),
     Endpoint::new("group/id/:id", &[Read], "Reads a group.", SyncHandler(|api, call, txn| api.read(txn, by_id(call))))
+        .reads(ReadScope::Transaction)
         .id("group-read-by-id"),
     Endpoint::new("group/id/:id", &[Update], "Updates a group.", AsyncHandler(|api, call, txn| Box::pin(write_by_id(api, call, txn))))
         .fields(Fields::Typed(&[&[NAME], COMMON, MEMBERS]))
@@ -54,6 +56,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("group/id/:id", &[Delete], "Deletes a group.", SyncHandler(|_, call, txn| delete(call, txn, by_id(call))))
         .id("group-delete-by-id"),
     Endpoint::new("group/name", &[List], "Lists the names of all groups.", SyncHandler(names))
+        .reads(ReadScope::Transaction)
         .fields(Fields::Typed(&[PAGE_FIELDS]))
         .id("group-list-by-name"),
     Endpoint::new(
@@ -62,6 +65,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Reads a group.",
         SyncHandler(|api, call, txn| by_name(call, txn).and_then(|id| api.read(txn, id))),
     )
+    .reads(ReadScope::Transaction)
     .id("group-read-by-name"),
     Endpoint::new(
         "group/name/*name",

@@ -6,7 +6,7 @@ use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::Txn;
 use coffer_sdk::Operation::Update;
-use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply, WriteScope};
+use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, ReadScope, Reply, WriteScope};
 use coffer_types::Scope;
 
 type Endpoint = SystemEndpoint<LookupApi>;
@@ -33,6 +33,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Looks up an entity by id, name or alias.",
         SyncHandler(|api, call, txn| api.find(call, txn, true)),
     )
+    .reads(ReadScope::StoredRows)
     .fields(BY)
     .writes(WriteScope::Nothing)
     .id("entity-look-up"),
@@ -42,6 +43,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Looks up a group by id, name or alias.",
         SyncHandler(|api, call, txn| api.find(call, txn, false)),
     )
+    .reads(ReadScope::StoredRows)
     .fields(BY)
     .writes(WriteScope::Nothing)
     .id("group-look-up"),

@@ -39,6 +39,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Lists the namespaces directly below the current one.",
         SyncHandler(|api, call, _| api.list(call)),
     )
+    .reads_mount_table()
     .id("namespaces-list-namespaces"),
     Endpoint::new(
         "namespaces/api-lock/lock/*path",
@@ -46,6 +47,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Locks the API of a namespace and of all below it. Returns the key that unlocks it.",
         SyncHandler(|api, call, txn| api.lock(call, txn)),
     )
+    .reads_mount_table()
     .id("namespaces-lock-namespace"),
     Endpoint::new(
         "namespaces/api-lock/unlock/*path",
@@ -53,11 +55,14 @@ static ENDPOINTS: &[Endpoint] = &[
         "Unlocks the API of a namespace.",
         SyncHandler(|api, call, txn| api.unlock(call, txn)),
     )
+    .reads_mount_table()
     .fields(Fields::Typed(&[KEY]))
     .id("namespaces-unlock-namespace"),
     Endpoint::new("namespaces/*path", &[Read], "Returns a namespace.", SyncHandler(|api, call, _| api.read(call)))
+        .reads_mount_table()
         .id("namespaces-read-namespace"),
     Endpoint::new("namespaces/*path", &[Update], "Creates a namespace.", AsyncHandler(|api, call, txn| Box::pin(api.create(call, txn))))
+        .reads_mount_table()
         .fields(Fields::Typed(&[SETTINGS]))
         .id("namespaces-write-namespace"),
     Endpoint::new(
@@ -66,6 +71,7 @@ static ENDPOINTS: &[Endpoint] = &[
         "Changes the custom metadata or the protection of a namespace. A null value removes a key.",
         SyncHandler(|api, call, txn| api.patch(call, txn)),
     )
+    .reads_mount_table()
     .fields(Fields::Typed(&[SETTINGS]))
     .id("namespaces-patch-namespace"),
     Endpoint::new(
@@ -74,6 +80,8 @@ static ENDPOINTS: &[Endpoint] = &[
         "Deletes a namespace with everything in it.",
         SyncHandler(|api, call, txn| api.delete(call, txn)),
     )
+    .reads_mount_table()
+    .critical()
     .fields(Fields::Typed(&[DELETE]))
     .id("namespaces-delete-namespace"),
 ];
