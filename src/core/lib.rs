@@ -123,11 +123,12 @@ impl Core {
         arrival: &Arrival<'_>,
         token: impl FnOnce() -> Option<Secret<String>>,
     ) -> Result<Slot<'_>, RequestError> {
-        self.pipeline.acquire_slot(arrival, || self.pipeline.caller_of_token(&token()?)).await
+        let admission = &self.pipeline.admission;
+        admission.acquire_slot(arrival, || admission.caller_of_token(&token()?)).await
     }
     /// Records the size of a successful response, for the admission of equal requests.
     pub fn record_response_size(&self, arrival: &Arrival<'_>, bytes: usize) {
-        self.pipeline.admission.sizes.record_response(arrival, bytes);
+        self.pipeline.admission.controller.sizes.record_response(arrival, bytes);
     }
     /// Serves one request on the active node.
     ///
@@ -162,7 +163,7 @@ impl Core {
         remote: Option<IpAddr>,
         request: Option<&'a Request>,
     ) -> impl Future<Output = RateLimitDecision> + Send {
-        self.pipeline.admit(path, remote, request)
+        self.pipeline.admission.admit(path, remote, request)
     }
     /// Returns the routes of the endpoints at `identity/`.
     pub fn identity_routes(&self) -> Vec<&'static Route> {
@@ -191,8 +192,8 @@ impl Core {
             && self.context.permits(coffer_sites::Action::AcceptWrite, coffer_types::Scope::Shared).is_ok()
     }
     /// Reports whether this site could issue and renew portable tokens a moment ago. True in a set without them.
-    pub fn can_share(&self) -> bool {
-        self.pipeline.can_share()
+    pub fn can_commit_portable(&self) -> bool {
+        self.pipeline.sites.can_commit_portable()
     }
     /// The performance replication set of this cluster.
     pub fn replication_set(&self) -> Option<String> {
@@ -204,7 +205,7 @@ impl Core {
     }
     /// Reports whether `error` has rejected a portable token that no current site accepts.
     pub fn is_final_rejection(&self, token: &Secret<String>, error: &RequestError) -> bool {
-        self.pipeline.is_final_rejection(token, error)
+        self.pipeline.freshness.is_final_rejection(token, error)
     }
     fn is_closed(&self) -> bool {
         !self.context.store.capabilities().is_ready || self.pipeline.gate.staleness().is_some()

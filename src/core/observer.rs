@@ -63,8 +63,8 @@ impl ApplyObserver for Core {
         if applied.role.is_some() || applied.dr_role.is_some() || applied.wipe {
             self.lifecycle.reevaluate();
         }
-        self.pipeline.events.publish_leases(applied);
-        self.pipeline.publish_replicated_secrets(applied);
+        self.pipeline.stages.publisher.events.publish_leases(applied);
+        self.pipeline.stages.publisher.publish_replicated_secrets(applied);
         let wal = applied.positions.performance.wal;
         self.applied.send_if_modified(|published| std::mem::replace(published, wal) != wal);
     }
@@ -154,7 +154,7 @@ mod tests {
             case(
                 "cluster id",
                 |txn, n| txn.put(keys::cluster_identity(), ClusterIdentity { id: n.to_string(), name: "c".to_owned() }.row()),
-                || core.pipeline.cluster_id(),
+                || core.pipeline.client_indexes.cluster_id(),
             ),
             case(
                 "mounts",
@@ -175,7 +175,7 @@ mod tests {
             case(
                 "history",
                 |txn, n| txn.put_json(history_keys::config(), &HistoryConfig { max_bytes: n.into(), ..HistoryConfig::default() }),
-                || core.pipeline.history.config().max_bytes,
+                || core.pipeline.stages.history.config().max_bytes,
             ),
             case(
                 "feature usage",
@@ -208,7 +208,7 @@ mod tests {
                     txn.put_json(keys::policy(&NamespaceId::ROOT, "p"), &StoredPolicy { text });
                 },
                 || {
-                    let acl = core.pipeline.policies.acl_for_policies(&NamespaceId::ROOT, &["p".to_owned()]).unwrap();
+                    let acl = core.pipeline.preparer.policies.acl_for_policies(&NamespaceId::ROOT, &["p".to_owned()]).unwrap();
                     (0..9).find(|n| acl.decide(Operation::Read, &format!("{n}"), &FieldData::default(), None).is_allowed)
                 },
             ),
@@ -217,7 +217,7 @@ mod tests {
                 |txn, n| {
                     txn.put_json(identity_keys::entity("e"), &EntityRow { id: "e".into(), name: n.to_string(), ..EntityRow::default() })
                 },
-                || core.pipeline.identities.entity("e").unwrap().unwrap().entity.name.clone(),
+                || core.pipeline.preparer.identities.entity("e").unwrap().unwrap().entity.name.clone(),
             ),
             case(
                 "login enforcements",
@@ -225,12 +225,12 @@ mod tests {
                     let rule = LoginEnforcement { id: n.to_string(), auth_method_types: vec!["a".into()], ..LoginEnforcement::default() };
                     txn.put_json(identity_keys::mfa_enforcement(&NamespaceId::ROOT, "r"), &rule);
                 },
-                move || core.pipeline.mfa.matching_enforcements(&info, None).unwrap()[0].id.clone(),
+                move || core.pipeline.stages.logins.mfa.matching_enforcements(&info, None).unwrap()[0].id.clone(),
             ),
             case(
                 "expiration queue",
                 |txn, n| txn.put_json(keys::expiration(u64::from(9 - n), "token/x"), &true),
-                accumulated(|| core.pipeline.leases.queues[0].read_due(ctx).unwrap().rows),
+                accumulated(|| core.pipeline.stages.leases.queues[0].read_due(ctx).unwrap().rows),
             ),
             case(
                 "portable tokens",
@@ -239,7 +239,7 @@ mod tests {
                     txn.put_json(keys::token(&key), &TokenEntry::default());
                     txn.put_json(keys::token_lease(&key, "local"), &true);
                 },
-                accumulated(|| core.pipeline.leases.token_watch.take_changed(ctx).unwrap()),
+                accumulated(|| core.pipeline.stages.leases.token_watch.take_changed(ctx).unwrap()),
             ),
             case("jobs", |txn, n| txn.put_json(keys::job(&n.to_string()), &true), {
                 let jobs = crate::jobs::JobStore::new(ctx.clone(), std::time::Duration::ZERO);
@@ -248,7 +248,7 @@ mod tests {
             case(
                 "quotas",
                 |txn, n| txn.put_json(keys::quota_config(), &QuotaConfig { exempt_paths: vec![n.to_string()], ..QuotaConfig::default() }),
-                || core.pipeline.quotas.rules().config.exempt_paths.clone(),
+                || core.pipeline.stages.quotas.rules().config.exempt_paths.clone(),
             ),
             case(
                 "audit devices",
@@ -269,7 +269,7 @@ mod tests {
             case(
                 "promotions",
                 |txn, n| txn.put_json(keys::promotion("2"), &PromotionRecord { wal: n.into(), ..PromotionRecord::default() }),
-                || core.pipeline.promotions()[0].wal,
+                || core.pipeline.client_indexes.promotions()[0].wal,
             ),
             case("replication settings", |txn, n| txn.put_json(keys::fresh_at(), &n), || core.pipeline.gate.policy().fresh_at),
             // These two end what the others need.

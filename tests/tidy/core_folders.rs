@@ -39,6 +39,9 @@ const REPLICATION_LAYERS: &[&str] = &[
     "auto_failover",
 ];
 
+/// Folders of `core/pipeline`. Each may import only those before it.
+const PIPELINE_LAYERS: &[&str] = &["prepare", "admission", "remote", "stages", "serve"];
+
 /// Resolves a path in `file` that begins with `super::`, relative to `core`.
 fn named_in_core(file: &Path, path: &str) -> Option<String> {
     if let Some(path) = path.strip_prefix("crate::") {
@@ -95,19 +98,29 @@ fn folders_of_core_import_in_one_direction() {
 
 #[test]
 fn folders_of_replication_import_in_one_direction() {
+    check_layers("replication", REPLICATION_LAYERS);
+}
+
+#[test]
+fn folders_of_the_pipeline_import_in_one_direction() {
+    check_layers("pipeline", PIPELINE_LAYERS);
+}
+
+#[track_caller]
+fn check_layers(folder: &str, layers: &[&str]) {
     let mut violations = Vec::new();
     let mut checked = BTreeSet::new();
-    for file in sources("src/core/replication") {
-        let Some(layer) = REPLICATION_LAYERS.iter().position(|name| *name == below_core(&file)[1]) else { continue };
+    for file in sources(&format!("src/core/{folder}")) {
+        let Some(layer) = layers.iter().position(|name| *name == below_core(&file)[1]) else { continue };
         checked.insert(layer);
         for (number, import) in names(&file) {
-            let Some(module) = import.strip_prefix("replication::").and_then(|path| path.split("::").next()) else { continue };
-            if !REPLICATION_LAYERS[..=layer].contains(&module) {
-                violations.push(format!("{}:{number}: `{}` may not use `{module}`", file.name(), REPLICATION_LAYERS[layer]));
+            let Some(module) = import.strip_prefix(&format!("{folder}::")).and_then(|path| path.split("::").next()) else { continue };
+            if !layers[..=layer].contains(&module) {
+                violations.push(format!("{}:{number}: `{}` may not use `{module}`", file.name(), layers[layer]));
             }
         }
     }
-    assert_eq!(checked.len(), REPLICATION_LAYERS.len());
+    assert_eq!(checked.len(), layers.len());
     assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 

@@ -15,20 +15,21 @@ use crate::mounts::{MountTableService, PeriodicRunner, RootRotationScheduler};
 use crate::node::authority::ClusterCaService;
 use crate::node::seal::{AutoRotate, ShareOperationsReset};
 use crate::node::usage::UsageMetrics;
-use crate::pipeline::{ClusterReportService, FreshnessService, Pipeline, SharedKeyService};
+use crate::pipeline::Pipeline;
+use crate::pipeline::remote::{ClusterReportService, FreshnessService, Reporter, SharedKeyService};
 use crate::replication::{AutoFailoverService, OutageReturnService, ReplicationService, TimelineService};
 use crate::snapshots::auto::AutoSnapshotsPart;
 use crate::snapshots::{LoadedSnapshotsPart, SnapshotsPart};
 
 impl Services {
     /// Returns the services that run on the active node only, in the order in which they start.
-    pub(super) fn active_services(&self, pipeline: &Arc<Pipeline>) -> Vec<Arc<dyn ActiveNodeService>> {
+    pub(super) fn active_services(&self, pipeline: &Pipeline) -> Vec<Arc<dyn ActiveNodeService>> {
         let maintenance = Arc::new(Maintenance {
             ctx: self.context.clone(),
             jobs: self.jobs.clone(),
             mounts: self.mounts.clone(),
             leases: self.leases.clone(),
-            reports: Arc::<Pipeline>::downgrade(pipeline),
+            reports: Arc::<Reporter>::downgrade(&pipeline.reporter),
         });
         vec![
             Arc::new(TimelineService::new(self.context.clone())),
@@ -56,9 +57,9 @@ impl Services {
             Arc::new(ReplicationService::new(self.replication.clone(), Arc::new(self.audit_trials.clone()))),
             Arc::new(ReplicationService::new(self.dr_replication.clone(), Arc::new(self.audit_trials.clone()))),
             Arc::new(AutoFailoverService::new(self.replication.supervisor.clone())),
-            Arc::new(ClusterReportService::new(pipeline.clone(), self.jobs.clone())),
-            Arc::new(FreshnessService::new(pipeline.clone())),
-            Arc::new(SharedKeyService::new(pipeline.clone(), self.jobs.clone())),
+            Arc::new(ClusterReportService::new(pipeline.reporter.clone(), self.jobs.clone())),
+            Arc::new(FreshnessService::new(pipeline.freshness.clone())),
+            Arc::new(SharedKeyService::new(pipeline.sites.clone(), self.jobs.clone())),
             Arc::new(HistoryService::new(self.history.clone())),
         ]
     }

@@ -2,6 +2,7 @@
 
 mod active_services;
 mod endpoints;
+mod pipeline;
 mod usage;
 
 use std::sync::Arc;
@@ -17,9 +18,9 @@ use super::access::policy::PolicyStore;
 use super::access::quota::QuotaManager;
 use super::access::token::TokenStore;
 use super::access::wrapping::ResponseWrapper;
-use super::api::{CoreEndpoints, CoreOptions, EventsApi, FeatureGate, InFlightApi, UnauthenticatedAccessSwitch};
+use super::api::{CoreOptions, EventsApi, FeatureGate, InFlightApi, UnauthenticatedAccessSwitch};
 use super::audit::{AuditTable, AuditTrials};
-use super::base::{NodeContext, RequestError, RotationAuditor, RowValue, SiteSet, keys};
+use super::base::{ErrorStatus, NodeContext};
 use super::history::History;
 use super::jobs::JobStore;
 use super::mounts::{MountTable, RuntimeSettings, SystemTtls};
@@ -28,7 +29,6 @@ use super::node::identity::NodeIdentity;
 use super::node::lifecycle::Lifecycle;
 use super::node::seal::join::{JoinClient, JoinHandler};
 use super::node::seal::{InitRows, Seal, SealParts};
-use super::pipeline::{AdmissionController, Pipeline, PrimaryForwarder, ReadIndexRounds};
 use super::replication::dr::operation_token::OperationTokens;
 use super::replication::{
     Divergence, FeatureUsage, PrimaryCircuitBreaker, PrimaryClient, PrimaryContact, Replication, ReplicationDeps, SyncGate, Upstream,
@@ -41,7 +41,6 @@ use coffer_failover::VoterClient;
 use coffer_raft::Member;
 use coffer_replication::ReplicationHandle;
 use coffer_sdk::{EngineKind, Route};
-use coffer_types::WalIndex;
 
 /// Dependencies of the core.
 pub struct CoreDeps {
@@ -72,7 +71,7 @@ pub struct CoreDeps {
     /// Addresses of the primary, for the connections to it.
     pub primary_contact: watch::Sender<Option<PrimaryContact>>,
     /// HTTP status and texts of an error, which secondaries pass on to their clients.
-    pub error_status: fn(&RequestError) -> (u16, Vec<String>),
+    pub error_status: ErrorStatus,
     /// Routes of the node-local endpoints below `sys/`, for the API description.
     pub node_routes: Vec<&'static Route>,
     /// Options.
@@ -125,7 +124,6 @@ impl Core {
         let services = Services::new(deps);
         let endpoints = services.endpoints(audit_kinds, node_routes);
         let pipeline = services.pipeline(endpoints.clone(), applied.subscribe(), error_status);
-        services.mounts.plugins().set_forwarder(Arc::<Pipeline>::downgrade(&pipeline));
         let active_services = services.active_services(&pipeline);
         Arc::new(Self {
             context: services.context,
@@ -254,56 +252,5 @@ impl Services {
 
     fn features(&self) -> FeatureGate {
         FeatureGate { context: self.context.clone(), replication: vec![self.replication.clone(), self.dr_replication.clone()] }
-    }
-
-    fn pipeline(
-        &self,
-        endpoints: Arc<CoreEndpoints>,
-        applied: watch::Receiver<WalIndex>,
-        error_status: fn(&RequestError) -> (u16, Vec<String>),
-    ) -> Arc<Pipeline> {
-        let pipeline = Arc::new(Pipeline {
-            context: self.context.clone(),
-            lifecycle: self.lifecycle.clone(),
-            mounts: self.mounts.clone(),
-            endpoints,
-            features: self.features(),
-            audit: self.audit.clone(),
-            settings: self.settings.clone(),
-            tokens: self.tokens.clone(),
-            dr_tokens: self.dr_tokens.clone(),
-            policies: self.policies.clone(),
-            identities: self.identities.clone(),
-            mfa: self.mfa.clone(),
-            leases: self.leases.clone(),
-            lockouts: self.lockouts.clone(),
-            quotas: self.quotas.clone(),
-            wrapping: self.wrapping.clone(),
-            history: self.history.clone(),
-            loaded_snapshots: self.loaded_snapshots.clone(),
-            in_flight: self.in_flight.clone(),
-            events: self.events.clone(),
-            admission: AdmissionController::new(self.options.max_concurrent_requests),
-            standby_reads: self.options.standby_reads,
-            durations: metrics::histogram!("vault.core.handle_request"),
-            promotions: RowValue::new(&self.context.caches, "promotions", [keys::promotions().into()]),
-            cluster_id: RowValue::new(&self.context.caches, "cluster id", [keys::cluster_identity().into()]),
-            primary: PrimaryForwarder {
-                context: self.context.clone(),
-                lifecycle: self.lifecycle.clone(),
-                upstream: self.upstream.clone(),
-                circuit_breaker: self.circuit_breaker.clone(),
-                applied,
-                gate: self.gate.clone(),
-                wal_wait: self.options.wal_wait,
-            },
-            read_index_rounds: ReadIndexRounds::default(),
-            gate: self.gate.clone(),
-            replication: self.replication.clone(),
-            error_status,
-        });
-        self.context.set_auditor(&(pipeline.clone() as Arc<dyn RotationAuditor>));
-        self.context.set_sites(&(pipeline.clone() as Arc<dyn SiteSet>));
-        pipeline
     }
 }

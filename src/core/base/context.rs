@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 pub use recorder::ChangeRecorder;
 pub use rotation_audit::RotationAuditor;
-pub use site_set::SiteSet;
+pub use site_set::{RemoteCommit, SiteSet};
 
 use super::combining::Combiner;
 use super::durability::DurabilityGate;

@@ -36,7 +36,9 @@ pub use coffer_barrier::Placement;
 pub use coffer_raft::CommitError;
 pub use coffer_sdk::system::{SystemApi, SystemBackend, SystemEndpoint, SystemHandler};
 pub use combining::{Combining, ProposedView};
-pub use context::{ChangeRecorder, NodeContext, RootKey, RotationAuditor, SealedError, SiteSet, UnsealedKeys, WriteBlockGuard, WriteError};
+pub use context::{
+    ChangeRecorder, NodeContext, RemoteCommit, RootKey, RotationAuditor, SealedError, SiteSet, UnsealedKeys, WriteBlockGuard, WriteError,
+};
 pub use durability::{Durability, DurabilityGate};
 pub use footprint::{Footprint, FootprintState, LogMark, ReadSet};
 pub use hold::{Hold, RESTORE_HOLD_WARNING, ROTATION_HOLD_WARNING};
@@ -45,6 +47,6 @@ pub use namespaces::{NamespaceRow, Namespaces, hash_unlock_key, namespace_label}
 pub use node_state::NodeState;
 pub use parsed_rows::ParsedRows;
 pub(crate) use proven_sync::prove_sync;
-pub use response::{AuthInfo, RequestError, Response, WrapInfo};
+pub use response::{AuthInfo, ErrorStatus, RequestError, Response, WrapInfo};
 pub use row_cache::{CacheRegistry, DerivedState, RowCache, RowSet};
 pub use row_value::{RowValue, RowVersion, VersionedValue};

@@ -130,6 +130,9 @@ pub enum RequestError {
     TooMany(String),
 }
 
+/// Returns the HTTP status and the texts of an error.
+pub type ErrorStatus = fn(&RequestError) -> (u16, Vec<String>);
+
 impl RequestError {
     /// Reports whether this node lost leadership before the request had any effect.
     pub fn is_leadership_lost(&self) -> bool {

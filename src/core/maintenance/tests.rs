@@ -19,7 +19,7 @@ async fn clean_up(world: &TokenFixture, kinds: &'static [&'static EngineKind]) {
         jobs: world.jobs.clone(),
         mounts,
         leases: world.leases.clone(),
-        reports: Weak::<crate::pipeline::Pipeline>::new(),
+        reports: Weak::<crate::pipeline::remote::Reporter>::new(),
     });
     world.job_runner.stop().await;
     CleanupDiscovery::new(maintenance.clone()).start().await.unwrap();

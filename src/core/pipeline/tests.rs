@@ -523,7 +523,7 @@ fn rejected_requests_consume_one_use_at_most() {
         (RequestError::Write(CommitError::NotLeader { leader: None }.into()), false),
         (RequestError::NoActive, false),
     ] {
-        assert_eq!(super::attempt::consumes_token_use(&refused), takes, "{refused:?}");
+        assert_eq!(super::stages::consumes_token_use(&refused), takes, "{refused:?}");
     }
 }
 

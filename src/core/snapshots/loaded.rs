@@ -1,7 +1,7 @@
 //! Loaded snapshot: a backup in a separate store, from which single secrets can be read and recovered.
 //!
 //! The active node can load one. The snapshot is removed after three days, or when the node is no longer active. Not here: serving requests
-//! from it (`pipeline::recover`).
+//! from it (`pipeline::serve::recover`).
 
 use std::fmt;
 use std::io::Read;

@@ -104,7 +104,7 @@ static ENDPOINTS: &[Endpoint] = &[
         &[Read],
         "Reports whether this node is ready, and its site can issue and renew portable tokens and leases.",
         SyncHandler(|request| {
-            probes::portable(probes::ready(request.core.health_kind(), request.has_lost_active), request.core.can_share())
+            probes::portable(probes::ready(request.core.health_kind(), request.has_lost_active), request.core.can_commit_portable())
                 .respond(request.core, request.head.query("replication_set"))
         }),
     ),

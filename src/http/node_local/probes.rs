@@ -67,8 +67,8 @@ pub fn primary(kind: HealthKind, is_primary: bool) -> Readiness {
 }
 
 /// Readiness probe that fails within seconds at a site that has lost its primary, if the set has portable tokens.
-pub fn portable(readiness: Readiness, can_share: bool) -> Readiness {
-    if can_share || readiness.obstacle.is_some() {
+pub fn portable(readiness: Readiness, can_commit_portable: bool) -> Readiness {
+    if can_commit_portable || readiness.obstacle.is_some() {
         return readiness;
     }
     Readiness { serves_reads: true, ..Readiness::failed("this site has no primary, so it cannot renew portable tokens and leases") }

@@ -1,7 +1,7 @@
 //! Control groups: requests that run only after other entities have approved them.
 //!
 //! A deferred request is stored in local rows, which are deleted with its wrapping token. Not here: the rules (`policy::factor`), deferring
-//! and resuming (`pipeline::control_group`).
+//! and resuming (`pipeline::stages::control_group`).
 
 mod tally;
 

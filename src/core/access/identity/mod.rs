@@ -3,7 +3,7 @@
 //! [`IdentityStore`] caches recently used entities until one of their rows changes. Nothing is loaded at unseal, and memory doesn't grow
 //! with the number of entities.
 //!
-//! Not here: the API (`api::identity`), policies (`policy`), which cluster creates entities (`pipeline::login_entity`).
+//! Not here: the API (`api::identity`), policies (`policy`), which cluster creates entities (`pipeline::stages::login`).
 
 pub mod alias_index;
 mod cache;

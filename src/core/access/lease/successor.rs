@@ -101,18 +101,18 @@ mod tests {
     use super::*;
     use crate::access::lease::NewLease;
     use crate::access::token::testing::TokenFixture;
-    use crate::base::{Placement, SiteSet, WriteError};
+    use crate::base::{Placement, RemoteCommit, SiteSet, WriteError};
     use coffer_barrier::SharedPart;
     use coffer_sdk::{LeaseSpec, Mount, Operation};
     use coffer_storage::ReadView;
-    use coffer_types::{MountId, Position, Ttl};
+    use coffer_types::{MountId, Ttl};
 
     /// A primary without connected secondaries, whose id the test changes.
     struct LonePrimary(Mutex<&'static str>);
 
     #[async_trait::async_trait]
     impl SiteSet for LonePrimary {
-        fn is_portable(&self, _: &str) -> bool {
+        fn issues_portable(&self, _: &str) -> bool {
             true
         }
         fn is_cut_off(&self) -> bool {
@@ -136,7 +136,7 @@ mod tests {
         async fn confirm(&self) -> Result<(), EngineError> {
             Ok(())
         }
-        async fn commit_on_primary(&self, _: SharedPart, _: &dyn ReadView, _: bool) -> Result<Option<Position>, WriteError> {
+        async fn commit_on_primary(&self, _: SharedPart, _: &dyn ReadView, _: bool) -> Result<RemoteCommit, WriteError> {
             unreachable!("this is the primary")
         }
     }

@@ -1,7 +1,7 @@
 //! TOTP passcodes.
 //!
 //! A passcode is valid once: its period is stored in the transaction that issues the token, and a secondary also has its primary store it
-//! (`pipeline::login::passcodes`). Failed attempts are counted in memory, by entity and method.
+//! (`pipeline::stages::login::passcodes`). Failed attempts are counted in memory, by entity and method.
 
 use serde::{Deserialize, Serialize};
 

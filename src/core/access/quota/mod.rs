@@ -3,7 +3,7 @@
 //! Quotas are shared rows, which each node caches until one changes. Counts are local to a cluster: requests in the memory of the active
 //! node ([`clients`]), leases in its rows ([`leases`]).
 //!
-//! Not here: the API (`api::quotas`), enforcement (`pipeline::quota`).
+//! Not here: the API (`api::quotas`), enforcement (`pipeline::admission`, `pipeline::stages::lease_quota`).
 
 pub mod clients;
 pub mod leases;

@@ -107,7 +107,7 @@ impl TokenFixture {
             jobs: jobs.clone(),
             mounts: table,
             leases: leases.clone(),
-            reports: std::sync::Weak::<crate::pipeline::Pipeline>::new(),
+            reports: std::sync::Weak::<crate::pipeline::remote::Reporter>::new(),
         };
         let job_runner = JobRunner::new(jobs.clone(), Arc::new(maintenance));
         job_runner.start().await.unwrap();

@@ -136,7 +136,7 @@ async fn a_client_that_falls_behind_is_disconnected() {
     let events = subscribe(&test, &test.root, "", json!({})).await;
     let event =
         || Event { kind: "kv".to_owned(), path: "kv/a".to_owned(), namespace: String::new(), metadata: Map::new(), plugin: json!({}) };
-    (0..2000).for_each(|_| test.core.pipeline.events.publish(|| Some(event())));
+    (0..2000).for_each(|_| test.core.pipeline.stages.publisher.events.publish(|| Some(event())));
     assert_eq!(events.count().await, 1024);
 }
 

@@ -1,4 +1,4 @@
-//! `sys/namespaces/api-lock`: locks and unlocks the API of a namespace. `pipeline::namespace` rejects the requests.
+//! `sys/namespaces/api-lock`: locks and unlocks the API of a namespace. `pipeline::prepare::namespace` rejects the requests.
 
 use serde_json::json;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::RwLockWriteGuard;
 use tokio::time::timeout;
 
-use super::{NodeContext, SiteSet, WriteError};
+use super::{NodeContext, RemoteCommit, SiteSet, WriteError};
 use crate::base::row_locks::RowLockGuard;
 use crate::base::{Combining, CommitError, Placement, keys, portable};
 use coffer_barrier::{BarrierError, Txn};
@@ -30,7 +30,7 @@ impl NodeContext {
     /// Decides where `mount` stores a token, lease or certificate that `txn` issues.
     pub fn placement(&self, txn: &Txn, mount: &Mount) -> Placement {
         let Ok(sites) = self.sites() else { return Placement::Local };
-        if mount.scope != Scope::Shared || !sites.is_portable(mount.id.as_str()) {
+        if mount.scope != Scope::Shared || !sites.issues_portable(mount.id.as_str()) {
             Placement::Local
         } else if txn.allows_portable() && !sites.is_cut_off() {
             Placement::Portable
@@ -108,20 +108,21 @@ impl NodeContext {
         }
         let part = txn.take_shared();
         // New rows that no client has learned of only expire. A request that has spent a use must not run again.
-        let mut may_repeat = true;
+        let mut may_retry = true;
         for (key, _) in &part.written {
-            may_repeat &= txn.reader().get(key).map_err(BarrierError::from)?.is_none();
+            may_retry &= txn.reader().get(key).map_err(BarrierError::from)?.is_none();
         }
-        let Some(position) = self.sites()?.commit_on_primary(part, &**txn.reader(), txn.needs_confirmation()).await? else {
-            return Ok(None);
+        let position = match self.sites()?.commit_on_primary(part, &**txn.reader(), txn.needs_confirmation()).await? {
+            RemoteCommit::Done(position) => position,
+            RemoteCommit::Conflict | RemoteCommit::Promoted => return Ok(None),
         };
         // The sweep of a local token that was revoked concurrently may have missed its new lease.
-        if may_repeat && !txn.is_current_in(&*self.store.reader())? {
+        if may_retry && !txn.is_current_in(&*self.store.reader())? {
             return Ok(None);
         }
         match self.propose(term, &Combining::Never, txn, now, row_lock).await {
             Ok(Some(positions)) => Ok(Some(WalPositions { performance: position, ..positions })),
-            failed if may_repeat => failed,
+            failed if may_retry => failed,
             _ => Err(CommitError::Unknown.into()),
         }
     }

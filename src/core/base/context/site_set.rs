@@ -1,4 +1,4 @@
-//! The replication set, as far as portable rows depend on it. Not here: the implementation (`pipeline::portable`).
+//! The replication set, as far as portable rows depend on it. Not here: the implementation (`pipeline::remote`).
 
 use std::time::Duration;
 
@@ -10,11 +10,22 @@ use coffer_sdk::EngineError;
 use coffer_storage::ReadView;
 use coffer_types::Position;
 
+/// The result of a commit on the primary that has not failed.
+#[derive(Clone, Copy, Debug)]
+pub enum RemoteCommit {
+    /// This site has received the record at this position.
+    Done(Position),
+    /// Rows that the transaction has read have changed. This site has received them.
+    Conflict,
+    /// This cluster has become the primary before any other has received the writes.
+    Promoted,
+}
+
 /// The set that this cluster is a site of.
 #[async_trait]
 pub trait SiteSet: Send + Sync + 'static {
     /// Reports whether the settings make the credentials of a shared mount portable.
-    fn is_portable(&self, mount_id: &str) -> bool;
+    fn issues_portable(&self, mount_id: &str) -> bool;
 
     /// Reports whether this site has been without a working primary for longer than a failover takes.
     fn is_cut_off(&self) -> bool;
@@ -41,14 +52,8 @@ pub trait SiteSet: Send + Sync + 'static {
     async fn confirm(&self) -> Result<(), EngineError>;
 
     /// Of a secondary: has the primary commit `part`, if its reads from `view` are unchanged there, and waits until it is replicated.
-    /// Returns `Ok(None)` on a conflict.
     ///
     /// # Errors
     /// See [`WriteError`]; mind an unknown outcome.
-    async fn commit_on_primary(
-        &self,
-        part: SharedPart,
-        view: &dyn ReadView,
-        needs_confirmation: bool,
-    ) -> Result<Option<Position>, WriteError>;
+    async fn commit_on_primary(&self, part: SharedPart, view: &dyn ReadView, needs_confirmation: bool) -> Result<RemoteCommit, WriteError>;
 }

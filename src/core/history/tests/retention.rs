@@ -15,7 +15,8 @@ async fn until_within_limit(test: &Fixture) {
         let rows = test.node.context.store.reader().rows(Scope::Shared, Some(OWN), usize::MAX).unwrap();
         rows.iter().filter(|(path, _)| path.starts_with(OWN)).map(|(path, row)| (path.len() + row.value.len()) as u64).sum::<u64>()
     };
-    eventually("the history is within its limit", || test.core.pipeline.history.used_bytes() <= LIMIT && stored_bytes() <= LIMIT).await;
+    eventually("the history is within its limit", || test.core.pipeline.stages.history.used_bytes() <= LIMIT && stored_bytes() <= LIMIT)
+        .await;
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Mounts of external plugins. The active node runs an instance for each, which outlives tuning and moving of its mount.
 //!
-//! Not here: processes and protocol (`coffer_plugin`), requests (`pipeline::plugin`), the API of the catalog (`api::plugins`).
+//! Not here: processes and protocol (`coffer_plugin`), requests (`pipeline::serve::plugin`), the API of the catalog (`api::plugins`).
 
 pub(crate) mod catalog;
 mod databases;

@@ -51,7 +51,8 @@ async fn set_members(test: &TestCore, members: &[String]) {
 async fn check_members(test: &TestCore, all: &[String], members: &[String]) {
     assert!(test.data(Read, GROUP, json!({})).await["member_entity_ids"] == json!(members));
     for id in all.iter().step_by(97) {
-        let has_policy = test.core.pipeline.identities.entity(id).unwrap().is_some_and(|resolved| resolved.entity.policies == ["staff"]);
+        let has_policy =
+            test.core.pipeline.preparer.identities.entity(id).unwrap().is_some_and(|resolved| resolved.entity.policies == ["staff"]);
         assert_eq!(has_policy, members.binary_search(id).is_ok(), "{id}");
     }
 }
@@ -121,7 +122,7 @@ async fn a_namespace_has_14000_mounts_with_a_quota_each() {
         assert_eq!(test.call(Update, &format!("sys/mounts/{path}"), json!({"type": "kv"})).await.is_ok(), is_free, "{path}");
     }
     test.call(Update, "m13999/a", json!({"v": 1})).await.unwrap();
-    let quota = || test.core.pipeline.quotas.rules().lease_counts.find("", "m9999/a", None).unwrap().clone();
+    let quota = || test.core.pipeline.stages.quotas.rules().lease_counts.find("", "m9999/a", None).unwrap().clone();
     let before = quota();
     for (path, is_free) in [("m9999", false), ("m", true), ("", true)] {
         assert_eq!(
@@ -175,7 +176,7 @@ mod slow {
         check_members(&test, &ids, &ids).await;
 
         test.call(Delete, GROUP, json!({})).await.unwrap();
-        let member = test.core.pipeline.identities.entity(&ids[0]).unwrap().unwrap();
+        let member = test.core.pipeline.preparer.identities.entity(&ids[0]).unwrap().unwrap();
         assert!(member.entity.policies.is_empty() && member.direct.is_empty() && has_memberships(&test));
         complete_jobs(&test).await;
         assert!(!has_memberships(&test));

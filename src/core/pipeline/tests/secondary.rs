@@ -17,7 +17,7 @@ async fn each_outage_of_the_primary_has_its_own_duration() {
     let test = following().await;
     let here = test.core.context().store.positions().performance;
     let back = async {
-        while test.core.pipeline.primary.circuit_breaker.lost_since().is_none() {
+        while test.core.pipeline.stages.primary.circuit_breaker.lost_since().is_none() {
             tokio::task::yield_now().await;
         }
         *test.upstream.primary.lock().unwrap() =
@@ -25,7 +25,7 @@ async fn each_outage_of_the_primary_has_its_own_duration() {
     };
     let (told, ()) = tokio::join!(retry_while_restarting(&test, "num/n/a"), back);
     told.unwrap();
-    assert!(test.core.pipeline.primary.circuit_breaker.lost_since().is_none());
+    assert!(test.core.pipeline.stages.primary.circuit_breaker.lost_since().is_none());
 }
 
 /// The clusters switch roles: this cluster runs the request that waited for a primary.
@@ -33,7 +33,7 @@ async fn each_outage_of_the_primary_has_its_own_duration() {
 async fn a_waiting_write_runs_here_after_a_promotion() {
     let test = following().await;
     let promoted = async {
-        while test.core.pipeline.primary.circuit_breaker.lost_since().is_none() {
+        while test.core.pipeline.stages.primary.circuit_breaker.lost_since().is_none() {
             tokio::task::yield_now().await;
         }
         test.take_role(ReplicationRole::Primary { set: SetId::new("s"), generation: Generation(2), state: PrimaryState::Active }).await;
@@ -71,7 +71,8 @@ async fn a_write_during_a_demotion_goes_to_the_next_primary() {
 #[tokio::test]
 async fn a_demoted_cluster_runs_no_external_task_of_shared_data() {
     let test = mounted().await;
-    let (leases, mounted) = (&test.core.pipeline.leases, test.core.mounts().router().unwrap().at(&NamespaceId::ROOT, "num/").cloned());
+    let (leases, mounted) =
+        (&test.core.pipeline.stages.leases, test.core.mounts().router().unwrap().at(&NamespaceId::ROOT, "num/").cloned());
     let (mount, context) = (&mounted.unwrap().mount, test.core.context());
     let mut ids = Vec::new();
     for owner in [TaskOwner::Primary, TaskOwner::Cluster] {

@@ -20,7 +20,7 @@ async fn the_id_of_a_revoked_token_is_free_at_once_and_inherits_nothing() {
     test.call(Update, "auth/token/create", create).await.unwrap();
     // The queue still has the entry of the revoked token.
     test.node.clock.advance(1);
-    test.core.pipeline.leases.expirer().drain().await;
+    test.core.pipeline.stages.leases.expirer().drain().await;
     assert!(test.call_as(&id, Read, "cubbyhole/note", Value::Null).await.unwrap().data.is_none());
     assert!(test.call_as(&child, Read, "auth/token/lookup-self", Value::Null).await.is_err());
 }

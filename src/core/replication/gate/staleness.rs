@@ -1,5 +1,5 @@
 //! Bounded staleness: a secondary, or a primary that may have been replaced, refuses requests once its shared data may be too old. Not
-//! here: confirming that it is current (`pipeline::primary::freshness`).
+//! here: confirming that it is current (`pipeline::remote::freshness`).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

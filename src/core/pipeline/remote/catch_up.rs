@@ -1,0 +1,108 @@
+//! A site that is behind must not call a portable token, a lease or a secret ID unknown: another site may just have issued or renewed it.
+
+use tokio::time::sleep;
+
+use super::freshness::Freshness;
+use crate::access::token::{TokenError, id};
+use crate::base::{NodeState, Placement, RequestError, SiteSet as _, portable};
+use crate::pipeline::prepare::{AuthorizedRequest, RequestContext, RequestOrigin};
+use coffer_barrier::Txn;
+use coffer_sdk::{CatchUp, EngineError, Request, Revocation, Route};
+use coffer_storage::ReadView;
+use coffer_types::limits::FAILOVER_POLL_INTERVAL;
+use coffer_types::{RowKey, Secret};
+
+fn has_portable_token(request: &Request) -> bool {
+    request.token.as_ref().is_some_and(|token| id::home_mount(token.expose()).is_some())
+}
+
+fn names_portable_id(request: &Request) -> bool {
+    let fields = ["token", "accessor", "lease_id"].into_iter().filter_map(|name| request.data.get(name)?.as_str());
+    fields.chain([request.path.as_str()]).any(portable::is_portable)
+}
+
+impl Freshness {
+    /// Reports whether this site must be current before it runs the request.
+    pub fn must_be_current(&self, request: &Request, route: &Route) -> bool {
+        if route.catch_up != CatchUp::First {
+            return false;
+        }
+        // A site that is cut off still revokes its local leases by prefix. It fails at the first portable one.
+        let is_bulk = route.revocation == Some(Revocation::Prefix) && self.sites.uses_portable_rows() && !self.sites.is_cut_off();
+        is_bulk || names_portable_id(request)
+    }
+
+    /// Reports whether `error` may only mean that this site is behind.
+    pub fn may_be_behind(&self, ctx: RequestContext<'_>, route: Option<&Route>, error: &RequestError) -> bool {
+        let request = ctx.request;
+        let is_about_portable_id = match (error, route.map(|route| route.catch_up)) {
+            (RequestError::BadToken, _) => has_portable_token(request),
+            (RequestError::Engine(_), Some(CatchUp::AfterError)) => has_portable_token(request) || names_portable_id(request),
+            (RequestError::Engine(EngineError::Invalid(_) | EngineError::Forbidden(_)), Some(CatchUp::AfterRejection)) => {
+                names_portable_id(request)
+            }
+            _ => false,
+        };
+        is_about_portable_id && matches!(ctx.origin, RequestOrigin::Client) && self.context.store.role().set().is_some()
+    }
+
+    /// Reports whether `error` has rejected a portable token that no current site accepts.
+    pub fn is_final_rejection(&self, token: &Secret<String>, error: &RequestError) -> bool {
+        let Some(home_mount) = id::home_mount(token.expose()) else { return false };
+        // These errors follow a catch-up: see `may_be_behind`.
+        let is_rejection = matches!(error, RequestError::BadToken | RequestError::Engine(EngineError::Denied | EngineError::Forbidden(_)));
+        let is_member = self.context.store.role().set().is_some() && !self.sites.has_left();
+        is_rejection
+            && is_member
+            && self.sites.receives_tokens_of(home_mount, &id::namespace(token.expose()))
+            && self.is_unknown_token(token)
+    }
+
+    fn is_unknown_token(&self, token: &Secret<String>) -> bool {
+        let Ok(mut txn) = self.context.begin() else { return false };
+        matches!(self.tokens.find(&mut txn, token, self.context.now()), Err(TokenError::Unknown))
+    }
+
+    /// Catches up after a rejected login at a portable mount. Reports whether that has changed a shared row that `txn` has read.
+    pub async fn was_login_behind(
+        &self,
+        request: &AuthorizedRequest<'_>,
+        mut txn: Txn,
+        error: &RequestError,
+    ) -> Result<bool, RequestError> {
+        let is_rejection =
+            matches!(error, RequestError::Engine(EngineError::BadLogin { .. } | EngineError::Invalid(_) | EngineError::Denied));
+        let may_be_behind = is_rejection
+            && request.target.is_login()
+            && txn.reader().role().is_secondary()
+            && self.context.placement(&txn, &request.target.mounted.mount) != Placement::Local;
+        if !may_be_behind {
+            return Ok(false);
+        }
+        if let Err(behind) = self.until_current().await {
+            // A site that is cut off decides with the data that it has.
+            return if self.sites.is_cut_off() { Ok(false) } else { Err(behind) };
+        }
+        let revision = |view: &dyn ReadView, key: &RowKey| view.get(key).ok().flatten().map(|stored| stored.revision);
+        let current = self.context.store.reader();
+        Ok(txn.take_shared().read.iter().any(|key| revision(&**txn.reader(), key) != revision(&*current, key)))
+    }
+
+    /// Waits until this site has all acknowledged writes, also across a failover.
+    pub async fn until_current(&self) -> Result<(), RequestError> {
+        let caught_up = async {
+            while !self.sites.is_cut_off() {
+                // A promotion restarts the services of this node. The request begins again afterwards.
+                if self.lifecycle.node_state() != NodeState::Active {
+                    return Err(RequestError::NoActive);
+                }
+                if self.catch_up_with_primary().await.is_ok() {
+                    return Ok(());
+                }
+                sleep(FAILOVER_POLL_INTERVAL).await;
+            }
+            Err(RequestError::BehindSet)
+        };
+        tokio::time::timeout(self.gate.failover_time(), caught_up).await.unwrap_or(Err(RequestError::BehindSet))
+    }
+}

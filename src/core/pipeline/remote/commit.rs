@@ -1,0 +1,164 @@
+//! Optimistic concurrency between sites: the primary commits a secondary's writes if the rows that it has read are unchanged.
+//!
+//! Revisions differ between clusters, but ciphertexts don't, and each write has a new nonce. So their hashes are the preconditions.
+//!
+//! | Step | After a failure in this step |
+//! | --- | --- |
+//! | the secondary sends the rows, until a primary has received them | nothing is written |
+//! | the primary checks the filter and the hashes | nothing is written. After a conflict, the secondary catches up and runs the request again |
+//! | the primary commits, and responds | the outcome is unknown |
+//! | the secondary receives the record | the outcome is unknown |
+//! | the secondary commits its local rows (`base::context::portable`) | new rows only expire, but a spent use stays spent |
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::call::{CommitResult, PrimaryCall, SharedWrites, parse_response};
+use super::sites::Sites;
+use crate::base::{CommitError, Footprint, NodeState, RemoteCommit, RequestError, SiteSet as _, WriteError, portable};
+use crate::replication::PrimaryWriteResponse;
+use coffer_barrier::{BarrierError, SharedPart, Txn, Write};
+use coffer_replication::RowFilter as _;
+use coffer_sdk::{EngineError, MountClass};
+use coffer_storage::ReadView;
+use coffer_types::limits::FAILOVER_POLL_INTERVAL;
+use coffer_types::{RowKey, Secret};
+
+/// Longer than a wait for a failover of the primary's node, or for a confirmation.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
+const COMMITS: &str = "coffer_portable_commits_total";
+const NO_PRIMARY: &str = "this site cannot change portable tokens or leases while it has no primary: use another site";
+const BEHIND: &str = "this site is behind its primary, try again";
+
+fn version_of(ciphertext: &[u8]) -> String {
+    blake3::hash(ciphertext).to_string()
+}
+
+impl SharedWrites {
+    fn new(part: SharedPart, view: &dyn ReadView, needs_confirmation: bool) -> Result<Self, EngineError> {
+        let durability = Footprint::current().map(|footprint| footprint.state().level).unwrap_or_default();
+        let mut commit = Self { durability, needs_confirmation, ..Self::default() };
+        for key in part.read {
+            let stored = view.get(&key).map_err(BarrierError::from)?;
+            commit.read.push((key.path.to_string(), stored.map(|stored| version_of(&stored.value))));
+        }
+        for (key, write) in part.written {
+            let value = match write {
+                Write::Put(value) => Some(STANDARD.encode(value.expose())),
+                Write::Delete => None,
+                Write::PutRaw(_) => return Err(EngineError::Internal("a secondary has written a raw shared row".to_owned())),
+            };
+            commit.written.push((key.path.to_string(), value));
+        }
+        Ok(commit)
+    }
+
+    /// Writes the rows to `txn`. Returns false on a conflict.
+    fn apply(&self, txn: &mut Txn) -> Result<bool, EngineError> {
+        for (path, version) in &self.read {
+            if txn.get_raw(&RowKey::shared(path.as_str()))?.map(|ciphertext| version_of(&ciphertext)) != *version {
+                return Ok(false);
+            }
+        }
+        for (path, value) in &self.written {
+            let key = RowKey::shared(path.as_str());
+            match value.as_ref().map(|text| STANDARD.decode(text)) {
+                Some(Ok(value)) => txn.put(key, Secret::new(value)),
+                Some(Err(_)) => return Err(EngineError::invalid("a value must be in base64")),
+                None => txn.delete(key),
+            }
+        }
+        txn.mark_critical();
+        if self.needs_confirmation {
+            txn.require_confirmation();
+        }
+        Ok(true)
+    }
+}
+
+impl Sites {
+    /// See [`SiteSet::commit_on_primary`](crate::base::SiteSet::commit_on_primary).
+    pub(super) async fn send_commit(
+        &self,
+        part: SharedPart,
+        view: &dyn ReadView,
+        needs_confirmation: bool,
+    ) -> Result<RemoteCommit, WriteError> {
+        let writes = SharedWrites::new(part, view, needs_confirmation)?;
+        let result = self.exchange_commit(&PrimaryCall::Commit(writes)).await;
+        let outcome = match &result {
+            Ok(RemoteCommit::Done(_)) => "committed",
+            Ok(RemoteCommit::Conflict | RemoteCommit::Promoted) => "conflict",
+            Err(WriteError::Commit(CommitError::Unknown)) => "unknown",
+            Err(_) => "refused",
+        };
+        metrics::counter!(COMMITS, "outcome" => outcome).increment(1);
+        result
+    }
+
+    async fn exchange_commit(&self, call: &PrimaryCall) -> Result<RemoteCommit, WriteError> {
+        let Some(response) = self.send_across_failover(call).await? else { return Ok(RemoteCommit::Promoted) };
+        let is_committed = match response.status {
+            200 => parse_response(&response).is_some_and(|result: CommitResult| result.committed),
+            500 => return Err(CommitError::Unknown.into()),
+            400 | 413 => return Err(EngineError::Invalid(response.errors.join("; ")).into()),
+            _ => return Err(EngineError::Unavailable(response.errors.join("; ")).into()),
+        };
+        match (is_committed, self.primary.wait_until_replicated(response.position).await) {
+            (true, true) => Ok(RemoteCommit::Done(response.position)),
+            (true, false) => Err(CommitError::Unknown.into()),
+            (false, true) => Ok(RemoteCommit::Conflict),
+            (false, false) => Err(EngineError::Unavailable(BEHIND.to_owned()).into()),
+        }
+    }
+
+    /// Sends `call` until a primary has received it. Returns `None` if this cluster has become the primary.
+    async fn send_across_failover(&self, call: &PrimaryCall) -> Result<Option<PrimaryWriteResponse>, WriteError> {
+        let deadline = Instant::now() + self.gate.failover_time();
+        while self.context.store.role().is_secondary() {
+            if self.is_cut_off() || Instant::now() >= deadline || self.lifecycle.node_state() != NodeState::Active {
+                return Err(EngineError::Unavailable(NO_PRIMARY.to_owned()).into());
+            }
+            match timeout(RESPONSE_TIMEOUT, self.primary.call(call)).await {
+                Ok(Ok(response)) => return Ok(Some(response)),
+                Ok(Err(RequestError::UpstreamUnreachable { may_have_happened: false, .. })) => sleep(FAILOVER_POLL_INTERVAL).await,
+                Ok(Err(_)) | Err(_) => return Err(CommitError::Unknown.into()),
+            }
+        }
+        Ok(None)
+    }
+
+    /// On the primary: commits the writes of the secondary `id`.
+    pub async fn commit_for_secondary(&self, id: &str, writes: SharedWrites) -> Result<CommitResult, RequestError> {
+        if !self.context.store.capabilities().shared_writes {
+            return Err(RequestError::NoActive);
+        }
+        let writes = self.check_commit(id, writes)?;
+        Footprint::current().inspect(|footprint| footprint.raise(writes.durability));
+        let committed = self.context.write(|txn| writes.apply(txn)).await?;
+        Footprint::current().inspect(|footprint| self.gate.delegate_confirmation(footprint, id));
+        Ok(CommitResult { committed })
+    }
+
+    /// A secondary writes only rows that its filter selects: portable ones, and those of auth methods, where a login spends a secret ID.
+    fn check_commit(&self, id: &str, mut commit: SharedWrites) -> Result<SharedWrites, EngineError> {
+        let filter = self.replication.filters.filter_of(id).map_err(EngineError::Unavailable)?;
+        let is_selected = |path: &str| filter.as_ref().is_none_or(|filter| filter.selects(path));
+        let router = self.mounts.router()?;
+        let is_of_auth_method = |path: &str| {
+            let mounted = path.split('/').next().and_then(|mount_id| router.by_id(mount_id));
+            mounted.is_some_and(|mounted| mounted.class == MountClass::Auth && self.issues_portable(mounted.mount.id.as_str()))
+        };
+        // Existing tokens and leases outlive the setting.
+        let has_portable_rows = self.uses_portable_rows();
+        let is_writable = |path: &str| has_portable_rows && portable::home_mount_of_row(path).is_some() || is_of_auth_method(path);
+        if !commit.written.iter().all(|(path, _)| is_selected(path) && is_writable(path)) {
+            return Err(EngineError::Unavailable("the primary's settings or paths filter don't let this site write these rows".to_owned()));
+        }
+        commit.read.retain(|(path, _)| is_selected(path));
+        Ok(commit)
+    }
+}

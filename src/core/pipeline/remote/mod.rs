@@ -1,0 +1,32 @@
+//! The parts of a request that involve the primary of a set, on both sides of the connection.
+//!
+//! | Type | Task |
+//! | --- | --- |
+//! | [`PrimaryForwarder`] | sends a forwarded write or a [`PrimaryCall`], and waits until its write is replicated |
+//! | [`Sites`] | portable rows: every site runs their requests itself, and the primary commits them |
+//! | [`Freshness`] | catches up with the primary |
+//! | [`ClientIndexes`] | lets a client read its own writes at every site |
+//! | [`Reporter`] | publishes the reports of engines to all sites |
+//!
+//! Not here: ids and rows (`base::portable`), the succession of leases (`access::lease`).
+
+mod call;
+mod catch_up;
+mod client_index;
+mod commit;
+mod forwarder;
+mod freshness;
+mod plugin;
+mod reports;
+mod revocations;
+mod service;
+mod sites;
+
+pub use call::{EntityId, PasscodeResult, PasscodeUse, PrimaryCall, parse_response};
+pub use client_index::ClientIndexes;
+pub use forwarder::PrimaryForwarder;
+pub use freshness::{CONSISTENCY_HEADER, Freshness, FreshnessService, ReadIndexRounds};
+pub use plugin::{reply_in, response_for_secondary, run_lease_operation};
+pub use reports::{ClusterReportService, Reporter};
+pub use service::SharedKeyService;
+pub use sites::Sites;

@@ -1,0 +1,96 @@
+//! The replication set, as portable tokens, leases and certificates see it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+
+use super::forwarder::PrimaryForwarder;
+use crate::base::{NodeContext, RemoteCommit, SiteSet, WriteError, keys, portable, prove_sync};
+use crate::mounts::MountTable;
+use crate::node::lifecycle::Lifecycle;
+use crate::replication::{Replication, SyncGate};
+use coffer_barrier::{PORTABLE_ROWS, SharedPart};
+use coffer_sdk::EngineError;
+use coffer_storage::ReadView;
+use coffer_types::{KeyPrefix, NamespaceId, Scope};
+
+/// Age of its data at which a site asks clients to prefer another one.
+pub(super) const CURRENT_AGE_MAX: Duration = Duration::from_secs(4);
+
+/// This site's view of its set.
+pub struct Sites {
+    pub context: Arc<NodeContext>,
+    pub lifecycle: Arc<Lifecycle>,
+    pub mounts: Arc<MountTable>,
+    pub replication: Arc<Replication>,
+    pub gate: Arc<SyncGate>,
+    pub primary: Arc<PrimaryForwarder>,
+}
+
+prove_sync!(Sites: context, lifecycle, mounts, replication, gate, primary);
+
+impl Sites {
+    /// Reports whether this site could commit portable rows a moment ago. True if the set has none.
+    pub fn can_commit_portable(&self) -> bool {
+        !self.gate.policy().config.portable.is_in_use() || self.gate.data_age() <= CURRENT_AGE_MAX
+    }
+
+    /// Reports whether the set issues portable credentials, or still has some.
+    pub(super) fn uses_portable_rows(&self) -> bool {
+        let has_rows = |folder| self.context.store.reader().list(&folder, None, 1).is_ok_and(|paths| !paths.is_empty());
+        let folders = || [keys::leases(Scope::Shared, ""), KeyPrefix::new(Scope::Shared, PORTABLE_ROWS)];
+        self.gate.policy().config.portable.is_in_use() || folders().into_iter().any(has_rows)
+    }
+
+    pub(super) fn receives_tokens_of(&self, home_mount: &str, namespace: &NamespaceId) -> bool {
+        let store = &self.context.store;
+        if !store.role().is_secondary() || !store.positions().performance.is_filtered() {
+            return true;
+        }
+        if home_mount == portable::NO_MOUNT {
+            return self.mounts.namespaces().is_ok_and(|namespaces| namespaces.by_id(namespace).is_some());
+        }
+        self.mounts.router().is_ok_and(|router| router.by_id(home_mount).is_some())
+    }
+}
+
+#[async_trait]
+impl SiteSet for Sites {
+    fn issues_portable(&self, mount_id: &str) -> bool {
+        self.gate.policy().config.portable.applies_to(mount_id) && !self.has_left()
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.gate.data_age() > self.gate.failover_time()
+    }
+
+    fn staleness(&self) -> Option<String> {
+        self.gate.portable_staleness()
+    }
+
+    fn has_left(&self) -> bool {
+        self.gate.policy().has_left_set
+    }
+
+    fn clock_skew(&self) -> Duration {
+        if self.context.store.role().is_secondary() { self.replication.streams.clock_skew() } else { Duration::ZERO }
+    }
+
+    fn own_id(&self) -> String {
+        let site = &self.replication.site;
+        site.begin().and_then(|mut txn| site.own_id(&mut txn)).unwrap_or_default()
+    }
+
+    fn is_streaming(&self, id: &str) -> bool {
+        self.replication.streams.acknowledgement(id).is_some_and(|acknowledgement| acknowledgement.is_streaming)
+    }
+
+    async fn confirm(&self) -> Result<(), EngineError> {
+        self.gate.confirm_lease_change().await
+    }
+
+    async fn commit_on_primary(&self, part: SharedPart, view: &dyn ReadView, needs_confirmation: bool) -> Result<RemoteCommit, WriteError> {
+        self.send_commit(part, view, needs_confirmation).await
+    }
+}

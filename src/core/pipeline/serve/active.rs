@@ -1,0 +1,225 @@
+//! Serves a request on the active node. Each attempt prepares the request, and runs it in a new transaction.
+
+use std::sync::atomic::Ordering;
+
+use futures::future::BoxFuture;
+
+use super::Pipeline;
+use super::repetition::{is_idempotent, is_repeated, not_repeatable};
+use crate::base::row_locks::RowLockGuard;
+use crate::base::{CommitError, Footprint, NodeState, RequestError, Response, WriteError};
+use crate::pipeline::prepare::path_rules::{check_without_clients, is_of_replication};
+use crate::pipeline::prepare::{
+    ApprovalSource, AuditTrail, Authorization, Leadership, Preparer, RequestContext, RequestOrigin, ResumedRequest, RoutedRequest,
+};
+use crate::pipeline::stages::{
+    Attempt, AttemptOptions, CONTROL_GROUP_REQUESTS, Failure, Next, Retries, check_endpoint, consumes_token_use,
+};
+use coffer_sdk::{EngineError, Operation, Request, Revocation, Route, WriteScope};
+
+const REPLACED: &str = "Another cluster has replaced this primary. Secrets, users and policies here may be outdated.";
+
+impl Pipeline {
+    /// Serves a request and writes its audit records.
+    pub(super) async fn serve_audited(&self, ctx: RequestContext<'_>) -> Result<Response, RequestError> {
+        let _in_flight = self.in_flight.register(ctx.request, ctx.now);
+        if self.lifecycle.node_state() != NodeState::Active {
+            return Err(if self.context.is_sealed() { RequestError::Sealed } else { RequestError::NoActive });
+        }
+        let capabilities = self.context.store.capabilities();
+        if !capabilities.serves_clients {
+            check_without_clients(ctx.request, &self.context.store.dr_role())?;
+        }
+        self.freshness.check(ctx.request).await?;
+
+        let footprint = self.preparer.footprint(ctx.request)?;
+        let mut trail = AuditTrail::open(&self.auditor, ctx)?;
+        let mut outcome = Footprint::scope(footprint.clone(), self.try_until_committed(ctx, &mut trail)).await;
+        if let Some(footprint) = &footprint {
+            if outcome.is_ok() {
+                Preparer::forget_accepted_token(&trail, footprint);
+            }
+            self.confirm(footprint, &mut outcome).await;
+        }
+        let mut response = match outcome {
+            Ok(response) => response,
+            Err(error) => return Err(trail.record_rejection(error).await),
+        };
+
+        if response.generation.is_some() && trail.route().is_some_and(|route| route.revocation == Some(Revocation::Token)) {
+            response.warnings.extend(Box::pin(self.sites.warn_of_absent_sites()).await);
+        }
+        let has_data = response.data.is_some() && !response.is_bare && !response.is_missing;
+        let has_content = has_data || response.auth.is_some();
+        let is_fenced = capabilities.serves_clients && !capabilities.is_ready;
+        if is_fenced && has_content && !is_of_replication(ctx.request.path.as_str()) {
+            response.warnings.push(REPLACED.to_owned());
+        }
+        trail.record_response(&response).await?;
+        Ok(response)
+    }
+
+    async fn try_until_committed(&self, ctx: RequestContext<'_>, trail: &mut AuditTrail<'_>) -> Result<Response, RequestError> {
+        let mut retries = Retries::default();
+        if self.replicated_write(ctx.request).is_some_and(|route| self.freshness.must_be_current(ctx.request, route)) {
+            Box::pin(self.freshness.until_current()).await?;
+            retries.set_current();
+        }
+        let mut row_lock = RowLockGuard::default();
+        let error = loop {
+            let failure = match self.try_once(ctx, trail, &mut row_lock, retries.options()).await {
+                Ok(Attempt::Done(response)) => return Ok(response),
+                Ok(Attempt::Failed(failure)) => failure,
+                Err(error) if self.freshness.may_be_behind(ctx, trail.route(), &error) => Failure::Behind(error),
+                Err(error) => Failure::Rejected(error),
+            };
+            match retries.after(failure) {
+                Next::Retry if row_lock.is_held() => {}
+                Next::Retry => tokio::time::sleep(retries.backoff(self.context.entropy.as_ref())).await,
+                Next::CatchUp => {
+                    row_lock.release();
+                    Box::pin(self.freshness.until_current()).await.map_err(|error| retries.final_error(error))?;
+                    retries.set_current();
+                }
+                Next::Fail(error) => break error,
+            }
+        };
+        drop(row_lock);
+        trail.set_handler_error(&error);
+        if consumes_token_use(&error) {
+            Box::pin(self.stages.consume_token_use(ctx, trail)).await?;
+        }
+        Err(error)
+    }
+
+    /// Returns the route of a write in a cluster with replication.
+    fn replicated_write(&self, request: &Request) -> Option<&'static Route> {
+        if !request.operation.is_write() || Footprint::current().is_none() {
+            return None;
+        }
+        self.preparer.route(request).ok()?.route()
+    }
+
+    async fn try_once(
+        &self,
+        ctx: RequestContext<'_>,
+        trail: &mut AuditTrail<'_>,
+        row_lock: &mut RowLockGuard,
+        options: AttemptOptions,
+    ) -> Result<Attempt<Response>, RequestError> {
+        let (routed, leadership) = self.preparer.route_as_leader(ctx, options.may_combine.then_some(&*row_lock)).await?;
+        if let Some(plugin) = routed.plugin() {
+            if is_repeated(ctx.request) {
+                return Err(not_repeatable());
+            }
+            // Boxed: the future would make every request larger.
+            return Box::pin(self.serve_plugin(ctx, plugin, trail)).await;
+        }
+        let outcome = self.run_routed(ctx, routed, &leadership, trail, row_lock, options).await;
+        match &outcome {
+            // Discloses nothing, and an unknown outcome must stay unknown.
+            Err(RequestError::Write(WriteError::Commit(_))) | Ok(Attempt::Failed(Failure::RemoteCommit(_))) => {}
+            _ if let Some(view) = leadership.uncommitted_view() => {
+                view.flush().await;
+                return Ok(Attempt::CONFLICT);
+            }
+            Ok(Attempt::Failed(_)) => {}
+            _ => leadership.confirm(&*self.context.raft).await?,
+        }
+        outcome
+    }
+
+    async fn run_routed(
+        &self,
+        ctx: RequestContext<'_>,
+        routed: RoutedRequest<'_>,
+        leadership: &Leadership,
+        trail: &mut AuditTrail<'_>,
+        row_lock: &mut RowLockGuard,
+        options: AttemptOptions,
+    ) -> Result<Attempt<Response>, RequestError> {
+        // The cluster may have been replaced while the request waited for other sites.
+        if !self.context.store.capabilities().serves_clients {
+            let checked = check_without_clients(ctx.request, &self.context.store.dr_role());
+            checked.map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        }
+        let mut txn = self.context.begin_with(&leadership.combining).map_err(|_| RequestError::Sealed)?;
+        if matches!(ctx.origin, RequestOrigin::Secondary { .. }) {
+            txn.hide_local_rows();
+        } else {
+            txn.set_allows_portable(options.allows_portable);
+        }
+
+        let identified = self.preparer.identify(ctx, routed, &mut txn, trail)?;
+        let operation = self.preparer.resolve_operation(&identified, &mut txn)?;
+        let permit = match self.preparer.authorize(&identified, operation, trail)? {
+            Authorization::Granted(permit) => permit,
+            Authorization::NeedsApproval(_) if is_repeated(ctx.request) => return Err(not_repeatable()),
+            Authorization::NeedsApproval(factors) => {
+                leadership.confirm(&*self.context.raft).await?;
+                row_lock.release();
+                return Box::pin(self.stages.defer(&identified, operation, factors, trail)).await.map(Attempt::Done);
+            }
+        };
+        if operation == Operation::Help {
+            let response = self.help(ctx.request, &identified.routed)?;
+            trail.record_request(&permit).await?;
+            return Ok(Attempt::Done(response));
+        }
+        let mut request = permit.into_request(identified, leadership)?;
+        trail.record_request(request.permit()).await?;
+
+        request.target.check_fields(ctx.request)?;
+        let incomplete_revocation = self.sites.check_revocation(ctx.request, &request.target)?;
+        check_endpoint(ctx.request, &request.target)?;
+        if is_repeated(ctx.request) && !is_idempotent(&request) {
+            return Box::pin(self.repeat_read(&request, &mut txn)).await.map(Attempt::Done);
+        }
+        if let Some(resumed) = self.stages.find_deferred(&request)? {
+            return self.resume(ctx, &resumed).await.map(Attempt::Done);
+        }
+        // No transaction undoes an operation on the cluster.
+        if let Some(resumed) = ctx.approvals.resumed()
+            && request.target.route.writes == WriteScope::Cluster
+        {
+            Box::pin(resumed.commit_spend(&self.context, ctx.now)).await?;
+        }
+
+        let mut attempt = self.stages.run(&mut request, txn, row_lock).await?;
+        if let Attempt::Done(response) = &mut attempt {
+            response.warnings.extend(incomplete_revocation.map(str::to_owned));
+        }
+        Ok(attempt)
+    }
+
+    /// Runs a deferred request, with audit records of its own. `ctx` is that of the unwrap.
+    fn resume<'a>(&'a self, ctx: RequestContext<'a>, resumed: &'a ResumedRequest) -> BoxFuture<'a, Result<Response, RequestError>> {
+        Box::pin(async move {
+            let ctx = RequestContext { request: &resumed.request, approvals: ApprovalSource::Resumed(resumed), ..ctx };
+            match self.serve_audited(ctx).await {
+                // The next active node would only report an invalid token.
+                Err(error) if error.is_leadership_lost() && resumed.is_spent.load(Ordering::Relaxed) => {
+                    Err(WriteError::Commit(CommitError::Unknown).into())
+                }
+                outcome => outcome.inspect(|_| metrics::counter!(CONTROL_GROUP_REQUESTS, "stage" => "completed").increment(1)),
+            }
+        })
+    }
+
+    /// Waits until `outcome` may leave this cluster. Errors disclose data too.
+    async fn confirm(&self, footprint: &Footprint, outcome: &mut Result<Response, RequestError>) {
+        if matches!(outcome, Err(RequestError::NoActive | RequestError::Sealed | RequestError::Write(WriteError::Commit(_)))) {
+            return;
+        }
+        match self.gate.confirm(footprint).await {
+            Ok(warning) => outcome.iter_mut().for_each(|response| response.warnings.extend(warning.clone())),
+            Err(error) => *outcome = Err(error),
+        }
+        let Ok(response) = outcome else { return };
+        if let Some(reason) = self.gate.lease_warning()
+            && !self.gate.wait_for_first_lease().await
+        {
+            response.warnings.push(format!("The response may be outdated: {reason}."));
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Requests of secondaries, on the primary.
+//!
+//! The primary trusts a secondary to authenticate clients, and authorizes the requests itself. It runs shared writes only: its own tokens,
+//! leases and local mounts are not accessible.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::Pipeline;
+use crate::base::{Durability, Footprint, NodeState, RequestError, Response, WriteError};
+use crate::pipeline::admission::{Arrival, caller_id};
+use crate::pipeline::prepare::{ApprovalSource, DURABILITY_HEADER, RequestContext, RequestOrigin};
+use crate::pipeline::remote::{PrimaryCall, run_lease_operation};
+use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
+use coffer_sdk::{Caller, ClientConnection, EngineError, FieldData, Request};
+use coffer_types::limits::TOKEN_BYTES_MAX;
+use coffer_types::{Accessor, ApiPath, NamespaceId, RequestId, Scope};
+
+fn approximate_size(value: &Value) -> usize {
+    match value {
+        Value::String(text) => text.len() + 2,
+        Value::Array(values) => values.iter().map(approximate_size).sum(),
+        Value::Object(map) => map.iter().map(|(key, value)| key.len() + approximate_size(value)).sum(),
+        _ => 2,
+    }
+}
+
+impl Pipeline {
+    /// Runs a call or a shared write of a secondary. `None` if another node must run it.
+    pub async fn serve_secondary(&self, secondary_id: &str, mut message: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
+        let result = match PrimaryCall::decode(&mut message) {
+            Some(Ok(call)) => Box::pin(self.serve_call(secondary_id, call)).await,
+            Some(Err(_)) => Err(EngineError::Invalid(format!("invalid call of {}", message.path)).into()),
+            None => self.serve_write(secondary_id, message).await,
+        };
+        match result {
+            Ok(response) => Some(response),
+            Err(error) if self.must_run_elsewhere(&error) => None,
+            Err(error) => Some(self.error_response(&error)),
+        }
+    }
+
+    /// Runs a call. If it writes, holds its response as that of a request.
+    async fn serve_call(&self, secondary_id: &str, call: PrimaryCall) -> Result<PrimaryWriteResponse, RequestError> {
+        if self.lifecycle.node_state() != NodeState::Active || !self.context.store.role().is_primary() {
+            return Err(RequestError::NoActive);
+        }
+        let footprint = match call {
+            PrimaryCall::LeaseOperation(_) | PrimaryCall::AbsentSites | PrimaryCall::ReadIndex => None,
+            _ => self.gate.footprint(Durability::Async).map_err(|_| RequestError::NoActive)?,
+        };
+        let result = Footprint::scope(footprint.clone(), self.run_call(secondary_id, call)).await;
+        let position = self.context.store.positions().performance;
+        if let Some(footprint) = footprint
+            && !result.as_ref().is_err_and(|error| self.must_run_elsewhere(error))
+        {
+            self.gate.confirm(&footprint).await?;
+        }
+        Ok(match result? {
+            Value::Object(data) => PrimaryWriteResponse { status: 200, data: Some(data), position, ..PrimaryWriteResponse::default() },
+            _ => PrimaryWriteResponse { status: 204, position, ..PrimaryWriteResponse::default() },
+        })
+    }
+
+    async fn run_call(&self, secondary_id: &str, call: PrimaryCall) -> Result<Value, RequestError> {
+        Ok(match call {
+            PrimaryCall::Admit(login) => json!(self.stages.logins.admit_for_secondary(&login).await?),
+            PrimaryCall::UsePasscodes(used) => json!(self.stages.logins.use_passcodes_of_secondary(&used).await?),
+            PrimaryCall::Report(report) => self.reporter.merge_report(&report, Scope::Shared).await.map(|()| Value::Null)?,
+            PrimaryCall::LeaseOperation(operation) => run_lease_operation(&self.context, &self.stages.mounts, &operation).await?.into(),
+            PrimaryCall::Commit(writes) => json!(self.sites.commit_for_secondary(secondary_id, writes).await?),
+            PrimaryCall::AbsentSites => json!(self.sites.absent_sites()),
+            PrimaryCall::ReadIndex => json!(self.freshness.read_index_for_secondary().await?),
+        })
+    }
+
+    async fn serve_write(&self, secondary_id: &str, message: PrimaryWriteRequest) -> Result<PrimaryWriteResponse, RequestError> {
+        let (call, durability) = message.split_durability();
+        let caller = Caller {
+            accessor: Some(call.accessor).filter(|text| !text.is_empty() && text.len() <= TOKEN_BYTES_MAX).map(Accessor::new),
+            token_key: None,
+            display_name: call.display_name,
+            namespace: NamespaceId::new(&call.namespace),
+            policies: call.policies,
+            meta: BTreeMap::new(),
+            entity_id: call.entity_id,
+            entity: None,
+        };
+        let path = ApiPath::parse(&call.path).map_err(|_| EngineError::invalid("invalid path"))?;
+        let request = Request {
+            id: RequestId::new(call.request_id),
+            operation: call.operation,
+            namespace: String::new(),
+            path,
+            headers_only: false,
+            data: FieldData(call.data),
+            token: None,
+            wrap_ttl: call.wrap_ttl,
+            headers: durability.into_iter().map(|level| (DURABILITY_HEADER.to_owned(), vec![level])).collect(),
+            connection: ClientConnection { remote: call.remote.parse().ok(), ..ClientConnection::default() },
+            upload: None,
+            snapshot: None,
+        };
+        let origin = RequestOrigin::Secondary { id: secondary_id, caller: &caller };
+        let body_bytes = request.data.0.values().map(approximate_size).sum();
+        let arrival = Arrival { operation: request.operation, path: &call.path, query: &[], body_bytes, remote: &call.remote };
+        let client = || caller.accessor.as_ref().map(|accessor| caller_id(&caller.entity_id, accessor.as_str()));
+        let slot = self.admission.acquire_slot(&arrival, client).await?;
+        let ctx = RequestContext {
+            request: &request,
+            origin,
+            now: self.context.now(),
+            approvals: ApprovalSource::Secondary(call.approval.as_ref()),
+        };
+        let response = slot.run(Box::pin(self.serve_audited(ctx))).await?;
+        Ok(self.forwarded_response(response))
+    }
+
+    /// Reports whether a request has failed without effect, because another node or cluster has taken over.
+    pub(super) fn must_run_elsewhere(&self, error: &RequestError) -> bool {
+        let is_demoted = matches!(error, RequestError::Write(WriteError::Refused(_))) && !self.context.store.role().is_primary();
+        is_demoted || error.is_leadership_lost()
+    }
+
+    fn forwarded_response(&self, response: Response) -> PrimaryWriteResponse {
+        let status = match response.data.is_some() || !response.warnings.is_empty() {
+            _ if response.is_missing => 404,
+            _ if response.is_accepted => 202,
+            true => response.status.unwrap_or(200),
+            false => 204,
+        };
+        let position = response.written.unwrap_or_else(|| self.context.store.positions()).performance;
+        let Response { data, warnings, retained_until, .. } = response;
+        PrimaryWriteResponse { status, errors: Vec::new(), data, warnings, position, retained_until }
+    }
+
+    /// Returns the response for an error: secondaries pass status and texts on to their clients.
+    fn error_response(&self, error: &RequestError) -> PrimaryWriteResponse {
+        let (status, errors) = (self.auditor.error_status)(error);
+        PrimaryWriteResponse { status, errors, position: self.context.store.positions().performance, ..PrimaryWriteResponse::default() }
+    }
+}
