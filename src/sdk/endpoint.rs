@@ -146,6 +146,12 @@ impl<H, X: Copy> EndpointOf<H, X> {
         self.route.defers_field_check = true;
         self
     }
+    /// Sets [`Route::rejects_unknown_fields`].
+    #[must_use]
+    pub const fn rejects_unknown_fields(mut self) -> Self {
+        self.route.rejects_unknown_fields = true;
+        self
+    }
     /// Declares the failpoint that requests reach when they commit.
     #[must_use]
     pub const fn failpoint(mut self, failpoint: CommitFailpoint) -> Self {

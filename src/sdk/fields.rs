@@ -1,6 +1,6 @@
 //! Field schema: the declared request fields of a route, their types, and warnings about unknown fields.
 //!
-//! Unknown fields are ignored with a warning, because the client may have misspelled one. Operations that cannot be undone
+//! A handler receives only declared fields. Others cause a warning, because the client may have misspelled one. Operations that cannot be undone
 //! ([`super::WriteScope::Cluster`]) reject them instead. A field that Vault knows is never unknown: it is implemented, or
 //! [refused](Field::refused).
 
@@ -82,6 +82,15 @@ impl Field {
         })
     }
 
+    /// Returns `value` as the handler reads it, so that `"1h"` equals `3600`; `None` if the handler rejects it or treats it as absent.
+    pub fn convert(&self, value: &Value) -> Option<Value> {
+        let data = FieldData(Map::from_iter([(self.name.to_owned(), value.clone())]));
+        match self.field_type {
+            FieldType::Map => data.text_map(self.name).ok()?.map(Value::from_iter),
+            _ => self.parse(&data).ok()?,
+        }
+    }
+
     /// Reports whether the request omits the field, or has its zero value or its default.
     pub fn is_neutral(&self, data: &FieldData) -> bool {
         let default = || self.parse(&FieldData(Map::from_iter([(self.name.to_owned(), self.default.into())])));
@@ -150,7 +159,7 @@ impl Fields {
     }
 
     /// Reports whether a field of this name is accepted.
-    fn knows(self, name: &str) -> bool {
+    pub(crate) fn knows(self, name: &str) -> bool {
         !matches!(self, Self::Typed(_)) || self.declared().any(|field| field.name == name)
     }
 

@@ -420,6 +420,7 @@ impl Harness {
             upload: None,
             snapshot: None,
         };
+        let request = route.without_undeclared_fields(&request).unwrap_or(request);
         let mut call = Call {
             request: &request,
             operation,

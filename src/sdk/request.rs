@@ -364,7 +364,7 @@ pub trait Permissions: std::fmt::Debug + Sync {
 /// Call of an engine: a request with its route, mount and caller.
 #[derive(Debug)]
 pub struct Call<'a> {
-    /// Original request.
+    /// The request, with only the fields that the route declares.
     pub request: &'a Request,
     /// Operation after the existence check: `Create` or `Update`, `Read` and so on.
     pub operation: Operation,

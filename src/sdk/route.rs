@@ -2,7 +2,7 @@
 //!
 //! Not here: handlers (`endpoint`), how a pattern matches a path (`path_pattern`).
 
-use super::{Fields, Operation};
+use super::{FieldData, Fields, Operation, PAGE_FIELDS, Request};
 
 /// Access rule of a route.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -125,8 +125,10 @@ pub struct Route {
     pub is_present_only: bool,
     /// Whether the request body is a snapshot: not JSON, and too large for memory.
     pub takes_snapshot: bool,
-    /// Whether the handler checks the declared fields itself, because they don't apply to all requests.
+    /// Whether the handler checks the declared fields itself, because they don't apply to all requests. It receives all others too.
     pub defers_field_check: bool,
+    /// Whether a misspelled field could do harm, so that a request with one is rejected. [`WriteScope::Cluster`] implies that.
+    pub rejects_unknown_fields: bool,
     /// Failpoint that the endpoint's requests reach when they commit.
     pub failpoint: Option<CommitFailpoint>,
 }
@@ -157,8 +159,22 @@ impl Route {
             is_present_only: false,
             takes_snapshot: false,
             defers_field_check: false,
+            rejects_unknown_fields: false,
             failpoint: None,
         }
+    }
+
+    /// Returns the request that the handler receives, which has only declared fields; `None` if that is `sent` itself.
+    ///
+    /// So a handler can't act on a field that its documentation, and the policies written from it, don't know.
+    pub fn without_undeclared_fields(&self, sent: &Request) -> Option<Request> {
+        let selects_page = |name: &str| sent.operation == Operation::List && PAGE_FIELDS.iter().any(|field| field.name == name);
+        let is_declared = |name: &str| self.fields.knows(name) || selects_page(name);
+        if self.defers_field_check || sent.data.0.keys().all(|name| is_declared(name)) {
+            return None;
+        }
+        let declared = sent.data.0.iter().filter(|(name, _)| is_declared(name)).map(|(name, value)| (name.clone(), value.clone()));
+        Some(Request { data: FieldData(declared.collect()), ..sent.clone() })
     }
 
     /// Reports whether the route supports `operation`.

@@ -66,7 +66,7 @@ static ENDPOINTS: &[Endpoint<Kerberos>] = &[
         "Configures the directory that has the groups of users, and the issued tokens.",
         SyncHandler(|kerberos: &Kerberos, call, storage| directory::config::write(&kerberos.directory, &[], call, storage)),
     )
-    .fields(Fields::Typed(&[ldap::FIELDS, directory::config::FIELDS, token_fields::ALL]))
+    .fields(Fields::Typed(&[ldap::FIELDS, directory::config::FIELDS, token_fields::ALL, token_fields::OLD]))
     .id("kerberos-configure-ldap"),
     Endpoint::new("groups", &[List], "Lists the mapped groups.", SyncHandler(|_, call, storage| call.list(storage, GROUPS))),
     Endpoint::new(

@@ -62,7 +62,7 @@ static ENDPOINTS: &[Endpoint<Ldap>] = &[
         "Configures the connection to the directory and the searches.",
         SyncHandler(|ldap: &Ldap, call, storage| config::write(&ldap.directory, rotation::FIELDS, call, storage)),
     )
-    .fields(Fields::Typed(&[ldap::FIELDS, config::FIELDS, token_fields::ALL, rotation::FIELDS, root_rotation::FIELDS]))
+    .fields(Fields::Typed(&[ldap::FIELDS, config::FIELDS, token_fields::ALL, token_fields::OLD, rotation::FIELDS, root_rotation::FIELDS]))
     .id("ldap-configure-auth"),
     Endpoint::new(
         "config/rotate-root",

@@ -46,7 +46,7 @@ static ENDPOINTS: &[Endpoint<Radius>] = &[
     Endpoint::new("config", &[Read], "Reads the configuration, without the secret.", SyncHandler(|_, _, storage| config::read(storage)))
         .id("radius-read-configuration"),
     Endpoint::new("config", &[Update], "Configures the RADIUS server.", SyncHandler(|_, call, storage| config::write(call, storage)))
-        .fields(Fields::Typed(&[config::FIELDS, token_fields::ALL]))
+        .fields(Fields::Typed(&[config::FIELDS, token_fields::ALL, token_fields::OLD]))
         .exists(|_, _, storage| Ok(config::Config::load(storage)?.is_some()))
         .id("radius-configure"),
     Endpoint::new("users", &[List], "Lists users with policies of their own.", SyncHandler(|_, call, storage| call.list(storage, USERS))),

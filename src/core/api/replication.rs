@@ -192,6 +192,7 @@ static ENDPOINTS: &[Endpoint] = &[
         AsyncHandler(|api, call, _| Box::pin(api.replication.write_config(call, &api.dr))),
     )
     .fields(CONFIG)
+    .rejects_unknown_fields()
     .last_resort(),
     Endpoint::new(
         "replication/lag",

@@ -23,6 +23,7 @@ fn row(mount: &str, route: &Route) -> String {
         ("hides_token", route.hides_token),
         ("streams", route.is_stream),
         ("spans_mounts", route.spans_mounts),
+        ("rejects_unknown_fields", route.rejects_unknown_fields),
         ("present_only", route.is_present_only),
     ];
     columns.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| name.to_owned()));

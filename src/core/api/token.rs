@@ -250,8 +250,7 @@ impl TokenApi {
         };
         let role = role.as_ref();
         let request = CreateRequest::parse(call.data(), role.is_some())?;
-        let acl = self.policies.acl_for_caller(call.caller)?;
-        let is_sudo = acl.has_sudo(call);
+        let is_sudo = call.has_sudo();
         let namespace = &call.mount.namespace;
         let is_foreign = parent.namespace != namespace.id;
         if is_foreign && !is_sudo {

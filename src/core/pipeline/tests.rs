@@ -22,6 +22,7 @@ use coffer_types::{Generation, KeyPrefix, Position, RowKey, Scope, SetId, Timest
 
 mod combining;
 mod deletion_protection;
+mod fields;
 mod leadership;
 mod limits;
 mod namespaces;

@@ -9,7 +9,7 @@ use super::layers::RuleLayers;
 use super::parse::Policy;
 use super::rules::Rule;
 use coffer_sdk::entity::render_template;
-use coffer_sdk::{Call, Entity, FieldData, Operation};
+use coffer_sdk::{Entity, FieldData, Fields, Operation};
 use coffer_types::Ttl;
 use coffer_types::text::glob;
 
@@ -99,13 +99,8 @@ impl Acl {
 
     /// Decides whether `operation` is allowed on `path` with these fields and this wrapping TTL. An operation that needs approval is not.
     pub fn decide(&self, operation: Operation, path: &str, data: &FieldData, wrap_ttl: Option<Ttl>) -> Decision<'_> {
-        let (decision, factors) = self.decide_with_factors(operation, path, data, wrap_ttl);
+        let (decision, factors) = self.decide_with_factors(operation, path, data, Fields::Any, wrap_ttl);
         if factors.is_empty() { decision } else { Decision::default() }
-    }
-
-    /// Reports whether the request of `call` has `sudo`. Its handler runs, so its factors are met.
-    pub fn has_sudo(&self, call: &Call<'_>) -> bool {
-        self.decide_with_factors(call.operation, call.request.path.as_str(), call.data(), call.request.wrap_ttl).0.is_sudo
     }
 
     /// Reports whether `operation` is allowed on `path` whatever a write would send.
@@ -118,12 +113,13 @@ impl Acl {
         decision.is_allowed && (decision.is_sudo || !needs_sudo) && !(sends_fields && is_limited())
     }
 
-    /// Returns a decision that holds only if the returned factors are met.
+    /// Returns a decision that holds only if the returned factors are met. Compares the `declared` fields in their types.
     pub fn decide_with_factors(
         &self,
         operation: Operation,
         path: &str,
         data: &FieldData,
+        declared: Fields,
         wrap_ttl: Option<Ttl>,
     ) -> (Decision<'_>, Vec<&Factor>) {
         if self.is_root {
@@ -138,7 +134,7 @@ impl Acl {
             !rule.capabilities.is_denied()
                 && rule.capabilities.has(needed)
                 && rule.constraints.admit_wrapping(wrap_ttl)
-                && (!takes_fields || rule.constraints.admit_fields(data))
+                && (!takes_fields || rule.constraints.admit_fields(data, declared))
         };
         if !allows(rule) || !limits.clone().all(allows) {
             return Default::default();

@@ -146,7 +146,7 @@ mod tests {
 
     fn factors(policy: &Policy, operation: Operation) -> Vec<String> {
         let acl = Acl::compile([("p", policy)], None);
-        let (decision, factors) = acl.decide_with_factors(operation, "a", &Default::default(), None);
+        let (decision, factors) = acl.decide_with_factors(operation, "a", &Default::default(), coffer_sdk::Fields::Any, None);
         assert!(decision.is_allowed);
         assert_eq!(acl.decide(operation, "a", &Default::default(), None).is_allowed, factors.is_empty());
         factors.into_iter().map(|factor| factor.name.clone()).collect()

@@ -15,6 +15,7 @@ mod layers;
 mod parameters;
 mod parse;
 mod pattern;
+mod permissions;
 #[cfg(any(test, fuzzing))]
 pub mod properties;
 pub(crate) mod resultant;
@@ -26,6 +27,7 @@ pub use cache::PolicyStore;
 pub use explain::Explanation;
 pub use factor::Factor;
 pub use parse::{Policy, PolicyError};
+pub use permissions::CallerPermissions;
 
 /// Normalizes policy names as they are stored: trimmed, in lower case, sorted, without blanks and duplicates. `root` replaces all others.
 pub fn sanitize(names: Vec<String>) -> Vec<String> {

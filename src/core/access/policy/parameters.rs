@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::factor::RuleFactor;
 use crate::base::text_bytes;
-use coffer_sdk::FieldData;
+use coffer_sdk::{Field, FieldData, FieldType, Fields};
 use coffer_types::Ttl;
 use coffer_types::text::glob;
 
@@ -69,8 +69,8 @@ impl Constraints {
         }
     }
 
-    /// Reports whether a request may have these fields.
-    pub(super) fn admit_fields(&self, data: &FieldData) -> bool {
+    /// Reports whether a request may have these fields. A value matches as it was sent, or in its `declared` type.
+    pub(super) fn admit_fields(&self, data: &FieldData, declared: Fields) -> bool {
         if self.admits_any_fields() {
             return true;
         }
@@ -86,7 +86,12 @@ impl Constraints {
         if self.denied.contains_key("*") {
             return false;
         }
-        let is_denied = |(name, value): &(String, &Value)| self.denied.get(name).is_some_and(|values| matches_any(values, value));
+        let matches = |matcher: fn(&[Value], &Value) -> bool, name: &str, values: &[Value], value: &Value| {
+            let typed = || in_type(declared.declared().find(|field| field.name.eq_ignore_ascii_case(name))?, values, value);
+            matcher(values, value) || typed().is_some_and(|(values, value)| matcher(&values, &value))
+        };
+        let is_denied =
+            |(name, value): &(String, &Value)| self.denied.get(name).is_some_and(|values| matches(matches_any, name, values, value));
         if sent.iter().any(is_denied) {
             return false;
         }
@@ -95,7 +100,7 @@ impl Constraints {
         }
         let is_open = self.allowed.contains_key("*");
         sent.iter().all(|(name, value)| match self.allowed.get(name) {
-            Some(values) => matches_all(values, value),
+            Some(values) => matches(matches_all, name, values, value),
             None => is_open,
         })
     }
@@ -105,7 +110,17 @@ impl Constraints {
     }
 }
 
-/// Splits a text as handlers split lists. Rules don't know the type of a field, so they treat every text as a list.
+/// Converts a rule's `values` and the request's `value` as the handler converts `field`. Those of a rule for a list are its elements.
+fn in_type(field: &Field, values: &[Value], value: &Value) -> Option<(Vec<Value>, Value)> {
+    let convert = |listed: &Value| match field.field_type {
+        FieldType::List if !listed.is_array() => Field::new(field.name, FieldType::Text, "").convert(listed),
+        _ => field.convert(listed),
+    };
+    let converted = values.iter().map(|listed| convert(listed).unwrap_or_else(|| listed.clone()));
+    Some((converted.collect(), field.convert(value)?))
+}
+
+/// Splits a text as handlers split lists. A handler may split a field of any type, so rules treat every text as a list.
 fn parts(text: &str) -> impl Iterator<Item = Value> {
     text.split(',').map(|part| Value::from(part.trim()))
 }
@@ -163,7 +178,7 @@ mod tests {
             ..Constraints::default()
         };
         let data = FieldData(sent.as_object().unwrap().clone());
-        assert_eq!(constraints.admit_fields(&data), expected, "{allowed} {denied} {required:?} {sent}");
+        assert_eq!(constraints.admit_fields(&data, Fields::Any), expected, "{allowed} {denied} {required:?} {sent}");
     }
 
     #[test]
@@ -210,6 +225,39 @@ mod tests {
         }
         check(json!({}), json!({"a": ["bad"]}), &[], json!({"a": "good,bad"}), false);
         check(json!({}), json!({"a": ["bad"]}), &[], json!({"a": "bad", "A": "good"}), false);
+    }
+
+    #[test]
+    fn values_are_compared_in_the_declared_type() {
+        const FIELDS: &[Field] = &[
+            Field::new("flag", FieldType::Flag, ""),
+            Field::new("count", FieldType::Integer, ""),
+            Field::new("ttl", FieldType::Duration, ""),
+            Field::new("text", FieldType::Text, ""),
+            Field::new("list", FieldType::List, ""),
+            Field::new("map", FieldType::Map, ""),
+        ];
+        for (name, forms, other) in [
+            ("flag", json!([true, "true", "T", " 1", 1]), json!("false")),
+            ("count", json!([5, "5", "05", "+5"]), json!("6")),
+            ("ttl", json!(["1h", 3600, "3600", "60m"]), json!("1m")),
+            ("text", json!([5, "5"]), json!(6)),
+            ("list", json!([5, "5", [5], ["5"]]), json!([6])),
+            ("map", json!([{ "a": 1 }, { "a": "1" }, "a=1", ["a=1"]]), json!("a=2")),
+        ] {
+            let admits = |constraints: &Constraints, value: &Value| {
+                constraints.admit_fields(&FieldData(coffer_types::object(json!({ name: value }))), Fields::Typed(&[FIELDS]))
+            };
+            let forms = forms.as_array().unwrap();
+            for listed in &forms[..2] {
+                let denying = Constraints { denied: values(json!({ name: [listed] })), ..Constraints::default() };
+                let allowing = Constraints { allowed: values(json!({ name: [listed] })), ..Constraints::default() };
+                for sent in forms.iter().filter(|sent| name != "list" || !sent.is_number()) {
+                    assert!(!admits(&denying, sent) && admits(&allowing, sent), "{name}: {listed} and {sent}");
+                }
+                assert!(admits(&denying, &other) && !admits(&allowing, &other), "{name}: {listed} and {other}");
+            }
+        }
     }
 
     #[test]

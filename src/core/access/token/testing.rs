@@ -12,7 +12,7 @@ use crate::access::Lease;
 use crate::access::MountDirectory;
 use crate::access::identity::IdentityStore;
 use crate::access::lease::LeaseManager;
-use crate::access::policy::PolicyStore;
+use crate::access::policy::{CallerPermissions, PolicyStore};
 use crate::access::ttl::TtlLimits;
 use crate::access::wrapping::ResponseWrapper;
 use crate::api::{CapabilitiesApi, FeatureGate, LeasesApi, PoliciesApi, TokenApi, WrappingApi};
@@ -22,7 +22,6 @@ use crate::maintenance::Maintenance;
 use crate::mounts::{MountTable, SystemTtls};
 use crate::testing::TestNode;
 use coffer_barrier::Txn;
-use coffer_sdk::harness::DeniedPaths;
 use coffer_sdk::{
     Access, Body, Call, Caller, ClientConnection, EngineError, ExternalTask, FieldData, Mount, Operation, Reply, Request, TestPasswords,
 };
@@ -209,7 +208,7 @@ impl TokenFixture {
                 }
             }
             let mount = self.mount(prefix);
-            let permissions = &DeniedPaths::default();
+            let permissions = &CallerPermissions::new(&self.policies, &caller, &request.data);
             let call =
                 Call { request: &request, operation, path: below, route, captures, caller: &caller, permissions, mount: &mount, now };
             let reply = area.handle(&call, &mut txn).await?;

@@ -36,7 +36,6 @@ pub(super) fn read(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<R
 }
 
 pub(super) async fn write(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-    super::check_fields(call)?;
     let before = HistoryConfig::read(txn)?;
     let mut config = before;
     if let Some(retention) = call.data().ttl("retention")? {

@@ -19,7 +19,7 @@ use crate::replication::Replication;
 use coffer_barrier::Txn;
 use coffer_sdk::FieldType::{Flag, Integer, List, Map, Text};
 use coffer_sdk::Operation::{Read, Update};
-use coffer_sdk::{Access, Call, EngineError, Field, Fields, MountClass, Reply, WriteScope, reject_unknown_fields};
+use coffer_sdk::{Access, Call, EngineError, Field, Fields, MountClass, Reply, WriteScope};
 use coffer_types::limits::PAGE_NAMES_MAX;
 use coffer_types::{ApiPath, Scope, Timestamp, point_in_time};
 
@@ -52,6 +52,7 @@ const UNDO: Fields = Fields::Typed(&[
     ],
 ]);
 
+/// Unknown fields are rejected: a misspelled criterion would select the changes of all callers.
 static ENDPOINTS: &[Endpoint] = &[
     Endpoint::new("config/history", &[Read], "Returns the settings of the history, and what it covers.", SyncHandler(config::read))
         .access(Access::Sudo),
@@ -62,20 +63,29 @@ static ENDPOINTS: &[Endpoint] = &[
         AsyncHandler(|api, call, txn| Box::pin(config::write(api, call, txn))),
     )
     .fields(Fields::Typed(&[config::FIELDS]))
+    .rejects_unknown_fields()
     .access(Access::Sudo),
-    Endpoint::new("history", &[Read], "Lists who changed what and when, without values.", SyncHandler(list)).fields(LIST),
-    Endpoint::new("history/undo", &[Update], "Undoes one page of the selected changes.", SyncHandler(undo)).spans_mounts().fields(UNDO),
+    Endpoint::new("history", &[Read], "Lists who changed what and when, without values.", SyncHandler(list))
+        .fields(LIST)
+        .rejects_unknown_fields(),
+    Endpoint::new("history/undo", &[Update], "Undoes one page of the selected changes.", SyncHandler(undo))
+        .spans_mounts()
+        .fields(UNDO)
+        .rejects_unknown_fields(),
     Endpoint::new("history/local/undo", &[Update], "Undoes one page of the selected changes in local mounts.", SyncHandler(undo))
         .spans_mounts()
         .fields(UNDO)
+        .rejects_unknown_fields()
         .writes(WriteScope::Local),
     Endpoint::new("history/purge", &[Update], "Removes one page of the former values at a path.", SyncHandler(purge))
         .spans_mounts()
         .fields(Fields::Typed(&[PAGE]))
+        .rejects_unknown_fields()
         .access(Access::Sudo),
     Endpoint::new("history/local/purge", &[Update], "Removes one page of the former values in local mounts.", SyncHandler(purge))
         .spans_mounts()
         .fields(Fields::Typed(&[PAGE]))
+        .rejects_unknown_fields()
         .access(Access::Sudo)
         .writes(WriteScope::Local),
 ];
@@ -109,11 +119,6 @@ impl HistoryApi {
     }
 }
 
-/// A misspelled criterion would select the changes of all callers.
-fn check_fields(call: &Call<'_>) -> Result<(), EngineError> {
-    reject_unknown_fields(call.route.fields, &call.captures, &call.data().0)
-}
-
 fn scope_of(call: &Call<'_>) -> Scope {
     if call.route.writes == WriteScope::Local { Scope::Local } else { Scope::Shared }
 }
@@ -137,7 +142,6 @@ fn time(call: &Call<'_>, field: &str) -> Result<Option<Timestamp>, EngineError> 
 }
 
 fn selection(api: &HistoryApi, call: &Call<'_>, default_from: Timestamp) -> Result<Selection, EngineError> {
-    check_fields(call)?;
     let from = time(call, "from")?.unwrap_or(default_from);
     let to = time(call, "to")?.unwrap_or(api.history.now()?);
     if from > to {

@@ -24,7 +24,7 @@ pub use footprint::{DURABILITY_HEADER, requested_durability};
 pub use identify::IdentifiedRequest;
 pub use leadership::Leadership;
 pub use namespace::CHROOT_HEADER;
-pub use permit::{Authorization, AuthorizedRequest, CallerPermissions};
+pub use permit::{Authorization, AuthorizedRequest};
 pub use route::{RouteTarget, RoutedRequest, TargetHandler, engine_storage};
 
 use crate::access::identity::IdentityStore;

@@ -10,10 +10,10 @@ use super::context::RequestContext;
 use super::identify::{IdentifiedRequest, RequestIdentity};
 use super::leadership::Leadership;
 use super::route::{RouteTarget, TargetHandler, engine_storage};
-use crate::access::policy::{Acl, Factor, PolicyStore};
+use crate::access::policy::{Acl, CallerPermissions, Factor};
 use crate::base::{RequestError, Response};
 use coffer_barrier::Txn;
-use coffer_sdk::{Access, Call, Caller, FieldData, Operation, Permissions};
+use coffer_sdk::{Access, Fields, Operation};
 
 /// Proof that a request is authorized.
 #[derive(Debug)]
@@ -89,29 +89,6 @@ impl AuthorizedRequest<'_> {
     }
 }
 
-/// Further permissions of a caller, evaluated when an engine queries them.
-#[derive(Debug)]
-pub struct CallerPermissions<'a> {
-    policies: &'a PolicyStore,
-    caller: &'a Caller,
-}
-
-impl<'a> CallerPermissions<'a> {
-    pub fn new(policies: &'a PolicyStore, caller: &'a Caller) -> Self {
-        Self { policies, caller }
-    }
-}
-
-impl Permissions for CallerPermissions<'_> {
-    fn allow(&self, operation: Operation, path: &str) -> bool {
-        self.policies.acl_for_caller(self.caller).is_ok_and(|acl| acl.decide(operation, path, &FieldData::default(), None).is_allowed)
-    }
-
-    fn has_sudo(&self, call: &Call<'_>) -> bool {
-        self.policies.acl_for_caller(self.caller).is_ok_and(|acl| acl.has_sudo(call))
-    }
-}
-
 impl Preparer {
     /// Resolves an update to `Create` if the existence check reports that the object doesn't exist.
     pub fn resolve_operation(
@@ -125,7 +102,7 @@ impl Preparer {
             return Ok(operation);
         }
         let mount = &target.mounted.mount;
-        let permissions = CallerPermissions::new(&self.policies, &identity.caller);
+        let permissions = CallerPermissions::new(&self.policies, &identity.caller, &ctx.request.data);
         let call = target.call(*ctx, &identity.caller, &permissions, operation);
         let exists = match &target.handler {
             TargetHandler::Engine(kind, engine) => {
@@ -168,9 +145,10 @@ impl Preparer {
             return Ok(Authorization::Granted(Permit { operation, granting: Vec::new(), approval: None }));
         }
         let acl = self.policies.acl_for_caller(&identity.caller)?;
+        let declared = routed.route().map_or(Fields::Any, |route| route.fields);
         let mut factors = Vec::new();
         let mut check = |acl: &Acl, path: &str| {
-            let (decision, required) = acl.decide_with_factors(operation, path, &request.data, request.wrap_ttl);
+            let (decision, required) = acl.decide_with_factors(operation, path, &request.data, declared, request.wrap_ttl);
             for factor in required {
                 if !factors.contains(factor) {
                     factors.push(factor.clone());

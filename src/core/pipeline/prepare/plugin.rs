@@ -4,8 +4,8 @@ use super::Preparer;
 use super::audit_trail::AuditTrail;
 use super::context::RequestContext;
 use super::identify::IdentifiedRequest;
-use super::permit::CallerPermissions;
 use super::route::RouteTarget;
+use crate::access::policy::CallerPermissions;
 use crate::base::RequestError;
 use coffer_plugin::PluginRequest;
 use coffer_sdk::{Caller, Operation, Request};
@@ -25,7 +25,7 @@ impl Preparer {
     }
 
     pub fn plugin_request(&self, ctx: RequestContext<'_>, target: &RouteTarget<'_>, caller: &Caller) -> PluginRequest {
-        let permissions = CallerPermissions::new(&self.policies, caller);
+        let permissions = CallerPermissions::new(&self.policies, caller, &ctx.request.data);
         let row = &target.mounted.row;
         let call = target.call(ctx, caller, &permissions, ctx.request.operation);
         PluginRequest::of_call(&call, &row.kind, row.config.list("passthrough_request_headers"))

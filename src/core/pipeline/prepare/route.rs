@@ -38,6 +38,8 @@ pub struct RouteTarget<'c> {
     pub handler: TargetHandler<'c>,
     pub route: &'static Route,
     pub captures: Captures<'c>,
+    /// The request without its undeclared fields, if it has any.
+    for_handler: Option<Box<Request>>,
 }
 
 impl<'c> RouteTarget<'c> {
@@ -97,9 +99,9 @@ impl<'c> RouteTarget<'c> {
         operation == Operation::List && self.route.fields.declared().all(|field| field.name != "after")
     }
 
-    /// Rejects unknown fields of requests that cannot be undone.
+    /// Rejects unknown fields, if the endpoint doesn't only warn of them.
     pub fn check_fields(&self, request: &Request) -> Result<(), EngineError> {
-        if self.route.writes == WriteScope::Cluster {
+        if self.route.writes == WriteScope::Cluster || self.route.rejects_unknown_fields {
             reject_unknown_fields(self.route.fields, &self.captures, &request.data.0)
         } else {
             Ok(())
@@ -118,7 +120,7 @@ impl<'c> RouteTarget<'c> {
         'c: 'a,
     {
         Call {
-            request: ctx.request,
+            request: self.for_handler.as_deref().unwrap_or(ctx.request),
             operation,
             path: self.path,
             route: self.route,
@@ -282,7 +284,10 @@ impl Preparer {
                 .map(|(api, route, captures)| (TargetHandler::System(api), route, captures)),
         };
         let target = endpoint
-            .map(|(handler, route, captures)| RouteTarget { mounted: mounted.clone(), path, handler, route, captures })
+            .map(|(handler, route, captures)| {
+                let for_handler = route.without_undeclared_fields(request).map(Box::new);
+                RouteTarget { mounted: mounted.clone(), path, handler, route, captures, for_handler }
+            })
             .map_err(|error| NotFound::in_mount(&mounted, path, error));
         Ok(RoutedRequest { namespace, mounted: Some(mounted), target })
     }

@@ -7,14 +7,14 @@ use serde_json::json;
 use super::Stages;
 use super::events::control_group_event;
 use crate::access::control_group::{Approval, ControlGroupConfig, DeferredRequest, Payload, check_reason, describe};
-use crate::access::policy::Factor;
+use crate::access::policy::{CallerPermissions, Factor};
 use crate::access::token::client_id;
 use crate::access::wrapping::{NOT_VALID, WrapOrigin, WrappedResponse};
 use crate::api::{WrappingApi, takes_snapshot};
 use crate::base::{RequestError, Response, keys};
 use crate::pipeline::prepare::{
-    ApprovalSource, AuditTrail, AuthorizedRequest, CallerPermissions, DURABILITY_HEADER, IdentifiedRequest, RequestContext, ResumedRequest,
-    RoutedRequest, TargetHandler,
+    ApprovalSource, AuditTrail, AuthorizedRequest, DURABILITY_HEADER, IdentifiedRequest, RequestContext, ResumedRequest, RoutedRequest,
+    TargetHandler,
 };
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
@@ -110,7 +110,7 @@ impl Stages {
         // Not committed: the requester's token has spent its use with the first request.
         let mut txn = self.context.begin().map_err(|_| RequestError::Sealed)?;
         let caller = &identity.caller;
-        let permissions = CallerPermissions::new(&self.handlers.policies, caller);
+        let permissions = CallerPermissions::new(&self.handlers.policies, caller, &ctx.request.data);
         let call = target.call(*ctx, caller, &permissions, *operation);
         let api = WrappingApi::new(self.wrapping.clone(), self.handlers.policies.clone());
         let Ok(token) = api.wrapping_token(&call, &mut txn, false) else { return Ok(None) };

@@ -5,13 +5,13 @@ use std::time::Instant;
 
 use super::features::required_feature;
 use super::mount_metrics::record_handler;
-use crate::access::policy::PolicyStore;
+use crate::access::policy::{CallerPermissions, PolicyStore};
 use crate::api::FeatureGate;
 use crate::api::identity::check_ids;
 use crate::base::NodeContext;
 use crate::history::History;
 use crate::mounts::{MountBackend, MountTable};
-use crate::pipeline::prepare::{AuthorizedRequest, CallerPermissions, TargetHandler, engine_storage};
+use crate::pipeline::prepare::{AuthorizedRequest, TargetHandler, engine_storage};
 use crate::snapshots::LoadedSnapshots;
 use coffer_barrier::Txn;
 use coffer_sdk::{EngineError, Reply};
@@ -30,7 +30,7 @@ impl Handlers {
     /// Returns the handler's reply. Its writes are in `txn`.
     pub async fn handle(&self, request: &AuthorizedRequest<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let AuthorizedRequest { ctx, target, identity, operation, .. } = request;
-        let permissions = CallerPermissions::new(&self.policies, &identity.caller);
+        let permissions = CallerPermissions::new(&self.policies, &identity.caller, &ctx.request.data);
         let call = target.call(*ctx, &identity.caller, &permissions, *operation);
         let page = target.is_paged_by_core(*operation).then(|| call.page()).transpose()?;
         let select_page = |reply: Reply| match &page {

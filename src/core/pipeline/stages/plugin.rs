@@ -4,9 +4,10 @@ use super::Stages;
 use super::complete::Completion;
 use super::wrap::WrapRequest;
 use crate::access::Lease;
+use crate::access::policy::CallerPermissions;
 use crate::base::{RequestError, Response};
 use crate::mounts::{MountEntry, MountedPlugin};
-use crate::pipeline::prepare::{AuthorizedRequest, CallerPermissions};
+use crate::pipeline::prepare::AuthorizedRequest;
 use coffer_barrier::Txn;
 use coffer_plugin::{PluginReply, PluginResponse};
 use coffer_sdk::{Body, EngineError, Reply};
@@ -36,7 +37,7 @@ impl Stages {
 
     async fn commit_reply(&self, request: &AuthorizedRequest<'_>, reply: &PluginReply) -> Result<Response, RequestError> {
         let AuthorizedRequest { ctx, target, identity, operation, .. } = request;
-        let permissions = CallerPermissions::new(&self.handlers.policies, &identity.caller);
+        let permissions = CallerPermissions::new(&self.handlers.policies, &identity.caller, &ctx.request.data);
         let mounted = &target.mounted;
         let call = target.call(*ctx, &identity.caller, &permissions, *operation);
         let PluginResponse { reply, login_data, headers, wrapping } =

@@ -11,7 +11,7 @@ use crate::replication::record::{ReplicationConfig, is_replicated};
 use crate::replication::site::cannot;
 use crate::replication::{Replication, dry_run};
 use coffer_barrier::Txn;
-use coffer_sdk::{Call, EngineError, Reply, reject_unknown_fields};
+use coffer_sdk::{Call, EngineError, Reply};
 use coffer_sites::Durability;
 use coffer_state_machine::WalLog;
 use coffer_types::{Scope, object};
@@ -39,7 +39,6 @@ impl Replication {
     }
 
     pub(crate) async fn write_config(&self, call: &Call<'_>, dr: &Self) -> Result<Reply, EngineError> {
-        reject_unknown_fields(call.route.fields, &call.captures, &call.data().0)?;
         let mut txn = self.site.begin()?;
         if !is_replicated(&**txn.reader()) {
             return Err(cannot(DISABLED));
