@@ -8,6 +8,7 @@
 //! | How does a site react to another site's report? | [`observe()`] |
 //! | May this site do that now? | [`permits()`] |
 //! | Which records may leave the primary? | [`LogState::confirmation`] |
+//! | May a secondary confirm the write that it has forwarded? | [`Delegation`] |
 //! | Which secondaries confirm writes? | [`InSyncList`] |
 //! | Which site may the failover group elect? | [`GroupState`] |
 //! | Would the set survive the loss of its primary? | [`check_readiness`] |
@@ -15,6 +16,7 @@
 //! Not here: input and output (`core::replication`), running the failover group (`coffer_failover`).
 
 mod confirmation;
+mod delegation;
 mod election;
 mod in_sync;
 #[cfg(test)]
@@ -26,6 +28,7 @@ mod readiness;
 mod role;
 
 pub use confirmation::{Confirmation, Durability, LogState, Reliance};
+pub use delegation::{Delegation, Primacy};
 pub use election::{Candidates, Election, GroupState, Rank, Registrant, SecondaryKind, VoterId};
 pub use in_sync::{InSyncList, LogTip};
 pub use observe::{Claim, Evidence, Link, Observer, PeerReport, PendingHandoff, Reaction, observe};

@@ -27,6 +27,8 @@ enum Bug {
     HandsOffEarly,
     EvictsFromThree,
     EvictsAtOnce,
+    ConfirmsAfterFence,
+    DelegatesToJoining,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -39,6 +41,8 @@ struct Model {
     /// With a failover group, the level is `sync`. Without one, operators promote at `sync-strict`.
     has_group: bool,
     has_handoffs: bool,
+    /// Whether the last site forwards one write and confirms it itself, and secondaries fetch records as candidates do.
+    has_delegation: bool,
     bug: Option<Bug>,
 }
 
@@ -75,6 +79,16 @@ struct State {
     /// The longest log that was acknowledged to a client.
     acknowledged: Vec<Rc<Record>>,
     has_forked: bool,
+    forwarded: ForwardedWrite,
+}
+
+/// The one write whose confirmation is delegated.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+enum ForwardedWrite {
+    Unsent,
+    /// With the primary's generation, and its log.
+    Delegated(Generation, Vec<Rc<Record>>),
+    Acknowledged,
 }
 
 impl Site {
@@ -138,10 +152,14 @@ impl Site {
 }
 
 impl State {
-    fn acknowledge(mut self, at: usize) -> Self {
-        let log = &self.sites[at].log;
+    fn acknowledge(self, at: usize) -> Self {
+        let log = self.sites[at].log.clone();
+        self.acknowledge_log(&log)
+    }
+
+    fn acknowledge_log(mut self, log: &[Rc<Record>]) -> Self {
         if log.starts_with(&self.acknowledged) {
-            self.acknowledged.clone_from(log);
+            self.acknowledged = log.to_vec();
         }
         self.has_forked = !self.acknowledged.starts_with(log);
         self
@@ -163,7 +181,16 @@ impl State {
 
 impl Model {
     const fn manual(sites: usize) -> Self {
-        Self { sites, in_sync: sites, records_max: 4, generation_max: Generation(3), has_group: false, has_handoffs: false, bug: None }
+        Self {
+            sites,
+            in_sync: sites,
+            records_max: 4,
+            generation_max: Generation(3),
+            has_group: false,
+            has_handoffs: false,
+            has_delegation: false,
+            bug: None,
+        }
     }
 
     const fn automatic(sites: usize) -> Self {
@@ -251,6 +278,37 @@ impl Model {
         }
         next.sites[to].log.clone_from(&primary.log);
         Some(if self.has_lease(primary) { next.acknowledge(from) } else { next })
+    }
+
+    /// The primary responds to the last site without a confirmation of its log.
+    fn delegate(self, state: &State, at: usize) -> Option<State> {
+        let primary = &state.sites[at];
+        let to = self.sites - 1;
+        let is_member = primary.last().in_sync.members.contains(IDS[to]) || self.has(Bug::DelegatesToJoining);
+        let may_delegate = self.has_delegation && at != to && is_member && state.forwarded == ForwardedWrite::Unsent;
+        may_delegate
+            .then(|| State { forwarded: ForwardedWrite::Delegated(primary.role.generation(), primary.log.clone()), ..state.clone() })
+    }
+
+    /// The last site responds to its client.
+    fn confirm_delegated(self, state: &State) -> Option<State> {
+        let ForwardedWrite::Delegated(generation, log) = &state.forwarded else { return None };
+        let site = &state.sites[self.sites - 1];
+        let delegation = Delegation { generation: generation.0, ..Delegation::default() };
+        let is_unfenced = delegation.is_confirmed_by(&site.role, None) || self.has(Bug::ConfirmsAfterFence);
+        let is_confirmed = site.log.starts_with(log) && is_unfenced;
+        is_confirmed.then(|| State { forwarded: ForwardedWrite::Acknowledged, ..state.clone() }.acknowledge_log(log))
+    }
+
+    /// A candidate fetches the records that it lacks. That confirms nothing.
+    fn fetch(self, state: &State, from: usize, to: usize) -> Option<State> {
+        let theirs = &state.sites[from].log;
+        if !self.has_delegation || !theirs.starts_with(&state.sites[to].log) {
+            return None;
+        }
+        let mut next = state.clone();
+        next.sites[to].log.clone_from(theirs);
+        Some(next)
     }
 
     fn notify(state: &State, from: usize, to: usize) -> State {
@@ -341,6 +399,7 @@ impl Model {
         if self.has_lease(&state.sites[at]) {
             steps.extend(self.write(state, at));
             steps.extend(self.evict(state, at));
+            steps.extend(self.delegate(state, at));
             steps.extend(self.time_out(state, at));
             steps.extend(self.others(at).filter_map(|to| self.commit_handoff(state, at, to)));
         }
@@ -368,6 +427,7 @@ impl Model {
     fn steps_of_secondary(self, state: &State, at: usize, steps: &mut Vec<State>) {
         steps.extend(Self::elect(state, at));
         steps.extend(self.accept_handoff(state, at));
+        steps.extend(self.others(at).filter_map(|from| self.fetch(state, from, at)));
         let mut subsets = vec![Vec::new()];
         for other in self.others(at) {
             subsets.extend(subsets.clone().into_iter().map(|subset| [subset, vec![other]].concat()));
@@ -382,7 +442,7 @@ impl Model {
         let mut sites =
             vec![Site { role, lease: Lease::None, elected_for: None, handoff: None, offered: None, log: log.clone() }; self.sites];
         sites[0].role = primary(1, PrimaryState::Active);
-        State { sites, group: GroupState::default(), acknowledged: log, has_forked: false }
+        State { sites, group: GroupState::default(), acknowledged: log, has_forked: false, forwarded: ForwardedWrite::Unsent }
     }
 
     /// Returns the number of states, or one in which an acknowledged write is lost.
@@ -395,7 +455,7 @@ impl Model {
             if state.has_lost_a_write() {
                 return Err(format!("{self:?}: {state:?}"));
             }
-            let mut steps = Vec::new();
+            let mut steps = Vec::from_iter(self.confirm_delegated(&state));
             for (at, site) in state.sites.iter().enumerate() {
                 if self.has_handoffs && !site.role.is_active_primary() {
                     steps.extend(Self::step_down(&state, at));
@@ -418,6 +478,10 @@ const JOINING: Model = Model { in_sync: 2, ..Model::manual(3) };
 
 const fn with_handoffs(model: Model) -> Model {
     Model { has_handoffs: true, records_max: 3, ..model }
+}
+
+const fn with_delegation(model: Model) -> Model {
+    Model { has_delegation: true, records_max: 3, ..model }
 }
 
 #[track_caller]
@@ -452,6 +516,8 @@ fn each_rule_is_needed() {
         (Bug::ListsBeforeConfirmation, Model::automatic(2)),
         (Bug::ResumesAfterElection, Model::automatic(2)),
         (Bug::PicksOwnGeneration, Model { records_max: 3, generation_max: Generation(4), ..Model::automatic(3) }),
+        (Bug::ConfirmsAfterFence, with_delegation(Model::manual(3))),
+        (Bug::DelegatesToJoining, with_delegation(JOINING)),
         (Bug::HandsOffEarly, with_handoffs(Model::manual(3))),
     ] {
         assert!(Model { bug: Some(bug), ..model }.explore().is_err(), "{bug:?} was not found");
@@ -466,6 +532,13 @@ mod slow {
         check(with_handoffs(Model::manual(3)));
         check(with_handoffs(Model::automatic(2)));
         check(with_handoffs(Model::automatic(3)));
+    }
+
+    #[test]
+    fn no_order_of_events_loses_a_write_that_its_secondary_has_confirmed() {
+        check(with_delegation(Model::manual(3)));
+        check(with_delegation(JOINING));
+        check(with_delegation(Model::automatic(3)));
     }
 
     #[test]
