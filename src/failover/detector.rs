@@ -56,6 +56,9 @@ pub(crate) struct VoterStatus {
     pub failover_age: Option<Duration>,
     /// The last entry that the voter has applied.
     pub committed: Option<LogIdOf<Types>>,
+    /// The last entry that the voter has stored. Earlier releases don't report it.
+    #[serde(default)]
+    pub log_end: Option<LogIdOf<Types>>,
     #[serde(default)]
     pub rehearsal: Rehearsal,
 }
@@ -155,6 +158,7 @@ impl Detector {
             suspects_primary,
             failover_age,
             committed,
+            log_end: None,
             rehearsal: self.rehearsal.clone(),
         }
     }
@@ -162,6 +166,11 @@ impl Detector {
     /// A response expires before the others suspect this voter, so a primary that is cut off stops before it is replaced.
     pub fn response_of(&self, id: &str) -> Option<&VoterStatus> {
         self.responses.get(id).filter(|(sent, _)| sent.elapsed() < self.timeout * 4 / 5).map(|(_, status)| status)
+    }
+
+    /// Returns the last response of `id`, if its probe was sent at `time` or later.
+    pub fn response_since(&self, id: &str, time: Instant) -> Option<&VoterStatus> {
+        self.responses.get(id).filter(|(sent, _)| *sent >= time).map(|(_, status)| status)
     }
 
     pub fn has_quorum(&self) -> bool {

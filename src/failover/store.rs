@@ -77,6 +77,17 @@ impl Store {
         lock(&self.durable).applied.meta.last_log_id
     }
 
+    /// The last entry that this voter has stored, committed or not.
+    pub fn log_end(&self) -> Option<LogId> {
+        let stored = lock(&self.durable);
+        stored.entries.last().map(|entry| entry.log_id).max(stored.applied.meta.last_log_id)
+    }
+
+    /// The last applied entry, with the membership at that entry.
+    pub fn applied(&self) -> SnapshotMetaOf<Types> {
+        lock(&self.durable).applied.meta.clone()
+    }
+
     pub fn contains(&self, id: Option<LogId>) -> bool {
         lock(&self.durable).entries.iter().any(|entry| Some(entry.log_id) == id)
     }

@@ -108,6 +108,21 @@ async fn a_voter_that_is_cut_off_from_the_leader_commits_through_another_and_a_m
 }
 
 #[tokio::test]
+async fn a_voter_that_is_cut_off_from_the_leader_reads_no_outdated_state() {
+    let (net, [a, _, c]) = Net::of_three().await;
+    register(&a, 1).await;
+    lock(&net.cut).insert(["a", "c"]);
+    let mut successes = 0;
+    for generation in 2..12 {
+        register(&a, generation).await;
+        let state = if generation % 2 == 0 { c.read().await } else { c.read_in_background().await };
+        assert!(state.as_ref().ok().is_none_or(|state| state.rank.performance == generation), "{generation}: {state:?}");
+        successes += usize::from(state.is_ok());
+    }
+    assert!(successes > 0);
+}
+
+#[tokio::test]
 async fn a_voter_returns_after_the_log_was_compacted_and_keeps_the_state_through_a_restart() {
     let (net, [a, b, c]) = Net::of_three().await;
     register(&c, 1).await;

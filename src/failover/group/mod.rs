@@ -1,5 +1,6 @@
-//! One running voter: its Raft node and its probes. Not here: requests and their handlers (`requests`).
+//! One running voter: its Raft node and its probes. Not here: requests and their handlers (`requests`), reads (`reads`).
 
+mod reads;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -232,16 +233,27 @@ impl Group {
 
     async fn probe(&self, id: VoterId) -> VoterId {
         let sent = Instant::now();
-        let known = lock(&self.detector).response_of(&id).cloned();
-        let status = if id == self.id { Ok(self.status()) } else { self.network.probe(&id, known, self.timeout * 2 / 5).await };
+        let status = self.status_of(&id).await;
         let status = status.inspect_err(|error| tracing::debug!(error, voter = id, "failed to probe a voter")).ok();
         lock(&self.network.guard).record_commit(status.as_ref().and_then(|status| status.committed));
         self.detector().record(&id, sent, status);
         id
     }
 
+    async fn status_of(&self, id: &VoterId) -> Result<VoterStatus, String> {
+        if *id == self.id {
+            return Ok(self.status());
+        }
+        let known = lock(&self.detector).response_of(id).cloned();
+        self.network.probe(id, known, self.probe_timeout()).await
+    }
+
     fn status(&self) -> VoterStatus {
         let report = self.host.report();
-        self.detector().status(report, self.store.last_applied())
+        VoterStatus { log_end: self.store.log_end(), ..self.detector().status(report, self.store.last_applied()) }
+    }
+
+    fn probe_timeout(&self) -> Duration {
+        self.timeout * 2 / 5
     }
 }

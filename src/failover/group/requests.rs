@@ -26,14 +26,6 @@ impl Group {
         self.submit(Operation::Propose(next)).await
     }
 
-    /// Linearizable read of the state.
-    ///
-    /// # Errors
-    /// Without a quorum.
-    pub async fn read(&self) -> Result<GroupState, String> {
-        self.submit(Operation::Read).await.map(|()| self.state())
-    }
-
     /// Makes Raft's membership equal to the configured voters. A new one is added once it responds, or it would weaken the quorum.
     ///
     /// # Errors
@@ -50,7 +42,7 @@ impl Group {
         self.submit(Operation::SetVoters(intended)).await
     }
 
-    async fn submit(&self, operation: Operation) -> Result<(), String> {
+    pub(super) async fn submit(&self, operation: Operation) -> Result<(), String> {
         let submitted = async {
             if self.raft.current_leader().await.is_some_and(|leader| self.reaches(&leader)) {
                 // The leader of a voter that is cut off from the present one is outdated.
