@@ -325,6 +325,12 @@ pub struct PrimaryCall {
     /// Set if a control group has approved the request. The primary checks it against its own policies and groups.
     #[prost(message, optional, tag = "12")]
     pub approval: ::core::option::Option<Approval>,
+    /// The secondary responds to its client only after it has confirmed `PrimaryReply.delegation`.
+    #[prost(bool, tag = "13")]
+    pub confirms: bool,
+    /// The secondary reads the failover group while it waits.
+    #[prost(bool, tag = "14")]
+    pub proves_primacy: bool,
 }
 /// Nested message and enum types in `PrimaryCall`.
 pub mod primary_call {
@@ -410,6 +416,9 @@ pub struct PrimaryReply {
     /// After a deletion: until when the history keeps the data.
     #[prost(uint64, optional, tag = "6")]
     pub retained_until_ms: ::core::option::Option<u64>,
+    /// A JSON object: the confirmation that the primary has left to the secondary.
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub delegation: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WhoIsActiveRequest {}

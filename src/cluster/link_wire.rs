@@ -3,7 +3,8 @@
 //! Not here: sending them.
 
 use bytes::Bytes;
-use serde_json::{Map, Value};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::wire::replication as wire;
 use super::wire::replication::from_primary::Kind as ToSecondary;
@@ -12,7 +13,7 @@ use super::wire::replication::primary_call::Operation as WireOperation;
 use super::wire::replication::{from_primary, from_secondary};
 use coffer_core::access::control_group::Approval;
 use coffer_core::replication::{HistoryResponse, PromotionAck, PromotionNotice, SiteState, SuccessorCluster};
-use coffer_core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse};
+use coffer_core::{BootstrapPackage, Offer, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_replication::link::{FilteredRecords, FromPrimary, FromSecondary};
 use coffer_replication::page_hashes::{Differences, FAN_OUT, PageHashes, PartHash};
 use coffer_replication::{AuditReport, AuditTrial};
@@ -301,11 +302,11 @@ const OPERATIONS: [(Operation, WireOperation); 7] = [
     (Operation::Help, WireOperation::Help),
 ];
 
-fn json(object: &Map<String, Value>) -> Bytes {
-    serde_json::to_vec(object).expect("a map of JSON values is JSON").into()
+fn json(object: &impl Serialize) -> Bytes {
+    serde_json::to_vec(object).expect("texts and numbers are JSON").into()
 }
 
-fn read_json(bytes: &[u8]) -> Result<Map<String, Value>, WireError> {
+fn read_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
     serde_json::from_slice(bytes).map_err(|_| WireError("not a JSON object"))
 }
 
@@ -323,6 +324,8 @@ pub(super) fn primary_call(call: PrimaryWriteRequest) -> wire::PrimaryCall {
         accessor: call.accessor,
         remote: call.remote,
         wrap_ttl: call.wrap_ttl.map(|ttl| ttl.0),
+        confirms: call.offer.confirms,
+        proves_primacy: call.offer.proves_primacy,
         approval: call.approval.map(|Approval { operation, mount_accessor, approvers }| wire::Approval {
             operation,
             mount_accessor,
@@ -346,6 +349,7 @@ pub(super) fn read_primary_call(call: wire::PrimaryCall) -> Result<PrimaryWriteR
         accessor: call.accessor,
         remote: call.remote,
         wrap_ttl: call.wrap_ttl.map(Ttl),
+        offer: Offer { confirms: call.confirms, proves_primacy: call.proves_primacy },
         approval: call.approval.map(|wire::Approval { operation, mount_accessor, approvers }| Approval {
             operation,
             mount_accessor,
@@ -362,6 +366,7 @@ pub(super) fn primary_reply(reply: PrimaryWriteResponse) -> wire::PrimaryReply {
         warnings: reply.warnings,
         position: position(reply.position),
         retained_until_ms: reply.retained_until.map(|time| time.0),
+        delegation: reply.delegation.map(|delegation| json(&delegation)),
     }
 }
 
@@ -373,6 +378,7 @@ pub(super) fn read_primary_reply(reply: wire::PrimaryReply) -> Result<PrimaryWri
         warnings: reply.warnings,
         position: read_position(reply.position)?,
         retained_until: reply.retained_until_ms.map(Timestamp),
+        delegation: reply.delegation.map(|delegation| read_json(&delegation)).transpose()?,
     })
 }
 
@@ -478,6 +484,7 @@ mod tests {
                 remote: "127.0.0.1".into(),
                 wrap_ttl: Some(Ttl(60)),
                 approval: Some(Approval { operation: "create".into(), mount_accessor: "kv_1".into(), approvers: vec!["b".into()] }),
+                offer: Offer { confirms: true, proves_primacy: false },
             };
             assert!(read_primary_call(primary_call(call.clone())).unwrap() == call);
         }

@@ -233,6 +233,7 @@ impl SecondaryService for Fakes {
             data: Some(call.data),
             warnings: call.policies,
             retained_until: None,
+            delegation: None,
             position: Position { wal: WalIndex(7), ..Position::default() },
         })
     }

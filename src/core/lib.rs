@@ -37,7 +37,7 @@ pub use observer::CoreObserver;
 pub use pipeline::{Arrival, CHROOT_HEADER, OVERLOADED, RateLimitDecision};
 pub use replication::FileReport;
 pub use replication::{
-    BootstrapPackage, FORWARDED_HEADER, ForwardError, PeerNodeService, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,
+    BootstrapPackage, FORWARDED_HEADER, ForwardError, Offer, PeerNodeService, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,
     RawRequest, RawResponse, RequestServer, SecondaryService, Upstream,
 };
 

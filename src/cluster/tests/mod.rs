@@ -501,6 +501,7 @@ fn a_write() -> PrimaryWriteRequest {
         remote: String::new(),
         wrap_ttl: Some(coffer_types::Ttl(60)),
         approval: None,
+        offer: coffer_core::Offer::default(),
     }
 }
 

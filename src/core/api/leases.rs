@@ -155,7 +155,7 @@ impl LeasesApi {
     }
 
     async fn revoke(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
-        self.leases.revoke(txn, &self.lease_id(call)?).await?;
+        self.leases.revoke_for_client(txn, &self.lease_id(call)?).await?;
         revoked(call)
     }
 
@@ -184,7 +184,7 @@ impl SystemApi for LeasesApi {
 
 fn look_up(api: &LeasesApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
     let id = api.lease_id(call)?;
-    let lease = find(txn, &id)?.ok_or_else(|| EngineError::invalid("invalid lease"))?;
+    let lease = find(txn, &id)?.filter(|_| !api.leases.is_being_removed(&id)).ok_or_else(|| EngineError::invalid("invalid lease"))?;
     Ok(Reply::data(to_response_data(&id, &lease, &call.mount.namespace, call.now)))
 }
 
@@ -199,7 +199,10 @@ fn list(api: &LeasesApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, Engine
     // Folders of other namespaces must not shorten the page.
     let limit = page.limit.saturating_add(namespaces.below(&prefix).count());
     let mut names = txn.merged_children(&portable::SCOPES.map(|scope| keys::leases(scope, &prefix)), page.after.as_deref(), limit)?;
-    names.retain(|name| namespaces.at(&[prefix.as_str(), name].concat()).is_none());
+    names.retain(|name| {
+        let path = [prefix.as_str(), name].concat();
+        namespaces.at(&path).is_none() && !api.leases.is_being_removed(&path)
+    });
     Ok(Reply::keys(names))
 }
 

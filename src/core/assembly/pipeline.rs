@@ -1,16 +1,17 @@
 //! The parts of the request pipeline, each with the services that it calls.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use tokio::sync::watch;
 
 use super::Services;
 use crate::api::CoreEndpoints;
-use crate::base::{ErrorStatus, RotationAuditor, SiteSet};
+use crate::base::{ErrorStatus, RotationAuditor, Rounds, SiteSet};
 use crate::pipeline::Pipeline;
 use crate::pipeline::admission::{Admission, AdmissionController};
 use crate::pipeline::prepare::{Auditor, Preparer};
-use crate::pipeline::remote::{ClientIndexes, Freshness, PrimaryForwarder, ReadIndexRounds, Reporter, Sites};
+use crate::pipeline::remote::{ClientIndexes, Freshness, PrimaryForwarder, Reporter, Sites};
 use crate::pipeline::stages::{EventPublisher, Handlers, Logins, Stages};
 use coffer_types::WalIndex;
 
@@ -90,6 +91,7 @@ impl Services {
             replication: self.replication.clone(),
             gate: self.gate.clone(),
             primary: primary.clone(),
+            commits_entities: AtomicBool::new(false),
         });
         Arc::new(Freshness {
             context: self.context.clone(),
@@ -98,7 +100,7 @@ impl Services {
             gate: self.gate.clone(),
             primary,
             sites,
-            read_index_rounds: ReadIndexRounds::default(),
+            read_index_rounds: Rounds::default(),
         })
     }
 

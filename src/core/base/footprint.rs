@@ -61,6 +61,12 @@ pub struct FootprintState {
     pub is_exempt: bool,
     /// Whether the request stores key material, or revokes something.
     pub is_critical: bool,
+    /// Whether the request asks for more than the set's level.
+    pub is_raised: bool,
+    /// Whether a secondary will change an external system once the write is confirmed.
+    pub is_lease_change: bool,
+    /// Whether the secondary that has forwarded the request confirms the shared log.
+    pub is_delegated: bool,
     /// The widest scope of the committed writes.
     pub scope: Option<Scope>,
     /// The last committed write.
@@ -69,6 +75,13 @@ pub struct FootprintState {
     pub views: [Option<LogMark>; 2],
     /// `None` if reads wait for nothing.
     pub reads: Option<ReadSet>,
+}
+
+impl FootprintState {
+    /// Reports whether the response waits for secondaries.
+    pub fn needs_confirmation(&self) -> bool {
+        !self.is_exempt && (self.level > Durability::Async || self.is_critical)
+    }
 }
 
 /// Handle of a request's footprint. Cheap to clone.
@@ -105,6 +118,7 @@ impl Footprint {
     /// Demands at least `level` for the writes.
     pub fn raise(&self, level: Durability) {
         let mut state = self.state();
+        state.is_raised |= level > state.level;
         state.level = state.level.max(level);
     }
 

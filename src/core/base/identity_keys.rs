@@ -118,6 +118,13 @@ pub fn memberships(entity: &str) -> KeyPrefix {
     below(Scope::Shared, "membership", entity)
 }
 
+/// Reports whether a first login writes rows of the kind at `path`.
+pub fn is_of_new_entity(path: &str) -> bool {
+    const KINDS: [&str; 7] = ["entity", "entity-name", "alias", "alias-id", "alias-name", "member", "membership"];
+    let kind = split_namespace(path).and_then(|(_, rest)| rest.strip_prefix("identity/")?.split_once('/'));
+    kind.is_some_and(|(kind, _)| KINDS.contains(&kind))
+}
+
 /// Work that a job completes for the group `id`, or for deleted entities, of which `id` is the first.
 pub fn pending(id: &str) -> RowKey {
     RowKey::shared(all_pending().path + id)

@@ -52,6 +52,8 @@ pub struct Response {
     pub generation: Option<coffer_types::Generation>,
     /// After a deletion: until when the history keeps the data.
     pub retained_until: Option<coffer_types::Timestamp>,
+    /// Of a forwarded write: the confirmation that is left to its secondary.
+    pub delegation: Option<Box<coffer_sites::Delegation>>,
 }
 
 impl std::fmt::Debug for Response {

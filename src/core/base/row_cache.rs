@@ -76,15 +76,17 @@ struct Registration {
     rows: Vec<RowSet>,
     /// Whether rows of engines are among the declared ones.
     has_engine_rows: bool,
+    /// Whether the state only schedules background work.
+    is_watcher: bool,
     state: Weak<dyn DerivedState>,
 }
 
 impl Registration {
-    fn new<S: DerivedState>(name: &'static str, rows: impl IntoIterator<Item = RowSet>, state: &Arc<S>) -> Arc<Self> {
+    fn new<S: DerivedState>(name: &'static str, rows: impl IntoIterator<Item = RowSet>, state: &Arc<S>) -> Self {
         let rows: Vec<RowSet> = rows.into_iter().collect();
         let has_engine_rows = rows.iter().any(|rows| matches!(rows, RowSet::Engines));
         let state: Arc<dyn DerivedState> = state.clone();
-        Arc::new(Self { name, rows, has_engine_rows, state: Arc::downgrade(&state) })
+        Self { name, rows, has_engine_rows, is_watcher: false, state: Arc::downgrade(&state) }
     }
 
     fn is_used(&self) -> bool {
@@ -105,20 +107,31 @@ impl fmt::Debug for CacheRegistry {
 impl CacheRegistry {
     /// Registers `state`, which is derived from `rows`, until it is dropped.
     pub fn register<S: DerivedState>(&self, name: &'static str, rows: impl IntoIterator<Item = RowSet>, state: &Arc<S>) {
-        let added = Registration::new(name, rows, state);
+        self.add(Registration::new(name, rows, state));
+    }
+
+    /// As [`Self::register`], for a state that no request reads. Writers of its rows may share a log entry.
+    pub fn watch<S: DerivedState>(&self, name: &'static str, rows: impl IntoIterator<Item = RowSet>, state: &Arc<S>) {
+        self.add(Registration { is_watcher: true, ..Registration::new(name, rows, state) });
+    }
+
+    fn add(&self, registration: Registration) {
+        let added = Arc::new(registration);
         self.0.rcu(|registered| registered.iter().filter(|cache| cache.is_used()).chain([&added]).cloned().collect::<Vec<_>>());
     }
 
     /// Registers the keys of this node. They are updated before all other caches, whose values they decrypt.
     pub fn register_keys<S: DerivedState>(&self, rows: impl IntoIterator<Item = RowSet>, state: &Arc<S>) {
-        let added = Registration::new("keys", rows, state);
+        let added = Arc::new(Registration::new("keys", rows, state));
         self.0.rcu(|registered| [&added].into_iter().chain(registered.iter()).cloned().collect::<Vec<_>>());
     }
 
-    /// Reports whether a cache is derived from `key`, which is a row of the core.
+    /// Reports whether a cache that requests read is derived from `key`, which is a row of the core.
     pub fn covers_core_row(&self, key: &RowKey) -> bool {
         let in_namespace = path_in_namespace(key);
-        key.path.starts_with(keys::OWN) && self.0.load().iter().flat_map(|cache| &cache.rows).any(|rows| rows.contains(key, in_namespace))
+        let registered = self.0.load();
+        let mut cached = registered.iter().filter(|cache| !cache.is_watcher).flat_map(|cache| &cache.rows);
+        key.path.starts_with(keys::OWN) && cached.any(|rows| rows.contains(key, in_namespace))
     }
 
     /// Drops all decrypted values, because this node was sealed.

@@ -58,12 +58,12 @@ pub use controller::{OutageReturnConfig, OutageReturnService};
 pub use divergence::{Divergence, DivergenceApi, TimelineService};
 pub use dry_run::DRY_RUN;
 pub use feature_usage::FeatureUsage;
-pub use gate::SyncGate;
+pub use gate::{SyncGate, Urgency};
 pub use peers::PrimaryCircuitBreaker;
 pub use protocol::{
-    BootstrapPackage, Distance, FORWARDED_HEADER, FenceError, FileReport, ForwardError, HistoryResponse, PeerNodeService, PortCheckError,
-    PrimaryClient, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse, PromotionAck, PromotionNotice, RawRequest, RawResponse,
-    RequestServer, SecondaryService, SiteState, Upstream,
+    BootstrapPackage, Distance, FORWARDED_HEADER, FenceError, FileReport, ForwardError, HistoryResponse, Offer, PeerNodeService,
+    PortCheckError, PrimaryClient, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse, PromotionAck, PromotionNotice, RawRequest,
+    RawResponse, RequestServer, SecondaryService, SiteState, Upstream,
 };
 pub use record::{SuccessorCluster, promotions};
 pub use service::ReplicationService;

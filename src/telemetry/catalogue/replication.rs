@@ -72,6 +72,11 @@ pub const REPLICATION: &[Metric] = &[
         "commits",
         "Changes of portable rows that this secondary sent to its primary, by `outcome`: `committed`, `conflict`, `refused` or `unknown`.",
     ),
+    counter(
+        "coffer_replication_delegated_confirmations_total",
+        "requests",
+        "Forwarded writes whose confirmation the primary left to this secondary, by `confirmed_by`: `secondary`, or `primary` if this site was late or fenced, which costs a round trip.",
+    ),
     summary("coffer_replication_sync_wait", "ms", "Time that a write waited for secondaries."),
     counter(
         "coffer_replication_unconfirmed_requests_total",

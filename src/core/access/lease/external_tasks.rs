@@ -166,13 +166,18 @@ impl LeaseManager {
     /// task.
     pub fn spawn_task(self: &Arc<Self>, id: &str) {
         let (leases, id) = (self.clone(), id.to_owned());
-        let mut background = self.background.lock().unwrap_or_else(PoisonError::into_inner);
-        while background.try_join_next().is_some() {}
-        background.spawn(async move {
+        self.spawn(async move {
             if let Err(error) = leases.run_task(&id).await {
                 tracing::warn!(%error, "the external task of a request failed");
             }
         });
+    }
+
+    /// Runs `task` until this node is no longer active.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut background = self.background.lock().unwrap_or_else(PoisonError::into_inner);
+        while background.try_join_next().is_some() {}
+        background.spawn(task);
     }
 
     /// Aborts all background tasks, because this node is no longer active.

@@ -25,6 +25,7 @@ mod tests;
 mod token_watch;
 mod workers;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
@@ -60,6 +61,8 @@ pub struct LeaseManager {
     workers: RevocationWorkers,
     /// External tasks that run after their clients have received their responses.
     background: Mutex<JoinSet<()>>,
+    /// Ids of revoked portable leases whose rows are being deleted.
+    removals: Mutex<BTreeSet<String>>,
 }
 
 impl fmt::Debug for LeaseManager {
@@ -79,6 +82,7 @@ impl LeaseManager {
             tokens,
             mounts,
             background: Mutex::default(),
+            removals: Mutex::default(),
         }
     }
 

@@ -86,7 +86,7 @@ impl DerivedState for QueueReader {
 impl QueueReader {
     pub(super) fn new(ctx: &NodeContext, scope: Scope) -> Arc<Self> {
         let reader = Arc::new(Self { scope, clock: ctx.clock.clone(), state: Mutex::default(), due_soon: Notify::new() });
-        ctx.caches.register("expiration queue", [keys::expirations(scope).into()], &reader);
+        ctx.caches.watch("expiration queue", [keys::expirations(scope).into()], &reader);
         reader
     }
 

@@ -12,14 +12,20 @@ use coffer_sdk::EngineError;
 pub(crate) const MOUNT_REMOVED: &str = "the mount of this lease was removed before the lease was revoked. Delete the credential in the \
                                         external system, then remove the lease with sys/leases/revoke-force";
 
+/// Reports whether the lease `id` exists, is portable, and is not that of a token.
+pub(super) fn is_portable_secret(txn: &mut Txn, id: &str) -> Result<bool, BarrierError> {
+    Ok(portable::is_portable(id) && matches!(txn.peek_json(&keys::lease(id))?, Some(StoredLease::Secret(_))))
+}
+
 impl LeaseManager {
     /// Revokes the lease `id`, if it exists. Revoking the lease of a token revokes the token.
     ///
     /// # Errors
     /// If the engine fails to revoke it.
     pub(crate) async fn revoke(&self, txn: &mut Txn, id: &str) -> Result<(), EngineError> {
-        if portable::is_portable(id) && matches!(txn.peek_json(&keys::lease(id))?, Some(StoredLease::Secret(_))) {
-            return Box::pin(self.revoke_portable(id)).await;
+        if is_portable_secret(txn, id)? {
+            let Some(removal) = Box::pin(self.revoke_portable(id)).await? else { return Ok(()) };
+            return self.settle(removal, self.ctx.now()).await;
         }
         match find(txn, id)? {
             None => Ok(()),

@@ -3,9 +3,12 @@
 //! A revocation is recorded and confirmed before the external system is changed, and is final. So no site renews what another one has
 //! deleted, and two sites may revoke the same lease.
 
+use std::collections::BTreeSet;
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use super::lookup::{LeaseRecord, find};
+use super::revoke::is_portable_secret;
 use super::{LeaseManager, metrics};
 use crate::access::Lease;
 use crate::base::{keys, portable};
@@ -73,8 +76,8 @@ impl LeaseManager {
         Ok(())
     }
 
-    /// Revokes a portable lease, in transactions of its own.
-    pub(super) async fn revoke_portable(&self, id: &str) -> Result<(), EngineError> {
+    /// Revokes a portable lease, in transactions of its own. Returns one that only deletes its rows, if that is left to do.
+    pub(super) async fn revoke_portable(&self, id: &str) -> Result<Option<Txn>, EngineError> {
         let recorded = self.ctx.write(|txn| {
             let Some(LeaseRecord::Secret(lease)) = find(txn, id)? else { return Ok(()) };
             self.check_revocable(txn, &lease)?;
@@ -83,11 +86,64 @@ impl LeaseManager {
         recorded.await?;
         let began = Instant::now();
         let mut txn = self.begin()?;
-        let Some(LeaseRecord::Secret(lease)) = find(&mut txn, id)? else { return Ok(()) };
+        let Some(LeaseRecord::Secret(lease)) = find(&mut txn, id)? else { return Ok(None) };
         self.mounts.revoke(&lease, &mut txn).await?;
+        // The rows of an engine may be the revocation itself.
+        let has_engine_rows = !txn.is_read_only();
         Self::remove(&mut txn, &lease);
         metrics::revoked(began);
-        self.settle(txn, self.ctx.now()).await
+        if has_engine_rows {
+            return self.settle(txn, self.ctx.now()).await.map(|()| None);
+        }
+        Ok(Some(txn))
+    }
+
+    /// As [`Self::revoke`], but deletes the rows of a portable lease in the background, which saves the client a round trip.
+    ///
+    /// # Errors
+    /// If the engine fails to revoke the lease.
+    pub(crate) async fn revoke_for_client(self: &Arc<Self>, txn: &mut Txn, id: &str) -> Result<(), EngineError> {
+        if !is_portable_secret(txn, id)? {
+            return self.revoke(txn, id).await;
+        }
+        let Some(removal) = Box::pin(self.revoke_portable(id)).await? else { return Ok(()) };
+        let guard = RemovalGuard::new(self.clone(), id.to_owned());
+        self.spawn(async move {
+            // Otherwise the recorded revocation is attempted again.
+            if let Err(error) = guard.leases.settle(removal, guard.leases.ctx.now()).await {
+                tracing::debug!(%error, "failed to delete a revoked lease");
+            }
+            drop(guard);
+        });
+        Ok(())
+    }
+
+    /// Reports whether this node has revoked the lease `id`, and is deleting its rows.
+    pub(crate) fn is_being_removed(&self, id: &str) -> bool {
+        self.removals().contains(id)
+    }
+
+    fn removals(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.removals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Hides a revoked lease from lookups until it is dropped.
+struct RemovalGuard {
+    leases: Arc<LeaseManager>,
+    id: String,
+}
+
+impl RemovalGuard {
+    fn new(leases: Arc<LeaseManager>, id: String) -> Self {
+        leases.removals().insert(id.clone());
+        Self { leases, id }
+    }
+}
+
+impl Drop for RemovalGuard {
+    fn drop(&mut self) {
+        self.leases.removals().remove(&self.id);
     }
 }
 

@@ -37,7 +37,7 @@ impl DerivedState for TokenWatch {
 impl TokenWatch {
     pub(super) fn new(ctx: &NodeContext) -> Arc<Self> {
         let watch = Arc::<Self>::default();
-        ctx.caches.register("portable tokens", [keys::tokens(Scope::Shared).into()], &watch);
+        ctx.caches.watch("portable tokens", [keys::tokens(Scope::Shared).into()], &watch);
         watch
     }
 

@@ -22,11 +22,13 @@ use batch::CombinedBatch;
 use coffer_pool::holding_slot;
 use coffer_state_machine::{Batch, WalPositions};
 use coffer_storage::StateStore;
-use coffer_types::{Revision, RowKey, Term};
+use coffer_types::{Revision, RowKey, Scope, Term};
 pub use view::ProposedView;
 
 /// Longest time that a group waits for further writers, whose handlers may be slow.
 const OPEN_MAX: Duration = Duration::from_millis(if cfg!(test) { 10_000 } else { 10 });
+/// Longer for a group that the primary commits: each further group costs a round trip.
+const REMOTE_OPEN_MAX: Duration = OPEN_MAX.saturating_mul(10);
 /// Provisional revisions are unique and above every log index, so caches that compare revisions stay correct.
 const PROVISIONAL_REVISION_MIN: u64 = 1 << 63;
 const COMBINED_WRITES: &str = "coffer_combined_writes_total";
@@ -141,13 +143,15 @@ impl Combiner {
         row_lock: &mut RowLockGuard,
         propose: impl FnOnce(Option<Term>, Batch) -> F,
     ) -> GroupOutcome {
+        let is_remote = store.role().is_secondary() && batch.ops.iter().any(|op| op.key().scope == Scope::Shared);
+        let open_max = if is_remote { REMOTE_OPEN_MAX } else { OPEN_MAX };
         let group = Arc::new(CommitGroup { batch: Mutex::new(Some(CombinedBatch::default())), ..CommitGroup::default() });
         let mut proposer = ProposerGuard { combiner: self, group: group.clone(), outcome: GroupOutcome::Aborted };
         if !self.append(&group, store, term, batch, row_lock) {
             return proposer.outcome;
         }
         // Either way, the group closes.
-        let _ = tokio::time::timeout(OPEN_MAX, group.close.notified()).await;
+        let _ = tokio::time::timeout(open_max, group.close.notified()).await;
         let Some(combined) = group.batch().take() else { return proposer.outcome };
         proposer.outcome = GroupOutcome::Unknown;
         proposer.outcome = propose(combined.term, combined.into_batch()).await;

@@ -10,7 +10,7 @@ use super::{NodeContext, SealedError, WriteError};
 use crate::base::combining::{Combiner, Combining, GroupOutcome};
 use crate::base::footprint::{Footprint, TrackedWrite};
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{keys, portable};
+use crate::base::portable;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_pool::holding_slot;
 use coffer_raft::CommitError;
@@ -133,9 +133,10 @@ impl NodeContext {
             return Ok(None);
         }
         let may_open = matches!(combining, Combining::MayOpen) && Combiner::is_worthwhile(&batch, row_lock);
-        if must_join || may_open && self.is_combinable(&batch) {
+        if must_join || may_open && self.is_combinable(batch.ops.iter().map(Op::key)) {
+            let propose = |term, batch| self.propose_group(term, batch);
             // Boxed: the future would make every request larger.
-            return holding_slot(Box::pin(self.commit_in_group(term, combining, batch, tracked, row_lock))).await;
+            return holding_slot(Box::pin(self.commit_in_group(term, combining, batch, tracked, row_lock, propose))).await;
         }
         // A replaced state gets rows of its own, from the same process that blocks other writes.
         let is_replaced = || matches!(self.store.role(), ReplicationRole::Secondary { sync: SyncState::Initial, .. });
@@ -189,24 +190,24 @@ impl NodeContext {
         self.is_closed.load(Ordering::SeqCst) || self.are_writes_paused(Scope::Shared)
     }
 
-    /// Caches don't contain proposed rows, so a later member would miss such a write. No request reads the expiration queue.
-    fn is_combinable(&self, batch: &Batch) -> bool {
-        let is_cached = |key: &RowKey| self.caches.covers_core_row(key) && keys::split_expiration(&key.path).is_none();
-        !self.are_writes_held() && !batch.ops.iter().map(Op::key).any(is_cached)
+    /// Caches don't contain proposed rows, so a later member would miss such a write.
+    pub(super) fn is_combinable<'k>(&self, mut written: impl Iterator<Item = &'k RowKey>) -> bool {
+        !self.are_writes_held() && !written.any(|key| self.caches.covers_core_row(key))
     }
 
-    async fn commit_in_group(
+    pub(super) async fn commit_in_group<F: Future<Output = GroupOutcome>>(
         &self,
         term: Option<Term>,
         combining: &Combining,
         batch: Batch,
         tracked: Option<TrackedWrite>,
         row_lock: &mut RowLockGuard,
+        propose: impl FnOnce(Option<Term>, Batch) -> F,
     ) -> Result<Option<WalPositions>, WriteError> {
         let outcome = match combining {
-            Combining::MustJoin(_) if !self.is_combinable(&batch) => GroupOutcome::Aborted,
+            Combining::MustJoin(_) if !self.is_combinable(batch.ops.iter().map(Op::key)) => GroupOutcome::Aborted,
             Combining::MustJoin(view) => self.combiner.join(view, &*self.store, term, batch, row_lock).await,
-            _ => self.combiner.lead(&*self.store, term, batch, row_lock, |term, batch| self.propose_group(term, batch)).await,
+            _ => self.combiner.lead(&*self.store, term, batch, row_lock, propose).await,
         };
         match outcome {
             GroupOutcome::Committed(positions) => {

@@ -6,11 +6,12 @@ use tokio::sync::RwLockWriteGuard;
 use tokio::time::timeout;
 
 use super::{NodeContext, RemoteCommit, SiteSet, WriteError};
+use crate::base::combining::GroupOutcome;
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{Combining, CommitError, Placement, keys, portable};
-use coffer_barrier::{BarrierError, Txn};
+use crate::base::{Combining, CommitError, Footprint, Placement, keys, portable};
+use coffer_barrier::{BarrierError, SharedPart, Txn, Write, decrypt_value};
 use coffer_sdk::{EngineError, Mount};
-use coffer_state_machine::WalPositions;
+use coffer_state_machine::{Batch, Precondition, WalPositions};
 use coffer_types::limits::FAILOVER_WAIT_MAX;
 use coffer_types::{KeyPrefix, Scope, Term, Timestamp};
 
@@ -70,11 +71,7 @@ impl NodeContext {
         row_lock: &mut RowLockGuard,
     ) -> Result<Option<WalPositions>, WriteError> {
         if self.is_forwarded(&txn) {
-            // The transaction has read proposed rows, which may never be committed.
-            if matches!(combining, Combining::MustJoin(_)) {
-                return Ok(None);
-            }
-            return self.commit_through_primary(term, txn, now, row_lock).await;
+            return self.commit_forwarded(term, combining, txn, now, row_lock).await;
         }
         let needs_confirmation = txn.needs_confirmation();
         txn.mark_critical();
@@ -88,6 +85,77 @@ impl NodeContext {
         Ok(positions)
     }
 
+    /// Writers of one row share a commit on the primary, as they share a log entry there.
+    async fn commit_forwarded(
+        &self,
+        term: Option<Term>,
+        combining: &Combining,
+        txn: Txn,
+        now: Timestamp,
+        row_lock: &mut RowLockGuard,
+    ) -> Result<Option<WalPositions>, WriteError> {
+        if !self.row_locks.acquire(self.row_locks.rows_to_lock(txn.written_rows()), row_lock).await {
+            return Ok(None);
+        }
+        let written = || txn.written_rows().map(|(key, _)| key);
+        if let Some(group) = self.combiner.blocking_group(written().chain(row_lock.keys()), combining) {
+            group.flush().await;
+            return Ok(None);
+        }
+        // A group has one message, with the set's level and without a local part.
+        let is_raised = Footprint::current().is_some_and(|footprint| footprint.state().is_raised);
+        let is_plain = !is_raised && !txn.needs_confirmation() && written().all(|key| key.scope == Scope::Shared);
+        let may_combine = is_plain && self.is_combinable(written());
+        match combining {
+            // The transaction has read proposed rows, which may never be committed.
+            Combining::MustJoin(_) if !may_combine => return Ok(None),
+            Combining::MustJoin(_) => {}
+            Combining::MayOpen if may_combine && row_lock.has_waiters() => {}
+            Combining::MayOpen | Combining::Never => return self.commit_through_primary(term, txn, now, row_lock).await,
+        }
+        self.commit_in_group(term, combining, txn.into_batch(now), None, row_lock, |term, batch| self.forward_group(term, batch)).await
+    }
+
+    /// A refusal may concern one member only. Each gets its own error in a later attempt, which it runs alone.
+    async fn forward_group(&self, term: Option<Term>, batch: Batch) -> GroupOutcome {
+        match self.forward_batch(term, batch).await {
+            Ok(RemoteCommit::Done(position)) => GroupOutcome::Committed(WalPositions { performance: position, ..self.store.positions() }),
+            Err(WriteError::Commit(CommitError::Unknown)) => GroupOutcome::Unknown,
+            Ok(RemoteCommit::Conflict | RemoteCommit::Promoted) | Err(_) => GroupOutcome::Aborted,
+        }
+    }
+
+    async fn forward_batch(&self, term: Option<Term>, batch: Batch) -> Result<RemoteCommit, WriteError> {
+        self.prove_term(term).await?;
+        let view = self.store.reader();
+        let mut part = SharedPart { read: Vec::new(), written: Vec::new() };
+        for Precondition::Unchanged { key, since } in batch.preconditions {
+            if view.get(&key).map_err(BarrierError::from)?.map(|row| row.revision) != since {
+                return Ok(RemoteCommit::Conflict);
+            }
+            part.read.extend((key.scope == Scope::Shared).then_some(key));
+        }
+        let keyring = self.keys()?.keyring.clone();
+        for op in batch.ops {
+            // A writer of local rows has joined the group.
+            if op.key().scope != Scope::Shared {
+                return Ok(RemoteCommit::Conflict);
+            }
+            let plaintext = op.value().map(|value| decrypt_value(&keyring, op.key(), value)).transpose()?;
+            part.written.push((op.key().clone(), plaintext.map_or(Write::Delete, Write::Put)));
+        }
+        let needs_confirmation = false;
+        self.sites()?.commit_on_primary(part, &*view, needs_confirmation).await
+    }
+
+    /// No entry of this cluster's log proves the term of a commit on the primary.
+    async fn prove_term(&self, term: Option<Term>) -> Result<(), EngineError> {
+        if term.is_some() {
+            self.raft.read_barrier().await.map_err(|error| EngineError::Unavailable(error.to_string()))?;
+        }
+        Ok(())
+    }
+
     /// Commits the shared part on the primary, and then the local part here. Row locks keep other writers from the local rows in between.
     async fn commit_through_primary(
         &self,
@@ -96,13 +164,7 @@ impl NodeContext {
         now: Timestamp,
         row_lock: &mut RowLockGuard,
     ) -> Result<Option<WalPositions>, WriteError> {
-        if !self.row_locks.acquire(self.row_locks.rows_to_lock(txn.written_rows()), row_lock).await {
-            return Ok(None);
-        }
-        // No entry of this cluster's log proves the term.
-        if term.is_some() {
-            self.raft.read_barrier().await.map_err(|error| EngineError::Unavailable(error.to_string()))?;
-        }
+        self.prove_term(term).await?;
         if !txn.is_current_in(&*self.store.reader())? {
             return Ok(None);
         }

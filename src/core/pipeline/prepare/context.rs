@@ -1,6 +1,7 @@
 //! A request with its origin and its time.
 
 use super::approval::ApprovalSource;
+use crate::replication::Offer;
 use coffer_sdk::{Caller, Request};
 use coffer_types::Timestamp;
 
@@ -17,6 +18,7 @@ pub enum RequestOrigin<'a> {
         id: &'a str,
         /// The client, as authenticated by the secondary.
         caller: &'a Caller,
+        offer: Offer,
     },
 }
 

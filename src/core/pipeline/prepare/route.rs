@@ -108,6 +108,11 @@ impl<'c> RouteTarget<'c> {
         }
     }
 
+    /// Returns `sent` as the handler receives it.
+    pub fn handler_request<'a>(&'a self, sent: &'a Request) -> &'a Request {
+        self.for_handler.as_deref().unwrap_or(sent)
+    }
+
     /// Creates the call of the endpoint.
     pub fn call<'a>(
         &'a self,
@@ -120,7 +125,7 @@ impl<'c> RouteTarget<'c> {
         'c: 'a,
     {
         Call {
-            request: self.for_handler.as_deref().unwrap_or(ctx.request),
+            request: self.handler_request(ctx.request),
             operation,
             path: self.path,
             route: self.route,

@@ -10,6 +10,7 @@ use crate::access::identity::Login;
 use crate::access::mfa::UsedPasscode;
 use crate::base::Durability;
 use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
+use coffer_sites::{Delegation, Primacy};
 use coffer_types::object;
 
 const ADMIT: &str = "sys/internal/identity/admit";
@@ -18,6 +19,7 @@ const REPORT: &str = "sys/internal/mounts/report";
 const LEASE_OPERATION: &str = "sys/internal/plugins/lease";
 const COMMIT: &str = "sys/internal/portable/commit";
 const ABSENT_SITES: &str = "sys/internal/portable/absent-sites";
+const CONFIRM: &str = "sys/internal/replication/confirm";
 const READ_INDEX: &str = "sys/internal/replication/read-index";
 
 /// A call of a secondary.
@@ -36,6 +38,8 @@ pub enum PrimaryCall {
     AbsentSites,
     /// Returns the primary's position, and a [`ReadIndex`].
     ReadIndex,
+    /// Returns a confirmation to the primary. Returns its warnings.
+    Confirm(Delegation),
 }
 
 /// Passcodes that a login at a secondary uses.
@@ -97,6 +101,12 @@ pub struct AbsentSites {
 #[derive(Serialize, Deserialize)]
 pub struct ReadIndex {
     pub generation: u64,
+    /// The claim that the secondary must check, if it has offered to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub primacy: Option<Primacy>,
+    /// Whether a [`PrimaryCall::Commit`] may contain the entity of a first login.
+    #[serde(default)]
+    pub commits_entities: bool,
 }
 
 impl PrimaryCall {
@@ -109,6 +119,7 @@ impl PrimaryCall {
             Self::Commit(writes) => (COMMIT, json!(writes)),
             Self::AbsentSites => (ABSENT_SITES, json!({})),
             Self::ReadIndex => (READ_INDEX, json!({})),
+            Self::Confirm(delegation) => (CONFIRM, json!(delegation)),
         };
         PrimaryWriteRequest::of_cluster(String::new(), path, object(data))
     }
@@ -127,6 +138,7 @@ impl PrimaryCall {
             COMMIT => take(data).map(Self::Commit),
             ABSENT_SITES => Ok(Self::AbsentSites),
             READ_INDEX => Ok(Self::ReadIndex),
+            CONFIRM => take(data).map(Self::Confirm),
             _ => return None,
         })
     }

@@ -4,8 +4,8 @@ use tokio::time::sleep;
 
 use super::freshness::Freshness;
 use crate::access::token::{TokenError, id};
-use crate::base::{NodeState, Placement, RequestError, SiteSet as _, portable};
-use crate::pipeline::prepare::{AuthorizedRequest, RequestContext, RequestOrigin};
+use crate::base::{NodeState, Placement, RequestError, SiteSet as _, keys, portable};
+use crate::pipeline::prepare::{AuthorizedRequest, RequestContext, RequestOrigin, RouteTarget};
 use coffer_barrier::Txn;
 use coffer_sdk::{CatchUp, EngineError, Request, Revocation, Route};
 use coffer_storage::ReadView;
@@ -21,15 +21,45 @@ fn names_portable_id(request: &Request) -> bool {
     fields.chain([request.path.as_str()]).any(portable::is_portable)
 }
 
+/// When a site catches up for a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum CatchUpTime {
+    Before,
+    /// While the request runs. It revokes one token or lease that this site has, so the primary checks that row.
+    During,
+}
+
 impl Freshness {
-    /// Reports whether this site must be current before it runs the request.
-    pub fn must_be_current(&self, request: &Request, route: &Route) -> bool {
-        if route.catch_up != CatchUp::First {
-            return false;
+    /// Returns `None` unless this site must be current for the request.
+    pub fn catch_up_time(&self, ctx: RequestContext<'_>, target: &RouteTarget<'_>) -> Option<CatchUpTime> {
+        if target.route.catch_up != CatchUp::First {
+            return None;
         }
         // A site that is cut off still revokes its local leases by prefix. It fails at the first portable one.
-        let is_bulk = route.revocation == Some(Revocation::Prefix) && self.sites.uses_portable_rows() && !self.sites.is_cut_off();
-        is_bulk || names_portable_id(request)
+        if target.route.revocation == Some(Revocation::Prefix) && self.sites.uses_portable_rows() && !self.sites.is_cut_off() {
+            return Some(CatchUpTime::Before);
+        }
+        let is_known = || self.has_revocation_target(ctx, target) == Some(true);
+        names_portable_id(ctx.request).then(|| if is_known() { CatchUpTime::During } else { CatchUpTime::Before })
+    }
+
+    /// Returns `None` unless the request names a single token or lease to revoke.
+    fn has_revocation_target(&self, ctx: RequestContext<'_>, target: &RouteTarget<'_>) -> Option<bool> {
+        let mut txn = self.context.begin().ok()?;
+        let namespace = &target.mounted.mount.namespace;
+        let field = |name| target.handler_request(ctx.request).data.text(name).ok().flatten();
+        match target.route.revocation? {
+            Revocation::Token => match field("accessor") {
+                Some(accessor) => Some(self.tokens.by_accessor(&mut txn, &namespace.id, &accessor, ctx.now).ok()?.is_some()),
+                None => Some(self.tokens.find(&mut txn, &Secret::new(field("token")?), ctx.now).is_ok()),
+            },
+            Revocation::Lease => {
+                let in_path = Some(target.captures.get("url_lease_id").to_owned()).filter(|id| !id.is_empty());
+                let id = in_path.or_else(|| field("lease_id"))?;
+                txn.exists(&keys::lease(&[namespace.path.as_str(), &id].concat())).ok()
+            }
+            Revocation::Prefix => None,
+        }
     }
 
     /// Reports whether `error` may only mean that this site is behind.
@@ -41,6 +71,7 @@ impl Freshness {
             (RequestError::Engine(EngineError::Invalid(_) | EngineError::Forbidden(_)), Some(CatchUp::AfterRejection)) => {
                 names_portable_id(request)
             }
+            (RequestError::Engine(_), Some(CatchUp::First)) => names_portable_id(request),
             _ => false,
         };
         is_about_portable_id && matches!(ctx.origin, RequestOrigin::Client) && self.context.store.role().set().is_some()

@@ -7,9 +7,10 @@
 //! | the secondary sends the rows, until a primary has received them | nothing is written |
 //! | the primary checks the filter and the hashes | nothing is written. After a conflict, the secondary catches up and runs the request again |
 //! | the primary commits, and responds | the outcome is unknown |
-//! | the secondary receives the record | the outcome is unknown |
+//! | the secondary receives the record, and confirms it (`forwarder`) | the outcome is unknown |
 //! | the secondary commits its local rows (`base::context::portable`) | new rows only expire, but a spent use stays spent |
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -18,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::call::{CommitResult, PrimaryCall, SharedWrites, parse_response};
 use super::sites::Sites;
-use crate::base::{CommitError, Footprint, NodeState, RemoteCommit, RequestError, SiteSet as _, WriteError, portable};
+use crate::base::{CommitError, Footprint, NodeState, RemoteCommit, RequestError, SiteSet as _, WriteError, identity_keys, portable};
 use crate::replication::PrimaryWriteResponse;
 use coffer_barrier::{BarrierError, SharedPart, Txn, Write};
 use coffer_replication::RowFilter as _;
@@ -72,9 +73,6 @@ impl SharedWrites {
             }
         }
         txn.mark_critical();
-        if self.needs_confirmation {
-            txn.require_confirmation();
-        }
         Ok(true)
     }
 }
@@ -89,6 +87,8 @@ impl Sites {
     ) -> Result<RemoteCommit, WriteError> {
         let writes = SharedWrites::new(part, view, needs_confirmation)?;
         let result = self.exchange_commit(&PrimaryCall::Commit(writes)).await;
+        // The primary may have an earlier release by now.
+        self.commits_entities.fetch_and(result.is_ok(), Ordering::Relaxed);
         let outcome = match &result {
             Ok(RemoteCommit::Done(_)) => "committed",
             Ok(RemoteCommit::Conflict | RemoteCommit::Promoted) => "conflict",
@@ -133,17 +133,16 @@ impl Sites {
 
     /// On the primary: commits the writes of the secondary `id`.
     pub async fn commit_for_secondary(&self, id: &str, writes: SharedWrites) -> Result<CommitResult, RequestError> {
-        if !self.context.store.capabilities().shared_writes {
-            return Err(RequestError::NoActive);
-        }
+        let footprint = Footprint::current().filter(|_| self.context.store.capabilities().shared_writes).ok_or(RequestError::NoActive)?;
         let writes = self.check_commit(id, writes)?;
-        Footprint::current().inspect(|footprint| footprint.raise(writes.durability));
+        footprint.raise(writes.durability);
         let committed = self.context.write(|txn| writes.apply(txn)).await?;
-        Footprint::current().inspect(|footprint| self.gate.delegate_confirmation(footprint, id));
+        footprint.state().is_lease_change = committed && writes.needs_confirmation;
         Ok(CommitResult { committed })
     }
 
-    /// A secondary writes only rows that its filter selects: portable ones, and those of auth methods, where a login spends a secret ID.
+    /// A secondary writes only rows that its filter selects: portable ones, and those of a login: its entity, and the rows of the auth method,
+    /// where it spends a secret ID.
     fn check_commit(&self, id: &str, mut commit: SharedWrites) -> Result<SharedWrites, EngineError> {
         let filter = self.replication.filters.filter_of(id).map_err(EngineError::Unavailable)?;
         let is_selected = |path: &str| filter.as_ref().is_none_or(|filter| filter.selects(path));
@@ -154,7 +153,8 @@ impl Sites {
         };
         // Existing tokens and leases outlive the setting.
         let has_portable_rows = self.uses_portable_rows();
-        let is_writable = |path: &str| has_portable_rows && portable::home_mount_of_row(path).is_some() || is_of_auth_method(path);
+        let is_of_token = |path: &str| portable::home_mount_of_row(path).is_some() || identity_keys::is_of_new_entity(path);
+        let is_writable = |path: &str| has_portable_rows && is_of_token(path) || is_of_auth_method(path);
         if !commit.written.iter().all(|(path, _)| is_selected(path) && is_writable(path)) {
             return Err(EngineError::Unavailable("the primary's settings or paths filter don't let this site write these rows".to_owned()));
         }

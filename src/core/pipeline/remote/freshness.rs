@@ -2,21 +2,20 @@
 //! has applied it. One message serves all requests that wait. The same message keeps a secondary within `max_staleness`.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::call::{PrimaryCall, ReadIndex, parse_response};
 use super::forwarder::PrimaryForwarder;
 use super::sites::Sites;
 use crate::access::token::TokenStore;
-use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, RequestError, StartError, keys, prove_sync};
+use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, RequestError, Rounds, StartError, keys, prove_sync};
 use crate::node::lifecycle::Lifecycle;
 use crate::pipeline::prepare::path_rules::is_operational;
-use crate::replication::SyncGate;
+use crate::replication::{Offer, SyncGate, Urgency};
 use coffer_sdk::{EngineError, Request};
 use coffer_state_machine::SyncState;
 use coffer_types::limits::FAILOVER_WAIT_MAX;
@@ -32,28 +31,7 @@ const TICK: Duration = Duration::from_millis(500);
 const REFRESHES: u32 = 8;
 
 /// The primary's generation and position, or the reason why they are unknown.
-type RoundResult = Result<(u64, Position), String>;
-
-/// Single flight for the primary's read index.
-#[derive(Debug, Default)]
-pub struct ReadIndexRounds {
-    started: AtomicU64,
-    /// The number and result of the last round that has finished.
-    last: Mutex<Option<(u64, RoundResult)>>,
-}
-
-impl ReadIndexRounds {
-    /// Returns the result of a round that began after this call.
-    async fn next(&self, round: impl Future<Output = RoundResult>) -> RoundResult {
-        let earlier = self.started.load(Ordering::SeqCst);
-        let mut last = self.last.lock().await;
-        if let Some((_, result)) = last.as_ref().filter(|(number, _)| *number > earlier) {
-            return result.clone();
-        }
-        let number = self.started.fetch_add(1, Ordering::SeqCst) + 1;
-        last.insert((number, round.await)).1.clone()
-    }
-}
+pub type RoundResult = Result<(u64, Position), String>;
 
 /// Establishes that this site has all acknowledged writes.
 pub struct Freshness {
@@ -63,7 +41,7 @@ pub struct Freshness {
     pub gate: Arc<SyncGate>,
     pub primary: Arc<PrimaryForwarder>,
     pub sites: Arc<Sites>,
-    pub read_index_rounds: ReadIndexRounds,
+    pub read_index_rounds: Rounds<RoundResult>,
 }
 
 prove_sync!(Freshness: context, lifecycle, tokens, gate, primary, sites, read_index_rounds);
@@ -86,6 +64,10 @@ impl Freshness {
     }
 
     pub async fn catch_up_with_primary(&self) -> Result<(), String> {
+        self.catch_up(Urgency::Request).await
+    }
+
+    async fn catch_up(&self, urgency: Urgency) -> Result<(), String> {
         let role = self.context.store.role();
         if !role.is_secondary() {
             if !role.may_write(Scope::Shared) {
@@ -94,29 +76,42 @@ impl Freshness {
             if self.context.are_writes_paused(Scope::Shared) {
                 return Err("it has returned from an outage, and waits for its secondaries".to_owned());
             }
-            return self.gate.confirm_primacy().await;
+            return self.gate.confirm_primacy(urgency).await;
         }
-        let round = timeout(FAILOVER_WAIT_MAX, self.read_index_rounds.next(self.request_read_index()));
-        let (generation, position) = round.await.map_err(|_| "it does not respond")??;
+        let round = Box::pin(self.request_read_index(urgency));
+        let round = async { if urgency == Urgency::Request { self.read_index_rounds.join(round).await } else { round.await } };
+        let (generation, position) = timeout(FAILOVER_WAIT_MAX, round).await.map_err(|_| "it does not respond")??;
         let is_applied = self.primary.wait_until_replicated(position).await;
         let role = self.context.store.role();
         let is_current = is_applied && role.sync() == Some(SyncState::Streaming) && role.generation().0 == generation;
         if is_current { Ok(()) } else { Err("this cluster is still catching up".to_owned()) }
     }
 
-    async fn request_read_index(&self) -> RoundResult {
-        let response = self.primary.call(&PrimaryCall::ReadIndex).await.map_err(|_| "it is unreachable")?;
-        let ReadIndex { generation } = parse_response(&response).ok_or("it runs an earlier version")?;
-        Ok((generation, response.position))
+    async fn request_read_index(&self, urgency: Urgency) -> RoundResult {
+        let unreachable = |_| "it is unreachable";
+        let parse = |response| parse_response::<ReadIndex>(response).ok_or("it runs an earlier version");
+        let (response, group) = self.primary.send_reading_group(PrimaryCall::ReadIndex.encode(), urgency).await.map_err(unreachable)?;
+        let index = parse(&response)?;
+        self.sites.commits_entities.store(index.commits_entities, Ordering::Relaxed);
+        if index.primacy.is_none_or(|primacy| primacy.holds_in(group.as_ref())) {
+            return Ok((index.generation, response.position));
+        }
+        // The group may have changed between the two reads. The primary reads it this time.
+        let repeated = self.primary.call(&PrimaryCall::ReadIndex).await.map_err(unreachable)?;
+        Ok((parse(&repeated)?.generation, repeated.position))
     }
 
-    /// On the primary: confirms that its position covers all acknowledged writes.
-    pub async fn read_index_for_secondary(&self) -> Result<ReadIndex, RequestError> {
-        self.gate.confirm_primacy().await.map_err(|_| RequestError::NoActive)?;
+    /// On the primary: confirms that its position covers all acknowledged writes, or leaves the read of the group to the secondary.
+    pub async fn read_index_for_secondary(&self, offer: Offer) -> Result<ReadIndex, RequestError> {
+        if !offer.proves_primacy {
+            self.gate.confirm_primacy(Urgency::Request).await.map_err(|_| RequestError::NoActive)?;
+        }
         self.context.raft.read_barrier().await.map_err(|_| RequestError::NoActive)?;
+        let primacy = self.gate.primacy().map_err(|_| RequestError::NoActive)?.filter(|_| offer.proves_primacy);
         let view = self.context.store.reader();
         let is_current = view.role().is_primary() && view.capabilities().shared_writes && !self.context.are_writes_paused(Scope::Shared);
-        if is_current { Ok(ReadIndex { generation: view.role().generation().0 }) } else { Err(RequestError::NoActive) }
+        let index = ReadIndex { generation: view.role().generation().0, primacy, commits_entities: true };
+        if is_current { Ok(index) } else { Err(RequestError::NoActive) }
     }
 
     /// Stores that the shared data is current, if the last confirmation is getting old. A primary does so too, for the loss of its
@@ -130,7 +125,7 @@ impl Freshness {
         if interval.is_none_or(|interval| Duration::from_millis(now.0.abs_diff(fresh_at.0)) < interval) {
             return Ok(());
         }
-        self.catch_up_with_primary().await?;
+        self.catch_up(if interval < Some(REFRESH_INTERVAL) { Urgency::Request } else { Urgency::Background }).await?;
         let stored = self.context.write(|txn| {
             // A DR switchover waits for the end of the DR log.
             if txn.reader().capabilities().local_writes {

@@ -23,9 +23,10 @@ mod service;
 mod sites;
 
 pub use call::{EntityId, PasscodeResult, PasscodeUse, PrimaryCall, parse_response};
+pub use catch_up::CatchUpTime;
 pub use client_index::ClientIndexes;
 pub use forwarder::PrimaryForwarder;
-pub use freshness::{CONSISTENCY_HEADER, Freshness, FreshnessService, ReadIndexRounds};
+pub use freshness::{CONSISTENCY_HEADER, Freshness, FreshnessService};
 pub use plugin::{reply_in, response_for_secondary, run_lease_operation};
 pub use reports::{ClusterReportService, Reporter};
 pub use service::SharedKeyService;

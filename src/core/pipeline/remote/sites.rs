@@ -1,6 +1,7 @@
 //! The replication set, as portable tokens, leases and certificates see it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -26,11 +27,18 @@ pub struct Sites {
     pub replication: Arc<Replication>,
     pub gate: Arc<SyncGate>,
     pub primary: Arc<PrimaryForwarder>,
+    /// Whether the primary's last read index had [`commits_entities`](super::call::ReadIndex::commits_entities), and it has refused no commit since.
+    pub commits_entities: AtomicBool,
 }
 
-prove_sync!(Sites: context, lifecycle, mounts, replication, gate, primary);
+prove_sync!(Sites: context, lifecycle, mounts, replication, gate, primary, commits_entities);
 
 impl Sites {
+    /// Of a secondary: whether it may send the entity of a first login with the token.
+    pub fn can_commit_entity(&self) -> bool {
+        self.commits_entities.load(Ordering::Relaxed) && !self.context.store.positions().performance.is_filtered()
+    }
+
     /// Reports whether this site could commit portable rows a moment ago. True if the set has none.
     pub fn can_commit_portable(&self) -> bool {
         !self.gate.policy().config.portable.is_in_use() || self.gate.data_age() <= CURRENT_AGE_MAX

@@ -1,8 +1,9 @@
 //! Serves a request on the active node. Each attempt prepares the request, and runs it in a new transaction.
 
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::atomic::Ordering;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 
 use super::Pipeline;
 use super::repetition::{is_idempotent, is_repeated, not_repeatable};
@@ -10,12 +11,15 @@ use crate::base::row_locks::RowLockGuard;
 use crate::base::{CommitError, Footprint, NodeState, RequestError, Response, WriteError};
 use crate::pipeline::prepare::path_rules::{check_without_clients, is_of_replication};
 use crate::pipeline::prepare::{
-    ApprovalSource, AuditTrail, Authorization, Leadership, Preparer, RequestContext, RequestOrigin, ResumedRequest, RoutedRequest,
+    ApprovalSource, AuditTrail, Authorization, AuthorizedRequest, Leadership, Preparer, RequestContext, RequestOrigin, ResumedRequest,
+    RoutedRequest,
 };
+use crate::pipeline::remote::CatchUpTime;
 use crate::pipeline::stages::{
     Attempt, AttemptOptions, CONTROL_GROUP_REQUESTS, Failure, Next, Retries, check_endpoint, consumes_token_use,
 };
-use coffer_sdk::{EngineError, Operation, Request, Revocation, Route, WriteScope};
+use coffer_barrier::Txn;
+use coffer_sdk::{EngineError, Operation, WriteScope};
 
 const REPLACED: &str = "Another cluster has replaced this primary. Secrets, users and policies here may be outdated.";
 
@@ -34,10 +38,13 @@ impl Pipeline {
 
         let footprint = self.preparer.footprint(ctx.request)?;
         let mut trail = AuditTrail::open(&self.auditor, ctx)?;
-        let mut outcome = Footprint::scope(footprint.clone(), self.try_until_committed(ctx, &mut trail)).await;
+        let mut outcome = Footprint::scope(footprint.clone(), self.run_when_current(ctx, &mut trail)).await;
         if let Some(footprint) = &footprint {
-            if outcome.is_ok() {
+            if let Ok(response) = &mut outcome {
                 Preparer::forget_accepted_token(&trail, footprint);
+                if let RequestOrigin::Secondary { id, offer, .. } = ctx.origin {
+                    response.delegation = self.gate.delegate_confirmation(footprint, id, offer).map(Box::new);
+                }
             }
             self.confirm(footprint, &mut outcome).await;
         }
@@ -46,9 +53,6 @@ impl Pipeline {
             Err(error) => return Err(trail.record_rejection(error).await),
         };
 
-        if response.generation.is_some() && trail.route().is_some_and(|route| route.revocation == Some(Revocation::Token)) {
-            response.warnings.extend(Box::pin(self.sites.warn_of_absent_sites()).await);
-        }
         let has_data = response.data.is_some() && !response.is_bare && !response.is_missing;
         let has_content = has_data || response.auth.is_some();
         let is_fenced = capabilities.serves_clients && !capabilities.is_ready;
@@ -59,12 +63,38 @@ impl Pipeline {
         Ok(response)
     }
 
-    async fn try_until_committed(&self, ctx: RequestContext<'_>, trail: &mut AuditTrail<'_>) -> Result<Response, RequestError> {
-        let mut retries = Retries::default();
-        if self.replicated_write(ctx.request).is_some_and(|route| self.freshness.must_be_current(ctx.request, route)) {
-            Box::pin(self.freshness.until_current()).await?;
-            retries.set_current();
+    async fn run_when_current(&self, ctx: RequestContext<'_>, trail: &mut AuditTrail<'_>) -> Result<Response, RequestError> {
+        match self.catch_up_time(ctx) {
+            None => self.try_until_committed(ctx, trail, Retries::default()).await,
+            // Boxed: the future would make every request larger.
+            Some(time) => Box::pin(self.run_with_catch_up(ctx, trail, time)).await,
         }
+    }
+
+    async fn run_with_catch_up(
+        &self,
+        ctx: RequestContext<'_>,
+        trail: &mut AuditTrail<'_>,
+        time: CatchUpTime,
+    ) -> Result<Response, RequestError> {
+        let mut retries = Retries::default();
+        if time == CatchUpTime::Before {
+            self.freshness.until_current().await?;
+            retries.set_current();
+            return self.try_until_committed(ctx, trail, retries).await;
+        }
+        match join(self.try_until_committed(ctx, trail, retries), self.freshness.until_current()).await {
+            (Err(unknown @ RequestError::Write(WriteError::Commit(CommitError::Unknown))), _) => Err(unknown),
+            (outcome, caught_up) => caught_up.and(outcome),
+        }
+    }
+
+    async fn try_until_committed(
+        &self,
+        ctx: RequestContext<'_>,
+        trail: &mut AuditTrail<'_>,
+        mut retries: Retries,
+    ) -> Result<Response, RequestError> {
         let mut row_lock = RowLockGuard::default();
         let error = loop {
             let failure = match self.try_once(ctx, trail, &mut row_lock, retries.options()).await {
@@ -92,12 +122,12 @@ impl Pipeline {
         Err(error)
     }
 
-    /// Returns the route of a write in a cluster with replication.
-    fn replicated_write(&self, request: &Request) -> Option<&'static Route> {
-        if !request.operation.is_write() || Footprint::current().is_none() {
+    /// Only a write in a cluster with replication can need a catch-up.
+    fn catch_up_time(&self, ctx: RequestContext<'_>) -> Option<CatchUpTime> {
+        if !ctx.request.operation.is_write() || Footprint::current().is_none() {
             return None;
         }
-        self.preparer.route(request).ok()?.route()
+        self.freshness.catch_up_time(ctx, self.preparer.route(ctx.request).ok()?.known_target()?)
     }
 
     async fn try_once(
@@ -150,24 +180,10 @@ impl Pipeline {
             txn.set_allows_portable(options.allows_portable);
         }
 
-        let identified = self.preparer.identify(ctx, routed, &mut txn, trail)?;
-        let operation = self.preparer.resolve_operation(&identified, &mut txn)?;
-        let permit = match self.preparer.authorize(&identified, operation, trail)? {
-            Authorization::Granted(permit) => permit,
-            Authorization::NeedsApproval(_) if is_repeated(ctx.request) => return Err(not_repeatable()),
-            Authorization::NeedsApproval(factors) => {
-                leadership.confirm(&*self.context.raft).await?;
-                row_lock.release();
-                return Box::pin(self.stages.defer(&identified, operation, factors, trail)).await.map(Attempt::Done);
-            }
+        let mut request = match self.prepare(ctx, routed, &mut txn, leadership, trail, row_lock).await? {
+            Continue(request) => request,
+            Break(response) => return Ok(Attempt::Done(response)),
         };
-        if operation == Operation::Help {
-            let response = self.help(ctx.request, &identified.routed)?;
-            trail.record_request(&permit).await?;
-            return Ok(Attempt::Done(response));
-        }
-        let mut request = permit.into_request(identified, leadership)?;
-        trail.record_request(request.permit()).await?;
 
         request.target.check_fields(ctx.request)?;
         let incomplete_revocation = self.sites.check_revocation(ctx.request, &request.target)?;
@@ -190,6 +206,37 @@ impl Pipeline {
             response.warnings.extend(incomplete_revocation.map(str::to_owned));
         }
         Ok(attempt)
+    }
+
+    /// Authorizes and audits a request. Breaks with its response if it is deferred, or asks for help.
+    async fn prepare<'r>(
+        &self,
+        ctx: RequestContext<'r>,
+        routed: RoutedRequest<'r>,
+        txn: &mut Txn,
+        leadership: &'r Leadership,
+        trail: &mut AuditTrail<'_>,
+        row_lock: &mut RowLockGuard,
+    ) -> Result<ControlFlow<Response, AuthorizedRequest<'r>>, RequestError> {
+        let identified = self.preparer.identify(ctx, routed, txn, trail)?;
+        let operation = self.preparer.resolve_operation(&identified, txn)?;
+        let permit = match self.preparer.authorize(&identified, operation, trail)? {
+            Authorization::Granted(permit) => permit,
+            Authorization::NeedsApproval(_) if is_repeated(ctx.request) => return Err(not_repeatable()),
+            Authorization::NeedsApproval(factors) => {
+                leadership.confirm(&*self.context.raft).await?;
+                row_lock.release();
+                return Box::pin(self.stages.defer(&identified, operation, factors, trail)).await.map(Break);
+            }
+        };
+        if operation == Operation::Help {
+            let response = self.help(ctx.request, &identified.routed)?;
+            trail.record_request(&permit).await?;
+            return Ok(Break(response));
+        }
+        let request = permit.into_request(identified, leadership)?;
+        trail.record_request(request.permit()).await?;
+        Ok(Continue(request))
     }
 
     /// Runs a deferred request, with audit records of its own. `ctx` is that of the unwrap.

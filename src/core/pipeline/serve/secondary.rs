@@ -12,7 +12,7 @@ use crate::base::{Durability, Footprint, NodeState, RequestError, Response, Writ
 use crate::pipeline::admission::{Arrival, caller_id};
 use crate::pipeline::prepare::{ApprovalSource, DURABILITY_HEADER, RequestContext, RequestOrigin};
 use crate::pipeline::remote::{PrimaryCall, run_lease_operation};
-use crate::replication::{PrimaryWriteRequest, PrimaryWriteResponse};
+use crate::replication::{Offer, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_sdk::{Caller, ClientConnection, EngineError, FieldData, Request};
 use coffer_types::limits::TOKEN_BYTES_MAX;
 use coffer_types::{Accessor, ApiPath, NamespaceId, RequestId, Scope};
@@ -30,7 +30,7 @@ impl Pipeline {
     /// Runs a call or a shared write of a secondary. `None` if another node must run it.
     pub async fn serve_secondary(&self, secondary_id: &str, mut message: PrimaryWriteRequest) -> Option<PrimaryWriteResponse> {
         let result = match PrimaryCall::decode(&mut message) {
-            Some(Ok(call)) => Box::pin(self.serve_call(secondary_id, call)).await,
+            Some(Ok(call)) => Box::pin(self.serve_call(secondary_id, call, message.offer)).await,
             Some(Err(_)) => Err(EngineError::Invalid(format!("invalid call of {}", message.path)).into()),
             None => self.serve_write(secondary_id, message).await,
         };
@@ -42,28 +42,41 @@ impl Pipeline {
     }
 
     /// Runs a call. If it writes, holds its response as that of a request.
-    async fn serve_call(&self, secondary_id: &str, call: PrimaryCall) -> Result<PrimaryWriteResponse, RequestError> {
+    async fn serve_call(&self, secondary_id: &str, call: PrimaryCall, mut offer: Offer) -> Result<PrimaryWriteResponse, RequestError> {
         if self.lifecycle.node_state() != NodeState::Active || !self.context.store.role().is_primary() {
             return Err(RequestError::NoActive);
         }
         let footprint = match call {
-            PrimaryCall::LeaseOperation(_) | PrimaryCall::AbsentSites | PrimaryCall::ReadIndex => None,
+            PrimaryCall::LeaseOperation(_) | PrimaryCall::AbsentSites | PrimaryCall::ReadIndex | PrimaryCall::Confirm(_) => None,
             _ => self.gate.footprint(Durability::Async).map_err(|_| RequestError::NoActive)?,
         };
-        let result = Footprint::scope(footprint.clone(), self.run_call(secondary_id, call)).await;
-        let position = self.context.store.positions().performance;
+        // Every release waits for the record of its commit, and that copy is all that `async` asks for.
+        let has_own_copy = matches!(&call, PrimaryCall::Commit(writes) if !writes.needs_confirmation);
+        let mut response = PrimaryWriteResponse::default();
+        let result = Footprint::scope(footprint.clone(), self.run_call(secondary_id, call, offer, &mut response.warnings)).await;
+        response.position = self.context.store.positions().performance;
         if let Some(footprint) = footprint
             && !result.as_ref().is_err_and(|error| self.must_run_elsewhere(error))
         {
+            offer.confirms |= has_own_copy && footprint.state().level == Durability::Async;
+            if result.is_ok() {
+                response.delegation = self.gate.delegate_confirmation(&footprint, secondary_id, offer);
+            }
             self.gate.confirm(&footprint).await?;
         }
         Ok(match result? {
-            Value::Object(data) => PrimaryWriteResponse { status: 200, data: Some(data), position, ..PrimaryWriteResponse::default() },
-            _ => PrimaryWriteResponse { status: 204, position, ..PrimaryWriteResponse::default() },
+            Value::Object(data) => PrimaryWriteResponse { status: 200, data: Some(data), ..response },
+            _ => PrimaryWriteResponse { status: 204, ..response },
         })
     }
 
-    async fn run_call(&self, secondary_id: &str, call: PrimaryCall) -> Result<Value, RequestError> {
+    async fn run_call(
+        &self,
+        secondary_id: &str,
+        call: PrimaryCall,
+        offer: Offer,
+        warnings: &mut Vec<String>,
+    ) -> Result<Value, RequestError> {
         Ok(match call {
             PrimaryCall::Admit(login) => json!(self.stages.logins.admit_for_secondary(&login).await?),
             PrimaryCall::UsePasscodes(used) => json!(self.stages.logins.use_passcodes_of_secondary(&used).await?),
@@ -71,7 +84,11 @@ impl Pipeline {
             PrimaryCall::LeaseOperation(operation) => run_lease_operation(&self.context, &self.stages.mounts, &operation).await?.into(),
             PrimaryCall::Commit(writes) => json!(self.sites.commit_for_secondary(secondary_id, writes).await?),
             PrimaryCall::AbsentSites => json!(self.sites.absent_sites()),
-            PrimaryCall::ReadIndex => json!(self.freshness.read_index_for_secondary().await?),
+            PrimaryCall::ReadIndex => json!(self.freshness.read_index_for_secondary(offer).await?),
+            PrimaryCall::Confirm(delegation) => {
+                warnings.extend(self.gate.confirm_delegated(&delegation).await?);
+                Value::Null
+            }
         })
     }
 
@@ -102,7 +119,7 @@ impl Pipeline {
             upload: None,
             snapshot: None,
         };
-        let origin = RequestOrigin::Secondary { id: secondary_id, caller: &caller };
+        let origin = RequestOrigin::Secondary { id: secondary_id, caller: &caller, offer: call.offer };
         let body_bytes = request.data.0.values().map(approximate_size).sum();
         let arrival = Arrival { operation: request.operation, path: &call.path, query: &[], body_bytes, remote: &call.remote };
         let client = || caller.accessor.as_ref().map(|accessor| caller_id(&caller.entity_id, accessor.as_str()));
@@ -131,8 +148,16 @@ impl Pipeline {
             false => 204,
         };
         let position = response.written.unwrap_or_else(|| self.context.store.positions()).performance;
-        let Response { data, warnings, retained_until, .. } = response;
-        PrimaryWriteResponse { status, errors: Vec::new(), data, warnings, position, retained_until }
+        let Response { data, warnings, retained_until, delegation, .. } = response;
+        PrimaryWriteResponse {
+            status,
+            errors: Vec::new(),
+            data,
+            warnings,
+            position,
+            retained_until,
+            delegation: delegation.map(|boxed| *boxed),
+        }
     }
 
     /// Returns the response for an error: secondaries pass status and texts on to their clients.

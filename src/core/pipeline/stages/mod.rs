@@ -56,7 +56,7 @@ use crate::history::History;
 use crate::mounts::MountTable;
 use crate::replication::SyncGate;
 use coffer_barrier::Txn;
-use coffer_sdk::{EngineError, WriteScope};
+use coffer_sdk::{EngineError, Revocation, VersionChange, WriteScope};
 use coffer_state_machine::{ReplicationRole, SyncState};
 use coffer_types::Scope;
 use complete::{Completed, Completion};
@@ -128,10 +128,28 @@ impl Stages {
 
         let version_change = self.publisher.version_change(request, &mut txn);
         let wrapping = WrapRequest::of(request, &reply);
-        let Completed { mut response, task } = match self.complete(request, reply, &Completion::new(wrapping), txn, row_lock).await? {
+        let completion = Completion::new(wrapping);
+        let attempt = if request.target.route.revocation == Some(Revocation::Token) && portable::writes_portable_rows(&txn) {
+            Box::pin(self.complete_revocation(request, reply, &completion, txn, row_lock)).await?
+        } else {
+            self.complete(request, reply, &completion, txn, row_lock).await?
+        };
+        let completed = match attempt {
             Attempt::Done(completed) => completed,
             Attempt::Failed(failure) => return Ok(Attempt::Failed(failure)),
         };
+        self.after_commit(request, completed, wrapping, version_change.as_deref(), row_lock).await.map(Attempt::Done)
+    }
+
+    /// Runs the external task of a request, and publishes its events.
+    async fn after_commit(
+        &self,
+        request: &AuthorizedRequest<'_>,
+        Completed { mut response, task }: Completed,
+        wrapping: Option<WrapRequest>,
+        version_change: Option<&VersionChange>,
+        row_lock: &mut RowLockGuard,
+    ) -> Result<Response, RequestError> {
         if let Some(task) = task {
             Box::pin(self.run_external_task(request, task, wrapping, &mut response, row_lock)).await?;
         }
@@ -143,8 +161,8 @@ impl Stages {
             row_lock.release();
             response.warnings.extend(Box::pin(self.gate.confirm(&footprint)).await?);
         }
-        self.publisher.publish_request(request, &response, version_change.as_deref());
-        Ok(Attempt::Done(response))
+        self.publisher.publish_request(request, &response, version_change);
+        Ok(response)
     }
 
     /// Returns the response, unless the request would write.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::access::lease::TaskOwner;
+use coffer_sites::Delegation;
 use coffer_state_machine::{ApplyOutcome, Command, PrimaryState};
 use coffer_types::NamespaceId;
 
@@ -114,6 +115,34 @@ async fn a_forwarded_reload_includes_the_local_mounts_of_the_secondary() {
     test.call(Operation::Update, "sys/plugins/reload/backend", json!({ "plugin": "numbers", "scope": "global" })).await.unwrap();
     assert_eq!(test.upstream.requests.lock().unwrap().len(), 1);
     assert!(!std::sync::Arc::ptr_eq(&before, &opened()));
+}
+
+#[tokio::test]
+async fn a_secondary_that_cannot_confirm_its_write_asks_the_primary_or_fails() {
+    let test = following().await;
+    let here = test.core.context().store.positions().performance;
+    let own_copy = Delegation { generation: 1, wal: here.wal.0, history: here.history.0, ..Delegation::default() };
+    let write = async |delegation: &Delegation, status| {
+        let response =
+            PrimaryWriteResponse { status, position: here, delegation: Some(delegation.clone()), ..PrimaryWriteResponse::default() };
+        *test.upstream.primary.lock().unwrap() = Some(response);
+        let result = retry_while_restarting(&test, "num/n/a").await;
+        let sent = std::mem::take(&mut *test.upstream.requests.lock().unwrap());
+        assert!(sent[0].offer.confirms);
+        (result, Vec::from_iter(sent.into_iter().skip(1).map(|call| call.path)))
+    };
+    let (result, calls) = write(&own_copy, 204).await;
+    assert!(result.is_ok() && calls.is_empty(), "{result:?} {calls:?}");
+
+    let missing = Delegation { wal: here.wal.0 + 1, ..own_copy.clone() };
+    let diverged = Delegation { history: [9; 32], ..own_copy.clone() };
+    let fenced = Delegation { generation: 0, ..own_copy.clone() };
+    for delegation in [missing, diverged, fenced] {
+        let (result, calls) = write(&delegation, 204).await;
+        assert!(result.is_ok() && calls == ["sys/internal/replication/confirm"], "{result:?} {calls:?}");
+        // The call has this status too.
+        refused(write(&delegation, 404).await.0, "the outcome of the request is not known");
+    }
 }
 
 #[tokio::test]
@@ -249,6 +278,7 @@ fn call(path: &str, policies: &[&str]) -> PrimaryWriteRequest {
         remote: String::new(),
         wrap_ttl: None,
         approval: None,
+        offer: crate::Offer::default(),
     }
 }
 

@@ -9,14 +9,23 @@ use tokio::time::{Instant, timeout_at};
 
 use super::withdrawal::Withdrawal;
 use super::{LENIENT_TIMEOUT, SyncGate};
-use crate::base::{DurabilityGate, WriteError, keys, prove_sync};
+use crate::base::{DurabilityGate, Rounds, WriteError, keys, prove_sync};
 use coffer_failover::Group;
-use coffer_sites::{Durability, Rank, Reliance, VoterId};
+use coffer_sites::{Durability, GroupState, Primacy, Rank, Reliance, VoterId};
 use coffer_state_machine::WalLog;
 use coffer_types::Scope;
 
 const NO_LEASE: &str = "this primary has no lease from a majority of the failover group, so another site may have \
     replaced it. Use another site. If the others are lost for good, set auto_failover=false at sys/replication/config";
+
+/// The urgency of a read of the failover group.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Urgency {
+    /// A client waits.
+    Request,
+    /// The read waits for the periodic probes.
+    Background,
+}
 
 /// The state of automatic failover on the active node.
 #[derive(Default)]
@@ -29,11 +38,12 @@ pub struct Supervision {
     /// By log: whether this node has committed that no secondary of it is a candidate.
     is_released: [AtomicBool; 2],
     first_lease_deadline: Mutex<Option<(Rank, Instant)>>,
+    reads: Rounds<Result<GroupState, String>>,
     /// Wakes the service after a role change.
     pub wake: Notify,
 }
 
-prove_sync!(Supervision: group, cannot_commit, is_commit_overdue, is_released, first_lease_deadline, wake);
+prove_sync!(Supervision: group, cannot_commit, is_commit_overdue, is_released, first_lease_deadline, reads, wake);
 
 impl Supervision {
     /// Reports whether the group has allowed this primary to continue without the secondaries of `log`.
@@ -156,13 +166,47 @@ impl SyncGate {
     ///
     /// # Errors
     /// With a text for the client.
-    pub async fn confirm_primacy(&self) -> Result<(), String> {
+    pub async fn confirm_primacy(&self, urgency: Urgency) -> Result<(), String> {
+        let Some(primacy) = self.primacy()? else { return Ok(()) };
+        let state = self.read_group(urgency).await?;
+        let is_primary = primacy.holds_in(Some(&state)) && self.primacy() == Ok(Some(primacy));
+        if is_primary { Ok(()) } else { Err(self.lease_error().to_owned()) }
+    }
+
+    /// Returns the claim that a read of the group confirms; `None` if no group may replace this primary.
+    ///
+    /// # Errors
+    /// With a text for the client, if this node runs no voter.
+    pub fn primacy(&self) -> Result<Option<Primacy>, &'static str> {
         if !self.is_supervised() {
-            return Ok(());
+            return Ok(None);
         }
-        let group = self.group().ok_or(self.lease_error())?;
-        let is_primary = group.read().await?.is_led_by(group.id(), self.rank());
-        if is_primary && self.withdrawal().is_none() { Ok(()) } else { Err(self.lease_error().to_owned()) }
+        let group = self.group().filter(|_| self.withdrawal().is_none()).ok_or_else(|| self.lease_error())?;
+        Ok(Some(Primacy { voter: group.id().clone(), rank: self.rank() }))
+    }
+
+    /// Reports whether this node expects a read of the group to succeed.
+    pub fn can_read_group(&self) -> bool {
+        self.group().is_some_and(|group| group.has_quorum())
+    }
+
+    /// Linearizable read of the failover group.
+    ///
+    /// # Errors
+    /// Without a quorum.
+    pub async fn read_group(&self, urgency: Urgency) -> Result<GroupState, String> {
+        let read = async {
+            // This site's voter counts for the quorum, and that of a deposed node is outdated.
+            self.ctx.raft.read_barrier().await.map_err(|error| error.to_string())?;
+            let group = self.group().ok_or(self.lease_error())?;
+            match urgency {
+                Urgency::Request => group.read().await,
+                Urgency::Background => group.read_in_background().await,
+            }
+        };
+        // Boxed: openraft's futures are large.
+        let read = Box::pin(read);
+        if urgency == Urgency::Request { self.supervision.reads.join(read).await } else { read.await }
     }
 
     pub(in crate::replication) fn has_auto_failover(&self) -> bool {

@@ -6,11 +6,13 @@
 //! | Exit | Waits in |
 //! | --- | --- |
 //! | the response to the write, and to each read of its rows | [`SyncGate::confirm`] |
+//! | that response, at the secondary that has forwarded the write | [`SyncGate::delegate_confirmation`] |
 //! | an external task | [`DurabilityGate::confirm_task`] |
 //! | log shipping to a secondary that could not confirm it | [`SyncGate::until_shippable`] |
 //!
 //! The reasons are in docs/adr.
 
+mod delegation;
 mod in_sync;
 mod lease;
 mod policy;
@@ -28,6 +30,7 @@ use arc_swap::Guard;
 use tokio::time::timeout;
 
 pub use in_sync::InSyncTracker;
+pub use lease::Urgency;
 pub use policy::SyncPolicy;
 pub use withdrawal::Withdrawal;
 

@@ -55,31 +55,25 @@ impl SyncGate {
     /// If a confirmation is required, and none arrives.
     pub async fn confirm(&self, footprint: &Footprint) -> Result<Option<String>, RequestError> {
         let state = std::mem::take(&mut *footprint.state());
-        let waits = state.level > Durability::Async || state.is_critical;
-        if state.is_exempt || !waits {
+        if !state.needs_confirmation() {
             return Ok(None);
+        }
+        if state.is_lease_change && !state.is_delegated {
+            // Boxed: the future would make every request larger.
+            Box::pin(self.confirm_lease_change()).await?;
         }
         let began = Instant::now();
         let mut warning = self.warn_of_unmet_level(&state);
-        for log in [WalLog::Dr, WalLog::Performance] {
+        let logs: &[WalLog] = if state.is_delegated { &[WalLog::Dr] } else { &[WalLog::Dr, WalLog::Performance] };
+        for &log in logs {
             if !self.wait(log, state.level, || self.is_confirmed(log, &state)).await {
                 warning = self.handle_unconfirmed(log, &state)?.or(warning);
             }
         }
-        if state.written.iter().any(Option::is_some) {
+        if logs.iter().any(|log| state.written[*log as usize].is_some()) {
             metrics::histogram!(WAIT).record(coffer_telemetry::millis(began.elapsed()));
         }
         Ok(warning)
-    }
-
-    /// Saves a round trip for the writes of the secondary `id`, which responds to its client only after it has stored them. At `async`,
-    /// that copy is all that a critical write waits for.
-    pub fn delegate_confirmation(&self, footprint: &Footprint, id: &str) {
-        let can_confirm = self.policy().log(WalLog::Performance).in_sync_members.contains(id);
-        let mut state = footprint.state();
-        if can_confirm && state.level == Durability::Async {
-            state.written[WalLog::Performance as usize] = None;
-        }
     }
 
     /// Fails a request that no secondary of `log` has confirmed, or returns its warning.

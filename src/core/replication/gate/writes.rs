@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::responses::UNCONFIRMED;
-use super::{LENIENT_TIMEOUT, SyncGate};
+use super::{LENIENT_TIMEOUT, SyncGate, Urgency};
 use crate::base::{DurabilityGate, Footprint, LogMark};
 use coffer_sdk::EngineError;
 use coffer_sites::Durability;
@@ -92,7 +92,7 @@ impl DurabilityGate for SyncGate {
     async fn confirm_ownership(&self, scope: Scope) -> Result<(), EngineError> {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         while self.may_lose_ownership(scope) {
-            match self.confirm_primacy().await {
+            match self.confirm_primacy(Urgency::Request).await {
                 Ok(()) => break,
                 Err(_) if Instant::now() < deadline => sleep(RETRY_DELAY).await,
                 Err(_) => return Err(EngineError::Unavailable(self.lease_error().to_owned())),

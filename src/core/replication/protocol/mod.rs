@@ -17,6 +17,6 @@ pub use state::{Candidacy, CandidacyResponse, LastRecord, PrimaryClaim, SiteStat
 pub use status::{LocalData, MemberState, MemberStatus};
 pub use switchover::{Handoff, SwitchoverReport, SwitchoverRequest};
 pub use upstream::{
-    BootstrapPackage, FORWARDED_HEADER, ForwardError, PeerNodeService, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,
+    BootstrapPackage, FORWARDED_HEADER, ForwardError, Offer, PeerNodeService, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse,
     RawRequest, RawResponse, RequestServer, SecondaryService, Upstream,
 };

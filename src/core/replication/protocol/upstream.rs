@@ -20,7 +20,7 @@ use coffer_plugin::PluginFile;
 use coffer_raft::Member;
 use coffer_replication::AuditTrialResult;
 use coffer_sdk::{ByteStream, Caller, Operation, Request, StreamedBody};
-use coffer_sites::Durability;
+use coffer_sites::{Delegation, Durability};
 use coffer_types::{Position, Timestamp, Ttl, WalIndex};
 
 /// Marks a forwarded request, which is never forwarded again. A client that sends the header affects only its own request.
@@ -67,6 +67,15 @@ pub trait RequestServer: Send + Sync + 'static {
     async fn serve(&self, request: RawRequest) -> Option<RawResponse>;
 }
 
+/// The checks that a secondary offers to make itself while it waits, each of which saves a round trip. Earlier releases offer none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Offer {
+    /// The secondary responds to its client only after it has confirmed a [`Delegation`].
+    pub confirms: bool,
+    /// The secondary reads the failover group.
+    pub proves_primacy: bool,
+}
+
 /// A shared write that a secondary forwards to the primary. The primary authorizes it again.
 #[derive(Clone, PartialEq)]
 pub struct PrimaryWriteRequest {
@@ -94,6 +103,8 @@ pub struct PrimaryWriteRequest {
     pub wrap_ttl: Option<Ttl>,
     /// Set if a control group has approved the request on the secondary.
     pub approval: Option<Approval>,
+    /// The checks that the primary may leave to the secondary.
+    pub offer: Offer,
 }
 
 impl PrimaryWriteRequest {
@@ -112,6 +123,7 @@ impl PrimaryWriteRequest {
             remote: request.connection.remote.map(|remote| remote.to_string()).unwrap_or_default(),
             wrap_ttl: request.wrap_ttl,
             approval: None,
+            offer: Offer::default(),
         }
     }
 
@@ -145,6 +157,7 @@ impl PrimaryWriteRequest {
             remote: String::new(),
             wrap_ttl: None,
             approval: None,
+            offer: Offer::default(),
         }
     }
 }
@@ -170,6 +183,8 @@ pub struct PrimaryWriteResponse {
     pub position: Position,
     /// After a deletion: until when the history keeps the data.
     pub retained_until: Option<Timestamp>,
+    /// Set if the primary has accepted [`Offer::confirms`].
+    pub delegation: Option<Delegation>,
 }
 
 /// An error of a forwarded request.

@@ -232,7 +232,7 @@ fn a_site_that_is_behind_accepts_a_new_secret_id() {
 }
 
 #[test]
-fn an_unfiltered_secondary_confirms_its_own_logins_at_async() {
+fn an_unfiltered_secondary_confirms_its_own_logins() {
     let folder = tempfile::tempdir().unwrap();
     let sites = Set::new(folder.path()).secondary("second").filtered("edge", "payroll/").start();
     enable(&sites);
@@ -245,8 +245,37 @@ fn an_unfiltered_secondary_confirms_its_own_logins_at_async() {
     };
     wait_until("a login takes one round trip", TIMEOUT, || !has_waited(second));
     assert!(has_waited(edge));
-    put_eventually(first.active(), &first.root, CONFIG, &json!({"durability": "sync"}));
-    assert!(has_waited(second));
+    put_eventually(first.active(), &first.root, CONFIG, &json!({"durability": "sync-strict"}));
+    wait_until("a login takes one round trip at sync-strict", TIMEOUT, || !has_waited(second));
+    assert!(has_waited(edge));
+}
+
+#[test]
+fn concurrent_first_logins_at_a_secondary_spend_each_use_once_and_create_one_entity() {
+    let folder = tempfile::tempdir().unwrap();
+    let [first, second] = &start_pair(folder.path());
+    let role = json!({"role_id": "app", "secret_id_num_uses": 10});
+    for (path, body) in
+        [("sys/namespaces/team", json!({})), ("team/sys/auth/approle", json!({"type": "approle"})), ("team/auth/approle/role/app", role)]
+    {
+        put_eventually(first.active(), &first.root, path, &body);
+    }
+    let created = first.active().put_ok("team/auth/approle/role/app/secret-id", &first.root, &json!({}));
+    let login = json!({"role_id": "app", "secret_id": created["data"]["secret_id"]});
+    wait_until_equal(first.active(), second.active());
+
+    let node: &Client = second.active();
+    let responses = thread::scope(|scope| {
+        let threads = Vec::from_iter((0..16).map(|_| scope.spawn(|| node.put("team/auth/approle/login", "", &login).unwrap())));
+        Vec::from_iter(threads.into_iter().map(|thread| thread.join().unwrap()))
+    });
+    let (accepted, rejected): (Vec<_>, Vec<_>) = responses.into_iter().partition(|(code, _)| *code == 200);
+    assert!(accepted.len() == 10 && rejected.iter().all(|(code, _)| [400, 403].contains(code)), "{rejected:?}");
+    let (_, entities) = first.active().get("team/identity/entity/id?list=true", &first.root).unwrap();
+    for (_, response) in &accepted {
+        let (_, token) = lookup(first.active(), &token_in(response));
+        assert_eq!(json!([token["data"]["entity_id"]]), entities["data"]["keys"], "{token}");
+    }
 }
 
 #[test]

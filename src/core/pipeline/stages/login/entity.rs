@@ -1,6 +1,6 @@
 //! Entity of a login: existing, or created with the first login of a user.
 //!
-//! Entities are shared, so the primary creates them at the request of a secondary. While the primary is unreachable, users with an entity
+//! Entities are shared, so the primary creates them: in the commit of a portable token, or else at the request of the secondary. While the primary is unreachable, users with an entity
 //! log in as usual, and new users get a token without an entity, which has fewer permissions. A portable login first waits for a failover.
 
 use std::sync::Arc;
@@ -70,7 +70,8 @@ impl Logins {
             ..Login::of_user(grant.alias.clone())
         };
         let entity = if txn.reader().role().is_secondary() {
-            self.login_entity_on_secondary(*ctx, &login, txn).await?
+            let has_remote_commit = self.stores_portable_token(request, grant, txn)?;
+            self.login_entity_on_secondary(*ctx, &login, has_remote_commit, txn).await?
         } else if Box::pin(self.is_isolated_primary(&target.mounted.mount, txn)).await {
             self.stored_entity(*ctx, &login, txn)?.unwrap_or_else(LoginEntity::without_shared_write)
         } else {
@@ -124,11 +125,21 @@ impl Logins {
         Ok(Ok(existing.into()))
     }
 
-    async fn login_entity_on_secondary(&self, ctx: RequestContext<'_>, login: &Login, txn: &mut Txn) -> Result<LoginEntity, RequestError> {
+    async fn login_entity_on_secondary(
+        &self,
+        ctx: RequestContext<'_>,
+        login: &Login,
+        has_remote_commit: bool,
+        txn: &mut Txn,
+    ) -> Result<LoginEntity, RequestError> {
         let existing = match self.stored_entity(ctx, login, txn)? {
             Ok(entity) => return Ok(entity),
             Err(existing) => existing,
         };
+        // An existing entity is read from a cache, which the preconditions of a commit don't cover.
+        if existing.is_new && has_remote_commit && self.sites.can_commit_entity() {
+            return Ok(self.identities.admit(txn, login, ctx.now).map_err(EngineError::from)?.into());
+        }
         let no_entity = Ok(LoginEntity { resolved: None, is_new: false, needs_primary: true });
         let response = match self.primary.call(&PrimaryCall::Admit(login.clone())).await {
             Ok(response) => response,

@@ -20,7 +20,7 @@ use crate::pipeline::prepare::{AuthorizedRequest, RequestOrigin};
 use crate::pipeline::remote::{Freshness, PrimaryForwarder, Sites};
 use crate::replication::SyncGate;
 use coffer_barrier::Txn;
-use coffer_sdk::{AuthInfo, Body, EngineError, Grant, Reply};
+use coffer_sdk::{AuthInfo, Body, EngineError, Grant, Reply, TokenKind};
 
 use second_factor::{AWAITS_VALIDATION, SecondFactor};
 
@@ -87,9 +87,14 @@ impl Logins {
     /// `None` unless `reply` is a login.
     fn login_placement(&self, request: &AuthorizedRequest<'_>, reply: &Reply, txn: &Txn) -> Result<Option<Placement>, EngineError> {
         let Body::Login(grant) = &reply.body else { return Ok(None) };
-        let mounted = &request.target.mounted;
-        let kind = TokenType::parse(&mounted.row.config.token_type).unwrap_or_default().resolve(grant.kind);
-        self.tokens.login_placement(txn, &mounted.mount, kind, grant.scope).map(Some)
+        self.tokens.login_placement(txn, &request.target.mounted.mount, token_kind(request, grant), grant.scope).map(Some)
+    }
+
+    /// Reports whether the token for `grant` has portable rows.
+    fn stores_portable_token(&self, request: &AuthorizedRequest<'_>, grant: &Grant, txn: &Txn) -> Result<bool, EngineError> {
+        let kind = token_kind(request, grant);
+        let placement = self.tokens.login_placement(txn, &request.target.mounted.mount, kind, grant.scope)?;
+        Ok(kind != TokenKind::Batch && placement == Placement::Portable)
     }
 
     /// Creates the token for the grant of `reply`.
@@ -106,8 +111,7 @@ impl Logins {
         }
         let Body::Login(grant) = std::mem::replace(&mut reply.body, Body::Empty) else { return Ok(None) };
         let mounted = &request.target.mounted;
-        let token_type = TokenType::parse(&mounted.row.config.token_type).unwrap_or_default();
-        let grant = Grant { kind: Some(token_type.resolve(grant.kind)), ..*grant };
+        let grant = Grant { kind: Some(token_kind(request, &grant)), ..*grant };
         let pending = match factor {
             Some(factor) => self.check_second_factor(txn, request, &grant, factor)?,
             None => None,
@@ -124,4 +128,8 @@ impl Logins {
         reply.warnings.append(&mut token.warnings);
         Ok(Some(LoginToken { auth: token.auth(entity, request.ctx.now), is_pending: false }))
     }
+}
+
+fn token_kind(request: &AuthorizedRequest<'_>, grant: &Grant) -> TokenKind {
+    TokenType::parse(&request.target.mounted.row.config.token_type).unwrap_or_default().resolve(grant.kind)
 }
