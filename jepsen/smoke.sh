@@ -32,6 +32,7 @@ echo "smoke: simulated clusters"
 simulate() { make --no-print-directory -C "$planted" sim "$@"; }
 step "two seeds run twice give equal traces" simulate SEEDS=1..2 ARGS=--twice
 step "seeds ${SMOKE_SEEDS:=3..4}" simulate SEEDS="$SMOKE_SEEDS"
+step "round trips between sites" simulate SEEDS=1..2 ARGS=--round-trips
 step "control groups" simulate SEEDS=400002..400003
 step "random operators" simulate SEEDS=2..7 ARGS=--operators
 step "random operators at sync-strict" simulate SEEDS=100000..100003 ARGS=--operators

@@ -46,6 +46,7 @@ mod returns;
 mod revoked_secondaries;
 mod rng;
 mod roles;
+mod round_trips;
 mod run;
 mod seal;
 mod secret_versions;

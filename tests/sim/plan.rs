@@ -221,6 +221,8 @@ pub struct Plan {
     pub has_row_locks: bool,
     /// Steps of random operators, which replace the scripted scenario.
     pub script: Option<Script>,
+    /// Whether the round trips of operations are counted in the sites of the script.
+    pub counts_round_trips: bool,
 }
 
 impl Plan {
@@ -292,6 +294,7 @@ impl Plan {
             audits: rng.permille(400),
             has_row_locks: true,
             script: None,
+            counts_round_trips: false,
             apply_micros: *rng.pick(&[(0, 0), (0, 0), (50, 3000), (1000, 60_000)]),
             apply_stall_times: *rng.pick(&[10, 50]),
             sizes,
@@ -335,6 +338,16 @@ impl Plan {
             sizes,
             hosts,
             ..Self::of(seed)
+        }
+    }
+
+    /// The plan of the gate on round trips. Only row locks let writers of one row share a commit.
+    pub fn of_round_trips(seed: u64) -> Self {
+        Self {
+            counts_round_trips: true,
+            has_row_locks: true,
+            keep_bytes: 64 << 20,
+            ..Self::of_operators(seed, Script::for_round_trips(seed))
         }
     }
 

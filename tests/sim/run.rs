@@ -14,7 +14,8 @@ use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::world::{HostCommand, Simulation};
 use crate::{
-    audits, check, disaster_recovery, health, host, lag_accuracy, liveness, local_data, nemesis, operator, roles, seal, testbed, trace,
+    audits, check, disaster_recovery, health, host, lag_accuracy, liveness, local_data, nemesis, operator, roles, round_trips, seal,
+    testbed, trace,
 };
 use jepsen::operators::script::Action;
 
@@ -202,6 +203,7 @@ fn install_panic_hook() {
 async fn run_scenario(world: Arc<Simulation>, clients: Arc<Clients>, done: Arc<AtomicBool>) -> Result<(), String> {
     let _inbox = world.net.listen(world.plan.clients_host());
     let result = match world.plan.script.clone() {
+        Some(script) if world.plan.counts_round_trips => round_trips::check(&world, script).await,
         Some(script) => testbed::run(&world, script).await,
         None => run_steps(&world, &clients).await,
     };

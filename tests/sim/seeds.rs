@@ -22,6 +22,7 @@ sim --seed=7 [--trace=FILE] [--debug]    runs one seed in this process
 sim --operators --seeds=1..20            random operators instead of the scripted scenario; also with --seed and --bugs
     [--seed=7 --shrink[=TEXT]]           finds the shortest script that breaks the first promise of a seed, or the one with this text
     [--seed=7 --steps=3,10,11]           runs only these steps of a seed
+sim --round-trips --seeds=1..2           compares the round trips of operations with the manual; odd seeds have the recommended settings
 sim --bugs=1..20 [--seeds=1..20]         enables each planted bug and searches for a seed that finds it";
 
 /// Limit of processor time for a seed. Real time depends on the machine's load.
@@ -47,7 +48,9 @@ pub struct Args {
     bugs: Vec<u64>,
     /// Whether random operators replace the scripted scenario.
     has_operators: bool,
-    /// The steps of their script that run; all by default.
+    /// Whether the gate on round trips replaces it.
+    counts_round_trips: bool,
+    /// The steps of the operators' script that run; all by default.
     steps: Option<Vec<usize>>,
     /// Part of the text of the promise for which the script is shrunk.
     shrink: Option<String>,
@@ -76,6 +79,7 @@ impl Args {
                 "--jobs" => parsed.jobs = usize::try_from(number(value)?).map_err(|_| "too many jobs")?.max(1),
                 "--with" => parsed.with = value.split(',').map(Fault::named).collect::<Result<_, _>>()?,
                 "--operators" => parsed.has_operators = true,
+                "--round-trips" => parsed.counts_round_trips = true,
                 "--shrink" => parsed.shrink = Some(value.to_owned()),
                 "--steps" => {
                     let steps = value.split_terminator(',').map(|step| step.parse().map_err(|_| format!("{arg}: not a number")));
@@ -100,6 +104,9 @@ impl Args {
         }
         if parsed.has_operators && !parsed.with.is_empty() {
             return Err("--with selects seeds of the scripted scenario, not of --operators".to_owned());
+        }
+        if parsed.counts_round_trips && (parsed.has_operators || !parsed.with.is_empty()) {
+            return Err("--round-trips takes neither --operators nor --with".to_owned());
         }
         let with = std::mem::take(&mut parsed.with);
         parsed.seeds.retain(|seed| {
@@ -134,6 +141,8 @@ fn run_one(args: &Args) -> ExitCode {
         let mut script = Script::of(seed);
         script.steps.retain(|step| args.steps.as_ref().is_none_or(|steps| steps.contains(&step.number)));
         Plan::of_operators(seed, script)
+    } else if args.counts_round_trips {
+        Plan::of_round_trips(seed)
     } else {
         Plan::of(seed)
     };
@@ -160,7 +169,7 @@ fn run_one(args: &Args) -> ExitCode {
     for reason in &report.failures {
         println!("  {reason}");
     }
-    if args.trace.is_none() && !args.has_operators {
+    if args.trace.is_none() && !args.has_operators && !args.counts_round_trips {
         trace::last().iter().for_each(|line| print!("    {line}"));
     }
     ExitCode::FAILURE
@@ -202,6 +211,7 @@ fn start(args: &Args, seed: u64, bug: Option<u64>, steps: Option<&[usize]>) -> S
     let mut command = Command::new(std::env::current_exe().expect("the path of the executable is available"));
     command.arg(format!("--seed={seed}")).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     command.args(args.has_operators.then_some("--operators")).args(steps.map(steps_flag));
+    command.args(args.counts_round_trips.then_some("--round-trips"));
     if let Some(bug) = bug {
         command.env("COFFER_BUG", bug.to_string());
     }
@@ -267,11 +277,12 @@ fn report(args: &Args, first: &SeedResult, again: Option<&SeedResult>) -> bool {
         println!("  seed {} is not deterministic: the traces of two runs are {} and {}", first.seed, first.trace, again.trace);
     }
     if !has_passed {
-        println!(
-            "  repeat: make sim SEED={} ARGS={}",
-            first.seed,
-            if args.has_operators { "'--operators --shrink'" } else { "--trace=/tmp/sim.trace" }
-        );
+        let flags = match (args.has_operators, args.counts_round_trips) {
+            (true, _) => "'--operators --shrink'",
+            (_, true) => "'--round-trips --trace=/tmp/sim.trace'",
+            _ => "--trace=/tmp/sim.trace",
+        };
+        println!("  repeat: make sim SEED={} ARGS={flags}", first.seed);
     }
     has_passed
 }

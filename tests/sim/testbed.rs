@@ -49,13 +49,17 @@ struct SimulatedSites {
     disk_copies: Mutex<BTreeMap<HostId, DiskSnapshot>>,
 }
 
+/// Returns the sites of `world`.
+pub fn of(world: &Arc<Simulation>) -> Arc<dyn Testbed> {
+    Arc::new(SimulatedSites { world: world.clone(), broker: OnceLock::new(), disk_copies: Mutex::default() })
+}
+
 /// Runs `script`, and reports each broken promise as a failure.
 ///
 /// # Errors
 /// If the sites can't be set up.
 pub async fn run(world: &Arc<Simulation>, script: Script) -> Result<(), String> {
-    let sites = SimulatedSites { world: world.clone(), broker: OnceLock::new(), disk_copies: Mutex::default() };
-    let outcome = jepsen::operators::run(Arc::new(sites), script).await?;
+    let outcome = jepsen::operators::run(of(world), script).await?;
     *world.actions.lock().expect("no holder of this lock panics") = outcome.actions;
     outcome.violations.into_iter().for_each(|violation| world.fail(violation));
     Ok(())

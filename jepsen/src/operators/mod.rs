@@ -23,6 +23,7 @@ mod oracle;
 mod register;
 mod roles;
 mod root_credential;
+pub mod round_trips;
 mod runbook;
 pub mod script;
 pub mod search;
@@ -38,6 +39,7 @@ use tokio::task::JoinSet;
 
 use crate::core::{History, Rng};
 use ledger::Ledger;
+use round_trips::RoundTrips;
 use script::{Action, Script};
 use testbed::{Scope, Testbed};
 
@@ -72,23 +74,7 @@ struct Sites {
 /// # Errors
 /// If the sites can't be set up.
 pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, String> {
-    let count = script.sites.len();
-    let ledger = Ledger { reachable_since: vec![Some(Duration::ZERO); count], started: vec![Duration::ZERO; count], ..Ledger::default() };
-    let generating = (0..count).map(|_| tokio::sync::Mutex::default()).collect();
-    let is_erased = (0..count).map(|_| AtomicBool::new(false)).collect();
-    let can_inspect_rows = testbed.rows(0, Scope::Node).is_some();
-    let sites = Arc::new(Sites {
-        testbed: testbed.clone(),
-        can_inspect_rows,
-        script,
-        is_erased,
-        ledger: Mutex::new(ledger),
-        history: Mutex::default(),
-        generating,
-    });
-    let observer = sites.clone();
-    testbed.observe_rows(Arc::new(move |site, is_secondary, scope, path| observer.check_row(site, is_secondary, scope, path)));
-    sites.set_up().await?;
+    let sites = create_sites(testbed.clone(), script).await?;
     let writer = tokio::spawn(sites.clone().write_continuously());
     let reader = sites.script.is_strict.then(|| tokio::spawn(sites.clone().read_continuously()));
     let mut clients = JoinSet::new();
@@ -136,6 +122,35 @@ pub async fn run(testbed: Arc<dyn Testbed>, script: Script) -> Result<Outcome, S
     watcher.abort();
     let violations = sites.ledger().violations.iter().map(|(promise, example)| format!("promise {promise}: {example}")).collect();
     Ok(Outcome { actions, violations })
+}
+
+/// Counts the round trips of all operations in the sites of [`Script::for_round_trips`].
+///
+/// # Errors
+/// If the sites can't be set up, or a request fails.
+pub async fn count_round_trips(testbed: Arc<dyn Testbed>, script: Script) -> Result<Vec<RoundTrips>, String> {
+    create_sites(testbed, script).await?.count_round_trips().await
+}
+
+async fn create_sites(testbed: Arc<dyn Testbed>, script: Script) -> Result<Arc<Sites>, String> {
+    let count = script.sites.len();
+    let ledger = Ledger { reachable_since: vec![Some(Duration::ZERO); count], started: vec![Duration::ZERO; count], ..Ledger::default() };
+    let generating = (0..count).map(|_| tokio::sync::Mutex::default()).collect();
+    let is_erased = (0..count).map(|_| AtomicBool::new(false)).collect();
+    let can_inspect_rows = testbed.rows(0, Scope::Node).is_some();
+    let sites = Arc::new(Sites {
+        testbed: testbed.clone(),
+        can_inspect_rows,
+        script,
+        is_erased,
+        ledger: Mutex::new(ledger),
+        history: Mutex::default(),
+        generating,
+    });
+    let observer = sites.clone();
+    testbed.observe_rows(Arc::new(move |site, is_secondary, scope, path| observer.check_row(site, is_secondary, scope, path)));
+    sites.set_up().await?;
+    Ok(sites)
 }
 
 impl Sites {

@@ -278,6 +278,23 @@ impl Script {
         }
     }
 
+    /// Three sites, all 400 ms apart, and no steps. They have the recommended settings for an odd `seed`, and else the defaults.
+    pub fn for_round_trips(seed: u64) -> Self {
+        let is_recommended = seed % 2 == 1;
+        Self {
+            seed,
+            sites: vec![SiteKind::Primary, SiteKind::Secondary, SiteKind::Secondary],
+            is_strict: is_recommended,
+            has_auto_failover: is_recommended,
+            is_portable: is_recommended,
+            has_history: is_recommended,
+            locations: vec![Location { access_delay: Duration::from_millis(100), ..Location::default() }; 3],
+            is_full_size: false,
+            with_standbys: None,
+            steps: Vec::new(),
+        }
+    }
+
     /// Reports whether the set must lose no write and heal, although no operator promotes a site.
     pub fn is_unattended(&self) -> bool {
         self.has_auto_failover && self.is_strict
