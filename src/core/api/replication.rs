@@ -130,7 +130,10 @@ const CONFIG: Fields = Fields::Typed(&[&[
     Field::new("max_lag", FieldType::Duration, "At async, the replication lag beyond which a secondary is not promoted automatically.")
         .with_default("10s"),
 ]]);
-const LAG: Fields = Fields::Typed(&[&[Field::new("rate", FieldType::Integer, "Number of markers, at most 1000.").with_default("10")]]);
+const LAG: Fields = Fields::Typed(&[&[
+    Field::new("rate", FieldType::Integer, "Number of markers, at most 1000.").with_default("10"),
+    Field::new("round_trips", FieldType::Flag, "Whether the response also has the round trip to each secondary.").with_default("false"),
+]]);
 const PATHS_FILTER: &str = "replication/performance/primary/paths-filter/:id";
 const FILTER: Fields = Fields::Typed(&[&[
     Field::new(

@@ -30,6 +30,7 @@ fn no_node_of_a_secondary_serves_data_beyond_its_limit() {
     let (code, output) = replication(second.standby(), &token, &["lag", "-duration=1s", "-rate=5", "-format=json"]);
     let sites: Value = serde_json::from_str(&output).unwrap_or_else(|_| panic!("{code}: {output}"));
     assert!(sites[0]["id"] == "second" && sites[0]["markers"] == 5 && sites[0]["p50_ms"].is_number(), "{output}");
+    assert!(sites[0]["round_trip_ms"].is_number() && sites[0]["visible_ms"].as_f64() <= sites[0]["p50_ms"].as_f64(), "{output}");
     assert_eq!(status(a)["merkle_root"], before);
 
     check(a.put(CONFIG, root, &json!({"max_staleness": "500ms"})), 400, "at least 3s");

@@ -36,7 +36,7 @@ pub const COMMANDS: &[Command] = &[
     },
     Command {
         name: "replication lag",
-        summary: "Measure the lag of each secondary with marker writes",
+        summary: "Measure the round trip to each secondary, and the time until it shows a write",
         arguments: "",
         examples: &["replication lag", "replication lag -rate=100 -duration=1m -format=json"],
         flags: &[

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::base::keys;
 use crate::replication::Replication;
+use crate::replication::record::{Member, members};
 use crate::replication::site::cannot;
 use coffer_sdk::{Call, EngineError, Reply};
 use coffer_state_machine::WalPositions;
@@ -34,7 +35,26 @@ impl Replication {
         for (at, (replication, id)) in sites.iter().enumerate() {
             lags.entry(replication.site.name().to_lowercase()).or_default().insert(id, markers.iter().map(|marker| marker[at]).collect());
         }
-        Ok(Reply::json(json!(lags)))
+        let mut data = json!(lags);
+        // Only on request: earlier clients take each member of the response for a type of replication.
+        if call.data().flag("round_trips")? == Some(true) {
+            data["round_trips"] = json!({ "performance": self.round_trips().await?, "dr": dr.round_trips().await? });
+        }
+        let mut reply = Reply::json(data);
+        let failover = self.gate.policy().config.failover.clone();
+        reply.warnings.extend(self.warn_of_distance(&failover)?);
+        Ok(reply)
+    }
+
+    /// Returns the milliseconds of the shortest round trip to each streaming secondary.
+    async fn round_trips(&self) -> Result<BTreeMap<String, f64>, EngineError> {
+        let mut members = members(&mut self.site.begin()?, self.log)?;
+        members.retain(|id, _| self.streams.acknowledgement(id).is_some_and(|ack| ack.is_streaming));
+        let measure = async |(id, member): (String, Member)| {
+            self.peers.member_status(&member).await.ok()?;
+            Some((id, coffer_telemetry::millis(self.peers.distance(&member.site).round_trip?)))
+        };
+        Ok(join_all(members.into_iter().map(measure)).await.into_iter().flatten().collect())
     }
 
     pub(in crate::replication) async fn probe(&self, delay: Duration, sites: &[(&Self, String)]) -> Result<Vec<Option<f64>>, EngineError> {
