@@ -24,6 +24,7 @@ use super::types::{MemberInfo, Payload, Types};
 use super::{
     CommitError, Consensus, Member, MembershipError, PeerContacts, RaftStatus, StabilizationTime, StaleReadError, membership, metrics,
 };
+use crate::NodeFeatures;
 use coffer_pool::run_blocking;
 use coffer_state_machine::{ApplyOutcome, Command, encode_command};
 use coffer_storage::StateStore;
@@ -255,12 +256,8 @@ impl Consensus for Raft {
         self.transfer_leadership(transfer_target).await
     }
 
-    async fn all_know_restore(&self) -> Result<(), String> {
-        self.receiver.latency_monitor.check_restore_support().await
-    }
-
-    async fn require_feature(&self, feature: &str) -> Result<(), String> {
-        self.receiver.latency_monitor.check_feature(feature).await
+    async fn features_of_others(&self) -> Vec<NodeFeatures> {
+        self.receiver.latency_monitor.features_of_others().await
     }
 
     async fn shutdown(&self) {

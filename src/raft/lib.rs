@@ -42,7 +42,6 @@ pub use log::writer::LogCounts;
 pub use membership::promotion::StabilizationTime;
 pub use network::contact::{PeerContact, PeerContacts};
 pub use network::transport;
-pub use network::wire::FEATURES;
 pub use recovery::{StoppedNodeState, inspect, recover_as_only_member};
 pub use service::{RaftConfig, StartError, start};
 pub use single_node::SingleNodeLog;
@@ -51,39 +50,14 @@ use coffer_state_machine::{AppliedEntry, ApplyOutcome, Command};
 use coffer_types::limits::BATCH_BYTES_MAX;
 use coffer_types::{Index, NodeId, Term};
 
-/// Feature: entries with commands of disaster recovery replication.
-pub const DR_REPLICATION: &str = "disaster recovery replication";
-
-/// Feature: the leader returns its read index to followers, which then serve reads themselves.
-pub const FOLLOWER_READS: &str = "reads on standbys";
-
-/// Feature: rows of namespaces other than root.
-pub const NAMESPACES: &str = "namespaces";
-
-/// Feature: staged changes of groups, revocations by entity, and more than 1,000 quotas of a type.
-pub const BULK_CHANGES: &str = "bulk changes";
-/// Feature: portable tokens, leases and certificates, and the shared key of batch tokens.
-pub const PORTABLE: &str = "portable tokens";
-/// Feature: a `rotation_schedule` with a time zone, or with a step after a single value.
-pub const EXTENDED_SCHEDULES: &str = "time zones and steps in rotation_schedule";
-/// Feature: mounts and namespaces that can't be deleted.
-pub const DELETION_PROTECTION: &str = "deletion protection";
-/// Feature: former values of rows, and the retention of disabled mounts.
-pub const HISTORY: &str = "history";
-/// Feature: policy rules with `control_group`.
-pub const CONTROL_GROUPS: &str = "control groups";
-
-/// Feature: mounts and database connections of external plugins.
-pub const PLUGINS: &str = "external plugins";
-
-/// Feature: the active node continues a switchover, and a cancelled one keeps a concurrent fence.
-pub const SWITCHOVER: &str = "switchover";
-
-/// Feature: the settings of `sys/replication/config` are enforced.
-pub const REPLICATION_CONFIG: &str = "replication config";
-
-/// Feature of performance secondaries: they accept a part of the shared rows.
-pub const PATHS_FILTERS: &str = "paths filters";
+/// The features of another node of the group.
+#[derive(Clone, Debug)]
+pub struct NodeFeatures {
+    /// The name of the node.
+    pub node: String,
+    /// The names of its features; `None` if the node doesn't respond.
+    pub features: Option<Vec<String>>,
+}
 
 /// A node of the Raft group.
 #[derive(Clone, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
@@ -270,16 +244,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// # Errors
     /// If no other voter can take over.
     async fn hand_over(&self) -> Result<(), MembershipError>;
-    /// Checks that every node of the group can apply a [`Command::Restore`].
-    ///
-    /// # Errors
-    /// If a node can't, or doesn't respond, with a text for the operator.
-    async fn all_know_restore(&self) -> Result<(), String>;
-    /// Checks that every other node supports `feature`. A node of an earlier version stops at a log entry that it doesn't know.
-    ///
-    /// # Errors
-    /// With a text for the operator that names a node that doesn't, or that doesn't respond.
-    async fn require_feature(&self, feature: &str) -> Result<(), String>;
+    /// Queries the features of all other nodes.
+    async fn features_of_others(&self) -> Vec<NodeFeatures>;
     /// Leaves the group's communication cleanly. The node stays a member.
     async fn shutdown(&self);
 }

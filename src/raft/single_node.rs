@@ -7,7 +7,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::sync::watch;
 
-use crate::{ApplyObserver, CommitError, Consensus, Member, MembershipError, Peer, PeerContact, PeerContacts, RaftStatus, StaleReadError};
+use crate::{
+    ApplyObserver, CommitError, Consensus, Member, MembershipError, NodeFeatures, Peer, PeerContact, PeerContacts, RaftStatus,
+    StaleReadError,
+};
 use coffer_state_machine::{ApplyOutcome, Command, StateOverlay, apply};
 use coffer_storage::restore::restore;
 use coffer_storage::{StateStore, StoreStateReader};
@@ -194,11 +197,8 @@ impl Consensus for SingleNodeLog {
     async fn hand_over(&self) -> Result<(), MembershipError> {
         Err(MembershipError::Busy("one node".to_owned()))
     }
-    async fn all_know_restore(&self) -> Result<(), String> {
-        Ok(())
-    }
-    async fn require_feature(&self, _: &str) -> Result<(), String> {
-        Ok(())
+    async fn features_of_others(&self) -> Vec<NodeFeatures> {
+        Vec::new()
     }
     async fn shutdown(&self) {}
 }

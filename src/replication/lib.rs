@@ -70,8 +70,8 @@ use coffer_raft as raft;
 use coffer_sites::SyncStatus;
 use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, SyncState, WalLog};
 use coffer_storage::StateStore;
-use coffer_types::url_of;
 use coffer_types::{Clock, Generation, Position, RowKey, WalIndex};
+use coffer_types::{Feature, url_of};
 use link::Link;
 use primary::retention::Pins;
 use status::Status;
@@ -328,7 +328,7 @@ impl ReplicationHandle {
     }
 
     /// Of a primary: whether a secondary has reported since this node became active that it supports `feature`.
-    pub fn has_feature(&self, secondary_id: &str, feature: &str) -> bool {
+    pub fn has_feature(&self, secondary_id: &str, feature: Feature) -> bool {
         self.shared.status.has_feature(secondary_id, feature)
     }
 

@@ -14,7 +14,7 @@ use super::freshness::LagTracker;
 use super::primary::session::HEARTBEAT;
 use super::secondary::applier::Phase;
 use coffer_sites::SyncStatus;
-use coffer_types::{Generation, Position, Timestamp, WalIndex};
+use coffer_types::{Feature, Generation, Position, Timestamp, WalIndex};
 
 /// Silence after which a heartbeat is missing, so the copy may lack newer writes. Half a second longer than the interval, to tolerate
 /// network jitter.
@@ -304,8 +304,8 @@ impl Status {
     }
 
     /// Of a primary: whether a secondary has reported since this node became active that it supports `feature`.
-    pub fn has_feature(&self, id: &str, feature: &str) -> bool {
-        self.inner().secondaries.get(id).is_some_and(|peer| peer.features.iter().any(|known| known == feature))
+    pub fn has_feature(&self, id: &str, feature: Feature) -> bool {
+        self.inner().secondaries.get(id).is_some_and(|peer| feature.is_among(&peer.features))
     }
 
     pub(super) fn lacks_filters(&self, id: &str) -> bool {

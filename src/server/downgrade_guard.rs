@@ -10,6 +10,7 @@ use coffer_core::Core;
 use coffer_pool::run_blocking;
 use coffer_raft::disk::SystemDisk;
 use coffer_raft::set_downgrade_guard;
+use coffer_types::Feature;
 
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
@@ -36,7 +37,7 @@ pub async fn run(core: Arc<Core>, raft_folder: PathBuf, stop: CancellationToken)
 
 /// Returns the features that are guarded now. `former` is `None` if the state of the guard is unknown.
 fn update(core: &Core, raft_folder: &Path, former: Option<Vec<&'static str>>) -> anyhow::Result<Vec<&'static str>> {
-    let features = core.feature_usage().in_use()?;
+    let features: Vec<_> = core.feature_usage().in_use()?.into_iter().map(Feature::name).collect();
     if former.as_ref() == Some(&features) {
         return Ok(features);
     }

@@ -19,7 +19,7 @@ use coffer::replication::RetentionPolicy;
 use coffer::replication::link::{Duplex, LinkError, StreamAcceptor};
 use coffer::server::assembly::{Assembly, NodeDeps};
 use coffer::state_machine::WalLog;
-use coffer::types::{NodeId, Secret, Ttl};
+use coffer::types::{Feature, NodeId, Secret, Ttl};
 use coffer::{core, http, raft, replication};
 use futures::StreamExt;
 use jepsen::operators::testbed::SealConfig;
@@ -223,7 +223,7 @@ impl Services {
                 Some(rejection) => rejection,
             },
             Request::Bootstrap(proof) => match self.rejection(&proof) {
-                None => Reply::Package(Box::new(self.secondaries(proof.log()).bootstrap(&proof.id, raft::FEATURES).await)),
+                None => Reply::Package(Box::new(self.secondaries(proof.log()).bootstrap(&proof.id, Feature::NAMES).await)),
                 Some(rejection) => rejection,
             },
             Request::History(proof, wals) => match self.rejection(&proof) {

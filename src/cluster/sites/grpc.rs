@@ -28,10 +28,9 @@ use coffer_core::replication::{HistoryResponse, PortCheckError, PromotionAck, Pr
 use coffer_core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_failover::{Envelope, Response};
-use coffer_raft::FEATURES;
 use coffer_replication::link::{Duplex, FromPrimary, FromSecondary, LinkError};
 use coffer_state_machine::WalLog;
-use coffer_types::WalIndex;
+use coffer_types::{Feature, WalIndex};
 
 /// On a thin line, the response to a ping queues behind records. The link has heartbeats of its own.
 const STREAM_KEEP_ALIVE: KeepAlive = (Duration::from_secs(30), Duration::from_secs(600));
@@ -126,7 +125,7 @@ impl SiteConnection for GrpcConnection {
     }
 
     async fn bootstrap(&self) -> Result<BootstrapPackage, SiteError> {
-        let request = BootstrapRequest { features: FEATURES.iter().copied().map(str::to_owned).collect() };
+        let request = BootstrapRequest { features: Feature::NAMES.iter().copied().map(str::to_owned).collect() };
         Ok(link_wire::read_package(self.client().bootstrap(request).await?.into_inner()))
     }
 

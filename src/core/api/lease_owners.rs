@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use serde_json::{Map, json};
 
-use super::FeatureGate;
 use crate::access::entity_epoch;
 use crate::access::identity::find_entity;
 use crate::access::lease::LeaseManager;
@@ -16,10 +15,9 @@ use crate::base::SystemHandler::AsyncHandler;
 use crate::base::{NodeContext, SystemApi, SystemEndpoint, WriteError, keys, portable};
 use crate::jobs::PagedScan;
 use coffer_barrier::Txn;
-use coffer_raft::BULK_CHANGES;
 use coffer_sdk::Operation::{List, Read, Update};
 use coffer_sdk::{Access, Call, CommitFailpoint, EngineError, Field, FieldType, Fields, PAGE_FIELDS, Reply};
-use coffer_types::NamespaceId;
+use coffer_types::{Feature, NamespaceId};
 
 type Endpoint = SystemEndpoint<LeaseOwnersApi>;
 
@@ -74,8 +72,6 @@ pub struct LeaseOwnersApi {
     pub context: Arc<NodeContext>,
     /// The leases.
     pub leases: Arc<LeaseManager>,
-    /// Checks the versions of nodes and secondaries.
-    pub features: FeatureGate,
 }
 
 impl SystemApi for LeaseOwnersApi {
@@ -172,7 +168,7 @@ impl LeaseOwnersApi {
         if find_entity(txn, id)?.is_none() && call.data().flag("force")? != Some(true) {
             return Err(EngineError::Invalid(format!("there is no entity with the id {id:?}: use force for one that was deleted")));
         }
-        self.features.require(BULK_CHANGES).await?;
+        self.context.require_feature(Feature::BulkChanges).await?;
         for id in with_merged_ids(txn, id)? {
             entity_epoch::raise(txn, &id, call.now)?;
         }

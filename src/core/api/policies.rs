@@ -1,24 +1,23 @@
 //! `sys/policies/acl` and the older `sys/policy`: ACL policy API.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Instant;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, json};
 
-use super::FeatureGate;
 use crate::access::policy::Policy;
 use crate::access::policy::builtin::{DEFAULT, DEFAULT_TEXT, RESPONSE_WRAPPING, ROOT};
 use crate::access::policy::cache::StoredPolicy;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
-use crate::base::{SystemApi, SystemEndpoint, identity_keys, keys};
+use crate::base::{NodeContext, SystemApi, SystemEndpoint, identity_keys, keys};
 use crate::mounts;
 use coffer_barrier::{BarrierError, Txn};
-use coffer_raft::CONTROL_GROUPS;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, ReadScope, Reply};
-use coffer_types::NamespaceId;
+use coffer_types::{Feature, NamespaceId};
 
 type Endpoint = SystemEndpoint<PoliciesApi>;
 
@@ -65,7 +64,7 @@ static ENDPOINTS: &[Endpoint] = &[
 ];
 
 /// `sys/policies/acl`, `sys/policy`.
-pub struct PoliciesApi(pub FeatureGate);
+pub struct PoliciesApi(pub Arc<NodeContext>);
 
 /// Returns the complete names of all stored policies: `team/app` is a policy, not a policy in a folder.
 fn stored_names(txn: &Txn, namespace: &NamespaceId) -> Result<Vec<String>, BarrierError> {
@@ -141,7 +140,7 @@ async fn write(api: &PoliciesApi, call: &Call<'_>, txn: &mut Txn, is_old: bool) 
     let policy = policy.map_err(|error| EngineError::invalid(format!("failed to parse policy: {error}")))?;
     // An earlier version would grant the access without approval.
     if policy.factors().next().is_some() {
-        api.0.require(CONTROL_GROUPS).await?;
+        api.0.require_feature(Feature::ControlGroups).await?;
     }
     for group in missing_groups(&policy, &call.mount.namespace.id, txn)? {
         reply = reply.warn(format!("the group {group:?} of a control_group does not exist"));

@@ -16,7 +16,7 @@ use coffer_barrier::Txn;
 use coffer_raft::{Member, MembershipError, RaftStatus};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Access, Body, Call, EngineError, Field, FieldData, FieldType, Fields, Reply, WriteScope};
-use coffer_types::{NodeId, Secret, Ttl};
+use coffer_types::{Feature, NodeId, Secret, Ttl};
 
 /// `sys/storage/raft/`.
 pub struct RaftApi {
@@ -267,7 +267,7 @@ impl RaftApi {
 
     async fn admit(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         let reported = call.data().texts("features")?.unwrap_or_default();
-        let supports = |feature: &str| reported.iter().any(|name| name == feature);
+        let supports = |feature: Feature| feature.is_among(&reported);
         if let Some(feature) = self.feature_usage.unsupported(supports)?.first() {
             return Err(EngineError::Invalid(format!(
                 "this cluster uses {feature}, which the joining node's release lacks: upgrade the node"

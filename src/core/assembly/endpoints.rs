@@ -24,10 +24,9 @@ impl Services {
             api::MountsApi::new(MountClass::Auth, self.context.clone(), self.mounts.clone(), self.leases.clone(), self.jobs.clone());
         let share_operations =
             (self.seal.clone(), [self.replication.clone(), self.dr_replication.clone()], self.unauthenticated_access.clone());
-        let features = self.features();
         let system: Vec<Arc<dyn SystemBackend>> = vec![
             Arc::new(api::InternalUiApi { mounts: self.mounts.clone(), policies: self.policies.clone() }),
-            Arc::new(api::NamespacesApi { context: self.context.clone(), mounts: self.mounts.clone(), features: features.clone() }),
+            Arc::new(api::NamespacesApi { context: self.context.clone(), mounts: self.mounts.clone() }),
             Arc::new(api::RemountApi(secret_mounts.clone())),
             Arc::new(secret_mounts),
             Arc::new(auth_mounts),
@@ -36,24 +35,19 @@ impl Services {
                 trials: self.audit_trials.clone(),
                 plugin_directory: self.options.plugins.directory.clone(),
             }),
-            Arc::new(api::PoliciesApi(features.clone())),
+            Arc::new(api::PoliciesApi(self.context.clone())),
             Arc::new(api::ControlGroupApi { context: self.context.clone(), tokens: self.tokens.clone() }),
             Arc::new(api::PasswordPoliciesApi(self.mounts.passwords().clone())),
             Arc::new(api::LockedUsersApi(self.mounts.clone())),
             Arc::new(api::ManagedKeysApi { context: self.context.clone(), mounts: self.mounts.clone(), upstream: self.upstream.clone() }),
             Arc::new(api::CountersApi),
             Arc::new(api::ActivityApi { log: self.tokens.activity().clone(), mounts: self.mounts.clone() }),
-            Arc::new(api::QuotasApi { quotas: self.quotas.clone(), mounts: self.mounts.clone(), features: features.clone() }),
+            Arc::new(api::QuotasApi { quotas: self.quotas.clone(), mounts: self.mounts.clone(), context: self.context.clone() }),
             Arc::new(api::CapabilitiesApi::new(self.tokens.clone(), self.policies.clone(), self.identities.clone())),
             Arc::new(api::LeasesApi::new(self.leases.clone(), self.jobs.clone())),
-            Arc::new(api::LeaseOwnersApi { context: self.context.clone(), leases: self.leases.clone(), features: features.clone() }),
+            Arc::new(api::LeaseOwnersApi { context: self.context.clone(), leases: self.leases.clone() }),
             Arc::new(api::JobsApi { context: self.context.clone(), jobs: self.jobs.clone() }),
-            Arc::new(api::HistoryApi {
-                context: self.context.clone(),
-                history: self.history.clone(),
-                policies: self.policies.clone(),
-                replication: self.replication.clone(),
-            }),
+            Arc::new(api::HistoryApi { context: self.context.clone(), history: self.history.clone(), policies: self.policies.clone() }),
             Arc::new(api::WrappingApi::new(self.wrapping.clone(), self.policies.clone())),
             Arc::new(api::SealApi(self.seal.clone())),
             Arc::new(api::KeyShareApi::generate_root(share_operations.clone())),
@@ -97,7 +91,7 @@ impl Services {
             Arc::new(api::ServerInfoApi),
             Arc::new(api::PluginsApi {
                 context: self.context.clone(),
-                replication: [self.replication.clone(), self.dr_replication.clone()],
+                replication: self.replication.clone(),
                 mounts: self.mounts.clone(),
                 audit_kinds,
             }),
@@ -105,7 +99,7 @@ impl Services {
         let (tokens, policies, identities) = (self.tokens.clone(), self.policies.clone(), self.identities.clone());
         let token = api::TokenApi::new(tokens.clone(), policies.clone(), self.mounts.clone(), identities.clone());
         let oidc = self.mounts.oidc.clone();
-        let identity = api::identity::areas(OidcApi { oidc, tokens, identities }, &self.mounts, &self.mfa, features);
+        let identity = api::identity::areas(OidcApi { oidc, tokens, identities }, &self.mounts, &self.mfa, self.context.clone());
         CoreEndpoints::new(system, vec![Arc::new(token)], identity, node_routes, (self.mounts.clone(), policies))
     }
 }

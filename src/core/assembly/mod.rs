@@ -18,7 +18,7 @@ use super::access::policy::PolicyStore;
 use super::access::quota::QuotaManager;
 use super::access::token::TokenStore;
 use super::access::wrapping::ResponseWrapper;
-use super::api::{CoreOptions, EventsApi, FeatureGate, InFlightApi, UnauthenticatedAccessSwitch};
+use super::api::{CoreOptions, EventsApi, InFlightApi, UnauthenticatedAccessSwitch};
 use super::audit::{AuditTable, AuditTrials};
 use super::base::{ErrorStatus, NodeContext};
 use super::history::History;
@@ -248,9 +248,5 @@ impl Services {
             dr_replication,
             snapshots,
         }
-    }
-
-    fn features(&self) -> FeatureGate {
-        FeatureGate { context: self.context.clone(), replication: vec![self.replication.clone(), self.dr_replication.clone()] }
     }
 }

@@ -109,7 +109,6 @@ impl Services {
             context: self.context.clone(),
             mounts: self.mounts.clone(),
             policies: self.policies.clone(),
-            features: self.features(),
             history: self.history.clone(),
             loaded_snapshots: self.loaded_snapshots.clone(),
         };

@@ -1,6 +1,7 @@
 //! Node context, shared by all parts of the core: store, log, clock, entropy, row locks, and the keys while unsealed.
 
 mod commit;
+mod features;
 mod permits;
 mod portable;
 mod recorder;
@@ -16,6 +17,7 @@ use arc_swap::ArcSwapOption;
 use tokio::sync::{RwLock, watch};
 use tokio::time::Instant;
 
+pub use features::SilentNode;
 pub use recorder::ChangeRecorder;
 pub use rotation_audit::RotationAuditor;
 pub use site_set::{RemoteCommit, SiteSet};

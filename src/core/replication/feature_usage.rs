@@ -10,9 +10,8 @@ use crate::base::{ChangeLog, DerivedState, NamespaceRow, NodeContext, RowSet, Wr
 use crate::history::HistoryConfig;
 use crate::mounts::{MountEntry, all_paths};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_raft::{DELETION_PROTECTION, HISTORY, PORTABLE};
 use coffer_sdk::EngineError;
-use coffer_types::{KeyPrefix, RowKey, Scope};
+use coffer_types::{Feature, KeyPrefix, RowKey, Scope};
 
 /// Derives the features in use from stored rows, because a standby may have no mount table.
 pub struct FeatureUsage {
@@ -37,21 +36,19 @@ impl FeatureUsage {
         usage
     }
 
-    /// Returns the names of the features, as in [`coffer_raft::FEATURES`].
+    /// Returns the features in use.
     ///
     /// # Errors
     /// While sealed, or if storage cannot be read.
-    pub fn in_use(&self) -> Result<Vec<&'static str>, EngineError> {
+    pub fn in_use(&self) -> Result<Vec<Feature>, EngineError> {
         self.unsupported(|_| false)
     }
 
     /// Returns the features in use that another release lacks. Reads no rows for a feature that the release `supports`.
-    pub(crate) fn unsupported(&self, supports: impl Fn(&str) -> bool) -> Result<Vec<&'static str>, EngineError> {
-        let checks: [(_, fn(&Self) -> _); 3] =
-            [(HISTORY, Self::has_history), (PORTABLE, Self::is_portable_in_use), (DELETION_PROTECTION, Self::has_protected_rows)];
+    pub(crate) fn unsupported(&self, supports: impl Fn(Feature) -> bool) -> Result<Vec<Feature>, EngineError> {
         let mut features = Vec::new();
-        for (feature, is_used) in checks {
-            if !supports(feature) && is_used(self)? {
+        for &feature in Feature::ALL {
+            if !supports(feature) && self.is_in_use(feature)? {
                 features.push(feature);
             }
         }
@@ -61,6 +58,22 @@ impl FeatureUsage {
     /// Waits until the features in use may have changed. Wakes only one task.
     pub async fn changed(&self) {
         self.changed.notified().await;
+    }
+
+    #[expect(clippy::match_same_arms, reason = "each arm has its reason")]
+    fn is_in_use(&self, feature: Feature) -> Result<bool, EngineError> {
+        use Feature as F;
+        match feature {
+            F::History => self.has_history(),
+            F::Portable => self.is_portable_in_use(),
+            F::DeletionProtection => self.has_protected_rows(),
+            // These store nothing that outlasts their use.
+            F::Restore | F::FollowerReads | F::Switchover | F::NodeChecks => Ok(false),
+            // Releases that have these don't report them when they join, and the downgrade guard can't tell them from earlier ones.
+            F::DrReplication | F::PathsFilters | F::Namespaces | F::Plugins | F::ControlGroups | F::ReplicationConfig => Ok(false),
+            // Only a scan of all groups or roles would find these.
+            F::BulkChanges | F::ExtendedSchedules => Ok(false),
+        }
     }
 
     fn has_history(&self) -> Result<bool, EngineError> {

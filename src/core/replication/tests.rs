@@ -23,7 +23,7 @@ use coffer_raft::{Member, Peer};
 use coffer_replication::ControlPlane;
 use coffer_sdk::{EngineError, Operation};
 use coffer_state_machine::{ApplyOutcome, Command, PrimaryState, ReplicationRole, SyncState, WalLog};
-use coffer_types::{Generation, NodeId, Position, RowKey, Secret, Timestamp, WalIndex};
+use coffer_types::{Feature, Generation, NodeId, Position, RowKey, Secret, Timestamp, WalIndex};
 
 /// Calls a core in the same process. It can lose the next response.
 pub(super) struct Direct(pub(super) Arc<Core>, pub(super) Arc<AtomicBool>);
@@ -56,7 +56,7 @@ impl PrimaryClient for Direct {
         if self.0.admits(&id, &shown.fingerprint).is_err() {
             return Err("not admitted".to_owned());
         }
-        SecondaryService::bootstrap(self.0.as_ref(), &id, coffer_raft::FEATURES).await
+        SecondaryService::bootstrap(self.0.as_ref(), &id, Feature::NAMES).await
     }
     async fn look(&self, target: &JoinTarget, path: &str, token: Option<&Secret<String>>) -> Result<Value, String> {
         assert_eq!(target.leader_api_addr, "http://primary");
@@ -135,7 +135,7 @@ async fn a_primary_that_was_given_addresses_tells_no_others() {
     active(&primary).await;
     let told = vec!["https://outside:8201".to_owned(), "https://other:8201".to_owned()];
     assert_eq!(primary.core.configured_cluster_addrs(), Some(told.clone()));
-    let package = SecondaryService::bootstrap(primary.core.as_ref(), "eu", coffer_raft::FEATURES).await.unwrap();
+    let package = SecondaryService::bootstrap(primary.core.as_ref(), "eu", Feature::NAMES).await.unwrap();
     assert_eq!(package.cluster_addrs, told);
     // Without keys, the configuration cannot be read. No address is better than a wrong one.
     primary.node.context.drop_keys();
@@ -353,7 +353,7 @@ async fn a_cluster_that_was_demoted_admits_its_secondaries_until_it_follows_anot
     assert_eq!(primary.core.replication().site.admits("eu", &shown), Ok(()));
     assert!(primary.core.replication().site.admits("eu", "of another").unwrap_err().contains("not a performance primary"));
     assert_eq!(primary.core.replication().status()["known_secondaries"], json!(["eu"]));
-    let refusal = SecondaryService::bootstrap(primary.core.as_ref(), "eu", coffer_raft::FEATURES).await.unwrap_err();
+    let refusal = SecondaryService::bootstrap(primary.core.as_ref(), "eu", Feature::NAMES).await.unwrap_err();
     assert!(refusal.contains("no performance primary"), "a new one is not filled from here: {refusal}");
 
     let now = coffer_types::Timestamp(1);

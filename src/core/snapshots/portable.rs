@@ -4,14 +4,14 @@
 use bytes::Bytes;
 
 use super::Snapshots;
-use crate::base::{keys, portable};
+use crate::base::{SilentNode, keys, portable};
 use crate::jobs::PagedScan;
 use coffer_barrier::{Keyring, PORTABLE_ROWS, encrypt_value};
 use coffer_sdk::EngineError;
 use coffer_snapshot::{SnapshotMetadata, SnapshotRow, Writer};
 use coffer_state_machine::Op;
 use coffer_storage::restore::{PIECE_BYTES, overlay_of, upload_chunk_key};
-use coffer_types::{KeyPrefix, RowKey, Scope};
+use coffer_types::{Feature, KeyPrefix, RowKey, Scope};
 
 /// Reports whether the present state replaces this row of a snapshot.
 pub(super) fn is_outdated(key: &RowKey) -> bool {
@@ -98,7 +98,7 @@ impl Snapshots {
         if folders.is_empty() && plan.outdated.is_empty() && credentials.is_empty() {
             return Ok(());
         }
-        self.ctx.raft.require_feature(coffer_raft::PORTABLE).await.map_err(EngineError::Unavailable)?;
+        self.ctx.require_of_own_nodes(Feature::Portable, SilentNode::Refuse).await?;
         let mut overlay = OverlayUpload::begin(self, upload).await?;
         for key in plan.outdated.into_iter().chain(plan.lease_counts) {
             overlay.push(key, Bytes::new()).await?;

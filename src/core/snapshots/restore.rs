@@ -24,7 +24,7 @@ use coffer_snapshot::{SnapshotError, Summary};
 use coffer_state_machine::{ApplyOutcome, Batch, Command, KeyTerm, KeyUse, Op, PrimaryState, ReplicationRole, Restore};
 use coffer_storage::restore::{ChunkReader, PIECE_BYTES, upload_chunk_key, upload_chunks};
 use coffer_types::limits::BATCH_OPS_MAX;
-use coffer_types::{KeyPrefix, Revision, RowKey, Scope, Timestamp};
+use coffer_types::{Feature, KeyPrefix, Revision, RowKey, Scope, Timestamp};
 
 /// How long this node waits until the snapshot is applied, and how often it checks.
 const IN_PLACE_MAX: Duration = Duration::from_secs(3600);
@@ -118,7 +118,7 @@ impl Snapshots {
             }
             ReplicationRole::Primary { .. } | ReplicationRole::Alone => {}
         }
-        self.ctx.raft.all_know_restore().await.map_err(EngineError::Unavailable)?;
+        self.ctx.require_feature(Feature::Restore).await?;
         let one = self.restoring.try_lock();
         let _one = one.map_err(|_| EngineError::Unavailable("another snapshot is being restored, try again later".to_owned()))?;
         self.clear().await?;

@@ -23,12 +23,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::apply::adapter::StateMachine;
 use crate::log::space::DiskSpace;
-use crate::metrics;
 use crate::network::contact::RoundTrips;
 use crate::network::transport::{RaftRpc, Transport};
 use crate::network::wire::{FEATURES_REQUEST, KNOWS_RESTORE, decode, encode};
 use crate::types::{MemberInfo, Types};
-use coffer_types::NodeId;
+use crate::{NodeFeatures, metrics};
+use coffer_types::{Feature, NodeId};
 
 /// Number of heartbeats between two checks of a leader.
 const CHECK_BEATS: u32 = 5;
@@ -125,44 +125,28 @@ impl LatencyMonitor {
         Ok(encode(&LatencyReport { micros, is_disk_full: self.space.is_low() }))
     }
 
-    /// Checks that every other node can apply a restored snapshot: a node of an earlier version would stop at such an entry.
-    ///
-    /// # Errors
-    /// With a text for the operator that names a node that can't, or that doesn't respond.
-    pub async fn check_restore_support(&self) -> Result<(), String> {
-        self.check_others(Bytes::new(), "restore snapshots", |answer| answer == KNOWS_RESTORE).await
-    }
-
-    /// Checks that every other node supports `feature`.
-    ///
-    /// # Errors
-    /// As [`Self::check_restore_support`].
-    pub async fn check_feature(&self, feature: &str) -> Result<(), String> {
-        let has_feature = |answer: &Bytes| decode::<Vec<String>>(answer).is_ok_and(|features| features.iter().any(|name| name == feature));
-        self.check_others(Bytes::from_static(FEATURES_REQUEST), feature, has_feature).await
-    }
-
-    /// Sends a ping to every other node and checks the response.
-    async fn check_others(&self, ping: Bytes, ability: &str, is_able: impl Fn(&Bytes) -> bool) -> Result<(), String> {
+    /// See [`Consensus::features_of_others`](crate::Consensus::features_of_others).
+    pub async fn features_of_others(&self) -> Vec<NodeFeatures> {
         let others: Vec<(u64, MemberInfo)> = {
             let metrics = self.raft.metrics();
             let now = metrics.borrow_watched();
             now.membership_config.membership().nodes().filter(|(id, _)| **id != now.id).map(|(id, seat)| (*id, seat.clone())).collect()
         };
-        for (id, seat) in others {
-            let call = |message| timeout(RESPONSE_TIMEOUT, self.transport.call(NodeId(id), &seat.member, RaftRpc::Ping, message));
-            let name = &seat.member.name;
-            let Ok(Ok(plain)) = call(Bytes::new()).await else {
-                return Err(format!(
-                    "node {name:?} does not respond, and all nodes must take part: start the node, or remove it from the cluster"
-                ));
-            };
-            let response = if ping.is_empty() { Ok(Ok(plain)) } else { call(ping.clone()).await };
-            if !matches!(&response, Ok(Ok(response)) if is_able(response)) {
-                return Err(format!("node {name:?} runs an earlier version without support for this ({ability}): upgrade the node first"));
-            }
-        }
-        Ok(())
+        let query = async |(id, seat): (u64, MemberInfo)| {
+            let features = self.features_of(id, &seat).await;
+            NodeFeatures { node: seat.member.name, features }
+        };
+        join_all(others.into_iter().map(query)).await
+    }
+
+    /// The first releases respond only to a plain ping.
+    async fn features_of(&self, id: u64, seat: &MemberInfo) -> Option<Vec<String>> {
+        let ping = |message| timeout(RESPONSE_TIMEOUT, self.transport.call(NodeId(id), &seat.member, RaftRpc::Ping, message));
+        let plain = ping(Bytes::new()).await.ok()?.ok()?;
+        let listed = ping(Bytes::from_static(FEATURES_REQUEST)).await.ok()?;
+        let mut features: Vec<String> = listed.ok().and_then(|response| decode(&response).ok()).unwrap_or_default();
+        features.extend((plain == KNOWS_RESTORE).then(|| Feature::Restore.to_string()));
+        Some(features)
     }
 
     async fn ping_majority(&self, others: &[(u64, MemberInfo)]) -> Option<Duration> {

@@ -25,8 +25,8 @@ use crate::network::coalescing::AppendCoalescer;
 use crate::network::transport::{RaftRpc, Transport};
 use crate::network::wire::{FEATURES_REQUEST, decode, encode};
 use crate::types::{LogId, Types, index_of};
-use crate::{FOLLOWER_READS, StaleReadError, metrics};
-use coffer_types::NodeId;
+use crate::{StaleReadError, metrics};
+use coffer_types::{Feature, NodeId};
 
 /// Timeout of a linearizable read on the leader: a leader that can't reach its followers for this time can't prove that it leads.
 pub(super) const READ_WAIT: Duration = Duration::from_secs(5);
@@ -201,7 +201,7 @@ impl FollowerReads {
         if self.state().supported_in != Some(term) {
             // Earlier versions return an error.
             let features = call(RaftRpc::Ping, Bytes::from_static(FEATURES_REQUEST)).await?;
-            if !decode::<Vec<String>>(&features).is_ok_and(|names| names.iter().any(|name| name == FOLLOWER_READS)) {
+            if !decode::<Vec<String>>(&features).is_ok_and(|names| Feature::FollowerReads.is_among(&names)) {
                 return Err(StaleReadError);
             }
             self.state().supported_in = Some(term);

@@ -22,8 +22,8 @@ use super::addresses::Addresses;
 use super::contact::LeaderLastSeen;
 use super::transport::{RaftRpc, Receiver};
 use super::wire::{
-    AppendResponse, FEATURES, FEATURES_REQUEST, KNOWS_RESTORE, LeaderClaim, REMOVED, SnapshotHead, decode, decode_append,
-    decode_vote_request, encode, encode_append_response,
+    AppendResponse, FEATURES_REQUEST, KNOWS_RESTORE, LeaderClaim, REMOVED, SnapshotHead, decode, decode_append, decode_vote_request,
+    encode, encode_append_response,
 };
 use crate::apply::adapter::StateMachine;
 use crate::apply::snapshot::{SnapshotFiles, SnapshotStore};
@@ -36,6 +36,7 @@ use crate::metrics;
 use crate::recovery::fence::Fence;
 use crate::recovery::unrecovered_writes::{self, RecoveryPoint, RecoveryPointRequest};
 use crate::types::{Snapshot, Types};
+use coffer_types::Feature;
 
 /// Handles messages of the other nodes.
 pub struct GatedReceiver {
@@ -132,7 +133,7 @@ impl GatedReceiver {
                 Ok(encode(&answer.map_err(|error| error.to_string())?))
             }
             RaftRpc::Reach => self.latency_monitor.measure_majority_latency().await,
-            RaftRpc::Ping if message == FEATURES_REQUEST => Ok(encode(&FEATURES)),
+            RaftRpc::Ping if message == FEATURES_REQUEST => Ok(encode(&Feature::NAMES)),
             RaftRpc::Ping if message.is_empty() => Ok(Bytes::from_static(KNOWS_RESTORE)),
             RaftRpc::Ping => {
                 let request: RecoveryPointRequest = decode(&message)?;

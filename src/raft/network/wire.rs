@@ -34,22 +34,6 @@ pub const KNOWS_RESTORE: &[u8] = b"restore";
 /// A ping with this body requests the features that a node supports. Earlier versions return an error.
 pub const FEATURES_REQUEST: &[u8] = b"features";
 
-/// Features that this version supports, and earlier ones don't.
-pub const FEATURES: &[&str] = &[
-    crate::DR_REPLICATION,
-    crate::FOLLOWER_READS,
-    crate::NAMESPACES,
-    crate::SWITCHOVER,
-    crate::REPLICATION_CONFIG,
-    crate::PLUGINS,
-    crate::CONTROL_GROUPS,
-    crate::BULK_CHANGES,
-    crate::PORTABLE,
-    crate::EXTENDED_SCHEDULES,
-    crate::DELETION_PROTECTION,
-    crate::HISTORY,
-];
-
 /// Response to a candidate that was removed from the group by an entry that its log lacks, instead of a vote.
 pub const REMOVED: &[u8] = b"removed";
 

@@ -15,10 +15,10 @@ use super::applier::{Applier, ApplyAction, ApplyEvent, Phase};
 use crate::link::{Duplex, FromPrimary, FromSecondary, LinkError};
 use crate::rows::copied_rows;
 use crate::{ActiveServices, AuditProbe, AuditReport, AuditTrial, AuditTrialResult, Shared, StreamDeps};
-use coffer_raft::{CONTROL_GROUPS, CommitError, NAMESPACES, PATHS_FILTERS, PLUGINS};
+use coffer_raft::CommitError;
 use coffer_state_machine::{ApplyOutcome, Command, ReplicationRole, SyncState, WalLog, page_of};
 use coffer_storage::StorageError;
-use coffer_types::{SetId, Timestamp, WalIndex};
+use coffer_types::{Feature, SetId, Timestamp, WalIndex};
 
 /// Time without a byte after which the stream is closed. A primary sends a heartbeat each second.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
@@ -259,7 +259,7 @@ impl<'s> ApplySession<'s> {
 
     fn heartbeat(&self, audit: AuditReport) -> FromSecondary {
         // For primaries of earlier releases. Later features are in the site report.
-        let features = [NAMESPACES, PATHS_FILTERS, PLUGINS, CONTROL_GROUPS].map(str::to_owned).into();
+        let features = Feature::OF_ALL_MEMBERS.map(|feature| feature.to_string()).into();
         FromSecondary::Heartbeat {
             sent: self.parts().clock.now(),
             audit: Some(audit),

@@ -189,6 +189,9 @@ mod tests {
         fn is_streaming(&self, _: &str) -> bool {
             false
         }
+        async fn require_of_secondaries(&self, _: coffer_types::Feature) -> Result<(), EngineError> {
+            Ok(())
+        }
         async fn confirm(&self) -> Result<(), EngineError> {
             Ok(())
         }

@@ -15,7 +15,7 @@ use crate::access::lease::LeaseManager;
 use crate::access::policy::{CallerPermissions, PolicyStore};
 use crate::access::ttl::TtlLimits;
 use crate::access::wrapping::ResponseWrapper;
-use crate::api::{CapabilitiesApi, FeatureGate, LeasesApi, PoliciesApi, TokenApi, WrappingApi};
+use crate::api::{CapabilitiesApi, LeasesApi, PoliciesApi, TokenApi, WrappingApi};
 use crate::base::{ActiveNodeService as _, SystemBackend, WriteError};
 use crate::jobs::{JobRunner, JobStore};
 use crate::maintenance::Maintenance;
@@ -113,7 +113,7 @@ impl TokenFixture {
         let wrapping = Arc::new(ResponseWrapper::new(ctx.clone(), tokens.clone(), "http://127.0.0.1:1".to_owned()));
         let areas: Vec<(&'static str, Arc<dyn SystemBackend>)> = vec![
             ("auth/token/", Arc::new(TokenApi::new(tokens.clone(), policies.clone(), mounts.clone(), identities.clone()))),
-            ("sys/", Arc::new(PoliciesApi(FeatureGate { context: ctx.clone(), replication: Vec::new() }))),
+            ("sys/", Arc::new(PoliciesApi(ctx.clone()))),
             ("sys/", Arc::new(CapabilitiesApi::new(tokens.clone(), policies.clone(), identities.clone()))),
             ("sys/", Arc::new(LeasesApi::new(leases.clone(), jobs.clone()))),
             ("sys/", Arc::new(WrappingApi::new(wrapping.clone(), policies.clone()))),

@@ -6,7 +6,7 @@ use super::HistoryApi;
 use crate::history::{HistoryConfig, SCOPES};
 use coffer_barrier::Txn;
 use coffer_sdk::{Call, EngineError, Field, FieldType, Reply};
-use coffer_types::{Scope, Ttl};
+use coffer_types::{Feature, Scope, Ttl};
 
 const BYTES_MIN: u64 = 1 << 20;
 
@@ -47,7 +47,8 @@ pub(super) async fn write(api: &HistoryApi, call: &Call<'_>, txn: &mut Txn) -> R
     }
     let mut reply = Reply::empty();
     if config.is_enabled() && !before.is_enabled() {
-        api.replication.check_history_support().await?;
+        // An earlier release would leave gaps in the history, and delete the rows of disabled mounts.
+        api.context.require_feature(Feature::History).await?;
         let retention = Ttl(config.retention_secs);
         reply = reply.warn(format!("Overwritten and deleted data now remains for {retention}, unless it is destroyed or purged."));
     }

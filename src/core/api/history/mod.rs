@@ -15,7 +15,6 @@ use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{NodeContext, SystemApi, SystemEndpoint};
 use crate::history::{self, Catalog, History, Position, SCOPES, Selection, UndoCursor, UndoOptions, UndoRun};
 use crate::mounts::MountPath;
-use crate::replication::Replication;
 use coffer_barrier::Txn;
 use coffer_sdk::FieldType::{Flag, Integer, List, Map, Text};
 use coffer_sdk::Operation::{Read, Update};
@@ -95,7 +94,6 @@ pub(crate) struct HistoryApi {
     pub context: Arc<NodeContext>,
     pub history: Arc<History>,
     pub policies: Arc<PolicyStore>,
-    pub replication: Arc<Replication>,
 }
 
 impl SystemApi for HistoryApi {

@@ -10,10 +10,9 @@ use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_uuid;
-use coffer_raft::BULK_CHANGES;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, PAGE_FIELDS, ReadScope, Reply};
-use coffer_types::{NamespaceId, Timestamp, object};
+use coffer_types::{Feature, NamespaceId, Timestamp, object};
 
 type Endpoint = SystemEndpoint<GroupApi>;
 
@@ -181,7 +180,7 @@ async fn write(api: &GroupApi, call: &Call<'_>, txn: &mut Txn, id: Option<String
         api.check_foreign(call, "entity", &entities)?;
         let is_staged = set_members(txn, &row.id, &entities)?;
         if is_staged {
-            api.0.features.require(BULK_CHANGES).await?;
+            api.0.context.require_feature(Feature::BulkChanges).await?;
         }
     }
     if let Some(groups) = groups.filter(|_| !row.is_external) {

@@ -23,13 +23,12 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::FeatureGate;
 use crate::access::MountDirectory;
 use crate::access::MountInfo;
 use crate::access::identity::IdentityStore;
 use crate::access::identity::rows::{AliasRow, or_null, page_below};
 use crate::access::mfa::Mfa;
-use crate::base::SystemBackend;
+use crate::base::{NodeContext, SystemBackend};
 use crate::mounts::MountTable;
 use coffer_barrier::Txn;
 use coffer_sdk::entity::{Metadata, check_metadata};
@@ -56,8 +55,8 @@ const ALIAS: &[Field] = &[
 ];
 
 /// Returns all APIs at `identity/`.
-pub fn areas(oidc: oidc::OidcApi, mounts: &Arc<MountTable>, mfa: &Arc<Mfa>, features: FeatureGate) -> Vec<Arc<dyn SystemBackend>> {
-    let api = IdentityApi { identities: oidc.identities.clone(), mounts: mounts.clone(), mfa: mfa.clone(), features };
+pub fn areas(oidc: oidc::OidcApi, mounts: &Arc<MountTable>, mfa: &Arc<Mfa>, context: Arc<NodeContext>) -> Vec<Arc<dyn SystemBackend>> {
+    let api = IdentityApi { identities: oidc.identities.clone(), mounts: mounts.clone(), mfa: mfa.clone(), context };
     let mut areas: Vec<Arc<dyn SystemBackend>> = vec![
         Arc::new(entities::EntityApi(api.clone())),
         Arc::new(aliases::EntityAliasApi(api.clone())),
@@ -79,7 +78,7 @@ pub struct IdentityApi {
     identities: Arc<IdentityStore>,
     mounts: Arc<MountTable>,
     mfa: Arc<Mfa>,
-    features: FeatureGate,
+    context: Arc<NodeContext>,
 }
 
 impl IdentityApi {

@@ -10,17 +10,16 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::{FeatureGate, deletion_protection};
+use super::deletion_protection;
 use crate::access::quota;
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
 use crate::base::{NamespaceRow, NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::mounts::{MountTable, change_epoch};
 use coffer_barrier::Txn;
 use coffer_crypto::entropy::random_base62;
-use coffer_raft::NAMESPACES;
 use coffer_sdk::Operation::{Delete, List, Patch, Read, Update};
 use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
-use coffer_types::{Namespace, NamespaceId, Scope};
+use coffer_types::{Feature, Namespace, NamespaceId, Scope};
 
 type Endpoint = SystemEndpoint<NamespacesApi>;
 
@@ -102,8 +101,6 @@ pub struct NamespacesApi {
     pub context: Arc<NodeContext>,
     /// Mounts, whose paths a namespace must not hide.
     pub mounts: Arc<MountTable>,
-    /// Checks the versions of nodes and secondaries.
-    pub features: FeatureGate,
 }
 
 impl SystemApi for NamespacesApi {
@@ -191,7 +188,7 @@ impl NamespacesApi {
         }
         // A node of an earlier version would delete the rows of mounts in namespaces.
         if self.context.namespaces()?.is_empty() {
-            self.features.require(NAMESPACES).await?;
+            self.context.require_feature(Feature::Namespaces).await?;
         }
         let id = NamespaceId::new(&random_base62(call.mount.entropy.as_ref(), ID_CHARS));
         if self.context.namespaces()?.by_id(&id).is_some() || txn.exists(&keys::namespace_tombstone(&id))? {

@@ -12,8 +12,8 @@ use crate::mounts::catalog;
 use crate::replication::warn_of_missing;
 use coffer_barrier::Txn;
 use coffer_plugin::{PluginEntry, PluginFile, PluginType};
-use coffer_raft::PLUGINS;
 use coffer_sdk::{Call, EngineError, FieldData, Reply};
+use coffer_types::Feature;
 
 const NAME_BYTES_MAX: usize = 128;
 const ENTRIES_MAX: usize = 1024;
@@ -111,12 +111,11 @@ pub(super) async fn register(api: &PluginsApi, call: &Call<'_>, txn: &mut Txn) -
     }
     // An earlier version would serve the rows of a plugin with the built-in engine of the same name.
     if count == 0 {
-        api.context.raft.require_feature(PLUGINS).await.map_err(EngineError::Unavailable)?;
-        api.replication.iter().try_for_each(|replication| replication.require_feature_of_secondaries(PLUGINS))?;
+        api.context.require_feature(Feature::Plugins).await?;
     }
     catalog::put(txn, &entry);
     let entries = slice::from_ref(&entry);
-    Ok(warn_of_missing(Reply::empty(), entries, &api.replication[0].check_plugin_files(entries).await?))
+    Ok(warn_of_missing(Reply::empty(), entries, &api.replication.check_plugin_files(entries).await?))
 }
 
 pub(super) fn deregister(api: &PluginsApi, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {

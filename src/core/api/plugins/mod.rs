@@ -24,8 +24,8 @@ pub struct PluginsApi {
     pub context: Arc<NodeContext>,
     /// Built-in engines, and running plugins.
     pub mounts: Arc<MountTable>,
-    /// Performance and DR replication.
-    pub replication: [Arc<Replication>; 2],
+    /// Performance replication.
+    pub replication: Arc<Replication>,
     /// Kinds of audit devices.
     pub audit_kinds: &'static [&'static audit::AuditDeviceKind],
 }

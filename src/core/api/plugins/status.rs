@@ -12,7 +12,7 @@ use coffer_sdk::{EngineError, Reply};
 
 pub(super) async fn read(api: &PluginsApi, txn: &mut Txn) -> Result<Reply, EngineError> {
     let entries = catalog::entries(txn)?;
-    let reports = api.replication[0].check_plugin_files(&entries).await?;
+    let reports = api.replication.check_plugin_files(&entries).await?;
     let nodes = |index| -> BTreeMap<_, _> {
         reports.iter().map(|(node, report)| (node, report.problem(index).unwrap_or_else(|| "ok".to_owned()))).collect()
     };

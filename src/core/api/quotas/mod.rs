@@ -11,18 +11,16 @@ mod tests;
 
 use std::sync::Arc;
 
-use super::FeatureGate;
 use crate::access::quota::QuotaManager;
 use crate::access::quota::rules::{QuotaTarget, RuleIndex};
 use crate::base::SystemHandler::{AsyncHandler, SyncHandler};
-use crate::base::{SystemApi, SystemEndpoint, keys};
+use crate::base::{NodeContext, SystemApi, SystemEndpoint, keys};
 use crate::mounts::MountTable;
 use coffer_barrier::{BarrierError, Txn};
-use coffer_raft::BULK_CHANGES;
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::{Call, EngineError, Field, FieldType, Fields, Reply};
 use coffer_types::limits::QUOTAS_MAX;
-use coffer_types::{KeyPrefix, RowKey};
+use coffer_types::{Feature, KeyPrefix, RowKey};
 
 /// `sys/quotas`.
 pub struct QuotasApi {
@@ -30,8 +28,8 @@ pub struct QuotasApi {
     pub quotas: Arc<QuotaManager>,
     /// Validates the paths of quotas.
     pub mounts: Arc<MountTable>,
-    /// Checks the versions of nodes and secondaries.
-    pub features: FeatureGate,
+    /// The node.
+    pub context: Arc<NodeContext>,
 }
 
 type Endpoint = SystemEndpoint<QuotasApi>;
@@ -150,7 +148,7 @@ impl QuotasApi {
         }
         match existing.len() {
             _ if existing.get(name).is_some() => Ok(()),
-            EARLIER_MAX => self.features.require(BULK_CHANGES).await,
+            EARLIER_MAX => self.context.require_feature(Feature::BulkChanges).await,
             QUOTAS_MAX.. => Err(EngineError::invalid(format!("the limit of {QUOTAS_MAX} quotas of this type is reached"))),
             _ => Ok(()),
         }

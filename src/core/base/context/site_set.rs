@@ -1,4 +1,4 @@
-//! The replication set, as far as portable rows depend on it. Not here: the implementation (`pipeline::remote`).
+//! The replication set, as far as portable rows and features depend on it. Not here: the implementation (`pipeline::remote`).
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::WriteError;
 use coffer_barrier::SharedPart;
 use coffer_sdk::EngineError;
 use coffer_storage::ReadView;
-use coffer_types::Position;
+use coffer_types::{Feature, Position};
 
 /// The result of a commit on the primary that has not failed.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +44,12 @@ pub trait SiteSet: Send + Sync + 'static {
 
     /// Of a primary: whether the site `id` receives its records.
     fn is_streaming(&self, id: &str) -> bool;
+
+    /// Of a performance or DR primary: checks that its secondaries have `feature`.
+    ///
+    /// # Errors
+    /// With a text for the operator that names the secondary.
+    async fn require_of_secondaries(&self, feature: Feature) -> Result<(), EngineError>;
 
     /// Of a primary: waits until no successor can lack the committed rows.
     ///

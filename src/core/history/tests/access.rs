@@ -4,7 +4,6 @@ use serde_json::json;
 
 use super::{Fixture, assert_has, data_of};
 use crate::SecondaryService;
-use coffer_raft::{HISTORY, PORTABLE};
 use coffer_replication::ControlPlane;
 use coffer_sdk::Operation::{Delete, Read, Update};
 use coffer_types::Secret;
@@ -137,18 +136,18 @@ async fn a_secondary_must_report_each_feature_in_use() {
         let report = json!({"member": {"features": features}});
         test.core.replication().admit("eu", report.to_string().as_bytes())
     };
-    for features in [&[][..], &[PORTABLE]] {
+    for features in [&[][..], &["portable tokens"]] {
         assert_has(&admit(features).unwrap_err(), "this set uses history");
     }
-    assert_eq!(admit(&[HISTORY]), Ok(()));
+    assert_eq!(admit(&["history"]), Ok(()));
 }
 
 #[tokio::test]
 async fn a_secondary_without_a_feature_in_use_gets_no_bootstrap_package() {
     let test = Fixture::new().await;
     let error = async |features: &[&str]| test.core.bootstrap("eu", features).await.err().unwrap_or_default();
-    for features in [&[][..], &[PORTABLE]] {
+    for features in [&[][..], &["portable tokens"]] {
         assert_has(&error(features).await, "this set uses history");
     }
-    assert!(!error(&[HISTORY]).await.contains("upgrade"));
+    assert!(!error(&["history"]).await.contains("upgrade"));
 }

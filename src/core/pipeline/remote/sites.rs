@@ -14,7 +14,7 @@ use crate::replication::{Replication, SyncGate};
 use coffer_barrier::{PORTABLE_ROWS, SharedPart};
 use coffer_sdk::EngineError;
 use coffer_storage::ReadView;
-use coffer_types::{KeyPrefix, NamespaceId, Scope};
+use coffer_types::{Feature, KeyPrefix, NamespaceId, Scope};
 
 /// Age of its data at which a site asks clients to prefer another one.
 pub(super) const CURRENT_AGE_MAX: Duration = Duration::from_secs(4);
@@ -92,6 +92,10 @@ impl SiteSet for Sites {
 
     fn is_streaming(&self, id: &str) -> bool {
         self.replication.streams.acknowledgement(id).is_some_and(|acknowledgement| acknowledgement.is_streaming)
+    }
+
+    async fn require_of_secondaries(&self, feature: Feature) -> Result<(), EngineError> {
+        self.replication.require_of_secondaries(feature).await
     }
 
     async fn confirm(&self) -> Result<(), EngineError> {

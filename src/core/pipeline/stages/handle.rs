@@ -6,7 +6,6 @@ use std::time::Instant;
 use super::features::required_feature;
 use super::mount_metrics::record_handler;
 use crate::access::policy::{CallerPermissions, PolicyStore};
-use crate::api::FeatureGate;
 use crate::api::identity::check_ids;
 use crate::base::NodeContext;
 use crate::history::History;
@@ -21,7 +20,6 @@ pub struct Handlers {
     pub context: Arc<NodeContext>,
     pub mounts: Arc<MountTable>,
     pub policies: Arc<PolicyStore>,
-    pub features: FeatureGate,
     pub history: Arc<History>,
     pub loaded_snapshots: Arc<LoadedSnapshots>,
 }
@@ -46,7 +44,7 @@ impl Handlers {
             return Ok(reply);
         }
         if let Some(feature) = required_feature(request) {
-            Box::pin(self.features.require(feature)).await?;
+            Box::pin(self.context.require_feature(feature)).await?;
         }
         let mount = &target.mounted.mount;
         let began = Instant::now();

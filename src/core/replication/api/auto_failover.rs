@@ -7,7 +7,6 @@ use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
 use crate::replication::auto_failover::VOTERS_MIN;
-use crate::replication::protocol::SetFeature;
 use crate::replication::record::{FailoverSettings, ReplicationConfig, complete_members, members, own_identity};
 use crate::replication::site::cannot;
 use crate::replication::{Replication, dry_run};
@@ -15,7 +14,7 @@ use coffer_crypto::entropy::random_uuid;
 use coffer_failover::{Group, GroupConfig, JoinToken};
 use coffer_sdk::{Call, EngineError};
 use coffer_sites::Durability;
-use coffer_types::{go_duration, object};
+use coffer_types::{Feature, go_duration, object};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const FORMATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -98,7 +97,7 @@ impl Replication {
 
     async fn plan_group(&self, settings: &FailoverSettings) -> Result<GroupConfig, EngineError> {
         if settings.group.is_none() {
-            self.check_support_of_set(SetFeature::Config).await?;
+            self.ctx.require_feature(Feature::ReplicationConfig).await?;
         }
         let voters = self.supervisor.collect_voters(settings).await?;
         if voters.len() < VOTERS_MIN {

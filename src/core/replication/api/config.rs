@@ -6,7 +6,6 @@ use serde_json::json;
 
 use crate::base::{DurabilityGate, keys};
 use crate::mounts::Router;
-use crate::replication::protocol::SetFeature;
 use crate::replication::record::{ReplicationConfig, is_replicated};
 use crate::replication::site::cannot;
 use crate::replication::{Replication, dry_run};
@@ -14,7 +13,7 @@ use coffer_barrier::Txn;
 use coffer_sdk::{Call, EngineError, Reply};
 use coffer_sites::Durability;
 use coffer_state_machine::WalLog;
-use coffer_types::{Scope, object};
+use coffer_types::{Feature, Scope, object};
 
 pub(super) const MOUNTS_MAX: usize = 256;
 /// A secondary could not keep a shorter limit through the failover of a node.
@@ -56,7 +55,7 @@ impl Replication {
         }
         let is_new_limit = config.max_staleness().is_some() && before.max_staleness().is_none();
         if config.is_more_durable_than(&before) || is_new_limit {
-            self.check_support_of_set(SetFeature::Config).await?;
+            self.ctx.require_feature(Feature::ReplicationConfig).await?;
         }
         reply.warnings.extend(self.check_portable(&before, &config).await?);
         reply.warnings.extend(self.prepare_group(call, &before, &config, &join_secret).await?);
@@ -152,24 +151,5 @@ impl Replication {
             }
         }
         Ok(warnings)
-    }
-
-    pub(super) async fn check_support_of_set(&self, feature: SetFeature) -> Result<(), EngineError> {
-        self.check_support(feature).await?;
-        self.peers.check_support_of_members(feature).await
-    }
-
-    /// An earlier release would leave gaps in the history, and delete the rows of disabled mounts.
-    pub(crate) async fn check_history_support(&self) -> Result<(), EngineError> {
-        self.check_support_of_set(SetFeature::History).await
-    }
-
-    /// Checks that all nodes of this cluster, and of its DR secondaries, would enforce the settings.
-    pub(in crate::replication) async fn check_support(&self, feature: SetFeature) -> Result<(), EngineError> {
-        self.ctx.raft.require_feature(feature.name()).await.map_err(EngineError::Unavailable)?;
-        match self.dr() {
-            Some(dr) => dr.peers.check_support_of_members(feature).await,
-            None => Ok(()),
-        }
     }
 }

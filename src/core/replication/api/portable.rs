@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::config::{MOUNTS_MAX, STALENESS_SECS_MIN};
 use crate::base::keys;
 use crate::replication::Replication;
-use crate::replication::protocol::{LocalData, SetFeature};
+use crate::replication::protocol::LocalData;
 use crate::replication::record::{PortableSettings, ReplicationConfig};
 use crate::replication::site::cannot;
 use coffer_barrier::Txn;
@@ -15,7 +15,7 @@ use coffer_crypto::aead::KEY_BYTES;
 use coffer_crypto::entropy::random_secret;
 use coffer_sdk::{Call, EngineError};
 use coffer_sites::Action;
-use coffer_types::{Scope, go_duration, object};
+use coffer_types::{Feature, Scope, go_duration, object};
 
 /// Limits of what a site reports of its local data.
 const COUNTED_MAX: usize = 10_000;
@@ -58,7 +58,7 @@ impl Replication {
         if self.site.role().set().is_none() {
             return Err(cannot(NO_SET));
         }
-        self.check_support_of_set(SetFeature::Portable).await?;
+        self.ctx.require_feature(Feature::Portable).await?;
         let limit = go_duration(config.portable.max_staleness());
         let staleness =
             format!("A site that is cut off accepts portable tokens for {limit}, also revoked ones. Its logins get local tokens.");
@@ -82,7 +82,7 @@ impl Replication {
         }
         let key = keys::shared_batch_token_key();
         // A site of an earlier version would reject the tokens, also the one for its promotion.
-        if !matches!(self.ctx.store.get(&key), Ok(Some(_))) && self.check_support_of_set(SetFeature::Portable).await.is_err() {
+        if !matches!(self.ctx.store.get(&key), Ok(Some(_))) && self.ctx.require_feature(Feature::Portable).await.is_err() {
             return;
         }
         let stored = self.ctx.write(|txn| {

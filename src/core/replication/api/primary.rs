@@ -4,10 +4,9 @@ use crate::replication::divergence::{OwnWrites, own_writes};
 use crate::replication::site::configured_addrs;
 use crate::replication::{Replication, dry_run};
 use coffer_crypto::entropy::random_uuid;
-use coffer_raft::DR_REPLICATION;
 use coffer_sdk::{Call, EngineError, Reply};
 use coffer_sites::{Durability, RoleEvent};
-use coffer_types::SetId;
+use coffer_types::{Feature, SetId};
 
 const ENABLED: &str = "This cluster is being enabled as a primary for replication. Vault will be unavailable for a brief period and \
                        will resume service shortly.";
@@ -30,7 +29,7 @@ impl Replication {
             return Ok(dry_run::instead_of(reply));
         }
         if self.site.is_dr() {
-            self.ctx.raft.require_feature(DR_REPLICATION).await.map_err(EngineError::Unavailable)?;
+            self.ctx.require_feature(Feature::DrReplication).await?;
         }
         self.controller.enable_primary(set, &primary_cluster_addr).await?;
         self.ensure_shared_key().await;

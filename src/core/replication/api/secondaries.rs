@@ -5,7 +5,7 @@ use serde_json::json;
 use super::removal::Removal;
 use crate::base::keys;
 use crate::replication::activation::{ActivationBundle, public_key};
-use crate::replication::record::{RoleRecord, SecondaryRecord, is_valid_id, members, promotions};
+use crate::replication::record::{RoleRecord, SecondaryRecord, is_valid_id, promotions};
 use crate::replication::site::cannot;
 use crate::replication::{Replication, dry_run};
 use coffer_barrier::Txn;
@@ -13,7 +13,7 @@ use coffer_crypto::cert::{ClusterCa, SECONDARY_LIFE};
 use coffer_sdk::{Body, Call, EngineError, Reply};
 use coffer_state_machine::{PrimaryState, ReplicationRole};
 use coffer_types::limits::SECONDARIES_MAX;
-use coffer_types::{Ttl, explain_json_error};
+use coffer_types::{Feature, Ttl, explain_json_error};
 
 const NO_ADDRESS: &str = "No redirect address set in Vault so none could be encoded in the token. You may need to supply Vault's API \
                           address when unwrapping the token.";
@@ -122,25 +122,9 @@ impl Replication {
         Ok(reply)
     }
 
-    /// Checks that every secondary supports `feature`.
-    ///
-    /// # Errors
-    /// With a text for the operator that names one that has not reported it.
-    pub(crate) fn require_feature_of_secondaries(&self, feature: &str) -> Result<(), EngineError> {
-        if !self.site.role().is_primary() {
-            return Ok(());
-        }
-        let members = members(&mut self.site.begin()?, self.log)?;
-        let supports = |id: &str| match members.get(id) {
-            Some(member) => member.supports(feature),
-            // A release without site reports lists its features in its heartbeats.
-            None => self.streams.has_feature(id, feature),
-        };
-        match self.site.known_secondaries().iter().find(|id| !supports(id)) {
-            Some(id) => Err(EngineError::Unavailable(format!(
-                "the secondary {id:?} is not connected, or runs an earlier version without support for this ({feature}): connect or upgrade it first"
-            ))),
-            None => Ok(()),
-        }
+    /// Checks that the performance and DR secondaries of this cluster have `feature`.
+    pub(crate) async fn require_of_secondaries(&self, feature: Feature) -> Result<(), EngineError> {
+        self.supervisor.dr.peers.require_feature(feature).await?;
+        self.peers.require_feature(feature).await
     }
 }

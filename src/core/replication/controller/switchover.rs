@@ -22,10 +22,9 @@ use crate::replication::protocol::{MemberRequest, MemberStatus, SwitchoverReport
 use crate::replication::record::{Member, PendingSwitchover, RoleRecord, Site, StoredFilter, members};
 use crate::replication::site::cannot;
 use coffer_barrier::Txn;
-use coffer_raft::SWITCHOVER;
 use coffer_sdk::EngineError;
 use coffer_sites::{Action, RoleEvent};
-use coffer_types::Generation;
+use coffer_types::{Feature, Generation};
 
 /// Time limit for the target to acknowledge the primary's last record: once before writes are held, and once while they are.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -84,7 +83,7 @@ impl Controller {
             return Err(unavailable(obstacle));
         }
         self.check_holder_of_name(&member, &status).await.map_err(|reason| unavailable(&reason))?;
-        let supported = self.ctx.raft.require_feature(SWITCHOVER).await;
+        let supported = self.ctx.require_feature(Feature::Switchover).await;
         supported.map_err(|reason| EngineError::Unavailable(format!("The primary cannot switch over: {reason}.")))?;
         if !self.wait_until_acknowledged(to).await {
             return Err(unavailable(&format!("it lags by more than {} seconds", CATCH_UP_TIMEOUT.as_secs())));

@@ -1,8 +1,12 @@
 //! Handles the calls of other members.
 
+use crate::base::SilentNode;
 use crate::replication::Replication;
-use crate::replication::protocol::{FenceError, MemberRequest, MemberResponse, SetFeature, SiteState};
+use crate::replication::protocol::{FenceError, MemberRequest, MemberResponse, SiteState};
 use coffer_sdk::EngineError;
+use coffer_types::{Feature, Reach};
+
+const UNKNOWN_FEATURE: &str = "the active node runs an earlier version without support for this: upgrade the node first";
 
 impl Replication {
     /// Handles the state of another member, and returns this cluster's. Must run on the active node.
@@ -41,9 +45,13 @@ impl Replication {
             MemberRequest::Clusters => self.supervisor.own_clusters().map(MemberResponse::Clusters),
             MemberRequest::CheckPlugins(files) => Ok(MemberResponse::Plugins(self.check_nodes(&files).await)),
             MemberRequest::CheckAddrs(site) => Box::pin(self.peers.check_addrs(sender, &site)).await.map(|()| MemberResponse::Accepted),
-            MemberRequest::CheckSupport => self.check_support(SetFeature::Config).await.map(|()| MemberResponse::Accepted),
-            MemberRequest::CheckPortable => self.check_support(SetFeature::Portable).await.map(|()| MemberResponse::Accepted),
-            MemberRequest::CheckHistory => self.check_support(SetFeature::History).await.map(|()| MemberResponse::Accepted),
+            MemberRequest::CheckFeature(name) => match Feature::named(&name) {
+                Some(feature) => self.check_feature(feature).await,
+                None => Err(EngineError::Unavailable(UNKNOWN_FEATURE.to_owned())),
+            },
+            MemberRequest::CheckSupport => self.check_feature(Feature::ReplicationConfig).await,
+            MemberRequest::CheckPortable => self.check_feature(Feature::Portable).await,
+            MemberRequest::CheckHistory => self.check_feature(Feature::History).await,
             // Boxed: the compiler limits the depth of nested futures.
             MemberRequest::CheckNotReplaced => self.supervisor.dr.check_not_replaced().await.map(|()| MemberResponse::Accepted),
             MemberRequest::Handoff(handoff) => {
@@ -54,5 +62,14 @@ impl Replication {
             EngineError::Invalid(reason) => MemberResponse::Invalid(reason),
             error => MemberResponse::Unavailable(error.to_string()),
         })
+    }
+
+    async fn check_feature(&self, feature: Feature) -> Result<MemberResponse, EngineError> {
+        let silent = if feature.reach() == Reach::KnownNodes { SilentNode::Skip } else { SilentNode::Refuse };
+        self.ctx.require_of_own_nodes(feature, silent).await?;
+        if let Some(dr) = self.dr() {
+            dr.peers.require_feature(feature).await?;
+        }
+        Ok(MemberResponse::Accepted)
     }
 }

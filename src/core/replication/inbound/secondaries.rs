@@ -24,7 +24,7 @@ impl SecondaryService for Replication {
     async fn bootstrap(&self, secondary_id: &str, features: &[&str]) -> Result<BootstrapPackage, String> {
         self.ctx.raft.read_barrier().await.map_err(|error| error.to_string())?;
         // The secondary deletes its data once it has the package.
-        self.peers.check_release(|feature| features.contains(&feature)).map_err(|error| error.to_string())?;
+        self.peers.check_release(|feature| feature.is_among(features)).map_err(|error| error.to_string())?;
         self.activation.note_use(secondary_id).await.map_err(|error| error.to_string())?;
         self.activation.bootstrap(secondary_id)
     }

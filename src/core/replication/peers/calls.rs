@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use futures::future::try_join_all;
 use tokio::time::timeout;
 
 use super::Peers;
-use crate::replication::protocol::{Candidacy, Distance, FenceError, MemberRequest, MemberResponse, MemberStatus, SetFeature, SiteState};
-use crate::replication::record::{KnownPrimary, Member, MemberCredentials, NO_CREDENTIALS, SecondaryRecord, Site, members};
+use crate::replication::protocol::{Candidacy, Distance, FenceError, MemberRequest, MemberResponse, MemberStatus, SiteState};
+use crate::replication::record::{KnownPrimary, Member, MemberCredentials, NO_CREDENTIALS, Site};
 use coffer_crypto::cert::PeerCredentials;
-use coffer_sdk::EngineError;
 
 /// Time that a member has for a request, besides the time on the network.
 const RESPONSE_TIME: Duration = Duration::from_secs(3);
@@ -71,9 +69,14 @@ impl Peers {
         self.exchange(site, self.state_with(request)?).await
     }
 
+    /// As [`Self::request_member`], within a time limit.
+    pub(super) async fn request_in_time(&self, site: &Site, request: MemberRequest) -> Result<SiteState, FenceError> {
+        self.within(site, RESPONSE_TIME, self.request_member(site, request)).await
+    }
+
     /// Returns the response of `member` within a time limit, or the reason for the operator why it has not run `request`.
     pub async fn call_member(&self, member: &Member, request: MemberRequest) -> Result<MemberResponse, String> {
-        let response = self.within(&member.site, RESPONSE_TIME, self.request_member(&member.site, request)).await;
+        let response = self.request_in_time(&member.site, request).await;
         let theirs = response.map_err(|error| match error {
             FenceError::Unreachable(reason) => format!("it does not respond ({reason})"),
             error => format!("the call failed ({error})"),
@@ -104,27 +107,5 @@ impl Peers {
             MemberResponse::Status(status) => Ok(status),
             _ => Err("its response is unexpected".to_owned()),
         }
-    }
-
-    pub async fn check_support_of_members(&self, feature: SetFeature) -> Result<(), EngineError> {
-        if !self.site.role().is_primary() {
-            return Ok(());
-        }
-        let unsupported = |id: &str, reason: &str| {
-            EngineError::Unavailable(format!(
-                "all sites must enforce these settings, and {id:?} may not: {reason}. Upgrade, start or revoke it, or set its \
-                 site_addr if this site can't reach its nodes"
-            ))
-        };
-        let mut txn = self.site.begin()?;
-        for id in self.site.known_secondaries() {
-            if SecondaryRecord::read(&mut txn, self.log, &id)?.is_some_and(|record| record.was_activated() && record.member.is_none()) {
-                return Err(unsupported(&id, "it runs an earlier version, or has never connected"));
-            }
-        }
-        let check = async |(id, member): (String, Member)| {
-            self.call_member(&member, feature.request()).await.map_err(|reason| unsupported(&id, &reason))
-        };
-        try_join_all(members(&mut txn, self.log)?.into_iter().map(check)).await.map(drop)
     }
 }

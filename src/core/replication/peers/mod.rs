@@ -4,6 +4,7 @@ mod addresses;
 mod calls;
 mod circuit_breaker;
 mod directory;
+mod features;
 mod register;
 mod survey;
 

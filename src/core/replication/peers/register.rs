@@ -10,8 +10,8 @@ use crate::base::keys;
 use crate::replication::protocol::LastRecord;
 use crate::replication::record::{Member, MemberCredentials, RoleRecord, SecondaryRecord, StoredFilter, read_all};
 use coffer_barrier::{BarrierError, Txn};
-use coffer_raft::DELETION_PROTECTION;
 use coffer_sdk::EngineError;
+use coffer_types::Feature;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct StreamReport {
@@ -36,9 +36,9 @@ impl Peers {
     /// Checks the report of the secondary `id`, before its stream displaces an open one.
     pub fn check_site_report(&self, id: &str, encoded: &[u8]) -> Result<(), EngineError> {
         let report = decode(id, encoded)?;
-        let supports = |feature: &str| report.as_ref().is_some_and(|report| report.member.supports(feature));
+        let supports = |feature| report.as_ref().is_some_and(|report| report.member.supports(feature));
         // The primary enforces the protection of shared mounts. Without its stream, a secondary would lose writes in a promotion.
-        self.check_release(|feature| feature == DELETION_PROTECTION || supports(feature))?;
+        self.check_release(|feature| feature == Feature::DeletionProtection || supports(feature))?;
 
         let mut txn = self.site.begin()?;
         match SecondaryRecord::read(&mut txn, self.log, id)?.zip(report) {
@@ -48,7 +48,7 @@ impl Peers {
     }
 
     /// Checks that the release of a secondary `supports` each feature in use.
-    pub fn check_release(&self, supports: impl Fn(&str) -> bool) -> Result<(), EngineError> {
+    pub fn check_release(&self, supports: impl Fn(Feature) -> bool) -> Result<(), EngineError> {
         match self.feature_usage.unsupported(supports)?.first() {
             Some(feature) => {
                 Err(EngineError::Invalid(format!("this set uses {feature}, and the secondary runs an earlier version: upgrade it")))

@@ -9,6 +9,7 @@ use super::switchover::{Handoff, SwitchoverReport, SwitchoverRequest};
 use crate::replication::record::{Member, Site};
 use coffer_plugin::PluginFile;
 use coffer_sites::LogTip;
+use coffer_types::Feature;
 
 /// A request of another member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +26,8 @@ pub enum MemberRequest {
         /// A generation that the member must accept first.
         fence: Option<u64>,
     },
+    /// Checks that the member's nodes and DR secondaries have the feature of this name.
+    CheckFeature(String),
     /// Checks that the member would enforce `sys/replication/config`.
     CheckSupport,
     /// Checks that the member supports portable tokens.
@@ -41,28 +44,14 @@ pub enum MemberRequest {
     CheckAddrs(Site),
 }
 
-/// A feature that all nodes of all sites must have.
-#[derive(Clone, Copy, Debug)]
-pub enum SetFeature {
-    Config,
-    Portable,
-    History,
-}
-
-impl SetFeature {
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Config => coffer_raft::REPLICATION_CONFIG,
-            Self::Portable => coffer_raft::PORTABLE,
-            Self::History => coffer_raft::HISTORY,
-        }
-    }
-
-    pub fn request(self) -> MemberRequest {
-        match self {
-            Self::Config => MemberRequest::CheckSupport,
-            Self::Portable => MemberRequest::CheckPortable,
-            Self::History => MemberRequest::CheckHistory,
+impl MemberRequest {
+    /// Returns the check for `feature`, in the form that its first release understands.
+    pub fn check(feature: Feature) -> Self {
+        match feature {
+            Feature::ReplicationConfig => Self::CheckSupport,
+            Feature::Portable => Self::CheckPortable,
+            Feature::History => Self::CheckHistory,
+            _ => Self::CheckFeature(feature.to_string()),
         }
     }
 }

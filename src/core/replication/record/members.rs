@@ -18,10 +18,9 @@ use crate::base::{NodeContext, keys};
 use crate::mounts::all_paths;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_crypto::cert::{ClusterCa, PeerCredentials};
-use coffer_raft::{CONTROL_GROUPS, NAMESPACES, PATHS_FILTERS, PLUGINS};
 use coffer_sdk::EngineError;
 use coffer_state_machine::{ReplicationRole, WalLog};
-use coffer_types::{Scope, Secret, Timestamp};
+use coffer_types::{Feature, Scope, Secret, Timestamp};
 
 /// Maximum lengths of texts that are stored of another cluster, in bytes.
 pub(super) const TEXT_BYTES_MAX: usize = 256;
@@ -31,8 +30,6 @@ pub const NO_CREDENTIALS: &str = "this cluster has no credentials as a member";
 /// Maximum number of stored addresses of a cluster.
 pub const ADDRS_MAX: usize = 16;
 const FEATURES_MAX: usize = 256;
-/// Features of every release that reports its site.
-const BASE_FEATURES: [&str; 4] = [NAMESPACES, PATHS_FILTERS, PLUGINS, CONTROL_GROUPS];
 
 /// Addresses and certificate authorities of a cluster, as reported by that cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,8 +108,8 @@ impl Member {
         self.site.is_within_limits() && self.features.len() <= FEATURES_MAX && texts.all(|text| text.len() <= TEXT_BYTES_MAX)
     }
 
-    pub(crate) fn supports(&self, feature: &str) -> bool {
-        BASE_FEATURES.contains(&feature) || self.features.iter().any(|reported| reported == feature)
+    pub(crate) fn supports(&self, feature: Feature) -> bool {
+        Feature::OF_ALL_MEMBERS.contains(&feature) || feature.is_among(&self.features)
     }
 
     /// Reports whether a DR failover has given the membership of `other` to this cluster.

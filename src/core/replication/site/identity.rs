@@ -8,10 +8,10 @@ use crate::replication::record::{
     complete_members, default_id, own_authority, own_identity, promotions,
 };
 use coffer_barrier::Txn;
-use coffer_raft::FEATURES;
 use coffer_sdk::EngineError;
 use coffer_sites::{Candidate, InSyncList, LogTip};
 use coffer_state_machine::SyncState;
+use coffer_types::Feature;
 
 impl LocalSite {
     /// The id under which the other members know this cluster.
@@ -40,7 +40,7 @@ impl LocalSite {
         let dr_role = txn.reader().dr_role();
         let dr_set = if self.is_dr() { None } else { dr_role.set() };
         let dr_generation = dr_set.map(|set| (set.to_string(), dr_role.generation().0));
-        let features = FEATURES.iter().copied().map(str::to_owned).collect();
+        let features = Feature::NAMES.iter().copied().map(str::to_owned).collect();
         Ok(Member { fingerprint: certificate.fingerprint, site: self.own_site(txn)?, dr_generation, features })
     }
 

@@ -173,6 +173,25 @@ fn a_restarted_primary_has_the_features_of_a_stopped_secondary() {
 }
 
 #[test]
+fn a_new_feature_is_refused_while_a_standby_of_a_secondary_lacks_it() {
+    let mut pair = start_pair_with(3, |_| {});
+    let keys = pair.primary.keys.clone();
+    let standby = (pair.secondary.find_active().unwrap() + 1) % 3;
+    pair.secondary.nodes[standby].terminate();
+    pair.secondary.nodes[standby].program = released();
+    pair.secondary.restart(standby, &keys);
+
+    let protect =
+        || pair.primary.active().put("sys/mounts/secret/tune", &pair.primary.root, &json!({"deletion_protection": true})).unwrap();
+    let refusal = format!("at the secondary \"s1\", node {:?} runs an earlier version", pair.secondary.nodes[standby].name);
+    wait_until("the standby is named", TIMEOUT, || protect().1["errors"][0].as_str().is_some_and(|error| error.contains(&refusal)));
+
+    // A node that is down must not block the set.
+    pair.secondary.nodes[standby].kill();
+    assert_eq!(protect().0, 204);
+}
+
+#[test]
 fn a_set_with_a_history_rejects_a_secondary_of_an_earlier_release() {
     let released = released();
     let mut pair = start_pair_with(1, |_| {});
