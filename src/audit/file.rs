@@ -115,7 +115,7 @@ impl Sink for FileSink {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+    use parking_lot::Mutex;
 
     use super::*;
 
@@ -156,7 +156,7 @@ mod tests {
 
     impl Write for Shared {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().unwrap().write(bytes)
+            self.0.lock().write(bytes)
         }
         fn flush(&mut self) -> io::Result<()> {
             Ok(())
@@ -172,10 +172,10 @@ mod tests {
         write(&["one\n"]).unwrap();
         write(&["two\n", "three\n"]).unwrap_err();
         write(&["four\n"]).unwrap_err();
-        disk.lock().unwrap().1 = 100;
+        disk.lock().1 = 100;
         write(&["five\n"]).unwrap();
         write(&["six\n", "seven\n"]).unwrap();
-        assert_eq!(disk.lock().unwrap().0, b"one\ntwo\nfive\nsix\nseven\n");
+        assert_eq!(disk.lock().0, b"one\ntwo\nfive\nsix\nseven\n");
     }
 
     #[tokio::test]

@@ -10,8 +10,10 @@ use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
+
+use parking_lot::Mutex;
 
 use super::line::render;
 use super::{AuditError, DeviceMap, Event};
@@ -51,7 +53,7 @@ impl LastResort {
         let room = if event.caller.accessor.is_some() { BYTES_MAX } else { UNAUTHENTICATED_BYTES_MAX };
         let (path, line, writing) = (path.clone(), render(event, &first.hasher.strict()), self.writing.clone());
         let written = run_blocking(move || {
-            let _writing = writing.lock().expect("no holder of this lock panics");
+            let _writing = writing.lock();
             append(&path, &line, room)
         });
         let written = written.await.unwrap_or_else(|error| Err(io::Error::other(error)));

@@ -1,8 +1,7 @@
 //! The fields that both records of a request contain, so that each device hashes and renders them once.
 
-use std::sync::{Mutex, PoisonError};
-
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::Hasher;
 
@@ -19,11 +18,11 @@ pub struct RecordCache(Mutex<Vec<(Hasher, RenderedFields)>>);
 
 impl RecordCache {
     pub(super) fn get(&self, hasher: &Hasher) -> Option<RenderedFields> {
-        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.0.lock();
         entries.iter().find(|(owner, _)| owner.is_clone_of(hasher)).map(|(_, fields)| fields.clone())
     }
 
     pub(super) fn insert(&self, hasher: &Hasher, fields: RenderedFields) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push((hasher.clone(), fields));
+        self.0.lock().push((hasher.clone(), fields));
     }
 }

@@ -1,10 +1,11 @@
 //! A device that could not be opened when it was enabled. It rejects records, and retries to open.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::{AuditDevice, AuditError};
@@ -30,7 +31,7 @@ pub struct RetryOpen {
 }
 
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().expect("no holder of this lock panics")
+    state.lock()
 }
 
 impl RetryOpen {
@@ -112,7 +113,7 @@ mod tests {
         let count = tries.clone();
         let retry_open = RetryOpen::new(AuditError::Hangs, move || {
             count.fetch_add(1, Ordering::Relaxed);
-            let _ = disk.lock().unwrap().recv();
+            let _ = disk.lock().recv();
             (file::KIND.open)(&[("file_path".to_owned(), "discard".to_owned())].into())
         });
         tokio::time::timeout(Duration::from_millis(50), retry_open.reopen()).await.unwrap_err();

@@ -4,9 +4,11 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::str::FromStr;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::points::POINTS;
 
@@ -84,7 +86,7 @@ fn armed() -> MutexGuard<'static, Vec<Armed>> {
         }
         Mutex::new(armed)
     });
-    armed.lock().expect("no holder of this lock panics")
+    armed.lock()
 }
 
 fn refuse_to_start(error: &str) -> ! {

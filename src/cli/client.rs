@@ -4,10 +4,11 @@
 
 use std::collections::HashMap;
 use std::io::Read;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use ureq::http::{Request, Uri};
 use ureq::{Agent, Body, SendBody};
@@ -440,7 +441,7 @@ impl Client {
 
     fn agent(&self) -> Result<Agent, CallError> {
         let address = &self.connection.address;
-        let mut agents = self.agents.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut agents = self.agents.lock();
         if let Some(agent) = agents.get(address) {
             return Ok(agent.clone());
         }

@@ -1,8 +1,8 @@
 //! Name resolution for the HTTP client.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use ureq::config::Config;
 use ureq::http::Uri;
 use ureq::http::uri::Authority;
@@ -35,7 +35,7 @@ impl CachingResolver {
 impl Resolver for CachingResolver {
     fn resolve(&self, uri: &Uri, config: &Config, timeout: NextTimeout) -> Result<ResolvedSocketAddrs, ureq::Error> {
         let uri = self.pinned.as_ref().unwrap_or(uri);
-        let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = || self.last.lock();
         if let Some(lookup) =
             last().as_ref().filter(|lookup| lookup.authority.as_ref() == uri.authority() && lookup.time.elapsed() < CACHE_TTL)
         {

@@ -5,10 +5,11 @@
 //! connection.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::connection::{BRISK, Connection, DialError, KeepAlive, PATIENT};
@@ -81,7 +82,7 @@ impl Dialer {
     }
 
     fn shared(&self, slot: Slot, identity: Arc<PeerCredentials>) -> Shared<BoxFuture<'static, Result<Connection, DialError>>> {
-        let mut dialled = self.dialled.lock().expect("no holder of this lock panics");
+        let mut dialled = self.dialled.lock();
         if let Some(connection) = dialled.get(&slot).filter(|connection| connection.serves(&identity)) {
             return connection.connection.clone();
         }

@@ -4,7 +4,9 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// Maximum number of unfinished handshakes.
 const HALF_OPEN_MAX: usize = 1024;
@@ -28,7 +30,7 @@ pub(super) struct HandshakeGuard(HandshakeLimiter, IpAddr);
 impl HandshakeLimiter {
     /// Registers a connection from `addr`; `None` if there are too many.
     pub fn enter(&self, addr: IpAddr) -> Option<HandshakeGuard> {
-        let mut counts = self.0.lock().expect("no holder of this lock panics");
+        let mut counts = self.0.lock();
         let from_addr = counts.by_addr.get(&addr).copied().unwrap_or(0);
         if counts.total >= HALF_OPEN_MAX || from_addr >= HALF_OPEN_PER_ADDR_MAX {
             return None;
@@ -41,7 +43,7 @@ impl HandshakeLimiter {
 
 impl Drop for HandshakeGuard {
     fn drop(&mut self) {
-        let mut counts = self.0.0.lock().expect("no holder of this lock panics");
+        let mut counts = self.0.0.lock();
         counts.total -= 1;
         if let Some(count) = counts.by_addr.get_mut(&self.1) {
             *count -= 1;
@@ -69,7 +71,7 @@ mod tests {
         held.pop();
         assert!(half_open.enter(addr(1)).is_some());
         drop(held);
-        assert!(half_open.0.lock().unwrap().by_addr.is_empty());
+        assert!(half_open.0.lock().by_addr.is_empty());
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
@@ -13,6 +13,7 @@ use futures::{StreamExt, future};
 use http::{HeaderMap, Response};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
+use parking_lot::Mutex;
 use prost::Message;
 use tonic::Status;
 use tonic::body::Body;
@@ -49,7 +50,7 @@ impl LinkEncoder {
         if !matches!(message, FromPrimary::Records { .. } | FromPrimary::Filtered { .. }) {
             return encode(message, compresses);
         }
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         let entry = entries.iter().find(|entry| entry.compresses == compresses && entry.message == message).cloned().unwrap_or_else(|| {
             let entry = Arc::new(CacheEntry { message, compresses, encoded: OnceLock::new() });
             entries.truncate(CACHED_MESSAGES_MAX - 1);
@@ -88,7 +89,7 @@ impl LinkBody {
 /// Replaces the body of a response that has a [`LinkBody`]. Compresses if tonic has negotiated that.
 pub(super) fn attach_body(mut response: Response<Body>) -> Response<Body> {
     let Some(LinkBody { encoder, messages }) = response.extensions_mut().remove() else { return response };
-    let Some(messages) = messages.lock().unwrap_or_else(PoisonError::into_inner).take() else { return response };
+    let Some(messages) = messages.lock().take() else { return response };
     let compresses = response.headers().get("grpc-encoding").is_some_and(|encoding| encoding == "zstd");
     let message_bytes = ::metrics::counter!(metrics::LINK_MESSAGE_BYTES);
     // hyper ends the body at the first trailers.

@@ -6,8 +6,8 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
+use parking_lot::Mutex;
 use tonic::{Code, Status};
 
 use super::call_stream::CallStream;
@@ -82,7 +83,7 @@ impl RaftTransport {
     }
 
     async fn call_on_stream(&self, to: NodeId, member: &Member, request: CallRequest) -> Result<Bytes, TransportError> {
-        let idle_streams = || self.idle_streams.lock().expect("no holder of this lock panics");
+        let idle_streams = || self.idle_streams.lock();
         let idle = idle_streams().remove(&to);
         let result = match idle {
             Some(stream) => stream.call(request).await,
@@ -95,7 +96,7 @@ impl RaftTransport {
 
     /// Picks the lane with the fewest streams, and counts the new one.
     fn append_lane(&self, to: NodeId) -> (ConnectionLane, OnLane) {
-        let mut load = self.load.lock().expect("no holder of this lock panics");
+        let mut load = self.load.lock();
         let load = load.entry(to).or_default().clone();
         let lane = (0..APPEND_LANES).min_by_key(|lane| load[*lane].load(Ordering::Relaxed)).unwrap_or(0);
         load[lane].fetch_add(1, Ordering::Relaxed);

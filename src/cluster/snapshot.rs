@@ -5,10 +5,11 @@
 //! (`raft`).
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt};
+use parking_lot::Mutex;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
@@ -35,10 +36,10 @@ pub(super) struct SendFailure(Arc<Mutex<Option<String>>>);
 
 impl SendFailure {
     pub fn take(&self) -> Option<String> {
-        self.0.lock().expect("no holder of this lock panics").take()
+        self.0.lock().take()
     }
     fn set(&self, why: String) {
-        *self.0.lock().expect("no holder of this lock panics") = Some(why);
+        *self.0.lock() = Some(why);
     }
 }
 

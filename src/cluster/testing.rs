@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 
@@ -61,7 +62,7 @@ pub struct Fakes {
 
 impl Fakes {
     fn hear(&self, what: impl Into<String>) {
-        self.heard.lock().unwrap().push(what.into());
+        self.heard.lock().push(what.into());
     }
 }
 
@@ -251,7 +252,7 @@ impl SecondaryService for Fakes {
         self.configured_cluster_addrs()
     }
     fn configured_cluster_addrs(&self) -> Option<Vec<String>> {
-        self.told.lock().unwrap().clone()
+        self.told.lock().clone()
     }
     async fn fence(&self, secondary_id: &str, certificate: &str, said: PromotionNotice) -> Result<PromotionAck, FenceError> {
         self.hear(format!("{secondary_id} tells of {:?}", said.successor));

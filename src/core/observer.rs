@@ -79,7 +79,8 @@ impl ApplyObserver for Core {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use std::sync::Mutex;
+
+    use parking_lot::Mutex;
 
     use super::*;
     use crate::access::MountInfo;
@@ -124,7 +125,7 @@ mod tests {
 
     impl Engine for CachingEngine {
         fn invalidate(&self, changed: &[RowKey]) {
-            DROPPED.lock().unwrap().extend_from_slice(changed);
+            DROPPED.lock().extend_from_slice(changed);
         }
     }
 
@@ -341,6 +342,6 @@ mod tests {
         test.core.mounts.router().unwrap();
         let rows = [RowKey::shared("m/a"), RowKey::local("m/b")];
         rows.iter().chain([&RowKey::shared("other/a")]).for_each(|key| put(key.clone(), &mount("")));
-        assert_eq!(*DROPPED.lock().unwrap(), rows);
+        assert_eq!(*DROPPED.lock(), rows);
     }
 }

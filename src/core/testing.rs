@@ -1,11 +1,12 @@
 //! Test fixture: a core in memory, with a single-node log that applies entries immediately, and without other nodes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -73,14 +74,14 @@ impl Upstream for FakeUpstream {
         })
     }
     async fn to_primary(&self, call: PrimaryWriteRequest) -> Result<PrimaryWriteResponse, ForwardError> {
-        self.requests.lock().unwrap().push(call);
+        self.requests.lock().push(call);
         if self.is_revoked.load(Ordering::Relaxed) {
             return Err(ForwardError::Refused("this secondary was revoked".to_owned()));
         }
-        self.primary.lock().unwrap().clone().ok_or_else(|| ForwardError::Unreachable("no primary".to_owned()))
+        self.primary.lock().clone().ok_or_else(|| ForwardError::Unreachable("no primary".to_owned()))
     }
     async fn find_primary(&self) -> Result<(), ForwardError> {
-        let is_reachable = self.primary.lock().unwrap().is_some();
+        let is_reachable = self.primary.lock().is_some();
         is_reachable.then_some(()).ok_or_else(|| ForwardError::Unreachable("no primary".to_owned()))
     }
 }

@@ -1,7 +1,6 @@
 //! Sources of randomness: the operating system, a secret, or a seed in tests.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use vsss_rs::elliptic_curve::rand_core::{CryptoRng, Error, RngCore};
 
 use coffer_types::Secret;
@@ -37,7 +36,7 @@ impl SeededEntropy {
 
 impl Entropy for SeededEntropy {
     fn fill(&self, out: &mut [u8]) {
-        self.0.lock().expect("no holder of this lock panics").fill(out);
+        self.0.lock().fill(out);
     }
 }
 
@@ -57,7 +56,7 @@ impl DerivedEntropy {
 
 impl Entropy for DerivedEntropy {
     fn fill(&self, out: &mut [u8]) {
-        self.0.lock().expect("no holder of this lock panics").fill(out);
+        self.0.lock().fill(out);
     }
 }
 

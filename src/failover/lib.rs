@@ -22,8 +22,6 @@ pub use message::{Envelope, Response, VoterClient, VoterService};
 pub use store::StoredGroup;
 pub use witness::{JoinToken, Witness, WitnessDisk, WitnessRecord, configure_witness};
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use coffer_sites::{GroupState, Rank, SecondaryKind, VoterId};
 
 openraft::declare_raft_types!(
@@ -35,7 +33,3 @@ openraft::declare_raft_types!(
         Node = Voter,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, VoterId>,
 );
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

@@ -1,19 +1,20 @@
 //! Addresses requests to voters, for the group and for openraft.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
+use parking_lot::Mutex;
 
 use crate::detector::VoterStatus;
 use crate::guard::ElectionGuard;
 use crate::message::{Reply, Request};
 use crate::store::AppliedState;
-use crate::{Envelope, GroupConfig, GroupState, Types, Voter, VoterClient, VoterId, Voters, lock};
+use crate::{Envelope, GroupConfig, GroupState, Types, Voter, VoterClient, VoterId, Voters};
 use coffer_crypto::cert::PeerCredentials;
 
 pub(crate) struct Directory {
@@ -58,7 +59,7 @@ impl Network {
 
     async fn deliver(&self, to: &VoterId, request: Request, known_status: Option<u64>, limit: Duration) -> Result<Reply, String> {
         let (addrs, identity, envelope) = {
-            let directory = lock(&self.directory);
+            let directory = self.directory.lock();
             let voters = directory.all();
             let recipient = voters.get(to).ok_or("its address is unknown")?;
             // A promoted DR secondary takes over the authority of the member that it replaces.
@@ -88,12 +89,12 @@ fn unreachable(result: Result<Reply, String>) -> Unreachable<Types> {
 impl Peer {
     async fn send(&self, request: Request, limit: Duration) -> Result<Reply, String> {
         let Self(network, target) = self;
-        lock(&network.guard).check_leadership()?;
+        network.guard.lock().check_leadership()?;
         if let Request::PreVote(vote) | Request::Vote(vote) = &request {
-            lock(&network.guard).check_vote(vote.last_log_id)?;
+            network.guard.lock().check_vote(vote.last_log_id)?;
         }
         if let Request::PreVote(vote) = &request {
-            lock(&network.guard).record_pre_vote(vote);
+            network.guard.lock().record_pre_vote(vote);
         }
         network.send(target, request, limit).await
     }

@@ -3,16 +3,17 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::RangeBounds;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::{Stream, TryStreamExt};
 use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf};
 use openraft::storage::{EntryResponder, IOFlushed, LogState, RaftLogStorage, RaftStateMachine};
 use openraft::{EntryPayload, RaftLogReader, RaftSnapshotBuilder, StoredMembership};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use crate::{GroupState, Host, Types, lock};
+use crate::{GroupState, Host, Types};
 
 type LogId = LogIdOf<Types>;
 type Snapshot = SnapshotOf<Types, GroupState>;
@@ -70,26 +71,26 @@ impl Store {
     }
 
     pub fn state(&self) -> GroupState {
-        lock(&self.durable).applied.state.clone()
+        self.durable.lock().applied.state.clone()
     }
 
     pub fn last_applied(&self) -> Option<LogId> {
-        lock(&self.durable).applied.meta.last_log_id
+        self.durable.lock().applied.meta.last_log_id
     }
 
     /// The last entry that this voter has stored, committed or not.
     pub fn log_end(&self) -> Option<LogId> {
-        let stored = lock(&self.durable);
+        let stored = self.durable.lock();
         stored.entries.last().map(|entry| entry.log_id).max(stored.applied.meta.last_log_id)
     }
 
     /// The last applied entry, with the membership at that entry.
     pub fn applied(&self) -> SnapshotMetaOf<Types> {
-        lock(&self.durable).applied.meta.clone()
+        self.durable.lock().applied.meta.clone()
     }
 
     pub fn contains(&self, id: Option<LogId>) -> bool {
-        lock(&self.durable).entries.iter().any(|entry| Some(entry.log_id) == id)
+        self.durable.lock().entries.iter().any(|entry| Some(entry.log_id) == id)
     }
 
     /// Waits for the saves that have begun.
@@ -100,22 +101,22 @@ impl Store {
     /// Makes `change` durable before any reader sees it.
     async fn update<T>(&self, change: impl FnOnce(&mut StoredGroup) -> T) -> io::Result<T> {
         let host = self.host.lock().await;
-        let mut next = lock(&self.durable).clone();
+        let mut next = self.durable.lock().clone();
         let result = change(&mut next);
         next.revision += 1;
         self.stop.run_until_cancelled(host.save(&next)).await.ok_or(io::ErrorKind::Interrupted)?.map_err(io::Error::other)?;
-        *lock(&self.durable) = next;
+        *self.durable.lock() = next;
         Ok(result)
     }
 }
 
 impl RaftLogReader<Types> for Store {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(&mut self, range: R) -> io::Result<Vec<EntryOf<Types>>> {
-        Ok(lock(&self.durable).entries.iter().filter(|entry| range.contains(&entry.log_id.index)).cloned().collect())
+        Ok(self.durable.lock().entries.iter().filter(|entry| range.contains(&entry.log_id.index)).cloned().collect())
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<Types>>> {
-        Ok(lock(&self.durable).vote.clone())
+        Ok(self.durable.lock().vote.clone())
     }
 }
 
@@ -123,7 +124,7 @@ impl RaftLogStorage<Types> for Store {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
-        let stored = lock(&self.durable);
+        let stored = self.durable.lock();
         Ok(LogState { last_purged_log_id: stored.purged, last_log_id: stored.entries.last().map(|entry| entry.log_id).or(stored.purged) })
     }
 
@@ -158,7 +159,7 @@ impl RaftSnapshotBuilder<Types> for Store {
     type SnapshotData = GroupState;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        Ok(lock(&self.durable).applied.clone().into_snapshot())
+        Ok(self.durable.lock().applied.clone().into_snapshot())
     }
 }
 
@@ -167,7 +168,7 @@ impl RaftStateMachine<Types> for Store {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembershipOf<Types>)> {
-        let meta = lock(&self.durable).applied.meta.clone();
+        let meta = self.durable.lock().applied.meta.clone();
         Ok((meta.last_log_id, meta.last_membership))
     }
 

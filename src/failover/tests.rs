@@ -1,10 +1,11 @@
 //! Groups of witnesses in one process. Messages pass through JSON, as on the cluster port.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::config::LOG_ENTRIES;
@@ -33,10 +34,13 @@ fn through_json<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T) ->
 impl VoterClient for Port {
     async fn send(&self, addrs: &[String], identity: &PeerCredentials, envelope: &Envelope, limit: Duration) -> Result<Response, String> {
         let addr = addrs[0].as_str();
-        let is_cut = lock(&self.0.cut).iter().any(|link| link.contains(&self.1) && link.contains(&addr));
-        let witness = lock(&self.0.witnesses)
+        let is_cut = self.0.cut.lock().iter().any(|link| link.contains(&self.1) && link.contains(&addr));
+        let witness = self
+            .0
+            .witnesses
+            .lock()
             .get(addr)
-            .filter(|_| !is_cut && !lock(&self.0.firewalled).contains(addr))
+            .filter(|_| !is_cut && !self.0.firewalled.lock().contains(addr))
             .cloned()
             .ok_or("unreachable")?;
         let fingerprint = identity.describe().unwrap().fingerprint;
@@ -53,10 +57,10 @@ impl Net {
     fn add(self: &Arc<Self>, addr: &'static str, record: WitnessRecord) -> JoinToken {
         let (net, token) = (self.clone(), JoinToken::parse(&record.join_token(addr).unwrap()).unwrap());
         let disk = move |record: &WitnessRecord| {
-            lock(&net.disks).insert(addr.to_owned(), serde_json::to_string(record)?);
+            net.disks.lock().insert(addr.to_owned(), serde_json::to_string(record)?);
             Ok(())
         };
-        lock(&self.witnesses).insert(addr.to_owned(), Arc::new(Witness::new(record, Box::new(disk), Arc::new(Port(self.clone(), addr)))));
+        self.witnesses.lock().insert(addr.to_owned(), Arc::new(Witness::new(record, Box::new(disk), Arc::new(Port(self.clone(), addr)))));
         token
     }
 
@@ -67,7 +71,7 @@ impl Net {
     }
 
     async fn group(&self, addr: &str) -> Arc<Group> {
-        let witness = lock(&self.witnesses)[addr].clone();
+        let witness = self.witnesses.lock()[addr].clone();
         witness.maintain().await.unwrap();
         witness.group().unwrap()
     }
@@ -99,11 +103,11 @@ async fn a_voter_that_is_cut_off_from_the_leader_commits_through_another_and_a_m
     register(&a, 1).await;
     register(&b, 2).await;
     let outdated = b.state().register(a.id(), Rank { performance: 9, dr: 0 }, Registrant::Incumbent).unwrap();
-    lock(&net.cut).insert(["a", "b"]);
+    net.cut.lock().insert(["a", "b"]);
     register(&b, 3).await;
     assert!(a.propose(outdated).await.is_err());
     register(&a, 4).await;
-    lock(&net.cut).insert(["a", "c"]);
+    net.cut.lock().insert(["a", "c"]);
     assert!(a.read().await.is_err());
 }
 
@@ -111,7 +115,7 @@ async fn a_voter_that_is_cut_off_from_the_leader_commits_through_another_and_a_m
 async fn a_voter_that_is_cut_off_from_the_leader_reads_no_outdated_state() {
     let (net, [a, _, c]) = Net::of_three().await;
     register(&a, 1).await;
-    lock(&net.cut).insert(["a", "c"]);
+    net.cut.lock().insert(["a", "c"]);
     let mut successes = 0;
     for generation in 2..12 {
         register(&a, generation).await;
@@ -126,21 +130,21 @@ async fn a_voter_that_is_cut_off_from_the_leader_reads_no_outdated_state() {
 async fn a_voter_returns_after_the_log_was_compacted_and_keeps_the_state_through_a_restart() {
     let (net, [a, b, c]) = Net::of_three().await;
     register(&c, 1).await;
-    lock(&net.cut).extend([["a", "c"], ["b", "c"]]);
+    net.cut.lock().extend([["a", "c"], ["b", "c"]]);
     for generation in 2..LOG_ENTRIES * 5 {
         register(&a, generation).await;
     }
     // A leader purges only between two attempts to reach the voter.
     let compacted = async {
-        while lock(&net.disks)["a"].matches("payload").count() as u64 >= LOG_ENTRIES * 4 {
+        while net.disks.lock()["a"].matches("payload").count() as u64 >= LOG_ENTRIES * 4 {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(60), compacted).await.unwrap();
-    *lock(&net.cut) = [["a", "b"], ["a", "c"]].into();
+    *net.cut.lock() = [["a", "b"], ["a", "c"]].into();
     register(&b, 100).await;
     c.shutdown().await;
-    let record = serde_json::from_str(&lock(&net.disks)["c"]).unwrap();
+    let record = serde_json::from_str(&net.disks.lock()["c"]).unwrap();
     net.add("c", record);
     let c = net.group("c").await;
     assert!(c.state().version >= LOG_ENTRIES * 3);
@@ -151,7 +155,7 @@ async fn a_voter_returns_after_the_log_was_compacted_and_keeps_the_state_through
 async fn a_leader_whose_disk_was_rolled_back_overwrites_no_committed_state() {
     let (net, [a, b, c]) = Net::of_three().await;
     register(&a, 1).await;
-    let copy = lock(&net.disks)["a"].clone();
+    let copy = net.disks.lock()["a"].clone();
     register(&b, 2).await;
     register(&c, 3).await;
     a.shutdown().await;
@@ -167,10 +171,10 @@ async fn a_voter_whose_disk_was_rolled_back_elects_no_leader_that_lacks_a_commit
     let (net, [a, b, c]) = Net::of_three().await;
     register(&a, 1).await;
     register(&c, 2).await;
-    let copy = lock(&net.disks)["a"].clone();
-    lock(&net.cut).extend([["a", "c"], ["b", "c"]]);
+    let copy = net.disks.lock()["a"].clone();
+    net.cut.lock().extend([["a", "c"], ["b", "c"]]);
     register(&b, 3).await;
-    while serde_json::from_str::<serde_json::Value>(&lock(&net.disks)["b"]).unwrap()["stored"]["applied"]["state"]["version"] != 3 {
+    while serde_json::from_str::<serde_json::Value>(&net.disks.lock()["b"]).unwrap()["stored"]["applied"]["state"]["version"] != 3 {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     a.shutdown().await;
@@ -178,13 +182,13 @@ async fn a_voter_whose_disk_was_rolled_back_elects_no_leader_that_lacks_a_commit
     b.shutdown().await;
     net.add("a", serde_json::from_str(&copy).unwrap());
     let _rolled_back = net.group("a").await;
-    lock(&net.cut).clear();
+    net.cut.lock().clear();
     for _ in 0..30 {
         assert!(c.read().await.is_err());
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 
-    let record = serde_json::from_str(&lock(&net.disks)["b"]).unwrap();
+    let record = serde_json::from_str(&net.disks.lock()["b"]).unwrap();
     net.add("b", record);
     let _restarted = net.group("b").await;
     register(&c, 4).await;
@@ -196,7 +200,7 @@ async fn a_leader_that_no_voter_reaches_is_replaced() {
     let (net, [a, b, c]) = Net::of_three().await;
     register(&a, 1).await;
     for (generation, (firewalled, proposer)) in (2..).zip([("a", &b), ("b", &c), ("c", &a)]) {
-        *lock(&net.firewalled) = [firewalled].into();
+        *net.firewalled.lock() = [firewalled].into();
         register(proposer, generation).await;
     }
 }

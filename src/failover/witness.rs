@@ -2,18 +2,19 @@
 //!
 //! The first primary that presents its join token pairs with it. From then on, it accepts only the certificates of that group's voters.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 
 use crate::message::{Reply, Request};
 use crate::network::Network;
-use crate::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGroup, Voter, VoterClient, VoterId, VoterService, lock};
+use crate::{Envelope, Group, GroupConfig, Host, Response, SiteReport, StoredGroup, Voter, VoterClient, VoterId, VoterService};
 use coffer_crypto::Entropy;
 use coffer_crypto::cert::{AUTHORITY_LIFE, CertError, ClusterCa, PeerCredentials, PeerId};
 use coffer_crypto::entropy::random_uuid;
@@ -106,7 +107,7 @@ struct WitnessHost {
 
 impl WitnessHost {
     fn update(&self, change: impl FnOnce(&mut WitnessRecord) -> bool) -> Result<(), String> {
-        let mut record = lock(&self.record);
+        let mut record = self.record.lock();
         let mut next = record.clone();
         if !change(&mut next) {
             return Err("the record of the witness has changed concurrently".to_owned());
@@ -143,7 +144,7 @@ impl Witness {
 
     /// The voter, once the witness is paired.
     pub fn group(&self) -> Option<Arc<Group>> {
-        lock(&self.group).clone()
+        self.group.lock().clone()
     }
 
     /// Starts or updates the voter for the stored configuration. One task must call this periodically.
@@ -151,16 +152,16 @@ impl Witness {
     /// # Errors
     /// If the voter doesn't start.
     pub async fn maintain(&self) -> Result<(), String> {
-        let WitnessRecord { id, client: identity, config: Some(config), .. } = lock(&self.host.record).clone() else { return Ok(()) };
+        let WitnessRecord { id, client: identity, config: Some(config), .. } = self.host.record.lock().clone() else { return Ok(()) };
         match self.group() {
             Some(group) if group.reconfigure(&config, &identity) => return Ok(()),
             Some(group) => group.shutdown().await,
             None => {}
         }
         tracing::info!(group = config.id, voters = config.voters.len(), "voting in a failover group");
-        let stored = lock(&self.host.record).stored.clone();
+        let stored = self.host.record.lock().stored.clone();
         let group = Group::start(id, config, identity, stored, self.host.clone(), self.client.clone()).await?;
-        *lock(&self.group) = Some(group);
+        *self.group.lock() = Some(group);
         Ok(())
     }
 }
@@ -168,7 +169,7 @@ impl Witness {
 #[async_trait]
 impl VoterService for Witness {
     fn knows_certificate(&self, fingerprint: &str) -> bool {
-        let is_configured = lock(&self.host.record).config.as_ref().is_none_or(|config| config.knows_certificate(fingerprint));
+        let is_configured = self.host.record.lock().config.as_ref().is_none_or(|config| config.knows_certificate(fingerprint));
         is_configured || self.group().is_some_and(|group| group.knows_certificate(fingerprint))
     }
 
@@ -176,7 +177,7 @@ impl VoterService for Witness {
         let Request::Configure { config, join_secret, is_dry_run } = &*envelope.request else {
             return self.group().ok_or("the witness is not paired")?.handle(fingerprint, envelope).await;
         };
-        let record = lock(&self.host.record).clone();
+        let record = self.host.record.lock().clone();
         let has_token = join_secret.as_bytes().ct_eq(record.join_secret.as_bytes()).into();
         if !record.config.as_ref().map_or(has_token, |_| self.knows_certificate(fingerprint)) {
             return Err("the join token is invalid, or another replication set has used it".to_owned());

@@ -2,10 +2,11 @@
 //! that has waited longest for a body, so that no client can block others by holding connections open.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::metrics;
@@ -47,7 +48,7 @@ impl ConnectionLimit {
     }
 
     fn members(&self) -> MutexGuard<'_, HashMap<u64, Arc<Connection>>> {
-        self.members.lock().expect("no holder of this lock panics")
+        self.members.lock()
     }
 
     /// A slot for a new connection. `None` if the listener is closed.

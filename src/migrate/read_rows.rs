@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 /// End of a complete key. A prefix has no end, so it also covers longer keys.
 const END: char = '\0';
@@ -23,7 +24,7 @@ impl ReadRows {
     }
 
     fn insert(&self, element: String) {
-        let mut elements = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut elements = self.0.lock();
         if covers(&elements, &element) {
             return;
         }
@@ -36,7 +37,7 @@ impl ReadRows {
 
     /// Reports whether the row was read.
     pub(super) fn contains(&self, key: &str) -> bool {
-        covers(&self.0.lock().unwrap_or_else(PoisonError::into_inner), &format!("{key}{END}"))
+        covers(&self.0.lock(), &format!("{key}{END}"))
     }
 }
 
@@ -59,8 +60,8 @@ mod tests {
         for (key, expected) in [("a/config", true), ("a/config/acme", false), ("a/role/three", true), ("a/rol", false), ("b", false)] {
             assert_eq!(rows.contains(key), expected, "{key}");
         }
-        assert_eq!(rows.0.lock().unwrap().len(), 2);
+        assert_eq!(rows.0.lock().len(), 2);
         rows.add_all("");
-        assert!(rows.contains("b") && rows.0.lock().unwrap().len() == 1);
+        assert!(rows.contains("b") && rows.0.lock().len() == 1);
     }
 }

@@ -2,14 +2,15 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use crate::process::{GRACE, Process};
-use crate::{PluginEntry, PluginFile, PluginType, StartError, backend, database, lock};
+use crate::{PluginEntry, PluginFile, PluginType, StartError, backend, database};
 use coffer_pool::run_blocking;
 
 /// Settings of the host.
@@ -93,7 +94,7 @@ impl PluginHost {
 
     /// Makes later users of the plugin `name` start a new process.
     pub fn evict(&self, name: &str) {
-        lock(&self.slots).retain(|entry, _| entry.name != name);
+        self.slots.lock().retain(|entry, _| entry.name != name);
     }
 
     /// Gives stopping plugins the time to clean up and exit, before the server's exit kills them.
@@ -103,7 +104,7 @@ impl PluginHost {
     }
 
     pub(crate) async fn process(&self, entry: &PluginEntry) -> Result<Arc<Process>, StartError> {
-        let slot = lock(&self.slots).entry(entry.clone()).or_default().clone();
+        let slot = self.slots.lock().entry(entry.clone()).or_default().clone();
         let mut slot = slot.lock().await;
         if let Some(process) = slot.process.upgrade().filter(|process| process.is_multiplexed && process.is_running()) {
             return Ok(process);

@@ -1,8 +1,8 @@
 //! A semaphore that grants permits fairly between tenants, with a bounded queue.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::fair_queue::{FairQueue, Tenant};
@@ -89,7 +89,7 @@ impl FairSemaphore {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn has_capacity(&self, held: &HeldPermits, has_neighbors: bool, namespace: u64) -> bool {

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, InitializeError, RaftError};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
@@ -128,7 +129,7 @@ impl Raft {
         self.closing.store(true, Ordering::Release);
         // Fails only if the core has stopped already.
         let _ = self.raft.shutdown().await;
-        for task in self.tasks.lock().expect("no holder of this lock panics").drain(..) {
+        for task in self.tasks.lock().drain(..) {
             task.abort();
         }
     }

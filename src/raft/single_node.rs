@@ -1,10 +1,11 @@
 //! Test fixture for the layers above: a log without disks and peers.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
@@ -64,11 +65,11 @@ impl SingleNodeLog {
 
     /// Notifies only `observer` of every entry from now on. Doesn't keep it alive.
     pub fn watch(&self, observer: Weak<dyn ApplyObserver>) {
-        *self.observer.lock().unwrap() = Some(observer);
+        *self.observer.lock() = Some(observer);
     }
 
     fn observer(&self) -> Option<Arc<dyn ApplyObserver>> {
-        self.observer.lock().unwrap().as_ref().and_then(Weak::upgrade)
+        self.observer.lock().as_ref().and_then(Weak::upgrade)
     }
 
     /// Adds a member to the group.
@@ -107,7 +108,7 @@ impl SingleNodeLog {
 
     /// Applies `command` as if it came from the log.
     pub fn apply(&self, command: &Command) -> ApplyOutcome {
-        let mut index = self.applying.lock().unwrap();
+        let mut index = self.applying.lock();
         *index += 1;
         let view = StoreStateReader(self.store.as_ref());
         if let Command::Restore(named) = command {
@@ -191,7 +192,7 @@ impl Consensus for SingleNodeLog {
         if self.rejects_removals.load(Ordering::Relaxed) {
             return Err(MembershipError::Busy("removals are rejected".to_owned()));
         }
-        self.removed.lock().unwrap().push(id);
+        self.removed.lock().push(id);
         Err(MembershipError::Unknown)
     }
     async fn hand_over(&self) -> Result<(), MembershipError> {

@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use openraft::EntryPayload;
+use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use super::apply::adapter::stored_state;
@@ -65,13 +66,13 @@ impl MemTransport {
     }
 
     fn is_cut(&self, to: NodeId) -> bool {
-        let wires = self.wires.lock().unwrap();
+        let wires = self.wires.lock();
         wires.down.contains(&to) || wires.down.contains(&self.me)
     }
 
     async fn travel(&self, to: NodeId) {
         let takes = {
-            let wires = self.wires.lock().unwrap();
+            let wires = self.wires.lock();
             let is_slow = wires.slow.contains(&to) || wires.slow.contains(&self.me);
             if is_slow { SLOW.max(wires.all_take) } else { wires.all_take }
         };
@@ -82,13 +83,13 @@ impl MemTransport {
     }
 
     async fn pass(&self, from: NodeId, to: NodeId, what: MessageDirection) {
-        while self.wires.lock().unwrap().held.contains(&(from, to, what)) {
+        while self.wires.lock().held.contains(&(from, to, what)) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
 
     fn reach(&self, to: NodeId) -> Result<Arc<dyn Receiver>, TransportError> {
-        let receiver = self.wires.lock().unwrap().receivers.get(&to).cloned();
+        let receiver = self.wires.lock().receivers.get(&to).cloned();
         receiver.filter(|_| !self.is_cut(to)).ok_or_else(|| TransportError::Unreachable("it is down".to_owned()))
     }
 }
@@ -98,8 +99,8 @@ impl Transport for MemTransport {
     async fn call(&self, to: NodeId, _: &Member, call: RaftRpc, message: Bytes) -> Result<Bytes, TransportError> {
         let receiver = self.reach(to)?;
         match call {
-            RaftRpc::ReadIndex => self.wires.lock().unwrap().read_index_requests += 1,
-            RaftRpc::Reach => self.wires.lock().unwrap().latency_requests += 1,
+            RaftRpc::ReadIndex => self.wires.lock().read_index_requests += 1,
+            RaftRpc::Reach => self.wires.lock().latency_requests += 1,
             _ => {}
         }
         self.travel(to).await;
@@ -142,7 +143,7 @@ impl Transport for MemTransport {
 
     async fn snapshot(&self, to: NodeId, _: &Member, head: Bytes, folder: PathBuf) -> Result<Bytes, TransportError> {
         let receiver = self.reach(to)?;
-        let takes = self.wires.lock().unwrap().snapshots_take;
+        let takes = self.wires.lock().snapshots_take;
         tokio::time::sleep(takes).await;
         let staged = receiver.stage().await.map_err(TransportError::Unreachable)?;
         for file in std::fs::read_dir(&folder).unwrap() {
@@ -267,21 +268,21 @@ impl Group {
         let raft = start(options, node.store.clone(), transport, node.held.clone()).await.unwrap();
         // Test nodes have no seal, and leadership moves only to unsealed nodes.
         raft.set_sealed(false);
-        self.wires.lock().unwrap().receivers.insert(node.id, raft.receiver());
+        self.wires.lock().receivers.insert(node.id, raft.receiver());
         node.raft = Some(raft);
     }
 
     /// Stops a node cleanly.
     pub async fn stop(&mut self, at: usize) {
         let node = &mut self.nodes[at];
-        self.wires.lock().unwrap().receivers.remove(&node.id);
+        self.wires.lock().receivers.remove(&node.id);
         node.raft.take().unwrap().shutdown().await;
     }
 
     /// Stops a node like a power loss: the log loses unsynced writes, and an in-memory state is lost completely.
     pub async fn crash(&mut self, at: usize) {
         let node = &mut self.nodes[at];
-        self.wires.lock().unwrap().receivers.remove(&node.id);
+        self.wires.lock().receivers.remove(&node.id);
         node.raft.take().unwrap().crash().await;
         if node.location == StateLocation::Memory {
             node.store = Arc::new(MemStore::new());
@@ -289,7 +290,7 @@ impl Group {
     }
 
     pub fn cut(&self, at: usize, is_cut: bool) {
-        let mut wires = self.wires.lock().unwrap();
+        let mut wires = self.wires.lock();
         if is_cut {
             wires.down.insert(self.nodes[at].id)
         } else {
@@ -299,7 +300,7 @@ impl Group {
 
     /// Delays or releases messages from one node to another.
     pub fn hold(&self, from: usize, to: usize, what: MessageDirection, is_held: bool) {
-        let (line, mut wires) = ((self.nodes[from].id, self.nodes[to].id, what), self.wires.lock().unwrap());
+        let (line, mut wires) = ((self.nodes[from].id, self.nodes[to].id, what), self.wires.lock());
         if is_held {
             wires.held.insert(line)
         } else {
@@ -309,7 +310,7 @@ impl Group {
 
     /// Makes all connections of a node slow.
     pub fn slow_down(&self, at: usize) {
-        self.wires.lock().unwrap().slow.insert(self.nodes[at].id);
+        self.wires.lock().slow.insert(self.nodes[at].id);
     }
 
     /// Returns the leader that all running nodes agree on, ignoring the node `but`.

@@ -4,12 +4,13 @@ mod latency;
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{VoteRequest, VoteResponse};
+use parking_lot::Mutex;
 
 use super::apply::adapter::stored_state;
 use super::network::transport::RaftRpc;
@@ -50,11 +51,11 @@ async fn a_follower_reads_every_acknowledged_write() {
     }
     // Reads that arrive while a message is under way share the next one.
     let follower = &group.nodes[(leader + 1) % 3];
-    group.wires.lock().unwrap().all_take = Duration::from_millis(20);
-    let before = group.wires.lock().unwrap().read_index_requests;
+    group.wires.lock().all_take = Duration::from_millis(20);
+    let before = group.wires.lock().read_index_requests;
     let reads = futures::future::join_all((0..100).map(|_| follower.raft().read_index())).await;
     assert!(reads.iter().all(Result::is_ok));
-    let requests = group.wires.lock().unwrap().read_index_requests - before;
+    let requests = group.wires.lock().read_index_requests - before;
     assert!((1..=2).contains(&requests), "{requests} messages for 100 reads");
 }
 
@@ -116,7 +117,7 @@ async fn a_follower_that_is_behind_or_cut_off_rejects_reads() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_works_if_round_trips_exceed_the_heartbeat_interval() {
     let group = Group::of_three(StateLocation::Memory, |_| {}).await;
-    group.wires.lock().unwrap().all_take = Duration::from_millis(120);
+    group.wires.lock().all_take = Duration::from_millis(120);
     let leader = group.leader(None).await;
     write(&group.nodes[leader], "a").await;
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -290,15 +291,15 @@ async fn a_leader_that_restarts_immediately_loses_no_acknowledged_write() {
                     for number in 0.. {
                         let path = format!("a/{round}/{writer}/{number}");
                         match raft.propose(&put(&path, &path)).await {
-                            Ok(_) => acknowledged.lock().unwrap().insert(path),
+                            Ok(_) => acknowledged.lock().insert(path),
                             Err(_) => return,
                         };
                     }
                 })
             })
             .collect();
-        let before = acknowledged.lock().unwrap().len();
-        while acknowledged.lock().unwrap().len() < before + 200 {
+        let before = acknowledged.lock().len();
+        while acknowledged.lock().len() < before + 200 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         raft.crash().await;
@@ -312,7 +313,7 @@ async fn a_leader_that_restarts_immediately_loses_no_acknowledged_write() {
     let leader = group.leader(None).await;
     write(&group.nodes[leader], "last").await;
     group.check_same().await;
-    for path in acknowledged.lock().unwrap().iter() {
+    for path in acknowledged.lock().iter() {
         assert!(group.nodes[leader].has(path), "{path} was acknowledged");
     }
 }
@@ -594,7 +595,7 @@ async fn a_leader_that_is_deposed_during_its_removal_reports_the_outcome() {
     let last = (at + 2) % 3;
     let leader = &group.nodes[at];
     leader.raft().remove_peer(group.nodes[(at + 1) % 3].id).await.unwrap();
-    group.wires.lock().unwrap().all_take = Duration::from_millis(50);
+    group.wires.lock().all_take = Duration::from_millis(50);
     let lose_acknowledgement = async {
         leader.raft().openraft().wait(None).voter_ids([group.nodes[last].id.0], "the removal").await.unwrap();
         group.hold(last, at, MessageDirection::Answers, true);
@@ -615,7 +616,7 @@ async fn a_learner_votes_after_the_stabilization_time() {
     let time = Arc::new(Mutex::new(Duration::from_secs(3600)));
     for node in &group.nodes {
         let time = time.clone();
-        node.raft().set_stabilization_time(Box::new(move || Some(*time.lock().unwrap())));
+        node.raft().set_stabilization_time(Box::new(move || Some(*time.lock())));
     }
     let leader = group.leader(None).await;
     group.add_node(NodeId(4), StateLocation::Memory).await;
@@ -625,7 +626,7 @@ async fn a_learner_votes_after_the_stabilization_time() {
     tokio::time::sleep(Duration::from_millis(300)).await;
     let voters = |status: &super::RaftStatus| status.peers.iter().filter(|peer| peer.is_voter).count();
     assert_eq!(voters(&leader.raft().status().borrow()), 3);
-    *time.lock().unwrap() = Duration::from_millis(500);
+    *time.lock() = Duration::from_millis(500);
     wait_until(leader, |status| voters(status) == 4).await;
 }
 
@@ -639,7 +640,7 @@ async fn a_voter_is_removed_while_another_joins() {
     group.hold(leader, comes, MessageDirection::Requests, true);
     let raft = group.nodes[leader].raft();
     raft.add_peer(NodeId(4), member(NodeId(4)), true).await.unwrap();
-    group.wires.lock().unwrap().all_take = Duration::from_millis(50);
+    group.wires.lock().all_take = Duration::from_millis(50);
     // The removal needs the remaining follower.
     let holds = |is_held| group.hold((leader + 2) % 3, leader, MessageDirection::Answers, is_held);
     let catches_up = async {
@@ -773,7 +774,7 @@ async fn a_node_far_behind_catches_up_from_a_snapshot() {
         write(&group.nodes[leader], "more").await;
     }
     // Longer than the timeout of other messages.
-    group.wires.lock().unwrap().snapshots_take = Duration::from_secs(1);
+    group.wires.lock().snapshots_take = Duration::from_secs(1);
     group.start(away).await;
     let committed = group.nodes[leader].raft().status().borrow().committed;
     wait_until(&group.nodes[away], |status| status.applied >= committed).await;

@@ -47,9 +47,10 @@ mod tests;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Map, Value};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -124,11 +125,11 @@ struct Shared {
 
 impl Shared {
     fn sessions(&self) -> MutexGuard<'_, HashMap<String, (u64, CancellationToken)>> {
-        self.sessions.lock().expect("no holder of this lock panics")
+        self.sessions.lock()
     }
 
     fn services(&self) -> Option<Arc<ActiveServices>> {
-        self.services.lock().expect("no holder of this lock panics").upgrade()
+        self.services.lock().upgrade()
     }
 
     /// Role in the type of replication that the streams serve.
@@ -211,7 +212,7 @@ impl ReplicationHandle {
         if running.is_none() {
             let stop = CancellationToken::new();
             let services = Arc::new(services);
-            *self.shared.services.lock().expect("no holder of this lock panics") = Arc::downgrade(&services);
+            *self.shared.services.lock() = Arc::downgrade(&services);
             let task = tokio::spawn(run(self.shared.clone(), services, stop.clone()));
             *running = Some(Running { stop, task });
         }
@@ -368,7 +369,7 @@ impl ReplicationHandle {
     }
 
     fn running(&self) -> MutexGuard<'_, Option<Running>> {
-        self.running.lock().expect("no holder of this lock panics")
+        self.running.lock()
     }
 }
 

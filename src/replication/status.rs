@@ -3,9 +3,9 @@
 //! The JSON has the format that Vault's tools read (every `*_ms` is text), with the lag in seconds and records in addition.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
@@ -186,7 +186,7 @@ impl PrimaryLinkState {
 
 impl Status {
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 
     /// Of a primary: updates the state of a secondary.

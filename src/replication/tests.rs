@@ -61,15 +61,15 @@ struct TestLink {
 impl Link for TestLink {
     async fn connect(&self, addrs: &[String]) -> Result<Duplex<FromSecondary, FromPrimary>, LinkError> {
         assert!(!addrs.is_empty());
-        if *self.is_down.lock().unwrap() {
+        if *self.is_down.lock() {
             return Err(LinkError::Unreachable("down".to_owned()));
         }
         self.connects.fetch_add(1, Ordering::Relaxed);
         let cut = CancellationToken::new();
-        *self.cut.lock().unwrap() = cut.clone();
+        *self.cut.lock() = cut.clone();
         let (to_primary, from_secondary): (_, Cuttable<FromSecondary>) = channel(&cut);
         let (to_secondary, from_primary) = channel(&cut);
-        let primary = self.to.lock().unwrap().clone().unwrap();
+        let primary = self.to.lock().clone().unwrap();
         tokio::spawn(async move { primary.accept("eu".to_owned(), Duplex { out: to_secondary, incoming: from_secondary }).await });
         // A secondary commits an entry before it sends its greeting, so messages of the primary may arrive first.
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -96,13 +96,13 @@ struct TestRecord {
 #[async_trait]
 impl ControlPlane for TestRecord {
     fn primary_addrs(&self) -> Vec<String> {
-        self.known.lock().unwrap().clone()
+        self.known.lock().clone()
     }
     async fn store_primary_addrs(&self, addrs: Vec<String>) {
-        *self.known.lock().unwrap() = addrs;
+        *self.known.lock() = addrs;
     }
     fn configured_addrs(&self) -> Option<Vec<String>> {
-        self.configured_addrs.lock().unwrap().clone()
+        self.configured_addrs.lock().clone()
     }
     fn site_report(&self) -> Result<Bytes, String> {
         Ok(Bytes::from_static(b"report"))
@@ -118,11 +118,11 @@ impl ControlPlane for TestRecord {
         self.observed_generation.send_replace(generation);
     }
     fn filter(&self, _: &str) -> Result<Option<Arc<dyn RowFilter>>, String> {
-        Ok(self.filter.lock().unwrap().map(filtered::filter_without))
+        Ok(self.filter.lock().map(filtered::filter_without))
     }
     async fn until_shippable(&self, _: &str, _: Shipment) {}
     async fn store_own_filter(&self, filter: Bytes) {
-        *self.learned_filter.lock().unwrap() = filter;
+        *self.learned_filter.lock() = filter;
     }
     fn encoded_promotions(&self) -> Bytes {
         Bytes::from_static(b"promotions")
@@ -137,7 +137,7 @@ impl ControlPlane for TestRecord {
     async fn prepare_resync(&self, promotions: Bytes, _: Bytes, _: WalIndex) -> Result<(), String> {
         assert_eq!(promotions, b"promotions"[..]);
         self.comparisons.fetch_add(1, Ordering::Relaxed);
-        let refusal = self.keeps_nothing.lock().unwrap().take();
+        let refusal = self.keeps_nothing.lock().take();
         refusal.map_or(Ok(()), Err)
     }
     fn priority_rows(&self) -> Vec<RowKey> {
@@ -153,7 +153,7 @@ impl ControlPlane for TestRecord {
 #[async_trait]
 impl AuditProbe for TestRecord {
     fn report(&self) -> AuditReport {
-        self.audit.lock().unwrap().clone()
+        self.audit.lock().clone()
     }
     async fn run_trial(&self, trial: &AuditTrial) -> AuditTrialResult {
         if trial.kind == "file" { AuditTrialResult::Works } else { AuditTrialResult::Fails("no such kind".to_owned()) }
@@ -264,7 +264,7 @@ fn secondary_role(generation: u64, filling: bool) -> ReplicationRole {
 /// A primary with some rows, and a secondary that has just adopted its keys.
 fn pair() -> (Cluster, Cluster) {
     let (primary, secondary) = (Cluster::new(), Cluster::new());
-    *secondary.link.to.lock().unwrap() = Some(primary.handle.clone());
+    *secondary.link.to.lock() = Some(primary.handle.clone());
     secondary.write("old", "gone after adoption");
     for n in 0..50 {
         primary.write(&format!("m/{n}"), "first");
@@ -297,13 +297,13 @@ async fn a_secondary_streams_after_its_initial_sync() {
 async fn a_broken_link_resumes_at_its_position() {
     let (primary, secondary) = pair();
     secondary.becomes(&primary).await;
-    *secondary.link.is_down.lock().unwrap() = true;
-    secondary.link.cut.lock().unwrap().cancel();
+    *secondary.link.is_down.lock() = true;
+    secondary.link.cut.lock().cancel();
     for n in 0..20 {
         primary.write(&format!("n/{n}"), "while away");
     }
     let records_before = secondary.store.records_kept(WalLog::Performance).first;
-    *secondary.link.is_down.lock().unwrap() = false;
+    *secondary.link.is_down.lock() = false;
     secondary.becomes(&primary).await;
     assert!(secondary.link.connects.load(Ordering::Relaxed) > 1);
     // Records were streamed: a comparison would have deleted the kept ones.
@@ -337,7 +337,7 @@ async fn a_diverged_history_is_overwritten_by_the_new_primary() {
     new.set_role(primary_role(2));
     new.write("m/2", "after promotion");
     old.set_role(secondary_role(1, false));
-    *old.link.to.lock().unwrap() = Some(new.handle.clone());
+    *old.link.to.lock() = Some(new.handle.clone());
     new.start();
     old.start();
     old.becomes(&new).await;
@@ -349,17 +349,17 @@ async fn a_diverged_history_is_overwritten_by_the_new_primary() {
 async fn a_demoted_cluster_ships_remaining_records_until_it_follows_another_one() {
     let (old, new) = pair();
     new.becomes(&old).await;
-    *new.link.is_down.lock().unwrap() = true;
-    new.link.cut.lock().unwrap().cancel();
+    *new.link.is_down.lock() = true;
+    new.link.cut.lock().cancel();
     old.write("tail", "acknowledged while the link was down");
-    old.record.known.lock().unwrap().clear();
+    old.record.known.lock().clear();
     old.set_role(secondary_role(1, false));
-    *new.link.is_down.lock().unwrap() = false;
+    *new.link.is_down.lock() = false;
     new.becomes(&old).await;
     assert_eq!(old.handle.describe()["secondaries"][0]["lag_records"], 0);
 
-    *old.record.known.lock().unwrap() = vec!["https://other:1".to_owned()];
-    *old.link.is_down.lock().unwrap() = true;
+    *old.record.known.lock() = vec!["https://other:1".to_owned()];
+    *old.link.is_down.lock() = true;
     old.handle.reconnect();
     let cut = async {
         while new.handle.sync_status().is_connected {
@@ -407,7 +407,7 @@ async fn a_new_link_commits_its_own_entry_before_a_comparison() {
     // A proposal of the last link may still be in flight while nothing can be committed.
     secondary.raft.lead(false);
     let connects = secondary.link.connects.load(Ordering::Relaxed);
-    secondary.link.cut.lock().unwrap().cancel();
+    secondary.link.cut.lock().cancel();
     let again = async {
         while secondary.link.connects.load(Ordering::Relaxed) < connects + 2 {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -431,7 +431,7 @@ async fn copies_become_equal_despite_repeated_disconnects() {
     for round in 0..12 {
         primary.write(&format!("m/{round}"), "again");
         tokio::time::sleep(Duration::from_millis(7 * round)).await;
-        secondary.link.cut.lock().unwrap().cancel();
+        secondary.link.cut.lock().cancel();
     }
     secondary.becomes(&primary).await;
 }
@@ -484,7 +484,7 @@ async fn a_secondary_tests_an_audit_device_and_reports_its_failing_ones() {
     let status = || primary.handle.describe()["secondaries"][0].clone();
     assert!(status()["failing_audit_devices"].is_null());
     let failing = [("file/".to_owned(), "no space".to_owned())].into();
-    *secondary.record.audit.lock().unwrap() = AuditReport { failing, is_blocked: true, tried: None };
+    *secondary.record.audit.lock() = AuditReport { failing, is_blocked: true, tried: None };
     let both_connected = async {
         while status()["failing_audit_devices"]["file/"] != "no space" || status()["refuses_requests"] != true {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -499,7 +499,7 @@ async fn a_secondary_learns_the_addresses_of_new_primary_nodes() {
     let (primary, secondary) = pair();
     let before = secondary.record.primary_addrs();
     let now: Vec<String> = before.iter().map(|addr| format!("{addr}9")).collect();
-    *primary.record.configured_addrs.lock().unwrap() = Some(now.clone());
+    *primary.record.configured_addrs.lock() = Some(now.clone());
     let addresses_arrived = async {
         while secondary.record.primary_addrs() != now {
             tokio::time::sleep(Duration::from_millis(20)).await;

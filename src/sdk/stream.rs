@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use parking_lot::Mutex;
 
 /// Stream of chunks. Ends after an error, which the receiver must not treat as a complete body.
 pub type ChunkStream = BoxStream<'static, io::Result<Bytes>>;
@@ -26,7 +27,7 @@ impl ByteStream {
     }
     /// Takes the stream; `None` if it is already taken.
     pub fn take(&self) -> Option<ChunkStream> {
-        self.0.lock().expect("no holder of this lock panics").take()
+        self.0.lock().take()
     }
 }
 

@@ -87,8 +87,9 @@ impl HttpProxy {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::sync::Arc;
 
+    use parking_lot::Mutex;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
@@ -105,7 +106,7 @@ mod tests {
                 let mut request = vec![0; 4096];
                 let length = stream.read(&mut request).await.unwrap();
                 let request = String::from_utf8_lossy(&request[..length]).into_owned();
-                log.lock().unwrap().push(request.lines().next().unwrap().to_owned());
+                log.lock().push(request.lines().next().unwrap().to_owned());
                 let is_known = request.contains(&format!("proxy-authorization: Basic {}\r\n", BASE64_STANDARD.encode("user:p@ss")));
                 let response = match request.starts_with("CONNECT") {
                     _ if !is_known => "HTTP/1.1 407 Proxy Authentication Required\r\ncontent-length: 0\r\n\r\n",
@@ -138,7 +139,7 @@ mod tests {
         assert_eq!(byte, [7]);
         let forwarded = connect("user:p%40ss@proxy.example:3128", "http://idp.example/keys").await.unwrap();
         assert!(matches!(forwarded.route, HttpRoute::ForwardingProxy { credentials: Some(credentials) } if credentials.is_sensitive()));
-        assert_eq!(*requests.lock().unwrap(), ["CONNECT idp.example:443 HTTP/1.1"]);
+        assert_eq!(*requests.lock(), ["CONNECT idp.example:443 HTTP/1.1"]);
         for (proxy, url, expected) in [
             (
                 "http://user:p%40ss@proxy.example:3128",

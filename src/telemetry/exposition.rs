@@ -4,7 +4,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
+
+use parking_lot::Mutex;
 
 use super::catalogue::all_metrics;
 
@@ -20,12 +22,12 @@ static LABELS_BY_METRIC: LazyLock<HashMap<String, &'static [&'static str]>> =
 /// Sets a label that describes this node. The metrics that declare the label have it from now on.
 pub fn set_node_label(name: &'static str, value: &str) {
     let escaped = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-    NODE_LABELS.lock().unwrap_or_else(PoisonError::into_inner).insert(name, escaped);
+    NODE_LABELS.lock().insert(name, escaped);
 }
 
 /// Completes the text that the recorder has rendered.
 pub fn finish(rendered: &str) -> String {
-    let labels = NODE_LABELS.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let labels = NODE_LABELS.lock().clone();
     finish_with(rendered, &labels)
 }
 

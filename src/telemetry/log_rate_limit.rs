@@ -1,7 +1,8 @@
 //! Rate limit for log lines that unauthenticated clients can cause: one a minute, with the number of suppressed ones.
 
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Interval of the log lines.
 const EVERY: Duration = Duration::from_secs(60);
@@ -13,7 +14,7 @@ pub struct LogRateLimit(Mutex<Option<(Instant, u64)>>);
 impl LogRateLimit {
     /// Returns the number of suppressed events if a line may be logged now.
     pub fn check(&self, now: Instant) -> Option<u64> {
-        let mut last = self.0.lock().expect("no holder of this lock panics");
+        let mut last = self.0.lock();
         match &mut *last {
             Some((at, suppressed)) if now.saturating_duration_since(*at) < EVERY => {
                 *suppressed += 1;

@@ -5,7 +5,9 @@ use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
 
 use super::monitor;
 use arc_swap::ArcSwap;
@@ -257,22 +259,18 @@ impl Logs {
     }
 
     fn levels(&self) -> BTreeMap<&'static str, Level> {
-        let levels = self.locked();
+        let levels = self.levels.lock();
         LOGGERS.into_iter().map(|name| (name, levels.overrides.get(name).copied().unwrap_or(levels.configured))).collect()
     }
 
     fn change(&self, change: impl FnOnce(&mut Levels)) {
-        let mut levels = self.locked();
+        let mut levels = self.levels.lock();
         change(&mut levels);
         let reloaded = self.filter.reload(levels.targets());
         drop(levels);
         if let Err(error) = reloaded {
             tracing::warn!(%error, "failed to change the log level");
         }
-    }
-
-    fn locked(&self) -> MutexGuard<'_, Levels> {
-        self.levels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,8 +3,9 @@
 //! Without clients, no line is formatted for them. A client that reads too slowly misses lines, so that the log never waits.
 
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::broadcast::{self, Receiver, Sender, error::RecvError};
 use tracing::Metadata;
 use tracing::level_filters::LevelFilter;
@@ -91,7 +92,7 @@ impl Drop for LogMonitor {
 
 impl Feed {
     fn levels(&self) -> MutexGuard<'_, Vec<LevelFilter>> {
-        self.levels.lock().unwrap_or_else(PoisonError::into_inner)
+        self.levels.lock()
     }
 
     /// Formats lines from the most verbose level of the clients.

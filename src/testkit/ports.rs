@@ -2,7 +2,8 @@
 
 use std::net::TcpListener;
 use std::ops::Range;
-use std::sync::Mutex;
+
+use parking_lot::Mutex;
 
 /// Below the system's range for outgoing connections, which could take a port while its server is down.
 const PORTS: Range<u16> = 20_000..32_768;
@@ -13,7 +14,7 @@ static UNUSED: Mutex<Range<u16>> = Mutex::new(0..0);
 
 /// Returns the first of two free consecutive ports. Both stay reserved until this process exits.
 pub fn free_ports() -> u16 {
-    let mut unused = UNUSED.lock().unwrap();
+    let mut unused = UNUSED.lock();
     loop {
         let (Some(first), Some(second)) = (unused.next(), unused.next()) else {
             *unused = reserve_block();

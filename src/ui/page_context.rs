@@ -1,8 +1,8 @@
 //! Context of one page request: the browser's request, the session, and access to the API.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
 use super::browser::{FormData, Request};
@@ -133,7 +133,7 @@ impl PageContext<'_> {
         let errors = body["errors"].as_array().map(|errors| errors.iter().filter_map(Value::as_str).map(str::to_owned).collect());
         let error = ApiError { status: response.status, errors: errors.unwrap_or_default(), path: call.path.clone(), body };
         if let Some(approvers) = error.text().strip_prefix(NEEDS_APPROVAL) {
-            let mut controlled = self.controlled.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut controlled = self.controlled.lock();
             // A form may read before and after its write.
             if controlled.as_ref().is_none_or(|(first, _)| first.is_read() && !call.is_read()) {
                 *controlled = Some((call.clone(), approvers.to_owned()));

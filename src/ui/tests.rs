@@ -1,10 +1,10 @@
 //! Tests of complete pages with a mock node: names and values with HTML are escaped, and access requires a session.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
 use async_trait::async_trait;
 use futures::executor::block_on;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{EngineKindInfo, Node, Peer, PolicyDecision, Request, Response, Ui, UiResponse};
@@ -187,10 +187,10 @@ fn text(response: &Response) -> String {
 impl Node for FakeNode {
     async fn call(&self, request: Request) -> Response {
         let path = request.uri.strip_prefix("/v1/").unwrap().split('?').next().unwrap().to_owned();
-        self.asked.lock().unwrap().push((request.method.clone(), path.clone()));
+        self.asked.lock().push((request.method.clone(), path.clone()));
         let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
-        self.namespaces.lock().unwrap().insert(path.clone(), request.header("x-vault-namespace").unwrap_or_default().to_owned());
-        self.sent.lock().unwrap().insert(path.clone(), (request.uri.clone(), body.clone()));
+        self.namespaces.lock().insert(path.clone(), request.header("x-vault-namespace").unwrap_or_default().to_owned());
+        self.sent.lock().insert(path.clone(), (request.uri.clone(), body.clone()));
         if let Some((status, answer)) = self.refusals.get(&path) {
             return Response::new(*status, "", answer.to_string());
         }
@@ -230,7 +230,7 @@ impl Node for FakeNode {
     async fn ask_peer(&self, name: &str, request: Request) -> Option<Response> {
         assert!(name == HOSTILE && !request.headers.iter().any(|(name, _)| name == "x-vault-token"));
         let path = request.uri.strip_prefix("/v1/").unwrap().to_owned();
-        self.peer_heard.lock().unwrap().push((path, serde_json::from_slice(&request.body).unwrap_or_default()));
+        self.peer_heard.lock().push((path, serde_json::from_slice(&request.body).unwrap_or_default()));
         self.peer.as_ref().map(|answer| Response::new(200, "", answer.to_string()))
     }
     async fn ask_active(&self, _: Request) -> Option<Response> {
@@ -317,7 +317,7 @@ fn links_forms_and_requests_stay_in_the_namespace() {
         "{addresses:?}"
     );
     assert!(inside > 10 && page.matches("method=\"get\"").count() == page.matches("name=\"namespace\" value=\"team/dev\"").count());
-    let namespaces = node.namespaces.lock().unwrap().clone();
+    let namespaces = node.namespaces.lock().clone();
     assert_eq!(
         (namespaces["sys/internal/ui/mounts"].as_str(), namespaces["sys/replication/performance/status"].as_str()),
         ("team/dev/", "")
@@ -325,7 +325,7 @@ fn links_forms_and_requests_stay_in_the_namespace() {
 
     // Capabilities are requested in the namespace of the token, whose policies include the one of the page.
     assert_eq!(namespaces["sys/capabilities-self"], "");
-    let paths = node.sent.lock().unwrap()["sys/capabilities-self"].1["paths"].clone();
+    let paths = node.sent.lock()["sys/capabilities-self"].1["paths"].clone();
     assert!(paths.as_array().unwrap().contains(&json!("team/dev/sys/auth")), "{paths}");
 }
 
@@ -344,7 +344,7 @@ fn a_user_of_a_namespace_arrives_there() {
     let response = sign_in("");
     let cookie = header(&response, "set-cookie").unwrap().split(';').next().unwrap();
     node.ask("GET", "/ui/secrets/", &[("cookie", cookie)], "");
-    assert_eq!(node.namespaces.lock().unwrap()["sys/internal/ui/mounts"], "team/");
+    assert_eq!(node.namespaces.lock()["sys/internal/ui/mounts"], "team/");
 }
 
 #[test]
@@ -369,18 +369,18 @@ fn listed_auth_methods_come_first_on_the_sign_in_page() {
 fn forms_of_other_sites_are_rejected() {
     let node = FakeNode::new();
     let cookie = node.signed_in();
-    let before = node.asked.lock().unwrap().len();
+    let before = node.asked.lock().len();
     for headers in [&[][..], &[("sec-fetch-site", "cross-site")], &[("origin", "https://evil"), ("host", "a")]] {
         let headers: Vec<_> = headers.iter().copied().chain([("cookie", cookie.as_str())]).collect();
         assert_eq!(node.ask("POST", "/ui/do/seal", &headers, "").status, 403);
     }
-    assert_eq!(node.asked.lock().unwrap().len(), before, "nothing was asked of the API");
+    assert_eq!(node.asked.lock().len(), before, "nothing was asked of the API");
     assert_eq!(
         node.ask("POST", "/ui/do/seal", &[("sec-fetch-site", "same-origin"), ("cookie", &cookie)], "").status,
         422,
         "the API has none here"
     );
-    assert!(node.asked.lock().unwrap().contains(&("POST".to_owned(), "sys/seal".to_owned())));
+    assert!(node.asked.lock().contains(&("POST".to_owned(), "sys/seal".to_owned())));
 }
 
 #[test]
@@ -390,7 +390,7 @@ fn tasks_call_the_api_with_the_fields_of_their_form() {
     let headers = [SAME_ORIGIN[0], SAME_ORIGIN[1], ("cookie", cookie.as_str())];
     let saved = node.ask("POST", "/ui/secrets/tasks/?task=change&name=a", &headers, "text=new&was~text=old&item=a");
     assert_eq!((saved.status, header(&saved, "location")), (303, Some("/ui/secrets/tasks/")));
-    assert_eq!(node.sent.lock().unwrap()["tasks/items/a"].1, json!({ "text": "new", "item": "a" }));
+    assert_eq!(node.sent.lock()["tasks/items/a"].1, json!({ "text": "new", "item": "a" }));
     // Scripts get the address in a response that is not a redirect.
     let scripted: Vec<_> = headers.iter().copied().chain([("x-coffer-script", "yes")]).collect();
     let saved = node.ask("POST", "/ui/secrets/tasks/?task=change&name=a", &scripted, "text=new&item=a");
@@ -450,7 +450,7 @@ fn a_login_with_a_second_factor_completes_with_the_code() {
     let done = node.ask("POST", "/ui/sign-in/code", SAME_ORIGIN, &form("123+456"));
     assert_eq!((done.status, header(&done, "location")), (303, Some("/ui/you")));
     assert!(header(&done, "set-cookie").is_some_and(|cookie| cookie.starts_with("coffer-a=")));
-    let sent = node.sent.lock().unwrap()["sys/mfa/validate"].clone();
+    let sent = node.sent.lock()["sys/mfa/validate"].clone();
     assert_eq!(sent.1, json!({ "mfa_request_id": "r-1", "mfa_payload": { "m-1": ["123456"] } }));
 
     node.refusals.insert("sys/mfa/validate".to_owned(), (403, json!({ "errors": [HOSTILE] })));
@@ -469,7 +469,7 @@ fn only_the_browser_that_started_an_oidc_login_can_complete_it() {
     let sent = node.ask("POST", "/ui/sign-in", SAME_ORIGIN, form);
     // The content security policy blocks redirects after forms.
     assert!(sent.status == 200 && text(&sent).contains("0;url=https://login.example/a?x=1&amp;state=s"), "{}", text(&sent));
-    let asked = node.sent.lock().unwrap()["auth/o/oidc/auth_url"].1.clone();
+    let asked = node.sent.lock()["auth/o/oidc/auth_url"].1.clone();
     assert_eq!((&asked["role"], &asked["redirect_uri"]), (&json!("r"), &json!("https://a/ui/vault/auth/o/oidc/callback")));
     let kept = header(&sent, "set-cookie").unwrap().to_owned();
     let nonce = asked["client_nonce"].as_str().unwrap();
@@ -485,20 +485,20 @@ fn only_the_browser_that_started_an_oidc_login_can_complete_it() {
     let done = node.ask("GET", back, &[("cookie", cookie), ("referer", "https://a/ui/"), ("host", "a")], "");
     assert_eq!((done.status, header(&done, "location")), (303, Some("/ui/you")));
     assert!(header(&done, "set-cookie").is_some_and(|cookie| cookie.starts_with("coffer-a=") && cookie.ends_with("Secure")));
-    let asked = node.sent.lock().unwrap()["auth/o/oidc/callback"].0.clone();
+    let asked = node.sent.lock()["auth/o/oidc/callback"].0.clone();
     assert_eq!(asked, format!("/v1/auth/o/oidc/callback?client_nonce={nonce}&state=s&code=c%26d"));
 
     // Some providers use `form_post`, which sends no cookies: the response is stored, without signing anyone in.
     let posted = node.ask("POST", "/ui/vault/auth/o/oidc/callback", &[("sec-fetch-site", "cross-site")], "state=s%26t&id_token=i&role=x");
     assert!(text(&posted).contains("0;url=/ui/vault/auth/o/oidc/callback?state=s%26t&amp;code=no_code\""), "{}", text(&posted));
     assert_eq!(header(&posted, "set-cookie"), None);
-    assert_eq!(node.sent.lock().unwrap()["auth/o/oidc/callback"].1, json!({ "state": "s&t", "id_token": "i" }));
+    assert_eq!(node.sent.lock()["auth/o/oidc/callback"].1, json!({ "state": "s&t", "id_token": "i" }));
 
     // A form from an attacker who started the login.
-    let before = node.asked.lock().unwrap().iter().filter(|(_, path)| path == "auth/o/oidc/callback").count();
+    let before = node.asked.lock().iter().filter(|(_, path)| path == "auth/o/oidc/callback").count();
     let strange = node.ask("GET", &format!("{back}&coffer-here"), &[], "");
     assert!(strange.status == 403 && text(&strange).contains("no login in progress in this browser"));
-    assert_eq!(node.asked.lock().unwrap().iter().filter(|(_, path)| path == "auth/o/oidc/callback").count(), before);
+    assert_eq!(node.asked.lock().iter().filter(|(_, path)| path == "auth/o/oidc/callback").count(), before);
 
     for (message, expected) in
         [("", "add https://a/ui/vault/auth/o/oidc/callback to its allowed_redirect_uris"), ("javascript:alert(1)", "no valid address")]
@@ -521,7 +521,7 @@ fn applications_receive_users_only_at_allowed_addresses() {
     node.answers.insert(api.clone(), json!({ "code": "c", "state": "s&t" }));
     let sent = text(&node.ask("GET", &asked, &[("cookie", &cookie)], ""));
     assert!(sent.contains("0;url=https://wiki/cb?a=1&amp;code=c&amp;state=s%26t\""), "{sent}");
-    let uri = node.sent.lock().unwrap()[&api].0.clone();
+    let uri = node.sent.lock()[&api].0.clone();
     assert!(uri.contains("scope=openid") && !uri.contains("list="), "only what a program may ask: {uri}");
 
     for (error, goes) in [
@@ -552,7 +552,7 @@ fn the_address_of_a_provider_names_its_namespace() {
     let cookie = node.signed_in();
     node.answers.insert(api.to_owned(), json!({ "code": "c" }));
     assert!(text(&node.ask("GET", &page, &[("cookie", &cookie)], "")).contains("0;url=https://wiki/cb?code=c"));
-    assert_eq!(node.namespaces.lock().unwrap()[api], "team/dev/");
+    assert_eq!(node.namespaces.lock()[api], "team/dev/");
 }
 
 #[test]
@@ -584,7 +584,7 @@ fn a_long_list_has_its_columns_and_buttons() {
     node.answers.insert("tasks/items/n299".to_owned(), json!({ "data": { "text": "the last item" } }));
     let page = text(&node.ask("GET", "/ui/secrets/tasks/?page=5", &[("cookie", &node.signed_in())], ""));
     assert!(["the last item", "Change n299", "251–300 of 300"].iter().all(|text| page.contains(text)), "{page}");
-    assert_eq!(node.asked.lock().unwrap().iter().filter(|(_, path)| path.starts_with("tasks/items/")).count(), 50);
+    assert_eq!(node.asked.lock().iter().filter(|(_, path)| path.starts_with("tasks/items/")).count(), 50);
 }
 
 #[test]
@@ -602,7 +602,7 @@ fn entities_can_be_disabled_and_added_to_groups() {
     let node = FakeNode::new();
     let cookie = node.signed_in();
     let headers = [SAME_ORIGIN[0], SAME_ORIGIN[1], ("cookie", cookie.as_str())];
-    let sent = |path: &str| node.sent.lock().unwrap()[path].1.clone();
+    let sent = |path: &str| node.sent.lock()[path].1.clone();
     assert_eq!(node.ask("POST", "/ui/entities/e", &headers, "disabled=yes").status, 303);
     assert_eq!(sent("identity/entity/id/e"), json!({ "disabled": true }));
     assert_eq!(header(&node.ask("GET", "/ui/entities/?name=ann", &headers, ""), "location"), Some("/ui/entities/e"));
@@ -670,7 +670,7 @@ fn a_key_share_is_sent_to_all_nodes() {
     node.peer = Some(sealed);
     let page = text(&node.ask("POST", "/ui/unseal", SAME_ORIGIN, "key=abc"));
     assert!(page.contains("Others are still sealed") && page.contains("1/3 keys provided") && !page.contains("<script>"), "{page}");
-    assert!(node.peer_heard.lock().unwrap().contains(&("sys/unseal".to_owned(), json!({ "key": "abc" }))));
+    assert!(node.peer_heard.lock().contains(&("sys/unseal".to_owned(), json!({ "key": "abc" }))));
     node.peer = Some(json!({ "sealed": false }));
     assert_eq!(header(&node.ask("POST", "/ui/unseal", SAME_ORIGIN, "key=abc"), "location"), Some("/ui/"));
 }
@@ -688,7 +688,7 @@ fn key_holders_can_rekey() {
     node.answers.insert("sys/rekey/update".to_owned(), made);
     let page = text(&node.ask("POST", "/ui/rekey", &headers, "key=abc&nonce=n"));
     assert!(page.contains("c2hhcmU=") && page.contains("Verify the new shares") && !page.contains("Root token"), "{page}");
-    assert_eq!(node.sent.lock().unwrap()["sys/rekey/update"].1, json!({ "key": "abc", "nonce": "n" }));
+    assert_eq!(node.sent.lock()["sys/rekey/update"].1, json!({ "key": "abc", "nonce": "n" }));
 
     let status = json!({ "started": true, "nonce": "n", "progress": 3, "required": 3, "verification_nonce": "v" });
     node.answers.insert("sys/rekey/init".to_owned(), status);

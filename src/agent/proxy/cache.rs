@@ -5,9 +5,9 @@
 //! Not here: the calls that renew leases (`keeper`).
 
 use std::collections::{HashMap, hash_map};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Notify, watch};
@@ -93,12 +93,8 @@ pub struct SingleFlightGuard<'c> {
 
 impl Drop for SingleFlightGuard<'_> {
     fn drop(&mut self) {
-        locked(&self.cache.under_way).remove(&self.key);
+        self.cache.under_way.lock().remove(&self.key);
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Hashes a request and its token.
@@ -122,15 +118,11 @@ pub fn key(request: &ProxyRequest) -> Key {
 }
 
 impl Cache {
-    fn entries(&self) -> MutexGuard<'_, HashMap<Key, Entry>> {
-        locked(&self.entries)
-    }
-
     /// Single flight: the first of equal requests gets a guard, the others wait for its response, so they share one lease. `None`: the request has
     /// waited.
     pub async fn join_single_flight(&self, key: Key) -> Option<SingleFlightGuard<'_>> {
         let (ends, receiver) = watch::channel(());
-        let other = match locked(&self.under_way).entry(key) {
+        let other = match self.under_way.lock().entry(key) {
             hash_map::Entry::Occupied(other) => Some(other.get().clone()),
             hash_map::Entry::Vacant(slot) => {
                 slot.insert(receiver);
@@ -145,7 +137,7 @@ impl Cache {
 
     /// Returns the cached response to a request.
     pub fn find(&self, key: &Key) -> Option<ProxiedResponse> {
-        let entries = self.entries();
+        let entries = self.entries.lock();
         let entry = entries.get(key)?;
         Some(marked(entry.response.clone(), "HIT", entry.granted.elapsed().as_secs()))
     }
@@ -158,7 +150,7 @@ impl Cache {
             return false;
         }
         let Ok(body) = serde_json::from_slice::<Value>(&response.body) else { return false };
-        let mut entries = self.entries();
+        let mut entries = self.entries.lock();
         let is_known = request.token.as_ref().is_some_and(|token| own.is_some_and(|own| same(own, token)) || has_issued(&entries, token));
         let Some((grant, terms)) = grant_of(&body, is_known) else { return false };
         let secs = terms.get("lease_duration").and_then(Value::as_u64).unwrap_or(0);
@@ -195,7 +187,7 @@ impl Cache {
 
     /// Drops the selected responses and returns their number.
     pub fn forget(&self, choice: &EvictionSelector) -> usize {
-        let mut entries = self.entries();
+        let mut entries = self.entries.lock();
         let before = entries.len();
         let mut ended: Vec<Secret<String>> = Vec::new();
         entries.retain(|_, entry| {
@@ -231,12 +223,12 @@ impl Cache {
 
     /// Returns the time of the next renewal or expiration.
     pub fn next_due(&self) -> Option<Instant> {
-        self.entries().values().filter_map(|entry| entry.due).min()
+        self.entries.lock().values().filter_map(|entry| entry.due).min()
     }
 
     /// Drops expired responses and returns the renewals that are due.
     pub fn due(&self, now: Instant) -> Vec<Renewal> {
-        let mut entries = self.entries();
+        let mut entries = self.entries.lock();
         let is_due = |entry: &Entry| entry.due.is_some_and(|due| due <= now);
         entries.retain(|_, entry| !is_due(entry) || matches!(entry.lifetime.next(0.0), RenewalStep::Renew(_)));
         let renewal = |(key, entry): (&Key, &Entry)| {
@@ -251,7 +243,7 @@ impl Cache {
 
     /// Stores the result of a renewal, in seconds. `None` drops the response.
     pub fn renewed(&self, key: &Key, terms: Option<(u64, bool)>) {
-        let mut entries = self.entries();
+        let mut entries = self.entries.lock();
         match (terms, entries.get_mut(key)) {
             (Some((secs, is_renewable)), Some(entry)) if secs > 0 => {
                 entry.lifetime = entry.lifetime.renewed(secs, is_renewable);

@@ -1,8 +1,9 @@
 //! Tests with a store in memory. `tests/process/basic/cert.rs` uses real TLS handshakes.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CustomExtension, DnType, ExtendedKeyUsagePurpose, GeneralSubtree,
     IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, NameConstraints, RevokedCertParams, SanType, SerialNumber, date_time_ymd,
@@ -359,14 +360,14 @@ async fn a_fetched_list_replaces_only_an_older_one_of_the_same_issuer() {
     let served = Arc::new(Mutex::new(String::new()));
     let response = served.clone();
     harness.connector.listen("pki.example", 80, move |mut stream| {
-        let body = response.lock().unwrap().clone();
+        let body = response.lock().clone();
         async move {
             let _ = stream.read(&mut [0; 1024]).await;
             let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", body.len());
             let _ = stream.write_all([head, body].concat().as_bytes()).await;
         }
     });
-    let serve = |list: String| *served.lock().unwrap() = list;
+    let serve = |list: String| *served.lock() = list;
     let url = json!({ "url": "http://pki.example/crl" });
     serve(forger.revokes(&[], 1));
     let refused = harness.call(Update, "crls/root", url.clone()).await.unwrap_err().to_string();

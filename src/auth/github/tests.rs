@@ -1,7 +1,8 @@
 //! Tests with a store in memory and a mock of GitHub's API.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -25,7 +26,7 @@ fn answer(members: &Members, request: &str) -> (u16, Value) {
     if path == "/api/v3/orgs/acme" {
         return (200, json!({ "id": 7, "login": "acme" }));
     }
-    let members = members.lock().unwrap();
+    let members = members.lock();
     let Some((_, user, teams)) = members.iter().find(|(token, ..)| request.contains(&format!("Bearer {token}\r\n"))) else {
         return (if path.starts_with("/api/v3/user") { 401 } else { 404 }, json!({ "message": "no" }));
     };
@@ -83,8 +84,7 @@ async fn members_get_the_policies_of_their_teams_and_name() {
     let mut teams: Vec<Value> = (0..100).map(|n| team(&format!("t{n}"), &format!("t{n}"), 3)).collect();
     // On the second page.
     teams.extend([team("Core Team", "core-team", 7), team("elsewhere", "elsewhere", 3)]);
-    *members.lock().unwrap() =
-        vec![("b0b", "Bob", teams), ("m", "Mallory", Vec::new()), ("t", "Trent", Vec::new()), ("e", "Eve", Vec::new())];
+    *members.lock() = vec![("b0b", "Bob", teams), ("m", "Mallory", Vec::new()), ("t", "Trent", Vec::new()), ("e", "Eve", Vec::new())];
     let grant = log_in(&mut harness, "b0b").await.unwrap();
     assert_eq!((grant.alias.as_str(), grant.display_name.as_str()), ("Bob", "test-Bob"));
     assert_eq!(
@@ -112,7 +112,7 @@ async fn members_get_the_policies_of_their_teams_and_name() {
 async fn a_former_member_cannot_renew_a_token() {
     let (mut harness, members) = configured().await;
     harness.call(Update, "map/teams/core", json!({ "value": "core" })).await.unwrap();
-    *members.lock().unwrap() = vec![("b0b", "Bob", vec![team("core", "core", 7)])];
+    *members.lock() = vec![("b0b", "Bob", vec![team("core", "core", 7)])];
     let grant = log_in(&mut harness, "b0b").await.unwrap();
     let connection = harness.connection.clone();
     let holder = RenewalRequest {
@@ -124,9 +124,9 @@ async fn a_former_member_cannot_renew_a_token() {
     };
     assert_eq!(harness.check_renewal(&holder).unwrap().unwrap().ttl, grant.ttl);
     assert!(harness.check_renewal_external(&holder).await.is_ok());
-    *members.lock().unwrap() = vec![("b0b", "Bob", Vec::new())];
+    *members.lock() = vec![("b0b", "Bob", Vec::new())];
     assert!(harness.check_renewal_external(&holder).await.unwrap_err().to_string().contains("policies"));
-    members.lock().unwrap().clear();
+    members.lock().clear();
     assert_eq!(harness.check_renewal_external(&holder).await.unwrap_err().to_string(), "GitHub does not accept this token");
 }
 
@@ -156,7 +156,7 @@ mod vault {
     async fn vault_works_with_the_stand_in() {
         let (harness, members) = configured().await;
         let vault = Vault::start(harness.connector.clone(), "auth/github").await;
-        *members.lock().unwrap() = vec![("b0b", "Bob", vec![team("Core Team", "core-team", 7)]), ("m", "Mallory", Vec::new())];
+        *members.lock() = vec![("b0b", "Bob", vec![team("Core Team", "core-team", 7)]), ("m", "Mallory", Vec::new())];
         vault.write("auth/github/config", json!({ "organization": "acme", "base_url": "http://github.example/api/v3/" })).await;
         vault.write("auth/github/map/teams/core-team", json!({ "value": "core" })).await;
         let log_in = |token| vault.call("POST", "auth/github/login", json!({ "token": token }));

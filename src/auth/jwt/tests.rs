@@ -114,14 +114,14 @@ async fn all_invalid_tokens_get_the_same_error() {
 }
 
 /// Starts a provider at `https://idp.example` with keys that the test can change. Returns the number of reads.
-fn provider(harness: &Harness, keys: Arc<std::sync::Mutex<Value>>) -> Arc<AtomicU32> {
+fn provider(harness: &Harness, keys: Arc<parking_lot::Mutex<Value>>) -> Arc<AtomicU32> {
     let reads = Arc::new(AtomicU32::new(0));
     let counted = reads.clone();
     web::serve(&harness.connector, "idp.example", 443, move |requested| match requested.path.as_str() {
         "/.well-known/openid-configuration" => (200, json!({ "issuer": PROVIDER, "jwks_uri": "https://idp.example/keys" })),
         "/keys" => {
             counted.fetch_add(1, Ordering::Relaxed);
-            (200, json!({ "keys": *keys.lock().unwrap() }))
+            (200, json!({ "keys": *keys.lock() }))
         }
         "/moved" => (302, Value::Null),
         _ => (404, Value::Null),
@@ -132,7 +132,7 @@ fn provider(harness: &Harness, keys: Arc<std::sync::Mutex<Value>>) -> Arc<Atomic
 #[tokio::test]
 async fn keys_are_fetched_again_for_a_token_with_an_unknown_key() {
     let (old, new) = (Signer::new("RS256", "old"), Signer::new("RS256", "new"));
-    let keys = Arc::new(std::sync::Mutex::new(json!([old.jwk()])));
+    let keys = Arc::new(parking_lot::Mutex::new(json!([old.jwk()])));
     let mut harness = Harness::new(&KIND, &[]);
     let reads = provider(&harness, keys.clone());
     harness.call(Update, "config", json!({ "oidc_discovery_url": PROVIDER })).await.unwrap();
@@ -146,7 +146,7 @@ async fn keys_are_fetched_again_for_a_token_with_an_unknown_key() {
     // The issuer is checked although none is configured.
     let token = old.sign(&claims(&harness, &json!({ "iss": "https://other.example" })));
     assert!(log_in(&mut harness, &token).await.is_err());
-    *keys.lock().unwrap() = json!([new.jwk()]);
+    *keys.lock() = json!([new.jwk()]);
     let token = new.sign(&claims(&harness, &json!({})));
     assert!(log_in(&mut harness, &token).await.is_err(), "not so soon after the last time");
     harness.now = harness.now.plus(Ttl(10));
@@ -194,7 +194,7 @@ async fn any_key_of_several_sets_verifies_by_any_algorithm() {
 #[tokio::test]
 async fn a_configuration_is_verified_before_it_is_stored() {
     let mut harness = Harness::new(&OIDC, &[]);
-    provider(&harness, Arc::new(std::sync::Mutex::new(json!([]))));
+    provider(&harness, Arc::new(parking_lot::Mutex::new(json!([]))));
     web::serve(&harness.connector, "open.example", 443, |_| {
         (200, json!({ "issuer": "https://open.example", "jwks_uri": "http://open.example/keys" }))
     });
@@ -232,7 +232,7 @@ async fn a_configuration_is_verified_before_it_is_stored() {
 #[tokio::test]
 async fn a_provider_without_an_authorization_endpoint_causes_a_warning() {
     let mut harness = Harness::new(&OIDC, &[]);
-    provider(&harness, Arc::new(std::sync::Mutex::new(json!([]))));
+    provider(&harness, Arc::new(parking_lot::Mutex::new(json!([]))));
     let config = json!({ "oidc_discovery_url": PROVIDER, "oidc_client_id": "coffer", "oidc_client_secret": "hunter2" });
     harness.call(Update, "config", config).await.unwrap();
     let redirect_uri = "http://localhost:8250/oidc/callback";

@@ -1,7 +1,8 @@
 //! Logins of service accounts, with a mock of the Kubernetes API.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
 use super::KIND;
@@ -30,7 +31,7 @@ async fn cluster() -> (Harness, Accounts, String) {
             ("POST", "/apis/authentication.k8s.io/v1/tokenreviews") => {
                 let review: Value = serde_json::from_str(&requested.body).unwrap();
                 assert_eq!((&review["kind"], &review["spec"]["audiences"]), (&json!("TokenReview"), &json!(["coffer"])));
-                let known = known.lock().unwrap();
+                let known = known.lock();
                 let result = known.iter().find(|(token, _)| review["spec"]["token"] == token.as_str());
                 let status = result.map_or_else(
                     || json!({ "authenticated": false, "error": "token has been invalidated" }),
@@ -67,7 +68,7 @@ fn claims(harness: &Harness, namespace: &str, name: &str) -> Value {
 fn known(harness: &Harness, signer: &Signer, accounts: &Accounts, namespace: &str, name: &str) -> String {
     let token = signer.sign(&claims(harness, namespace, name));
     let user = json!({ "username": format!("system:serviceaccount:{namespace}:{name}"), "uid": format!("uid-of-{name}") });
-    accounts.lock().unwrap().push((token.clone(), user));
+    accounts.lock().push((token.clone(), user));
     token
 }
 
@@ -107,7 +108,7 @@ async fn a_pod_logs_in_and_renews_while_its_account_exists() {
     assert_eq!(log_in(&mut harness, &token).await.unwrap().alias, "default/api-1");
     let expired = RenewalRequest { now: harness.now.plus(Ttl(661)), ..holder };
     assert!(matches!(harness.check_renewal_external(&expired).await, Err(EngineError::Denied)));
-    accounts.lock().unwrap().clear();
+    accounts.lock().clear();
     assert_eq!(log_in(&mut harness, &token).await.unwrap_err(), "permission denied");
     assert!(matches!(harness.check_renewal_external(&holder).await, Err(EngineError::Denied)));
     // Tokens of earlier versions don't hold the service account's token.
@@ -149,7 +150,7 @@ async fn a_token_for_another_audience_is_refused() {
             (json!([]), false),
             (Value::Null, false),
         ] {
-            accounts.lock().unwrap()[0].1["audiences"] = audiences.clone();
+            accounts.lock()[0].1["audiences"] = audiences.clone();
             assert_eq!(log_in(&mut harness, &token).await.is_ok(), is_accepted, "{role_audience:?} {audiences}");
         }
     }
@@ -186,7 +187,7 @@ async fn the_api_reviews_only_tokens_that_could_log_in() {
     let token = known(&harness, &signer, &accounts, "default", "web");
     log_in(&mut harness, &token).await.unwrap();
     // A recreated account has the same name and another uid.
-    accounts.lock().unwrap()[0].1["uid"] = json!("another");
+    accounts.lock()[0].1["uid"] = json!("another");
     assert_eq!(log_in(&mut harness, &token).await.unwrap_err(), "permission denied");
     harness.connector.close("k8s.example", 6443);
     let error = log_in(&mut harness, &token).await.unwrap_err();

@@ -1,8 +1,9 @@
 //! Logins, with a mock of Okta's API.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::KIND;
@@ -22,7 +23,7 @@ struct Organization {
 
 async fn organization() -> (Harness, Arc<Organization>) {
     let (mut harness, organization) = (Harness::new(&KIND, &[]), Arc::new(Organization::default()));
-    *organization.groups.lock().unwrap() = vec!["Everyone", "Ops"];
+    *organization.groups.lock() = vec!["Everyone", "Ops"];
     let known = organization.clone();
     web::serve(&harness.connector, "acme.okta.example", 443, move |asked| {
         let body: Value = serde_json::from_str(&asked.body).unwrap_or_default();
@@ -50,8 +51,8 @@ async fn organization() -> (Harness, Arc<Organization>) {
                 (200, json!({ "status": "MFA_CHALLENGE", "factorResult": "WAITING", "_embedded": challenge }))
             }
             _ if asked.authorization != "SSWS key" => (401, Value::Null),
-            "users/00u1" => (200, json!({ "status": if known.groups.lock().unwrap().is_empty() { "SUSPENDED" } else { "ACTIVE" } })),
-            "users/00u1/groups" => (200, known.groups.lock().unwrap().iter().map(|name| json!({ "profile": { "name": name } })).collect()),
+            "users/00u1" => (200, json!({ "status": if known.groups.lock().is_empty() { "SUSPENDED" } else { "ACTIVE" } })),
+            "users/00u1/groups" => (200, known.groups.lock().iter().map(|name| json!({ "profile": { "name": name } })).collect()),
             other => panic!("{other}"),
         }
     });
@@ -93,11 +94,11 @@ async fn users_and_groups_are_mapped_to_policies() {
         now: harness.now,
     };
     harness.check_renewal_external(&holder).await.unwrap();
-    *organization.groups.lock().unwrap() = vec!["Ops"];
+    *organization.groups.lock() = vec!["Ops"];
     assert!(harness.check_renewal_external(&holder).await.unwrap_err().to_string().contains("has left the group \"Everyone\""));
-    *organization.groups.lock().unwrap() = vec!["Everyone"];
+    *organization.groups.lock() = vec!["Everyone"];
     assert!(harness.check_renewal_external(&holder).await.unwrap_err().to_string().contains("policies"));
-    organization.groups.lock().unwrap().clear();
+    organization.groups.lock().clear();
     assert!(harness.check_renewal_external(&holder).await.unwrap_err().to_string().contains("no longer active"));
 }
 

@@ -5,8 +5,9 @@
 //! Not here: fetching (`discovery`).
 
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use coffer_sdk::external::ExternalError;
@@ -61,7 +62,7 @@ impl<T> RefreshCache<T> {
 
     /// Returns the latest fetch, which may be in progress, or starts a new one if that is due.
     fn reading(&self, now: Timestamp, wants_newer: bool) -> Arc<RefreshAttempt<T>> {
-        let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.0.lock();
         if let Some(latest) = latest.as_ref().filter(|latest| !latest.is_over(now, wants_newer)) {
             return latest.clone();
         }

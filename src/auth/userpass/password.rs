@@ -99,13 +99,13 @@ mod tests {
         let workers: &'static CpuPool = Box::leak(Box::new(CpuPool::of(2, PASSWORD_HASHES_WAITING_MAX)));
         let at_once: &'static AtomicUsize = Box::leak(Box::default());
         let (go, wait) = std::sync::mpsc::channel::<()>();
-        let wait = std::sync::Arc::new(std::sync::Mutex::new(wait));
+        let wait = std::sync::Arc::new(parking_lot::Mutex::new(wait));
         let works: Vec<_> = (0..PASSWORD_HASHES_WAITING_MAX + 2)
             .map(|_| {
                 let wait = wait.clone();
                 tokio::spawn(work_on(workers, move || {
                     let together = at_once.fetch_add(1, Ordering::SeqCst) + 1;
-                    wait.lock().unwrap().recv().unwrap();
+                    wait.lock().recv().unwrap();
                     at_once.fetch_sub(1, Ordering::SeqCst);
                     together
                 }))

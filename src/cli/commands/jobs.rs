@@ -1,8 +1,8 @@
 //! `jobs`: long work of the server, and the wait of commands that start it.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
 use crate::args::Flag;
@@ -133,7 +133,7 @@ pub fn call_with_job(run: &mut Invocation, call: &ApiCall, path: &str, operation
 fn with_bar<T>(client: &Client, is_selected: impl Fn(&Value) -> bool + Sync, work: impl FnOnce() -> T) -> T {
     let state = Mutex::new((POLL_INTERVAL, String::new()));
     let line = |elapsed: Duration| {
-        let (next_poll, line) = &mut *state.lock().unwrap_or_else(PoisonError::into_inner);
+        let (next_poll, line) = &mut *state.lock();
         if elapsed >= *next_poll {
             let jobs = read_all(client);
             let is_denied = jobs.as_ref().is_err_and(|error| error.status() == Some(403));

@@ -6,8 +6,9 @@ mod failover;
 mod session;
 mod site;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::Value;
 
 pub(crate) use failover::SiteRequest;
@@ -19,10 +20,6 @@ use session::Session;
 use site::{Health, Membership};
 
 pub(crate) const SITES_MAX: usize = 16;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The sites of one replication set, in the order of preference. All clients of a process share them.
 #[derive(Debug, Default)]
@@ -40,11 +37,11 @@ impl Sites {
     }
 
     fn all(&self) -> Vec<Arc<Site>> {
-        self.configured.iter().chain(lock(&self.learned).iter()).cloned().collect()
+        self.configured.iter().chain(self.learned.lock().iter()).cloned().collect()
     }
 
     pub(crate) fn has_choice(&self) -> bool {
-        self.configured.len() > 1 || !lock(&self.learned).is_empty()
+        self.configured.len() > 1 || !self.learned.lock().is_empty()
     }
 
     /// Returns the first of the healthiest `candidates` that belong to the set; `None` if all are down.
@@ -58,14 +55,14 @@ impl Sites {
         let own_set = match site.membership() {
             Membership::Unknown => return false,
             Membership::None => None,
-            Membership::Set(set) if *lock(&self.set).get_or_insert_with(|| set.clone()) == set => return false,
+            Membership::Set(set) if *self.set.lock().get_or_insert_with(|| set.clone()) == set => return false,
             Membership::Set(set) => Some(set),
         };
         let memberships = Vec::from_iter(self.all().iter().map(|site| {
             site.health(client);
             site.membership()
         }));
-        let mut set = lock(&self.set);
+        let mut set = self.set.lock();
         *set = current_set(set.take(), &memberships);
         set.is_some() && *set != own_set
     }
@@ -80,7 +77,7 @@ impl Sites {
                 learned.push(existing.unwrap_or_else(|| Site::new(address, None)));
             }
         }
-        *lock(&self.learned) = learned;
+        *self.learned.lock() = learned;
     }
 }
 

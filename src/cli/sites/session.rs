@@ -1,11 +1,9 @@
 //! Monotonic reads across sites: the next site waits until it has what the last one has returned.
 
-use std::sync::Mutex;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
 
-use super::lock;
 use crate::ProxiedResponse;
 use coffer_types::site_headers::INDEX;
 
@@ -34,7 +32,7 @@ impl Session {
         let Some((_, value)) = response.headers.iter().find(|(name, _)| name == INDEX) else { return };
         let header = String::from_utf8_lossy(value).into_owned();
         let Some(position) = position_in(&header) else { return };
-        let mut latest = lock(&self.0);
+        let mut latest = self.0.lock();
         if latest.as_ref().is_none_or(|latest| latest.position <= position) {
             *latest = Some(SeenIndex { header, position, site: site.to_owned() });
         }
@@ -42,11 +40,11 @@ impl Session {
 
     /// Returns the index that `site` must reach.
     pub fn index_for(&self, site: &str) -> Option<String> {
-        lock(&self.0).as_ref().filter(|latest| latest.site != site).map(|latest| latest.header.clone())
+        self.0.lock().as_ref().filter(|latest| latest.site != site).map(|latest| latest.header.clone())
     }
 
     /// Drops an index that no reachable site has.
     pub fn reset(&self) {
-        *lock(&self.0) = None;
+        *self.0.lock() = None;
     }
 }

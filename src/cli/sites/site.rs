@@ -1,11 +1,11 @@
 //! The health of one site, from `sys/ready/portable`. Probes run only while there are requests.
 
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Condvar, Mutex};
 use serde_json::Value;
 
-use super::lock;
 use crate::{Client, ProxiedResponse};
 use coffer_types::Secret;
 
@@ -69,34 +69,34 @@ impl Site {
 
     /// Returns a recent result, and refreshes it in the background.
     pub(super) fn health(self: &Arc<Self>, client: &Client) -> Health {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.is_older_than(PROBE_INTERVAL) && !state.is_probing {
             let (site, client) = (self.clone(), client.at_site(self));
             state.is_probing = std::thread::Builder::new().spawn(move || site.record(client.probe(PROBE_TIMEOUT))).is_ok();
         }
-        let state = self.probed.wait_while(state, |state| state.is_probing && state.is_older_than(RESULT_AGE_MAX));
-        state.unwrap_or_else(PoisonError::into_inner).health
+        self.probed.wait_while(&mut state, |state| state.is_probing && state.is_older_than(RESULT_AGE_MAX));
+        state.health
     }
 
     /// Makes the next call of [`Self::health`] wait for a probe.
     pub(super) fn suspect(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.health == Health::Ready {
             state.probed_at = None;
         }
     }
 
     pub(super) fn membership(&self) -> Membership {
-        lock(&self.state).membership.clone()
+        self.state.lock().membership.clone()
     }
 
     /// The time that a failover may take, as the site has reported it last.
     pub(super) fn failover_time(&self) -> Duration {
-        lock(&self.state).failover_time
+        self.state.lock().failover_time
     }
 
     pub(super) fn checks_repetitions(&self) -> bool {
-        lock(&self.state).checks_repetitions
+        self.state.lock().checks_repetitions
     }
 
     fn record(&self, response: Option<ProxiedResponse>) {
@@ -106,7 +106,7 @@ impl Site {
             Some(_) if body["serves_reads"] == true => Health::CutOff,
             _ => Health::Down,
         };
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let checks_repetitions =
             if body.is_null() && health == Health::Down { state.checks_repetitions } else { body["ready"].is_boolean() };
         let membership = match (body["replication_set"].as_str(), body.get("replication_set")) {

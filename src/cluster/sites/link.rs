@@ -1,15 +1,16 @@
 //! A secondary's connections to its current primary: the replication link, and forwarded writes. Not here: messages on the link
 //! (`replication`).
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use futures::StreamExt;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::SiteTransport;
 use super::channel::Delivery;
 use super::connection::{Lane, SiteConnection};
-use super::{SiteTransport, lock};
 use coffer_core::{ForwardError, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_replication::link::{Duplex, FromPrimary, FromSecondary, Link, LinkError};
 use coffer_state_machine::WalLog;
@@ -70,7 +71,7 @@ impl Link for PrimaryLink {
         // The connection ends with the link, so that the next one doesn't queue behind its data.
         let channel = self.transport.pool.channel(&addrs, &contact.identity, Lane::Stream);
         channel.route().clear();
-        *lock(&self.connection) = Some(Arc::downgrade(&connection));
+        *self.connection.lock() = Some(Arc::downgrade(&connection));
         let in_use = (channel, connection);
         let incoming = link.incoming.inspect(move |_| {
             let _ = &in_use;
@@ -79,6 +80,6 @@ impl Link for PrimaryLink {
     }
 
     fn received_bytes(&self) -> u64 {
-        lock(&self.connection).as_ref().and_then(Weak::upgrade).map_or(0, |connection| connection.received_bytes())
+        self.connection.lock().as_ref().and_then(Weak::upgrade).map_or(0, |connection| connection.received_bytes())
     }
 }

@@ -20,7 +20,7 @@ mod round_trip;
 mod route;
 mod search;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 pub use client::{PrimaryApi, SiteClient};
 pub use connection::{Lane, NodeReport, SiteConnection, SiteDialer, SiteError};
@@ -48,8 +48,4 @@ impl std::fmt::Debug for SiteTransport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("SiteTransport")
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

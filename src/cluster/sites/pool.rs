@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::channel::Channel;
 use super::connection::{Lane, SiteDialer};
-use super::lock;
 use super::route::Route;
 use coffer_crypto::cert::PeerCredentials;
 use coffer_types::host_and_port;
@@ -66,7 +67,7 @@ impl Pool {
     }
 
     fn site(&self, addrs: BTreeSet<String>, identity: &PeerCredentials) -> Arc<SiteRoutes> {
-        let mut sites = lock(&self.sites);
+        let mut sites = self.sites.lock();
         if let Some(site) = sites.iter().find(|site| site.addrs == addrs && *site.identity == *identity) {
             return site.clone();
         }
@@ -85,7 +86,7 @@ async fn expire(sites: Weak<Sites>, site: Weak<SiteRoutes>) {
     loop {
         tokio::time::sleep(IDLE_PERIOD).await;
         let Some(sites) = sites.upgrade() else { return };
-        let mut sites = lock(&sites);
+        let mut sites = sites.lock();
         let has_callers = site.strong_count() > 1;
         let Some(site) = site.upgrade() else { return };
         if !has_callers && !site.close_idle_lanes() {

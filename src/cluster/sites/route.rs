@@ -4,16 +4,17 @@
 //! (`search`).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
+use super::NO_RESPONSE;
 use super::connection::{Lane, SiteConnection, SiteDialer};
 use super::round_trip::RoundTripEstimator;
-use super::{NO_RESPONSE, lock};
 use coffer_crypto::cert::PeerCredentials;
 
 pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -76,20 +77,20 @@ impl Route {
     }
 
     pub fn estimate(&self) -> RoundTripEstimator {
-        *lock(&self.estimator)
+        *self.estimator.lock()
     }
 
     pub fn record_round_trip(&self, sample: Duration) {
-        lock(&self.estimator).record(sample);
+        self.estimator.lock().record(sample);
     }
 
     pub fn last_active(&self) -> Option<Node> {
-        lock(&self.state).active.clone().filter(|node| !node.connection.is_closed())
+        self.state.lock().active.clone().filter(|node| !node.connection.is_closed())
     }
 
     /// Returns the active node, unless a search must confirm it first.
     pub fn confirmed(&self, addrs: &[String]) -> Option<Node> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let is_confirmed = match &state.confirmation {
             Confirmation::None => false,
             Confirmation::ForOrder(order) => order == addrs,
@@ -100,7 +101,7 @@ impl Route {
 
     /// Closes the connections to all other nodes.
     pub fn set_active(&self, node: &Node, confirmation: Confirmation) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let is_new = !state.active.as_ref().is_some_and(|active| active.has_same_connection(node));
         if is_new || confirmation != Confirmation::None {
             state.confirmation = confirmation;
@@ -111,7 +112,7 @@ impl Route {
 
     /// Records that `node` has failed a call, or is silent.
     pub fn suspect(&self, node: &Node) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.active.as_ref().is_some_and(|active| active.has_same_connection(node)) {
             state.confirmation = Confirmation::None;
         }
@@ -119,12 +120,12 @@ impl Route {
 
     /// Drops all connections. Calls in flight keep theirs.
     pub fn clear(&self) {
-        *lock(&self.state) = State::default();
+        *self.state.lock() = State::default();
     }
 
     /// Returns the connection of `slot`. Concurrent callers share one dial.
     pub fn connect(&self, slot: &Slot) -> Dial {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.dials.retain(|_, dial| is_reusable(dial));
         state.dials.entry(slot.clone()).or_insert_with(|| self.dial(slot.clone())).clone()
     }
@@ -137,7 +138,7 @@ impl Route {
         let dialing = async move {
             let began = Instant::now();
             let connection = timeout(DIAL_TIMEOUT, dialer.dial(&slot.addr, &identity, lane)).await.map_err(|_| NO_RESPONSE)??;
-            lock(&estimator).record(began.elapsed() / 2);
+            estimator.lock().record(began.elapsed() / 2);
             Ok(Node { slot, connection, connected_at: Instant::now() })
         };
         let dial = dialing.boxed().shared();

@@ -99,7 +99,7 @@ async fn clients_without_a_certificate_get_no_response() {
         let mut response = Vec::new();
         assert!(stream.read_to_end(&mut response).await.is_err(), "{response:?}");
     }
-    assert!(rig.fakes.heard.lock().unwrap().is_empty());
+    assert!(rig.fakes.heard.lock().is_empty());
 }
 
 #[tokio::test]
@@ -166,7 +166,7 @@ async fn responses_to_raft_messages_are_in_order() {
 async fn a_broken_stream_is_reported_and_a_closed_one_is_not() {
     let ours = authority();
     let rig = ListenerFixture::active(&ours, "a").await;
-    let has_broken = || rig.fakes.heard.lock().unwrap().iter().any(|heard| heard == "broke");
+    let has_broken = || rig.fakes.heard.lock().iter().any(|heard| heard == "broke");
     let (identity, member) = (node(&ours, "b"), rig.member("a"));
     // Dropping a runtime closes its sockets, as killing a process does.
     let process = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
@@ -258,14 +258,14 @@ async fn a_standby_forwards_requests_once() {
     assert_eq!(response.status, 207);
     assert!(response.body == request.body);
     assert_eq!(response.headers, [request.headers[0].clone(), (FORWARDED_HEADER.to_owned(), b"1".to_vec())]);
-    assert_eq!(*rig.fakes.heard.lock().unwrap(), ["POST /v1/secret/data/a?x=1 of 127.0.0.1:1, who showed leaf issuer"]);
+    assert_eq!(*rig.fakes.heard.lock(), ["POST /v1/secret/data/a?x=1 of 127.0.0.1:1, who showed leaf issuer"]);
     // A forwarded request is not forwarded again.
     let again = RawRequest { headers: response.headers, ..request };
     assert_eq!(forwarder.to_active(again).await.unwrap_err(), ForwardError::NoActive);
     // A node that is not active does not execute the request.
     rig.fakes.is_active.store(false, Ordering::SeqCst);
     assert!(matches!(forwarder.to_active(RawRequest::default()).await, Err(ForwardError::Unreachable(_))));
-    assert_eq!(rig.fakes.heard.lock().unwrap().len(), 1);
+    assert_eq!(rig.fakes.heard.lock().len(), 1);
 }
 
 #[tokio::test]
@@ -277,7 +277,7 @@ async fn nodes_that_are_not_active_return_only_their_seal_status() {
     let ask = async |uri: &str| forwarder.to_node(&rig.member("a"), RawRequest { uri: uri.to_owned(), ..RawRequest::default() }).await;
     assert_eq!(ask("/v1/sys/seal-status").await.unwrap().status, 207);
     assert!(matches!(ask("/v1/sys/mounts").await, Err(ForwardError::Refused(_))));
-    assert_eq!(rig.fakes.heard.lock().unwrap().len(), 1);
+    assert_eq!(rig.fakes.heard.lock().len(), 1);
 }
 
 #[tokio::test]
@@ -290,7 +290,7 @@ async fn a_request_without_a_response_has_an_unknown_outcome() {
         let forwarder = forwarder.clone();
         async move { forwarder.to_active(RawRequest::default()).await }
     });
-    while rig.fakes.heard.lock().unwrap().is_empty() {
+    while rig.fakes.heard.lock().is_empty() {
         tokio::task::yield_now().await;
     }
     rig.handle.shutdown().await;
@@ -435,12 +435,12 @@ async fn a_secondary_uses_only_the_announced_addresses() {
     let standby = ListenerFixture::with(&ours, Some(node(&ours, "b")), Arc::new(SystemClock)).await;
     standby.status.send_replace(status("b", false, &[active.member("a"), standby.member("b")]));
     let link = primary_link(contact(&secondary(&ours, "emea"), &[&standby.addr]));
-    *standby.fakes.told.lock().unwrap() = Some(vec!["127.0.0.1:1".to_owned()]);
+    *standby.fakes.told.lock() = Some(vec!["127.0.0.1:1".to_owned()]);
     let refused = link.connect(&[]).await.err();
     assert!(matches!(&refused, Some(LinkError::Unreachable(why)) if why.contains("127.0.0.1:1")), "{refused:?}");
     // In the formats of operators and of stored rows. A secondary receives them as URLs.
     for told in [active.addr.clone(), format!("https://{}", active.addr), format!("https://{}/", active.addr)] {
-        *standby.fakes.told.lock().unwrap() = Some(vec![told]);
+        *standby.fakes.told.lock() = Some(vec![told]);
         link.connect(&[]).await.unwrap();
     }
 }
@@ -567,7 +567,7 @@ async fn a_replaced_primary_is_notified_and_an_older_version_gets_a_greeting() {
     let said = PromotionNotice { set: SetId::new("set"), generation: Generation(4), successor, last_common_wal: Some(7) };
     let heard = client().fence(&addrs, &identity, &said).await.unwrap();
     assert_eq!((heard.latest, heard.is_accepted, heard.position.wal), (Generation(4), true, WalIndex(7)));
-    assert_eq!(*rig.fakes.heard.lock().unwrap(), [format!("emea tells of {:?}", said.successor)]);
+    assert_eq!(*rig.fakes.heard.lock(), [format!("emea tells of {:?}", said.successor)]);
 
     let telling = tokio::spawn({
         let (addrs, identity) = (addrs.clone(), identity.clone());
@@ -615,8 +615,8 @@ async fn a_certificate_is_renewed_at_half_of_its_lifetime() {
     let described = kept.describe().unwrap();
     assert_eq!(described.peer, PeerId::Node("b".to_owned()));
     assert!(described.not_after.0 > now.0 + 29 * day);
-    assert_eq!(*active.fakes.heard.lock().unwrap(), ["issue b"]);
-    assert!(aging.fakes.heard.lock().unwrap().is_empty());
+    assert_eq!(*active.fakes.heard.lock(), ["issue b"]);
+    assert!(aging.fakes.heard.lock().is_empty());
 }
 
 #[tokio::test]
@@ -626,12 +626,12 @@ async fn a_node_whose_certificate_is_expired_or_lost_issues_its_own_once_it_is_u
         let mut rig = ListenerFixture::with(&ours, old, Arc::new(SystemClock)).await;
         // A sealed node cannot issue a certificate.
         tokio::task::yield_now().await;
-        assert!(rig.kept.try_recv().is_err() && rig.fakes.heard.lock().unwrap().is_empty());
+        assert!(rig.kept.try_recv().is_err() && rig.fakes.heard.lock().is_empty());
         rig.node_state.send_replace(coffer_core::NodeState::Standby { active: None });
         let kept = tokio::time::timeout(Duration::from_secs(10), rig.kept.recv()).await.unwrap().unwrap();
         let described = kept.describe().unwrap();
         assert!(described.peer == PeerId::Node(name.to_owned()) && described.not_after > SystemClock.now(), "{described:?}");
-        assert_eq!(rig.fakes.heard.lock().unwrap()[0], format!("issue {name}"));
+        assert_eq!(rig.fakes.heard.lock()[0], format!("issue {name}"));
     }
 }
 
@@ -643,5 +643,5 @@ async fn a_removed_node_gets_no_new_certificate() {
     let mut client = super::wire::cluster::renewal_client::RenewalClient::with_origin(connection, origin());
     let refused = client.renew(super::wire::cluster::RenewRequest {}).await.unwrap_err();
     assert_eq!(refused.code(), tonic::Code::PermissionDenied);
-    assert!(active.fakes.heard.lock().unwrap().is_empty());
+    assert!(active.fakes.heard.lock().is_empty());
 }

@@ -1,8 +1,9 @@
 //! `sys/in-flight-req`: requests in progress on this node.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Map, json};
 use slab::Slab;
 
@@ -29,7 +30,7 @@ pub struct InFlightGuard<'a>(&'a InFlightApi, usize);
 
 impl InFlightApi {
     fn requests(&self) -> MutexGuard<'_, Slab<InFlightRequest>> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 
     /// Adds `request` to the list until the guard is dropped.

@@ -6,11 +6,12 @@
 //! Not here: records and how they are distributed (`coffer_audit`), the API (`api::audit`), retries of failed devices (`watch`).
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, timeout};
@@ -218,7 +219,7 @@ impl AuditTable {
     }
 
     fn refresh(&self, devices: &ActiveDevices) -> Result<(), MountTableError> {
-        let _replacing = self.replacing.lock().expect("no holder of this lock panics");
+        let _replacing = self.replacing.lock();
         // Read the version before the rows: a later change then causes another refresh.
         let version = self.rows.current();
         let rows = self.read_rows()?;

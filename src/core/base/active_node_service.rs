@@ -1,8 +1,7 @@
 //! Active node services: parts of the core that run on the active node only.
 
-use std::sync::{Mutex, MutexGuard};
-
 use async_trait::async_trait;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinHandle;
 
 /// Error of a service that did not start. The text is for the log.
@@ -42,7 +41,7 @@ impl BackgroundTask {
     }
 
     fn held(&self) -> MutexGuard<'_, Option<JoinHandle<()>>> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 }
 

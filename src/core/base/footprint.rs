@@ -2,8 +2,9 @@
 //!
 //! The footprint is task-local, so that it also covers the transactions that a handler begins itself.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::futures::TaskLocalFuture;
 
 use super::durability::Durability;
@@ -112,7 +113,7 @@ impl Footprint {
 
     /// Locks the contents.
     pub fn state(&self) -> MutexGuard<'_, FootprintState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Demands at least `level` for the writes.

@@ -6,10 +6,11 @@
 //! Not here: the API (`api::namespaces`), mounts (`mounts`), deletion of the rows in a namespace (`maintenance`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::ArcSwap;
+use parking_lot::{Mutex, MutexGuard};
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 use serde::{Deserialize, Serialize};
 
@@ -145,7 +146,7 @@ struct TableState {
 
 impl TableState {
     fn pending(&self) -> MutexGuard<'_, PendingChanges> {
-        self.pending.lock().expect("no holder of this lock panics")
+        self.pending.lock()
     }
 }
 
@@ -198,7 +199,7 @@ impl NodeContext {
 
     fn refresh_namespaces(&self) -> Result<(), EngineError> {
         let state = &self.namespaces.0;
-        let _one = state.refreshing.lock().expect("no holder of this lock panics");
+        let _one = state.refreshing.lock();
         let PendingChanges { all, keys } = std::mem::take(&mut *state.pending());
         if !all && keys.is_empty() {
             return Ok(());

@@ -4,9 +4,9 @@
 //! one.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use coffer_types::limits::FAILOVER_WAIT_MAX;
@@ -33,14 +33,10 @@ impl<K> Default for Outage<K> {
 }
 
 impl<K: PartialEq> Outage<K> {
-    fn span(&self) -> MutexGuard<'_, Option<OutageSpan<K>>> {
-        self.span.lock().expect("no holder of this lock panics")
-    }
-
     /// Records that `of` could not be reached at `now`. Returns true if the outage has lasted longer than a failover, so that waiting is
     /// useless.
     pub fn record_failure(&self, of: K, now: Instant) -> bool {
-        let mut span = self.span();
+        let mut span = self.span.lock();
         let since = match &*span {
             Some(known) if known.of == of && now.saturating_duration_since(known.met) < FAILOVER_WAIT_MAX => known.since,
             _ => now,
@@ -56,14 +52,14 @@ impl<K: PartialEq> Outage<K> {
             now.saturating_duration_since(known.met) < FAILOVER_WAIT_MAX
                 && known.met.saturating_duration_since(known.since) >= FAILOVER_WAIT_MAX
         };
-        self.is_on.load(Ordering::Relaxed) && self.span().as_ref().is_some_and(is_lasting)
+        self.is_on.load(Ordering::Relaxed) && self.span.lock().as_ref().is_some_and(is_lasting)
     }
 
     /// Records that the target was reached.
     pub fn record_success(&self) {
         if self.is_on.load(Ordering::Relaxed) {
             self.is_on.store(false, Ordering::Relaxed);
-            *self.span() = None;
+            *self.span.lock() = None;
         }
     }
 }

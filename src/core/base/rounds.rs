@@ -1,9 +1,10 @@
 //! Shared rounds of a read at another site. A caller gets the result of a round that began after its call. Rounds overlap, so it waits for
 //! one round trip, and not also for the rest of the previous one.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep_until};
 
@@ -50,7 +51,7 @@ impl<T: Clone> Rounds<T> {
     }
 
     fn next(&self) -> MutexGuard<'_, NextRound<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -6,9 +6,10 @@
 //! Not here: one value that is derived from many rows (`row_value`), parsed rows by revision (`parsed_rows`).
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::keys;
 use coffer_raft::ApplyObserver;
@@ -192,7 +193,7 @@ struct Stored<T> {
 
 impl<T: Default> CacheState<T> {
     fn stored(&self) -> MutexGuard<'_, Stored<T>> {
-        self.stored.lock().expect("no holder of this lock panics")
+        self.stored.lock()
     }
 }
 

@@ -8,9 +8,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::pin::pin;
-use std::sync::{Arc, Mutex as Lock, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex as Lock, MutexGuard};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::timeout;
 
@@ -23,8 +24,6 @@ const HOLD_MAX: Duration = Duration::from_secs(5);
 
 /// How long a waiting writer counts as running. Otherwise a flood of writes to one row would bypass admission control.
 const SLOT_HOLD_MAX: Duration = Duration::from_millis(50);
-
-const UNPOISONED: &str = "no holder of this lock panics";
 
 /// The writers of one row.
 #[derive(Default)]
@@ -110,7 +109,7 @@ struct LockedRow {
 impl Drop for LockedRow {
     fn drop(&mut self) {
         self.held = None;
-        let mut queues = self.queues.lock().expect(UNPOISONED);
+        let mut queues = self.queues.lock();
         // Waiting requests hold a reference to the lock. New ones need the map, which is locked here.
         if queues.get(&self.key).is_some_and(|queue| Arc::strong_count(&queue.lock) == 1) {
             queues.remove(&self.key);
@@ -120,7 +119,7 @@ impl Drop for LockedRow {
 
 impl RowLocks {
     fn queues(&self) -> MutexGuard<'_, HashMap<RowKey, RowQueue>> {
-        self.queues.lock().expect(UNPOISONED)
+        self.queues.lock()
     }
 
     /// The rows of a transaction that need a lock, out of those that it writes, in order, each with whether it was read: a row that was
@@ -273,13 +272,13 @@ mod tests {
             let (row_locks, served) = (row_locks.clone(), served.clone());
             writers.spawn(async move {
                 assert!(!row_locks.acquire(keys(&["a"]), &mut RowLockGuard::default()).await);
-                served.lock().unwrap().push(n);
+                served.lock().push(n);
             });
             tokio::task::yield_now().await;
         }
         drop(first);
         writers.join_all().await;
-        assert_eq!(*served.lock().unwrap(), (0..20).collect::<Vec<_>>());
+        assert_eq!(*served.lock(), (0..20).collect::<Vec<_>>());
     }
 
     #[tokio::test]

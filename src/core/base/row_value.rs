@@ -3,10 +3,11 @@
 //! The apply loop only increases the version of the rows. The next reader finds a different version, and reads the rows again.
 
 use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::{ArcSwap, Guard};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::ChangeLog;
@@ -25,7 +26,7 @@ struct VersionState {
 
 impl VersionState {
     fn log(&self) -> MutexGuard<'_, ChangeLog<RowKey>> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log.lock()
     }
 
     fn record(&self, change: impl FnOnce(&mut ChangeLog<RowKey>)) {

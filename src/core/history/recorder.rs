@@ -4,7 +4,8 @@
 //! these values.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::objects::row_kind;
 use super::rows::{AuthorTag, ChangeKind, ChangeRecord, FormerState, FormerValue};
@@ -80,7 +81,7 @@ impl ChangeRecorder for History {
 impl History {
     pub(super) fn next_stamp(&self) -> Result<Stamp, EngineError> {
         let leadership = Some((self.ctx.raft.leading_term(), self.ctx.store.role().generation()));
-        let mut clock = self.clock.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clock = self.clock.0.lock();
         clock.last = clock.last.next().max(Stamp::at(self.ctx.now()));
         if clock.leadership != leadership {
             let reader = self.reader(&self.begin()?)?;

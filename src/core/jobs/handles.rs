@@ -1,9 +1,10 @@
 //! State in memory that a job's task shares with requests.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::job::ProgressCounter;
@@ -56,21 +57,17 @@ pub(super) struct JobHandles {
 }
 
 impl JobHandles {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn get(&self, id: &str) -> Option<Arc<JobHandle>> {
-        self.state().handles.get(id).cloned()
+        self.state.lock().handles.get(id).cloned()
     }
 
     pub fn get_or_insert(&self, id: &str) -> Arc<JobHandle> {
-        self.state().handles.entry(id.to_owned()).or_default().clone()
+        self.state.lock().handles.entry(id.to_owned()).or_default().clone()
     }
 
     /// Drops the handle of a task that has returned, unless a request uses it. The job may have been submitted again since.
     pub fn release(&self, id: &str) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.handles.get(id).is_some_and(|handle| Arc::strong_count(handle) == 1) {
             state.handles.remove(id);
         }
@@ -80,13 +77,13 @@ impl JobHandles {
     }
 
     pub fn take_changed_ids(&self) -> Option<BTreeSet<String>> {
-        self.state().changed_ids.replace(BTreeSet::new())
+        self.state.lock().changed_ids.replace(BTreeSet::new())
     }
 }
 
 impl DerivedState for JobHandles {
     fn invalidate(&self, changed: &[&RowKey]) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let prefix = keys::jobs();
         for id in changed.iter().filter_map(|key| key.path.strip_prefix(&prefix.path)) {
             if let Some(handle) = state.handles.get(id) {
@@ -100,7 +97,7 @@ impl DerivedState for JobHandles {
     }
 
     fn invalidate_all(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.changed_ids = None;
         state.handles.retain(|_, handle| Arc::strong_count(handle) > 1);
         state.handles.values().for_each(|handle| handle.changed.send_replace(()));

@@ -26,10 +26,11 @@ mod service;
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::ArcSwap;
+use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) use built_in::default_row;
 pub(crate) use changes::{MountPath, change_epoch, find_row};
@@ -104,7 +105,7 @@ struct CachedTable {
 
 impl CachedTable {
     fn pending(&self) -> MutexGuard<'_, PendingInvalidations> {
-        self.pending.lock().expect("no holder of this lock panics")
+        self.pending.lock()
     }
 
     /// Invalidates the caches of engines, and resumes their schedules.
@@ -329,7 +330,7 @@ impl MountTable {
     }
 
     fn load_cache(&self) -> Result<(), MountTableError> {
-        let replacing = self.replacing.lock().expect("no holder of this lock panics");
+        let replacing = self.replacing.lock();
         // Mark as stale first: a request that finds the flag set also refreshes the table.
         self.invalidate_all();
         self.cache.is_filled.store(true, Ordering::Release);
@@ -339,7 +340,7 @@ impl MountTable {
 
     /// Clears the table when this node is no longer active, or is sealed. Drops the engines with their caches.
     pub fn clear(&self) {
-        let _replacing = self.replacing.lock().expect("no holder of this lock panics");
+        let _replacing = self.replacing.lock();
         self.cache.is_filled.store(false, Ordering::Release);
         *self.pending() = PendingInvalidations::default();
         self.cache.is_stale.store(false, Ordering::Release);
@@ -349,7 +350,7 @@ impl MountTable {
     }
 
     fn refresh(&self) -> Result<(), MountTableError> {
-        let _replacing = self.replacing.lock().expect("no holder of this lock panics");
+        let _replacing = self.replacing.lock();
         let (all, changed) = {
             let mut pending = self.pending();
             (std::mem::take(&mut pending.all), std::mem::take(&mut pending.keys))

@@ -5,10 +5,11 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, identity_keys, keys, portable};
@@ -93,7 +94,7 @@ impl UsageMetrics {
 
 /// Exports new values, and stores them in `exported`.
 fn export(exported: &Mutex<Vec<LabelledCounts>>, mut now: Vec<LabelledCounts>) {
-    let mut exported = exported.lock().expect("no holder of this lock panics");
+    let mut exported = exported.lock();
     for counts in &mut now {
         let previous = exported.iter().find(|previous| previous.metric == counts.metric);
         counts.export(previous);
@@ -142,7 +143,7 @@ impl ActiveNodeService for UsageMetrics {
         // Only the active node counts.
         counted(&[]).into_iter().for_each(|(name, _)| metrics::gauge!(name).set(f64::NAN));
         let none = |counts: &LabelledCounts| LabelledCounts::new(counts.metric);
-        let none = self.exported.lock().expect("no holder of this lock panics").iter().map(none).collect();
+        let none = self.exported.lock().iter().map(none).collect();
         export(&self.exported, none);
     }
 }
@@ -172,7 +173,7 @@ mod tests {
         let counts = (0..600_u32).map(|n| (vec![("policy", n.to_string())], n)).collect();
         let exported = Mutex::default();
         export(&exported, vec![LabelledCounts { metric: "m", counts }]);
-        let exported = exported.into_inner().unwrap();
+        let exported = exported.into_inner();
         assert_eq!((exported[0].counts.len(), exported[0].counts.values().min()), (SERIES_MAX, Some(&100)));
     }
 }

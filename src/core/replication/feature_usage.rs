@@ -1,8 +1,9 @@
 //! Features in use that an earlier release would ignore or damage. They keep such a release out of the cluster and the set.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::record::ReplicationConfig;
@@ -87,8 +88,8 @@ impl FeatureUsage {
     }
 
     fn has_protected_rows(&self) -> Result<bool, EngineError> {
-        let mut cached = self.protected.lock().unwrap_or_else(PoisonError::into_inner);
-        let changes = self.changes();
+        let mut cached = self.protected.lock();
+        let changes = self.changes.lock();
         let version = changes.version();
         let pending = cached.take().and_then(|cached| Some((cached.rows, changes.since(cached.version)?.cloned().collect())));
         drop(changes);
@@ -110,23 +111,19 @@ impl FeatureUsage {
         *cached = Some(ProtectedRows { version, rows });
         Ok(has_rows)
     }
-
-    fn changes(&self) -> MutexGuard<'_, ChangeLog<RowKey>> {
-        self.changes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl DerivedState for FeatureUsage {
     fn invalidate(&self, changed: &[&RowKey]) {
         let prefixes = protectable_rows();
         for &row in changed.iter().filter(|row| prefixes.iter().any(|prefix| prefix.contains(row))) {
-            self.changes().push(row.clone());
+            self.changes.lock().push(row.clone());
         }
         self.changed.notify_one();
     }
 
     fn invalidate_all(&self) {
-        self.changes().push_unknown();
+        self.changes.lock().push_unknown();
         self.changed.notify_one();
     }
 }

@@ -1,9 +1,10 @@
 //! Runs replication on the active node, and deletes the root key that an adoption leaves for standbys.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -64,12 +65,12 @@ impl ActiveNodeService for ReplicationService {
         if !self.replication.site.is_dr() || self.replication.site.role().is_secondary() {
             tasks.push(tokio::spawn(delete_root_key_for_standbys(self.replication.clone())));
         }
-        *self.tasks.lock().expect("no holder of this lock panics") = tasks;
+        *self.tasks.lock() = tasks;
         Ok(())
     }
 
     async fn stop(&self) {
-        let tasks = std::mem::take(&mut *self.tasks.lock().expect("no holder of this lock panics"));
+        let tasks = std::mem::take(&mut *self.tasks.lock());
         tasks.iter().for_each(JoinHandle::abort);
         self.replication.controller.reset_notifications();
         self.replication.in_sync.measure_in_sync(None);

@@ -6,10 +6,11 @@
 use std::fmt;
 use std::io::Read;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Map, Value, json};
 
 use super::SEALED_CONTEXT;
@@ -74,7 +75,7 @@ impl LoadedSnapshots {
     }
 
     fn one(&self) -> MutexGuard<'_, Option<Arc<Loaded>>> {
-        self.one.lock().expect("no holder of this lock panics")
+        self.one.lock()
     }
 
     /// Loads `upload` and returns the id.

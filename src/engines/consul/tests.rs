@@ -2,10 +2,11 @@
 
 mod services;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderName, HeaderValue, Method};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::KIND;
@@ -55,7 +56,7 @@ fn stand_in(harness: &Harness, is_recent: bool) -> Arc<Mutex<Vec<(String, Value)
     let (requests, management) = (Arc::new(Mutex::new(Vec::new())), Mutex::new(Value::Null));
     let recorded = requests.clone();
     web::serve(&harness.connector, "consul.example", 8500, move |request| {
-        let (mut management, body) = (management.lock().unwrap(), serde_json::from_str::<Value>(&request.body).unwrap_or_default());
+        let (mut management, body) = (management.lock(), serde_json::from_str::<Value>(&request.body).unwrap_or_default());
         match request.path.as_str() {
             "/v1/acl/bootstrap" if management.is_null() => {
                 *management = if is_recent { body["BootstrapSecret"].clone() } else { json!(ROOT) }
@@ -63,7 +64,7 @@ fn stand_in(harness: &Harness, is_recent: bool) -> Arc<Mutex<Vec<(String, Value)
             "/v1/acl/bootstrap" => return (403, json!("ACL bootstrap no longer allowed")),
             _ if *management != request.headers["x-consul-token"].to_str().unwrap() => return (403, json!("ACL not found")),
             "/v1/acl/token/self" => {}
-            path => recorded.lock().unwrap().push((format!("{} {path}", request.method), body)),
+            path => recorded.lock().push((format!("{} {path}", request.method), body)),
         }
         (200, json!({ "SecretID": *management }))
     });
@@ -84,7 +85,7 @@ async fn a_bootstrapped_mount_creates_and_deletes_tokens_in_the_namespace_of_the
         let (_, lease) = leased(&mut harness, "app").await;
         harness.call(Delete, "roles/app", Value::Null).await.unwrap();
         harness.revoke(&lease).await.unwrap();
-        let requests = requests.lock().unwrap();
+        let requests = requests.lock();
         let ((created, token), (deleted, _)) = (&requests[0], requests.last().unwrap());
         assert_eq!(created, "PUT /v1/acl/token?ns=team%20a&partition=p1");
         assert_eq!(token["NodeIdentities"], json!([{ "NodeName": "server-1", "Datacenter": "dc1" }]));

@@ -3,9 +3,10 @@
 //! Not here: the protocols, which are in the folders of the products.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
@@ -66,7 +67,7 @@ struct IdleConnections<S> {
 }
 
 fn locked<S>(shelf: &Mutex<IdleConnections<S>>) -> MutexGuard<'_, IdleConnections<S>> {
-    shelf.lock().unwrap_or_else(PoisonError::into_inner)
+    shelf.lock()
 }
 
 pub(super) struct Pool<S: Session> {

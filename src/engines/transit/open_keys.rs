@@ -3,9 +3,10 @@
 //! Entries cannot be stale: a key is used only if its row has the revision that it was loaded from.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
+use parking_lot::RwLock;
 use quick_cache::sync::Cache;
 
 use super::cipher::Cipher;
@@ -91,7 +92,7 @@ impl OpenKeys {
 impl OpenKey {
     /// Loads an existing version.
     pub(super) fn version(&self, storage: &mut Storage<'_>, number: u32) -> Result<Arc<OpenVersion>, EngineError> {
-        let kept = self.versions.read().unwrap_or_else(PoisonError::into_inner).get(&number).cloned();
+        let kept = self.versions.read().get(&number).cloned();
         if let Some(kept) = kept {
             return Ok(kept);
         }
@@ -102,7 +103,7 @@ impl OpenKey {
         };
         let siblings = stored.siblings.into_iter().map(|material| open(material, Vec::new())).collect::<Result<_, _>>()?;
         let opened = Arc::new(open(stored.material, siblings)?);
-        let mut versions = self.versions.write().unwrap_or_else(PoisonError::into_inner);
+        let mut versions = self.versions.write();
         if versions.len() >= VERSIONS_MAX {
             versions.clear();
         }

@@ -4,7 +4,7 @@ mod reads;
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,12 +12,13 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::detector::{Detector, VoterStatus};
 use crate::network::Network;
 use crate::store::Store;
-use crate::{GroupConfig, GroupState, Rank, SiteReport, StoredGroup, Types, VoterClient, VoterId, Voters, lock};
+use crate::{GroupConfig, GroupState, Rank, SiteReport, StoredGroup, Types, VoterClient, VoterId, Voters};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_sites::{Probe, Rehearsal};
 
@@ -79,7 +80,7 @@ impl Group {
 
     /// Applies a later configuration. Returns false if the voter must be started again instead.
     pub fn reconfigure(&self, config: &GroupConfig, identity: &PeerCredentials) -> bool {
-        let mut directory = lock(&self.network.directory);
+        let mut directory = self.network.directory.lock();
         let is_running = self.raft.metrics().borrow_watched().running_state.is_ok();
         let can_apply = is_running && directory.config.id == config.id && self.timeout == config.timeout;
         if can_apply {
@@ -117,23 +118,23 @@ impl Group {
 
     /// The voters of Raft's membership.
     pub fn voters(&self) -> Voters {
-        lock(&self.network.directory).members.clone()
+        self.network.directory.lock().members.clone()
     }
 
     /// Reports whether the voter `id` has responded recently.
     pub fn reaches(&self, id: &str) -> bool {
-        lock(&self.detector).response_of(id).is_some()
+        self.detector.lock().response_of(id).is_some()
     }
 
     /// Reports whether `id` is a voter, and has not responded recently.
     pub fn misses(&self, id: &str) -> bool {
-        let detector = lock(&self.detector);
+        let detector = self.detector.lock();
         detector.voters.contains(id) && detector.response_of(id).is_none()
     }
 
     /// The latest probe of each voter.
     pub fn probes(&self) -> BTreeMap<VoterId, Probe> {
-        let detector = lock(&self.detector);
+        let detector = self.detector.lock();
         let probe = |id| match detector.response_of(id) {
             Some(status) => status.rehearsal.probe(|needed| detector.response_of(needed).is_some()),
             None => Probe::Missed,
@@ -143,22 +144,22 @@ impl Group {
 
     /// Reports to all voters whether this site could be promoted without the primary.
     pub fn set_rehearsal(&self, rehearsal: Rehearsal) {
-        lock(&self.detector).rehearsal = rehearsal;
+        self.detector.lock().rehearsal = rehearsal;
     }
 
     /// Reports whether a majority has responded recently.
     pub fn has_quorum(&self) -> bool {
-        lock(&self.detector).has_quorum()
+        self.detector.lock().has_quorum()
     }
 
     /// Reports whether another voter has just reached this one.
     pub fn is_reachable(&self) -> bool {
-        lock(&self.network.guard).is_reachable()
+        self.network.guard.lock().is_reachable()
     }
 
     /// Reports whether this site may accept writes as the primary with `rank`. A group that is forming or closed elects no other.
     pub fn has_lease(&self, rank: Rank) -> bool {
-        let detector = lock(&self.detector);
+        let detector = self.detector.lock();
         if detector.state.version == 0 || detector.state.is_closed {
             return true;
         }
@@ -176,11 +177,11 @@ impl Group {
 
     /// Reports whether a voter has the certificate with this `fingerprint`.
     pub fn knows_certificate(&self, fingerprint: &str) -> bool {
-        lock(&self.network.directory).all().values().any(|voter| voter.fingerprints.contains(fingerprint))
+        self.network.directory.lock().all().values().any(|voter| voter.fingerprints.contains(fingerprint))
     }
 
     fn detector(&self) -> MutexGuard<'_, Detector> {
-        let mut detector = lock(&self.detector);
+        let mut detector = self.detector.lock();
         detector.observe(&self.store.state());
         detector
     }
@@ -208,7 +209,7 @@ impl Group {
                     in_flight.remove(&id);
                     unprobed.retain(|other| in_flight.contains(other));
                     if unprobed.is_empty() {
-                        lock(&self.network.guard).record_first_probes();
+                        self.network.guard.lock().record_first_probes();
                     }
                 }
                 _ = tick.tick() => {
@@ -225,8 +226,8 @@ impl Group {
     /// Returns the present and the intended voters.
     fn follow_membership(&self) -> Vec<VoterId> {
         let membership = self.raft.metrics().borrow_watched().membership_config.clone();
-        lock(&self.detector).voters = membership.voter_ids().collect();
-        let mut directory = lock(&self.network.directory);
+        self.detector.lock().voters = membership.voter_ids().collect();
+        let mut directory = self.network.directory.lock();
         directory.members = membership.nodes().map(|(id, voter)| (id.clone(), voter.clone())).collect();
         directory.all().into_keys().cloned().collect()
     }
@@ -235,7 +236,7 @@ impl Group {
         let sent = Instant::now();
         let status = self.status_of(&id).await;
         let status = status.inspect_err(|error| tracing::debug!(error, voter = id, "failed to probe a voter")).ok();
-        lock(&self.network.guard).record_commit(status.as_ref().and_then(|status| status.committed));
+        self.network.guard.lock().record_commit(status.as_ref().and_then(|status| status.committed));
         self.detector().record(&id, sent, status);
         id
     }
@@ -244,7 +245,7 @@ impl Group {
         if *id == self.id {
             return Ok(self.status());
         }
-        let known = lock(&self.detector).response_of(id).cloned();
+        let known = self.detector.lock().response_of(id).cloned();
         self.network.probe(id, known, self.probe_timeout()).await
     }
 

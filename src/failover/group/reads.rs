@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::Group;
 use crate::detector::VoterStatus;
 use crate::message::Operation;
-use crate::{GroupState, Types, VoterId, lock};
+use crate::{GroupState, Types, VoterId};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -63,7 +63,7 @@ impl Group {
         let deadline = began + self.probe_timeout();
         while let Some(read) = self.begin_quorum_read().filter(|_| Instant::now() < deadline) {
             let is_current = {
-                let detector = lock(&self.detector);
+                let detector = self.detector.lock();
                 read.has_majority(|id| detector.response_since(id, began))
             };
             if is_current {
@@ -79,7 +79,7 @@ impl Group {
         let applied = self.store.applied();
         let [voters] = &applied.last_membership.get_joint_config()[..] else { return None };
         let read = QuorumRead { applied: applied.last_log_id?, voters: voters.clone() };
-        let detector = lock(&self.detector);
+        let detector = self.detector.lock();
         read.has_majority(|id| detector.response_of(id)).then_some(read)
     }
 

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::Group;
 use crate::message::{AppendResponse, Operation, Reply, Request, last_log_id};
 use crate::store::Store;
-use crate::{Envelope, GroupState, Response, Types, lock};
+use crate::{Envelope, GroupState, Response, Types};
 
 type HandlerResult = Result<Reply, Box<dyn Error + Send + Sync>>;
 
@@ -32,7 +32,7 @@ impl Group {
     /// Without a quorum of the former and of the new voters.
     pub async fn update_membership(&self) -> Result<(), String> {
         let members = self.voters();
-        let mut intended = lock(&self.network.directory).config.voters.clone();
+        let mut intended = self.network.directory.lock().config.voters.clone();
         intended.retain(|id, _| members.contains_key(id) || self.reaches(id));
         let is_joint = self.raft.metrics().borrow_watched().membership_config.get_joint_config().len() > 1;
         let is_current = intended == members && !is_joint;
@@ -88,10 +88,10 @@ impl Group {
         if !self.knows_certificate(fingerprint) {
             return Err("the sender is not a voter of this failover group".to_owned());
         }
-        if envelope.to != self.id || envelope.group != lock(&self.network.directory).config.id {
+        if envelope.to != self.id || envelope.group != self.network.directory.lock().config.id {
             return Err("the message is for another voter or failover group".to_owned());
         }
-        lock(&self.network.guard).record_request();
+        self.network.guard.lock().record_request();
         self.dispatch(*envelope.request, envelope.known_status)
             .await
             .map(|reply| Response(Box::new(reply)))
@@ -100,7 +100,7 @@ impl Group {
 
     async fn dispatch(&self, request: Request, known_status: Option<u64>) -> HandlerResult {
         if let Request::PreVote(vote) | Request::Vote(vote) = &request {
-            lock(&self.network.guard).check_vote(vote.last_log_id)?;
+            self.network.guard.lock().check_vote(vote.last_log_id)?;
         }
         match request {
             Request::Probe => Ok(match self.status() {
@@ -108,7 +108,7 @@ impl Group {
                 status => Reply::Status(status),
             }),
             Request::PreVote(request) => {
-                lock(&self.network.guard).check_rival(&request)?;
+                self.network.guard.lock().check_rival(&request)?;
                 Ok(Reply::Vote(self.raft.pre_vote(request).await?))
             }
             Request::Vote(request) => Ok(Reply::Vote(self.raft.vote(request).await?)),

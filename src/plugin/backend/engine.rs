@@ -1,7 +1,6 @@
 //! A plugin in the mount table: routes and cache invalidation. Its requests need a [`CallGuard`](super::CallGuard) instead of a transaction.
 
 use super::PluginMount;
-use crate::lock;
 use coffer_sdk::Operation::{self, Delete, List, Patch, Read, Update};
 use coffer_sdk::{
     Access, Backend, Call, Captures, EndpointTable, Engine, EngineError, EngineKind, Fields, HandlerFuture, MountClass, MountRows, Route,
@@ -34,7 +33,7 @@ impl PluginMount {
 
 impl EndpointTable<MountRows> for PluginMount {
     fn find<'p>(&self, _: Operation, path: &'p str) -> Result<(&'static Route, Captures<'p>), RouteError> {
-        let route = match lock(&self.paths).access(path) {
+        let route = match self.paths.lock().access(path) {
             Access::Policy => &POLICY,
             Access::Sudo => &SUDO,
             Access::Unauthenticated => &UNAUTHENTICATED,
@@ -67,8 +66,8 @@ impl Backend for PluginMount {
 
 impl Engine for PluginMount {
     fn invalidate(&self, changed: &[RowKey]) {
-        let Some(services) = lock(&self.services).upgrade() else { return };
-        let mut queue = lock(&services.invalidations);
+        let Some(services) = self.services.lock().upgrade() else { return };
+        let mut queue = services.invalidations.lock();
         for (scope, key) in changed.iter().filter_map(|row| Some((row.scope, row.path.split_once('/')?.1))) {
             queue.applied(key);
             // The next instance moves the row to its scope.

@@ -13,7 +13,7 @@ use super::{MountServices, Options, PluginReply, PluginRequest, SpecialPaths};
 use crate::process::{GRACE, InstanceId, Process, ServiceSocket};
 use crate::wire::pb::backend_client::BackendClient;
 use crate::wire::pb::{self, Empty, ErrorKind};
-use crate::{PluginType, Probe, StartError, lock, metrics, truncate};
+use crate::{PluginType, Probe, StartError, metrics, truncate};
 use coffer_sdk::EngineError;
 use coffer_types::limits::BODY_BYTES_MAX;
 
@@ -96,7 +96,7 @@ impl Instance {
     }
 
     async fn until_quiet(&self) {
-        let writes = || lock(&self.services.invalidations).writes_if_idle();
+        let writes = || self.services.invalidations.lock().writes_if_idle();
         loop {
             let before = writes();
             sleep(QUIET).await;
@@ -112,12 +112,12 @@ impl Instance {
 
     pub fn is_current(&self) -> bool {
         let has_epoch = self.services.mount.as_ref().is_some_and(|(server, epoch)| server.epoch() == Some(*epoch));
-        has_epoch && self.process.is_running() && !self.services.closed.is_cancelled() && !lock(&self.services.invalidations).is_lost
+        has_epoch && self.process.is_running() && !self.services.closed.is_cancelled() && !self.services.invalidations.lock().is_lost
     }
 
     /// Sends the keys that have changed before this call. Cancel-safe: a key leaves the queue after the plugin has received it.
     pub async fn send_invalidations(&self) -> Result<(), EngineError> {
-        let queue = || lock(&self.services.invalidations);
+        let queue = || self.services.invalidations.lock();
         let end = queue().end();
         let next = || queue().front(end);
         while next().is_some() {

@@ -1,14 +1,14 @@
 //! The storage that one instance calls. Calls name no request, so each write is committed by itself.
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use super::invalidations::Invalidations;
 use super::{Epoch, MountServices, SpecialPaths};
-use crate::lock;
 use crate::wire::pb::storage_server::Storage;
 use crate::wire::pb::{Entry, GetReply, ListPageRequest, ListReply, Outcome, PutRequest, Text};
 use coffer_sdk::{EngineError, Page};
@@ -36,7 +36,7 @@ struct OwnWrite<'a>(&'a InstanceServices, u64);
 
 impl Drop for OwnWrite<'_> {
     fn drop(&mut self) {
-        lock(&self.0.invalidations).end_write(self.1);
+        self.0.invalidations.lock().end_write(self.1);
     }
 }
 
@@ -98,7 +98,7 @@ impl InstanceServices {
         let Some((server, epoch)) = self.mount.as_ref().filter(|_| self.paths.get().is_some()) else {
             return Err(EngineError::invalid(IN_SETUP));
         };
-        let _own = OwnWrite(self, lock(&self.invalidations).begin_write(key));
+        let _own = OwnWrite(self, self.invalidations.lock().begin_write(key));
         self.closed.run_until_cancelled(server.write(epoch.term, self.scopes(key)[0], key, value)).await.ok_or_else(closed)?
     }
 }

@@ -1,8 +1,9 @@
 //! Supervisor of a mount: keeps at most one instance running, replaces it when its epoch ends, and restarts it with back-off.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -11,7 +12,7 @@ use super::instance::Instance;
 use super::storage::InstanceServices;
 use super::{CallGuard, Epoch, MountServices, PluginRequest, SpecialPaths};
 use crate::metrics::FailedMount;
-use crate::{PluginEntry, PluginHost, StartError, lock};
+use crate::{PluginEntry, PluginHost, StartError};
 use coffer_sdk::{EngineError, MountClass};
 use coffer_types::Scope;
 
@@ -175,11 +176,11 @@ impl PluginMount {
             closed: self.stop.child_token(),
             ..InstanceServices::default()
         });
-        *lock(&self.services) = Arc::downgrade(&services);
+        *self.services.lock() = Arc::downgrade(&services);
         let (instance, kind) = Instance::set_up(process, services, mount.options, &setup.backend_uuid).await?;
         setup.entry.check_type(kind)?;
         let paths = instance.initialize(self.server.as_ref(), epoch.is_held).await?;
-        *lock(&self.paths) = paths;
+        *self.paths.lock() = paths;
         tracing::info!(path = mount.path, plugin = %setup.entry, pid = instance.process.pid, "plugin is running");
         Ok(Arc::new(instance))
     }

@@ -7,8 +7,10 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+
+use parking_lot::Mutex;
 
 use crate::log::sync::sync_folder;
 use crate::types::{Snapshot, SnapshotMeta, index_of};
@@ -105,13 +107,10 @@ impl SnapshotStore {
         Ok(Self { folder: snapshot_store, staging, scratch, current: Mutex::new(current), serial: AtomicU64::new(0) })
     }
 
-    fn slot(&self) -> MutexGuard<'_, Option<(SnapshotMeta, Arc<StoredSnapshot>)>> {
-        self.current.lock().expect("no holder of this lock panics")
-    }
-
     /// Returns the current snapshot.
     pub fn current(&self) -> Option<Snapshot> {
-        self.slot()
+        self.current
+            .lock()
             .as_ref()
             .map(|(meta, shelved)| Snapshot { meta: meta.clone(), snapshot: SnapshotFiles::StoredSnapshot(shelved.clone()) })
     }
@@ -144,7 +143,7 @@ impl SnapshotStore {
         failpoint!("snapshot-rename.after", io::Error::other("told to fail"));
         sync_folder(&self.folder)?;
         let shelved = Arc::new(StoredSnapshot { folder: whole, is_obsolete: AtomicBool::new(false) });
-        let old = self.slot().replace((meta.clone(), shelved.clone())).map(|(_, old)| old);
+        let old = self.current.lock().replace((meta.clone(), shelved.clone())).map(|(_, old)| old);
         if let Some(old) = &old {
             old.is_obsolete.store(true, Ordering::Release);
         }

@@ -10,13 +10,14 @@
 //! because of its load, which would move with leadership: a leader whose timers are late doesn't measure, and a node that received
 //! leadership keeps it for a while. Not here: leaders that died (`fast_election`).
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -95,11 +96,11 @@ pub struct LatencyMonitor {
 impl LatencyMonitor {
     /// Records that this node received leadership by a transfer.
     pub fn record_leadership_transfer(&self) {
-        *self.handed.lock().expect("no holder of this lock panics") = Some(Instant::now());
+        *self.handed.lock() = Some(Instant::now());
     }
 
     fn received_leadership_recently(&self) -> bool {
-        let handed = *self.handed.lock().expect("no holder of this lock panics");
+        let handed = *self.handed.lock();
         handed.is_some_and(|at| at.elapsed() < self.beat * TENURE_BEATS)
     }
 

@@ -16,11 +16,12 @@
 //! Not here: what else a read waits for (`read_index`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -87,7 +88,7 @@ impl LeaderLease {
     /// Returns the proofs from after the last suspension.
     fn proofs(&self) -> MutexGuard<'_, LeaseState> {
         let slept = (self.suspended)();
-        let mut proofs = self.proofs.lock().expect("no holder of this lock panics");
+        let mut proofs = self.proofs.lock();
         if slept > proofs.slept + SLEEP_MIN {
             (proofs.sent, proofs.slept, proofs.awake_since) = (BTreeMap::new(), slept, Instant::now());
         }

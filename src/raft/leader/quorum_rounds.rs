@@ -4,13 +4,14 @@
 //! has, no other node led when the round began. If one of them is slow, away, or runs an earlier version, heartbeats to all nodes follow.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, try_join_all};
 use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, timeout};
 
@@ -52,10 +53,6 @@ impl QuorumRounds {
         Arc::new(Self { raft, network, next: Mutex::default(), running: AsyncMutex::default(), arrivals: AtomicU64::new(0) })
     }
 
-    fn next(&self) -> MutexGuard<'_, Option<Round>> {
-        self.next.lock().expect("no holder of this lock panics")
-    }
-
     /// Returns the term in which a quorum has accepted this node as its leader, after this call began.
     ///
     /// # Errors
@@ -63,7 +60,7 @@ impl QuorumRounds {
     pub async fn confirm(self: &Arc<Self>) -> Result<u64, StaleReadError> {
         // A task of its own: the waiting reads are woken once, not by each response.
         let spawn = || tokio::spawn(self.clone().run()).map(|done| done.unwrap_or(Err(StaleReadError))).boxed().shared();
-        let round = self.next().get_or_insert_with(spawn).clone();
+        let round = self.next.lock().get_or_insert_with(spawn).clone();
         self.arrivals.fetch_add(1, Ordering::Relaxed);
         round.await
     }
@@ -83,7 +80,7 @@ impl QuorumRounds {
         let deadline = Instant::now() + READ_WAIT;
         let _running = self.running.lock().await;
         self.gather().await;
-        *self.next() = None;
+        *self.next.lock() = None;
         metrics::quorum_round();
         let lease = &self.network.leader_lease;
         let round = lease.begin_round();

@@ -6,7 +6,7 @@
 //!
 //! Not here: how the lease is measured (`leader::lease`).
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ReadPolicy};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -153,7 +154,7 @@ impl FollowerReads {
     }
 
     fn state(&self) -> MutexGuard<'_, FollowerState> {
-        self.state.lock().expect("no holder of this lock panics")
+        self.state.lock()
     }
 
     /// Returns once the state of this node reflects every write that was acknowledged before the call.

@@ -11,9 +11,10 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use nix::fcntl::OFlag;
+use parking_lot::Mutex;
 
 use super::disk::{DiskFile, SyncMode};
 
@@ -60,10 +61,6 @@ fn offset_in_block(at: u64) -> usize {
 }
 
 impl DirectFile {
-    fn buffer(&self) -> MutexGuard<'_, AlignedBuffer> {
-        self.buffer.lock().expect("no holder of this lock panics")
-    }
-
     fn write_blocks(&self, blocks: &[u8], at: u64) -> io::Result<()> {
         if blocks.len() >= DIRECT_BYTES_MIN {
             match self.direct.write_all_at(blocks, at) {
@@ -78,7 +75,7 @@ impl DirectFile {
 
 impl DiskFile for DirectFile {
     fn write_at(&self, mut bytes: &[u8], mut at: u64) -> io::Result<()> {
-        let AlignedBuffer { memory, end } = &mut *self.buffer();
+        let AlignedBuffer { memory, end } = &mut *self.buffer.lock();
         let blocks = aligned(memory);
         if end.take() != Some(at) {
             let head = offset_in_block(at);
@@ -100,7 +97,7 @@ impl DiskFile for DirectFile {
 
     fn write_zeros(&self, range: Range<u64>) -> io::Result<()> {
         // The last write has filled its block with zeros, and the first block of the buffer still has its bytes.
-        let memory = &mut self.buffer().memory;
+        let memory = &mut self.buffer.lock().memory;
         let zeros = &mut aligned(memory)[BLOCK..];
         let (start, end) = (range.start.next_multiple_of(BLOCK as u64), range.end.next_multiple_of(BLOCK as u64));
         for at in (start..end).step_by(zeros.len()) {
@@ -116,7 +113,7 @@ impl DiskFile for DirectFile {
     }
 
     fn cut(&self, len: u64) -> io::Result<()> {
-        self.buffer().end = None;
+        self.buffer.lock().end = None;
         self.file.set_len(len)
     }
 

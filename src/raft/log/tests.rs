@@ -1,13 +1,13 @@
 //! Tests of the log: no acknowledged write is lost without an error.
 
 use std::path::PathBuf;
-use std::sync::Condvar;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
 use openraft::type_config::TypeConfigExt;
 use openraft::{EntryPayload, RaftLogReader};
+use parking_lot::Condvar;
 
 use super::super::CommitError;
 use super::super::types::{Payload, log_id as id};
@@ -356,7 +356,7 @@ struct Gate {
 
 impl Gate {
     fn admit(&self, up_to: u64) {
-        *self.admitted.0.lock().unwrap() = up_to;
+        *self.admitted.0.lock() = up_to;
         self.admitted.1.notify_all();
     }
 
@@ -368,7 +368,7 @@ impl Gate {
             if mode == SyncMode::Bytes && is_segment(path) {
                 let nth = gate.begun.fetch_add(1, Ordering::SeqCst) + 1;
                 let (admitted, changed) = &*gate.admitted;
-                drop(changed.wait_while(admitted.lock().unwrap(), |admitted| *admitted < nth).unwrap());
+                changed.wait_while(&mut admitted.lock(), |admitted| *admitted < nth);
             }
         })
     }

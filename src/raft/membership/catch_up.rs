@@ -10,9 +10,9 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard};
 
 use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
 
 use crate::apply::adapter::StateMachine;
 use crate::log::LogControl;
@@ -65,16 +65,12 @@ impl CatchUp {
         }
     }
 
-    fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().expect("no holder of this lock panics")
-    }
-
     /// Records a message from the leader that `vote` names, before openraft receives it.
     ///
     /// # Errors
     /// If the progress can't be stored. Then the message must be rejected.
     pub fn contacted(&self, vote: &Vote, committed: Option<LogId>) -> io::Result<()> {
-        let mut progress = self.progress();
+        let mut progress = self.progress.lock();
         match *progress {
             Progress::Joining(None) => {}
             Progress::Empty if self.log.last().is_none() => {}
@@ -91,7 +87,7 @@ impl CatchUp {
 
     /// Reports whether the entries up to `last` are all that this node needs.
     pub fn is_covered_by(&self, last: Option<LogId>) -> bool {
-        match *self.progress() {
+        match *self.progress.lock() {
             Progress::Empty => last.is_some(),
             Progress::Joining(upto) => upto.is_some() && last >= upto,
             Progress::Complete => true,
@@ -106,7 +102,7 @@ impl CatchUp {
     /// Reports whether this node may vote for a candidate whose log ends with `last`. The vote of a node that still catches up can be
     /// needed for a majority.
     pub fn may_elect(&self, last: Option<LogId>) -> bool {
-        let is_empty = *self.progress() == Progress::Empty;
+        let is_empty = *self.progress.lock() == Progress::Empty;
         self.is_complete() || (!is_empty && self.is_covered_by(last))
     }
 
@@ -183,7 +179,7 @@ mod tests {
         group.stop(0).await;
         group.nodes.remove(0);
 
-        group.wires.lock().unwrap().all_take = Duration::from_millis(30);
+        group.wires.lock().all_take = Duration::from_millis(30);
         group.add_node(NodeId(1), StateLocation::Disk).await;
         let leader = leader - 1;
         let term = group.nodes[leader].raft().status().borrow().term;
@@ -200,7 +196,7 @@ mod tests {
         assert!(!group.nodes[2].raft().status().borrow().is_removed);
 
         group.cut(2, false);
-        group.wires.lock().unwrap().all_take = Duration::ZERO;
+        group.wires.lock().all_take = Duration::ZERO;
         wait_until(&group.nodes[2], |status| status.peers.iter().filter(|peer| peer.is_voter).count() == 3).await;
         write(&group.nodes[leader], "together").await;
         group.check_same().await;

@@ -4,11 +4,12 @@
 //! Not here: what is healthy (`core::autopilot`), leases and elections, which openraft measures for itself.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::{Instant as _, RaftMetrics};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::types::{LogId, Types, index_of};
@@ -121,13 +122,13 @@ impl RoundTrips {
     /// Resets the statistics of the connection to `peer`, and returns them.
     pub fn begin(&self, peer: u64) -> Arc<PeerHeartbeats> {
         let line = Arc::<PeerHeartbeats>::default();
-        self.0.lock().expect("no holder of this lock panics").insert(peer, line.clone());
+        self.0.lock().insert(peer, line.clone());
         line
     }
 
     /// Returns the statistics of the connection to `peer`.
     pub fn of(&self, peer: u64) -> Arc<PeerHeartbeats> {
-        self.0.lock().expect("no holder of this lock panics").entry(peer).or_default().clone()
+        self.0.lock().entry(peer).or_default().clone()
     }
 }
 

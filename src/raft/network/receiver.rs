@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderRequest, VoteRequest};
+use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedRwLockReadGuard, RwLock};
 use tokio::time::Instant;
 
@@ -78,7 +79,7 @@ struct Release(Guards);
 
 impl Drop for Release {
     fn drop(&mut self) {
-        self.0.lock().expect("no holder of this lock panics").take();
+        self.0.lock().take();
     }
 }
 
@@ -199,7 +200,7 @@ impl Receiver for GatedReceiver {
                 let at = Instant::now();
                 async move {
                     let guard = if request.entries.is_empty() { None } else { Some(gate.read_owned().await) };
-                    if let Some(guards) = &mut *held.lock().expect("no holder of this lock panics") {
+                    if let Some(guards) = &mut *held.lock() {
                         guards.push_back(PendingAppend { at, guard });
                     }
                     request
@@ -209,7 +210,7 @@ impl Receiver for GatedReceiver {
         let served = metrics::AppendMetrics::new();
         let is_sealed = self.is_sealed.load(Ordering::Relaxed);
         let responses = self.raft.stream_append(requests).map(move |response_item| {
-            let taken = release.0.lock().expect("no holder of this lock panics").as_mut().and_then(VecDeque::pop_front);
+            let taken = release.0.lock().as_mut().and_then(VecDeque::pop_front);
             if let Some(taken) = taken {
                 served.answered(taken.at.elapsed(), taken.guard.is_some());
             }

@@ -47,12 +47,12 @@ async fn slightly_slower_connections_cause_no_leadership_transfer() {
         options.election_timeout = (Duration::from_secs(2), Duration::from_secs(3));
     })
     .await;
-    group.wires.lock().unwrap().all_take = Duration::from_millis(28);
+    group.wires.lock().all_take = Duration::from_millis(28);
     group.slow_down(group.leader(None).await);
     let leader = &group.nodes[group.leader(None).await];
     let steps = async {
         // A measurement asks two followers. The second one begins after the leader has evaluated the first.
-        while group.wires.lock().unwrap().latency_requests <= 2 {
+        while group.wires.lock().latency_requests <= 2 {
             tokio::time::sleep(Duration::from_millis(10)).await;
             assert_eq!(leader.raft().status().borrow().transfer_target, None);
         }

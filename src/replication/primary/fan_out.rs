@@ -4,10 +4,10 @@
 //! number of streams, which bounds the message rate. A write after an idle interval is shipped at once.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::records;
@@ -47,14 +47,14 @@ impl FanOut {
     /// Returns the current round, or begins one at the log's `position`. `None` if there are few `streams`.
     pub fn round(&self, streams: usize, position: Position, now: Instant) -> Option<Round> {
         let paced = u32::try_from(streams.saturating_sub(UNPACED_STREAMS_MAX)).ok().filter(|paced| *paced > 0)?;
-        let mut round = self.round.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut round = self.round.lock();
         *round = round.filter(|round| round.ends > now).or(Some(Round { position, ends: now + INTERVAL_PER_STREAM * paced }));
         *round
     }
 
     /// As [`records::read`]. Streams at the same position get the same frame, so they stay at equal positions.
     pub fn read(&self, store: &dyn StateStore, log: WalLog, after: Position, bytes_max: usize) -> Result<Option<Vec<Bytes>>, StorageError> {
-        let frames = || self.frames.lock().unwrap_or_else(PoisonError::into_inner);
+        let frames = || self.frames.lock();
         let cached = frames().iter().find(|frame| frame.after == after).map(|frame| (frame.upto, frame.records.clone()));
         // A restore or another primary may have replaced the history since. A position is a hash of all records before it.
         if let Some((upto, records)) = cached

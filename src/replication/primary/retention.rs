@@ -7,8 +7,10 @@
 //! the comparison takes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::metrics;
 use coffer_state_machine::WalLog;
@@ -45,33 +47,33 @@ pub struct Pin {
 impl Pins {
     /// Keeps the records after `after` until the pin is dropped.
     pub fn pin(&self, after: WalIndex) -> Pin {
-        let mut pins = self.0.lock().expect("no holder of this lock panics");
+        let mut pins = self.0.lock();
         let id = pins.last_key_value().map_or(0, |(id, _)| id + 1);
         pins.insert(id, after);
         Pin { pins: self.clone(), id }
     }
 
     fn first(&self) -> Option<WalIndex> {
-        self.0.lock().expect("no holder of this lock panics").values().min().copied()
+        self.0.lock().values().min().copied()
     }
 }
 
 impl Pin {
     /// Releases the records up to `after`.
     pub fn move_to(&self, after: WalIndex) {
-        let mut pins = self.pins.0.lock().expect("no holder of this lock panics");
+        let mut pins = self.pins.0.lock();
         pins.entry(self.id).and_modify(|pinned| *pinned = after.max(*pinned));
     }
 
     /// The position. Later records are kept.
     pub fn after(&self) -> WalIndex {
-        self.pins.0.lock().expect("no holder of this lock panics").get(&self.id).copied().unwrap_or_default()
+        self.pins.0.lock().get(&self.id).copied().unwrap_or_default()
     }
 }
 
 impl Drop for Pin {
     fn drop(&mut self) {
-        self.pins.0.lock().expect("no holder of this lock panics").remove(&self.id);
+        self.pins.0.lock().remove(&self.id);
     }
 }
 

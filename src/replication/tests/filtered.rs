@@ -40,7 +40,7 @@ async fn has_rows_without(secondary: &Cluster, primary: &Cluster, prefix: &str) 
 }
 
 fn set_filter(primary: &Cluster, prefix: Option<&'static str>) {
-    *primary.record.filter.lock().unwrap() = prefix;
+    *primary.record.filter.lock() = prefix;
     primary.handle.cut("eu");
 }
 
@@ -59,15 +59,15 @@ async fn a_filtered_secondary_streams_its_rows_only() {
     has_rows_without(&secondary, &primary, "m/1").await;
     assert!(secondary.at().is_filtered() && secondary.at() != primary.at());
     assert_eq!(secondary.store.records_kept(WalLog::Performance).last, WalIndex(0));
-    assert_eq!(secondary.record.learned_filter.lock().unwrap().as_ref(), b"m/1");
+    assert_eq!(secondary.record.learned_filter.lock().as_ref(), b"m/1");
 
     // It continues after a disconnect, without a comparison.
     let comparisons = || secondary.record.comparisons.load(Ordering::Relaxed);
     let before = comparisons();
-    *secondary.link.is_down.lock().unwrap() = true;
-    secondary.link.cut.lock().unwrap().cancel();
+    *secondary.link.is_down.lock() = true;
+    secondary.link.cut.lock().cancel();
     primary.write("m/2", "while away");
-    *secondary.link.is_down.lock().unwrap() = false;
+    *secondary.link.is_down.lock() = false;
     has_rows_without(&secondary, &primary, "m/1").await;
     assert_eq!(comparisons(), before);
     // A row that changes sides requires one.

@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, DuplexStream, copy_bidirectional};
 use tokio::net::{TcpStream, UdpSocket};
 
@@ -29,10 +30,6 @@ impl fmt::Debug for TestConnector {
     }
 }
 
-fn locked<T>(what: &Mutex<T>) -> MutexGuard<'_, T> {
-    what.lock().expect("no holder of this lock panics")
-}
-
 impl TestConnector {
     /// Serves connections to `host` with `serve`.
     pub fn listen<F: Future<Output = ()> + Send + 'static>(
@@ -41,7 +38,7 @@ impl TestConnector {
         port: u16,
         serve: impl Fn(DuplexStream) -> F + Send + Sync + 'static,
     ) {
-        locked(&self.servers).insert((host.to_owned(), port), Arc::new(move |stream| Box::pin(serve(stream))));
+        self.servers.lock().insert((host.to_owned(), port), Arc::new(move |stream| Box::pin(serve(stream))));
     }
 
     /// Forwards connections to `host` to a real server on this machine.
@@ -56,17 +53,17 @@ impl TestConnector {
     /// Resolves `host` to `address`.
     pub fn name(&self, host: &str, address: &str) {
         let address = address.parse().expect("tests have addresses");
-        locked(&self.names).entry(host.to_owned()).or_default().push(address);
+        self.names.lock().entry(host.to_owned()).or_default().push(address);
     }
 
     /// Closes a server: later connections fail.
     pub fn close(&self, host: &str, port: u16) {
-        locked(&self.servers).remove(&(host.to_owned(), port));
+        self.servers.lock().remove(&(host.to_owned(), port));
     }
 
     /// Returns the hosts and ports of all connection attempts, in order.
     pub fn called(&self) -> Vec<(String, u16)> {
-        locked(&self.called).clone()
+        self.called.lock().clone()
     }
 }
 
@@ -74,8 +71,8 @@ impl TestConnector {
 impl Connector for TestConnector {
     async fn connect(&self, host: &str, port: u16) -> Result<Box<dyn ConnectionStream>, ExternalError> {
         let server = (host.to_owned(), port);
-        locked(&self.called).push(server.clone());
-        let Some(serve) = locked(&self.servers).get(&server).cloned() else {
+        self.called.lock().push(server.clone());
+        let Some(serve) = self.servers.lock().get(&server).cloned() else {
             return Err(ExternalError::new(format!("{host}:{port}: connection refused")));
         };
         let (ours, theirs) = tokio::io::duplex(64 * 1024);
@@ -100,6 +97,6 @@ impl Connector for TestConnector {
         Ok(shown)
     }
     async fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, ExternalError> {
-        locked(&self.names).get(host).cloned().ok_or_else(|| ExternalError::new(format!("{host}: no such name")))
+        self.names.lock().get(host).cloned().ok_or_else(|| ExternalError::new(format!("{host}: no such name")))
     }
 }

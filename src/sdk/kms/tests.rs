@@ -54,9 +54,9 @@ async fn each_cloud_generates_one_key_and_signs_long_messages() {
         for login in ["login.microsoftonline.com", "token.example"] {
             web::serve(&connector, login, 443, |_| (200, json!({ "access_token": "t" })));
         }
-        let failures = Arc::new(std::sync::Mutex::new(Vec::new()));
+        let failures = Arc::new(parking_lot::Mutex::new(Vec::new()));
         let queued = failures.clone();
-        web::serve(&connector, host, 443, move |request| match queued.lock().unwrap().pop() {
+        web::serve(&connector, host, 443, move |request| match queued.lock().pop() {
             Some((status, code)) => (status, json!({ "__type": code })),
             None => respond(&key, &exists, request),
         });
@@ -81,10 +81,10 @@ async fn each_cloud_generates_one_key_and_signs_long_messages() {
         assert_eq!(first, second);
         let key = first.unwrap();
         let sign = || client.test(&key, SignInput::of_message(Hash::Sha2_256, false, &[0; 5000]));
-        *failures.lock().unwrap() = vec![(400, "ThrottlingException"), (503, "")];
+        *failures.lock() = vec![(400, "ThrottlingException"), (503, "")];
         assert_eq!(sign().await, Ok(()), "{kind}");
         for failure in [(400, "ExpiredTokenException"), (400, "DisabledException"), (403, "")] {
-            *failures.lock().unwrap() = vec![failure];
+            *failures.lock() = vec![failure];
             assert!(matches!(sign().await, Err(KeyError::Unavailable(_))), "{kind}: {failure:?}");
         }
     }

@@ -2,8 +2,9 @@
 //!
 //! Entries cannot be stale. Readers still read the row's revision through their transaction, which also records the precondition.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use quick_cache::unsync::Cache;
 
 use coffer_barrier::{BarrierError, Storage};
@@ -32,7 +33,7 @@ impl<T> RevisionCache<T> {
         row: &str,
         load: impl FnOnce(&mut Storage<'_>) -> Result<Option<T>, BarrierError>,
     ) -> Result<Option<Arc<T>>, BarrierError> {
-        let values = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let values = || self.0.lock();
         let Some(revision) = storage.revision(row)? else { return Ok(load(storage)?.map(Arc::new)) };
         if let Some((_, value)) = values().get(row).filter(|(cached, _)| *cached == revision) {
             return Ok(Some(value.clone()));

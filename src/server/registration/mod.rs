@@ -101,7 +101,7 @@ async fn keep(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+    use parking_lot::Mutex;
 
     use super::*;
 
@@ -117,12 +117,12 @@ mod tests {
             Duration::from_secs(3600)
         }
         fn update(&self, last_reported: Option<HealthKind>, now: HealthKind) -> Result<(), String> {
-            let mut updates = self.0.lock().unwrap();
+            let mut updates = self.0.lock();
             updates.push((last_reported, Some(now)));
             if updates.len() == 1 { Err("not today".to_owned()) } else { Ok(()) }
         }
         fn deregister(&self) -> Result<(), String> {
-            self.0.lock().unwrap().push((None, None));
+            self.0.lock().push((None, None));
             Ok(())
         }
     }
@@ -136,8 +136,8 @@ mod tests {
         let keeping = tokio::spawn(keep(registry.clone(), health, node_state.subscribe(), stop.clone()));
         let updates = async |count: usize| {
             let limit = Instant::now() + Duration::from_secs(20);
-            while registry.0.lock().unwrap().len() < count {
-                assert!(Instant::now() < limit, "{:?}", registry.0.lock().unwrap());
+            while registry.0.lock().len() < count {
+                assert!(Instant::now() < limit, "{:?}", registry.0.lock());
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
@@ -147,6 +147,6 @@ mod tests {
         stop.cancel();
         keeping.await.unwrap();
         let (sealed, active) = (Some(HealthKind::Sealed), Some(HealthKind::Active));
-        assert_eq!(*registry.0.lock().unwrap(), [(None, sealed), (None, sealed), (sealed, active), (None, None)]);
+        assert_eq!(*registry.0.lock(), [(None, sealed), (None, sealed), (sealed, active), (None, None)]);
     }
 }

@@ -10,9 +10,10 @@ mod version;
 use std::collections::VecDeque;
 use std::fs;
 use std::path::Path;
-use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::dr_log::with_shared_records;
 use super::{CommitMetadata, ReadView, StateStore, StorageError, WalRetention};
@@ -61,13 +62,13 @@ impl MemStore {
 
     /// Returns the number of changes that are not durable.
     pub fn pending(&self) -> usize {
-        self.0.read().expect("no holder of this lock panics").pending.len()
+        self.0.read().pending.len()
     }
 
     /// Returns the state after a crash, with the first `kept` pending changes.
     #[must_use]
     pub fn crash(&self, kept: usize) -> Self {
-        let state = self.0.read().expect("no holder of this lock panics");
+        let state = self.0.read();
         let mut durable = state.durable.clone();
         state.pending.iter().take(kept).for_each(|change| change.carry_out(&mut durable));
         Self(RwLock::new(State { now: Arc::new(durable.clone()), durable, pending: VecDeque::new() }))
@@ -85,7 +86,7 @@ impl MemStore {
     }
 
     fn state(&self) -> RwLockReadGuard<'_, State> {
-        self.0.read().expect("no holder of this lock panics")
+        self.0.read()
     }
 
     fn change(&self, change: PendingWrite) {
@@ -95,7 +96,7 @@ impl MemStore {
     }
 
     fn state_mut(&self) -> RwLockWriteGuard<'_, State> {
-        self.0.write().expect("no holder of this lock panics")
+        self.0.write()
     }
 }
 

@@ -19,10 +19,11 @@ mod row_cache;
 mod version;
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use rocksdb::checkpoint::Checkpoint;
 
 pub use options::RocksOptions;
@@ -52,8 +53,6 @@ impl std::fmt::Debug for RocksStore {
     }
 }
 
-const UNPOISONED: &str = "no holder of this lock panics";
-
 impl RocksStore {
     /// Opens the state in `options.folder`, or creates an empty one.
     ///
@@ -68,10 +67,6 @@ impl RocksStore {
     /// Returns the last version.
     fn now(&self) -> Guard<Arc<RocksReader>> {
         self.now.load()
-    }
-
-    fn writing(&self) -> MutexGuard<'_, ()> {
-        self.writing.lock().expect(UNPOISONED)
     }
 
     /// Writes a batch, and then publishes the version that results from it.
@@ -113,7 +108,7 @@ impl StateStore for RocksStore {
     }
     fn commit(&self, applied: &[AppliedEntry], meta: &CommitMetadata) -> Result<(), StorageError> {
         let commit = || {
-            let writing = self.writing();
+            let writing = self.writing.lock();
             let mut gathered = CommitBuilder::on(&self.now().at, applied);
             applied.iter().for_each(|applied| gathered.add(applied));
             gathered.meta(meta);
@@ -144,7 +139,7 @@ impl StateStore for RocksStore {
         // May read gigabytes: measure before taking the lock, so that commits don't wait.
         let measured = self.now();
         let Some((position, bytes)) = records::measure(&measured.at, log, upto)? else { return Ok(()) };
-        let writing = self.writing();
+        let writing = self.writing.lock();
         let now = self.now();
         if now.at.records(log).after != measured.at.records(log).after || records::position_at(&now.at, log, upto)? != Some(position) {
             // The records were removed since the measurement.
@@ -167,7 +162,7 @@ impl StateStore for RocksStore {
         taken.map_err(StorageError::rocks(action))
     }
     fn install(&self, from: &Path) -> Result<(), StorageError> {
-        let _writing = self.writing();
+        let _writing = self.writing.lock();
         let before = self.now.load_full();
         if !from.join("CURRENT").is_file() {
             return Err(StorageError::Corrupt("a checkpoint without its file CURRENT"));

@@ -12,11 +12,11 @@
 //! readers of the last version copy. Readers of earlier versions replay the changes.
 
 use std::ops::Range;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use rpds::ListSync;
 
-use super::UNPOISONED;
 use super::families::{Database, Family};
 use crate::StorageError;
 use coffer_state_machine::{PAGES, PageId, PageSum};
@@ -132,7 +132,7 @@ impl Trees {
                 [scope, branch] if row.len() == BRANCH_BYTES => {
                     let location = locate(scope, PageId(u16::from_be_bytes([branch, 0])), BRANCH_BYTES).ok_or_else(corrupt)?;
                     Arc::make_mut(&mut trees.branches).0[location.clone()].copy_from_slice(row);
-                    trees.newest.write().expect(UNPOISONED).sums.0[location].copy_from_slice(row);
+                    trees.newest.write().sums.0[location].copy_from_slice(row);
                 }
                 _ => return Err(corrupt()),
             }
@@ -146,9 +146,11 @@ impl Trees {
     pub(super) fn pages(&self, scope: Scope) -> Arc<[PageSum]> {
         let Some(location) = locate(scope as u8, PageId(0), TREE_BYTES) else { return vec![PageSum::default(); PAGES].into() };
         let copy = |sums: &Sums| sums.0[location].as_chunks().0.iter().copied().map(PageSum).collect();
-        if let Some(newest) = self.newest.read().ok().filter(|newest| newest.next == self.next) {
+        let newest = self.newest.read();
+        if newest.next == self.next {
             return copy(&newest.sums);
         }
+        drop(newest);
         let mut sums = Sums::clone(&self.branches);
         self.changes.iter().collect::<Vec<_>>().into_iter().rev().for_each(|changes| sums.apply(changes));
         copy(&sums)
@@ -158,7 +160,7 @@ impl Trees {
     pub(super) fn newest(&self, scope: Scope, page: PageId) -> PageSum {
         let mut sum = PageSum::default();
         if let Some(location) = locate(scope as u8, page, SUM_BYTES) {
-            sum.0.copy_from_slice(&self.newest.read().expect(UNPOISONED).sums.0[location]);
+            sum.0.copy_from_slice(&self.newest.read().sums.0[location]);
         }
         sum
     }
@@ -176,7 +178,7 @@ impl Trees {
     /// Adds the changes of one write. Idempotent for the newest sums, so a write that failed can be repeated.
     pub(super) fn append(&mut self, changes: PageChanges) {
         self.next += 1;
-        let mut newest = self.newest.write().expect(UNPOISONED);
+        let mut newest = self.newest.write();
         newest.sums.apply(&changes);
         newest.next = self.next;
         self.unfolded += changes.0.len() as u64;
@@ -188,7 +190,7 @@ impl Trees {
         if self.unfolded < FOLD_BYTES {
             return None;
         }
-        self.branches = Arc::new(self.newest.read().expect(UNPOISONED).sums.clone());
+        self.branches = Arc::new(self.newest.read().sums.clone());
         (self.changes, self.unfolded) = (ListSync::new_sync(), 0);
         let keys = SCOPES.into_iter().flat_map(|scope| (0..=u8::MAX).map(move |number| vec![scope as u8, number]));
         let rows = self.branches.0.chunks(BRANCH_BYTES).map(|sums| (sums != [0; BRANCH_BYTES]).then(|| sums.to_vec()));

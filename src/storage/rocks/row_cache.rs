@@ -5,13 +5,11 @@
 //! Commits are numbered. A commit announces its number before it updates the cache, and from then on, read views of earlier commits add no
 //! rows. So a cached row is the newest one, and is valid for all read views since the commit at which it was cached.
 
-use std::sync::RwLock;
-
 use bytes::Bytes;
+use parking_lot::RwLock;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
-use super::UNPOISONED;
 use coffer_state_machine::StoredRow;
 use coffer_types::{Revision, RowKey, Scope};
 
@@ -63,7 +61,7 @@ impl RowCache {
 
     /// Adds a row of the read view of commit `view`, unless a later commit has begun.
     pub(super) fn add(&self, key: &RowKey, row: Option<&StoredRow>, view: CommitNumber) {
-        let newest = self.newest.read().expect(UNPOISONED);
+        let newest = self.newest.read();
         if *newest == view {
             self.rows.insert(key.clone(), CachedRow { since: view, row: row.cloned() });
         }
@@ -71,7 +69,7 @@ impl RowCache {
 
     /// Announces a commit. Precedes its calls of [`Self::update`], [`Self::remove`] and [`Self::clear`].
     pub(super) fn begin_commit(&self, commit: CommitNumber) {
-        *self.newest.write().expect(UNPOISONED) = commit;
+        *self.newest.write() = commit;
     }
 
     /// Replaces the row at `key` if it is shared or cached.

@@ -3,11 +3,12 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
-use std::sync::{LazyLock, Mutex};
+use std::sync::LazyLock;
 use std::thread;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use parking_lot::Mutex;
 
 /// Lines of a log that errors show.
 const TAIL_LINES: usize = 15;
@@ -40,7 +41,7 @@ impl Process {
     pub fn start(&mut self, command: &mut Command) {
         assert!(self.child.is_none(), "the process of {} is running", self.log.display());
         let child = command.spawn().unwrap_or_else(|error| panic!("failed to start {}: {error}", command.get_program().display()));
-        RUNNING.lock().unwrap().push(pid_of(&child));
+        RUNNING.lock().push(pid_of(&child));
         self.child = Some(child);
     }
 
@@ -65,7 +66,7 @@ impl Process {
     pub fn wait(&mut self) -> Option<ExitStatus> {
         let mut child = self.child.take()?;
         let status = child.wait().unwrap();
-        RUNNING.lock().unwrap().retain(|pid| *pid != pid_of(&child));
+        RUNNING.lock().retain(|pid| *pid != pid_of(&child));
         Some(status)
     }
 
@@ -77,7 +78,7 @@ impl Process {
 
     /// Kills all processes, for a program that exits without unwinding.
     pub fn kill_all() {
-        for pid in RUNNING.lock().unwrap().iter() {
+        for pid in RUNNING.lock().iter() {
             let _ = kill(*pid, Signal::SIGKILL);
         }
     }

@@ -104,10 +104,10 @@ async fn only_running_instances_of_the_account_log_in_and_renew() {
     assert_eq!((grant.alias.as_str(), json!(grant.metadata)), (INSTANCE, json!({ "region": "eu-west-1", "role": "web" })));
     assert_eq!(renew(&mut harness, &grant).await.unwrap().ttl, Ttl(1200));
 
-    account.lock().unwrap().instance_state = "stopped";
+    account.lock().instance_state = "stopped";
     assert!(renew(&mut harness, &grant).await.unwrap_err().contains("is not a running instance"));
-    account.lock().unwrap().instance_state = "running";
-    account.lock().unwrap().owner = "210987654321";
+    account.lock().instance_state = "running";
+    account.lock().owner = "210987654321";
     assert!(log_in(&mut harness, login.clone()).await.unwrap_err().contains("need config/sts"));
     harness.connector.close("aws.example", 443);
     assert_eq!(log_in(&mut harness, login).await.unwrap_err(), "the lookup in AWS failed; see the server's log");

@@ -63,9 +63,9 @@ async fn iam_roles_are_compared_with_their_paths() {
 async fn an_iam_role_of_the_same_name_does_not_stand_in() {
     let (mut harness, account) = account().await;
     bind(&mut harness, "role/team/*", None).await.unwrap();
-    account.lock().unwrap().role_id = "AROA2";
+    account.lock().role_id = "AROA2";
     assert!(log_in(&mut harness, signed("web")).await.unwrap_err().contains("was created again"));
-    account.lock().unwrap().owner = "210987654321";
+    account.lock().owner = "210987654321";
     assert!(log_in(&mut harness, signed("web")).await.unwrap_err().contains("need config/sts"));
     assert!(bind(&mut harness, "role/Web", None).await.unwrap_err().contains("need config/sts"));
 }
@@ -85,7 +85,7 @@ async fn with_credentials_roles_are_bound_to_unique_ids() {
     assert_eq!(lookups(&harness), before);
     assert!(harness.call(Update, "role/web", json!({ "resolve_aws_unique_ids": false })).await.is_err());
 
-    account.lock().unwrap().role_id = "AROA2";
+    account.lock().role_id = "AROA2";
     harness.call(Update, "role/web", json!({ "bound_iam_principal_arn": arn("role/Web") })).await.unwrap();
     assert!(log_in(&mut harness, signed("web")).await.unwrap_err().contains("does not belong to the role"));
     assert!(renew(&mut harness, &grant).await.unwrap_err().contains("no longer bound"));
@@ -109,7 +109,7 @@ async fn an_inferred_instance_must_meet_the_conditions() {
     }
     harness.call(Update, "role/web", json!({ "bound_vpc_id": "vpc-2" })).await.unwrap();
     assert!(log_in(&mut harness, signed("instance")).await.unwrap_err().contains("VPC ID \"vpc-1\" does not satisfy"));
-    account.lock().unwrap().instance_state = "terminated";
+    account.lock().instance_state = "terminated";
     assert!(renew(&mut harness, &grant).await.unwrap_err().contains("is not a running instance"));
 }
 

@@ -1,7 +1,8 @@
 //! Role tags and their deny list.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::stand_in::{Account, INSTANCE, account, document, identity};
@@ -35,7 +36,7 @@ impl Tagged {
     }
 
     async fn log_in(&mut self, tag: &str) -> Result<Grant, String> {
-        tag.clone_into(&mut self.account.lock().unwrap().tag);
+        tag.clone_into(&mut self.account.lock().tag);
         let mut login = identity(&document(json!({})));
         login["nonce"] = "n".into();
         log_in(&mut self.harness, login).await
@@ -122,7 +123,7 @@ async fn a_renewal_needs_the_tag_of_the_login() {
     test.update_role(json!({ "token_policies": "b" })).await;
     assert!(renew(&mut test.harness, &grant).await.unwrap_err().contains("not a subset"));
     test.update_role(json!({ "token_policies": "a" })).await;
-    test.account.lock().unwrap().tag.clear();
+    test.account.lock().tag.clear();
     assert!(renew(&mut test.harness, &grant).await.unwrap_err().contains("no longer has the role tag"));
 
     test.update_role(json!({ "role_tag": "" })).await;

@@ -1,8 +1,9 @@
 //! `config/rotate-root`, with a stand-in for the access keys of one IAM user.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::KIND;
@@ -21,7 +22,7 @@ async fn configured() -> (Harness, Keys) {
     let shared = keys.clone();
     web::serve(&harness.connector, "iam.example", 443, move |request| {
         let form: HashMap<String, String> = url::form_urlencoded::parse(request.body.as_bytes()).into_owned().collect();
-        let (mut keys, id) = (shared.lock().unwrap(), |number: usize| format!("<AccessKeyId>KEY{number}</AccessKeyId>"));
+        let (mut keys, id) = (shared.lock(), |number: usize| format!("<AccessKeyId>KEY{number}</AccessKeyId>"));
         let valid: Vec<usize> = (0..keys.len()).filter(|number| keys[*number]).collect();
         let error = |code: &str| (400, format!("<Error><Code>{code}</Code></Error>").into());
         if !valid.iter().any(|number| request.authorization.contains(&format!("Credential=KEY{number}/"))) {
@@ -59,17 +60,17 @@ async fn a_minute_later(harness: &mut Harness) -> Value {
 async fn the_old_key_is_deleted_a_minute_after_the_rotation() {
     let (mut harness, keys) = configured().await;
     assert!(harness.call(Update, "config/rotate-root", Value::Null).await.unwrap_err().to_string().contains("second access key"));
-    assert_eq!(*keys.lock().unwrap(), [true, false, true]);
+    assert_eq!(*keys.lock(), [true, false, true]);
     assert_eq!(a_minute_later(&mut harness).await, "KEY2");
-    assert_eq!(*keys.lock().unwrap(), [false, false, true]);
+    assert_eq!(*keys.lock(), [false, false, true]);
 }
 
 #[tokio::test]
 async fn the_old_key_is_used_again_if_the_new_one_is_lost() {
     let (mut harness, keys) = configured().await;
-    keys.lock().unwrap()[2] = false;
+    keys.lock()[2] = false;
     assert_eq!(a_minute_later(&mut harness).await, "KEY0");
-    assert!(keys.lock().unwrap()[0]);
+    assert!(keys.lock()[0]);
 }
 
 #[tokio::test]
@@ -78,7 +79,7 @@ async fn a_key_that_is_configured_again_is_not_deleted() {
     // A write that only repeats the initial key would keep the rotated one.
     harness.call(Update, "config/client", json!({ "access_key": "KEY0", "secret_key": "written-again" })).await.unwrap();
     assert_eq!(a_minute_later(&mut harness).await, "KEY0");
-    assert!(keys.lock().unwrap()[0]);
+    assert!(keys.lock()[0]);
 }
 
 #[tokio::test]
@@ -86,7 +87,7 @@ async fn the_old_key_deletes_itself_if_the_configured_one_is_cleared() {
     let (mut harness, keys) = configured().await;
     harness.call(Update, "config/client", json!({ "access_key": "", "secret_key": "" })).await.unwrap();
     assert_eq!(a_minute_later(&mut harness).await, "");
-    assert!(!keys.lock().unwrap()[0]);
+    assert!(!keys.lock()[0]);
 }
 
 #[tokio::test]
@@ -99,6 +100,6 @@ async fn a_promoted_cluster_deletes_the_key_that_its_predecessor_has_left() {
     for tasks in [1, 0] {
         harness.now = harness.now.plus(Ttl(3600));
         assert_eq!(harness.run_due_external_tasks().await.unwrap(), tasks);
-        assert_eq!(*keys.lock().unwrap(), [false, false, true]);
+        assert_eq!(*keys.lock(), [false, false, true]);
     }
 }

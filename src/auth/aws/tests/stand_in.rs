@@ -3,8 +3,9 @@
 //! These do not verify signatures of requests: `tests/process/services/moto/aws_login.rs` uses moto for that.
 
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, LazyLock};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{ACCOUNT, cloud};
@@ -27,7 +28,7 @@ static KEYS: LazyLock<Mutex<OpenSsl>> = LazyLock::new(|| {
 });
 
 pub fn certificate(key: &str) -> String {
-    KEYS.lock().unwrap().read(&format!("{key}.pem"))
+    KEYS.lock().read(&format!("{key}.pem"))
 }
 
 /// Returns the document of the instance, with `changes`.
@@ -40,7 +41,7 @@ pub fn document(changes: Value) -> Value {
 
 /// Signs a document as PKCS#7 in BER with indefinite lengths. The message contains the signer's certificate.
 pub fn pkcs7(document: &Value, key: &str) -> Vec<u8> {
-    let (openssl, digest) = (KEYS.lock().unwrap(), if key == "dsa" { "sha1" } else { "sha256" });
+    let (openssl, digest) = (KEYS.lock(), if key == "dsa" { "sha1" } else { "sha256" });
     openssl.write("document", document.to_string());
     openssl.run(&format!(
         "smime -sign -binary -nodetach -stream -md {digest} -signer {key}.pem -inkey {key}.key -in document -outform DER -out signed"
@@ -50,7 +51,7 @@ pub fn pkcs7(document: &Value, key: &str) -> Vec<u8> {
 
 /// Returns the login fields `identity` and `signature`.
 pub fn identity(document: &Value) -> Value {
-    let openssl = KEYS.lock().unwrap();
+    let openssl = KEYS.lock();
     openssl.write("document", document.to_string());
     openssl.run("dgst -sha256 -sign rsa.key -out signed document");
     json!({ "role": "web", "identity": encode(document.to_string().as_bytes()), "signature": encode(&openssl.read_bytes("signed")) })
@@ -73,7 +74,7 @@ pub async fn account() -> (Harness, Arc<Mutex<Account>>) {
     let shared = account.clone();
     web::serve(&harness.connector, "aws.example", 443, move |request| {
         let form: HashMap<String, String> = url::form_urlencoded::parse(request.body.as_bytes()).into_owned().collect();
-        let (status, xml) = respond(&shared.lock().unwrap(), &form);
+        let (status, xml) = respond(&shared.lock(), &form);
         (status, Value::String(xml))
     });
     let client =

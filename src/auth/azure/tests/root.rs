@@ -1,6 +1,8 @@
 //! Coffer's own credentials: rotation, and the identity of the server.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::*;
 use coffer_sdk::external::web;
@@ -19,7 +21,7 @@ async fn the_old_secret_is_removed_only_by_a_working_new_one() {
     };
     let application = secrets.clone();
     web::serve(&harness.connector, "graph.microsoft.com", 443, move |request| {
-        let mut secrets = application.lock().unwrap();
+        let mut secrets = application.lock();
         let next = format!("{}s", secrets.last().unwrap());
         match request.path.strip_prefix("/v1.0/applications(appId='app')").unwrap() {
             _ if !secrets.contains(&request.authorization.replace("Bearer ", "")) => return (401, Value::Null),
@@ -35,11 +37,11 @@ async fn the_old_secret_is_removed_only_by_a_working_new_one() {
     harness.connector.close("login.example", 443);
     harness.now = harness.now.plus(Ttl(60));
     harness.run_due_external_tasks().await.unwrap_err();
-    assert_eq!(*secrets.lock().unwrap(), ["s", "ss", "sss"]);
+    assert_eq!(*secrets.lock(), ["s", "ss", "sss"]);
     serve_logins(&harness);
     harness.now = harness.now.plus(Ttl(600));
     assert_eq!(harness.run_due_external_tasks().await.unwrap(), 1);
-    assert_eq!(*secrets.lock().unwrap(), ["sss"]);
+    assert_eq!(*secrets.lock(), ["sss"]);
     harness.check_rotated_credential_is_kept("config", json!({ "client_secret": "s", "rotation_period": 0 })).await;
     harness.check_rotated_credential_is_kept("config", json!({ "client_secret": "s", "rotation_period": "1h" })).await;
     harness.call(Update, "rotate-root", Value::Null).await.unwrap();

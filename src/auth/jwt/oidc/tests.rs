@@ -1,10 +1,11 @@
 //! Logins with a browser, with a provider in memory. `tests/process/services/nodejs/oidc.rs` uses a real one.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use url::Url;
 
@@ -51,7 +52,7 @@ async fn mount(config: Value, role: Value) -> (Harness, Shared, Arc<Signer>) {
     let (mut harness, provider, signer) = (Harness::new(&OIDC, &[]), Shared::default(), Arc::new(Signer::new("RS256", "k")));
     let (shared, signs, now) = (provider.clone(), signer.clone(), harness.now.0 / 1000);
     web::serve(&harness.connector, "idp.example", 443, move |asked| {
-        let mut provider = shared.lock().unwrap();
+        let mut provider = shared.lock();
         let client = match provider.wants_post {
             true => pairs(&asked.body).get("client_secret").cloned().unwrap_or_default() == "hunter2&",
             false => asked.authorization == format!("Basic {}", BASE64_STANDARD.encode("coffer:hunter2%26")),
@@ -154,7 +155,7 @@ async fn a_browser_logs_in_once() {
         assert_eq!(asked[name], expected);
     }
     assert!(asked["state"].starts_with("st_") && asked["nonce"].starts_with("n_"));
-    provider.lock().unwrap().codes.insert("c1".to_owned(), asked.clone());
+    provider.lock().codes.insert("c1".to_owned(), asked.clone());
     for (invalid, part) in [
         (json!({ "state": "st_other", "code": "c1" }), "Expired or missing OAuth state"),
         (json!({ "state": asked["state"], "code": "c1", "client_nonce": "other" }), "invalid client_nonce"),
@@ -166,7 +167,7 @@ async fn a_browser_logs_in_once() {
     }
     let grant = login(harness.call(Read, "oidc/callback", callback(&asked, "c1")).await.unwrap());
     assert_eq!((grant.alias.as_str(), grant.policies), ("u1", vec!["people".to_owned()]));
-    assert_eq!((harness.rows(), provider.lock().unwrap().asked), (rows, (1, 0)));
+    assert_eq!((harness.rows(), provider.lock().asked), (rows, (1, 0)));
     let again = harness.call(Read, "oidc/callback", callback(&asked, "c1")).await.unwrap_err().to_string();
     assert!(again.contains("Expired or missing OAuth state"), "{again}");
 }
@@ -174,13 +175,13 @@ async fn a_browser_logs_in_once() {
 #[tokio::test]
 async fn the_secret_is_sent_in_the_form_if_the_provider_refuses_it_in_a_header() {
     let (mut harness, provider, _) = mount(json!({}), json!({})).await;
-    provider.lock().unwrap().wants_post = true;
+    provider.lock().wants_post = true;
     for _ in 0..2 {
         let asked = begin(&mut harness).await;
-        provider.lock().unwrap().codes.insert("c1".to_owned(), asked.clone());
+        provider.lock().codes.insert("c1".to_owned(), asked.clone());
         assert_eq!(login(harness.call(Read, "oidc/callback", callback(&asked, "c1")).await.unwrap()).alias, "u1");
     }
-    assert_eq!(provider.lock().unwrap().refused_clients, 1, "the second login knows the method");
+    assert_eq!(provider.lock().refused_clients, 1, "the second login knows the method");
     // A wrong secret is refused both ways.
     harness
         .call(Update, "config", json!({ "oidc_discovery_url": PROVIDER, "oidc_client_id": "coffer", "oidc_client_secret": "wrong" }))
@@ -188,7 +189,7 @@ async fn the_secret_is_sent_in_the_form_if_the_provider_refuses_it_in_a_header()
         .unwrap();
     let asked = begin(&mut harness).await;
     let error = harness.call(Read, "oidc/callback", callback(&asked, "c1")).await.unwrap_err().to_string();
-    assert_eq!((error.as_str(), provider.lock().unwrap().refused_clients), ("Token verification failed. See the server's log.", 3));
+    assert_eq!((error.as_str(), provider.lock().refused_clients), ("Token verification failed. See the server's log.", 3));
 }
 
 /// A request runs again after a conflict, but the provider accepts a code only once.
@@ -196,30 +197,30 @@ async fn the_secret_is_sent_in_the_form_if_the_provider_refuses_it_in_a_header()
 async fn a_code_is_exchanged_once_however_often_a_request_runs() {
     let (mut harness, provider, _) = mount(json!({}), json!({})).await;
     let asked = begin(&mut harness).await;
-    provider.lock().unwrap().codes.insert("c1".to_owned(), asked.clone());
+    provider.lock().codes.insert("c1".to_owned(), asked.clone());
     let run = || harness.run(Read, "oidc/callback", callback(&asked, "c1"));
     let (first, second) = tokio::join!(run(), run());
     let ((first, reply), (second, _)) = (first.unwrap(), second.unwrap());
     assert!(!first.writes(Scope::Shared), "a secondary logs people in by itself");
-    assert_eq!((login(reply).alias.as_str(), provider.lock().unwrap().asked.0), ("u1", 1));
+    assert_eq!((login(reply).alias.as_str(), provider.lock().asked.0), ("u1", 1));
     assert!(harness.commit(first) && !harness.commit(second), "one of them logs in");
 }
 
 #[tokio::test]
 async fn userinfo_is_read_only_if_the_role_needs_it() {
     let (mut harness, provider, _) = mount(json!({}), json!({ "groups_claim": "groups", "bound_claims": { "team": "blue" } })).await;
-    provider.lock().unwrap().claims = json!({ "team": "blue" });
-    provider.lock().unwrap().userinfo = json!({ "sub": "u1", "groups": ["dev"], "team": "red" });
+    provider.lock().claims = json!({ "team": "blue" });
+    provider.lock().userinfo = json!({ "sub": "u1", "groups": ["dev"], "team": "red" });
     let asked = begin(&mut harness).await;
-    provider.lock().unwrap().codes.insert("c1".to_owned(), asked.clone());
+    provider.lock().codes.insert("c1".to_owned(), asked.clone());
     assert_eq!(login(harness.call(Read, "oidc/callback", callback(&asked, "c1")).await.unwrap()).groups, ["dev"]);
     // Claims of another user are ignored.
-    provider.lock().unwrap().userinfo = json!({ "sub": "u2", "groups": ["ops"] });
+    provider.lock().userinfo = json!({ "sub": "u2", "groups": ["ops"] });
     let asked = begin(&mut harness).await;
-    provider.lock().unwrap().codes.insert("c2".to_owned(), asked.clone());
+    provider.lock().codes.insert("c2".to_owned(), asked.clone());
     let error = harness.call(Read, "oidc/callback", callback(&asked, "c2")).await.unwrap_err().to_string();
     assert!(error.contains("\"groups\" claim not found in token"), "{error}");
-    assert_eq!(provider.lock().unwrap().asked, (2, 2));
+    assert_eq!(provider.lock().asked, (2, 2));
 }
 
 #[tokio::test]
@@ -236,10 +237,10 @@ async fn invalid_id_tokens_are_refused() {
         (json!({ "auth_time": now, "iss": "https://other.example" }), false),
         (json!({ "auth_time": now, "exp": now - 61 }), false),
     ] {
-        provider.lock().unwrap().claims = claims.clone();
+        provider.lock().claims = claims.clone();
         let asked = begin(&mut harness).await;
         assert_eq!(asked["max_age"], "3600");
-        provider.lock().unwrap().codes.insert("c".to_owned(), asked.clone());
+        provider.lock().codes.insert("c".to_owned(), asked.clone());
         let response = harness.call(Read, "oidc/callback", callback(&asked, "c")).await;
         assert_eq!(response.is_ok(), is_good, "{claims}");
         if let Err(error) = response {
@@ -281,7 +282,7 @@ async fn a_user_can_log_in_on_another_device() {
     // The request may run again, but the provider is called once.
     harness.run(Update, "oidc/poll", poll("mine")).await.unwrap();
     assert_eq!(login(harness.call(Update, "oidc/poll", poll("mine")).await.unwrap()).alias, "u1");
-    assert_eq!(provider.lock().unwrap().asked.0, 2);
+    assert_eq!(provider.lock().asked.0, 2);
     let error = harness.call(Update, "oidc/poll", poll("mine")).await.unwrap_err().to_string();
     assert!(error.contains("Expired or missing OAuth state"), "{error}");
 }
@@ -290,7 +291,7 @@ async fn a_user_can_log_in_on_another_device() {
 async fn a_login_in_progress_expires() {
     let (mut harness, provider, _) = mount(json!({}), json!({})).await;
     let asked = begin(&mut harness).await;
-    provider.lock().unwrap().codes.insert("c".to_owned(), asked.clone());
+    provider.lock().codes.insert("c".to_owned(), asked.clone());
     harness.now = harness.now.plus(Ttl(600));
     let late = harness.call(Read, "oidc/callback", callback(&asked, "c")).await.unwrap_err().to_string();
     assert!(late.contains("Expired or missing OAuth state"), "{late}");
@@ -318,7 +319,7 @@ async fn one_redirect_url_serves_all_namespaces() {
     let url = harness.data(Update, "oidc/auth_url", request.clone()).await["auth_url"].as_str().unwrap().to_owned();
     let asked = pairs(Url::parse(&url).unwrap().query().unwrap());
     assert!(asked["redirect_uri"] == REDIRECT && asked["state"].ends_with(",ns=team/dev"), "{url}");
-    provider.lock().unwrap().codes.insert("c1".to_owned(), asked.clone());
+    provider.lock().codes.insert("c1".to_owned(), asked.clone());
     assert_eq!(login(harness.call(Read, "oidc/callback", callback(&asked, "c1")).await.unwrap()).alias, "u1");
 
     let (mut harness, ..) = mount(json!({ "namespace_in_state": false }), json!({})).await;

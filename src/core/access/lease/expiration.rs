@@ -1,13 +1,14 @@
 //! Expiration worker: revokes expired leases and tokens on the active node. Only the keys of overdue entries are in memory.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::backlog::{Backlog, Batch, Lane};
@@ -108,10 +109,6 @@ impl Dispatcher {
         Self { leases, cursors: Mutex::default(), has_skipped: AtomicBool::new(false) }
     }
 
-    fn cursors(&self) -> MutexGuard<'_, HashMap<RowKey, SweepCursor>> {
-        self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn run(self) {
         let mut backlog = Backlog::default();
         let mut workers = FuturesUnordered::new();
@@ -207,7 +204,7 @@ impl Dispatcher {
         backlog.finish(batch, |row| {
             let is_left = !matches!(self.leases.ctx.store.get(row), Ok(None)) && self.is_responsible(&lane, row);
             if !is_left {
-                self.cursors().remove(row);
+                self.cursors.lock().remove(row);
             }
             is_left
         });
@@ -263,7 +260,7 @@ impl Dispatcher {
             }
             let swept = match &due.what {
                 ExpiringItem::Token(key) => {
-                    self.leases.sweep_token(&mut txn, due, key, self.cursors().entry(due.row.clone()).or_default(), now)
+                    self.leases.sweep_token(&mut txn, due, key, self.cursors.lock().entry(due.row.clone()).or_default(), now)
                 }
                 ExpiringItem::Lockout(name) => lockout::sweep(&mut txn, name, &due.row, now),
                 ExpiringItem::Activation(token) => {

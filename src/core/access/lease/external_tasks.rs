@@ -4,7 +4,7 @@
 //! The next active node finds tasks of a crashed node through the expiration queue ([`super::ExpirationWorker`]). If the task belongs to a
 //! lease, the lease is revoked, because no client received the response. Other tasks are retried until they succeed or can never succeed.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryFutureExt as _;
@@ -175,14 +175,14 @@ impl LeaseManager {
 
     /// Runs `task` until this node is no longer active.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut background = self.background.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut background = self.background.lock();
         while background.try_join_next().is_some() {}
         background.spawn(task);
     }
 
     /// Aborts all background tasks, because this node is no longer active.
     pub(super) fn abort_tasks(&self) {
-        self.background.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
+        self.background.lock().abort_all();
     }
 
     async fn try_intent(&self, id: &str) -> Result<Map<String, Value>, EngineError> {

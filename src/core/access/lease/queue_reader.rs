@@ -4,9 +4,10 @@
 //! moves forward, and the apply loop reports the entries that are written behind it.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::base::{DerivedState, NodeContext, keys};
@@ -61,7 +62,7 @@ fn prefix_between(scope: Scope, cursor: Option<&str>, end_ms: u64) -> KeyPrefix 
 
 impl DerivedState for QueueReader {
     fn invalidate(&self, changed: &[&RowKey]) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some(horizon_ms) = state.horizon_ms else { return };
         let now_ms = self.clock.now().0;
         for &key in changed {
@@ -78,7 +79,7 @@ impl DerivedState for QueueReader {
     }
 
     fn invalidate_all(&self) {
-        *self.state() = State::default();
+        *self.state.lock() = State::default();
         self.due_soon.notify_one();
     }
 }
@@ -90,10 +91,6 @@ impl QueueReader {
         reader
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns entries that have become due since the last call.
     ///
     /// # Errors
@@ -101,7 +98,7 @@ impl QueueReader {
     pub(crate) fn read_due(&self, ctx: &NodeContext) -> Result<DueEntries, BarrierError> {
         let now_ms = ctx.now().0;
         // The state changes before the read view is taken, so each entry is in the view or is reported.
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.horizon_ms = state.horizon_ms.max(Some(now_ms));
         let changed: Vec<RowKey> = state.changed.extract_if(.., |key| due_ms(&key.path) <= now_ms).collect();
         let must_scan = state.next_ms <= now_ms;
@@ -116,13 +113,13 @@ impl QueueReader {
                 rows.push(key);
             }
         }
-        let pause = Duration::from_millis(self.state().next_ms.saturating_sub(now_ms));
+        let pause = Duration::from_millis(self.state.lock().next_ms.saturating_sub(now_ms));
         Ok(DueEntries { rows, pause: pause.min(PAUSE_MAX) })
     }
 
     /// Returns a page of due entries after the cursor, and moves the cursor.
     fn scan(&self, view: &dyn ReadView, now_ms: u64) -> Result<Vec<RowKey>, BarrierError> {
-        let cursor = self.state().cursor.clone();
+        let cursor = self.state.lock().cursor.clone();
         let end_ms = now_ms + LOOKAHEAD_MS;
         let page = view.list(&prefix_between(self.scope, cursor.as_deref(), end_ms), cursor.as_deref(), PAGE_ROWS)?;
         let (due, later) = page.split_at(page.partition_point(|path| due_ms(path) <= now_ms));
@@ -130,7 +127,7 @@ impl QueueReader {
             Some(last) if due.len() == PAGE_ROWS => (last.clone(), now_ms),
             _ => (keys::expiration(now_ms + 1, "").path, later.first().map_or(end_ms, |path| due_ms(path))),
         };
-        let mut state = self.state();
+        let mut state = self.state.lock();
         // Without a horizon, the state was replaced during the scan.
         if state.horizon_ms.is_some() {
             state.cursor = state.cursor.take().max(Some(cursor));

@@ -4,8 +4,10 @@
 //! deleted, and two sites may revoke the same lease.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
+
+use parking_lot::MutexGuard;
 
 use super::lookup::{LeaseRecord, find};
 use super::revoke::is_portable_secret;
@@ -124,7 +126,7 @@ impl LeaseManager {
     }
 
     fn removals(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.removals.lock().unwrap_or_else(PoisonError::into_inner)
+        self.removals.lock()
     }
 }
 
@@ -149,9 +151,10 @@ impl Drop for RemovalGuard {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
     use std::sync::atomic::Ordering;
-    use std::sync::{Arc, Mutex};
 
+    use parking_lot::Mutex;
     use serde_json::json;
 
     use super::*;
@@ -184,7 +187,7 @@ mod tests {
             false
         }
         fn own_id(&self) -> String {
-            (*self.0.lock().unwrap()).to_owned()
+            (*self.0.lock()).to_owned()
         }
         fn is_streaming(&self, _: &str) -> bool {
             false
@@ -219,7 +222,7 @@ mod tests {
     async fn a_lease_that_a_successor_cannot_revoke_is_listed_until_its_owner_returns() {
         let (fixture, site, id) = with_lease().await;
         let listed = async || fixture.data(&fixture.root, Operation::Read, "sys/leases/count", json!({"type": "irrevocable"})).await;
-        *site.0.lock().unwrap() = "successor";
+        *site.0.lock() = "successor";
         fixture.mounts.fails.store(true, Ordering::Relaxed);
         for _ in 0..10 {
             fixture.node.clock.advance(600);
@@ -227,11 +230,11 @@ mod tests {
         }
         assert_eq!(listed().await["lease_count"], 1);
 
-        *site.0.lock().unwrap() = "owner";
+        *site.0.lock() = "owner";
         fixture.mounts.fails.store(false, Ordering::Relaxed);
         fixture.node.clock.advance(600);
         fixture.sweep().await;
-        assert_eq!(*fixture.mounts.revoked.lock().unwrap(), [id]);
+        assert_eq!(*fixture.mounts.revoked.lock(), [id]);
         assert_eq!(listed().await["lease_count"], 0);
     }
 

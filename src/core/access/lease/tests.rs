@@ -46,11 +46,11 @@ async fn a_lease_is_renewed_and_ends() {
     world.call(Some(root), Update, "sys/leases/renew", json!({"lease_id": made.id, "increment": 50})).await.unwrap();
     world.node.clock.advance(40);
     world.sweep().await;
-    assert!(world.mounts.revoked.lock().unwrap().is_empty());
+    assert!(world.mounts.revoked.lock().is_empty());
     world.node.clock.advance(10);
     assert_eq!(world.refused(root, "sys/leases/renew", json!({"lease_id": made.id})).await, "lease expired");
     world.sweep().await;
-    assert_eq!(world.mounts.revoked.lock().unwrap().as_slice(), std::slice::from_ref(&made.id));
+    assert_eq!(world.mounts.revoked.lock().as_slice(), std::slice::from_ref(&made.id));
     assert_eq!(world.rows("sys/lease/"), 0);
     assert_eq!(world.refused(root, "sys/leases/renew", json!({"lease_id": made.id})).await, "lease not found");
     assert_eq!(world.refused(root, "sys/leases/lookup", json!({"lease_id": made.id})).await, "invalid lease");
@@ -66,7 +66,7 @@ async fn a_node_that_is_active_again_ends_what_comes_due() {
         assert!(expirer.start().await.is_ok());
         world.node.clock.advance(10);
         let ended = async {
-            while world.mounts.revoked.lock().unwrap().len() < times {
+            while world.mounts.revoked.lock().len() < times {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };
@@ -83,7 +83,7 @@ async fn leases_end_with_their_token() {
     let two = lease(&world, &world.root, "db/creds/a", 1000).await;
     world.call(Some(&world.root), Update, "auth/token/revoke", json!({"token": token.expose()})).await.unwrap();
     world.sweep().await;
-    assert_eq!(*world.mounts.revoked.lock().unwrap(), [one.id]);
+    assert_eq!(*world.mounts.revoked.lock(), [one.id]);
     assert!(world.call(Some(&world.root), Update, "sys/leases/lookup", json!({"lease_id": two.id})).await.is_ok());
 }
 
@@ -107,7 +107,7 @@ async fn prefixes_are_revoked_whole_tokens_too() {
     lease(&world, root, "dbx/creds/a", 1000).await;
     let token = world.token(root, "auth/token/create", json!({"policies": ["a"]})).await;
     world.call(Some(root), Update, "sys/leases/revoke-prefix/db", json!({})).await.unwrap();
-    assert_eq!(world.mounts.revoked.lock().unwrap().len(), 120);
+    assert_eq!(world.mounts.revoked.lock().len(), 120);
     assert!(world.find(&token).is_some());
     world.call(Some(root), Update, "sys/revoke-prefix/auth/token/", json!({})).await.unwrap();
     assert!(world.find(&token).is_none());
@@ -169,9 +169,9 @@ async fn what_was_carried_out_is_written_with_the_end_of_its_intent() {
     assert_eq!((world.rows("sys/intent/"), world.rows("test/carried-out")), (0, 1));
     world.node.clock.advance(100);
     world.sweep().await;
-    assert!(world.mounts.revoked.lock().unwrap().is_empty());
+    assert!(world.mounts.revoked.lock().is_empty());
     world.call(Some(&world.root), Update, "sys/leases/revoke", json!({"lease_id": id})).await.unwrap();
-    assert_eq!(*world.mounts.revoked.lock().unwrap(), [id]);
+    assert_eq!(*world.mounts.revoked.lock(), [id]);
 }
 
 #[tokio::test]
@@ -184,10 +184,10 @@ async fn a_lease_whose_credentials_could_not_be_made_is_revoked() {
     // The node stopped before the task ran, or before its result was stored.
     let left = intended(&world, json!({"create": "v-app"})).await;
     world.sweep().await;
-    assert_eq!(*world.mounts.revoked.lock().unwrap(), [failing]);
+    assert_eq!(*world.mounts.revoked.lock(), [failing]);
     world.node.clock.advance(61);
     world.sweep().await;
-    assert_eq!(world.mounts.revoked.lock().unwrap().last(), Some(&left));
+    assert_eq!(world.mounts.revoked.lock().last(), Some(&left));
     assert_eq!((world.rows("sys/intent/"), world.rows("sys/lease/id/db"), world.rows("half/done")), (0, 0, 0));
 }
 
@@ -256,7 +256,7 @@ async fn a_held_cluster_revokes_no_leases_until_it_goes_live() {
         let refused = world.call(Some(&world.root), Update, path, json!({ "lease_id": of_token.id })).await.unwrap_err();
         assert!(refused.to_string().contains("held after a move"), "{refused}");
     }
-    assert!(world.mounts.revoked.lock().unwrap().is_empty());
+    assert!(world.mounts.revoked.lock().is_empty());
     assert_eq!(count_due(&world.node.context.begin().unwrap(), world.now()).unwrap(), 301);
 
     let go_live = |txn: &mut Txn| {
@@ -265,5 +265,5 @@ async fn a_held_cluster_revokes_no_leases_until_it_goes_live() {
     };
     world.write(go_live).await.unwrap();
     world.sweep().await;
-    assert_eq!(world.mounts.revoked.lock().unwrap().len(), 301);
+    assert_eq!(world.mounts.revoked.lock().len(), 301);
 }

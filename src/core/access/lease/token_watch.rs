@@ -1,7 +1,9 @@
 //! Ends the local leases of portable tokens. The primary sweeps those tokens, so each site watches their rows.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::LeaseManager;
 use super::queue_reader::PAUSE_MAX;
@@ -42,7 +44,7 @@ impl TokenWatch {
     }
 
     fn changed(&self) -> MutexGuard<'_, Option<BTreeSet<String>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the tokens that may have been revoked since the last call.

@@ -1,8 +1,9 @@
 //! Bounds the background revocations of each mount. Jobs and expiration share its workers.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(super) const WORKERS_PER_MOUNT: usize = 16;
@@ -27,7 +28,7 @@ struct KeyedSemaphore<const PERMITS: usize>(Mutex<HashMap<String, Arc<Semaphore>
 
 impl<const PERMITS: usize> KeyedSemaphore<PERMITS> {
     fn semaphores(&self) -> MutexGuard<'_, HashMap<String, Arc<Semaphore>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     async fn acquire<'a>(&'a self, key: &'a str) -> KeyGuard<'a, PERMITS> {

@@ -2,7 +2,7 @@
 //!
 //! Deleted rows are noticed only at the next count, so no failed login has to write a shared counter.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
@@ -29,7 +29,7 @@ impl NameBudget {
 
     /// Takes a slot for a new name. If the transaction isn't committed, the slot is lost until the next count.
     pub(super) fn take(&self, txn: &Txn, now: Timestamp) -> Result<bool, BarrierError> {
-        let mut counted = self.0.lock().expect("no holder of this lock panics");
+        let mut counted = self.0.lock();
         if counted.left == 0 && counted.at.is_none_or(|at| now.0.abs_diff(at.0) >= COUNT_AGAIN_MS) {
             let most = counted.most;
             counted.left = most.saturating_sub(txn.stored_paths(&keys::lockouts_seen(), None, most)?.len());
@@ -45,12 +45,12 @@ impl NameBudget {
 
     /// Discards the count, because another node was active and may have written names.
     pub(super) fn reset(&self) {
-        let mut counted = self.0.lock().expect("no holder of this lock panics");
+        let mut counted = self.0.lock();
         (counted.left, counted.at) = (0, None);
     }
 
     #[cfg(test)]
     pub(super) fn shrink(&self, most: usize) {
-        *self.0.lock().unwrap() = BudgetState { most, left: 0, at: None };
+        *self.0.lock() = BudgetState { most, left: 0, at: None };
     }
 }

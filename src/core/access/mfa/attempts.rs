@@ -1,7 +1,8 @@
 //! Limits failed attempts at passcodes per entity and method.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+
+use parking_lot::Mutex;
 
 use super::rows::TotpMethod;
 use coffer_types::Timestamp;
@@ -20,12 +21,10 @@ struct FailedAttempts {
     until: u64,
 }
 
-const UNPOISONED: &str = "no holder of this lock panics";
-
 impl Attempts {
     /// Checks whether another attempt is allowed. The error is the number of seconds to wait.
     pub(super) fn may_try(&self, entity: &str, method: &TotpMethod, now: Timestamp) -> Result<(), u64> {
-        let failures = self.0.lock().expect(UNPOISONED);
+        let failures = self.0.lock();
         let failed = failures.get(&(entity.to_owned(), method.id.clone())).filter(|failed| failed.until > now.secs());
         match failed {
             Some(failed) if failed.count >= method.max_validation_attempts => Err(failed.until - now.secs()),
@@ -34,7 +33,7 @@ impl Attempts {
     }
 
     pub(super) fn record_failure(&self, entity: &str, method: &TotpMethod, now: Timestamp) {
-        let mut failures = self.0.lock().expect(UNPOISONED);
+        let mut failures = self.0.lock();
         if failures.len() >= PAIRS_MAX {
             failures.retain(|_, failed| failed.until > now.secs());
         }
@@ -48,6 +47,6 @@ impl Attempts {
     }
 
     pub(super) fn record_success(&self, entity: &str, method: &TotpMethod) {
-        self.0.lock().expect(UNPOISONED).remove(&(entity.to_owned(), method.id.clone()));
+        self.0.lock().remove(&(entity.to_owned(), method.id.clone()));
     }
 }

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::net::IpAddr;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quick_cache::sync::Cache;
 use serde_json::Value;
@@ -29,8 +29,6 @@ const PASSCODE_BYTES_MAX: usize = 128;
 const TEXT_MAX: usize = 400;
 /// All characters except the unreserved ones of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-
-const UNPOISONED: &str = "no holder of this lock panics";
 
 /// Decision of a provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,14 +101,14 @@ struct CallGuard<'a>(&'a ProviderCalls, &'a UserMethod);
 impl<'a> CallGuard<'a> {
     /// Returns `None` if another request calls the provider for the same user.
     fn new(calls: &'a ProviderCalls, user: &'a UserMethod) -> Option<Self> {
-        let is_first = calls.running.lock().expect(UNPOISONED).insert(user.clone());
+        let is_first = calls.running.lock().insert(user.clone());
         is_first.then(|| Self(calls, user))
     }
 }
 
 impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
-        self.0.running.lock().expect(UNPOISONED).remove(self.1);
+        self.0.running.lock().remove(self.1);
     }
 }
 

@@ -8,7 +8,9 @@
 //! A lease counts only for the most specific quota: leases with quotas of their own are subtracted from the wider one.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::rules::{LeaseCount, QuotaTarget};
 use crate::base::{NodeContext, WriteError, keys, portable};
@@ -97,7 +99,7 @@ impl LeaseCounts {
     }
 
     fn under_way(&self) -> MutexGuard<'_, BTreeSet<RowKey>> {
-        self.under_way.lock().expect("no holder of this lock panics")
+        self.under_way.lock()
     }
 
     /// Returns the number of leases that count for `quota`. `None` if they aren't counted yet.

@@ -14,9 +14,10 @@ mod table;
 
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use arc_swap::Guard;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -99,7 +100,7 @@ impl QuotaManager {
             interval_ms: rule.interval_secs.max(1).saturating_mul(1000),
             block_ms: rule.block_secs.saturating_mul(1000),
         };
-        self.clients.lock().expect("no holder of this lock panics").count_request(Client { rule: limit.id, who, kind }, limits, now)
+        self.clients.lock().count_request(Client { rule: limit.id, who, kind }, limits, now)
     }
 }
 

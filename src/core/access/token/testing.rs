@@ -1,10 +1,11 @@
 //! Test fixture: tokens, policies, leases and response wrapping on a core in memory, called through their APIs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use serde_json::{Map, Value};
 
 use super::{TokenSpec, TokenStore, ValidToken};
@@ -45,7 +46,7 @@ impl MountDirectory for TestMounts {
             txn.put(RowKey::local("half/done"), Secret::new(vec![1]));
             return Err(EngineError::Internal("the database is away".to_owned()));
         }
-        self.revoked.lock().unwrap().push(lease.id.clone());
+        self.revoked.lock().push(lease.id.clone());
         Ok(())
     }
     async fn run_external_task(
@@ -71,7 +72,7 @@ impl MountDirectory for TestMounts {
         (!path.starts_with("gone/")).then_some(TtlLimits { default: Ttl(3600), max: Ttl(36_000) })
     }
     fn is_gone(&self, mount_id: &str) -> bool {
-        *self.gone.lock().unwrap() == mount_id
+        *self.gone.lock() == mount_id
     }
 }
 

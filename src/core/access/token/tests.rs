@@ -86,7 +86,7 @@ async fn a_login_ends_with_its_auth_method_and_so_does_what_was_made_with_it() {
     let child = world.make(TokenSpec { parent: Some(logins[0].key.clone()), ttl: Ttl(60), ..TokenSpec::default() }).await;
     let tokens = [&logins[0].token, &logins[1].token, &child];
     assert!(tokens.iter().all(|token| world.find(token).is_some()));
-    *world.mounts.gone.lock().unwrap() = mount.id.to_string();
+    *world.mounts.gone.lock() = mount.id.to_string();
     assert!(tokens.iter().all(|token| world.find(token).is_none()));
     assert!(world.find(&world.root).is_some());
 }

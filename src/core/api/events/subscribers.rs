@@ -1,8 +1,9 @@
 //! Subscribed clients, each with a bounded queue of the events that it has selected.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 
 use super::Event;
@@ -61,11 +62,11 @@ pub(super) struct Subscribers(RwLock<Vec<Subscriber>>);
 
 impl Subscribers {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).is_empty()
+        self.0.read().is_empty()
     }
 
     pub(super) fn add(&self, client_id: String, selector: Selector) -> Result<Receiver<Arc<EncodedEvent>>, EngineError> {
-        let mut subscribers = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut subscribers = self.0.write();
         subscribers.retain(|subscriber| !subscriber.queue.is_closed());
         if subscribers.iter().filter(|subscriber| subscriber.client_id == client_id).count() >= SUBSCRIPTIONS_PER_CLIENT_MAX {
             return Err(EngineError::TooMany(format!("this client has {SUBSCRIPTIONS_PER_CLIENT_MAX} subscriptions to events already")));
@@ -80,8 +81,10 @@ impl Subscribers {
 
     /// Queues an event. Ends subscriptions whose queue is full, so that their clients notice the gap.
     pub(super) fn send(&self, encoded: &Arc<EncodedEvent>) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).retain(|Subscriber { selector, queue, .. }| {
-            if selector.selects(&encoded.event) { queue.try_send(encoded.clone()).is_ok() } else { !queue.is_closed() }
-        });
+        self.0.write().retain(
+            |Subscriber { selector, queue, .. }| {
+                if selector.selects(&encoded.event) { queue.try_send(encoded.clone()).is_ok() } else { !queue.is_closed() }
+            },
+        );
     }
 }

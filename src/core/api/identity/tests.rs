@@ -255,9 +255,8 @@ async fn a_passcode_is_valid_once_in_all_clusters() {
         test.node.clock.advance(60);
         let data = Some(object(json!({ "used_before": used_before })));
         let position = test.core.context().store.positions().performance;
-        *test.upstream.primary.lock().unwrap() =
-            Some(PrimaryWriteResponse { status: 200, data, position, ..PrimaryWriteResponse::default() });
+        *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 200, data, position, ..PrimaryWriteResponse::default() });
         assert_eq!(login().await.is_ok(), expected);
-        assert_eq!(test.upstream.requests.lock().unwrap().last().unwrap().path, "sys/internal/mfa/use");
+        assert_eq!(test.upstream.requests.lock().last().unwrap().path, "sys/internal/mfa/use");
     }
 }

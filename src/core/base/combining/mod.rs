@@ -11,10 +11,11 @@ mod view;
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, SetOnce};
 
 use super::row_locks::RowLockGuard;
@@ -66,7 +67,7 @@ pub(super) struct CommitGroup {
 
 impl CommitGroup {
     fn batch(&self) -> MutexGuard<'_, Option<CombinedBatch>> {
-        self.batch.lock().unwrap_or_else(PoisonError::into_inner)
+        self.batch.lock()
     }
 
     /// Closes the group, and waits for its outcome.
@@ -109,7 +110,7 @@ impl Drop for ProposerGuard<'_> {
 
 impl Combiner {
     fn groups(&self) -> MutexGuard<'_, BTreeMap<RowKey, Arc<CommitGroup>>> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+        self.groups.lock()
     }
 
     /// Reports whether a group should begin with `batch`.

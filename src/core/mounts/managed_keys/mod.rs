@@ -5,9 +5,10 @@
 mod provider;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{CachedTable, MountedEngine};
@@ -68,15 +69,11 @@ impl KeyRegistry {
 
     /// Drops all credentials.
     pub(super) fn clear(&self) {
-        self.clients().clear();
+        self.clients.lock().clear();
     }
 
     pub(crate) fn evict(&self, namespace: &Namespace, name: &str) {
-        self.clients().remove(&(namespace.id.clone(), name.to_owned()));
-    }
-
-    fn clients(&self) -> MutexGuard<'_, HashMap<(NamespaceId, String), Arc<KeyClient>>> {
-        self.clients.lock().unwrap_or_else(PoisonError::into_inner)
+        self.clients.lock().remove(&(namespace.id.clone(), name.to_owned()));
     }
 
     fn begin(&self) -> Result<Txn, EngineError> {
@@ -94,7 +91,7 @@ impl KeyRegistry {
     }
 
     fn client(&self, namespace: &Namespace, entry: &KeyEntry) -> Result<Arc<KeyClient>, EngineError> {
-        let (mut clients, key) = (self.clients(), (namespace.id.clone(), entry.name.clone()));
+        let (mut clients, key) = (self.clients.lock(), (namespace.id.clone(), entry.name.clone()));
         if let Some(client) = clients.get(&key).filter(|client| client.entry.version == entry.version) {
             return Ok(client.clone());
         }

@@ -1,9 +1,10 @@
 //! The managed keys of one mount: those of its namespace that allow any mount, or that the mount lists.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 
 use super::{KeyRegistry, entries};
 use crate::base::keys;
@@ -71,7 +72,7 @@ impl ManagedKeyProvider for MountKeys {
         };
         let client = self.registry.client(&self.namespace, &self.permitted(key, usage)?)?;
         let outcome = self.registry.guarded(&self.namespace, &client, client.run(key, operation)).await;
-        let mut unavailable = self.unavailable.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unavailable = self.unavailable.lock();
         match outcome {
             Err(EngineError::Unavailable(_)) => unavailable.insert(key.name.clone()),
             _ => unavailable.remove(&key.name),
@@ -80,6 +81,6 @@ impl ManagedKeyProvider for MountKeys {
     }
 
     fn unavailable(&self) -> Vec<String> {
-        self.unavailable.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        self.unavailable.lock().iter().cloned().collect()
     }
 }

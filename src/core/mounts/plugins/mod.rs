@@ -10,8 +10,9 @@ mod services;
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Once, OnceLock, Weak};
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
@@ -72,10 +73,6 @@ impl Plugins {
         Self { host, databases, context, table, registry: Mutex::default(), forwarder: OnceLock::new() }
     }
 
-    fn registry(&self) -> MutexGuard<'_, Registry> {
-        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the plugin of the committed row at `key`, with these settings from now on.
     pub(super) fn open(&self, class: MountClass, mount: &Mount, key: RowKey, row: &MountEntry) -> Arc<MountedPlugin> {
         let settings = Arc::new(Settings { class, mount: mount.clone(), key, row: row.clone() });
@@ -84,7 +81,7 @@ impl Plugins {
             let supervisor = Arc::new(PluginMount::new(self.host.clone(), &row.kind, class, services.clone()));
             Arc::new(MountedPlugin { supervisor, services, started: Once::new() })
         };
-        let plugin = self.registry().mounts.entry(mount.id.clone()).or_insert_with(create).clone();
+        let plugin = self.registry.lock().mounts.entry(mount.id.clone()).or_insert_with(create).clone();
         let before = plugin.services.settings.swap(settings);
         let reload_id = |row: &MountEntry| row.plugin.as_ref().map(|plugin| plugin.reload_id.clone());
         if reload_id(&before.row) != reload_id(row) {
@@ -105,7 +102,7 @@ impl Plugins {
 
     /// Starts the plugins of `router`, and stops all others. It must be published first, or they would miss invalidations.
     pub(super) fn reconcile(&self, router: &Router) {
-        let Registry { runtime, mounts } = &mut *self.registry();
+        let Registry { runtime, mounts } = &mut *self.registry.lock();
         mounts.extract_if(|id, _| router.revoker(id.as_str()).is_none()).for_each(|(_, plugin)| plugin.supervisor.stop());
         let Some(runtime) = runtime else { return };
         for plugin in mounts.values() {
@@ -114,12 +111,12 @@ impl Plugins {
     }
 
     pub(super) fn activate(&self) {
-        self.registry().runtime = Some(Handle::current());
+        self.registry.lock().runtime = Some(Handle::current());
     }
 
     /// Reports whether this node runs plugins.
     pub fn is_active(&self) -> bool {
-        self.registry().runtime.is_some()
+        self.registry.lock().runtime.is_some()
     }
 
     /// Fails on a standby, which then forwards the request.
@@ -136,7 +133,7 @@ impl Plugins {
     }
 
     pub(super) fn deactivate(&self) {
-        let registry = std::mem::take(&mut *self.registry());
+        let registry = std::mem::take(&mut *self.registry.lock());
         registry.mounts.values().for_each(|plugin| plugin.supervisor.stop());
     }
 }

@@ -6,10 +6,11 @@ mod dead_servers;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, keys};
@@ -130,15 +131,11 @@ impl Autopilot {
         Arc::new(Self { ctx, seen: Mutex::default(), task: BackgroundTask::default() })
     }
 
-    fn seen(&self) -> MutexGuard<'_, BTreeMap<NodeId, (bool, Timestamp)>> {
-        self.seen.lock().expect("no holder of this lock panics")
-    }
-
     /// Returns the nodes, with the time since which each has had its present health.
     fn look(&self, settings: &Map<String, Value>) -> Vec<(Server, Timestamp)> {
         let now = self.ctx.now();
         let servers = judge(&self.ctx.raft.status().borrow(), &self.ctx.raft.contacts(), Thresholds::of(settings));
-        let mut seen = self.seen();
+        let mut seen = self.seen.lock();
         seen.retain(|id, _| servers.iter().any(|server| server.peer.id == *id));
         let since = |server: Server| {
             let (was, since) = seen.entry(server.peer.id).or_insert((server.is_healthy, now));
@@ -215,7 +212,7 @@ impl ActiveNodeService for Arc<Autopilot> {
         metrics::gauge!(FAILURE_TOLERANCE).set(f64::NAN);
         let names: BTreeMap<NodeId, String> =
             self.ctx.raft.status().borrow().peers.iter().map(|peer| (peer.id, peer.member.name.clone())).collect();
-        for (id, _) in std::mem::take(&mut *self.seen()) {
+        for (id, _) in std::mem::take(&mut *self.seen.lock()) {
             if let Some(name) = names.get(&id) {
                 metrics::gauge!(NODE_HEALTHY, "node_id" => name.clone()).set(f64::NAN);
             }

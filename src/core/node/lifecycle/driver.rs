@@ -2,12 +2,13 @@
 
 use std::fmt;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -90,18 +91,18 @@ impl Lifecycle {
 
     /// Returns when this node became active, if it is.
     pub fn active_since(&self) -> Option<Timestamp> {
-        *self.active_since.lock().expect("no holder of this lock panics")
+        *self.active_since.lock()
     }
 
     /// Returns how long this node, which could forward requests, has known no active node.
     pub fn without_active_for(&self) -> Option<Duration> {
-        self.nobody_since.lock().expect("no holder of this lock panics").map(|since| since.elapsed())
+        self.nobody_since.lock().map(|since| since.elapsed())
     }
 
     /// Returns the time since this node was active, or standby of an active node; `None` if it never was since it started. A node that
     /// leads only for a moment, as sealed nodes do, doesn't count.
     pub fn active_seen_ago(&self) -> Option<Duration> {
-        let (since, seen) = *self.seen.lock().expect("no holder of this lock panics");
+        let (since, seen) = *self.seen.lock();
         if counts_as_active(&self.node_state.borrow(), since) { Some(Duration::ZERO) } else { seen.map(|seen| seen.elapsed()) }
     }
 
@@ -119,7 +120,7 @@ impl Lifecycle {
     /// Steps down: transfers leadership if another node can take it, and doesn't take it back for a while. Returns at once.
     pub fn step_down(&self) {
         {
-            let mut rest = self.rest.lock().expect("no holder of this lock panics");
+            let mut rest = self.rest.lock();
             *rest = (rest.0 + 1, Some(Instant::now() + STEP_DOWN_COOLDOWN));
         }
         metrics::counter!(super::metrics::STEP_DOWNS).increment(1);
@@ -149,7 +150,7 @@ impl Lifecycle {
 
     /// Returns the number of step-down requests, and the end of the present cooldown, if there is one.
     fn rest(&self, now: Instant) -> Option<(u64, Instant)> {
-        let (times, until) = *self.rest.lock().expect("no holder of this lock panics");
+        let (times, until) = *self.rest.lock();
         until.filter(|until| now < *until).map(|until| (times, until))
     }
 
@@ -182,17 +183,17 @@ impl Lifecycle {
     fn announce(&self, node_state: NodeState) {
         let is_active = node_state == NodeState::Active;
         let now = self.ctx.now();
-        let before = std::mem::replace(&mut *self.active_since.lock().expect("no holder of this lock panics"), is_active.then_some(now));
+        let before = std::mem::replace(&mut *self.active_since.lock(), is_active.then_some(now));
         if let Some(since) = before.filter(|_| !is_active) {
             metrics::histogram!(super::metrics::LEADERSHIP_LOST).record(coffer_telemetry::millis(now.since(since)));
         }
         {
-            let mut nobody_since = self.nobody_since.lock().expect("no holder of this lock panics");
+            let mut nobody_since = self.nobody_since.lock();
             let is_nobody = node_state == NodeState::Standby { active: None };
             *nobody_since = is_nobody.then(|| nobody_since.unwrap_or_else(Instant::now));
         }
         {
-            let mut seen = self.seen.lock().expect("no holder of this lock panics");
+            let mut seen = self.seen.lock();
             let was_active = counts_as_active(&self.node_state.borrow(), seen.0);
             *seen = (Some(Instant::now()), if was_active { Some(Instant::now()) } else { seen.1 });
         }

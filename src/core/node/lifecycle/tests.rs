@@ -1,8 +1,9 @@
 //! Lifecycle of a node in memory.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
@@ -19,11 +20,11 @@ impl ActiveNodeService for Part {
         self.0
     }
     async fn start(&self) -> Result<(), StartError> {
-        self.1.lock().unwrap().push(format!("start {}", self.0));
+        self.1.lock().push(format!("start {}", self.0));
         Ok(())
     }
     async fn stop(&self) {
-        self.1.lock().unwrap().push(format!("stop {}", self.0));
+        self.1.lock().push(format!("stop {}", self.0));
     }
 }
 
@@ -54,7 +55,7 @@ async fn parts_start_in_order_on_the_active_node_and_stop_in_reverse() {
     shutdown.cancel();
     task.await.unwrap();
     let run = ["start a", "start b", "stop b", "stop a"];
-    assert_eq!(*log.lock().unwrap(), run.repeat(3));
+    assert_eq!(*log.lock(), run.repeat(3));
 }
 
 #[tokio::test]

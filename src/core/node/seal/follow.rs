@@ -1,6 +1,8 @@
 //! Follows changes of the keys by other nodes or clusters: rotation, and the adoption of a primary's keys.
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
+
+use parking_lot::MutexGuard;
 
 use super::{Seal, SealError};
 use crate::base::{DerivedState, RootKey, RowSet, UnsealedKeys, keys};

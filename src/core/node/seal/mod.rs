@@ -37,9 +37,10 @@ mod unsealer;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 pub use attempts::ShareOperationsReset;
@@ -244,7 +245,7 @@ impl Seal {
     }
 
     fn taking(&self) -> MutexGuard<'_, ()> {
-        self.taking.lock().expect("no holder of this lock panics")
+        self.taking.lock()
     }
 
     pub(super) fn ctx(&self) -> &Arc<NodeContext> {
@@ -286,7 +287,7 @@ impl Seal {
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().expect("no holder of this lock panics")
+        self.progress.lock()
     }
 
     /// Returns an error unless this node is unsealed and leads.

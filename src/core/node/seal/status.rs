@@ -77,7 +77,7 @@ impl Seal {
         let cluster = ClusterIdentity::of(&self.ctx);
         let kind = self.present_seal()?.map_or_else(|| self.seals.current.kind().to_owned(), |(kind, _)| kind);
         let is_auto = kind != SHAMIR;
-        let trouble = self.auto.trouble.lock().expect("no holder of this lock panics").clone();
+        let trouble = self.auto.trouble.lock().clone();
         let unrecovered_writes = self.ctx.raft.unrecovered_writes().filter(|_| self.ctx.raft.status().borrow().is_removed);
         let trouble = trouble.map(|reason| format!("auto-unseal does not work: {reason}"));
         let to_copy = unrecovered_writes.filter(|writes| *writes > 0).map(|writes| {

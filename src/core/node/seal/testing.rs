@@ -1,10 +1,11 @@
 //! Nodes in memory with a seal, for tests of seal, join and lifecycle.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -56,7 +57,7 @@ pub struct Net {
 #[async_trait]
 impl JoinClient for Net {
     async fn post(&self, target: &JoinTarget, path: &str, body: Value) -> Result<Value, String> {
-        let joins = self.leaders.lock().unwrap().get(&target.leader_api_addr).cloned().ok_or("connection refused")?;
+        let joins = self.leaders.lock().get(&target.leader_api_addr).cloned().ok_or("connection refused")?;
         let text = |field: &str| body[field].as_str().unwrap_or_default().to_owned();
         let name = text("server_id");
         let response = if path.ends_with("challenge") {
@@ -82,7 +83,7 @@ impl Net {
     /// Copies one node's state to another.
     pub fn send_state(&self, from: &str, to: &str) {
         let (from, to) = {
-            let joiners = self.joiners.lock().unwrap();
+            let joiners = self.joiners.lock();
             (joiners[from].1.clone(), joiners[to].0.clone())
         };
         copy(&from, &to);
@@ -90,7 +91,7 @@ impl Net {
 
     /// Adds `name` to the group that it joined.
     fn seat(&self, name: &str, is_voter: bool) {
-        let joiner = self.joiners.lock().unwrap()[name].0.clone();
+        let joiner = self.joiners.lock()[name].0.clone();
         let member = Member { name: name.to_owned(), ..Member::default() };
         joiner.seat(Peer { id: NodeId::of_name(name), member, is_voter });
     }
@@ -136,7 +137,7 @@ impl Node {
     /// Restarts the process of this node, with these seals in its configuration.
     pub fn restart(self, net: &Arc<Net>, seals: UnsealerSet) -> Self {
         let name = self.seal.me().name.clone();
-        let reached = net.joiners.lock().unwrap()[&name].clone();
+        let reached = net.joiners.lock()[&name].clone();
         Self::on(net, &name, seals, reached)
     }
 
@@ -160,8 +161,8 @@ impl Node {
         let caches: Arc<dyn ApplyObserver> = ctx.caches.clone();
         raft.watch(Arc::downgrade(&caches));
         let joins = JoinHandler::new(ctx.clone(), seal.clone());
-        net.leaders.lock().unwrap().insert(name.to_owned(), joins.clone());
-        net.joiners.lock().unwrap().insert(name.to_owned(), (raft.clone(), store));
+        net.leaders.lock().insert(name.to_owned(), joins.clone());
+        net.joiners.lock().insert(name.to_owned(), (raft.clone(), store));
         Self { seal, ctx, raft, joins }
     }
 

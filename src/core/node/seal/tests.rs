@@ -454,7 +454,7 @@ async fn a_voter_that_joins_with_nothing_is_removed_first() {
     joiner.find("a").await.unwrap();
     let refused = joiner.unseal(&answer.keys[0]).await.unwrap_err();
     assert!(refused.contains("give this one another node_id"), "{refused}");
-    assert!(leader.raft.removed.lock().unwrap().is_empty());
+    assert!(leader.raft.removed.lock().is_empty());
     leader.raft.has_peer_contact.store(false, std::sync::atomic::Ordering::Relaxed);
     joiner.find("a").await.unwrap();
     // Until the member is removed, it gets no certificate, so it can't serve Raft.
@@ -465,5 +465,5 @@ async fn a_voter_that_joins_with_nothing_is_removed_first() {
     leader.raft.rejects_removals.store(false, std::sync::atomic::Ordering::Relaxed);
     joiner.find("a").await.unwrap();
     joiner.unseal_all(&answer.keys).await;
-    assert!(joiner.seal.identity().current().is_some() && leader.raft.removed.lock().unwrap().contains(&id));
+    assert!(joiner.seal.identity().current().is_some() && leader.raft.removed.lock().contains(&id));
 }

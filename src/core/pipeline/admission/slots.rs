@@ -3,9 +3,9 @@
 //! A request's latency follows from the work that is in progress, in the runtime and in the Raft log. With that work bounded, a flood
 //! waits in its own queue. Not here: rate limits (`rate_limit`), when a request releases its slot (`coffer_pool::Slot`).
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::Admission;
@@ -66,7 +66,7 @@ impl AdmissionController {
 
     /// Records a request, and reports whether several namespaces are active.
     fn record_activity(&self, namespace: u64) -> bool {
-        let mut activity = self.activity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut activity = self.activity.lock();
         if activity.latest.replace(namespace).is_some_and(|latest| latest != namespace) {
             activity.changed_at = Some(Instant::now());
         }

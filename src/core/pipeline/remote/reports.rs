@@ -303,8 +303,7 @@ mod tests {
         secondary.take_role(ReplicationRole::Secondary { set: set.clone(), generation, sync: SyncState::Streaming }).await;
         let answers = |status: u16| {
             let position = secondary.node.store.positions().performance;
-            *secondary.upstream.primary.lock().unwrap() =
-                Some(PrimaryWriteResponse { status, position, ..PrimaryWriteResponse::default() });
+            *secondary.upstream.primary.lock() = Some(PrimaryWriteResponse { status, position, ..PrimaryWriteResponse::default() });
         };
         answers(403);
         let mounted = mount(&secondary, "watch/");
@@ -317,7 +316,7 @@ mod tests {
         );
         secondary.upstream.is_revoked.store(true, Ordering::Relaxed);
         assert!(matches!(secondary.core.pipeline.reporter.publish_report(&mounted).await, Err(RequestError::UpstreamUnreachable { .. })));
-        let asked = secondary.upstream.requests.lock().unwrap().clone();
+        let asked = secondary.upstream.requests.lock().clone();
         assert_eq!((asked.len(), asked[1].path.as_str()), (3, "sys/internal/mounts/report"));
 
         // Only a primary accepts reports.

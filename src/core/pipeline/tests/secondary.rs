@@ -21,8 +21,7 @@ async fn each_outage_of_the_primary_has_its_own_duration() {
         while test.core.pipeline.stages.primary.circuit_breaker.lost_since().is_none() {
             tokio::task::yield_now().await;
         }
-        *test.upstream.primary.lock().unwrap() =
-            Some(PrimaryWriteResponse { status: 204, position: here, ..PrimaryWriteResponse::default() });
+        *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 204, position: here, ..PrimaryWriteResponse::default() });
     };
     let (told, ()) = tokio::join!(retry_while_restarting(&test, "num/n/a"), back);
     told.unwrap();
@@ -49,7 +48,7 @@ async fn a_waiting_write_runs_here_after_a_promotion() {
 async fn a_write_during_a_demotion_goes_to_the_next_primary() {
     let test = mounted().await;
     let here = test.core.context().store.positions().performance;
-    *test.upstream.primary.lock().unwrap() = Some(PrimaryWriteResponse { status: 204, position: here, ..PrimaryWriteResponse::default() });
+    *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 204, position: here, ..PrimaryWriteResponse::default() });
     test.take_role(ReplicationRole::Primary { set: SetId::new("s"), generation: Generation(1), state: PrimaryState::Demoting }).await;
     let written = retry_while_restarting(&test, "num/n/a");
     let (told, ()) = tokio::join!(written, async {
@@ -57,7 +56,7 @@ async fn a_write_during_a_demotion_goes_to_the_next_primary() {
         test.take_role(secondary()).await;
     });
     told.unwrap();
-    assert_eq!(test.upstream.requests.lock().unwrap().len(), 1);
+    assert_eq!(test.upstream.requests.lock().len(), 1);
 
     // A replaced primary rejects the write immediately.
     test.take_role(ReplicationRole::Primary {
@@ -109,11 +108,11 @@ async fn a_forwarded_reload_includes_the_local_mounts_of_the_secondary() {
     let test = following().await;
     test.call(Operation::Update, "sys/mounts/own", json!({ "type": "numbers", "local": true })).await.unwrap();
     let position = test.core.context().store.positions().performance;
-    *test.upstream.primary.lock().unwrap() = Some(PrimaryWriteResponse { status: 202, position, ..PrimaryWriteResponse::default() });
+    *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 202, position, ..PrimaryWriteResponse::default() });
     let opened = || test.core.mounts().router().unwrap().at(&NamespaceId::ROOT, "own/").unwrap().clone();
     let before = opened();
     test.call(Operation::Update, "sys/plugins/reload/backend", json!({ "plugin": "numbers", "scope": "global" })).await.unwrap();
-    assert_eq!(test.upstream.requests.lock().unwrap().len(), 1);
+    assert_eq!(test.upstream.requests.lock().len(), 1);
     assert!(!std::sync::Arc::ptr_eq(&before, &opened()));
 }
 
@@ -125,9 +124,9 @@ async fn a_secondary_that_cannot_confirm_its_write_asks_the_primary_or_fails() {
     let write = async |delegation: &Delegation, status| {
         let response =
             PrimaryWriteResponse { status, position: here, delegation: Some(delegation.clone()), ..PrimaryWriteResponse::default() };
-        *test.upstream.primary.lock().unwrap() = Some(response);
+        *test.upstream.primary.lock() = Some(response);
         let result = retry_while_restarting(&test, "num/n/a").await;
-        let sent = std::mem::take(&mut *test.upstream.requests.lock().unwrap());
+        let sent = std::mem::take(&mut *test.upstream.requests.lock());
         assert!(sent[0].offer.confirms);
         (result, Vec::from_iter(sent.into_iter().skip(1).map(|call| call.path)))
     };
@@ -149,26 +148,25 @@ async fn a_secondary_that_cannot_confirm_its_write_asks_the_primary_or_fails() {
 async fn a_secondary_sends_shared_writes_to_its_primary() {
     let test = following().await;
     let here = test.core.context().store.positions().performance;
-    *test.upstream.primary.lock().unwrap() = Some(PrimaryWriteResponse { status: 204, position: here, ..PrimaryWriteResponse::default() });
+    *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 204, position: here, ..PrimaryWriteResponse::default() });
 
     for path in ["num/n/a", "num/either"] {
         retry_while_restarting(&test, path).await.unwrap();
     }
-    let asked: Vec<String> = test.upstream.requests.lock().unwrap().iter().map(|call| call.path.clone()).collect();
+    let asked: Vec<String> = test.upstream.requests.lock().iter().map(|call| call.path.clone()).collect();
     assert_eq!(asked, ["num/n/a", "num/either"]);
 
     test.call(Operation::Update, "num/seen", Value::Null).await.unwrap();
-    assert_eq!(test.upstream.requests.lock().unwrap().len(), 2, "local writes stay");
+    assert_eq!(test.upstream.requests.lock().len(), 2, "local writes stay");
 
     // A cluster that was promoted has its own history, with the same WAL index.
     let elsewhere = Position { history: coffer_types::HistoryHash([9; 32]), ..here };
-    *test.upstream.primary.lock().unwrap() =
-        Some(PrimaryWriteResponse { status: 204, position: elsewhere, ..PrimaryWriteResponse::default() });
+    *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 204, position: elsewhere, ..PrimaryWriteResponse::default() });
     let response = test.call(Operation::Update, "num/n/a", Value::Null).await.unwrap();
     assert!(response.warnings[0].contains("may encounter stale reads"), "{:?}", response.warnings);
 
     let ahead = Position { wal: WalIndex(here.wal.0 + 1), ..here };
-    *test.upstream.primary.lock().unwrap() = Some(PrimaryWriteResponse { status: 204, position: ahead, ..PrimaryWriteResponse::default() });
+    *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 204, position: ahead, ..PrimaryWriteResponse::default() });
     let response = test.call(Operation::Update, "num/n/a", Value::Null).await.unwrap();
     assert!(response.warnings[0].contains("may encounter stale reads"), "{:?}", response.warnings);
     assert_eq!(response.written.unwrap().performance, ahead, "the position of the write, not of this cluster");
@@ -180,20 +178,20 @@ async fn a_secondary_sends_shared_writes_to_its_primary() {
     request.headers.insert((*name).to_owned(), vec!["not an index".to_owned()]);
     refused(test.core.serve(request).await, "invalid state header format");
 
-    *test.upstream.primary.lock().unwrap() =
+    *test.upstream.primary.lock() =
         Some(PrimaryWriteResponse { status: 403, errors: vec!["permission denied".to_owned()], ..PrimaryWriteResponse::default() });
     assert!(matches!(test.call(Operation::Update, "num/n/a", Value::Null).await, Err(RequestError::Upstream { status: 403, .. })));
-    *test.upstream.primary.lock().unwrap() = None;
-    let before = test.upstream.requests.lock().unwrap().len();
+    *test.upstream.primary.lock() = None;
+    let before = test.upstream.requests.lock().len();
     refused(test.call(Operation::Update, "num/n/a", Value::Null).await, "cannot write to readonly storage");
-    let asked = test.upstream.requests.lock().unwrap().len();
+    let asked = test.upstream.requests.lock().len();
     assert!(asked > before + 10, "a request without effect is retried for the duration of a failover");
     // The outage is longer than a failover: requests fail immediately until the primary is back.
     for _ in 0..3 {
         refused(test.call(Operation::Update, "num/n/a", Value::Null).await, "the primary has been unreachable for a while");
     }
-    assert_eq!(test.upstream.requests.lock().unwrap().len(), asked, "no request is sent");
-    *test.upstream.primary.lock().unwrap() = Some(PrimaryWriteResponse { status: 204, position: here, ..PrimaryWriteResponse::default() });
+    assert_eq!(test.upstream.requests.lock().len(), asked, "no request is sent");
+    *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 204, position: here, ..PrimaryWriteResponse::default() });
     let back = async {
         while test.call(Operation::Update, "num/n/a", Value::Null).await.is_err() {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
@@ -202,9 +200,9 @@ async fn a_secondary_sends_shared_writes_to_its_primary() {
     tokio::time::timeout(std::time::Duration::from_secs(20), back).await.unwrap();
     // A rejection by the primary is not retried.
     test.upstream.is_revoked.store(true, Ordering::Relaxed);
-    let asked = test.upstream.requests.lock().unwrap().len();
+    let asked = test.upstream.requests.lock().len();
     refused(test.call(Operation::Update, "num/n/a", Value::Null).await, "cannot write to readonly storage: the primary rejects");
-    assert_eq!(test.upstream.requests.lock().unwrap().len(), asked + 1);
+    assert_eq!(test.upstream.requests.lock().len(), asked + 1);
 }
 
 #[tokio::test]
@@ -213,9 +211,9 @@ async fn a_login_with_shared_writes_runs_on_the_primary_and_returns_a_token_of_t
     test.call(Operation::Update, "sys/auth/door", json!({ "type": "door" })).await.unwrap();
     test.take_role(secondary()).await;
     let here = test.core.context().store.positions().performance;
-    *test.upstream.primary.lock().unwrap() = Some(PrimaryWriteResponse { status: 204, position: here, ..PrimaryWriteResponse::default() });
+    *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 204, position: here, ..PrimaryWriteResponse::default() });
     let token = retry_while_restarting(&test, "auth/door/login").await.unwrap().auth.unwrap().client_token;
-    assert_eq!(test.upstream.requests.lock().unwrap().last().unwrap().path, "auth/door/login");
+    assert_eq!(test.upstream.requests.lock().last().unwrap().path, "auth/door/login");
     let own = test.call_as(&token, Operation::Read, "auth/token/lookup-self", Value::Null).await.unwrap();
     assert_eq!(own.data.unwrap()["display_name"], "guest");
 
@@ -223,7 +221,7 @@ async fn a_login_with_shared_writes_runs_on_the_primary_and_returns_a_token_of_t
     assert!(!test.core.serve(request).await.unwrap().wrap_info.unwrap().wrapped_accessor.is_empty(), "its token is wrapped");
 
     let refusal = PrimaryWriteResponse { status: 400, errors: vec!["no use is left".to_owned()], ..PrimaryWriteResponse::default() };
-    *test.upstream.primary.lock().unwrap() = Some(refusal);
+    *test.upstream.primary.lock() = Some(refusal);
     refused(test.call(Operation::Update, "auth/door/login", Value::Null).await, "no use is left");
 }
 
@@ -244,7 +242,7 @@ async fn a_primary_creates_no_token_for_a_login_at_a_secondary() {
 async fn a_secondary_consumes_the_last_use_of_a_token_once() {
     let test = following().await;
     let here = test.core.context().store.positions().performance;
-    *test.upstream.primary.lock().unwrap() = Some(PrimaryWriteResponse { status: 204, position: here, ..PrimaryWriteResponse::default() });
+    *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 204, position: here, ..PrimaryWriteResponse::default() });
     retry_while_restarting(&test, "num/either").await.unwrap();
     for path in ["num/either", "num/n/a"] {
         let make = json!({ "policies": ["root"], "num_uses": 1 });

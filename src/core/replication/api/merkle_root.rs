@@ -1,7 +1,9 @@
 //! The Merkle root in the status. Any client can request it, and it is a hash of megabytes: so it is computed outside the runtime's
 //! threads, by one request at a time, and once for each read view.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 use super::check::root;
 use coffer_pool::run_blocking_in_place;
@@ -17,7 +19,7 @@ impl MerkleRootCache {
     /// Returns the root in hexadecimal.
     pub(super) fn get(&self, view: &Arc<dyn ReadView>, log: WalLog) -> String {
         run_blocking_in_place(|| {
-            let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut cached = self.0.lock();
             let key = Arc::downgrade(view);
             cached.take_if(|(cached_view, _)| !cached_view.ptr_eq(&key));
             cached.get_or_insert_with(|| (key, compute(view.as_ref(), log))).1.clone()

@@ -29,8 +29,9 @@ pub mod tests;
 mod watch;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 pub use observe::Observation;

@@ -8,9 +8,9 @@
 //! Not here: repeating a notice (`watch`), handling one (`fence`).
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -98,13 +98,9 @@ impl Controller {
         SuccessorCluster { cluster_id, cluster_addrs: self.site.cluster_addrs(), api_addr: self.site.api_addr.clone() }
     }
 
-    fn notify_results(&self) -> MutexGuard<'_, HashMap<String, NotifyResult>> {
-        self.responses.replaced_primaries.lock().expect("no holder of this lock panics")
-    }
-
     /// Clears the responses when this node is no longer active.
     pub fn reset_notifications(&self) {
-        self.notify_results().clear();
+        self.responses.replaced_primaries.lock().clear();
         metrics::gauge!(UNACKNOWLEDGED).set(f64::NAN);
     }
 
@@ -114,14 +110,14 @@ impl Controller {
             return Vec::new();
         }
         let record = self.site.role_record().unwrap_or_default();
-        let notified = self.notify_results();
+        let notified = self.responses.replaced_primaries.lock();
         let pending = record.replaced.iter().filter(|former| notified.get(&former.identity.ca_pem) != Some(&NotifyResult::Acknowledged));
         pending.filter_map(|former| former.cluster_addrs.first().cloned()).collect()
     }
 
     /// The replaced primaries, for the status.
     pub fn replaced_status(&self, record: &RoleRecord) -> Value {
-        let notified = self.notify_results();
+        let notified = self.responses.replaced_primaries.lock();
         let describe = |former: &KnownPrimary| {
             let result = notified.get(&former.identity.ca_pem);
             let why = match result {
@@ -162,7 +158,7 @@ impl Controller {
         let (result, pause) = match self.send_notice(&former, &notice).await {
             // A later promotion may replace that cluster again.
             Ok(ack) if ack.is_settled => {
-                self.notify_results().remove(&former.identity.ca_pem);
+                self.responses.replaced_primaries.lock().remove(&former.identity.ca_pem);
                 return Duration::ZERO;
             }
             Ok(ack) if ack.is_accepted => (NotifyResult::Acknowledged, ACKNOWLEDGED_PAUSE),
@@ -171,7 +167,7 @@ impl Controller {
             Err(error) => (NotifyResult::Failed(error.to_string()), REJECTED_PAUSE),
         };
         let addrs = &former.cluster_addrs;
-        let before = self.notify_results().insert(former.identity.ca_pem.clone(), result.clone());
+        let before = self.responses.replaced_primaries.lock().insert(former.identity.ca_pem.clone(), result.clone());
         // Log only when the result changes: the error may differ between addresses.
         match (before, result) {
             (Some(NotifyResult::Acknowledged), NotifyResult::Acknowledged) | (Some(NotifyResult::Failed(_)), NotifyResult::Failed(_)) => {}

@@ -8,10 +8,11 @@
 //! For DR replication, all writes wait, because the DR secondary takes over all of them. Not here: how a write waits (`core::base::context`).
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -65,7 +66,7 @@ impl OutageReturnService {
     }
 
     fn task(&self) -> MutexGuard<'_, Option<JoinHandle<()>>> {
-        self.task.lock().expect("no holder of this lock panics")
+        self.task.lock()
     }
 }
 
@@ -108,7 +109,7 @@ impl Controller {
     }
 
     fn returning(&self) -> MutexGuard<'_, Option<PendingClusters>> {
-        self.responses.pending.lock().expect("no holder of this lock panics")
+        self.responses.pending.lock()
     }
 
     /// Clusters that could know of a promotion and have not responded since this node became active.

@@ -2,12 +2,13 @@
 //! primaries. Not here: the calls before a promotion (`peers::survey`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use parking_lot::MutexGuard;
 use tokio::time::{MissedTickBehavior, sleep};
 
 use super::Controller;
@@ -95,6 +96,6 @@ impl Controller {
 
     /// Ids of the members that have responded since this node became active.
     pub fn responded_members(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.responses.members.lock().expect("no holder of this lock panics")
+        self.responses.members.lock()
     }
 }

@@ -6,9 +6,10 @@
 //! Not here: how records are reduced (`replication::filter`).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::base::{NodeContext, history_keys, identity_keys, keys, portable};
 use crate::mounts::{MountTable, MountTombstone, full_path};
@@ -89,7 +90,7 @@ impl RowFilter for SecondaryFilter {
             && self.mount_path(mount_id).is_none()
         {
             // An orphan token outlives its home mount. After this comparison has removed it, its renewals need no further one.
-            self.dropped_mounts().insert(mount_id.to_owned());
+            self.dropped_mounts.lock().insert(mount_id.to_owned());
         }
         selection.unwrap_or(false)
     }
@@ -101,7 +102,7 @@ impl RowFilter for SecondaryFilter {
             match self.selection(&op.key().path) {
                 Some(true) => selected.push(op),
                 Some(false) => {}
-                None if portable::home_mount_of_row(&op.key().path).is_some_and(|id| self.dropped_mounts().contains(id)) => {}
+                None if portable::home_mount_of_row(&op.key().path).is_some_and(|id| self.dropped_mounts.lock().contains(id)) => {}
                 None => return Err("the records contain writes of a mount that no longer exists"),
             }
         }
@@ -113,7 +114,7 @@ impl RowFilter for SecondaryFilter {
         let moved: BTreeSet<(bool, bool)> = mounts.map(|op| (op.value().is_some(), self.selects(&op.key().path))).collect();
         let crosses_filter = moved.iter().any(|(is_written, is_selected)| *is_written && moved.contains(&(false, !is_selected)));
         if crosses_filter || !moved.is_empty() && ops.iter().any(|op| self.restores_mount(op)) {
-            self.decisions().clear();
+            self.decisions.lock().clear();
             return Err("a mount has moved into the secondary's paths filter, or out of it");
         }
         Ok(())
@@ -149,20 +150,12 @@ impl SecondaryFilter {
     }
 
     fn known_or(&self, id: &str, find: impl FnOnce() -> Option<bool>) -> Option<bool> {
-        if let Some(decision) = self.decisions().get(id) {
+        if let Some(decision) = self.decisions.lock().get(id) {
             return Some(*decision);
         }
         let decision = find()?;
-        self.decisions().insert(id.to_owned(), decision);
+        self.decisions.lock().insert(id.to_owned(), decision);
         Some(decision)
-    }
-
-    fn decisions(&self) -> MutexGuard<'_, HashMap<String, bool>> {
-        self.decisions.lock().expect("no holder of this lock panics")
-    }
-
-    fn dropped_mounts(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.dropped_mounts.lock().expect("no holder of this lock panics")
     }
 
     fn mount_path(&self, id: &str) -> Option<String> {

@@ -1,9 +1,10 @@
 //! A primary's permissions from the group: to accept writes, and at `sync`, to acknowledge them without a type of secondary.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -61,7 +62,7 @@ impl Supervision {
 
     /// Returns the time by which this node should have its first lease as the primary of `rank`. The first call sets it.
     pub fn expect_lease(&self, rank: Rank) -> Instant {
-        let mut expected = self.first_lease_deadline.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut expected = self.first_lease_deadline.lock();
         expected.take_if(|(former, _)| *former != rank);
         let (_, deadline) = expected.get_or_insert_with(|| (rank, Instant::now() + LENIENT_TIMEOUT));
         *deadline
@@ -69,7 +70,7 @@ impl Supervision {
 
     pub async fn stop(&self) {
         self.revoke_permissions();
-        self.first_lease_deadline.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.first_lease_deadline.lock().take();
         if let Some(group) = self.group.swap(None) {
             group.shutdown().await;
         }

@@ -22,11 +22,12 @@ mod unconfirmed;
 mod withdrawal;
 mod writes;
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::Guard;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 pub use in_sync::InSyncTracker;
@@ -116,7 +117,7 @@ impl SyncGate {
     /// Returns the progress of `log`, with all acknowledgements so far.
     pub(in crate::replication) fn progress(&self, log: WalLog) -> MutexGuard<'_, LogProgress> {
         let (streams, progress) = &self.logs[log as usize];
-        let mut progress = progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut progress = progress.lock();
         let policy = self.policy();
         let dr_generation = policy.log(WalLog::Dr).watermark.generation;
         let policy = policy.log(log);

@@ -3,9 +3,10 @@
 //! A request that cannot reach the primary first waits, because another node may be taking over. After the duration of a failover, the
 //! breaker opens: requests fail immediately, and one task tries to reach the primary until that succeeds.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -58,7 +59,7 @@ impl PrimaryCircuitBreaker {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        let mut state = self.state.lock().expect("no holder of this lock panics");
+        let mut state = self.state.lock();
         if state.contact.has_changed().unwrap_or(false) {
             state.contact.mark_unchanged();
             state.forget();

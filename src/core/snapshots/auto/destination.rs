@@ -126,8 +126,7 @@ impl SnapshotDestination {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
-
+    use parking_lot::Mutex;
     use serde_json::json;
 
     use super::*;
@@ -140,14 +139,14 @@ mod tests {
     impl ObjectStorage for Memory {
         fn put(&self, _: &Bucket, key: &str, source: &mut dyn Read) -> Result<u64, String> {
             let bytes = std::io::copy(source, &mut std::io::sink()).unwrap();
-            self.0.lock().unwrap().push(SnapshotFile { name: key.to_owned(), bytes });
+            self.0.lock().push(SnapshotFile { name: key.to_owned(), bytes });
             Ok(bytes)
         }
         fn list(&self, _: &Bucket, prefix: &str) -> Result<Vec<SnapshotFile>, String> {
-            Ok(self.0.lock().unwrap().iter().filter(|found| found.name.starts_with(prefix)).cloned().collect())
+            Ok(self.0.lock().iter().filter(|found| found.name.starts_with(prefix)).cloned().collect())
         }
         fn delete(&self, _: &Bucket, key: &str) -> Result<(), String> {
-            self.0.lock().unwrap().retain(|found| found.name != key);
+            self.0.lock().retain(|found| found.name != key);
             Ok(())
         }
     }
@@ -187,6 +186,6 @@ mod tests {
         assert!(url.starts_with("s3://b/x/y/vault-snapshot-0000000000001000000-") && bytes == 5, "{url}");
         (2..=3).for_each(|at| drop(ours.save(Timestamp(at), &mut &b"1"[..]).unwrap()));
         assert_eq!(ours.rotate().unwrap(), 1);
-        assert_eq!(objects.0.lock().unwrap().len(), 2);
+        assert_eq!(objects.0.lock().len(), 2);
     }
 }

@@ -9,10 +9,11 @@ mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -72,10 +73,6 @@ impl fmt::Debug for AutoSnapshots {
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder of this lock panics")
-}
-
 impl AutoSnapshots {
     /// Serves the API at once; saves snapshots after the start.
     pub fn new(ctx: Arc<NodeContext>, snapshots: Arc<Snapshots>, objects: Arc<dyn ObjectStorage>) -> Arc<Self> {
@@ -125,7 +122,7 @@ impl AutoSnapshots {
     /// If it can't be read.
     pub fn status(&self, txn: &mut Txn, name: &str) -> Result<Option<Map<String, Value>>, EngineError> {
         let Some(fields) = config::stored(txn, name)? else { return Ok(None) };
-        let running = locked(&self.running).get(name).copied();
+        let running = self.running.lock().get(name).copied();
         Ok(Some(Status::read(txn, name)?.to_response_data(AutoConfig::of(&fields)?.interval, running)))
     }
 
@@ -136,7 +133,7 @@ impl AutoSnapshots {
             match self.due() {
                 Ok(due) => {
                     for (name, config) in due {
-                        locked(&self.running).insert(name.clone(), self.ctx.now());
+                        self.running.lock().insert(name.clone(), self.ctx.now());
                         tokio::spawn(self.clone().save(name, config, stop.clone()));
                     }
                 }
@@ -149,7 +146,7 @@ impl AutoSnapshots {
     fn due(&self) -> Result<Vec<(String, AutoConfig)>, EngineError> {
         let Ok(mut txn) = self.ctx.begin() else { return Ok(Vec::new()) };
         let (names, now) = (self.list(&txn)?, self.ctx.now());
-        let gone: Vec<String> = locked(&self.measured).iter().filter(|name| !names.contains(name)).cloned().collect();
+        let gone: Vec<String> = self.measured.lock().iter().filter(|name| !names.contains(name)).cloned().collect();
         gone.iter().for_each(|name| self.measure(name, None));
         let mut due = Vec::new();
         for name in names {
@@ -160,7 +157,7 @@ impl AutoSnapshots {
             if let Some(saved) = &status.saved {
                 self.measure(&name, Some(saved));
             }
-            if status.is_due(config.interval, now) && !locked(&self.running).contains_key(&name) {
+            if status.is_due(config.interval, now) && !self.running.lock().contains_key(&name) {
                 due.push((name, config));
             }
         }
@@ -174,7 +171,7 @@ impl AutoSnapshots {
             metrics::histogram!(DURATION, NAME => name.clone()).record(coffer_telemetry::millis(began.elapsed()));
             self.note(&name, start, tried).await;
         }
-        locked(&self.running).remove(&name);
+        self.running.lock().remove(&name);
     }
 
     /// Saves a snapshot, and then removes old ones. The returned text is the error of the latter.
@@ -250,10 +247,10 @@ impl AutoSnapshots {
         metrics::gauge!(LAST_SUCCESS, NAME => name.to_owned()).set(time);
         metrics::gauge!(SIZE, NAME => name.to_owned()).set(size);
         if saved.is_some() {
-            locked(&self.measured).insert(name.to_owned());
+            self.measured.lock().insert(name.to_owned());
         } else {
             metrics::gauge!(TOTAL_SIZE, NAME => name.to_owned()).set(f64::NAN);
-            locked(&self.measured).remove(name);
+            self.measured.lock().remove(name);
         }
     }
 }
@@ -274,18 +271,18 @@ impl ActiveNodeService for AutoSnapshotsPart {
     async fn start(&self) -> Result<(), StartError> {
         let stop = CancellationToken::new();
         let task = tokio::spawn(self.0.clone().run(stop.clone()));
-        *locked(&self.0.task) = Some((task, stop.drop_guard()));
+        *self.0.task.lock() = Some((task, stop.drop_guard()));
         Ok(())
     }
 
     async fn stop(&self) {
-        let task = locked(&self.0.task).take();
+        let task = self.0.task.lock().take();
         // Cancel a running snapshot without storing a result: the next active node starts it again.
         if let Some((task, _stopped)) = task {
             task.abort();
             let _ = task.await;
         }
-        let measured: Vec<String> = locked(&self.0.measured).iter().cloned().collect();
+        let measured: Vec<String> = self.0.measured.lock().iter().cloned().collect();
         measured.iter().for_each(|name| self.0.measure(name, None));
     }
 }

@@ -3,8 +3,9 @@
 mod services;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use url::form_urlencoded;
 
@@ -104,13 +105,13 @@ async fn cloud() -> (Harness, Arc<Mutex<Cloud>>) {
     let mut harness = Harness::new(&KIND, &[]);
     harness.repeats_tasks = false;
     let cloud = Arc::new(Mutex::new(Cloud::default()));
-    cloud.lock().unwrap().users.insert("coffer".to_owned(), ["key AKIA0".to_owned()].into());
+    cloud.lock().users.insert("coffer".to_owned(), ["key AKIA0".to_owned()].into());
     for (host, service) in [("iam.example", "iam"), ("sts.example", "sts")] {
         let cloud = cloud.clone();
         web::serve(&harness.connector, host, 80, move |asked| {
             let scope = format!("/20260101/eu-west-1/{service}/aws4_request");
             assert!(asked.authorization.contains(&scope), "{}", asked.authorization);
-            cloud.lock().unwrap().answer(&asked.body)
+            cloud.lock().answer(&asked.body)
         });
     }
     let root = json!({ "access_key": "AKIA0", "secret_key": "secret0", "region": "eu-west-1", "max_retries": 0,
@@ -141,17 +142,17 @@ async fn a_user_exists_until_its_lease_is_revoked() {
     assert_eq!(keys, json!({ "access_key": "AKIA1", "secret_key": "secret1", "session_token": null, "security_token": null }));
     assert_eq!((lease.ttl, lease.max_ttl, lease.renewable), (Ttl(600), Ttl(3600), true));
 
-    let name = cloud.lock().unwrap().users.keys().find(|name| name.starts_with("vault-")).unwrap().clone();
-    let has: Vec<String> = cloud.lock().unwrap().users[&name].iter().cloned().collect();
+    let name = cloud.lock().users.keys().find(|name| name.starts_with("vault-")).unwrap().clone();
+    let has: Vec<String> = cloud.lock().users[&name].iter().cloned().collect();
     assert_eq!(has, ["attached arn:a", "attached arn:b", "group dev", "key AKIA1", "own deploy"]);
-    let created = cloud.lock().unwrap().asked[0].clone();
+    let created = cloud.lock().asked[0].clone();
     assert_eq!(
         (created["Path"].as_str(), created["Tags.member.1.Key"].as_str(), created["Tags.member.1.Value"].as_str()),
         ("/vault/", "team", "web")
     );
 
     harness.revoke(&lease).await.unwrap();
-    assert_eq!(cloud.lock().unwrap().users.len(), 1, "nothing is left of it");
+    assert_eq!(cloud.lock().users.len(), 1, "nothing is left of it");
     let unseen = harness.revoke(&lease).await.unwrap_err();
     assert!(matches!(unseen, EngineError::Unavailable(_)), "AWS may not know it everywhere yet: {unseen}");
     harness.now = harness.now.plus(Ttl(300));
@@ -170,12 +171,12 @@ async fn a_partly_created_user_is_created_again_or_removed() {
         let given = harness.run_external_task(&intent).await.unwrap();
         assert_eq!(given["access_key"], format!("AKIA{times}"));
     }
-    assert_eq!(cloud.lock().unwrap().users.values().flatten().filter(|one| one.starts_with("key")).count(), 2, "Coffer's and one other");
-    cloud.lock().unwrap().refuses.insert("CreateAccessKey");
+    assert_eq!(cloud.lock().users.values().flatten().filter(|one| one.starts_with("key")).count(), 2, "Coffer's and one other");
+    cloud.lock().refuses.insert("CreateAccessKey");
     let error = harness.run_external_task(&intent).await.unwrap_err();
     assert_eq!(error.to_string(), "AWS refuses CreateAccessKey: AccessDenied: No & no.");
     harness.revoke(&lease).await.unwrap();
-    assert_eq!(cloud.lock().unwrap().users.len(), 1);
+    assert_eq!(cloud.lock().users.len(), 1);
 }
 
 #[tokio::test]
@@ -190,7 +191,7 @@ async fn session_leases_expire_without_a_revocation() {
     assert_eq!(lease, LeaseSpec { ttl: Ttl(1800), max_ttl: Ttl(1800), ..LeaseSpec::default() });
     harness.revoke(&lease).await.unwrap();
     leased(&mut harness, "creds/federate", json!({})).await;
-    let asked = cloud.lock().unwrap().asked.clone();
+    let asked = cloud.lock().asked.clone();
     for (parameter, expected) in
         [("RoleArn", "arn:two"), ("RoleSessionName", "ci"), ("DurationSeconds", "1800"), ("PolicyArns.member.1.arn", "arn:p")]
     {
@@ -199,7 +200,7 @@ async fn session_leases_expire_without_a_revocation() {
     assert_eq!((asked[1]["DurationSeconds"].as_str(), asked[1]["Policy"].as_str(), asked[1]["Name"].len()), ("3600", "{}", 32));
     assert!(refused(&mut harness, "creds/assume", json!({})).await.contains("unable to determine one"));
     assert!(refused(&mut harness, "creds/assume", json!({ "role_arn": "arn:x" })).await.contains("not in allowed role arns"));
-    cloud.lock().unwrap().refuses.insert("AssumeRole");
+    cloud.lock().refuses.insert("AssumeRole");
     assert!(
         refused(&mut harness, "creds/assume", json!({ "role_arn": "arn:one" })).await.starts_with("AWS refuses AssumeRole: AccessDenied")
     );
@@ -213,7 +214,7 @@ async fn a_session_is_limited_to_the_policies_of_its_groups() {
         "policy_document": document });
     harness.call(Update, "roles/app", role).await.unwrap();
     leased(&mut harness, "creds/app", json!({})).await;
-    let request = cloud.lock().unwrap().asked.pop().unwrap();
+    let request = cloud.lock().asked.pop().unwrap();
     let arns: Vec<_> = request.iter().filter(|(name, _)| name.starts_with("PolicyArns")).map(|(_, arn)| arn).collect();
     assert_eq!(arns, ["arn:g", "arn:p"]);
     let policy: Value = serde_json::from_str(&request["Policy"]).unwrap();
@@ -234,7 +235,7 @@ async fn fallbacks_of_sts_are_tried_in_order_until_one_responds() {
     assert_eq!([&root["sts_fallback_endpoints"], &root["sts_fallback_regions"]], [&endpoints, &regions]);
     harness.call(Update, "roles/app", json!({ "credential_type": "session_token" })).await.unwrap();
     leased(&mut harness, "creds/app", json!({})).await;
-    cloud.lock().unwrap().refuses.insert("GetSessionToken");
+    cloud.lock().refuses.insert("GetSessionToken");
     assert!(refused(&mut harness, "creds/app", json!({})).await.contains("AccessDenied"));
     let hosts: Vec<String> = harness.connector.called().into_iter().map(|(host, _)| host).collect();
     assert_eq!(hosts, ["a.example", "b.example", "sts.example"].repeat(2));
@@ -246,7 +247,7 @@ async fn the_root_key_is_rotated_and_the_old_one_deleted_later() {
     let (mut harness, cloud) = cloud().await;
     let Body::Data(result) = harness.call(Update, "config/rotate-root", json!({})).await.unwrap().body else { panic!("it says which") };
     assert_eq!(Value::Object(result), json!({ "access_key": "AKIA1" }));
-    let keys = || cloud.lock().unwrap().users["coffer"].iter().cloned().collect::<Vec<_>>();
+    let keys = || cloud.lock().users["coffer"].iter().cloned().collect::<Vec<_>>();
     assert_eq!((harness.run_due_external_tasks().await.unwrap(), keys()), (0, vec!["key AKIA0".to_owned(), "key AKIA1".to_owned()]));
     assert!(refused(&mut harness, "config/rotate-root", json!({})).await.contains("wait a minute"));
     harness.now = harness.now.plus(Ttl(60));
@@ -302,6 +303,6 @@ pub(crate) fn servers(harness: &mut Harness) {
     let cloud = Arc::new(Mutex::new(Cloud { users: [("app".to_owned(), BTreeSet::new())].into(), ..Cloud::default() }));
     web::serve(&harness.connector, "iam.example", 80, move |request| match request.body.contains("Action=GetUser") {
         true => (200, json!("<r><UserId>AIDA1</UserId></r>")),
-        false => cloud.lock().unwrap().answer(&request.body),
+        false => cloud.lock().answer(&request.body),
     });
 }

@@ -5,8 +5,9 @@ mod root;
 mod tenant;
 mod vault;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::KIND;
@@ -43,12 +44,12 @@ fn reader(scope: &str) -> Value {
 
 /// Numbers of applications, role assignments and group memberships.
 fn counts(tenant: &Mutex<Tenant>) -> (usize, usize, usize) {
-    let tenant = tenant.lock().unwrap();
+    let tenant = tenant.lock();
     (tenant.applications.len(), tenant.assignments.len(), tenant.members.len())
 }
 
 fn password_count(tenant: &Mutex<Tenant>, application: &str) -> usize {
-    tenant.lock().unwrap().applications[application]["passwordCredentials"].as_array().unwrap().len()
+    tenant.lock().applications[application]["passwordCredentials"].as_array().unwrap().len()
 }
 
 #[tokio::test]
@@ -66,27 +67,27 @@ async fn a_service_principal_has_the_rights_of_its_role_until_its_lease_is_revok
         json!([{ "group_name": "Dev's", "object_id": "g-dev" }, { "group_name": "Ops", "object_id": "g-ops" }])
     );
 
-    tenant.lock().unwrap().lag = 1;
+    tenant.lock().lag = 1;
     let (client_id, secret, lease) = leased(&mut harness, "APP").await;
     assert_eq!((lease.ttl, lease.max_ttl, counts(&tenant)), (Ttl(3600), Ttl(7200), (3, 2, 2)));
-    let application = tenant.lock().unwrap().log_in(&client_id, &secret).unwrap();
+    let application = tenant.lock().log_in(&client_id, &secret).unwrap();
     let passwords = application["passwordCredentials"].as_array().unwrap();
     assert_eq!((passwords.len(), &passwords[0]["endDateTime"]), (1, &json!("2026-01-01T02:05:00.000Z")));
     assert_eq!(application["tags"], json!(["a", "b"]));
-    assert!(tenant.lock().unwrap().assignments.values().all(|assignment| assignment["principalId"] == application["principal"]));
+    assert!(tenant.lock().assignments.values().all(|assignment| assignment["principalId"] == application["principal"]));
 
     harness.call(Update, "roles/app", json!({ "permanently_delete": true })).await.unwrap();
     let (_, _, permanent) = leased(&mut harness, "app").await;
     harness.call(Delete, "roles/app", Value::Null).await.unwrap();
     assert!(harness.lease_ttls(&permanent, "creds/app").unwrap_err().to_string().contains("has been deleted"));
     harness.revoke(&permanent).await.unwrap();
-    assert_eq!((counts(&tenant), tenant.lock().unwrap().recycle_bin.len()), ((3, 2, 2), 0));
+    assert_eq!((counts(&tenant), tenant.lock().recycle_bin.len()), ((3, 2, 2), 0));
 
     // The application is deleted even if its role assignments are not.
-    tenant.lock().unwrap().is_read_only = true;
+    tenant.lock().is_read_only = true;
     assert!(harness.revoke(&lease).await.unwrap_err().to_string().contains("AuthorizationFailed"));
-    assert_eq!((counts(&tenant), tenant.lock().unwrap().recycle_bin.len()), ((2, 2, 0), 2));
-    tenant.lock().unwrap().is_read_only = false;
+    assert_eq!((counts(&tenant), tenant.lock().recycle_bin.len()), ((2, 2, 0), 2));
+    tenant.lock().is_read_only = false;
     assert!(harness.revoke(&lease).await.unwrap_err().to_string().contains("may be too new"));
     harness.now = harness.now.plus(Ttl(120));
     harness.revoke(&lease).await.unwrap();
@@ -101,7 +102,7 @@ async fn a_site_with_only_the_configuration_revokes_a_lease() {
     assert_eq!(counts(&tenant), (3, 1, 0));
 
     let (mut successor, same_tenant) = mounted().await;
-    std::mem::swap(&mut *tenant.lock().unwrap(), &mut *same_tenant.lock().unwrap());
+    std::mem::swap(&mut *tenant.lock(), &mut *same_tenant.lock());
     successor.revoke(&lease).await.unwrap();
     assert_eq!(counts(&same_tenant), (2, 0, 0));
 }
@@ -110,11 +111,11 @@ async fn a_site_with_only_the_configuration_revokes_a_lease() {
 async fn the_lease_of_a_failed_creation_removes_the_application() {
     let (mut harness, tenant) = mounted().await;
     harness.call(Update, "roles/app", json!({ "azure_roles": [reader("/subscriptions/sub")] })).await.unwrap();
-    tenant.lock().unwrap().is_read_only = true;
+    tenant.lock().is_read_only = true;
     let (_, reply) = harness.run(Read, "creds/app", Value::Null).await.unwrap();
     assert!(harness.run_external_task(&reply.intent.unwrap()).await.unwrap_err().to_string().contains("returned 403"));
     assert_eq!(counts(&tenant), (3, 0, 0));
-    tenant.lock().unwrap().is_read_only = false;
+    tenant.lock().is_read_only = false;
     let Body::Leased(_, lease) = reply.body else { panic!("credentials have a lease") };
     harness.revoke(&lease).await.unwrap();
     assert_eq!(counts(&tenant), (2, 0, 0));
@@ -127,7 +128,7 @@ async fn revocation_removes_only_its_own_password_of_an_existing_application() {
     let ((client_id, first, lease), (_, second, _)) = (leased(&mut harness, "app").await, leased(&mut harness, "app").await);
     assert_eq!((client_id.as_str(), password_count(&tenant, "existing")), ("existing-client", 3));
     harness.revoke(&lease).await.unwrap();
-    let is_valid = [first.as_str(), &second, "first"].map(|secret| tenant.lock().unwrap().log_in(&client_id, secret).is_some());
+    let is_valid = [first.as_str(), &second, "first"].map(|secret| tenant.lock().log_in(&client_id, secret).is_some());
     assert_eq!(is_valid, [false, true, true]);
 }
 
@@ -138,17 +139,17 @@ async fn a_persisted_application_follows_its_role() {
     harness.call(Update, "roles/app", role).await.unwrap();
     let (client_id, secret, lease) = leased(&mut harness, "app").await;
     assert_eq!((leased(&mut harness, "app").await.0, counts(&tenant)), (client_id.clone(), (3, 2, 1)));
-    let assignments = || tenant.lock().unwrap().assignments.keys().cloned().collect::<Vec<_>>();
+    let assignments = || tenant.lock().assignments.keys().cloned().collect::<Vec<_>>();
     let before = assignments();
 
     let role = json!({ "azure_roles": [reader("/b"), reader("/c")], "azure_groups": [{ "object_id": "g-ops" }] });
     harness.call(Update, "roles/app", role).await.unwrap();
     assert!(matches!(&assignments()[..], [b, c] if *b == before[1] && c.starts_with("/c/")));
-    assert_eq!(tenant.lock().unwrap().members.iter().map(|(group, _)| group.as_str()).collect::<Vec<_>>(), ["g-ops"]);
+    assert_eq!(tenant.lock().members.iter().map(|(group, _)| group.as_str()).collect::<Vec<_>>(), ["g-ops"]);
     assert!(refused(&mut harness, "roles/app", json!({ "persist_app": false })).await.contains("cannot be disabled"));
     harness.revoke(&lease).await.unwrap();
     assert_eq!(counts(&tenant), (3, 2, 1));
-    assert_eq!(tenant.lock().unwrap().log_in(&client_id, &secret), None);
+    assert_eq!(tenant.lock().log_in(&client_id, &secret), None);
     harness.call(Delete, "roles/app", Value::Null).await.unwrap();
     assert_eq!(counts(&tenant), (2, 0, 0));
 }
@@ -156,7 +157,7 @@ async fn a_persisted_application_follows_its_role() {
 #[tokio::test]
 async fn the_old_root_password_is_removed_once_the_new_one_is_in_use() {
     let (mut harness, tenant) = mounted().await;
-    let is_first_valid = || tenant.lock().unwrap().log_in("coffer-client", "first").is_some();
+    let is_first_valid = || tenant.lock().log_in("coffer-client", "first").is_some();
     // Other credentials cancel a rotation.
     harness.call(Update, "rotate-root", Value::Null).await.unwrap();
     harness.call(Update, "config", json!({ "client_secret": "wrong" })).await.unwrap();
@@ -234,17 +235,17 @@ async fn a_moved_mount_issues_and_revokes_credentials() {
     let (client_id, secret, lease) = leased(&mut harness, "new").await;
     assert_eq!((lease.ttl, leased(&mut harness, "persisted").await.0.as_str()), (Ttl(3600), "existing-client"));
 
-    let id = tenant.lock().unwrap().log_in(&client_id, &secret).unwrap()["id"].clone();
-    let assignments: Vec<String> = tenant.lock().unwrap().assignments.keys().cloned().collect();
+    let id = tenant.lock().log_in(&client_id, &secret).unwrap()["id"].clone();
+    let assignments: Vec<String> = tenant.lock().assignments.keys().cloned().collect();
     let data = json!({ "app_object_id": id, "role_assignment_ids": assignments, "group_membership_ids": null, "role": "new" });
     harness.revoke(&moved_lease(&KIND, "service_principal", data).unwrap()).await.unwrap();
     assert_eq!(counts(&tenant), (2, 0, 0));
     let data = json!({ "app_object_id": "existing", "key_id": FIRST_KEY, "role": "persisted" });
     harness.revoke(&moved_lease(&KIND, "static_service_principal", data).unwrap()).await.unwrap();
-    assert_eq!(tenant.lock().unwrap().log_in("existing-client", "first"), None);
+    assert_eq!(tenant.lock().log_in("existing-client", "first"), None);
     assert!(moved_lease(&KIND, "service_principal", json!({})).is_none());
 
-    tenant.lock().unwrap().assignments.insert(assignment.to_owned(), Value::Null);
+    tenant.lock().assignments.insert(assignment.to_owned(), Value::Null);
     harness.call(Delete, "roles/persisted", Value::Null).await.unwrap();
     assert_eq!(counts(&tenant), (1, 0, 0));
 }

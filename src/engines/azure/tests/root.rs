@@ -12,7 +12,7 @@ async fn the_password_rotates_before_it_expires() {
     assert!(reply.warnings[0].contains("at most every 180 seconds"));
     assert_eq!((harness.rotate_roots_after(10).await, harness.rotate_roots_after(179).await), (1, 0));
     assert_eq!(harness.run_due_external_tasks().await.unwrap(), 1);
-    assert!(tenant.lock().unwrap().log_in("coffer-client", "first").is_none());
+    assert!(tenant.lock().log_in("coffer-client", "first").is_none());
     harness.check_rotated_credential_is_kept("config", json!({ "client_secret": "first", "rotation_period": 10 })).await;
     assert_eq!(harness.rotate_roots_after(1).await, 1);
 }

@@ -1,10 +1,11 @@
 //! Stand-in for a tenant: the token endpoint, Microsoft Graph and Azure Resource Manager, in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use http::HeaderMap;
 use http::header::RETRY_AFTER;
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
@@ -77,7 +78,7 @@ impl Tenant {
         for host in ["login.microsoftonline.com", GRAPH, MANAGEMENT] {
             let tenant = tenant.clone();
             serve_with_headers(connector, host, 443, move |request| {
-                let (mut tenant, line) = (tenant.lock().unwrap(), format!("{} {}", request.method, request.path));
+                let (mut tenant, line) = (tenant.lock(), format!("{} {}", request.method, request.path));
                 let position = tenant.faults.iter().position(|fault| line.contains(fault.request));
                 tenant.requests.push(line);
                 let Some(position) = position else { return (tenant.respond(host, request), HeaderMap::new()) };

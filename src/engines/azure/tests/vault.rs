@@ -13,7 +13,7 @@ async fn vault_works_with_the_stand_in() {
     vault.write("azure/config", config).await;
     let is_valid = |secret: &Value| {
         let [id, password] = ["client_id", "client_secret"].map(|field| secret["data"][field].as_str().unwrap());
-        tenant.lock().unwrap().log_in(id, password).is_some()
+        tenant.lock().log_in(id, password).is_some()
     };
     let (roles, groups) = (json!([reader("/subscriptions/sub")]), json!([{ "group_name": "Ops" }, { "object_id": "g-dev" }]));
     for (name, role, expected) in [

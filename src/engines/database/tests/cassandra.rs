@@ -1,8 +1,9 @@
 //! Tests with a stand-in for Cassandra: the native protocol, and the statements about users.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -28,7 +29,7 @@ fn datacenters(table: &str, rows: &[&str]) -> Vec<u8> {
 }
 
 fn execute(users: &Users, statement: &str) -> Result<(), (u32, String)> {
-    let mut users = users.lock().unwrap();
+    let mut users = users.lock();
     match statement.split('\'').map(str::trim).collect::<Vec<_>>()[..] {
         ["CREATE USER", name, ..] if users.contains_key(name) => return Err((0x2200, format!("{name} already exists"))),
         ["CREATE USER", name, "WITH PASSWORD", password, "NOSUPERUSER"] => {
@@ -63,7 +64,7 @@ async fn session(mut stream: impl ConnectionStream, users: Users) {
                 Ok((0x03, string("org.apache.cassandra.auth.PasswordAuthenticator")))
             }
             0x0F => {
-                is_logged_in = users.lock().unwrap().iter().any(|(name, (password, _))| long().0 == format!("\0{name}\0{password}"));
+                is_logged_in = users.lock().iter().any(|(name, (password, _))| long().0 == format!("\0{name}\0{password}"));
                 if is_logged_in {
                     Ok((0x10, vec![0xFF; 4]))
                 } else {
@@ -102,7 +103,7 @@ pub(super) fn cassandra(harness: &Harness) -> Users {
 async fn users_are_created_completely_or_not_at_all() {
     let mut harness = Harness::new(&KIND, &[]);
     let users = cassandra(&harness);
-    let user = |name: &str| users.lock().unwrap()[name].clone();
+    let user = |name: &str| users.lock()[name].clone();
     let mut connection = json!({
         "plugin_name": "cassandra-database-plugin", "allowed_roles": "*", "hosts": "down.example,db.example", "protocol_version": 4,
         "consistency": "local_quorum", "username": "manager", "password": "wrong",
@@ -127,7 +128,7 @@ async fn users_are_created_completely_or_not_at_all() {
     assert_eq!(refused(&mut harness, "creds/app", Value::Null).await, "database \"c\" refused: syntax error in line 1:0");
     harness.revoke(&first).await.unwrap();
     harness.revoke(&second).await.unwrap();
-    assert_eq!(users.lock().unwrap().len(), 2);
+    assert_eq!(users.lock().len(), 2);
 
     let role = |username: &str| json!({ "db_name": "c", "username": username, "rotation_period": "1h" });
     assert!(refused(&mut harness, "static-roles/old", role("other")).await.contains("has no user"));
@@ -151,12 +152,12 @@ mod vault {
         });
         vault.write("database/config/c", connection).await;
         vault.write("database/rotate-root/c", json!({})).await;
-        assert_ne!(users.lock().unwrap()["manager"].0, "first");
+        assert_ne!(users.lock()["manager"].0, "first");
 
         vault.write("database/roles/app", json!({ "db_name": "c" })).await;
         let user = vault.read("database/creds/app").await;
-        assert_eq!(users.lock().unwrap()[user["data"]["username"].as_str().unwrap()].0, user["data"]["password"]);
+        assert_eq!(users.lock()[user["data"]["username"].as_str().unwrap()].0, user["data"]["password"]);
         vault.revoke(&user).await.unwrap();
-        assert_eq!(users.lock().unwrap().len(), 2);
+        assert_eq!(users.lock().len(), 2);
     }
 }

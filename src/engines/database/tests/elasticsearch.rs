@@ -1,8 +1,9 @@
 //! Tests with a stand-in for the security API of Elasticsearch.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{KIND, created, refused};
@@ -43,7 +44,7 @@ pub(super) fn elasticsearch(harness: &Harness) -> Objects {
     let users = ["user/manager", "user/legacy"].map(|path| (path.to_owned(), json!({ "password": "first" })));
     let objects = Arc::new(Mutex::new(BTreeMap::from(users)));
     let served = objects.clone();
-    serve(&harness.connector, "db.example", 9200, move |request| respond(&mut served.lock().unwrap(), request));
+    serve(&harness.connector, "db.example", 9200, move |request| respond(&mut served.lock(), request));
     objects
 }
 
@@ -60,7 +61,7 @@ fn connection(field: &str, value: &str) -> Value {
 async fn users_get_existing_roles_or_their_own() {
     let mut harness = Harness::new(&KIND, &[]);
     let objects = elasticsearch(&harness);
-    let object = |path: String| objects.lock().unwrap().get(&path).cloned();
+    let object = |path: String| objects.lock().get(&path).cloned();
     harness.call(Update, "config/es", connection("password", "first")).await.unwrap();
     harness.call(Update, "rotate-root/es", json!({})).await.unwrap();
     assert_ne!(object("user/manager".to_owned()).unwrap()["password"], "first");
@@ -83,7 +84,7 @@ async fn users_get_existing_roles_or_their_own() {
     }
     harness.revoke(&first).await.unwrap();
     harness.revoke(&second).await.unwrap();
-    assert_eq!(objects.lock().unwrap().len(), 2);
+    assert_eq!(objects.lock().len(), 2);
 
     let role = |username: &str| json!({ "db_name": "es", "username": username, "rotation_period": "1h" });
     assert!(refused(&mut harness, "static-roles/old", role("other")).await.contains("has no user"));
@@ -115,7 +116,7 @@ mod vault {
     async fn vault_works_with_the_stand_in() {
         let harness = Harness::new(&KIND, &[]);
         let objects = elasticsearch(&harness);
-        let object = |path: &str| objects.lock().unwrap()[path].clone();
+        let object = |path: &str| objects.lock()[path].clone();
         let vault = Vault::start(harness.connector.clone(), "mounts/database").await;
         vault.write("database/config/es", connection("url", "https://db.example:9200")).await;
         vault.write("database/rotate-root/es", json!({})).await;
@@ -129,6 +130,6 @@ mod vault {
         assert_eq!(object(&format!("user/{name}")), json!({ "password": user["data"]["password"], "roles": [name] }));
         assert_eq!(object(&format!("role/{name}")), definition);
         vault.revoke(&user).await.unwrap();
-        assert_eq!(objects.lock().unwrap().len(), 2);
+        assert_eq!(objects.lock().len(), 2);
     }
 }

@@ -38,7 +38,7 @@ async fn moved_connections_create_and_remove_users() {
     let notes = ["test/config/es: Coffer has no setting ca_cert as a file"];
     assert_eq!(migrate(&mut harness, &KIND, rows), notes);
     assert_eq!(harness.data(Read, "config/mongo", Value::Null).await["connection_details"]["connection_url"], mongodb_url);
-    let count = || objects.lock().unwrap().len() + users.lock().unwrap().len() + server.logins.lock().unwrap().len();
+    let count = || objects.lock().len() + users.lock().len() + server.logins.lock().len();
     for name in ["c", "es", "ms"] {
         let (username, _, _) = created(&mut harness, name).await;
         assert_eq!(count(), 7, "{name}");

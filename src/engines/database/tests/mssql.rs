@@ -77,9 +77,9 @@ async fn logins_are_created_in_a_transaction_after_tls_and_a_redirection() {
     let role = json!({ "db_name": "ms", "creation_statements": [login, "USE [shop]; CREATE USER [{{name}}] FOR LOGIN [{{name}}]"] });
     harness.call(Update, "roles/app", role).await.unwrap();
     let (name, password, lease) = created(&mut harness, "app").await;
-    assert_eq!(server.logins.lock().unwrap()[&name], password);
+    assert_eq!(server.logins.lock()[&name], password);
     harness.revoke(&lease).await.unwrap();
-    let log = server.log.lock().unwrap().clone();
+    let log = server.log.lock().clone();
     let expected =
         ["master: CREATE LOGIN", "shop: USE", "shop: CREATE USER", "master: ALTER LOGIN", "KILL", "DROP USER", "master: DROP LOGIN"];
     assert!(log.len() == expected.len() && log.iter().zip(expected).all(|(batch, part)| batch.contains(part)), "{log:#?}");
@@ -88,7 +88,7 @@ async fn logins_are_created_in_a_transaction_after_tls_and_a_redirection() {
     assert_eq!(refused(&mut harness, "creds/app", Value::Null).await, "database \"ms\" refused: syntax error [102]");
     harness.call(Update, "roles/app", json!({ "creation_statements": "CREATE USER [{{name}}] WITHOUT LOGIN" })).await.unwrap();
     assert!(refused(&mut harness, "creds/app", Value::Null).await.contains("no login that Coffer could remove"));
-    assert_eq!(server.logins.lock().unwrap().len(), 2);
+    assert_eq!(server.logins.lock().len(), 2);
 }
 
 #[tokio::test]
@@ -98,7 +98,7 @@ async fn contained_users_rotate_and_tls_is_not_downgraded() {
     assert!(refused(&mut harness, "config/ms", connection("first", "encrypt=true")).await.contains("does not support TLS"));
     harness.call(Update, "config/ms", connection("first", "")).await.unwrap();
     harness.call(Update, "rotate-root/ms", json!({})).await.unwrap();
-    assert_ne!(server.logins.lock().unwrap()["manager"], "first");
+    assert_ne!(server.logins.lock()["manager"], "first");
 
     harness.call(Update, "config/ms", json!({ "contained_db": true })).await.unwrap();
     let role = |username: &str| json!({ "db_name": "ms", "username": username, "rotation_period": "1h" });
@@ -106,7 +106,7 @@ async fn contained_users_rotate_and_tls_is_not_downgraded() {
     assert!(refused(&mut harness, "static-roles/old", role("a]b")).await.contains("closing bracket"));
     harness.call(Update, "static-roles/old", role("legacy")).await.unwrap();
     let password = harness.data(Read, "static-creds/old", Value::Null).await["password"].as_str().unwrap().to_owned();
-    assert_eq!(server.log.lock().unwrap().pop().unwrap(), format!("master: ALTER USER [legacy] WITH PASSWORD = '{password}'"));
+    assert_eq!(server.log.lock().pop().unwrap(), format!("master: ALTER USER [legacy] WITH PASSWORD = '{password}'"));
 }
 
 /// Mounts the engine with the connection `ms` and the role `app`.
@@ -123,15 +123,15 @@ async fn with_role(creation: &str, revocation: Value) -> (Harness, Arc<SqlServer
 async fn a_revocation_fails_while_a_user_without_a_login_remains() {
     let (mut harness, server) = with_role("CREATE USER [{{name}}] WITH PASSWORD = '{{password}}'", json!("DROP USER [{{name}}]")).await;
     let (name, _, lease) = created(&mut harness, "app").await;
-    *server.owner.lock().unwrap() = Some(name.clone());
+    *server.owner.lock() = Some(name.clone());
     // The user remains with the role's statements, with those that miss it, and with the default.
     for (statements, number) in [("DROP USER [{{name}}]", "[15138]"), ("DROP LOGIN [{{name}}]", "[15151]"), ("", "[15138]")] {
         harness.call(Update, "roles/app", json!({ "revocation_statements": statements })).await.unwrap();
         assert!(harness.revoke(&lease).await.unwrap_err().to_string().ends_with(number), "{statements}");
     }
-    *server.owner.lock().unwrap() = None;
+    *server.owner.lock() = None;
     harness.revoke(&lease).await.unwrap();
-    assert!(!server.users.lock().unwrap().contains(&name));
+    assert!(!server.users.lock().contains(&name));
 }
 
 #[tokio::test]
@@ -139,14 +139,14 @@ async fn a_retry_removes_the_login_that_was_connected() {
     for revocation in [json!(DROP_BOTH), json!(["DROP USER [{{name}}]", "DROP LOGIN [{{name}}]"])] {
         let (mut harness, server) = with_role(CREATE_BOTH, revocation).await;
         let (name, _, lease) = created(&mut harness, "app").await;
-        *server.connected.lock().unwrap() = Some(name.clone());
+        *server.connected.lock() = Some(name.clone());
         for _ in 0..2 {
             assert!(harness.revoke(&lease).await.unwrap_err().to_string().ends_with("[15434]"));
         }
-        assert!(server.log.lock().unwrap().contains(&format!("master: ALTER LOGIN [{name}] DISABLE")));
-        *server.connected.lock().unwrap() = None;
+        assert!(server.log.lock().contains(&format!("master: ALTER LOGIN [{name}] DISABLE")));
+        *server.connected.lock() = None;
         harness.revoke(&lease).await.unwrap();
-        assert!(!server.logins.lock().unwrap().contains_key(&name) && !server.users.lock().unwrap().contains(&name));
+        assert!(!server.logins.lock().contains_key(&name) && !server.users.lock().contains(&name));
     }
 }
 
@@ -156,10 +156,10 @@ async fn a_rotation_skips_rows_and_changes_nothing_if_it_fails() {
     let role = json!({ "db_name": "ms", "username": "legacy", "rotation_period": "1h", "rotation_statements": ROTATION });
     harness.call(Update, "static-roles/old", role).await.unwrap();
     let password = harness.data(Read, "static-creds/old", Value::Null).await["password"].clone();
-    assert_eq!(server.logins.lock().unwrap()["legacy"], password);
+    assert_eq!(server.logins.lock()["legacy"], password);
     harness.call(Update, "static-roles/old", json!({ "rotation_statements": [ROTATION, "WRONG"] })).await.unwrap();
     assert!(refused(&mut harness, "rotate-role/old", json!({})).await.contains("syntax error"));
-    assert_eq!(server.logins.lock().unwrap()["legacy"], password);
+    assert_eq!(server.logins.lock()["legacy"], password);
 }
 
 mod services {
@@ -192,7 +192,7 @@ mod services {
             let output = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
             assert!(output.contains("there") && output.contains("Msg 102") && output.contains("Incorrect syntax near 'WRONG'"), "{output}");
             assert!(["123.45", "short", "long", "3 rows affected"].iter().all(|part| output.contains(part)), "{output}");
-            assert_eq!(*server.log.lock().unwrap(), ["shop: CREATE LOGIN [a] WITH PASSWORD = 'b'"]);
+            assert_eq!(*server.log.lock(), ["shop: CREATE LOGIN [a] WITH PASSWORD = 'b'"]);
         }
     }
 }

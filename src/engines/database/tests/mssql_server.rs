@@ -1,9 +1,10 @@
 //! Stand-in for SQL Server: the protocol with TLS, logins and transactions. It recognizes statements, but has no SQL parser.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Buf;
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
@@ -101,7 +102,7 @@ impl SqlServer {
         }
         let ([LOGIN, ..], login) = wire::read_message(&mut stream).await.ok()? else { panic!("expected a login") };
         let [name, password, default_database] = credentials(&login);
-        if self.logins.lock().unwrap().get(&name) != Some(&password) {
+        if self.logins.lock().get(&name) != Some(&password) {
             send(&mut stream, &done(message(18_456, &format!("Login failed for user '{name}'.")), false)).await;
             return None;
         }
@@ -144,10 +145,10 @@ impl SqlServer {
 
     /// `transaction`: the logins with the changes of the open transaction.
     fn execute(&self, sql: &str, database: &mut String, transaction: &mut Option<BTreeMap<String, String>>) -> Vec<u8> {
-        let mut committed = self.logins.lock().unwrap();
+        let mut committed = self.logins.lock();
         let logins = transaction.as_mut().unwrap_or(&mut committed);
-        let mut users = self.users.lock().unwrap();
-        let is = |slot: &Mutex<Option<String>>, name: &str| slot.lock().unwrap().as_deref() == Some(name);
+        let mut users = self.users.lock();
+        let is = |slot: &Mutex<Option<String>>, name: &str| slot.lock().as_deref() == Some(name);
         match sql.split(['\'', '[', ']']).map(str::trim).collect::<Vec<_>>()[..] {
             ["SET NOCOUNT ON" | "EXEC (@k)"] | ["DECLARE @k nvarchar(max) = N", ..] => return Vec::new(),
             ["BEGIN TRANSACTION"] => {
@@ -177,7 +178,7 @@ impl SqlServer {
             ["DROP LOGIN" | "DROP USER" | "CREATE USER" | "ALTER LOGIN" | "ALTER USER", ..] => {}
             _ => return message(102, &format!("Incorrect syntax near '{}'.", &sql[..5])),
         }
-        self.log.lock().unwrap().push(format!("{database}: {sql}"));
+        self.log.lock().push(format!("{database}: {sql}"));
         Vec::new()
     }
 }

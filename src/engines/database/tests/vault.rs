@@ -22,17 +22,17 @@ async fn vault_works_with_the_stand_in() {
     vault.write("database/roles/app", role).await;
     let user = vault.read("database/creds/app").await;
     let name = user["data"]["username"].as_str().unwrap();
-    assert_eq!(server.logins.lock().unwrap()[name], user["data"]["password"]);
+    assert_eq!(server.logins.lock()[name], user["data"]["password"]);
 
-    *server.connected.lock().unwrap() = Some(name.to_owned());
+    *server.connected.lock() = Some(name.to_owned());
     assert!(vault.revoke(&user).await.unwrap_err().contains("currently logged in"));
-    *server.connected.lock().unwrap() = None;
+    *server.connected.lock() = None;
     // Vault reports the missing user, but the rest of the batch has run.
     assert!(vault.revoke(&user).await.unwrap_err().contains("does not exist"));
-    assert!(!server.logins.lock().unwrap().contains_key(name));
+    assert!(!server.logins.lock().contains_key(name));
 
     let role = json!({ "db_name": "ms", "username": "legacy", "rotation_period": "1h", "rotation_statements": ROTATION });
     vault.write("database/static-roles/old", role).await;
     let user = vault.read("database/static-creds/old").await;
-    assert_eq!(server.logins.lock().unwrap()["legacy"], user["data"]["password"]);
+    assert_eq!(server.logins.lock()["legacy"], user["data"]["password"]);
 }

@@ -1,8 +1,9 @@
 //! Stand-in for Google Cloud in memory: the token endpoint, which verifies signatures, IAM, and policies with their etags.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, LazyLock};
 
+use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
 use coffer_crypto::jws::{self, Algorithm, SigningKey};
@@ -85,7 +86,7 @@ impl Cloud {
         let cloud = Arc::new(Mutex::new(Self { accounts: [ROOT, EXISTING].map(str::to_owned).into(), ..Self::default() }));
         for service in POLICIES.iter().map(|(service, _, _)| *service).chain(["oauth2", "iamcredentials"]) {
             let cloud = cloud.clone();
-            serve(connector, &format!("{service}.googleapis.com"), 443, move |request| cloud.lock().unwrap().respond(service, request));
+            serve(connector, &format!("{service}.googleapis.com"), 443, move |request| cloud.lock().respond(service, request));
         }
         cloud
     }

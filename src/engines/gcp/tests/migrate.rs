@@ -17,10 +17,10 @@ const EMPTY_HASH: &str = "47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=";
 async fn a_moved_mount_issues_and_revokes_credentials() {
     let mut harness = Harness::new(&KIND, &[]);
     let cloud = Cloud::serve(&harness.connector);
-    let [(_, root), (key_name, key), (leased_name, _)] = [ROOT, OWN, EXISTING].map(|email| cloud.lock().unwrap().create_key(email));
-    cloud.lock().unwrap().accounts.insert(OWN.to_owned());
+    let [(_, root), (key_name, key), (leased_name, _)] = [ROOT, OWN, EXISTING].map(|email| cloud.lock().create_key(email));
+    cloud.lock().accounts.insert(OWN.to_owned());
     let binding = json!([{ "role": "roles/viewer", "members": [format!("serviceAccount:{OWN}")] }]);
-    cloud.lock().unwrap().policies.insert("cloudresourcemanager".to_owned(), binding);
+    cloud.lock().policies.insert("cloudresourcemanager".to_owned(), binding);
     let rows = json!({
         "config": { "CredentialsRaw": root, "TTL": 600_000_000_000_i64, "MaxTTL": 0, "ServiceAccountEmail": "", "identity_token_ttl": 0 },
         "roleset/app": {

@@ -6,9 +6,10 @@ mod portable;
 mod root;
 mod vault;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::FutureExt;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::KIND;
@@ -23,7 +24,7 @@ const PROJECT: &str = "//cloudresourcemanager.googleapis.com/projects/shop";
 async fn mounted() -> (Harness, Arc<Mutex<Cloud>>) {
     let mut harness = Harness::new(&KIND, &[]);
     let cloud = Cloud::serve(&harness.connector);
-    let (_, file) = cloud.lock().unwrap().create_key(ROOT);
+    let (_, file) = cloud.lock().create_key(ROOT);
     harness.call(Update, "config", json!({ "credentials": file, "ttl": "2h", "max_ttl": "3h" })).await.unwrap();
     (harness, cloud)
 }
@@ -50,11 +51,11 @@ async fn leased(harness: &mut Harness, path: &str, data: Value) -> (String, Leas
 }
 
 fn keys_of(cloud: &Mutex<Cloud>, email: &str) -> Vec<String> {
-    cloud.lock().unwrap().keys.iter().filter(|(_, owner)| *owner == email).map(|(id, _)| id.clone()).collect()
+    cloud.lock().keys.iter().filter(|(_, owner)| *owner == email).map(|(id, _)| id.clone()).collect()
 }
 
 fn policies(cloud: &Mutex<Cloud>) -> Value {
-    json!(cloud.lock().unwrap().policies)
+    json!(cloud.lock().policies)
 }
 
 #[tokio::test]
@@ -65,8 +66,8 @@ async fn a_roleset_has_a_service_account_with_its_bindings() {
         "cloudresourcemanager": [conditional, { "role": "roles/viewer", "members": ["user:b"] }],
         "bigquery": [{ "view": { "tableId": "v" } }], "compute": [], "iam": [], "pubsub": [], "storage": [],
     });
-    cloud.lock().unwrap().policies = serde_json::from_value(before.clone()).unwrap();
-    cloud.lock().unwrap().conflicts = 1;
+    cloud.lock().policies = serde_json::from_value(before.clone()).unwrap();
+    cloud.lock().conflicts = 1;
     let all = bindings(&[
         (PROJECT, "roles/viewer"),
         ("projects/shop/datasets/d", "roles/bigquery.dataViewer"),
@@ -86,8 +87,8 @@ async fn a_roleset_has_a_service_account_with_its_bindings() {
         "compute": own, "iam": own, "pubsub": own, "storage": own,
     });
     assert_eq!(policies(&cloud), expected);
-    assert_eq!(cloud.lock().unwrap().unversioned_requests, 0);
-    cloud.lock().unwrap().lag = 1;
+    assert_eq!(cloud.lock().unversioned_requests, 0);
+    cloud.lock().lag = 1;
     let token = json!({ "token": format!("{first} for one two"), "token_ttl": 3599, "expires_at_seconds": harness.now.secs() + 3599 });
     assert_eq!(harness.data(Read, &format!("{path}/token"), Value::Null).await, token);
     assert!(refused(&mut harness, &format!("{path}/key"), Value::Null).await.contains("cannot generate service account keys"));
@@ -105,7 +106,7 @@ async fn a_roleset_has_a_service_account_with_its_bindings() {
 
     harness.call(Delete, path, Value::Null).await.unwrap();
     assert_eq!((policies(&cloud), harness.rows()), (before, 1));
-    assert_eq!(cloud.lock().unwrap().accounts.len(), 2);
+    assert_eq!(cloud.lock().accounts.len(), 2);
 }
 
 #[tokio::test]
@@ -118,7 +119,7 @@ async fn a_failed_or_late_write_changes_nothing() {
         "{error}"
     );
     assert_eq!((policies(&cloud), harness.rows()), (json!({ "cloudresourcemanager": [] }), 1));
-    assert_eq!(cloud.lock().unwrap().accounts.len(), 2);
+    assert_eq!(cloud.lock().accounts.len(), 2);
 
     // The task of the first request has created its service account, and is retried after the second request.
     let late = harness.run(Update, "roleset/app", roleset(&[(PROJECT, "roles/a")])).await.unwrap().1.intent.unwrap();
@@ -129,17 +130,17 @@ async fn a_failed_or_late_write_changes_nothing() {
     assert!(harness.run_external_task(&late).await.unwrap_err().to_string().contains("another request has changed"));
     let member = format!("serviceAccount:{}", email(&mut harness, "roleset/app").await);
     assert_eq!(policies(&cloud), json!({ "cloudresourcemanager": [{ "role": "roles/b", "members": [member] }] }));
-    assert_eq!(cloud.lock().unwrap().accounts.len(), 3);
+    assert_eq!(cloud.lock().accounts.len(), 3);
 }
 
 #[tokio::test]
 async fn an_outage_is_not_reported_as_an_invalid_request() {
     let (mut harness, cloud) = mounted().await;
-    cloud.lock().unwrap().is_broken = true;
+    cloud.lock().is_broken = true;
     let roleset = json!({ "project": "shop", "bindings": bindings(&[(PROJECT, "roles/a")]), "secret_type": "service_account_key" });
     let error = harness.call(Update, "roleset/app", roleset).await.unwrap_err();
     assert!(matches!(&error, EngineError::RolledBack(text) if text.contains("returned 501")), "{error:?}");
-    assert_eq!((harness.rows(), cloud.lock().unwrap().accounts.len()), (1, 2));
+    assert_eq!((harness.rows(), cloud.lock().accounts.len()), (1, 2));
 }
 
 #[tokio::test]
@@ -169,7 +170,7 @@ async fn a_key_exists_until_its_lease_is_revoked() {
     assert!(refused(&mut harness, "static-account/app/key", json!({ "key_type": "PEM" })).await.contains("key_type must be one of"));
     assert!(refused(&mut harness, "static-account/app/token", Value::Null).await.contains("cannot generate access tokens"));
 
-    cloud.lock().unwrap().keys.remove(&id);
+    cloud.lock().keys.remove(&id);
     assert!(harness.revoke(&second).await.unwrap_err().to_string().contains("may be too new"));
     harness.now = harness.now.plus(Ttl(60));
     harness.revoke(&second).await.unwrap();
@@ -183,7 +184,7 @@ async fn a_denied_revocation_succeeds_only_for_a_former_service_account() {
     let roleset = json!({ "project": "shop", "bindings": bindings(&[(PROJECT, "roles/a")]), "secret_type": "service_account_key" });
     harness.call(Update, "roleset/app", roleset).await.unwrap();
     let ((_, lease), email) = (leased(&mut harness, "key/app", Value::Null).await, email(&mut harness, "roleset/app").await);
-    cloud.lock().unwrap().accounts.remove(&email);
+    cloud.lock().accounts.remove(&email);
     assert!(harness.revoke(&lease).await.unwrap_err().to_string().contains("PERMISSION_DENIED"));
     harness.call(Update, "roleset/app/rotate", Value::Null).await.unwrap();
     assert!(harness.renew(&lease, harness.now).await.is_err());
@@ -210,7 +211,7 @@ async fn a_static_account_keeps_its_service_account() {
 
     harness.call(Delete, "static-account/app", Value::Null).await.unwrap();
     assert_eq!((policies(&cloud), keys_of(&cloud, EXISTING).len()), (json!({ "cloudresourcemanager": [] }), 0));
-    assert!(cloud.lock().unwrap().accounts.contains(EXISTING));
+    assert!(cloud.lock().accounts.contains(EXISTING));
 }
 
 #[tokio::test]
@@ -227,13 +228,13 @@ async fn tokens_of_an_impersonated_account_have_its_lifetime() {
 #[tokio::test]
 async fn a_failed_write_of_a_policy_is_retried_and_one_token_serves_all_requests() {
     let (mut harness, cloud) = mounted().await;
-    cloud.lock().unwrap().failures = 1;
+    cloud.lock().failures = 1;
     let roleset = json!({ "project": "shop", "bindings": bindings(&[(PROJECT, "roles/a")]), "secret_type": "service_account_key" });
     harness.call(Update, "roleset/app", roleset).await.unwrap();
     for _ in 0..5 {
         leased(&mut harness, "roleset/app/key", json!({})).await;
     }
-    let cloud = cloud.lock().unwrap();
+    let cloud = cloud.lock();
     assert_eq!((cloud.failures, cloud.token_requests, &cloud.policies["cloudresourcemanager"][0]["role"]), (0, 1, &json!("roles/a")));
 }
 
@@ -247,7 +248,7 @@ async fn the_old_root_key_is_deleted_a_minute_after_a_rotation() {
     assert_eq!((harness.run_due_external_tasks().await.unwrap(), keys_of(&cloud, ROOT)), (1, vec!["key2".to_owned()]));
     let config = harness.data(Read, "config", Value::Null).await;
     assert_eq!(json!([config["ttl"], config["max_ttl"], config["client_email"]]), json!([7200, 10_800, ROOT]));
-    cloud.lock().unwrap().keys.clear();
+    cloud.lock().keys.clear();
     assert!(refused(&mut harness, "config/rotate-root", json!({})).await.contains("invalid_grant"));
 }
 
@@ -280,6 +281,6 @@ async fn invalid_settings_are_rejected() {
 
 /// Starts the servers for the check of updates, and configures their credentials.
 pub(crate) fn servers(harness: &mut Harness) {
-    let (_, file) = Cloud::serve(&harness.connector).lock().unwrap().create_key(ROOT);
+    let (_, file) = Cloud::serve(&harness.connector).lock().create_key(ROOT);
     harness.call(Update, "config", json!({ "credentials": file })).now_or_never().unwrap().unwrap();
 }

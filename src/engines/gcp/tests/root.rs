@@ -8,7 +8,7 @@ use coffer_sdk::mount_identity::testing::{METADATA, provide};
 async fn the_key_rotates_on_a_schedule() {
     let mut harness = Harness::new(&KIND, &[]);
     let cloud = Cloud::serve(&harness.connector);
-    let config = json!({ "credentials": cloud.lock().unwrap().create_key(ROOT).1, "rotation_period": "1h" });
+    let config = json!({ "credentials": cloud.lock().create_key(ROOT).1, "rotation_period": "1h" });
     harness.repeats_tasks = false;
     harness.call(Update, "config", config.clone()).await.unwrap();
     assert_eq!((harness.rotate_roots_after(3600).await, harness.rotate_roots_after(60).await), (1, 0));

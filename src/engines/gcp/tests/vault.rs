@@ -9,7 +9,7 @@ use coffer_testkit::vault::Vault;
 async fn vault_works_with_the_stand_in() {
     let (harness, cloud) = mounted().await;
     let vault = Vault::start(harness.connector.clone(), "mounts/gcp").await;
-    let (_, file) = cloud.lock().unwrap().create_key(ROOT);
+    let (_, file) = cloud.lock().create_key(ROOT);
     vault.write("gcp/config", json!({ "credentials": file })).await;
 
     let topic = "//pubsub.googleapis.com/projects/shop/topics/t";
@@ -18,7 +18,7 @@ async fn vault_works_with_the_stand_in() {
     vault.write("gcp/roleset/app", json!({ "project": "shop", "bindings": all, "token_scopes": "one" })).await;
     let roleset = vault.read("gcp/roleset/app").await;
     let email = roleset["data"]["service_account_email"].as_str().unwrap();
-    let state = || (policies(&cloud).to_string().matches(email).count(), cloud.lock().unwrap().accounts.contains(email));
+    let state = || (policies(&cloud).to_string().matches(email).count(), cloud.lock().accounts.contains(email));
     assert_eq!(state(), (resources.len(), true));
     assert_eq!(vault.read("gcp/roleset/app/token").await["data"]["token"], format!("{email} for one"));
     vault.call("DELETE", "gcp/roleset/app", Value::Null).await.unwrap();

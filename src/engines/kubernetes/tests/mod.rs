@@ -3,8 +3,9 @@
 mod services;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::KIND;
@@ -21,15 +22,15 @@ const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 
 async fn cluster() -> (Harness, Cluster) {
     let (mut harness, cluster) = (Harness::new(&KIND, &[]), Cluster::default());
-    cluster.lock().unwrap().insert("/api/v1/namespaces/shop".to_owned(), json!({ "metadata": { "labels": { "env": "prod" } } }));
-    cluster.lock().unwrap().insert("/api/v1/namespaces/shop/serviceaccounts/web".to_owned(), json!({}));
+    cluster.lock().insert("/api/v1/namespaces/shop".to_owned(), json!({ "metadata": { "labels": { "env": "prod" } } }));
+    cluster.lock().insert("/api/v1/namespaces/shop/serviceaccounts/web".to_owned(), json!({}));
     let known = cluster.clone();
     web::serve(&harness.connector, "k8s.example", 6443, move |requested| {
         let status = |code: u16, message: &str| (code, json!({ "kind": "Status", "message": message }));
         if requested.authorization != "Bearer reviewer" {
             return status(401, "Unauthorized");
         }
-        let (mut known, body) = (known.lock().unwrap(), serde_json::from_str::<Value>(&requested.body).unwrap_or_default());
+        let (mut known, body) = (known.lock(), serde_json::from_str::<Value>(&requested.body).unwrap_or_default());
         match (requested.method.as_str(), requested.path.strip_suffix("/token")) {
             ("POST", Some(account)) if known.contains_key(account) => {
                 let seconds = body["spec"]["expirationSeconds"].as_u64().unwrap();
@@ -75,13 +76,13 @@ async fn an_existing_account_gets_tokens() {
     let (_, lease) = leased(&mut harness, "web", json!({ "ttl": "5h" })).await;
     assert_eq!(lease.ttl, Ttl(3600), "as long as the token");
     harness.revoke(&lease).await.unwrap();
-    assert!(cluster.lock().unwrap().contains_key(account), "it is not ours");
+    assert!(cluster.lock().contains_key(account), "it is not ours");
 }
 
 #[tokio::test]
 async fn a_created_account_is_removed_with_its_lease() {
     let (mut harness, cluster) = cluster().await;
-    let before = cluster.lock().unwrap().len();
+    let before = cluster.lock().len();
     let rules = "rules:\n- apiGroups: ['']\n  resources: [pods]\n  verbs: [list]\n";
     let role = json!({ "allowed_kubernetes_namespace_selector": "matchLabels: {env: prod}", "generated_role_rules": rules,
         "kubernetes_role_type": "clusterrole", "extra_labels": { "team": "web" } });
@@ -90,13 +91,13 @@ async fn a_created_account_is_removed_with_its_lease() {
     let (data, lease) = leased(&mut harness, "list", target.clone()).await;
     let name = data["service_account_name"].as_str().unwrap().to_owned();
     assert_eq!(data["service_account_token"], format!("of /api/v1/namespaces/shop/serviceaccounts/{name}"));
-    let binding = cluster.lock().unwrap()[&format!("{RBAC}/clusterrolebindings/{name}")].clone();
+    let binding = cluster.lock()[&format!("{RBAC}/clusterrolebindings/{name}")].clone();
     assert_eq!((&binding["roleRef"]["name"], &binding["subjects"][0]["namespace"]), (&json!(name), &json!("shop")));
     assert_eq!(binding["metadata"]["labels"], json!({ "app.kubernetes.io/managed-by": "coffer", "team": "web" }));
-    assert_eq!(cluster.lock().unwrap()[&format!("{RBAC}/clusterroles/{name}")]["rules"][0]["verbs"], json!(["list"]));
+    assert_eq!(cluster.lock()[&format!("{RBAC}/clusterroles/{name}")]["rules"][0]["verbs"], json!(["list"]));
     for _ in 0..2 {
         harness.revoke(&lease).await.unwrap();
-        assert_eq!(cluster.lock().unwrap().len(), before, "nothing is left of it");
+        assert_eq!(cluster.lock().len(), before, "nothing is left of it");
     }
 
     // An attempt whose result is lost is followed by another.
@@ -104,7 +105,7 @@ async fn a_created_account_is_removed_with_its_lease() {
     for _ in 0..2 {
         assert!(harness.run_external_task(&intent).await.unwrap()["service_account_token"].is_string());
     }
-    assert_eq!(cluster.lock().unwrap().len(), before + 3);
+    assert_eq!(cluster.lock().len(), before + 3);
 }
 
 #[tokio::test]

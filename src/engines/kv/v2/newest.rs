@@ -2,8 +2,9 @@
 //!
 //! Entries cannot be stale: one is used only if its row has the revision that it was read from.
 
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
+use parking_lot::{Mutex, MutexGuard};
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 use serde::de::IgnoredAny;
@@ -38,7 +39,7 @@ pub(super) struct NewestVersions(OnceLock<Mutex<RecordCache>>);
 impl NewestVersions {
     fn cache(&self) -> MutexGuard<'_, RecordCache> {
         let cache = self.0.get_or_init(|| Mutex::new(Cache::with_weighter(1024, CACHE_BYTES, RecordBytes)));
-        cache.lock().unwrap_or_else(PoisonError::into_inner)
+        cache.lock()
     }
 
     /// Returns the record of a key. It may lack all versions but the newest.

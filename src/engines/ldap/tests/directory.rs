@@ -1,7 +1,7 @@
 //! A directory in memory: as much of one as the engine's requests need. As some do, it refuses a password that an account has already.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use futures::{SinkExt, StreamExt};
 use ldap3_proto::LdapCodec;
@@ -9,6 +9,7 @@ use ldap3_proto::proto::{
     LdapBindCred, LdapBindResponse, LdapFilter, LdapModifyType, LdapMsg, LdapOp, LdapPartialAttribute, LdapResult, LdapResultCode,
     LdapSearchResultEntry, LdapSearchScope,
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::DuplexStream;
 use tokio_util::codec::Framed;
 
@@ -42,7 +43,7 @@ impl Directory {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     /// From now on, it refuses all changes; or none.

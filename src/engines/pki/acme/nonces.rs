@@ -4,10 +4,10 @@
 //! `badNonce` with a new one, and clients retry automatically, as the protocol requires.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use parking_lot::{Mutex, MutexGuard};
 
 use coffer_crypto::Entropy;
 use coffer_crypto::entropy::random;
@@ -35,7 +35,7 @@ impl Nonces {
     }
 
     fn made(&self) -> MutexGuard<'_, IssuedNonces> {
-        self.made.lock().unwrap_or_else(PoisonError::into_inner)
+        self.made.lock()
     }
 
     /// Generates a nonce.

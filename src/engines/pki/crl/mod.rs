@@ -10,12 +10,13 @@ mod published;
 mod signed;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use builder::{Content, CrlBuilder};
 use bytes::Bytes;
 use config::length;
 pub(super) use config::{Config, ROW as CONFIG_ROW, read_config, write_config};
+use parking_lot::Mutex;
 use published::{CrlVersion, PublishedCrl};
 pub(super) use signed::{resign, sign_entries};
 
@@ -166,7 +167,7 @@ pub(super) struct CrlCache(Mutex<HashMap<CacheKey, CacheSlot>>);
 
 impl CrlCache {
     fn slot(&self, key: CacheKey) -> CacheSlot {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(key).or_default().clone()
+        self.0.lock().entry(key).or_default().clone()
     }
 
     /// Returns the complete list. With delta lists, a new one is published with the transaction of `storage`.

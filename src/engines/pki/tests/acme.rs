@@ -27,7 +27,7 @@ async fn ordered(client: &mut Client, harness: &mut Harness, output: &ChallengeC
     let authorization = client.follow(harness, &order["authorizations"][0], Value::Null).await.is(200);
     let challenges = authorization["challenges"].as_array().unwrap();
     let challenge = challenges.iter().find(|challenge| challenge["type"] == by).unwrap_or_else(|| panic!("no {by} in {authorization}"));
-    *output.lock().unwrap() = client.key_authorization(&challenge["token"]);
+    *output.lock() = client.key_authorization(&challenge["token"]);
     let answered = client.follow(harness, &challenge["url"], json!({})).await.is(200);
     assert_eq!(answered["status"], "processing");
     (url, order["finalize"].clone())
@@ -139,7 +139,7 @@ async fn a_failed_challenge_gets_no_certificate() {
         let order = client.ask(&mut harness, "new-order", json!({ "identifiers": [{ "type": "dns", "value": name }] })).await;
         let (url, order) = (Value::from(order.location.clone()), order.is(201));
         let authorization = client.follow(&mut harness, &order["authorizations"][0], Value::Null).await.is(200);
-        *output.lock().unwrap() = "something.else".to_owned();
+        *output.lock() = "something.else".to_owned();
         let challenge = authorization["challenges"].as_array().unwrap().iter().find(|challenge| challenge["type"] == by).unwrap().clone();
         client.follow(&mut harness, &challenge["url"], json!({})).await.is(200);
         let authorization = client.follow(&mut harness, &order["authorizations"][0], Value::Null).await.is(200);

@@ -1,11 +1,12 @@
 //! An ACME client, and the servers and resolvers for its challenges.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use parking_lot::Mutex;
 use simple_dns::rdata::{A, RData, TXT};
 use simple_dns::{CLASS, Packet, ResourceRecord};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -152,7 +153,7 @@ pub(super) fn showing(harness: &Harness) -> ChallengeContent {
     let output = ChallengeContent::default();
     let copy = output.clone();
     harness.connector.listen(SERVER, 80, move |mut stream| {
-        let body = copy.lock().unwrap().clone();
+        let body = copy.lock().clone();
         async move {
             let mut request = [0; 1024];
             let len = stream.read(&mut request).await.unwrap();
@@ -164,12 +165,12 @@ pub(super) fn showing(harness: &Harness) -> ChallengeContent {
     });
     let copy = output.clone();
     harness.connector.listen(SERVER, 443, move |mut stream| {
-        let certificate = certificate("a.example.com", &copy.lock().unwrap());
+        let certificate = certificate("a.example.com", &copy.lock());
         async move { stream.write_all(&certificate).await.unwrap() }
     });
     let copy = output.clone();
     harness.connector.listen(RESOLVER, 53, move |mut stream| {
-        let digest = encode(sha256(copy.lock().unwrap().as_bytes()));
+        let digest = encode(sha256(copy.lock().as_bytes()));
         async move {
             let mut question = vec![0; usize::from(stream.read_u16().await.unwrap())];
             stream.read_exact(&mut question).await.unwrap();

@@ -3,8 +3,9 @@
 mod services;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
@@ -28,7 +29,7 @@ fn answer(users: &Users, requested: &web::RecordedRequest) -> (u16, Value) {
     let parts: Vec<_> = path.split('/').map(|part| percent_decode_str(part).decode_utf8().unwrap()).collect();
     let parts: Vec<&str> = parts.iter().map(|part| part.as_ref()).collect();
     let sent: Value = serde_json::from_str(&requested.body).unwrap_or_default();
-    let mut users = users.lock().unwrap();
+    let mut users = users.lock();
     match (requested.method.as_str(), parts.as_slice()) {
         ("GET", ["users?columns=name"]) => return (200, json!([{ "name": "coffer" }])),
         ("PUT", ["users", _]) if sent["tags"] == "weak" => return refused(400, &format!("{} is too weak", sent["password"])),
@@ -99,7 +100,7 @@ async fn a_user_has_the_permissions_of_its_role_until_its_lease_is_revoked() {
     let name = login["username"].as_str().unwrap();
     assert!(name.starts_with("token-app-") && name.len() == 46, "{name}");
     assert_eq!(login["password"].as_str().unwrap().len(), 36);
-    assert!(users.lock().unwrap().is_empty(), "it is not written down yet");
+    assert!(users.lock().is_empty(), "it is not written down yet");
     for _ in 0..2 {
         carry_out(&harness, &intent).await.unwrap();
         let expected = json!({
@@ -114,13 +115,13 @@ async fn a_user_has_the_permissions_of_its_role_until_its_lease_is_revoked() {
                 "other": { "exchange": "other", "write": "", "read": "" },
             } },
         });
-        assert_eq!(users.lock().unwrap()[name], expected);
+        assert_eq!(users.lock()[name], expected);
     }
 
     harness.call(Delete, "roles/app", Value::Null).await.unwrap();
     for _ in 0..2 {
         harness.revoke(&lease).await.unwrap();
-        assert!(users.lock().unwrap().is_empty());
+        assert!(users.lock().is_empty());
     }
 }
 
@@ -135,7 +136,7 @@ async fn errors_of_rabbitmq_are_returned_without_the_password() {
     let expected = format!("PUT http://rabbit.example:15672/api/permissions/none/{name}: 400 vhost_or_user_not_found");
     assert!(error.contains(&expected), "{error}");
     harness.revoke(&lease).await.unwrap();
-    assert!(users.lock().unwrap().is_empty(), "nothing is left of a user that is half made");
+    assert!(users.lock().is_empty(), "nothing is left of a user that is half made");
     let error = refused(&mut harness, "creds/weak", Value::Null).await;
     assert!(error.ends_with(": 400 no reason given"), "{error}");
 

@@ -1,6 +1,6 @@
 //! One cached credential. Renewals are single flight, and the credential is used until it expires while they fail.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
 
 use crate::external::ExternalError;
 use coffer_types::{Timestamp, Ttl};
@@ -37,7 +37,7 @@ impl<C: Clone> CredentialSlot<C> {
         now: Timestamp,
         fetch: impl Future<Output = Result<(C, Timestamp), ExternalError>>,
     ) -> Result<C, ExternalError> {
-        let valid = self.entry().clone().filter(|entry| now < entry.expires);
+        let valid = self.entry.lock().clone().filter(|entry| now < entry.expires);
         if let Some(entry) = valid.as_ref().filter(|entry| now < entry.renew_at) {
             return Ok(entry.credentials.clone());
         }
@@ -65,16 +65,12 @@ impl<C: Clone> CredentialSlot<C> {
             }
             (Err(error), None) => Err(error),
         };
-        *self.entry() = entry.clone().ok();
+        *self.entry.lock() = entry.clone().ok();
         last_fetch.insert(entry.map(|entry| entry.credentials)).clone()
     }
 
     pub fn clear(&self) {
-        *self.entry() = None;
-    }
-
-    fn entry(&self) -> MutexGuard<'_, Option<Entry<C>>> {
-        self.entry.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.entry.lock() = None;
     }
 }
 

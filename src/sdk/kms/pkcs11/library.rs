@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
+use parking_lot::Mutex;
 
 use super::sessions::SessionPool;
 use super::{Token, failed};
@@ -33,11 +34,11 @@ struct Library {
 /// Runs `call` with the initialized library at `path`. Blocks.
 pub(super) fn with_library<T>(path: &str, call: impl FnOnce(&Pkcs11, &Pools) -> Result<T, KeyError>) -> Result<T, KeyError> {
     let canonical = Path::new(path).canonicalize().unwrap_or_else(|_| path.into());
-    let library = locked(&LIBRARIES).entry(canonical).or_default().clone();
-    let context = locked(&library).begin_call(path)?;
-    let pools = locked(&library).pools.clone();
+    let library = LIBRARIES.lock().entry(canonical).or_default().clone();
+    let context = library.lock().begin_call(path)?;
+    let pools = library.lock().pools.clone();
     let result = call(&context, &pools);
-    locked(&library).end_call(context, matches!(result, Err(KeyError::Missing(_) | KeyError::Unavailable(_))));
+    library.lock().end_call(context, matches!(result, Err(KeyError::Missing(_) | KeyError::Unavailable(_))));
     result
 }
 
@@ -58,13 +59,9 @@ impl Library {
         self.calls -= 1;
         self.has_failed |= has_failed;
         if self.calls == 0 && std::mem::take(&mut self.has_failed) {
-            locked(&self.pools).clear();
+            self.pools.lock().clear();
             // The error of the call is reported. If the library stays initialized, the next failure finalizes it.
             let _ = context.finalize();
         }
     }
-}
-
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

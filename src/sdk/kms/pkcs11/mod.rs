@@ -7,19 +7,20 @@ mod objects;
 mod sessions;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use cryptoki::context::Pkcs11;
 use cryptoki::error::{Error, RvError};
 use cryptoki::session::{Session, UserType};
 use cryptoki::slot::Slot;
 use cryptoki::types::AuthPin;
+use parking_lot::Mutex;
 
 use super::KeyError;
 use coffer_crypto::mac::sha256;
 use coffer_types::Secret;
 pub use key::TYPE;
-use library::{Pools, locked, with_library};
+use library::{Pools, with_library};
 pub use sessions::SessionMode;
 use sessions::{PinHash, SessionPool};
 
@@ -37,11 +38,11 @@ pub enum Token {
 
 impl Token {
     fn pool(&self, library: &Pkcs11, pools: &Pools) -> Result<Arc<SessionPool>, String> {
-        if let Some(pool) = locked(pools).get(self) {
+        if let Some(pool) = pools.lock().get(self) {
             return Ok(pool.clone());
         }
         let slot = self.slot(library)?;
-        let mut pools = locked(pools);
+        let mut pools = pools.lock();
         let pool = pools.entry(Self::Slot(slot.id())).or_insert_with(|| Arc::new(SessionPool::new(slot))).clone();
         pools.insert(self.clone(), pool.clone());
         Ok(pool)
@@ -92,7 +93,7 @@ impl TokenUser {
     /// Allows one more login with a rejected PIN.
     fn allow_login(&self) {
         let own = self.pin_hash();
-        locked(&REJECTIONS).retain(|(pin, _), _| *pin != own);
+        REJECTIONS.lock().retain(|(pin, _), _| *pin != own);
     }
 
     fn pin_hash(&self) -> PinHash {
@@ -106,7 +107,7 @@ impl TokenUser {
             return Err("the slot has another token now".to_owned().into());
         }
         let attempt = (self.pin_hash(), [token.serial_number(), token.label()].map(str::to_owned));
-        if let Some(rejection) = locked(&REJECTIONS).get(&attempt) {
+        if let Some(rejection) = REJECTIONS.lock().get(&attempt) {
             return Err(KeyError::WrongPin(rejection.clone()));
         }
         match session.login(UserType::User, Some(&AuthPin::from(self.pin.expose().clone()))) {
@@ -114,7 +115,7 @@ impl TokenUser {
             Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(()),
             Err(reason @ Error::Pkcs11(RvError::PinIncorrect | RvError::PinLocked | RvError::PinInvalid | RvError::PinLenRange, _)) => {
                 let rejection = format!("{}; logins are stopped to avoid a lockout", error(reason));
-                locked(&REJECTIONS).insert(attempt, rejection.clone());
+                REJECTIONS.lock().insert(attempt, rejection.clone());
                 Err(KeyError::WrongPin(rejection))
             }
             Err(reason) => Err(error(reason).into()),

@@ -1,13 +1,11 @@
 //! Session pool of one token. A login applies to all of its sessions, and the module checks no PIN until the last one is closed.
 
-use std::sync::{Mutex, PoisonError, RwLock, RwLockWriteGuard};
-
 use cryptoki::context::Pkcs11;
 use cryptoki::session::{Session, SessionState};
 use cryptoki::slot::Slot;
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
 use super::failed;
-use super::library::locked;
 use crate::kms::KeyError;
 
 /// Modules limit the sessions of all their clients together.
@@ -53,17 +51,17 @@ impl SessionPool {
             let is_valid = mode != SessionMode::NewLogin && login.as_ref() == Some(pin);
             is_valid.then(|| self.take(library, is_read_only).ok().filter(is_logged_in)).flatten()
         };
-        let login = self.login.read().unwrap_or_else(PoisonError::into_inner);
+        let login = self.login.read();
         let (_login, session) = match reuse(&login) {
             Some(session) => (login, session),
             None => {
                 drop(login);
-                let mut login = self.login.write().unwrap_or_else(PoisonError::into_inner);
+                let mut login = self.login.write();
                 let session = match reuse(&login) {
                     Some(session) => session,
                     None => {
                         *login = None;
-                        locked(&self.idle).clear();
+                        self.idle.lock().clear();
                         let session = self.take(library, is_read_only)?;
                         log_in(&session)?;
                         *login = Some(pin.clone());
@@ -75,7 +73,7 @@ impl SessionPool {
         };
         let result = call(&session);
         // A failed call may leave an operation active in its session.
-        let mut idle = locked(&self.idle);
+        let mut idle = self.idle.lock();
         if result.is_ok() && idle.len() < IDLE_MAX {
             idle.push((session, is_read_only));
         }
@@ -83,7 +81,7 @@ impl SessionPool {
     }
 
     fn take(&self, library: &Pkcs11, is_read_only: bool) -> Result<Session, String> {
-        let idle = locked(&self.idle).extract_if(.., |(_, mode)| *mode == is_read_only).next();
+        let idle = self.idle.lock().extract_if(.., |(_, mode)| *mode == is_read_only).next();
         match idle {
             Some((session, _)) => Ok(session),
             None if is_read_only => library.open_ro_session(self.slot),

@@ -2,8 +2,6 @@
 //!
 //! Until then, the wrapping token is in an encrypted cookie that the browser sends to the request's page only.
 
-use std::sync::PoisonError;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use maud::html;
@@ -20,7 +18,7 @@ const COOKIE: &str = "coffer-approval";
 
 /// Offers to request approval if a call of the page needs it. The offer replaces a page that has failed.
 pub fn offer(ctx: &PageContext<'_>, outcome: ScreenOutcome) -> ScreenOutcome {
-    let Some((call, approvers)) = ctx.controlled.lock().unwrap_or_else(PoisonError::into_inner).take() else { return outcome };
+    let Some((call, approvers)) = ctx.controlled.lock().take() else { return outcome };
     let form = html! { section.card.form {
         (parts::notice(StatusStyle::Busy, html! { "The request to " code { (call.path) } " has not run. It needs the approval of " (approvers) "." }))
         form method="post" action=(ADDRESS) {

@@ -5,9 +5,9 @@
 //! Other nodes only have samples from their own pages, so they request the rest from the active node.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::status::ReplicationStatus;
@@ -63,7 +63,7 @@ pub struct History(Mutex<Inner>);
 
 impl History {
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock()
     }
 
     /// Adds a sample and detects changes.

@@ -1,8 +1,8 @@
 //! Copies entities, groups and aliases. An object of the target is the same if it has the same id, as after a move, or else the same name.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::super::parallel::in_parallel;
@@ -22,11 +22,11 @@ pub(super) fn copy_entities_and_groups(scope: &Scope<'_>) -> Step {
     for kind in ["entity", "group"] {
         let (source, target) = scope.list_both(&format!("identity/{kind}/id"))?;
         let unmatched = Mutex::new(target.difference(&source).cloned().collect::<BTreeSet<_>>());
-        let claim = |id: &str| unmatched.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
+        let claim = |id: &str| unmatched.lock().remove(id);
         // Renamed objects first, because others may have their old names.
         in_parallel(source.intersection(&target), |id| copy_named(scope, kind, id, None))?;
         in_parallel(source.difference(&target), |id| copy_named(scope, kind, id, Some(&claim)))?;
-        for id in unmatched.into_inner().unwrap_or_else(PoisonError::into_inner) {
+        for id in unmatched.into_inner() {
             let path = format!("identity/{kind}/id/{id}");
             if let Some(Some(object)) = scope.attempt(&path, || scope.target.read(&path))? {
                 scope.only_in_target(&subject(kind, &object))?;
@@ -116,7 +116,7 @@ pub(super) fn copy_aliases(scope: &Scope<'_>) -> Step {
                     find_alias(scope, owner, &wanted)?
                 };
                 if let Some(existing) = &existing {
-                    unmatched.lock().unwrap_or_else(PoisonError::into_inner).remove(text(existing, "id"));
+                    unmatched.lock().remove(text(existing, "id"));
                     let moved = format!("the alias belongs to another {owner} in the target, which loses it");
                     if text(existing, "canonical_id") != text(&wanted, "canonical_id") && !scope.decide(subject, &moved) {
                         return Ok(());
@@ -129,7 +129,7 @@ pub(super) fn copy_aliases(scope: &Scope<'_>) -> Step {
                 write(scope, kind, subject, &wanted, existing.as_ref()).map(drop)
             })
         })?;
-        for id in unmatched.into_inner().unwrap_or_else(PoisonError::into_inner) {
+        for id in unmatched.into_inner() {
             scope.only_in_target(&format!("identity/{kind}/id/{id}"))?;
         }
     }

@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde_json::Value;
 
-use super::super::parallel::lock;
 use super::interrupt;
 use super::report::{Mode, Note, NoteKind, Report};
 use super::server::{CopyError, Fields, Server, Step};
@@ -38,7 +37,7 @@ impl<'o> Pass<'o> {
     }
 
     pub(super) fn into_report(self) -> Report {
-        let mut report = self.report.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let mut report = self.report.into_inner();
         report.objects = self.objects.into_inner();
         report
     }
@@ -73,7 +72,7 @@ impl<'p> Scope<'p> {
         let subject = [&self.namespace, path].concat();
         if let Some(skipped) = self.pass.options.skipped.iter().find(|skipped| covers(skipped, &subject)) {
             let note = Note { subject: skipped.clone(), text: "neither read nor written".into(), is_accepted: false };
-            lock(&self.pass.report).add(NoteKind::Skipped, note);
+            self.pass.report.lock().add(NoteKind::Skipped, note);
             return Ok(None);
         }
         match work() {
@@ -97,7 +96,7 @@ impl<'p> Scope<'p> {
     pub(super) fn note(&self, kind: NoteKind, path: &str, text: &str) {
         let can_be_accepted = matches!(kind, NoteKind::Loss | NoteKind::Credential | NoteKind::OnlyInTarget);
         let is_accepted = can_be_accepted && self.is_accepted(path);
-        lock(&self.pass.report).add(kind, Note { subject: [&self.namespace, path].concat(), text: text.to_owned(), is_accepted });
+        self.pass.report.lock().add(kind, Note { subject: [&self.namespace, path].concat(), text: text.to_owned(), is_accepted });
     }
 
     fn is_accepted(&self, path: &str) -> bool {
@@ -145,13 +144,13 @@ impl<'p> Scope<'p> {
 
     pub(super) fn map_id(&self, source: &str, target: &str) {
         if source != target && !source.is_empty() && !target.is_empty() {
-            lock(&self.pass.ids).insert(source.to_owned(), target.to_owned());
+            self.pass.ids.lock().insert(source.to_owned(), target.to_owned());
         }
     }
 
     /// Replaces the ids and accessors of the cluster with those of the target, also inside texts such as templated policies.
     pub(super) fn translate(&self, mut fields: Fields) -> Fields {
-        let ids = lock(&self.pass.ids);
+        let ids = self.pass.ids.lock();
         fields.values_mut().for_each(|value| translate(&ids, value));
         fields
     }

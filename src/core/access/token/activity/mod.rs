@@ -13,8 +13,9 @@ mod tests;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use serde::{Deserialize, Serialize};
 
 pub use report::{ActiveClient, ActivityReport, ClientCounts, CountsByMount};
@@ -157,10 +158,10 @@ impl ActivityLog {
     }
 
     fn seen(&self) -> RwLockReadGuard<'_, SeenClients> {
-        self.seen.read().unwrap_or_else(PoisonError::into_inner)
+        self.seen.read()
     }
     fn seen_mut(&self) -> RwLockWriteGuard<'_, SeenClients> {
-        self.seen.write().unwrap_or_else(PoisonError::into_inner)
+        self.seen.write()
     }
 }
 

@@ -1,11 +1,11 @@
 //! Duo, with a stand-in that checks the signature of each request.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
+use parking_lot::Mutex;
 
 use super::*;
 use crate::base::identity_keys;
@@ -44,7 +44,7 @@ impl Duo {
             ("/auth/v2/preauth", "locked+1@example.org") => "deny",
             ("/auth/v2/preauth", _) => "enroll",
             ("/auth/v2/auth", _) => {
-                self.requests.lock().unwrap().push(parameters.clone());
+                self.requests.lock().push(parameters.clone());
                 match parameters["factor"].as_str() {
                     "push" if parameters["device"] == "auto" && !self.denies.load(Ordering::Relaxed) => "allow",
                     "passcode" if parameters["passcode"] == "123456" => "allow",
@@ -57,7 +57,7 @@ impl Duo {
     }
 
     fn pushes(&self) -> usize {
-        self.requests.lock().unwrap().iter().filter(|parameters| parameters["factor"] == "push").count()
+        self.requests.lock().iter().filter(|parameters| parameters["factor"] == "push").count()
     }
 }
 
@@ -99,7 +99,7 @@ async fn a_push_notification_or_a_passcode_completes_a_login() {
     assert_eq!(duo.pushes(), 0);
     has_token(validate(&test, "", &requirement, json!({ method.as_str(): [""] })).await);
     has_token(log_in(&test, "", &["duo"]).await);
-    let last = duo.requests.lock().unwrap()[1].clone();
+    let last = duo.requests.lock()[1].clone();
     assert_eq!((last["pushinfo"].as_str(), last["ipaddr"].as_str()), ("from=My%20Coffer", "192.0.2.7"));
     has_token(log_in(&test, "", &["duo:passcode=123456"]).await);
     refused(log_in(&test, "", &["duo:000000"]).await, "permission denied");

@@ -1,6 +1,6 @@
 //! Okta, with a stand-in that checks the API token of each request.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::*;
 use coffer_sdk::Operation::Read;
@@ -61,7 +61,7 @@ fn serve() -> (Arc<TestConnector>, Arc<Mutex<Okta>>) {
     let connector = Arc::new(TestConnector::default());
     let okta = Arc::new(Mutex::new(Okta { result: "SUCCESS", status_host: HOST, pushes: 0, polls: 0 }));
     let server = okta.clone();
-    web::serve(&connector, HOST, 443, move |request| server.lock().unwrap().respond(request));
+    web::serve(&connector, HOST, 443, move |request| server.lock().respond(request));
     (connector, okta)
 }
 
@@ -80,12 +80,12 @@ async fn okta_verifies_push_notifications_and_passcodes() {
     has_token(verify(&["123456"]).await);
     refused(verify(&["000000"]).await, "Okta rejected the passcode");
     refused(verify(&["123456", "000000"]).await, "multiple passcodes");
-    assert_eq!(okta.lock().unwrap().pushes, 2);
+    assert_eq!(okta.lock().pushes, 2);
     for (result, error) in [("REJECTED", "explicitly rejected"), ("TIMEOUT", "timed out")] {
-        okta.lock().unwrap().result = result;
+        okta.lock().result = result;
         refused(verify(&[]).await, error);
     }
-    okta.lock().unwrap().status_host = "other.example";
+    okta.lock().status_host = "other.example";
     refused(verify(&[]).await, "no status link on its own server");
     assert!(connector.called().iter().all(|(host, _)| host == HOST));
 
@@ -113,8 +113,8 @@ mod vault {
         let settings = json!({ "org_name": "acme", "base_url": "okta.example", "api_token": "t0ken" });
         let vault = start_vault(connector, "okta", settings).await;
         log_in_to_vault(&vault).await.unwrap();
-        okta.lock().unwrap().result = "REJECTED";
+        okta.lock().result = "REJECTED";
         refused(log_in_to_vault(&vault).await, "explicitly rejected");
-        assert_eq!(okta.lock().unwrap().pushes, 2);
+        assert_eq!(okta.lock().pushes, 2);
     }
 }

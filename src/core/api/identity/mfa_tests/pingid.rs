@@ -1,10 +1,9 @@
 //! PingID, with a stand-in that checks the signature of each request, and signs its responses.
 
-use std::sync::Mutex;
-
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use parking_lot::Mutex;
 
 use super::*;
 use coffer_sdk::Operation::Read;
@@ -29,7 +28,7 @@ fn respond(request: &RecordedRequest, pushes: &Mutex<Vec<String>>) -> (u16, Valu
     assert_eq!(parts[0], json!({ "alg": "HS256", "org_alias": "acme", "token": "t0ken" }));
     assert_eq!([&header["orgAlias"], &header["secretKey"], &body["spAlias"], &body["authType"]], ["acme", "t0ken", "web", "CONFIRM"]);
     let user = body["userName"].as_str().unwrap();
-    pushes.lock().unwrap().push(user.to_owned());
+    pushes.lock().push(user.to_owned());
     let (status, error) = match user {
         "denied" => (400, 20513),
         "offline" => (200, 30003),
@@ -65,7 +64,7 @@ async fn only_a_signed_approval_of_the_request_completes_a_login() {
     has_token(push().await);
     has_token(log_in(&test, "", &["ping"]).await);
     refused(validate(&test, "", &begin(&test, "").await, json!({ "ping": ["123456"] })).await, "takes no passcode");
-    assert_eq!(*pushes.lock().unwrap(), ["ann", "ann"]);
+    assert_eq!(*pushes.lock(), ["ann", "ann"]);
     for (name, error) in [
         ("denied", "PingID authentication failed: denied"),
         ("offline", "PingID authentication failed: offline"),
@@ -111,6 +110,6 @@ mod vault {
         let (connector, pushes) = serve();
         let vault = start_vault(connector, "pingid", settings(&FILE.replace('\r', ""))).await;
         log_in_to_vault(&vault).await.unwrap();
-        assert_eq!(*pushes.lock().unwrap(), ["ann"]);
+        assert_eq!(*pushes.lock(), ["ann"]);
     }
 }

@@ -13,8 +13,9 @@ mod unseal_loop;
 pub use stored::auto_seal_for;
 pub(super) use stored::{AutoSeal, WrappedUnsealKey, guard_root_key};
 
-use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
+
+use parking_lot::Mutex;
 
 use super::{Seal, SealError};
 

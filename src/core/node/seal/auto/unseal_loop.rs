@@ -77,7 +77,7 @@ impl Seal {
 
     fn note_trouble(&self, reason: Option<String>) {
         metrics::gauge!(AUTO_UNSEAL_FAILING).set(f64::from(u8::from(reason.is_some())));
-        *self.auto.trouble.lock().expect("no holder of this lock panics") = reason;
+        *self.auto.trouble.lock() = reason;
     }
 
     /// Unseals, joins, migrates or checks, as needed. `is_due`: an unsealed node checks that it could unseal itself again.

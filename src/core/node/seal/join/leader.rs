@@ -1,10 +1,11 @@
 //! Active node's side of a join: sends challenges to joining nodes, and adds those that respond correctly.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -54,7 +55,7 @@ impl JoinHandler {
         let seal = seal.ok_or_else(|| EngineError::Unavailable("Vault is not initialized".to_owned()))?;
         let source = self.ctx.entropy.as_ref();
         let (answer, cipher) = (entropy::random_secret(source, CHALLENGE_BYTES), self.seal.join_cipher()?);
-        let mut challenges = self.challenges.lock().expect("no holder of this lock panics");
+        let mut challenges = self.challenges.lock();
         let challenge = cipher.encrypt(source, CHALLENGE_CONTEXT, challenges.expect(server_id, answer, Instant::now()).expose());
         Ok(json!({
             "challenge": STANDARD.encode(challenge),
@@ -84,7 +85,7 @@ impl JoinHandler {
             return Err(EngineError::invalid("no cluster_addr provided"));
         }
         let answer = STANDARD.decode(answer).map_err(|_| EngineError::invalid("could not base64 decode answer"))?;
-        let verdict = self.challenges.lock().expect("no holder of this lock panics").verify(server_id, &answer, Instant::now());
+        let verdict = self.challenges.lock().verify(server_id, &answer, Instant::now());
         match verdict {
             ChallengeResult::Right => {}
             ChallengeResult::Wrong => return Err(EngineError::invalid("invalid answer given")),

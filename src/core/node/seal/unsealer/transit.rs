@@ -106,10 +106,10 @@ mod tests {
     /// Calls a server that returns these responses. Returns the received requests and the result.
     async fn encrypted(answer: &'static str) -> (String, Result<Option<WrappedKey>, String>) {
         let (told, heard) = tokio::sync::oneshot::channel();
-        let told = std::sync::Mutex::new(Some(told));
+        let told = parking_lot::Mutex::new(Some(told));
         let connector = TestConnector::default();
         connector.listen("keys", 8200, move |mut stream| {
-            let told = told.lock().unwrap().take();
+            let told = told.lock().take();
             async move {
                 let mut request = String::new();
                 while !request.ends_with('}') {

@@ -1,8 +1,8 @@
 //! Secrets of both versions: names, metadata, and the data of all versions.
 
-use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::sample::Sample;
@@ -12,7 +12,7 @@ use super::values::different_fields;
 use crate::call::ApiCall;
 use crate::call_error::CallError;
 use crate::client::Client;
-use crate::commands::operator::parallel::{in_parallel, lock};
+use crate::commands::operator::parallel::in_parallel;
 use crate::failure::Failure;
 
 /// Compares the names of all secrets of the mount `path`, and the data of all or of a sample.
@@ -28,11 +28,11 @@ pub(super) fn compare_mount(servers: &Servers, path: &str, is_version_2: bool) -
     let Some(size) = servers.sample_size else { return servers.walk(&root, |_| true, |name| compare(&name)) };
     let sample = Mutex::new(Sample::new(size));
     let offer = |name| {
-        lock(&sample).offer(name);
+        sample.lock().offer(name);
         Ok(())
     };
     servers.walk(&root, |_| true, offer)?;
-    let sample = lock(&sample);
+    let sample = sample.lock();
     servers.findings.unsampled.fetch_add(sample.left_out(), Ordering::Relaxed);
     in_parallel(sample.names(), compare)
 }

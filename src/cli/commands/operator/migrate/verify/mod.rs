@@ -20,7 +20,6 @@ use serde_json::{Map, Value, json};
 use super::UNDECIDED;
 use super::report::quantity;
 use crate::call::ApiCall;
-use crate::commands::operator::parallel::lock;
 use crate::failure::{Failure, Outcome};
 use crate::invocation::{Invocation, members_of};
 use crate::output::table;
@@ -54,7 +53,7 @@ pub(super) fn verify(run: &mut Invocation) -> Outcome {
     let operation = Operation { name: "compared", unit: "objects", total: None };
     with_progress(&operation, || findings.compared.load(Ordering::Relaxed), || compare_all(&servers))?;
     print(run, &findings);
-    Ok(if lock(&findings.differences).is_empty() { 0 } else { UNDECIDED })
+    Ok(if findings.differences.lock().is_empty() { 0 } else { UNDECIDED })
 }
 
 fn compare_all(root: &Servers) -> Result<(), Failure> {
@@ -87,7 +86,7 @@ fn compare_namespace(servers: &Servers) -> Result<(), Failure> {
                 servers.differ(&full_path, format!("different: {}", fields.join(", ")));
             }
             if other[IS_EXTERNAL] == true {
-                lock(&servers.findings.opaque_mounts).insert(format!("{}{full_path}", servers.namespace));
+                servers.findings.opaque_mounts.lock().insert(format!("{}{full_path}", servers.namespace));
                 continue;
             }
             servers.backoff.begin_mount();
@@ -127,7 +126,7 @@ fn mounts(servers: &Servers, client: &crate::client::Client, table: &str) -> Res
 fn print(run: &Invocation, findings: &Findings) {
     let [compared, unsampled, omitted] =
         [&findings.compared, &findings.unsampled, &findings.omitted].map(|count| count.load(Ordering::Relaxed));
-    let (differences, opaque) = (lock(&findings.differences), Vec::from_iter(lock(&findings.opaque_mounts).clone()));
+    let (differences, opaque) = (findings.differences.lock(), Vec::from_iter(findings.opaque_mounts.lock().clone()));
     if run.is_structured() {
         let listed: Vec<Value> = differences.iter().map(|difference| json!({ "path": difference.path, "text": difference.text })).collect();
         run.print_structured(&json!({

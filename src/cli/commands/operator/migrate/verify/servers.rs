@@ -1,9 +1,9 @@
 //! The old and the new server, and the differences between them.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use serde_json::{Map, Value};
 
 use super::rate_limit::Backoff;
@@ -11,7 +11,7 @@ use super::values::different_fields;
 use crate::call::ApiCall;
 use crate::call_error::CallError;
 use crate::client::Client;
-use crate::commands::operator::parallel::{in_parallel, lock};
+use crate::commands::operator::parallel::in_parallel;
 use crate::failure::Failure;
 use crate::invocation::{keys_of, members_of};
 
@@ -64,7 +64,7 @@ impl Servers<'_> {
     }
 
     pub(super) fn differ(&self, path: &str, text: impl Into<String>) {
-        let mut differences = lock(&self.findings.differences);
+        let mut differences = self.findings.differences.lock();
         differences.insert(Difference { path: [self.namespace.as_str(), path].concat(), text: text.into() });
         if differences.len() > LISTED_MAX {
             differences.pop_last();
@@ -154,7 +154,7 @@ impl Servers<'_> {
     ) -> Result<(), Failure> {
         let pending = Mutex::new(self.list(root)?);
         let next_batch = || {
-            let mut pending = lock(&pending);
+            let mut pending = pending.lock();
             let start = pending.len().saturating_sub(WALK_BATCH);
             Some(pending.split_off(start)).filter(|batch| !batch.is_empty())
         };
@@ -165,7 +165,7 @@ impl Servers<'_> {
                 }
                 if is_entered(&path) {
                     let names = self.list(&[root, &path].concat())?;
-                    lock(&pending).extend(names.into_iter().map(|name| [path.as_str(), &name].concat()));
+                    pending.lock().extend(names.into_iter().map(|name| [path.as_str(), &name].concat()));
                 }
                 Ok(())
             })?;
