@@ -3,20 +3,20 @@
 use std::sync::Arc;
 
 use super::Services;
-use crate::access::oidc::OidcKeyRotation;
+use crate::access::oidc::signing_key_rotation;
 use crate::access::quota::LeaseCountService;
 use crate::access::token::activity::ActivityService;
 use crate::audit::AuditDeviceMonitor;
 use crate::base::ActiveNodeService;
-use crate::history::HistoryService;
+use crate::history::history_retention;
 use crate::jobs::JobRunner;
 use crate::maintenance::{CleanupDiscovery, Maintenance};
-use crate::mounts::{MountTableService, PeriodicRunner, RootRotationScheduler};
+use crate::mounts::{MountTableService, periodic_functions, root_rotations};
 use crate::node::authority::ClusterCaService;
-use crate::node::seal::{AutoRotate, ShareOperationsReset};
+use crate::node::seal::{ShareOperationsReset, keyring_rotation};
 use crate::node::usage::UsageMetrics;
 use crate::pipeline::Pipeline;
-use crate::pipeline::remote::{ClusterReportService, FreshnessService, Reporter, SharedKeyService};
+use crate::pipeline::remote::{Reporter, cluster_reports, freshness_checks, shared_credentials};
 use crate::replication::{AutoFailoverService, OutageReturnService, ReplicationService, TimelineService};
 use crate::snapshots::auto::AutoSnapshotsPart;
 use crate::snapshots::{LoadedSnapshotsPart, SnapshotsPart};
@@ -38,17 +38,17 @@ impl Services {
             Arc::new(ClusterCaService(self.seal.clone())),
             Arc::new(MountTableService(self.mounts.clone())),
             Arc::new(AuditDeviceMonitor::new(self.context.clone(), self.audit.clone())),
-            Arc::new(RootRotationScheduler::new(self.mounts.clone())),
-            Arc::new(PeriodicRunner::new(self.context.clone(), self.mounts.clone(), self.leases.clone(), self.jobs.clone())),
+            Arc::new(root_rotations(self.mounts.clone())),
+            Arc::new(periodic_functions(self.context.clone(), self.mounts.clone(), self.leases.clone(), self.jobs.clone())),
             Arc::new(self.leases.expirer()),
             Arc::new(JobRunner::new(self.jobs.clone(), maintenance.clone())),
             Arc::new(CleanupDiscovery::new(maintenance)),
             self.lockouts.clone(),
             Arc::new(LeaseCountService::new(self.quotas.clone())),
-            AutoRotate::new(self.context.clone()),
+            Arc::new(keyring_rotation(self.context.clone())),
             Arc::new(ShareOperationsReset(self.seal.clone())),
             Arc::new(self.autopilot.clone()),
-            Arc::new(OidcKeyRotation::new(self.context.clone())),
+            Arc::new(signing_key_rotation(self.context.clone())),
             Arc::new(UsageMetrics::new(self.context.clone(), self.options.usage_gauge_period, self.count_labelled())),
             Arc::new(ActivityService::new(self.tokens.activity().clone())),
             Arc::new(SnapshotsPart(self.snapshots.clone())),
@@ -57,10 +57,10 @@ impl Services {
             Arc::new(ReplicationService::new(self.replication.clone(), Arc::new(self.audit_trials.clone()))),
             Arc::new(ReplicationService::new(self.dr_replication.clone(), Arc::new(self.audit_trials.clone()))),
             Arc::new(AutoFailoverService::new(self.replication.supervisor.clone())),
-            Arc::new(ClusterReportService::new(pipeline.reporter.clone(), self.jobs.clone())),
-            Arc::new(FreshnessService::new(pipeline.freshness.clone())),
-            Arc::new(SharedKeyService::new(pipeline.sites.clone(), self.jobs.clone())),
-            Arc::new(HistoryService::new(self.history.clone())),
+            Arc::new(cluster_reports(pipeline.reporter.clone(), self.jobs.clone())),
+            Arc::new(freshness_checks(pipeline.freshness.clone())),
+            Arc::new(shared_credentials(pipeline.sites.clone(), self.jobs.clone())),
+            Arc::new(history_retention(self.history.clone())),
         ]
     }
 }

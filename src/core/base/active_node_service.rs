@@ -1,7 +1,8 @@
 //! Active node services: parts of the core that run on the active node only.
 
 use async_trait::async_trait;
-use parking_lot::{Mutex, MutexGuard};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 /// Error of a service that did not start. The text is for the log.
@@ -28,20 +29,16 @@ pub struct BackgroundTask(Mutex<Option<JoinHandle<()>>>);
 impl BackgroundTask {
     /// Runs `work` until it finishes, or until [`Self::stop`].
     pub fn start(&self, work: impl Future<Output = ()> + Send + 'static) {
-        *self.held() = Some(tokio::spawn(work));
+        *self.0.lock() = Some(tokio::spawn(work));
     }
 
     /// Cancels the task. Returns when the task has stopped.
     pub async fn stop(&self) {
-        let task = self.held().take();
+        let task = self.0.lock().take();
         if let Some(task) = task {
             task.abort();
             let _ = task.await;
         }
-    }
-
-    fn held(&self) -> MutexGuard<'_, Option<JoinHandle<()>>> {
-        self.0.lock()
     }
 }
 
@@ -67,4 +64,42 @@ pub trait ActiveNodeService: Send + Sync + 'static {
     fn on_seal(&self) {}
     /// Stops the service. Returns when all its tasks have stopped.
     async fn stop(&self);
+}
+
+/// A service that is only a loop. Each start runs a new one.
+pub struct LoopService {
+    name: &'static str,
+    run: Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>,
+    on_stop: fn(),
+    task: BackgroundTask,
+}
+
+impl LoopService {
+    /// Creates the service without starting it.
+    pub fn new<F: Future<Output = ()> + Send + 'static>(name: &'static str, run: impl Fn() -> F + Send + Sync + 'static) -> Self {
+        Self { name, run: Box::new(move || Box::pin(run())), on_stop: || {}, task: BackgroundTask::default() }
+    }
+
+    /// Runs `on_stop` once the loop has stopped, such as to reset its gauges.
+    #[must_use]
+    pub fn on_stop(self, on_stop: fn()) -> Self {
+        Self { on_stop, ..self }
+    }
+}
+
+#[async_trait]
+impl ActiveNodeService for LoopService {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    async fn start(&self) -> Result<(), StartError> {
+        self.task.start((self.run)());
+        Ok(())
+    }
+
+    async fn stop(&self) {
+        self.task.stop().await;
+        (self.on_stop)();
+    }
 }

@@ -30,7 +30,7 @@ mod row_cache;
 pub mod row_locks;
 mod row_value;
 
-pub use active_node_service::{ActiveNodeService, BackgroundTask, StartError};
+pub use active_node_service::{ActiveNodeService, BackgroundTask, LoopService, StartError};
 pub use byte_cache::{ByteCache, text_bytes};
 pub use change_log::ChangeLog;
 pub use coffer_barrier::Placement;

@@ -30,7 +30,7 @@ pub(crate) use objects::UndoOptions;
 pub(crate) use past_view::explain;
 pub(crate) use purge::purge;
 pub(crate) use reader::{HistoryReader, Retention};
-pub(crate) use retention::HistoryService;
+pub(crate) use retention::history_retention;
 pub(crate) use selection::{Position, Selection};
 pub(crate) use undo::{UndoCursor, UndoRun};
 

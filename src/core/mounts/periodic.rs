@@ -6,11 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-
 use super::{MountSchedule, MountTable, MountedEngine};
 use crate::access::lease::LeaseManager;
-use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, WriteError};
+use crate::base::{LoopService, NodeContext, WriteError};
 use crate::jobs::{JobKind, JobSpec, JobStore, ProgressCounter};
 use coffer_sdk::{AlarmClock, EngineError, MountClass, PeriodicContext};
 use coffer_sites::Action;
@@ -21,36 +19,14 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// Steps before a run becomes a job: enough for a few rotations.
 const INLINE_STEPS_MAX: usize = 4;
 
-/// Runs the periodic functions of all mounts.
-pub struct PeriodicRunner {
+/// Returns the service that runs the periodic functions of all mounts.
+pub(crate) fn periodic_functions(
     context: Arc<NodeContext>,
     mounts: Arc<MountTable>,
     leases: Arc<LeaseManager>,
     jobs: Arc<JobStore>,
-    task: BackgroundTask,
-}
-
-impl PeriodicRunner {
-    /// Creates the runner, which does nothing until it is started.
-    pub fn new(context: Arc<NodeContext>, mounts: Arc<MountTable>, leases: Arc<LeaseManager>, jobs: Arc<JobStore>) -> Self {
-        Self { context, mounts, leases, jobs, task: BackgroundTask::default() }
-    }
-}
-
-#[async_trait]
-impl ActiveNodeService for PeriodicRunner {
-    fn name(&self) -> &'static str {
-        "intervals"
-    }
-
-    async fn start(&self) -> Result<(), StartError> {
-        self.task.start(run(self.context.clone(), self.mounts.clone(), self.leases.clone(), self.jobs.clone()));
-        Ok(())
-    }
-
-    async fn stop(&self) {
-        self.task.stop().await;
-    }
+) -> LoopService {
+    LoopService::new("intervals", move || run(context.clone(), mounts.clone(), leases.clone(), jobs.clone()))
 }
 
 async fn run(context: Arc<NodeContext>, mounts: Arc<MountTable>, leases: Arc<LeaseManager>, jobs: Arc<JobStore>) {

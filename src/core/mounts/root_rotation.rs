@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
 use super::{MountSchedule, MountTable, MountedEngine};
 use crate::base::row_locks::RowLockGuard;
-use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, WriteError};
+use crate::base::{LoopService, NodeContext, WriteError};
 use coffer_barrier::Txn;
 use coffer_sdk::root_rotation::{Progress, advance, due_paths, record_failure};
 use coffer_sdk::{AlarmClock, EngineError, Storage};
@@ -28,35 +27,12 @@ const RUNNING_PER_MOUNT_MAX: usize = 16;
 const HELD: &str = "coffer_rotations_held";
 const DELAY: &str = "coffer_root_rotation_delay_seconds";
 
-/// Runs the rotations that are due.
-pub struct RootRotationScheduler {
-    mounts: Arc<MountTable>,
-    task: BackgroundTask,
-}
-
-impl RootRotationScheduler {
-    /// Creates the scheduler without starting it.
-    pub fn new(mounts: Arc<MountTable>) -> Self {
-        Self { mounts, task: BackgroundTask::default() }
-    }
-}
-
-#[async_trait]
-impl ActiveNodeService for RootRotationScheduler {
-    fn name(&self) -> &'static str {
-        "root rotation"
-    }
-
-    async fn start(&self) -> Result<(), StartError> {
-        self.task.start(run(self.mounts.clone()));
-        Ok(())
-    }
-
-    async fn stop(&self) {
-        self.task.stop().await;
+/// Returns the service that runs the rotations that are due.
+pub(crate) fn root_rotations(mounts: Arc<MountTable>) -> LoopService {
+    LoopService::new("root rotation", move || run(mounts.clone())).on_stop(|| {
         metrics::gauge!(DELAY).set(0);
         metrics::gauge!(HELD).set(0);
-    }
+    })
 }
 
 fn is_responsible(context: &NodeContext, scope: Scope) -> bool {

@@ -11,9 +11,10 @@ pub mod rows;
 use std::fmt;
 use std::sync::Arc;
 
+pub use rotation::delete_keys;
 #[cfg(test)]
 pub(crate) use rotation::rotate_due;
-pub use rotation::{OidcKeyRotation, delete_keys};
+pub(crate) use rotation::signing_key_rotation;
 
 use crate::base::{NodeContext, identity_keys};
 use coffer_barrier::{BarrierError, Txn};

@@ -6,10 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-
 use super::key_store::{delete, find, put};
-use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, WriteError, identity_keys};
+use crate::base::{LoopService, NodeContext, WriteError, identity_keys};
 use coffer_types::{NamespaceId, RowKey};
 
 /// Interval between checks. Without keys, a check reads two empty lists.
@@ -17,44 +15,21 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Entries of the rotation queue that are listed at once.
 const PAGE_ENTRIES: usize = 16;
 
-/// Background task that rotates keys.
-pub struct OidcKeyRotation {
-    ctx: Arc<NodeContext>,
-    task: BackgroundTask,
+/// Returns the service that rotates the keys.
+pub(crate) fn signing_key_rotation(ctx: Arc<NodeContext>) -> LoopService {
+    LoopService::new("identity token keys", move || run(ctx.clone()))
 }
 
-impl OidcKeyRotation {
-    /// Creates the task without starting it.
-    pub fn new(ctx: Arc<NodeContext>) -> Self {
-        Self { ctx, task: BackgroundTask::default() }
-    }
-}
-
-#[async_trait]
-impl ActiveNodeService for OidcKeyRotation {
-    fn name(&self) -> &'static str {
-        "identity token keys"
-    }
-
-    async fn start(&self) -> Result<(), StartError> {
-        let ctx = self.ctx.clone();
-        self.task.start(async move {
-            let mut tick = tokio::time::interval(CHECK_INTERVAL);
-            loop {
-                tick.tick().await;
-                if ctx.store.role().is_secondary() || ctx.is_held().unwrap_or(true) {
-                    continue;
-                }
-                if let Err(error) = rotate_due(&ctx).await {
-                    tracing::warn!(%error, "failed to list the signing keys of identity tokens");
-                }
-            }
-        });
-        Ok(())
-    }
-
-    async fn stop(&self) {
-        self.task.stop().await;
+async fn run(ctx: Arc<NodeContext>) {
+    let mut tick = tokio::time::interval(CHECK_INTERVAL);
+    loop {
+        tick.tick().await;
+        if ctx.store.role().is_secondary() || ctx.is_held().unwrap_or(true) {
+            continue;
+        }
+        if let Err(error) = rotate_due(&ctx).await {
+            tracing::warn!(%error, "failed to list the signing keys of identity tokens");
+        }
     }
 }
 

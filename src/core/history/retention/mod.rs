@@ -8,12 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
-
 use super::rows::Window;
 use super::{History, HistoryConfig, SCOPES};
+use crate::base::LoopService;
 use crate::base::history_keys::{self, Stamp};
-use crate::base::{ActiveNodeService, BackgroundTask, StartError};
 use coffer_barrier::BarrierError;
 use coffer_sdk::EngineError;
 use coffer_sites::Action;
@@ -43,33 +41,12 @@ impl Usage {
     }
 }
 
-/// The service that trims the history.
-pub(crate) struct HistoryService {
-    history: Arc<History>,
-    task: BackgroundTask,
-}
-
-impl HistoryService {
-    pub fn new(history: Arc<History>) -> Self {
-        Self { history, task: BackgroundTask::default() }
-    }
-}
-
-#[async_trait]
-impl ActiveNodeService for HistoryService {
-    fn name(&self) -> &'static str {
-        "history"
-    }
-
-    async fn start(&self) -> Result<(), StartError> {
-        let history = self.history.clone();
-        self.task.start(async move { history.run_retention().await });
-        Ok(())
-    }
-
-    async fn stop(&self) {
-        self.task.stop().await;
-    }
+/// Returns the service that trims the history.
+pub(crate) fn history_retention(history: Arc<History>) -> LoopService {
+    LoopService::new("history", move || {
+        let history = history.clone();
+        async move { history.run_retention().await }
+    })
 }
 
 impl History {

@@ -1,64 +1,32 @@
 //! Automatic key rotation: rotates the keyring when its newest key reaches the configured age or number of encryptions. Runs on the active
 //! node.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-
 use super::rotate::{KeyStatus, RotateConfig, rotate};
 use super::stored::internal;
-use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, WriteError};
+use crate::base::{LoopService, NodeContext, WriteError};
 
 /// Interval of checks, which read one row. The shortest rotation interval is a day, and the lowest limit of encryptions takes longer too.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Background task that rotates the keyring.
-pub struct AutoRotate {
-    ctx: Arc<NodeContext>,
-    task: BackgroundTask,
+/// Returns the service that rotates the keyring.
+pub(crate) fn keyring_rotation(ctx: Arc<NodeContext>) -> LoopService {
+    LoopService::new("rotation", move || run(ctx.clone()))
 }
 
-impl fmt::Debug for AutoRotate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("AutoRotate")
-    }
-}
-
-impl AutoRotate {
-    /// Creates the task without starting it.
-    pub fn new(ctx: Arc<NodeContext>) -> Arc<Self> {
-        Arc::new(Self { ctx, task: BackgroundTask::default() })
+async fn run(ctx: Arc<NodeContext>) {
+    let mut tick = tokio::time::interval(CHECK_INTERVAL);
+    loop {
+        tick.tick().await;
+        if !ctx.store.role().is_secondary() {
+            rotate_if_due(&ctx).await;
+        }
     }
 }
 
-#[async_trait]
-impl ActiveNodeService for AutoRotate {
-    fn name(&self) -> &'static str {
-        "rotation"
-    }
-
-    async fn start(&self) -> Result<(), StartError> {
-        let ctx = self.ctx.clone();
-        self.task.start(async move {
-            let mut tick = tokio::time::interval(LOOK_EVERY);
-            loop {
-                tick.tick().await;
-                if !ctx.store.role().is_secondary() {
-                    look(&ctx).await;
-                }
-            }
-        });
-        Ok(())
-    }
-
-    async fn stop(&self) {
-        self.task.stop().await;
-    }
-}
-
-async fn look(ctx: &NodeContext) {
+async fn rotate_if_due(ctx: &NodeContext) {
     let rotated = ctx.write(|txn| {
         let now = ctx.now();
         let newest = KeyStatus::of(ctx).map_err(internal)?;
@@ -128,7 +96,7 @@ mod tests {
     #[tokio::test]
     async fn the_keyring_is_rotated_once_for_each_time_it_is_old_or_used_enough() {
         let node = node().await;
-        look(&node.ctx).await;
+        rotate_if_due(&node.ctx).await;
         assert_eq!(node.term(), 1);
         // The maximum age is reached.
         let config = RotateConfig { interval: 24 * 3600, ..RotateConfig::default() };
@@ -139,8 +107,8 @@ mod tests {
             })
             .await
             .unwrap();
-        look(&node.ctx).await;
-        look(&node.ctx).await;
+        rotate_if_due(&node.ctx).await;
+        rotate_if_due(&node.ctx).await;
         assert_eq!((node.term(), encryptions(&node)), (3, 0));
         // Below the API's minimum.
         let config = RotateConfig { max_operations: 20, ..RotateConfig::default() };
@@ -150,11 +118,11 @@ mod tests {
         });
         set.await.unwrap();
         write_rows(&node, 18).await;
-        look(&node.ctx).await;
+        rotate_if_due(&node.ctx).await;
         assert_eq!((node.term(), encryptions(&node)), (3, 19));
         write_rows(&node, 1).await;
-        look(&node.ctx).await;
-        look(&node.ctx).await;
+        rotate_if_due(&node.ctx).await;
+        rotate_if_due(&node.ctx).await;
         assert_eq!((node.term(), encryptions(&node)), (4, 0));
         write_rows(&node, 2).await;
         assert_eq!(encryptions(&node), 2);

@@ -45,7 +45,7 @@ use tokio::sync::watch;
 
 pub use attempts::ShareOperationsReset;
 pub use auto::auto_seal_for;
-pub use auto_rotate::AutoRotate;
+pub(crate) use auto_rotate::keyring_rotation;
 pub use error::SealError;
 pub use follow::root_key_handover_row;
 pub use generate_root::{GenerateRootRequest, GenerateRootStatus, decode_token};

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use tokio::time::{sleep, timeout};
 
 use super::call::{PrimaryCall, ReadIndex, parse_response};
 use super::forwarder::PrimaryForwarder;
 use super::sites::Sites;
 use crate::access::token::TokenStore;
-use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, RequestError, Rounds, StartError, keys, prove_sync};
+use crate::base::{LoopService, NodeContext, RequestError, Rounds, keys, prove_sync};
 use crate::node::lifecycle::Lifecycle;
 use crate::pipeline::prepare::path_rules::is_operational;
 use crate::replication::{Offer, SyncGate, Urgency};
@@ -137,46 +136,23 @@ impl Freshness {
     }
 }
 
-/// Keeps the cluster within `max_staleness` while its primary responds.
-pub struct FreshnessService {
-    freshness: Arc<Freshness>,
-    task: BackgroundTask,
+/// Returns the service that keeps the cluster within `max_staleness` while its primary responds.
+pub(crate) fn freshness_checks(freshness: Arc<Freshness>) -> LoopService {
+    LoopService::new("freshness", move || run(freshness.clone())).on_stop(|| metrics::gauge!(STALE).set(f64::NAN))
 }
 
-impl FreshnessService {
-    /// Creates the service. It does nothing until it is started.
-    pub fn new(freshness: Arc<Freshness>) -> Self {
-        Self { freshness, task: BackgroundTask::default() }
-    }
-}
-
-#[async_trait]
-impl ActiveNodeService for FreshnessService {
-    fn name(&self) -> &'static str {
-        "freshness"
-    }
-
-    async fn start(&self) -> Result<(), StartError> {
-        let freshness = self.freshness.clone();
-        self.task.start(async move {
-            let mut was_stale = false;
-            loop {
-                let reason = freshness.refresh().await.err();
-                let is_stale = freshness.gate.staleness().is_some();
-                metrics::gauge!(STALE).set(f64::from(is_stale));
-                match (std::mem::replace(&mut was_stale, is_stale), is_stale) {
-                    (false, true) => tracing::warn!(reason, "shared data is older than max_staleness, refusing requests"),
-                    (true, false) => tracing::info!("shared data is current again"),
-                    _ => {}
-                }
-                sleep(TICK).await;
-            }
-        });
-        Ok(())
-    }
-
-    async fn stop(&self) {
-        self.task.stop().await;
-        metrics::gauge!(STALE).set(f64::NAN);
+async fn run(freshness: Arc<Freshness>) {
+    let mut was_stale = false;
+    loop {
+        let reason = freshness.refresh().await.err();
+        let is_stale = freshness.gate.staleness().is_some();
+        metrics::gauge!(STALE).set(f64::from(is_stale));
+        match (was_stale, is_stale) {
+            (false, true) => tracing::warn!(reason, "shared data is older than max_staleness, refusing requests"),
+            (true, false) => tracing::info!("shared data is current again"),
+            _ => {}
+        }
+        was_stale = is_stale;
+        sleep(TICK).await;
     }
 }

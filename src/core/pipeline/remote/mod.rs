@@ -26,8 +26,10 @@ pub use call::{EntityId, PasscodeResult, PasscodeUse, PrimaryCall, parse_respons
 pub use catch_up::CatchUpTime;
 pub use client_index::ClientIndexes;
 pub use forwarder::PrimaryForwarder;
-pub use freshness::{CONSISTENCY_HEADER, Freshness, FreshnessService};
+pub(crate) use freshness::freshness_checks;
+pub use freshness::{CONSISTENCY_HEADER, Freshness};
 pub use plugin::{reply_in, response_for_secondary, run_lease_operation};
-pub use reports::{ClusterReportService, Reporter};
-pub use service::SharedKeyService;
+pub use reports::Reporter;
+pub(crate) use reports::cluster_reports;
+pub(crate) use service::shared_credentials;
 pub use sites::Sites;

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use super::call::{ClusterReport, PrimaryCall};
 use super::forwarder::PrimaryForwarder;
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::base::{ActiveNodeService, BackgroundTask, ErrorStatus, NodeContext, RequestError, StartError};
+use crate::base::{ErrorStatus, LoopService, NodeContext, RequestError};
 use crate::jobs::{JobKind, JobSpec, JobStore, ProgressCounter, ReportPublisher};
 use crate::mounts::{MountSchedule, MountTable, MountedEngine};
 use coffer_sdk::EngineError;
@@ -43,34 +43,9 @@ pub struct Reporter {
     pub error_status: ErrorStatus,
 }
 
-/// Publishes the reports of each mount at the interval of its engine.
-pub struct ClusterReportService {
-    reporter: Arc<Reporter>,
-    jobs: Arc<JobStore>,
-    task: BackgroundTask,
-}
-
-impl ClusterReportService {
-    /// Creates the service, which does nothing until it is started.
-    pub fn new(reporter: Arc<Reporter>, jobs: Arc<JobStore>) -> Self {
-        Self { reporter, jobs, task: BackgroundTask::default() }
-    }
-}
-
-#[async_trait]
-impl ActiveNodeService for ClusterReportService {
-    fn name(&self) -> &'static str {
-        "reports"
-    }
-
-    async fn start(&self) -> Result<(), StartError> {
-        self.task.start(run(self.reporter.clone(), self.jobs.clone()));
-        Ok(())
-    }
-
-    async fn stop(&self) {
-        self.task.stop().await;
-    }
+/// Returns the service that publishes the reports of each mount at the interval of its engine.
+pub(crate) fn cluster_reports(reporter: Arc<Reporter>, jobs: Arc<JobStore>) -> LoopService {
+    LoopService::new("reports", move || run(reporter.clone(), jobs.clone()))
 }
 
 async fn run(reporter: Arc<Reporter>, jobs: Arc<JobStore>) {

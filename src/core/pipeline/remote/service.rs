@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use tokio::time::sleep;
 
 use super::sites::Sites;
-use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, keys};
+use crate::base::{LoopService, NodeContext, keys};
 use crate::jobs::{JobStore, ProgressCounter};
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
@@ -15,43 +14,18 @@ use coffer_types::{RowKey, Scope};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Keeps the shared credentials of this cluster in line with its membership.
-pub struct SharedKeyService {
-    sites: Arc<Sites>,
-    jobs: Arc<JobStore>,
-    task: BackgroundTask,
+/// Returns the service that keeps the shared credentials of this cluster in line with its membership.
+pub(crate) fn shared_credentials(sites: Arc<Sites>, jobs: Arc<JobStore>) -> LoopService {
+    LoopService::new("shared key", move || run(sites.clone(), jobs.clone()))
 }
 
-impl SharedKeyService {
-    /// Creates the service. It does nothing until it is started.
-    pub fn new(sites: Arc<Sites>, jobs: Arc<JobStore>) -> Self {
-        Self { sites, jobs, task: BackgroundTask::default() }
-    }
-}
-
-#[async_trait]
-impl ActiveNodeService for SharedKeyService {
-    fn name(&self) -> &'static str {
-        "shared key"
-    }
-
-    async fn start(&self) -> Result<(), StartError> {
-        let sites = self.sites.clone();
-        let jobs = self.jobs.clone();
-        self.task.start(async move {
-            loop {
-                sleep(INTERVAL).await;
-                if let Err(error) = leave_set(&sites.context, &jobs).await {
-                    tracing::warn!(%error, "failed to delete the portable tokens of the former set, retrying");
-                }
-                sites.replication.ensure_shared_key().await;
-            }
-        });
-        Ok(())
-    }
-
-    async fn stop(&self) {
-        self.task.stop().await;
+async fn run(sites: Arc<Sites>, jobs: Arc<JobStore>) {
+    loop {
+        sleep(INTERVAL).await;
+        if let Err(error) = leave_set(&sites.context, &jobs).await {
+            tracing::warn!(%error, "failed to delete the portable tokens of the former set, retrying");
+        }
+        sites.replication.ensure_shared_key().await;
     }
 }
 
