@@ -23,7 +23,6 @@
 
 pub mod tls;
 
-mod any_authority;
 mod call_stream;
 mod connection;
 mod dialer;

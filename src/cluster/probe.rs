@@ -10,10 +10,10 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use super::any_authority::AnyAuthority;
 use super::tls;
 use coffer_core::replication::PortCheckError;
 use coffer_crypto::cert::PeerId;
+use coffer_tls::AnyCertificate;
 use coffer_types::host_and_port;
 
 /// Time limit for TCP, and again for TLS.
@@ -28,7 +28,7 @@ pub async fn probe(addr: &str) -> Result<(), PortCheckError> {
     let tcp = dialled.map_err(|_| "no response in time".to_owned()).and_then(|tcp| tcp.map_err(|error| error.to_string()));
     let tcp = tcp.map_err(PortCheckError::Unreachable)?;
     let strange = |why: String| PortCheckError::NoNode(format!("{why}: proxies and load balancers in between must forward TCP unchanged"));
-    let config = tls::anonymous_client_config(Arc::new(AnyAuthority)).map_err(|error| strange(error.to_string()))?;
+    let config = tls::anonymous_client_config(Arc::new(AnyCertificate)).map_err(|error| strange(error.to_string()))?;
     let greeted = tokio::time::timeout(STEP_MAX, TlsConnector::from(config).connect(tls::server_name(), tcp)).await;
     let greeted =
         greeted.map_err(|_| "the TLS handshake timed out".to_owned()).and_then(|stream| stream.map_err(|error| error.to_string()));

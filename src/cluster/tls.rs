@@ -3,23 +3,21 @@
 //! Both sides present a certificate of the cluster's own authority, and trust no other authority (but see `member_verifier`). Sessions are never resumed, so every
 //! connection verifies the certificate. Not here: which class may reach which services (`listener`), issuing certificates (`crypto::cert`).
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
-use rustls::crypto::CryptoProvider;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::{PrivateKeyDer, ServerName};
 
 use super::member_verifier::{MemberVerifier, Pins};
 use coffer_crypto::cert::{CLUSTER_DNS, CertError, PeerCertificate, PeerCredentials, describe};
+use coffer_tls::PROVIDER;
 use coffer_types::pem::{self, PemError};
 
 /// The only protocol on the cluster port.
 const ALPN: &[u8] = b"h2";
-
-pub(super) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
 
 /// An error of an identity that cannot be used for TLS.
 #[derive(Debug, thiserror::Error)]

@@ -32,7 +32,7 @@ pub struct SiteConditions {
     /// Whether the site has returned from an outage, and waits for the reports of other sites.
     pub is_returning: bool,
     /// Whether the failover group may have given these rows to another site.
-    pub lacks_lease: bool,
+    pub lacks_primary_lease: bool,
     /// Whether the level is `sync-strict`, and no secondary would confirm a write.
     pub lacks_confirmation: bool,
     /// Whether the cluster is held after a move or a restore, because its source may still use the external systems.
@@ -72,7 +72,7 @@ impl PermitError {
             Self::Replaced if conditions.scope == Scope::Shared => !conditions.capabilities.shared_external_changes,
             Self::Replaced => !conditions.capabilities.external_changes,
             Self::Returning => conditions.is_returning,
-            Self::NoLease => conditions.lacks_lease,
+            Self::NoLease => conditions.lacks_primary_lease,
             Self::NoConfirmation => conditions.lacks_confirmation,
             Self::Held => conditions.is_held,
         }
@@ -109,7 +109,7 @@ mod tests {
 
     fn conditions(role: &ReplicationRole, scope: Scope) -> SiteConditions {
         let capabilities = Capabilities::of(role, &ReplicationRole::Alone);
-        SiteConditions { scope, capabilities, is_returning: false, lacks_lease: false, lacks_confirmation: false, is_held: false }
+        SiteConditions { scope, capabilities, is_returning: false, lacks_primary_lease: false, lacks_confirmation: false, is_held: false }
     }
 
     #[test]
@@ -117,7 +117,7 @@ mod tests {
         let active = conditions(&primary(1, PrimaryState::Active), Scope::Shared);
         for action in [Action::ExpireLeases, Action::RunPluginPeriodic, Action::Rotate] {
             assert_eq!(permits(&active, action), Ok(()));
-            assert_eq!(permits(&SiteConditions { lacks_lease: true, ..active }, action), Err(PermitError::NoLease));
+            assert_eq!(permits(&SiteConditions { lacks_primary_lease: true, ..active }, action), Err(PermitError::NoLease));
             assert_eq!(permits(&SiteConditions { is_returning: true, ..active }, action), Err(PermitError::Returning));
         }
     }

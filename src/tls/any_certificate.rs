@@ -1,4 +1,4 @@
-//! Certificate verification that accepts any server, for clients that were configured to skip it.
+//! Certificate verification that accepts any server, for clients that send no secret, or were configured to skip it.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::{DigitallySignedStruct, SignatureScheme};
@@ -9,7 +9,7 @@ use super::PROVIDER;
 /// Accepts any certificate. Signatures aren't checked either: the caller doesn't know the server's key, and certificates for ACME have a
 /// critical extension that the usual check rejects.
 #[derive(Debug)]
-pub(super) struct AnyCertificate;
+pub struct AnyCertificate;
 
 impl ServerCertVerifier for AnyCertificate {
     fn verify_server_cert(

@@ -9,6 +9,7 @@ mod https;
 mod server;
 mod trusted;
 
+pub use any_certificate::AnyCertificate;
 pub use client::{ClientIdentity, TrustedServers, client_config};
 pub use files::{FileError, certificates, private_key, system_authorities};
 pub use https::agent;

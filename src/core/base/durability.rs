@@ -30,7 +30,7 @@ pub trait DurabilityGate: Send + Sync + 'static {
     async fn confirm_ownership(&self, scope: Scope) -> Result<(), EngineError>;
 
     /// Reports whether an automatic failover may have done so, because this primary has no lease.
-    fn lacks_lease(&self, scope: Scope) -> bool;
+    fn lacks_primary_lease(&self, scope: Scope) -> bool;
 
     /// Waits briefly until a secondary has all committed rows of `scope`, at any level. True if none has followed this primary.
     async fn is_replicated(&self, scope: Scope) -> bool;

@@ -115,8 +115,9 @@ impl NodeContext {
         }
         let tracked = TrackedWrite::of(&txn);
         if let Some(write) = &tracked
-            && let Some(gate) =
-                self.gate().filter(|gate| write.is_strict() || gate.lacks_lease(write.scope) || gate.lacks_confirmation(write.scope))
+            && let Some(gate) = self
+                .gate()
+                .filter(|gate| write.is_strict() || gate.lacks_primary_lease(write.scope) || gate.lacks_confirmation(write.scope))
         {
             gate.admit(write.scope, write.is_strict()).await?;
         }

@@ -19,7 +19,7 @@ impl NodeContext {
             scope,
             capabilities: self.store.capabilities(),
             is_returning: self.are_writes_paused(scope),
-            lacks_lease: gate.as_ref().is_some_and(|gate| gate.lacks_lease(scope)),
+            lacks_primary_lease: gate.as_ref().is_some_and(|gate| gate.lacks_primary_lease(scope)),
             lacks_confirmation: gate.as_ref().is_some_and(|gate| gate.lacks_confirmation(scope)),
             is_held: self.are_rotations_held(),
         };

@@ -263,8 +263,8 @@ impl Pipeline {
             Err(error) => *outcome = Err(error),
         }
         let Ok(response) = outcome else { return };
-        if let Some(reason) = self.gate.lease_warning()
-            && !self.gate.wait_for_first_lease().await
+        if let Some(reason) = self.gate.primary_lease_warning()
+            && !self.gate.wait_for_first_primary_lease().await
         {
             response.warnings.push(format!("The response may be outdated: {reason}."));
         }

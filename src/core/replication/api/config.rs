@@ -68,7 +68,7 @@ impl Replication {
         }
         ReplicationConfig::store(&mut txn, Some(&config))?;
         let has_new_limits = config.max_staleness() != before.max_staleness() || config.portable != before.portable;
-        if has_new_limits && !self.gate.lacks_lease(Scope::Shared) {
+        if has_new_limits && !self.gate.lacks_primary_lease(Scope::Shared) {
             // Standbys would refuse requests until the next refresh.
             txn.put_json(keys::fresh_at(), &call.now.0);
         }

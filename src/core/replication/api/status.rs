@@ -89,7 +89,7 @@ impl Replication {
                     status.insert("state".to_owned(), json!(state));
                     status.insert("state_reason".to_owned(), json!(reason));
                 }
-                if let Some(reason) = self.gate.lease_warning() {
+                if let Some(reason) = self.gate.primary_lease_warning() {
                     status.insert("state_reason".to_owned(), json!(reason));
                 }
                 if !record.replaced.is_empty() {

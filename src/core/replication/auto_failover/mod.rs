@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | each site runs its voter, unless it can't commit | `service`, `commit_probe` |
 //! | the primary keeps voters and candidates current | `voters`, `primary`, `tracker` |
-//! | a majority misses the primary, which has lost its lease by then | `coffer_failover`'s detector, `gate::lease` |
+//! | a majority misses the primary, which has lost its lease by then | `coffer_failover`'s detector, `gate::primary_lease` |
 //! | the best candidate is elected and promoted | `candidate`, `controller::promotion` |
 //! | the successor registers, and calls all members | `primary` |
 //! | the members and the former primary follow it | `controller::observe` |

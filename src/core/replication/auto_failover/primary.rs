@@ -15,7 +15,7 @@ use coffer_types::Scope;
 impl Supervisor {
     pub(super) async fn lead(&self, group: &Group, policy: &SyncPolicy, tracker: &mut CandidateTracker) -> Result<(), EngineError> {
         let rank = self.gate.rank();
-        self.gate.supervision.expect_lease(rank);
+        self.gate.supervision.expect_primary_lease(rank);
         if !group.state().is_led_by(group.id(), rank) {
             *tracker = CandidateTracker::default();
             self.register_primary(group, policy, rank).await?;

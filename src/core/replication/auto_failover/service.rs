@@ -60,7 +60,7 @@ impl ActiveNodeService for AutoFailoverService {
                 supervisor.supervise(),
                 supervisor.maintain_voters(),
                 supervisor.probe_commits(),
-                supervisor.publish_lease(),
+                supervisor.publish_primary_lease(),
                 supervisor.rehearse_promotions()
             );
         });
@@ -119,10 +119,10 @@ impl Supervisor {
     }
 
     /// A loop of its own, because a step of `supervise` may wait for a quorum that is lost.
-    async fn publish_lease(&self) {
+    async fn publish_primary_lease(&self) {
         loop {
             sleep(IDLE_TICK).await;
-            if let Err(error) = self.gate.publish_lease().await {
+            if let Err(error) = self.gate.publish_primary_lease().await {
                 tracing::debug!(%error, "failed to store the state of the lease, retrying");
             }
         }

@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::history::LastCommonRecord;
+use super::fork_point::LastCommonRecord;
 use super::{AbandonedHistory, Divergence, OwnWrites, WriteSource};
 use crate::base::{WriteError, keys};
 use coffer_sdk::EngineError;

@@ -10,13 +10,13 @@
 //!
 //! Records that have expired cannot be set aside one by one. Then the cluster saves a snapshot of itself first.
 //!
-//! Not here: where histories diverged (`history`), what a primary takes over (`take_over`), the paths of the API (`api`).
+//! Not here: where histories diverged (`fork_point`), what a primary takes over (`take_over`), the paths of the API (`api`).
 
 mod api;
 mod carry;
 mod changes;
+mod fork_point;
 mod hand_over;
-mod history;
 mod items;
 mod journal;
 mod names;
@@ -48,7 +48,7 @@ use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::EngineError;
 use coffer_state_machine::WalLog;
 use coffer_types::{Position, WalIndex};
-use history::LastCommonRecord;
+use fork_point::LastCommonRecord;
 
 /// Sets aside diverged writes, and serves the endpoints that deal with them.
 pub struct Divergence {

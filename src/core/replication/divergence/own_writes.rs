@@ -1,7 +1,7 @@
 //! Writes of a DR secondary that its primary lacks. They are set aside, and the cluster saves a snapshot of itself before its rows are
 //! made equal to those of the primary.
 
-use super::history::LastCommonRecord;
+use super::fork_point::LastCommonRecord;
 use super::reconciler::Reconciler;
 use super::{AbandonedHistory, OwnWrites};
 use crate::base::keys;

@@ -47,7 +47,7 @@ impl SyncGate {
     /// Returns the claim that the secondary must check, if any; `None` unless it can do all of [`Self::confirm_lease_change`].
     fn delegate_lease_change(&self, offer: Offer) -> Option<Option<Primacy>> {
         let has_dr_secondary = !self.policy().log(WalLog::Dr).in_sync_members.is_empty();
-        if has_dr_secondary || self.lacks_lease(Scope::Shared) {
+        if has_dr_secondary || self.lacks_primary_lease(Scope::Shared) {
             return None;
         }
         self.primacy().ok().filter(|primacy| primacy.is_none() || offer.proves_primacy)

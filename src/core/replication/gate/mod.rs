@@ -14,8 +14,8 @@
 
 mod delegation;
 mod in_sync;
-mod lease;
 mod policy;
+mod primary_lease;
 mod responses;
 mod staleness;
 mod unconfirmed;
@@ -31,8 +31,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 pub use in_sync::InSyncTracker;
-pub use lease::Urgency;
 pub use policy::SyncPolicy;
+pub use primary_lease::Urgency;
 pub use withdrawal::Withdrawal;
 
 use crate::base::{DurabilityGate, LogMark, NodeContext, RowValue, VersionedValue};
@@ -40,7 +40,7 @@ use coffer_replication::{ReplicationHandle, Shipment};
 use coffer_sites::{Confirmation, Durability, LogState};
 use coffer_state_machine::WalLog;
 use coffer_types::WalIndex;
-use lease::Supervision;
+use primary_lease::Supervision;
 use unconfirmed::UnconfirmedRows;
 
 /// Time limit for a confirmation, after which the confirmation is waived.

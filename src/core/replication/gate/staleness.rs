@@ -32,7 +32,7 @@ impl SyncGate {
             // primary's clock shows.
             let received_at = Timestamp(self.record_received_ms.load(Ordering::Relaxed));
             self.ctx.now().since(fresh_at.max(self.ctx.store.positions().performance_at.min(received_at)))
-        } else if self.lacks_lease(Scope::Shared) {
+        } else if self.lacks_primary_lease(Scope::Shared) {
             self.ctx.now().since(fresh_at)
         } else {
             Duration::ZERO

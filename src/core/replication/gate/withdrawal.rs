@@ -59,7 +59,7 @@ impl SyncGate {
         let rollback = policy.rollback.as_ref()?;
         let group = policy.config.failover.group.as_ref()?;
         let is_current = rollback.group == group.id && rollback.rank == self.rank();
-        (is_current && self.needs_lease()).then_some(Withdrawal::RolledBack)
+        (is_current && self.needs_primary_lease()).then_some(Withdrawal::RolledBack)
     }
 
     async fn withdraw_after_rollback(&self) -> Result<(), EngineError> {
@@ -84,13 +84,13 @@ impl InSyncTracker {
         if self.predates_group(theirs)? && self.has_lost(theirs)? {
             return Err(EngineError::Unavailable(PREDATES_GROUP.to_owned()));
         }
-        if !self.gate.needs_lease() {
+        if !self.gate.needs_primary_lease() {
             return Ok(());
         }
         if self.gate.withdrawal().is_none() && self.has_lost(theirs)? {
             // Without a quorum, the state may be as old as the disks.
             let group = self.gate.group().filter(|group| group.has_quorum());
-            let state = group.ok_or_else(|| EngineError::Unavailable(self.gate.lease_error().to_owned()))?.state();
+            let state = group.ok_or_else(|| EngineError::Unavailable(self.gate.primary_lease_error().to_owned()))?.state();
             if !state.candidates.is_empty() {
                 tracing::error!(secondary = id, "this primary has lost records that a secondary has, leaving the failover group");
                 self.gate.withdraw_after_rollback().await?;

@@ -22,9 +22,9 @@ const UNCONFIRMED_LEASE: &str = "no other site has confirmed the change of this 
 
 impl SyncGate {
     /// Waits briefly for the lease, which a new primary or active node gets within a few round trips.
-    async fn check_lease(&self, scope: Scope) -> Result<(), EngineError> {
-        let leased = timeout(LENIENT_TIMEOUT, self.until(WalLog::Performance, || (!self.lacks_lease(scope)).then_some(())));
-        leased.await.map_err(|_| EngineError::Unavailable(format!("the write was refused: {}", self.lease_error())))
+    async fn check_primary_lease(&self, scope: Scope) -> Result<(), EngineError> {
+        let leased = timeout(LENIENT_TIMEOUT, self.until(WalLog::Performance, || (!self.lacks_primary_lease(scope)).then_some(())));
+        leased.await.map_err(|_| EngineError::Unavailable(format!("the write was refused: {}", self.primary_lease_error())))
     }
 
     /// Waits until a change of a portable lease is safe to act on. Without a failover group, only a secondary proves that no other site
@@ -34,7 +34,7 @@ impl SyncGate {
     /// If that is not established in time.
     pub async fn confirm_lease_change(&self) -> Result<(), EngineError> {
         self.confirm_task(Scope::Shared, true).await?;
-        let is_confirmed = self.needs_lease() || self.is_replicated(Scope::Shared).await;
+        let is_confirmed = self.needs_primary_lease() || self.is_replicated(Scope::Shared).await;
         if is_confirmed && self.ctx.store.role().is_primary() || self.ctx.store.role().set().is_none() {
             return Ok(());
         }
@@ -52,7 +52,7 @@ impl SyncGate {
 #[async_trait]
 impl DurabilityGate for SyncGate {
     async fn admit(&self, scope: Scope, is_strict: bool) -> Result<(), EngineError> {
-        self.check_lease(scope).await?;
+        self.check_primary_lease(scope).await?;
         if !is_strict {
             return Ok(());
         }
@@ -72,7 +72,7 @@ impl DurabilityGate for SyncGate {
 
     async fn confirm_task(&self, scope: Scope, is_critical: bool) -> Result<(), EngineError> {
         let ends = self.log_ends(scope);
-        self.check_lease(scope).await?;
+        self.check_primary_lease(scope).await?;
         if is_critical {
             self.confirm_ownership(scope).await?;
         }
@@ -95,13 +95,13 @@ impl DurabilityGate for SyncGate {
             match self.confirm_primacy(Urgency::Request).await {
                 Ok(()) => break,
                 Err(_) if Instant::now() < deadline => sleep(RETRY_DELAY).await,
-                Err(_) => return Err(EngineError::Unavailable(self.lease_error().to_owned())),
+                Err(_) => return Err(EngineError::Unavailable(self.primary_lease_error().to_owned())),
             }
         }
         Ok(())
     }
 
-    fn lacks_lease(&self, scope: Scope) -> bool {
+    fn lacks_primary_lease(&self, scope: Scope) -> bool {
         if !self.may_lose_ownership(scope) {
             return false;
         }

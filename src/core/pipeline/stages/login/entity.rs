@@ -99,8 +99,8 @@ impl Logins {
 
     /// Reports whether this primary has lost its lease, or has failed to store the portable token of this login.
     async fn is_isolated_primary(&self, mount: &Mount, txn: &Txn) -> bool {
-        if self.gate.lacks_lease(Scope::Shared) {
-            return !self.gate.wait_for_first_lease().await;
+        if self.gate.lacks_primary_lease(Scope::Shared) {
+            return !self.gate.wait_for_first_primary_lease().await;
         }
         let falls_back = txn.reader().role().is_active_primary() && self.context.placement(txn, mount) == Placement::Fallback;
         falls_back && self.context.permits(Action::AcceptWrite, Scope::Shared).is_err()

@@ -61,7 +61,7 @@ impl Supervision {
     }
 
     /// Returns the time by which this node should have its first lease as the primary of `rank`. The first call sets it.
-    pub fn expect_lease(&self, rank: Rank) -> Instant {
+    pub fn expect_primary_lease(&self, rank: Rank) -> Instant {
         let mut expected = self.first_lease_deadline.lock();
         expected.take_if(|(former, _)| *former != rank);
         let (_, deadline) = expected.get_or_insert_with(|| (rank, Instant::now() + LENIENT_TIMEOUT));
@@ -98,42 +98,42 @@ impl SyncGate {
     }
 
     /// Reports whether this cluster is a primary that the group may replace.
-    pub(super) fn needs_lease(&self) -> bool {
+    pub(super) fn needs_primary_lease(&self) -> bool {
         self.is_supervised() && self.ctx.store.capabilities().shared_writes
     }
 
     /// Reports whether a failover would give the rows of `scope` to another site. Only a DR secondary inherits local ones.
     pub(super) fn may_lose_ownership(&self, scope: Scope) -> bool {
-        self.needs_lease() && (scope == Scope::Shared || self.policy().can_confirm(scope))
+        self.needs_primary_lease() && (scope == Scope::Shared || self.policy().can_confirm(scope))
     }
 
     /// The reason why this primary has no lease, for the client.
-    pub(super) fn lease_error(&self) -> &'static str {
+    pub(super) fn primary_lease_error(&self) -> &'static str {
         self.withdrawal().map_or(NO_LEASE, Withdrawal::reason)
     }
 
     /// Returns the reason if this is the active node of a primary without a lease.
-    pub fn lease_warning(&self) -> Option<&'static str> {
-        if !self.lacks_lease(Scope::Shared) {
+    pub fn primary_lease_warning(&self) -> Option<&'static str> {
+        if !self.lacks_primary_lease(Scope::Shared) {
             return None;
         }
         let is_active = self.group().is_some() || self.withdrawal().is_some();
-        is_active.then(|| self.lease_error())
+        is_active.then(|| self.primary_lease_error())
     }
 
     /// Waits for the first lease of a new primary or active node, but not for one that was lost. Reports whether it has arrived.
-    pub async fn wait_for_first_lease(&self) -> bool {
+    pub async fn wait_for_first_primary_lease(&self) -> bool {
         if self.withdrawal().is_some() {
             return false;
         }
         let rank = self.rank();
         let leased = self.until(WalLog::Performance, || self.group()?.has_lease(rank).then_some(()));
-        timeout_at(self.supervision.expect_lease(rank), leased).await.is_ok()
+        timeout_at(self.supervision.expect_primary_lease(rank), leased).await.is_ok()
     }
 
     /// Stores whether the lease is lost, so that standbys forward their reads. Must run on the active node.
-    pub(in crate::replication) async fn publish_lease(&self) -> Result<(), WriteError> {
-        let is_lost = self.lease_warning().is_some();
+    pub(in crate::replication) async fn publish_primary_lease(&self) -> Result<(), WriteError> {
+        let is_lost = self.primary_lease_warning().is_some();
         if is_lost == self.policy().has_lost_lease {
             return Ok(());
         }
@@ -171,7 +171,7 @@ impl SyncGate {
         let Some(primacy) = self.primacy()? else { return Ok(()) };
         let state = self.read_group(urgency).await?;
         let is_primary = primacy.holds_in(Some(&state)) && self.primacy() == Ok(Some(primacy));
-        if is_primary { Ok(()) } else { Err(self.lease_error().to_owned()) }
+        if is_primary { Ok(()) } else { Err(self.primary_lease_error().to_owned()) }
     }
 
     /// Returns the claim that a read of the group confirms; `None` if no group may replace this primary.
@@ -182,7 +182,7 @@ impl SyncGate {
         if !self.is_supervised() {
             return Ok(None);
         }
-        let group = self.group().filter(|_| self.withdrawal().is_none()).ok_or_else(|| self.lease_error())?;
+        let group = self.group().filter(|_| self.withdrawal().is_none()).ok_or_else(|| self.primary_lease_error())?;
         Ok(Some(Primacy { voter: group.id().clone(), rank: self.rank() }))
     }
 
@@ -199,7 +199,7 @@ impl SyncGate {
         let read = async {
             // This site's voter counts for the quorum, and that of a deposed node is outdated.
             self.ctx.raft.read_barrier().await.map_err(|error| error.to_string())?;
-            let group = self.group().ok_or(self.lease_error())?;
+            let group = self.group().ok_or(self.primary_lease_error())?;
             match urgency {
                 Urgency::Request => group.read().await,
                 Urgency::Background => group.read_in_background().await,
