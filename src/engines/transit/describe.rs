@@ -6,19 +6,14 @@ use super::key_type::KeyType;
 use super::transit_key::{self, Kdf, TransitKey, Version};
 use super::{cipher, ecdsa, ed25519};
 use coffer_sdk::toolkit::der;
-use coffer_sdk::{EngineError, Storage, base64};
+use coffer_sdk::{EngineError, Reply, Storage, base64};
 use coffer_types::Timestamp;
 
 /// Maximum number of versions in a response, the newest ones. Each is a precondition of a write that returns them.
 const SHOWN_MAX: u32 = 1000;
 
 /// Returns the description of the key `name`. With a `context`, it has the public keys that are derived for it.
-pub(super) fn describe(
-    storage: &mut Storage<'_>,
-    name: &str,
-    ring: &TransitKey,
-    context: &[u8],
-) -> Result<Map<String, Value>, EngineError> {
+pub(super) fn describe(storage: &mut Storage<'_>, name: &str, ring: &TransitKey, context: &[u8]) -> Result<Reply, EngineError> {
     let key_type = ring.key_type;
     let mut data = Map::new();
     let mut add = |field: &str, value: Value| data.insert(field.to_owned(), value);
@@ -63,13 +58,27 @@ pub(super) fn describe(
     if let Some(restored) = &ring.restored {
         add("restore_info", json!({ "time": Timestamp(restored.at).rfc3339(), "version": restored.version }));
     }
-    Ok(data)
+    let mut reply = Reply::data(data);
+    reply.warnings.extend(omitted_versions(name, ring));
+    Ok(reply)
+}
+
+fn first_shown(ring: &TransitKey) -> u32 {
+    ring.first_usable().max(ring.latest.saturating_sub(SHOWN_MAX - 1))
+}
+
+fn omitted_versions(name: &str, ring: &TransitKey) -> Option<String> {
+    let (first, shown) = (ring.first_usable(), first_shown(ring));
+    if first == shown || ring.key_type == KeyType::Hmac {
+        return None;
+    }
+    let omitted = format!("keys has the newest {SHOWN_MAX} versions. Versions {first} to {} still work.", shown - 1);
+    Some(if ring.key_type.signs() { format!("{omitted} Read their public keys at export/public-key/{name}/:version.") } else { omitted })
 }
 
 fn versions(storage: &mut Storage<'_>, name: &str, ring: &TransitKey, context: &[u8]) -> Result<Map<String, Value>, EngineError> {
-    let first = ring.min_decryption.max(ring.first()).max(ring.latest.saturating_sub(SHOWN_MAX - 1));
     let mut output = Map::new();
-    for number in first..=ring.latest {
+    for number in first_shown(ring)..=ring.latest {
         let version = transit_key::version(storage, name, number)?;
         let value = if ring.key_type.signs() { public(ring, &version, context)? } else { Timestamp(version.created).secs().into() };
         output.insert(number.to_string(), value);

@@ -29,12 +29,19 @@ pub(super) fn export(call: &Call<'_>, storage: &mut Storage<'_>) -> Result<Reply
     for (number, version) in versions(call, storage, name, &ring)? {
         keys.insert(number.to_string(), shown(kind, &ring, &version)?.into());
     }
-    Ok(Reply::json(json!({ "name": name, "type": ring.key_type.name(), "keys": keys })))
+    let first = ring.first_usable();
+    let is_incomplete = call.captures.get("version").is_empty() && ring.latest.saturating_sub(first) >= VERSIONS_MAX;
+    let mut reply = Reply::json(json!({ "name": name, "type": ring.key_type.name(), "keys": keys }));
+    if is_incomplete {
+        let last = ring.latest - VERSIONS_MAX;
+        reply.warnings.push(format!("keys lacks versions {first} to {last}. Read each at export/{kind}/{name}/:version."));
+    }
+    Ok(reply)
 }
 
 /// Returns the versions in a request: one, the newest, or all.
 fn versions(call: &Call<'_>, storage: &mut Storage<'_>, name: &str, ring: &TransitKey) -> Result<Vec<(u32, Version)>, EngineError> {
-    let first = ring.min_decryption.max(ring.first());
+    let first = ring.first_usable();
     let numbers = match call.captures.get("version") {
         "" => first.max(ring.latest.saturating_sub(VERSIONS_MAX - 1))..=ring.latest,
         "latest" => ring.latest..=ring.latest,

@@ -156,6 +156,11 @@ impl TransitKey {
         self.min_available.max(1)
     }
 
+    /// Returns the oldest version that decrypts and verifies.
+    pub(super) fn first_usable(&self) -> u32 {
+        self.min_decryption.max(self.first())
+    }
+
     /// Returns the version that encrypts or signs: the newest, or `requested`. The error is the reason why that version may not be used.
     pub(super) fn version_to_use(&self, requested: i64) -> Result<u32, &'static str> {
         match u32::try_from(requested) {

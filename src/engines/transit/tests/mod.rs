@@ -22,6 +22,27 @@ async fn refused(harness: &mut Harness, path: &str, data: Value) -> String {
 }
 
 #[tokio::test]
+async fn a_response_that_lacks_usable_versions_names_the_way_to_them() {
+    let mut harness = Harness::new(&KIND, &[]);
+    write(&mut harness, "keys/k", json!({ "type": "ed25519" })).await;
+    for latest in 2..=1010 {
+        write(&mut harness, "keys/k/rotate", json!({})).await;
+        // Keeps the responses short.
+        write(&mut harness, "keys/k/config", json!({ "min_decryption_version": latest })).await;
+    }
+    for (min_version, is_incomplete) in [(11, false), (1, true)] {
+        write(&mut harness, "keys/k/config", json!({ "min_decryption_version": min_version })).await;
+        let warnings = harness.call(Read, "keys/k", json!({})).await.unwrap().warnings.concat();
+        assert_eq!(
+            warnings.contains("Versions 1 to 10 ") && warnings.contains("export/public-key/k/:version"),
+            is_incomplete,
+            "{warnings}"
+        );
+    }
+    assert!(harness.data(Read, "export/public-key/k/1", json!({})).await["keys"]["1"].is_string());
+}
+
+#[tokio::test]
 async fn ciphertexts_are_decrypted_by_their_key_version_while_allowed() {
     let mut harness = Harness::new(&KIND, &[]);
     write(&mut harness, "keys/k", json!({})).await;
