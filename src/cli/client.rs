@@ -33,8 +33,10 @@ const RESPONSE_BYTES_MAX: u64 = 128 * 1024 * 1024;
 /// Timeout for the server's `100 Continue` before a large body is sent.
 const AWAIT_100: Duration = Duration::from_secs(10);
 
-/// Number of calls that a command sends to one server at the same time, and of the connections that stay open.
+/// Number of calls that a command sends to one server at the same time.
 pub(crate) const CONCURRENT_CALLS: usize = 16;
+/// One for each thread on which the proxy forwards requests. With fewer, it would keep opening connections under load.
+const IDLE_CONNECTIONS_MAX: usize = 512;
 /// Retries after status 412: the node has not applied the client's last write yet.
 const STALE_RETRIES: u32 = 2;
 
@@ -460,8 +462,8 @@ impl Client {
             .http_status_as_error(false)
             // For the method LIST.
             .allow_non_standard_methods(true)
-            .max_idle_connections(CONCURRENT_CALLS)
-            .max_idle_connections_per_host(CONCURRENT_CALLS)
+            .max_idle_connections(IDLE_CONNECTIONS_MAX)
+            .max_idle_connections_per_host(IDLE_CONNECTIONS_MAX)
             .max_redirects(0)
             .max_redirects_will_error(false)
             .timeout_global((!is_slow).then_some(self.connection.timeout))

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::Sites;
 use super::site::{Health, Site};
+use super::{Sites, threads};
 use crate::{CallError, Client, Failure, ProxiedResponse};
 use coffer_types::site_headers::{FINAL, IDEMPOTENCY_KEY, INDEX, REPEATED, WANTS_INDEX};
 
@@ -185,7 +185,7 @@ impl Failover<'_> {
         }
         let client = self.client.at_site(site);
         let (sender, receiver) = mpsc::channel();
-        let spawned = std::thread::Builder::new().spawn(move || drop(sender.send(client.send_to_address(&request))));
+        let spawned = threads::spawn(move || drop(sender.send(client.send_to_address(&request))));
         spawned.map_err(|error| CallError::Local(Failure::local(format!("failed to start a thread: {error}"))))?;
         let mut best_at = Instant::now();
         while best_at.elapsed() < PATIENCE {

@@ -5,6 +5,7 @@
 mod failover;
 mod session;
 mod site;
+mod threads;
 
 use std::sync::Arc;
 
