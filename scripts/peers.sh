@@ -31,6 +31,7 @@ from_debian() {
 }
 from_debian etcd etcd-server
 from_debian etcdctl etcd-client
+from_debian haproxy haproxy
 from_debian pg_ctlcluster postgresql
 
 # Vault: the version of the tests.

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::Context;
 use coffer_testkit::cluster::Process;
@@ -10,6 +11,7 @@ use serde_json::Value;
 
 use super::{Cluster, ClusterConfig, LONG, NODES, System, wait_for};
 use crate::load::plan::Target;
+use crate::wan::Wan;
 
 pub struct EtcdCluster {
     binary: PathBuf,
@@ -39,11 +41,36 @@ pub fn version(binary: &Path) -> anyhow::Result<String> {
 /// # Errors
 /// If a node does not start, or no leader is elected.
 pub fn start(binary: &Path, config: &ClusterConfig) -> anyhow::Result<EtcdCluster> {
+    let ports = ports(config);
+    launch(binary, config, &ports, &peer_addresses(&ports), &[])
+}
+
+/// Starts a cluster whose members reach each other through a relay, with the timings that etcd recommends for that round trip.
+///
+/// # Errors
+/// As [`start`].
+pub fn start_distant(binary: &Path, config: &ClusterConfig, round_trip: Duration) -> anyhow::Result<(EtcdCluster, Wan)> {
+    let ports = ports(config);
+    let mut wan = Wan::start(&peer_addresses(&ports))?;
+    wan.become_like(round_trip / 2, 0.0)?;
+    let millis = round_trip.as_millis();
+    let timings = [format!("--heartbeat-interval={millis}"), format!("--election-timeout={}", millis * 10)];
+    Ok((launch(binary, config, &ports, &wan.doors, &timings)?, wan))
+}
+
+/// Returns the client port of each member. Its peer port is the next one.
+fn ports(config: &ClusterConfig) -> Vec<u16> {
+    (0..config.nodes.unwrap_or(NODES)).map(|_| free_ports()).collect()
+}
+
+fn peer_addresses(ports: &[u16]) -> Vec<String> {
+    ports.iter().map(|port| format!("127.0.0.1:{}", port + 1)).collect()
+}
+
+fn launch(binary: &Path, config: &ClusterConfig, ports: &[u16], advertised: &[String], options: &[String]) -> anyhow::Result<EtcdCluster> {
     fs::create_dir_all(&config.folder)?;
-    let ports: Vec<u16> = (0..config.nodes.unwrap_or(NODES)).map(|_| free_ports()).collect();
     let name = |node: usize| format!("{}{}", config.name, node + 1);
-    let peers: Vec<String> =
-        ports.iter().enumerate().map(|(node, port)| format!("{}=https://127.0.0.1:{}", name(node), port + 1)).collect();
+    let peers: Vec<String> = advertised.iter().enumerate().map(|(node, address)| format!("{}=https://{address}", name(node))).collect();
     let (mut servers, mut addresses) = (Vec::new(), Vec::new());
     for (node, port) in ports.iter().enumerate() {
         let (client, peer) = (format!("http://127.0.0.1:{port}"), format!("https://127.0.0.1:{}", port + 1));
@@ -53,8 +80,8 @@ pub fn start(binary: &Path, config: &ClusterConfig) -> anyhow::Result<EtcdCluste
             ("--data-dir", folder.display().to_string()),
             ("--listen-client-urls", client.clone()),
             ("--advertise-client-urls", client),
-            ("--listen-peer-urls", peer.clone()),
-            ("--initial-advertise-peer-urls", peer),
+            ("--listen-peer-urls", peer),
+            ("--initial-advertise-peer-urls", format!("https://{}", advertised[node])),
             ("--initial-cluster", peers.join(",")),
             ("--initial-cluster-state", "new".into()),
             ("--log-level", "error".into()),
@@ -64,6 +91,7 @@ pub fn start(binary: &Path, config: &ClusterConfig) -> anyhow::Result<EtcdCluste
         .flat_map(|(option, value)| [option.to_owned(), value])
         // TLS between nodes, like the other systems.
         .chain(["--peer-auto-tls".to_owned()])
+        .chain(options.iter().cloned())
         .collect();
         servers.push((Process::new(folder.with_extension("log")), arguments));
         addresses.push(format!("127.0.0.1:{port}"));

@@ -10,6 +10,7 @@ pub mod etcd;
 pub mod openbao;
 pub mod pair;
 pub mod programs;
+pub mod proxy;
 pub mod vault;
 
 use std::collections::BTreeMap;

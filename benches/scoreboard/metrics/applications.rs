@@ -1,6 +1,5 @@
 //! Metric 32: what portable tokens cost, and the pause of an application behind the proxy when its site is lost.
 
-use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -9,14 +8,13 @@ use serde_json::{Value, json};
 use super::sites::wait_until_ready;
 use crate::cluster::pair::{Pair, activate, enable_primary};
 use crate::cluster::vault::{MOUNT, VaultCluster};
-use crate::cluster::{Cluster, ClusterConfig, LONG, System, coffer, wait_for};
+use crate::cluster::{Cluster, ClusterConfig, LONG, System, coffer, proxy, wait_for};
 use crate::counters::Counters;
 use crate::metric::Metric;
 use crate::result::{CaseRun, MetricResult, TableRow};
 use crate::rounds::interleaved;
 use crate::stage::BenchContext;
-use coffer_testkit::cluster::{Client, Node};
-use coffer_testkit::free_ports;
+use coffer_testkit::cluster::Client;
 
 const COSTS: &str = "costs";
 const LOSS: &str = "loss of the primary";
@@ -58,7 +56,7 @@ fn secret() -> String {
 }
 
 /// Creates the secret and a role. Returns the body of a login.
-fn prepare(primary: &VaultCluster) -> anyhow::Result<Value> {
+pub(super) fn prepare(primary: &VaultCluster) -> anyhow::Result<Value> {
     let post = |path: &str, body| primary.active()?.must("POST", path, &primary.root, &body);
     post(&secret(), json!({"data": {"v": "1"}}))?;
     post("sys/auth/apps", json!({"type": "approle"}))?;
@@ -66,11 +64,11 @@ fn prepare(primary: &VaultCluster) -> anyhow::Result<Value> {
     Ok(json!({"role_id": "app", "secret_id": post("auth/apps/role/app/secret-id", json!({}))?["data"]["secret_id"]}))
 }
 
-fn configure(primary: &VaultCluster, settings: &Value) -> anyhow::Result<()> {
+pub(super) fn configure(primary: &VaultCluster, settings: &Value) -> anyhow::Result<()> {
     wait_for("the settings", LONG, || primary.active().ok()?.must("POST", "sys/replication/config", &primary.root, settings).ok()).map(drop)
 }
 
-fn log_in(client: &Client, login: &Value) -> anyhow::Result<String> {
+pub(super) fn log_in(client: &Client, login: &Value) -> anyhow::Result<String> {
     Ok(client.must("POST", "auth/apps/login", "", login)?["auth"]["client_token"].as_str().context("no token")?.to_owned())
 }
 
@@ -108,17 +106,6 @@ fn measure_costs(stage: &BenchContext) -> anyhow::Result<CaseRun> {
     Ok(CaseRun::of_coffer(COSTS, values))
 }
 
-fn start_proxy(stage: &BenchContext, sites: [&VaultCluster; 3]) -> anyhow::Result<Node> {
-    let mut proxy = Node::new(&stage.folders.subfolder("proxy"), "proxy", "proxy", free_ports(), &[]);
-    let addresses = sites.map(|site| format!("http://{}", site.nodes[0].address)).join(",");
-    let listener = format!("listener \"tcp\" {{\naddress = {:?}\ntls_disable = true\n}}", proxy.address);
-    fs::write(proxy.config(), format!("vault {{ address = {addresses:?} }}\napi_proxy {{}}\n{listener}\n"))?;
-    proxy.program = coffer::binary();
-    proxy.spawn_as("proxy");
-    wait_for("the proxy", LONG, || proxy.get("sys/health", ""))?;
-    Ok(proxy)
-}
-
 fn measure_loss(stage: &BenchContext) -> anyhow::Result<CaseRun> {
     stage.show_progress(LOSS);
     let start =
@@ -130,7 +117,7 @@ fn measure_loss(stage: &BenchContext) -> anyhow::Result<CaseRun> {
     activate(&first, &mut third, "third")?;
     configure(&first, &json!({"durability": "sync-strict", "auto_failover": true, "portable": true}))?;
     [&first, &second, &third].into_iter().try_for_each(wait_until_ready)?;
-    let proxy = start_proxy(stage, [&first, &second, &third])?;
+    let proxy = proxy::start(stage, &coffer::binary(), &[&first, &second, &third])?;
     let token = log_in(&proxy, &login)?;
     first.kill();
     let calls =

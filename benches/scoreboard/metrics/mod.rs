@@ -7,6 +7,7 @@ mod audit;
 mod bulk;
 mod certificates;
 mod cliffs;
+mod distant_write;
 mod dr;
 mod durability;
 mod edge;
@@ -31,6 +32,7 @@ mod namespaces;
 mod operator;
 mod outage;
 mod peer_lag;
+mod recommended;
 mod restart;
 mod shipping;
 mod sites;
@@ -85,5 +87,7 @@ pub fn all() -> Vec<Box<dyn Metric>> {
         Box::new(peer_lag::PeerLag),
         Box::new(bulk::Bulk),
         Box::new(millions::Millions),
+        Box::new(recommended::Recommended),
+        Box::new(distant_write::DistantWrite),
     ]
 }
