@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::endpoint::{find_endpoint, ready, routes};
 use super::root_rotation::{EngineHandler, handle_config, handle_rotation};
-use super::{Call, Captures, EndpointOf, Engine, EngineError, HandlerFuture, Operation, Reply, Route, RouteError, Storage};
+use super::{Call, Captures, EndpointOf, Engine, EngineError, HandlerFuture, Operation, Reply, Rotation, Route, RouteError, Storage};
 
 /// Handler of an engine `E`. May run more than once for one request, so its only effect is what it writes to the `Storage`.
 #[derive(Debug)]
@@ -100,7 +100,7 @@ impl<E: Engine> EndpointTable<MountRows> for BackendInstance<E> {
             Some(credential) if credential.config_pattern() == call.route.pattern => {
                 Box::pin(handle_config(credential, self, call, storage))
             }
-            Some(credential) if call.route.pattern.contains("rotate-root") => Box::pin(handle_rotation(credential, self, call, storage)),
+            Some(credential) if call.route.rotation == Some(Rotation::Root) => Box::pin(handle_rotation(credential, self, call, storage)),
             _ => self.run(call, storage),
         }
     }

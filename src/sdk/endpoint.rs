@@ -7,7 +7,8 @@ use futures::future::BoxFuture;
 
 use super::path_pattern::match_pattern;
 use super::{
-    Access, Call, Captures, CatchUp, CommitFailpoint, EngineError, Fields, Operation, ReadScope, Reply, Revocation, Route, WriteScope,
+    Access, Call, Captures, CatchUp, CommitFailpoint, EngineError, Fields, Operation, ReadScope, Reply, Revocation, Rotation, Route,
+    WriteScope,
 };
 
 /// Future of an asynchronous handler.
@@ -70,6 +71,12 @@ impl<H, X: Copy> EndpointOf<H, X> {
     #[must_use]
     pub const fn revokes(mut self, target: Revocation) -> Self {
         self.route.revocation = Some(target);
+        self
+    }
+    /// Sets [`Route::rotation`].
+    #[must_use]
+    pub const fn rotates(mut self, credential: Rotation) -> Self {
+        self.route.rotation = Some(credential);
         self
     }
     /// Sets [`Route::is_idempotent`].

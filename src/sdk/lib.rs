@@ -73,7 +73,7 @@ pub use passwords::TestPasswords;
 pub use path_pattern::Captures;
 pub use reply::{AuthInfo, Body, ExternalTask, Grant, LeaseSpec, LeaseTtls, RawBody, Reply, TokenKind, TokenScope, WrapInfo};
 pub use request::{Call, Caller, ClientConnection, FieldData, FieldError, Operation, Permissions, Request, SnapshotSource, union};
-pub use route::{Access, CatchUp, CommitFailpoint, ReadScope, Revocation, Route, WriteScope};
+pub use route::{Access, CatchUp, CommitFailpoint, ReadScope, Revocation, Rotation, Route, WriteScope};
 pub use stream::{ByteStream, ChunkStream, StreamedBody};
 pub use version_change::VersionChange;
 

@@ -69,6 +69,15 @@ pub enum Revocation {
     Prefix,
 }
 
+/// The credential that an endpoint replaces in an external system.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Rotation {
+    /// The mount's own.
+    Root,
+    /// That of an account which the mount manages.
+    Account,
+}
+
 /// Failpoint around the commit of a request: [`coffer_chaos`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CommitFailpoint {
@@ -100,6 +109,8 @@ pub struct Route {
     pub catch_up: CatchUp,
     /// The target, if the endpoint revokes tokens or leases.
     pub revocation: Option<Revocation>,
+    /// The credential that the endpoint rotates. Its task waits for a secondary, unless the request has `force`.
+    pub rotation: Option<Rotation>,
     /// Whether a client may repeat a write after an unknown outcome. It may repeat any login.
     pub is_idempotent: bool,
     /// Whether a write revokes access, and so waits for a secondary at every durability level.
@@ -146,6 +157,7 @@ impl Route {
             reads: ReadScope::ActiveNode,
             catch_up: CatchUp::ForCaller,
             revocation: None,
+            rotation: None,
             is_idempotent: false,
             is_critical: false,
             reads_mount_table: false,

@@ -8,7 +8,7 @@ use crate::{roles, token_fields};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::{FromRequest, StoredObject};
-use coffer_sdk::{Access, Endpoint, Field, FieldType, Fields, WriteScope, mount_identity, root_rotation};
+use coffer_sdk::{Access, Endpoint, Field, FieldType, Fields, Rotation, WriteScope, mount_identity, root_rotation};
 
 const OF_ROLES: Fields =
     Fields::Typed(&[role::FIELDS, principals::FIELDS, instance::FIELDS, token_fields::ALL, token_fields::OLD, token_fields::OLD_COUNTS]);
@@ -43,6 +43,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Aws>] = &[
         AsyncHandler(|aws, call, storage| Box::pin(rotation::rotate(aws, call.now, storage))),
     )
     .fields(root_rotation::ROTATE)
+    .rotates(Rotation::Root)
     .id("aws-rotate-root-credentials"),
     Endpoint::new(
         "config/identity",

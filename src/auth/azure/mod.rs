@@ -35,8 +35,8 @@ use coffer_sdk::mount_identity::CloudLogin;
 use coffer_sdk::root_rotation::RootCredential;
 use coffer_sdk::toolkit::RevisionCache;
 use coffer_sdk::{
-    Access, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Fields, Grant, MountClass, PeriodicContext, RenewalRequest, Storage,
-    WriteScope, mount_identity, open, root_rotation,
+    Access, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Fields, Grant, MountClass, PeriodicContext, RenewalRequest, Rotation,
+    Storage, WriteScope, mount_identity, open, root_rotation,
 };
 use coffer_types::Timestamp;
 use config::Config;
@@ -75,6 +75,7 @@ static ENDPOINTS: &[Endpoint<Azure>] = &[
         AsyncHandler(|azure: &Azure, call, storage| azure.rotate(call.now, storage)),
     )
     .fields(root_rotation::ROTATE)
+    .rotates(Rotation::Root)
     .id("azure-rotate-root-credentials"),
     roles::list_endpoint("role", "azure-list-auth-roles"),
     roles::read_endpoint::<_, Role>("azure-read-auth-role"),

@@ -36,7 +36,7 @@ use coffer_sdk::mount_identity::CloudLogin;
 use coffer_sdk::root_rotation::RootCredential;
 use coffer_sdk::{
     Access, Call, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, FieldType, Fields, Grant, MountClass, PeriodicContext,
-    RenewalRequest, Reply, Storage, WriteScope, mount_identity, open, root_rotation,
+    RenewalRequest, Reply, Rotation, Storage, WriteScope, mount_identity, open, root_rotation,
 };
 use coffer_types::{Revision, Timestamp};
 use config::Config;
@@ -84,6 +84,7 @@ static ENDPOINTS: &[Endpoint<Gcp>] = &[
         AsyncHandler(|gcp: &Gcp, call, storage| gcp.rotate(call.now, storage)),
     )
     .fields(root_rotation::ROTATE)
+    .rotates(Rotation::Root)
     .id("google-cloud-rotate-auth-root-credentials"),
     roles::list_endpoint("role", "google-cloud-list-roles"),
     roles::list_endpoint("roles", "google-cloud-list-roles2"),

@@ -27,7 +27,7 @@ use coffer_sdk::external::ldap;
 use coffer_sdk::root_rotation::{CredentialFields, RootCredential, ldap_servers};
 use coffer_sdk::{
     Access, Endpoint, Engine, EngineError, EngineKind, ExternalTask, Field, FieldType, Fields, Grant, LoginRules, Mount, MountClass,
-    RenewalRequest, Reply, Storage, WriteScope, open, root_rotation,
+    RenewalRequest, Reply, Rotation, Storage, WriteScope, open, root_rotation,
 };
 use coffer_types::{RowKey, Timestamp, Ttl};
 
@@ -71,6 +71,7 @@ static ENDPOINTS: &[Endpoint<Ldap>] = &[
         AsyncHandler(|ldap: &Ldap, call, storage| Box::pin(ldap.directory.rotate(call.mount, storage))),
     )
     .fields(root_rotation::ROTATE)
+    .rotates(Rotation::Root)
     .id("ldap-rotate-root-credentials"),
     Endpoint::new(
         "users",

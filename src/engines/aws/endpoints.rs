@@ -7,7 +7,7 @@ use coffer_sdk::FieldType::{Duration, Integer, List as Texts, Map, Text};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::{FromRequest, StoredObject};
-use coffer_sdk::{Endpoint, Field, Fields, Operation, WriteScope, mount_identity, root_rotation};
+use coffer_sdk::{Endpoint, Field, Fields, Operation, Rotation, WriteScope, mount_identity, root_rotation};
 
 /// Settings that `config/root` stores.
 pub(super) const ROOT_SETTINGS: &[Field] = &[
@@ -86,6 +86,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Aws>] = &[
         AsyncHandler(|engine, call, storage| Box::pin(rotation::rotate(engine, call.now, storage))),
     )
     .fields(root_rotation::ROTATE)
+    .rotates(Rotation::Root)
     .id("aws-rotate-root-iam-credentials"),
     Endpoint::new("config/lease", &[Read], "Reads the TTLs of new users.", SyncHandler(|_, _, storage| config::read_lease(storage)))
         .id("aws-read-lease-configuration"),

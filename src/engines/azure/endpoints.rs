@@ -6,7 +6,7 @@ use coffer_sdk::FieldType::{Duration, Flag, Json, List as Texts, Text};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::StoredObject;
-use coffer_sdk::{Endpoint, Field, Fields, WriteScope, mount_identity, root_rotation};
+use coffer_sdk::{Endpoint, Field, Fields, Rotation, WriteScope, mount_identity, root_rotation};
 
 pub(super) const CONFIG: &[Field] = &[
     Field::new("subscription_id", Text, "Id of the subscription whose roles are found by name. Required."),
@@ -55,6 +55,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Azure>] = &[
         AsyncHandler(|engine, call, storage| Box::pin(rotation::rotate(engine, call.mount, call.now, storage))),
     )
     .fields(root_rotation::ROTATE)
+    .rotates(Rotation::Root)
     .id("azure-rotate-root"),
     Endpoint::new("roles", &[List], "Lists roles.", SyncHandler(Role::list)).id("azure-list-roles"),
     Endpoint::new("roles/:name", &[Read], "Reads a role.", SyncHandler(Role::read)).id("azure-read-role"),

@@ -7,7 +7,7 @@ use super::{Database, credentials, fields, reset, rotation};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::{FromRequest, PasswordRotation, StoredObject};
-use coffer_sdk::{Endpoint, WriteScope, root_rotation};
+use coffer_sdk::{Endpoint, Rotation, WriteScope, root_rotation};
 
 pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
     Endpoint::new("config", &[List], "Lists connections.", SyncHandler(ConnectionConfig::list)).fields(fields::LIST),
@@ -43,7 +43,8 @@ pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
         "Rotates the password that Coffer logs in with.",
         SyncHandler(|_, call, storage| rotation::rotate_root(super::name(call)?, call.mount, storage)),
     )
-    .fields(root_rotation::ROTATE),
+    .fields(root_rotation::ROTATE)
+    .rotates(Rotation::Root),
     Endpoint::new("roles", &[List], "Lists roles.", SyncHandler(Role::list)).fields(fields::LIST),
     Endpoint::new("roles/:name", &[Read], "Reads a role.", SyncHandler(Role::read)),
     Endpoint::new("roles/:name", &[Update], "Creates or updates a role.", SyncHandler(Role::write))
@@ -80,5 +81,6 @@ pub(super) static ENDPOINTS: &[Endpoint<Database>] = &[
         "Rotates the password of a static role now.",
         SyncHandler(|_, call, storage| StaticRole::rotate_now(call, storage, |_| "no static role found for role name".to_owned())),
     )
-    .fields(root_rotation::ROTATE),
+    .fields(root_rotation::ROTATE)
+    .rotates(Rotation::Account),
 ];

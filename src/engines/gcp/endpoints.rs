@@ -6,7 +6,7 @@ use coffer_sdk::FieldType::{Duration, List as Texts, Text};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::StoredObject;
-use coffer_sdk::{Endpoint, Field, Fields, WriteScope, mount_identity, root_rotation};
+use coffer_sdk::{Endpoint, Field, Fields, Rotation, WriteScope, mount_identity, root_rotation};
 
 const CONFIG: &[Field] = &[
     Field::new(
@@ -51,6 +51,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Gcp>] = &[
         AsyncHandler(|engine, call, storage| Box::pin(config::rotate(engine, call.now, storage))),
     )
     .fields(root_rotation::ROTATE)
+    .rotates(Rotation::Root)
     .id("google-cloud-rotate-root-credentials"),
     Endpoint::new("rolesets", &[List], "Lists rolesets.", SyncHandler(account::list)).id("google-cloud-list-rolesets"),
     Endpoint::new("roleset", &[List], "Lists rolesets.", SyncHandler(account::list)),
@@ -67,8 +68,9 @@ pub(super) static ENDPOINTS: &[Endpoint<Gcp>] = &[
         AsyncHandler(|engine, call, storage| Box::pin(account::rotate(engine, call, storage))),
     )
     .fields(root_rotation::ROTATE)
+    .rotates(Rotation::Account)
     .id("google-cloud-rotate-roleset"),
-    rotate_key("roleset/:name/rotate-key").fields(root_rotation::ROTATE).id("google-cloud-rotate-roleset-key"),
+    rotate_key("roleset/:name/rotate-key").fields(root_rotation::ROTATE).rotates(Rotation::Account).id("google-cloud-rotate-roleset-key"),
     token("roleset/:name/token"),
     key("roleset/:name/key"),
     token("token/:name"),
@@ -87,7 +89,10 @@ pub(super) static ENDPOINTS: &[Endpoint<Gcp>] = &[
         SyncHandler(account::delete),
     )
     .id("google-cloud-delete-static-account"),
-    rotate_key("static-account/:name/rotate-key").fields(root_rotation::ROTATE).id("google-cloud-rotate-static-account-key"),
+    rotate_key("static-account/:name/rotate-key")
+        .fields(root_rotation::ROTATE)
+        .rotates(Rotation::Account)
+        .id("google-cloud-rotate-static-account-key"),
     token("static-account/:name/token"),
     key("static-account/:name/key"),
     Endpoint::new("impersonated-accounts", &[List], "Lists impersonated accounts.", SyncHandler(ImpersonatedAccount::list))

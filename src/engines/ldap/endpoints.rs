@@ -7,7 +7,7 @@ use super::{Ldap, check_out, config, credentials, fields, rotation};
 use coffer_sdk::Handler::{AsyncHandler, SyncHandler};
 use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_sdk::toolkit::{FromRequest, PasswordRotation, StoredObject};
-use coffer_sdk::{Endpoint, Fields, WriteScope, root_rotation};
+use coffer_sdk::{Endpoint, Fields, Rotation, WriteScope, root_rotation};
 
 pub(super) static ENDPOINTS: &[Endpoint<Ldap>] = &[
     Endpoint::new(
@@ -31,7 +31,8 @@ pub(super) static ENDPOINTS: &[Endpoint<Ldap>] = &[
         "Rotates the password that Coffer logs in with.",
         SyncHandler(|_, call, storage| rotation::rotate_root(call.mount, storage)),
     )
-    .fields(root_rotation::ROTATE),
+    .fields(root_rotation::ROTATE)
+    .rotates(Rotation::Root),
     Endpoint::new("static-role/*path", &[List], "Lists the static roles in a folder.", SyncHandler(StaticRole::list_folder)),
     Endpoint::new("static-role/*name", &[Read], "Reads a static role.", SyncHandler(StaticRole::read)),
     Endpoint::new(
@@ -60,7 +61,8 @@ pub(super) static ENDPOINTS: &[Endpoint<Ldap>] = &[
         "Rotates the password of a static role now.",
         SyncHandler(|_, call, storage| StaticRole::rotate_now(call, storage, |name| format!("role doesn't exist: {name}"))),
     )
-    .fields(fields::ROTATE_ROLE),
+    .fields(fields::ROTATE_ROLE)
+    .rotates(Rotation::Account),
     Endpoint::new("library/*path", &[List], "Lists the sets of service accounts in a folder.", SyncHandler(LibrarySet::list_folder)),
     Endpoint::new(
         "library/manage/*name/check-in",

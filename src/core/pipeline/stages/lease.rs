@@ -24,12 +24,13 @@ impl Stages {
         if reply.needs_identity_key {
             self.mounts.prepare_identity_key(txn, &request.target.mounted, &request.ctx.request.data)?;
         }
-        let is_rotation = task.is_some() && request.target.route.pattern.contains("rotate");
+        let rotation = request.target.route.rotation;
+        let is_rotation = task.is_some() && rotation.is_some();
         let needs_replica = is_rotation && request.ctx.request.data.flag("force")? != Some(true);
         let options = TaskOptions { timeout: reply.task_timeout, needs_replica };
         let response = self.build_response(request, reply, login, txn)?;
         let mounted = &request.target.mounted;
-        let changes_accounts = mounted.class == MountClass::Secret || request.target.path.ends_with("rotate-root");
+        let changes_accounts = mounted.class == MountClass::Secret || rotation.is_some();
         if task.is_some() && response.lease_id.is_empty() && changes_accounts {
             Hold::check(txn, "changing accounts of an external system")?;
         }
