@@ -69,6 +69,8 @@ pub(crate) enum Reply {
         state: GroupState,
     },
     Configured,
+    /// The recipient has failed the request. After an error of the transport, the sender would search for it at other addresses.
+    Failed(String),
 }
 
 /// The result of an append, in the form of all releases.

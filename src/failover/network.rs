@@ -68,7 +68,10 @@ impl Network {
             let envelope = Envelope { group: directory.config.id.clone(), to: to.clone(), request: Box::new(request), known_status };
             (Vec::from_iter(recipient.addrs.clone()), identity, envelope)
         };
-        Ok(*self.client.send(&addrs, &identity, &envelope, limit).await?.0)
+        match *self.client.send(&addrs, &identity, &envelope, limit).await?.0 {
+            Reply::Failed(reason) => Err(reason),
+            reply => Ok(reply),
+        }
     }
 }
 

@@ -237,7 +237,7 @@ async fn a_message_after_a_shutdown_that_abandoned_a_save_gets_an_error() {
     group.shutdown().await;
 
     let envelope = Envelope { group: "group".to_owned(), to: id, request: Box::new(Request::Execute(Operation::Read)), known_status: None };
-    assert!(group.handle(&fingerprint, envelope).await.is_err());
+    assert!(matches!(*group.handle(&fingerprint, envelope).await.unwrap().0, Reply::Failed(_)));
 }
 
 #[tokio::test]

@@ -205,6 +205,20 @@ async fn a_standby_that_takes_over_is_found_while_the_former_node_is_silent() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_site_without_an_active_node_is_dialed_less_and_less_often() {
+    let fixture = Fixture::new([Standby; 3]);
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(30) {
+        fixture.call(&[BALANCER], Delivery::Idempotent, 0).await.0.unwrap_err();
+    }
+    let dials = fixture.network.dials.load(Ordering::Relaxed);
+    assert!(dials <= 72, "{dials} dials");
+
+    fixture.network.set("b", Active);
+    assert_eq!(fixture.call(&[BALANCER], Delivery::Idempotent, 0).await.0.unwrap(), "b");
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_an_idempotent_call_is_repeated_after_silence() {
     for delivery in [Delivery::Idempotent, Delivery::AtMostOnce] {
         let fixture = Fixture::new([Active, Standby, Standby]);

@@ -19,7 +19,9 @@ use coffer_crypto::cert::PeerCredentials;
 
 pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection to a node that is not active is replaced at this age: behind a load balancer, the next one may reach another node.
-const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
+const REDIAL_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// Exponential back-off while the site has no active node. On a thin line, the handshakes would delay the votes of a failover.
+const REDIAL_INTERVAL_MAX: Duration = Duration::from_secs(9);
 
 /// One of the concurrent connections to an address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,11 +36,22 @@ pub(super) struct Node {
     pub slot: Slot,
     pub connection: Arc<dyn SiteConnection>,
     connected_at: Instant,
+    redial_interval: Duration,
 }
 
 impl Node {
     pub fn has_same_connection(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.connection, &other.connection)
+    }
+
+    fn is_reusable(&self) -> bool {
+        !self.connection.is_closed() && self.connected_at.elapsed() < self.redial_interval
+    }
+
+    /// Begins again after a broken connection, or after a pause between searches.
+    fn next_redial_interval(&self) -> Duration {
+        let is_consecutive = !self.connection.is_closed() && self.connected_at.elapsed() < self.redial_interval * 2;
+        if is_consecutive { (self.redial_interval * 3).min(REDIAL_INTERVAL_MAX) } else { REDIAL_INTERVAL_MIN }
     }
 }
 
@@ -126,11 +139,18 @@ impl Route {
     /// Returns the connection of `slot`. Concurrent callers share one dial.
     pub fn connect(&self, slot: &Slot) -> Dial {
         let mut state = self.state.lock();
-        state.dials.retain(|_, dial| is_reusable(dial));
-        state.dials.entry(slot.clone()).or_insert_with(|| self.dial(slot.clone())).clone()
+        let redial_interval = match state.dials.get(slot).map(|dial| (dial, dial.peek())) {
+            Some((pending, None)) => return pending.clone(),
+            Some((dial, Some(Ok(node)))) if node.is_reusable() => return dial.clone(),
+            Some((_, Some(Ok(node)))) => node.next_redial_interval(),
+            Some((_, Some(Err(_)))) | None => REDIAL_INTERVAL_MIN,
+        };
+        let dial = self.dial(slot.clone(), redial_interval);
+        state.dials.insert(slot.clone(), dial.clone());
+        dial
     }
 
-    fn dial(&self, slot: Slot) -> Dial {
+    fn dial(&self, slot: Slot, redial_interval: Duration) -> Dial {
         let dialer = self.dialer.clone();
         let identity = self.identity.clone();
         let estimator = self.estimator.clone();
@@ -139,18 +159,10 @@ impl Route {
             let began = Instant::now();
             let connection = timeout(DIAL_TIMEOUT, dialer.dial(&slot.addr, &identity, lane)).await.map_err(|_| NO_RESPONSE)??;
             estimator.lock().record(began.elapsed() / 2);
-            Ok(Node { slot, connection, connected_at: Instant::now() })
+            Ok(Node { slot, connection, connected_at: Instant::now(), redial_interval })
         };
         let dial = dialing.boxed().shared();
         tokio::spawn(dial.clone().map(drop));
         dial
-    }
-}
-
-fn is_reusable(dial: &Dial) -> bool {
-    match dial.peek() {
-        None => true,
-        Some(Ok(node)) => !node.connection.is_closed() && node.connected_at.elapsed() < REDIAL_INTERVAL,
-        Some(Err(_)) => false,
     }
 }

@@ -92,10 +92,8 @@ impl Group {
             return Err("the message is for another voter or failover group".to_owned());
         }
         self.network.guard.lock().record_request();
-        self.dispatch(*envelope.request, envelope.known_status)
-            .await
-            .map(|reply| Response(Box::new(reply)))
-            .map_err(|error| error.to_string())
+        let reply = self.dispatch(*envelope.request, envelope.known_status).await;
+        Ok(Response(Box::new(reply.unwrap_or_else(|error| Reply::Failed(error.to_string())))))
     }
 
     async fn dispatch(&self, request: Request, known_status: Option<u64>) -> HandlerResult {
