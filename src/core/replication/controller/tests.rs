@@ -14,14 +14,14 @@ use crate::replication::activation::bundle::ActivationToken;
 use crate::replication::protocol::{
     BootstrapPackage, FenceError, HistoryResponse, PortCheckError, PrimaryClient, PromotionAck, PromotionNotice, SiteState,
 };
-use crate::replication::record::{KnownPrimary, PromotionRecord, promotions};
+use crate::replication::record::{KnownPrimary, PromotionRecord, RoleRecord, promotions};
 use crate::replication::tests::{Direct, active, post, token_for};
 use crate::testing::{NoPrimary, TestCore};
 use crate::{ForwardError, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::cert::PeerCredentials;
 use coffer_replication::ControlPlane;
 use coffer_sdk::Operation;
-use coffer_state_machine::{ReplicationRole, SyncState};
+use coffer_state_machine::{ReplicationRole, SyncState, WalLog};
 use coffer_types::{Generation, Secret, SetId, WalIndex};
 
 /// Calls a primary in the same process. It can be made unreachable.
@@ -140,6 +140,22 @@ async fn follow_successor(primary: &TestCore) {
     let identity = authority.issue(&coffer_crypto::cert::PeerId::Secondary("old".to_owned()), now, coffer_types::Ttl(3600)).unwrap();
     let known = KnownPrimary { secondary_id: "old".to_owned(), identity, cluster_addrs: vec!["https://next:8201".to_owned()] };
     primary.core.replication().controller.follow(&known).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_secondary_follows_the_primary_that_a_cancelled_call_has_stored() {
+    let primary = primary().await;
+    let (secondary, _) = secondary(&primary, "eu", 32).await;
+    active(&secondary).await;
+    let addrs = vec!["https://next:8201".to_owned()];
+    let stored = secondary.node.context.write(|txn| {
+        let mut record = RoleRecord::read(txn, WalLog::Performance)?;
+        record.primary.as_mut().unwrap().cluster_addrs.clone_from(&addrs);
+        txn.put(crate::base::keys::replication_role(WalLog::Performance), record.row());
+        Ok(())
+    });
+    stored.await.unwrap();
+    until("the link has the stored address", || secondary.core.replication().primary_addrs() == addrs).await;
 }
 
 #[tokio::test]

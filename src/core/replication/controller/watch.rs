@@ -43,6 +43,7 @@ impl Controller {
                     running_ids.remove(&id);
                 }
                 _ = tick.tick() => {
+                    self.site.follow_stored_primary();
                     for (id, call) in self.needed_calls().unwrap_or_default() {
                         if running_ids.insert(id.clone()) {
                             running.push(call.then(sleep).map(|()| id));

@@ -106,6 +106,18 @@ impl LocalSite {
 
     /// Publishes the stored address of the primary. Must run on the active node.
     pub fn refresh(&self) {
+        self.publish_contact();
+    }
+
+    /// Reconnects if the stored primary is not the published one: the call that stored it may have been cancelled after its commit.
+    pub fn follow_stored_primary(&self) {
+        if self.publish_contact() {
+            self.streams.reconnect();
+        }
+    }
+
+    /// Reports whether the contact has changed.
+    fn publish_contact(&self) -> bool {
         let record = self.ctx.begin().ok().and_then(|mut txn| RoleRecord::read(&mut txn, self.log).ok());
         let is_secondary = self.role().is_secondary();
         let primary = if is_secondary { record.and_then(|record| record.primary) } else { None };
@@ -114,7 +126,7 @@ impl LocalSite {
             let is_new = *known != contact;
             *known = contact;
             is_new
-        });
+        })
     }
 
     /// Reports whether secondaries may follow this cluster. In performance replication, not if it is a DR secondary or was replaced by one.
