@@ -98,7 +98,7 @@ transcripts: setup ## Record responses of Vault, and Coffer's where they differ,
 upgrade-test: setup ## Test rolling upgrades from 3a83311 (RELEASED=COMMIT), and with automatic failover from 73e40c8 and 17148a5
 	@scripts/build.sh
 	released=$$(scripts/released.sh $(RELEASED)) && COFFER_RELEASED=$$released scripts/test.sh --suite=release --test process upgrade:: $(ARGS)
-	released=$$(scripts/released.sh 17148a5) && COFFER_RELEASED_FAILOVER=$$released scripts/test.sh --suite=release --test process released_failover::
+	released=$$(scripts/released.sh 17148a5) && COFFER_RELEASED_FAILOVER=$$released scripts/test.sh --suite=release --test process released_failover::alone::upgrade::
 
 fuzz: setup ## Fuzz the parsers (ARGS="300 hcl policy": seconds for each target, and the targets)
 	@scripts/fuzz.sh $(ARGS)

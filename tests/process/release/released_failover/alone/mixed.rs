@@ -1,0 +1,47 @@
+//! A set with the recommended settings whose sites run different releases: the requests that a secondary sends to its primary.
+
+use serde_json::json;
+
+use crate::support::failing_primary::start_sites;
+use crate::support::portable::{add_app_role, enable, log_in, lookup, new_secret_id, token_in, wait_until_invalid};
+use crate::support::sync_replication::put_eventually;
+use crate::support::upgrade::program_of;
+
+#[test]
+fn secondaries_may_be_of_the_last_release() {
+    check_requests(&[1, 2]);
+}
+
+#[test]
+fn the_primary_may_be_of_the_last_release() {
+    check_requests(&[0]);
+}
+
+fn check_requests(earlier_sites: &[usize]) {
+    let released = coffer_testkit::require("released-failover", program_of("COFFER_RELEASED_FAILOVER", "73e40c8"));
+    let folder = tempfile::tempdir().unwrap();
+    let mut sites = start_sites(folder.path());
+    enable(&sites);
+    add_app_role(&sites[0]);
+    let keys = sites[0].keys.clone();
+    for &site in earlier_sites {
+        sites[site].nodes[0].terminate();
+        sites[site].nodes[0].program.clone_from(&released);
+        sites[site].restart(0, &keys);
+    }
+    let [primary, secondary, other] = &sites;
+    put_eventually(secondary.active(), &log_in(secondary.active()), "shared/mixed", &json!({"v": "1"}));
+
+    let login = new_secret_id(primary);
+    let token = token_in(&secondary.active().must("POST", "auth/approle/login", "", &login).unwrap());
+    assert_eq!(other.active().put("auth/approle/login", "", &login).unwrap().0, 400, "the secret ID is spent");
+    let (_, entry) = lookup(other.active(), &token);
+    assert_eq!(entry["data"]["portable"], true, "{entry}");
+    assert_ne!(entry["data"]["entity_id"], "");
+
+    other.active().must("POST", "auth/token/renew-self", &token, &json!({})).unwrap();
+    other.active().put_ok("shared/mixed", &token, &json!({"v": "2"}));
+    assert_eq!(primary.active().get("shared/mixed", &token).unwrap().1["data"]["v"], "2");
+    secondary.active().put_ok("auth/token/revoke-self", &token, &json!({}));
+    sites.iter().for_each(|site| wait_until_invalid(site.active(), &token));
+}
