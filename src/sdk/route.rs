@@ -45,7 +45,7 @@ pub enum ReadScope {
     Transaction,
 }
 
-/// When a site catches up with its primary for a request that names a portable token or lease, which another site may just have issued.
+/// The condition for catching up with the primary. Another site may just have issued the portable token or lease of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CatchUp {
     /// Only if the caller's own token is unknown.
@@ -72,9 +72,9 @@ pub enum Revocation {
 /// The credential that an endpoint replaces in an external system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rotation {
-    /// The mount's own.
+    /// The mount's own credential.
     Root,
-    /// That of an account which the mount manages.
+    /// The credential of an account that the mount manages.
     Account,
 }
 

@@ -5,11 +5,11 @@ use std::fmt;
 /// The nodes that must have a feature before it is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// Those of this cluster.
+    /// The nodes of this cluster.
     Cluster,
-    /// Also those of its secondaries, as far as they respond. A secondary that is away counts with the release that it last reported.
+    /// Also each node of a secondary that responds. A disconnected secondary is checked by its last report.
     KnownNodes,
-    /// Also those of its secondaries, which must all respond: a promise of the set depends on each of them.
+    /// Also each node of a secondary, and all must respond: a promise of the set depends on each node.
     AllNodes,
 }
 
