@@ -323,6 +323,11 @@ impl ReplicationHandle {
         self.shared.status.acknowledgement(secondary_id, self.shared.parts.clock.now())
     }
 
+    /// Of a primary: whether the secondary receives records.
+    pub fn is_streaming(&self, secondary_id: &str) -> bool {
+        self.acknowledgement(secondary_id).is_some_and(|acknowledgement| acknowledgement.is_streaming)
+    }
+
     /// Of a primary: notifies of each new acknowledgement.
     pub fn watch_acknowledgements(&self) -> watch::Receiver<()> {
         self.shared.acknowledgements.subscribe()

@@ -91,7 +91,7 @@ impl SiteSet for Sites {
     }
 
     fn is_streaming(&self, id: &str) -> bool {
-        self.replication.streams.acknowledgement(id).is_some_and(|acknowledgement| acknowledgement.is_streaming)
+        self.replication.streams.is_streaming(id)
     }
 
     async fn require_of_secondaries(&self, feature: Feature) -> Result<(), EngineError> {

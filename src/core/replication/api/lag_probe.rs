@@ -49,7 +49,7 @@ impl Replication {
     /// Returns the milliseconds of the shortest round trip to each streaming secondary.
     async fn round_trips(&self) -> Result<BTreeMap<String, f64>, EngineError> {
         let mut members = members(&mut self.site.begin()?, self.log)?;
-        members.retain(|id, _| self.streams.acknowledgement(id).is_some_and(|ack| ack.is_streaming));
+        members.retain(|id, _| self.streams.is_streaming(id));
         let measure = async |(id, member): (String, Member)| {
             self.peers.member_status(&member).await.ok()?;
             Some((id, coffer_telemetry::millis(self.peers.distance(&member.site).round_trip?)))

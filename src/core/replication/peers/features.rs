@@ -38,8 +38,7 @@ impl Peers {
             )));
         }
 
-        let is_streaming = |id: &str| self.streams.acknowledgement(id).is_some_and(|acknowledgement| acknowledgement.is_streaming);
-        let callable = members.into_iter().filter(|(id, member)| member.supports(Feature::NodeChecks) && is_streaming(id));
+        let callable = members.into_iter().filter(|(id, member)| member.supports(Feature::NodeChecks) && self.streams.is_streaming(id));
         let check = async |(id, member): (String, Member)| {
             let state = self.request_in_time(&member.site, MemberRequest::check(feature)).await;
             match state.ok().and_then(|state| state.response).as_deref() {
