@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -87,14 +87,21 @@ impl Net {
     }
 }
 
+/// Returns the first success. A voter fails at once until its probes have found the others.
+async fn retry<T>(attempt: impl AsyncFn() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        match attempt().await {
+            Ok(value) => return value,
+            Err(error) => assert!(Instant::now() < deadline, "{error}"),
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
 async fn register(group: &Group, generation: u64) {
     let rank = Rank { performance: generation, dr: 0 };
-    let registered = async {
-        while group.propose(group.state().register(group.id(), rank, Registrant::Incumbent).unwrap()).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), registered).await.unwrap();
+    retry(async || group.propose(group.state().register(group.id(), rank, Registrant::Incumbent).unwrap()).await).await;
 }
 
 #[tokio::test]
@@ -115,15 +122,13 @@ async fn a_voter_that_is_cut_off_from_the_leader_commits_through_another_and_a_m
 async fn a_voter_that_is_cut_off_from_the_leader_reads_no_outdated_state() {
     let (net, [a, _, c]) = Net::of_three().await;
     register(&a, 1).await;
+    retry(async || if c.voters().is_empty() { Err("no membership yet".to_owned()) } else { Ok(()) }).await;
     net.cut.lock().insert(["a", "c"]);
-    let mut successes = 0;
     for generation in 2..12 {
         register(&a, generation).await;
-        let state = if generation % 2 == 0 { c.read().await } else { c.read_in_background().await };
-        assert!(state.as_ref().ok().is_none_or(|state| state.rank.performance == generation), "{generation}: {state:?}");
-        successes += usize::from(state.is_ok());
+        let state = retry(async || if generation % 2 == 0 { c.read().await } else { c.read_in_background().await }).await;
+        assert_eq!(state.rank.performance, generation);
     }
-    assert!(successes > 0);
 }
 
 #[tokio::test]
