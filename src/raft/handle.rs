@@ -257,8 +257,8 @@ impl Consensus for Raft {
         self.transfer_leadership(transfer_target).await
     }
 
-    async fn features_of_others(&self) -> Vec<NodeFeatures> {
-        self.receiver.latency_monitor.features_of_others().await
+    async fn features_of_others(&self, time_limit: Duration) -> Vec<NodeFeatures> {
+        self.receiver.latency_monitor.features_of_others(time_limit).await
     }
 
     async fn shutdown(&self) {

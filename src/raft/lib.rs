@@ -27,6 +27,7 @@ mod tests;
 mod types;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::sync::watch;
@@ -244,8 +245,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// # Errors
     /// If no other voter can take over.
     async fn hand_over(&self) -> Result<(), MembershipError>;
-    /// Queries the features of all other nodes.
-    async fn features_of_others(&self) -> Vec<NodeFeatures>;
+    /// Queries the features of all other nodes, and waits at most `time_limit` for them.
+    async fn features_of_others(&self, time_limit: Duration) -> Vec<NodeFeatures>;
     /// Leaves the group's communication cleanly. The node stays a member.
     async fn shutdown(&self);
 }

@@ -198,7 +198,7 @@ impl Consensus for SingleNodeLog {
     async fn hand_over(&self) -> Result<(), MembershipError> {
         Err(MembershipError::Busy("one node".to_owned()))
     }
-    async fn features_of_others(&self) -> Vec<NodeFeatures> {
+    async fn features_of_others(&self, _: Duration) -> Vec<NodeFeatures> {
         Vec::new()
     }
     async fn shutdown(&self) {}

@@ -17,7 +17,6 @@ use arc_swap::ArcSwapOption;
 use tokio::sync::{RwLock, watch};
 use tokio::time::Instant;
 
-pub use features::SilentNode;
 pub use recorder::ChangeRecorder;
 pub use rotation_audit::RotationAuditor;
 pub use site_set::{RemoteCommit, SiteSet};

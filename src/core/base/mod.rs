@@ -38,8 +38,7 @@ pub use coffer_raft::CommitError;
 pub use coffer_sdk::system::{SystemApi, SystemBackend, SystemEndpoint, SystemHandler};
 pub use combining::{Combining, ProposedView};
 pub use context::{
-    ChangeRecorder, NodeContext, RemoteCommit, RootKey, RotationAuditor, SealedError, SilentNode, SiteSet, UnsealedKeys, WriteBlockGuard,
-    WriteError,
+    ChangeRecorder, NodeContext, RemoteCommit, RootKey, RotationAuditor, SealedError, SiteSet, UnsealedKeys, WriteBlockGuard, WriteError,
 };
 pub use durability::{Durability, DurabilityGate};
 pub use footprint::{Footprint, FootprintState, LogMark, ReadSet};

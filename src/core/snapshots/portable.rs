@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::Snapshots;
-use crate::base::{SilentNode, keys, portable};
+use crate::base::{keys, portable};
 use crate::jobs::PagedScan;
 use coffer_barrier::{Keyring, PORTABLE_ROWS, encrypt_value};
 use coffer_sdk::EngineError;
@@ -98,7 +98,7 @@ impl Snapshots {
         if folders.is_empty() && plan.outdated.is_empty() && credentials.is_empty() {
             return Ok(());
         }
-        self.ctx.require_of_own_nodes(Feature::Portable, SilentNode::Refuse).await?;
+        self.ctx.require_of_own_nodes(Feature::Portable).await?;
         let mut overlay = OverlayUpload::begin(self, upload).await?;
         for key in plan.outdated.into_iter().chain(plan.lease_counts) {
             overlay.push(key, Bytes::new()).await?;

@@ -50,9 +50,6 @@ const PAUSE_BEATS: u32 = 20;
 /// up to this limit.
 const PAUSE_BEATS_MAX: u32 = 1280;
 
-/// How long a node may take to respond.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Response of a follower.
 #[derive(Serialize, Deserialize)]
 struct LatencyReport {
@@ -127,14 +124,14 @@ impl LatencyMonitor {
     }
 
     /// See [`Consensus::features_of_others`](crate::Consensus::features_of_others).
-    pub async fn features_of_others(&self) -> Vec<NodeFeatures> {
+    pub async fn features_of_others(&self, time_limit: Duration) -> Vec<NodeFeatures> {
         let others: Vec<(u64, MemberInfo)> = {
             let metrics = self.raft.metrics();
             let now = metrics.borrow_watched();
             now.membership_config.membership().nodes().filter(|(id, _)| **id != now.id).map(|(id, seat)| (*id, seat.clone())).collect()
         };
         let query = async |(id, seat): (u64, MemberInfo)| {
-            let features = self.features_of(id, &seat).await;
+            let features = timeout(time_limit, self.features_of(id, &seat)).await.ok().flatten();
             NodeFeatures { node: seat.member.name, features }
         };
         join_all(others.into_iter().map(query)).await
@@ -142,9 +139,9 @@ impl LatencyMonitor {
 
     /// The first releases respond only to a plain ping.
     async fn features_of(&self, id: u64, seat: &MemberInfo) -> Option<Vec<String>> {
-        let ping = |message| timeout(RESPONSE_TIMEOUT, self.transport.call(NodeId(id), &seat.member, RaftRpc::Ping, message));
-        let plain = ping(Bytes::new()).await.ok()?.ok()?;
-        let listed = ping(Bytes::from_static(FEATURES_REQUEST)).await.ok()?;
+        let ping = |message| self.transport.call(NodeId(id), &seat.member, RaftRpc::Ping, message);
+        let plain = ping(Bytes::new()).await.ok()?;
+        let listed = ping(Bytes::from_static(FEATURES_REQUEST)).await;
         let mut features: Vec<String> = listed.ok().and_then(|response| decode(&response).ok()).unwrap_or_default();
         features.extend((plain == KNOWS_RESTORE).then(|| Feature::Restore.to_string()));
         Some(features)

@@ -1,10 +1,12 @@
 //! Handles the calls of other members.
 
-use crate::base::SilentNode;
+use futures::future::try_join;
+
 use crate::replication::Replication;
+use crate::replication::peers::RESPONSE_TIME;
 use crate::replication::protocol::{FenceError, MemberRequest, MemberResponse, SiteState};
 use coffer_sdk::EngineError;
-use coffer_types::{Feature, Reach};
+use coffer_types::Feature;
 
 const UNKNOWN_FEATURE: &str = "the active node runs an earlier version without support for this: upgrade the node first";
 
@@ -65,11 +67,15 @@ impl Replication {
     }
 
     async fn check_feature(&self, feature: Feature) -> Result<MemberResponse, EngineError> {
-        let silent = if feature.reach() == Reach::KnownNodes { SilentNode::Skip } else { SilentNode::Refuse };
-        self.ctx.require_of_own_nodes(feature, silent).await?;
-        if let Some(dr) = self.dr() {
-            dr.peers.require_feature(feature).await?;
-        }
+        // A silent node must not hold the response until the primary has given up.
+        let own_nodes = self.ctx.require_for_primary(feature, RESPONSE_TIME * 2 / 3);
+        let dr_secondaries = async {
+            match self.dr() {
+                Some(dr) => dr.peers.require_feature(feature).await,
+                None => Ok(()),
+            }
+        };
+        try_join(own_nodes, dr_secondaries).await?;
         Ok(MemberResponse::Accepted)
     }
 }

@@ -10,7 +10,7 @@ use crate::replication::record::{KnownPrimary, Member, MemberCredentials, NO_CRE
 use coffer_crypto::cert::PeerCredentials;
 
 /// Time that a member has for a request, besides the time on the network.
-const RESPONSE_TIME: Duration = Duration::from_secs(3);
+pub const RESPONSE_TIME: Duration = Duration::from_secs(3);
 
 impl Peers {
     /// Sends this cluster's state to `member`, and returns that of the member.

@@ -10,6 +10,7 @@ mod survey;
 
 use std::sync::Arc;
 
+pub use calls::RESPONSE_TIME;
 pub use circuit_breaker::PrimaryCircuitBreaker;
 pub use directory::inherit;
 pub use survey::{Backlog, SurveyResult};

@@ -17,6 +17,7 @@ use coffer_testkit::cluster::performance::{
 };
 use coffer_testkit::cluster::{Cluster, Node};
 use coffer_testkit::wait_until;
+use nix::sys::signal::Signal;
 
 /// Objects of a client, created at one time: token, lease, secrets, keys.
 struct ClientObjects {
@@ -185,6 +186,12 @@ fn a_new_feature_is_refused_while_a_standby_of_a_secondary_lacks_it() {
         || pair.primary.active().put("sys/mounts/secret/tune", &pair.primary.root, &json!({"deletion_protection": true})).unwrap();
     let refusal = format!("at the secondary \"s1\", node {:?} runs an earlier version", pair.secondary.nodes[standby].name);
     wait_until("the standby is named", TIMEOUT, || protect().1["errors"][0].as_str().is_some_and(|error| error.contains(&refusal)));
+
+    let active = pair.secondary.find_active().unwrap();
+    let third = &pair.secondary.nodes[(0..3).find(|node| ![active, standby].contains(node)).unwrap()];
+    third.signal(Signal::SIGSTOP);
+    assert_eq!(protect().0, 503, "a silent node hides no other");
+    third.signal(Signal::SIGCONT);
 
     // A node that is down must not block the set.
     pair.secondary.nodes[standby].kill();
