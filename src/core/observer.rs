@@ -52,6 +52,7 @@ impl ApplyObserver for Core {
         }
         if applied.rows.iter().any(|row| row.key.scope == Scope::Shared) {
             self.pipeline.gate.record_received();
+            self.pipeline.gate.retain_view();
         }
         if applied.dr_role.is_some() || applied.role.as_ref().is_some_and(|role| self.mounts.is_affected_by(role, applied)) {
             // A secondary that has received its data may write mounts of its own.
@@ -71,6 +72,7 @@ impl ApplyObserver for Core {
 
     fn replaced(&self) {
         self.context.caches.replaced();
+        self.pipeline.gate.release_views();
         self.lifecycle.restart_services();
         self.applied.send_replace(self.context.store.positions().performance.wal);
     }

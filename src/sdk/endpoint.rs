@@ -103,6 +103,12 @@ impl<H, X: Copy> EndpointOf<H, X> {
         self.route.hides_token = true;
         self
     }
+    /// Sets [`Route::falls_back_to_confirmed`].
+    #[must_use]
+    pub const fn falls_back_to_confirmed(mut self) -> Self {
+        self.route.falls_back_to_confirmed = true;
+        self
+    }
     /// Sets [`Route::is_stream`].
     #[must_use]
     pub const fn streams(mut self) -> Self {

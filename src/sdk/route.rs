@@ -119,6 +119,8 @@ pub struct Route {
     pub reads_mount_table: bool,
     /// Whether a response of the core discloses nothing of the caller's token, as those of engines don't.
     pub hides_token: bool,
+    /// Whether a primary that is cut off responds from its last confirmed state. Otherwise a read of an unconfirmed write fails.
+    pub falls_back_to_confirmed: bool,
     /// Whether the response is a stream, or describes the node that a client has called. It can't wait for an approval.
     pub is_stream: bool,
     /// Whether the response names objects of any mount, so that a site with a paths filter must not receive it.
@@ -162,6 +164,7 @@ impl Route {
             is_critical: false,
             reads_mount_table: false,
             hides_token: false,
+            falls_back_to_confirmed: false,
             is_stream: false,
             spans_mounts: false,
             id: "",

@@ -110,6 +110,7 @@ impl Services {
             mounts: self.mounts.clone(),
             policies: self.policies.clone(),
             history: self.history.clone(),
+            gate: self.gate.clone(),
             loaded_snapshots: self.loaded_snapshots.clone(),
         };
         let logins = Logins {

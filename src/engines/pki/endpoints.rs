@@ -16,6 +16,7 @@ const fn revocation_list(pattern: &'static str, help: &'static str) -> Endpoint<
     Endpoint::new(pattern, &[Read], help, AsyncHandler(|engine, call, storage| Box::pin(fetch::revocation_list(engine, call, storage))))
         .access(Access::Unauthenticated)
         .writes(WriteScope::Local)
+        .falls_back_to_confirmed()
 }
 
 pub(super) static ENDPOINTS: &[Endpoint<Pki>] = &[
@@ -49,6 +50,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Pki>] = &[
         AsyncHandler(|engine, call, storage| Box::pin(fetch::certificate(engine, call, storage))),
     )
     .access(Access::Unauthenticated)
+    .falls_back_to_confirmed()
     .writes(WriteScope::Local),
     Endpoint::new("cert/:serial/raw", &[Read], "Returns a certificate by its serial number, in DER.", AsyncHandler(|engine, call, storage| Box::pin(fetch::raw_certificate(engine, call, storage))))
         .access(Access::Unauthenticated)
@@ -89,6 +91,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Pki>] = &[
         "Returns the revocation status of certificates (OCSP).",
         AsyncHandler(|engine, call, storage| Box::pin(ocsp::answer(engine, call, storage))),
     )
+    .falls_back_to_confirmed()
     .fields(fields::OCSP)
     .access(Access::Unauthenticated)
     .writes(WriteScope::Nothing),
@@ -98,6 +101,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Pki>] = &[
         "Returns the revocation status of certificates (OCSP). The path has the request in base64.",
         AsyncHandler(|engine, call, storage| Box::pin(ocsp::answer(engine, call, storage))),
     )
+    .falls_back_to_confirmed()
     .access(Access::Unauthenticated),
     Endpoint::new(
         "unified-ocsp",
@@ -105,6 +109,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Pki>] = &[
         "Returns the revocation status of certificates in all clusters (OCSP).",
         AsyncHandler(|engine, call, storage| Box::pin(ocsp::answer(engine, call, storage))),
     )
+    .falls_back_to_confirmed()
     .fields(fields::OCSP)
     .access(Access::Unauthenticated)
     .writes(WriteScope::Nothing),
@@ -114,6 +119,7 @@ pub(super) static ENDPOINTS: &[Endpoint<Pki>] = &[
         "Returns the revocation status of certificates in all clusters (OCSP). The path has the request in base64.",
         AsyncHandler(|engine, call, storage| Box::pin(ocsp::answer(engine, call, storage))),
     )
+    .falls_back_to_confirmed()
     .access(Access::Unauthenticated),
     Endpoint::new("roles", &[List], "Lists roles.", SyncHandler(|_, call, storage| role::list(call, storage))).fields(fields::LIST),
     Endpoint::new("roles/:name", &[Read], "Returns a role.", SyncHandler(|_, call, storage| role::read(call, storage))),

@@ -47,6 +47,35 @@ fn a_primary_serves_a_token_with_an_unconfirmed_renewal_and_a_first_login() {
 }
 
 #[test]
+fn a_primary_serves_the_last_confirmed_revocation_list() {
+    let folder = tempfile::tempdir().unwrap();
+    let sites = start_strict_sites(folder.path());
+    let primary = sites.iter().find(|site| is_primary(site)).unwrap();
+    let (node, admin) = (&primary.nodes[0], &primary.token);
+    put_eventually(node, admin, "sys/mounts/pki", &json!({"type": "pki"}));
+    node.put_ok("pki/root/generate/internal", admin, &json!({"common_name": "root", "key_type": "ec"}));
+    node.put_ok("pki/roles/web", admin, &json!({"allow_any_name": true, "key_type": "ec", "ttl": "1h"}));
+    let issue = || text(&node.put_ok("pki/issue/web", admin, &json!({"common_name": "web"}))["data"]["serial_number"]).to_owned();
+    let revoke = |serial: &str| node.put("pki/revoke", admin, &json!({"serial_number": serial})).unwrap().0;
+    let is_listed = |serial: &str| {
+        let list = pem::parse(node.text("pki/crl/pem", &[])).unwrap();
+        hex::encode(list.contents()).contains(&serial.replace(':', ""))
+    };
+    let [confirmed, unconfirmed] = [issue(), issue()];
+    assert_eq!(revoke(&confirmed), 200);
+
+    let signal_others = |signal| sites.iter().filter(|site| site.nodes[0].port != node.port).for_each(|site| site.nodes[0].signal(signal));
+    signal_others(Signal::SIGSTOP);
+    assert!(revoke(&unconfirmed) >= 500);
+    assert!(is_listed(&confirmed) && !is_listed(&unconfirmed));
+    check(node.get(&format!("pki/cert/{unconfirmed}"), ""), 200, r#""revocation_time":0"#);
+
+    signal_others(Signal::SIGCONT);
+    wait_until("the revocation is confirmed", TIMEOUT, || revoke(&unconfirmed) == 200);
+    wait_until("the list has it", TIMEOUT, || is_listed(&unconfirmed));
+}
+
+#[test]
 fn a_proxy_logs_in_for_a_local_token_and_returns_to_a_portable_one() {
     let folder = tempfile::tempdir().unwrap();
     let [first, second] = start_pair(folder.path());

@@ -10,10 +10,11 @@ use crate::api::identity::check_ids;
 use crate::base::NodeContext;
 use crate::history::History;
 use crate::mounts::{MountBackend, MountTable};
-use crate::pipeline::prepare::{AuthorizedRequest, TargetHandler, engine_storage};
+use crate::pipeline::prepare::{AuthorizedRequest, RouteTarget, TargetHandler, engine_storage};
+use crate::replication::SyncGate;
 use crate::snapshots::LoadedSnapshots;
 use coffer_barrier::Txn;
-use coffer_sdk::{EngineError, Reply};
+use coffer_sdk::{Call, EngineError, Reply};
 
 /// Runs the handlers of engines and of the core.
 pub struct Handlers {
@@ -21,6 +22,7 @@ pub struct Handlers {
     pub mounts: Arc<MountTable>,
     pub policies: Arc<PolicyStore>,
     pub history: Arc<History>,
+    pub gate: Arc<SyncGate>,
     pub loaded_snapshots: Arc<LoadedSnapshots>,
 }
 
@@ -46,15 +48,29 @@ impl Handlers {
         if let Some(feature) = required_feature(request) {
             Box::pin(self.context.require_feature(feature)).await?;
         }
+        if target.route.falls_back_to_confirmed
+            && let Some(view) = self.gate.confirmed_view(txn.reader())
+        {
+            let mut confirmed = txn.fork_on(view);
+            let reply = Box::pin(self.run(target, &call, &mut confirmed)).await;
+            // A write must be based on the present state.
+            if confirmed.is_read_only() {
+                return reply.map(select_page);
+            }
+        }
+        self.run(target, &call, txn).await.map(select_page)
+    }
+
+    async fn run(&self, target: &RouteTarget<'_>, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let mount = &target.mounted.mount;
         let began = Instant::now();
         let reply = match &target.handler {
             TargetHandler::Engine(kind, engine) => {
-                engine.handle(&call, &mut engine_storage(&self.context, txn, mount, kind, &identity.caller)).await
+                engine.handle(call, &mut engine_storage(&self.context, txn, mount, kind, call.caller)).await
             }
-            TargetHandler::System(api) => api.handle(&call, txn).await,
+            TargetHandler::System(api) => api.handle(call, txn).await,
         };
-        record_handler(target, *operation, began.elapsed());
-        reply.map(select_page)
+        record_handler(target, call.operation, began.elapsed());
+        reply
     }
 }

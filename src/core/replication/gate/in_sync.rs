@@ -68,6 +68,8 @@ impl InSyncTracker {
 
     /// Waits until the present end of the log is confirmed, which also detects an outage without requests. Then stores what follows.
     async fn advance_watermark(&self) -> Result<(), EngineError> {
+        // A node that has just become active has applied no write yet.
+        self.gate.retain_view();
         let mut txn = self.site.begin()?;
         if !self.site.is_writable_primary(&txn) {
             return Ok(());

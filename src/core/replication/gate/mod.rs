@@ -12,6 +12,7 @@
 //!
 //! The reasons are in docs/adr.
 
+mod confirmed_view;
 mod delegation;
 mod in_sync;
 mod policy;
@@ -40,6 +41,7 @@ use coffer_replication::{ReplicationHandle, Shipment};
 use coffer_sites::{Confirmation, Durability, LogState};
 use coffer_state_machine::WalLog;
 use coffer_types::WalIndex;
+use confirmed_view::RecentViews;
 use primary_lease::Supervision;
 use unconfirmed::UnconfirmedRows;
 
@@ -56,6 +58,7 @@ pub struct SyncGate {
     pub(in crate::replication) supervision: Supervision,
     policy: RowValue<SyncPolicy>,
     logs: [(ReplicationHandle, Mutex<LogProgress>); 2],
+    recent_views: Mutex<RecentViews>,
     /// When this node last applied a shared row, by its own clock. At first, when it started.
     record_received_ms: AtomicU64,
 }
@@ -104,7 +107,8 @@ impl SyncGate {
         let policy = RowValue::new(&ctx.caches, "replication settings", SyncPolicy::rows());
         let logs = streams.map(|streams| (streams, Mutex::default()));
         let record_received_ms = AtomicU64::new(ctx.now().0);
-        let gate = Arc::new(Self { ctx, supervision: Supervision::default(), policy, logs, record_received_ms });
+        let recent_views = Mutex::default();
+        let gate = Arc::new(Self { ctx, supervision: Supervision::default(), policy, logs, recent_views, record_received_ms });
         gate.ctx.set_gate(&(gate.clone() as Arc<dyn DurabilityGate>));
         gate
     }
@@ -138,6 +142,9 @@ impl SyncGate {
                 progress.is_streaming = true;
                 progress.stalled_at.take_if(|stalled_at| ack.wal >= *stalled_at);
             }
+        }
+        if log == WalLog::Performance {
+            self.recent_views.lock().release_before(progress.confirmed);
         }
         progress
     }
