@@ -53,6 +53,10 @@ pub fn alias(scope: Scope, entity: &str, id: &str) -> RowKey {
 pub fn aliases(scope: Scope, entity: &str) -> KeyPrefix {
     below(scope, "alias", entity)
 }
+/// The folders of [`aliases`] of a namespace and a scope.
+pub fn all_aliases(scope: Scope, namespace: &NamespaceId) -> KeyPrefix {
+    all(scope, "alias", namespace)
+}
 /// The id of the entity that has the alias `id`.
 pub fn alias_id(scope: Scope, id: &str) -> RowKey {
     by_id(scope, "alias-id", id)

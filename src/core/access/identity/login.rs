@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::alias_index::{find_entity_alias, find_external_group};
 use super::members::write_membership;
-use super::resolve::ResolvedEntity;
+use super::resolve::{ResolvedEntity, assemble};
 use super::rows::{AliasPlace, AliasRow, EntityRow, aliases_of, fold_name, made_up_name, put_alias, put_entity};
 use super::{IdentityStore, resolve};
 use crate::base::identity_keys as keys;
@@ -87,12 +87,7 @@ impl IdentityStore {
     /// If storage cannot be read.
     pub fn admit(&self, txn: &mut Txn, login: &Login, now: Timestamp) -> Result<MatchedEntity, BarrierError> {
         let Some((place, known)) = self.find_alias(txn, login)? else {
-            let id = self.create_anonymous(txn, &login.namespace, now);
-            self.link(txn, login, &id, now);
-            if let Some(known) = resolve(txn, &id)? {
-                regroup(txn, &known, login)?;
-            }
-            return Ok(MatchedEntity { known: resolve(txn, &id)?.map(Arc::new), is_new: true });
+            return Ok(MatchedEntity { known: Some(Arc::new(self.create_for_login(txn, login, now)?)), is_new: true });
         };
         let is_current = known.entity.aliases.iter().any(|alias| alias.id == place.alias && alias.metadata == login.metadata)
             && known.role_metadata.get(&place.alias).unwrap_or(&Metadata::new()) == &login.role_metadata;
@@ -109,17 +104,26 @@ impl IdentityStore {
         Ok(MatchedEntity { known, is_new: false })
     }
 
-    /// Creates an entity without aliases in a namespace, and returns its id.
-    pub fn create_anonymous(&self, txn: &mut Txn, namespace: &NamespaceId, now: Timestamp) -> String {
+    /// A new entity has no other aliases or groups, so nothing is listed.
+    fn create_for_login(&self, txn: &mut Txn, login: &Login, now: Timestamp) -> Result<ResolvedEntity, BarrierError> {
+        let row = self.create_anonymous(txn, &login.namespace, now);
+        let alias = self.link(txn, login, &row.id, now);
+        let groups = reported_groups(txn, login)?;
+        groups.iter().for_each(|group| write_membership(txn, group, &row.id, true));
+        assemble(txn, row, vec![alias], Vec::from_iter(groups))
+    }
+
+    /// Creates an entity without aliases in a namespace.
+    pub fn create_anonymous(&self, txn: &mut Txn, namespace: &NamespaceId, now: Timestamp) -> EntityRow {
         let entropy = self.ctx.entropy.as_ref();
         let (id, name) = (namespace.add_suffix(random_uuid(entropy)), made_up_name("entity", entropy));
-        let mut row = EntityRow { id: id.clone(), name, created_ms: now.0, ..EntityRow::default() };
+        let mut row = EntityRow { id, name, created_ms: now.0, ..EntityRow::default() };
         put_entity(txn, &mut row, None, now);
-        id
+        row
     }
 
     /// Adds the user of a login as an alias of `entity`.
-    pub fn link(&self, txn: &mut Txn, login: &Login, entity: &str, now: Timestamp) {
+    pub fn link(&self, txn: &mut Txn, login: &Login, entity: &str, now: Timestamp) -> AliasRow {
         let mut alias = AliasRow {
             id: login.namespace.add_suffix(random_uuid(self.ctx.entropy.as_ref())),
             canonical_id: entity.to_owned(),
@@ -132,6 +136,7 @@ impl IdentityStore {
         };
         alias.set_role_metadata(&login.role_metadata);
         put_alias(txn, login.scope(), &mut alias, None, now);
+        alias
     }
 }
 
@@ -140,20 +145,23 @@ impl IdentityStore {
 /// # Errors
 /// If storage cannot be read.
 pub fn regroup(txn: &mut Txn, known: &ResolvedEntity, login: &Login) -> Result<bool, BarrierError> {
-    // Groups are shared, and another cluster's local method may use the same name for another group.
     if login.is_local {
         return Ok(false);
     }
-    let mut reported = BTreeSet::new();
-    for name in &login.groups {
-        reported.extend(find_external_group(txn, &login.namespace, &login.accessor, name)?);
-    }
+    let reported = reported_groups(txn, login)?;
     let current: BTreeSet<String> =
         known.external.iter().filter(|(_, accessor)| *accessor == login.accessor).map(|(id, _)| id.clone()).collect();
     for group in reported.symmetric_difference(&current) {
         write_membership(txn, group, &known.entity.id, reported.contains(group));
     }
     Ok(reported != current)
+}
+
+/// Returns the ids of the external groups that a login names.
+fn reported_groups(txn: &mut Txn, login: &Login) -> Result<BTreeSet<String>, BarrierError> {
+    // Groups are shared, and another cluster's local method may use the same name for another group.
+    let names = login.groups.iter().filter(|_| !login.is_local);
+    names.filter_map(|name| find_external_group(txn, &login.namespace, &login.accessor, name).transpose()).collect()
 }
 
 /// Returns the alias of an entity at an auth method.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use super::members::groups_of;
-use super::rows::{EntityRow, GroupRow, aliases_of};
+use super::rows::{AliasRow, EntityRow, GroupRow, aliases_of};
 use crate::access::policy::sanitize;
 use crate::base::identity_keys as keys;
 use coffer_barrier::{BarrierError, Txn};
@@ -55,7 +55,18 @@ pub fn find_entity(txn: &mut Txn, id: &str) -> Result<Option<EntityRow>, Barrier
 /// If storage cannot be read.
 pub fn resolve(txn: &mut Txn, id: &str) -> Result<Option<ResolvedEntity>, BarrierError> {
     let Some(row) = find_entity(txn, id)? else { return Ok(None) };
-    let mut direct = groups_of(txn, &row.id)?;
+    let direct = groups_of(txn, &row.id)?;
+    let aliases = aliases_of(txn, &row.id)?.into_iter().map(|(_, alias)| alias).collect();
+    assemble(txn, row, aliases, direct).map(Some)
+}
+
+/// Resolves an entity whose aliases and direct groups are known.
+pub(super) fn assemble(
+    txn: &mut Txn,
+    row: EntityRow,
+    aliases: Vec<AliasRow>,
+    mut direct: Vec<String>,
+) -> Result<ResolvedEntity, BarrierError> {
     let (namespace, mut policies) = (NamespaceId::in_suffix(&row.id), row.policies);
     let mut external_policies: BTreeMap<NamespaceId, Vec<String>> = BTreeMap::new();
     let mut external = Vec::new();
@@ -72,10 +83,9 @@ pub fn resolve(txn: &mut Txn, id: &str) -> Result<Option<ResolvedEntity>, Barrie
         groups.push(EntityGroup { id: group.id, name: group.name, metadata: group.metadata });
     }
     direct.retain(|id| groups.binary_search_by(|group| group.id.cmp(id)).is_ok());
-    let aliases = aliases_of(txn, &row.id)?;
-    let with_metadata = aliases.iter().filter(|(_, alias)| !alias.role_metadata.is_empty());
-    let role_metadata = with_metadata.map(|(_, alias)| (alias.id.clone(), alias.role_metadata.clone())).collect();
-    let aliases = aliases.into_iter().map(|(_, alias)| EntityAlias {
+    let with_metadata = aliases.iter().filter(|alias| !alias.role_metadata.is_empty());
+    let role_metadata = with_metadata.map(|alias| (alias.id.clone(), alias.role_metadata.clone())).collect();
+    let aliases = aliases.into_iter().map(|alias| EntityAlias {
         id: alias.id,
         mount_accessor: alias.mount_accessor,
         name: alias.spelling.unwrap_or(alias.name),
@@ -91,7 +101,7 @@ pub fn resolve(txn: &mut Txn, id: &str) -> Result<Option<ResolvedEntity>, Barrie
         policies: sanitize(policies),
         external_policies: external_policies.into_iter().map(|(namespace, names)| (namespace, sanitize(names))).collect(),
     };
-    Ok(Some(ResolvedEntity { entity: Arc::new(entity), is_disabled: row.disabled, direct, read_groups, external, role_metadata }))
+    Ok(ResolvedEntity { entity: Arc::new(entity), is_disabled: row.disabled, direct, read_groups, external, role_metadata })
 }
 
 /// Returns these groups and all groups that contain them, each once. Adds the latter to `ids`.

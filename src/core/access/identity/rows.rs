@@ -1,6 +1,6 @@
 //! Stored entities, aliases and groups. Each is written together with the index rows that refer to it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use serde::{Deserialize, Serialize};
 
@@ -164,6 +164,37 @@ pub fn aliases_of(txn: &mut Txn, entity: &str) -> Result<Vec<(Scope, AliasRow)>,
     for scope in [Scope::Shared, Scope::Local] {
         for id in txn.children(&keys::aliases(scope, entity), None, usize::MAX)? {
             aliases.extend(txn.get_json(&keys::alias(scope, entity, &id))?.map(|row| (scope, row)));
+        }
+    }
+    Ok(aliases)
+}
+
+/// Returns the stored aliases of `entities`, a page of the ids of `namespace`, with one scan in place of a seek for each.
+///
+/// # Errors
+/// If storage cannot be read.
+pub fn aliases_of_page(
+    txn: &mut Txn,
+    namespace: &NamespaceId,
+    entities: &[String],
+) -> Result<HashMap<String, Vec<AliasRow>>, BarrierError> {
+    let mut aliases: HashMap<String, Vec<AliasRow>> = HashMap::new();
+    let Some(first) = entities.first() else { return Ok(aliases) };
+    // `0` follows the slash of a folder.
+    let end = entities.iter().map(|id| format!("{id}0")).max().unwrap_or_default();
+    for scope in [Scope::Shared, Scope::Local] {
+        let folders = keys::all_aliases(scope, namespace);
+        let mut page = Page { after: Some(first.clone()), limit: entities.len() + 1 };
+        loop {
+            let mut names = page_below(txn, &folders, &page)?;
+            names.retain(|name| *name < end);
+            for (entity, id) in names.iter().filter_map(|name| name.split_once('/')) {
+                aliases.entry(entity.to_owned()).or_default().extend(txn.peek_json(&keys::alias(scope, entity, id))?);
+            }
+            if names.len() < page.limit {
+                break;
+            }
+            page.after = names.pop();
         }
     }
     Ok(aliases)

@@ -158,7 +158,7 @@ impl EntityAliasApi {
                 requested
             }
             (None, Some(existing)) => existing.canonical_id.clone(),
-            (None, None) => self.0.identities.create_anonymous(txn, &call.mount.namespace.id, call.now),
+            (None, None) => self.0.identities.create_anonymous(txn, &call.mount.namespace.id, call.now).id,
         };
         let is_new_there = existing.as_ref().is_none_or(|existing| existing.canonical_id != entity || existing.mount_accessor != accessor);
         if is_new_there && alias_at(txn, &entity, &accessor)?.is_some() {

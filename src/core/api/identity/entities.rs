@@ -5,7 +5,9 @@ use serde_json::{Map, Value, json};
 use super::{COMMON, ID, IdentityApi, NAME, list_names, list_or_null, metadata_in, name_in, policies_in};
 use crate::access::identity::merge::{Merge, merge};
 use crate::access::identity::resolve;
-use crate::access::identity::rows::{EntityRow, aliases_of, delete_entities, delete_entity, made_up_name, or_null, page_below, put_entity};
+use crate::access::identity::rows::{
+    EntityRow, aliases_of, aliases_of_page, delete_entities, delete_entity, made_up_name, or_null, page_below, put_entity,
+};
 use crate::base::SystemHandler::SyncHandler;
 use crate::base::{SystemApi, SystemEndpoint, identity_keys as keys};
 use coffer_barrier::Txn;
@@ -191,12 +193,14 @@ impl EntityApi {
 
     fn list(&self, call: &Call<'_>, txn: &mut Txn) -> Result<Reply, EngineError> {
         let mut key_info = Map::new();
-        for id in page_below(txn, &keys::entities(&call.mount.namespace.id), &call.page()?)? {
-            let Some(row) = txn.get_json::<EntityRow>(&keys::entity(&id))? else { continue };
+        let namespace = &call.mount.namespace.id;
+        let ids = page_below(txn, &keys::entities(namespace), &call.page()?)?;
+        let mut aliases = aliases_of_page(txn, namespace, &ids)?;
+        for id in ids {
+            let Some(row) = txn.peek_json::<EntityRow>(&keys::entity(&id))? else { continue };
             let mut info = object(json!({ "name": row.name }));
-            let aliases: Vec<Value> = aliases_of(txn, &id)?.iter().map(|(_, alias)| Value::Object(self.0.alias_info(alias))).collect();
-            if !aliases.is_empty() {
-                info.insert("aliases".to_owned(), json!(aliases));
+            if let Some(aliases) = aliases.remove(&id) {
+                info.insert("aliases".to_owned(), aliases.iter().map(|alias| self.0.alias_info(alias)).collect());
             }
             key_info.insert(id, Value::Object(info));
         }

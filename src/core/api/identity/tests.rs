@@ -6,7 +6,7 @@ use crate::base::RequestError;
 use crate::testing::TestCore;
 use crate::{PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_sdk::EngineError;
-use coffer_sdk::Operation::{Delete, Read, Update};
+use coffer_sdk::Operation::{Delete, List, Read, Update};
 use coffer_state_machine::{PrimaryState, ReplicationRole, SyncState};
 use coffer_types::{Generation, Secret, SetId, object};
 
@@ -258,5 +258,32 @@ async fn a_passcode_is_valid_once_in_all_clusters() {
         *test.upstream.primary.lock() = Some(PrimaryWriteResponse { status: 200, data, position, ..PrimaryWriteResponse::default() });
         assert_eq!(login().await.is_ok(), expected);
         assert_eq!(test.upstream.requests.lock().last().unwrap().path, "sys/internal/mfa/use");
+    }
+}
+
+#[tokio::test]
+async fn each_page_of_entities_has_all_their_aliases() {
+    let test = TestCore::new(coffer_auth::ALL).await;
+    let mut accessors = Vec::new();
+    for (path, is_local) in [("a", false), ("b", false), ("c", false), ("d", true)] {
+        test.call(Update, &format!("sys/auth/{path}"), json!({ "type": "userpass", "local": is_local })).await.unwrap();
+        accessors.push(test.data(Read, &format!("sys/auth/{path}"), Value::Null).await["accessor"].clone());
+    }
+    for count in 0..=accessors.len() {
+        let id = test.data(Update, "identity/entity", json!({ "name": count.to_string() })).await["id"].clone();
+        for accessor in &accessors[..count] {
+            let alias = json!({ "canonical_id": id, "mount_accessor": accessor, "name": count.to_string() });
+            test.call(Update, "identity/entity-alias", alias).await.unwrap();
+        }
+    }
+    for limit in [1, 2, 5] {
+        let mut after = String::new();
+        for _ in 0..5_usize.div_ceil(limit) {
+            let page = test.data(List, "identity/entity/id", json!({ "limit": limit, "after": after })).await;
+            for (id, info) in page["key_info"].as_object().unwrap() {
+                assert_eq!(info["aliases"].as_array().map_or(0, Vec::len).to_string(), info["name"], "{info}");
+                after = after.max(id.clone());
+            }
+        }
     }
 }

@@ -189,7 +189,7 @@ impl Logins {
         let now = self.context.now();
         let admitted = self.context.write(|txn| {
             if login.is_local {
-                return Ok(self.identities.create_anonymous(txn, &login.namespace, now));
+                return Ok(self.identities.create_anonymous(txn, &login.namespace, now).id);
             }
             let admitted = self.identities.admit(txn, login, now)?;
             Ok(admitted.known.map(|resolved| resolved.entity.id.clone()).unwrap_or_default())
