@@ -31,6 +31,7 @@ use coffer_raft::RaftStatus;
 use coffer_replication::link::{Duplex, LinkError};
 use coffer_state_machine::HISTORY_PROBES_MAX;
 use coffer_types::WalIndex;
+use prost::Message;
 
 /// Number of messages of a link that may wait for the network in each direction. Then sending waits.
 pub(super) const MESSAGES_AHEAD: usize = 8;
@@ -187,7 +188,11 @@ impl Replication for LinkService {
         let served = tokio::spawn(async move { secondaries.serve_call(&id, call).await });
         let reply = served.await.map_err(|error| Status::unknown(error.to_string()))?.ok_or_else(not_primary)?;
         ::metrics::histogram!(metrics::SERVE_SHARED).record(coffer_telemetry::millis(began.elapsed()));
-        Ok(Response::new(link_wire::primary_reply(reply)))
+        let mut response = Response::new(link_wire::primary_reply(reply));
+        if !link_wire::is_worth_compressing(response.get_ref().encoded_len()) {
+            response.disable_compression();
+        }
+        Ok(response)
     }
 
     async fn fence(&self, request: Request<FenceRequest>) -> Result<Response<FenceReply>, Status> {

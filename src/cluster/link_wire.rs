@@ -26,6 +26,11 @@ use coffer_types::{Generation, HistoryHash, Position, RowKey, Scope, Secret, Set
 #[error("malformed message from the other cluster: {0}")]
 pub(super) struct WireError(&'static str);
 
+/// tonic creates a zstd context for each message, which costs more than a request. A small message would save only a few bytes.
+pub(super) fn is_worth_compressing(len: usize) -> bool {
+    len >= 4096
+}
+
 fn position(position: Position) -> Option<wire::Position> {
     Some(wire::Position { wal: position.wal.0, history: Bytes::copy_from_slice(&position.history.0) })
 }

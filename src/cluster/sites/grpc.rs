@@ -31,6 +31,7 @@ use coffer_failover::{Envelope, Response};
 use coffer_replication::link::{Duplex, FromPrimary, FromSecondary, LinkError};
 use coffer_state_machine::WalLog;
 use coffer_types::{Feature, WalIndex};
+use prost::Message;
 
 /// On a thin line, the response to a ping queues behind records. The link has heartbeats of its own.
 const STREAM_KEEP_ALIVE: KeepAlive = (Duration::from_secs(30), Duration::from_secs(600));
@@ -84,8 +85,12 @@ impl GrpcConnection {
             .max_encoding_message_size(FORWARD_MESSAGE_BYTES_MAX)
     }
 
+    fn client_for_small_request(&self) -> ReplicationClient<Service> {
+        self.uncompressed_client().accept_compressed(CompressionEncoding::Zstd)
+    }
+
     fn client(&self) -> ReplicationClient<Service> {
-        self.uncompressed_client().send_compressed(CompressionEncoding::Zstd).accept_compressed(CompressionEncoding::Zstd)
+        self.client_for_small_request().send_compressed(CompressionEncoding::Zstd)
     }
 }
 
@@ -112,7 +117,7 @@ impl SiteConnection for GrpcConnection {
     async fn link(&self, log: WalLog) -> Result<Duplex<FromSecondary, FromPrimary>, SiteError> {
         let mut client = match log {
             // Only the paths of rows compress. Small sites on slow lines need those bytes; a DR primary needs the CPU time.
-            WalLog::Performance => self.uncompressed_client().accept_compressed(CompressionEncoding::Zstd),
+            WalLog::Performance => self.client_for_small_request(),
             WalLog::Dr => self.uncompressed_client(),
         };
         let (out, outgoing) = mpsc::channel(MESSAGES_AHEAD);
@@ -130,7 +135,9 @@ impl SiteConnection for GrpcConnection {
     }
 
     async fn write(&self, request: &PrimaryWriteRequest) -> Result<PrimaryWriteResponse, SiteError> {
-        let response = self.client().call(link_wire::primary_call(request.clone())).await?;
+        let call = link_wire::primary_call(request.clone());
+        let mut client = if link_wire::is_worth_compressing(call.encoded_len()) { self.client() } else { self.client_for_small_request() };
+        let response = client.call(call).await?;
         link_wire::read_primary_reply(response.into_inner()).map_err(invalid_response)
     }
 
