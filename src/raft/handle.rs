@@ -27,7 +27,7 @@ use super::{
 };
 use crate::NodeFeatures;
 use coffer_pool::run_blocking;
-use coffer_state_machine::{ApplyOutcome, Command, encode_command};
+use coffer_state_machine::{ApplyOutcome, Command, DrCommand, encode_command};
 use coffer_storage::StateStore;
 use coffer_types::limits::{BATCH_BYTES_MAX, COMMIT_TIMEOUT, ENTRY_OVERHEAD_BYTES_MAX};
 use coffer_types::{NodeId, Term};
@@ -168,9 +168,10 @@ impl Consensus for Raft {
         if len > BATCH_BYTES_MAX + ENTRY_OVERHEAD_BYTES_MAX {
             return Err(CommitError::TooLarge { bytes: len });
         }
+        let is_batch = matches!(command, Command::Ship { .. } | Command::Dr(DrCommand::Ship { .. }));
         let began = Instant::now();
         let written = loop {
-            let written = timeout(COMMIT_TIMEOUT, self.proposals.write(Payload(bytes.clone()), term)).await;
+            let written = timeout(COMMIT_TIMEOUT, self.proposals.write(Payload(bytes.clone()), term, is_batch)).await;
             // A leader without a lease has appended nothing. It was just elected, and usually has a lease in a moment.
             match &written {
                 Ok(Ok(Err(ClientWriteError::ForwardToLeader(to))))

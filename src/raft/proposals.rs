@@ -6,6 +6,8 @@
 //!
 //! Every batch costs each node an fsync, several messages and their context switches. So under load, a batch also waits until it is as
 //! large as the batches in flight together: one half of the commands is replicated while the other half is collected.
+//!
+//! Shipped records are a batch already, and skip that task: it would only add to the lag.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -32,6 +34,16 @@ struct Proposal {
     responder: Responder,
 }
 
+impl Proposal {
+    async fn submit(self, raft: &openraft::Raft<Types, StateMachine>) -> Result<(), RaftStopped> {
+        let mut write = raft.write(self.payload).responder(self.responder);
+        if let Some(term) = self.term {
+            write = write.with_leader(CommittedLeaderIdOf::<Types>::new(term.0));
+        }
+        write.await.map_err(|_| RaftStopped)
+    }
+}
+
 /// Capacity of the queue. Further proposals wait in their own tasks.
 const QUEUE_LEN_MAX: usize = 1024;
 /// Longest wait of a batch, for clusters whose commits take long because of their network or disks.
@@ -39,6 +51,7 @@ const LINGER_MAX: Duration = Duration::from_millis(3);
 
 /// Forwards commands to openraft.
 pub struct Proposals {
+    raft: openraft::Raft<Types, StateMachine>,
     queue: mpsc::Sender<Proposal>,
     pending: Arc<PendingCommands>,
 }
@@ -81,18 +94,23 @@ impl Proposals {
     pub fn to(raft: openraft::Raft<Types, StateMachine>) -> Self {
         let (queue, receiver) = mpsc::channel(QUEUE_LEN_MAX);
         let pending = Arc::<PendingCommands>::default();
-        tokio::spawn(forward(raft, receiver, pending.clone()));
-        Self { queue, pending }
+        tokio::spawn(forward(raft.clone(), receiver, pending.clone()));
+        Self { raft, queue, pending }
     }
 
     /// Proposes a command. Returns openraft's response once the command is applied or rejected.
     ///
     /// # Errors
     /// If Raft has stopped.
-    pub async fn write(&self, payload: Payload, term: Option<Term>) -> Result<ProposalResult, RaftStopped> {
+    pub async fn write(&self, payload: Payload, term: Option<Term>, is_batch: bool) -> Result<ProposalResult, RaftStopped> {
         let (responder, response) = Responder::complete_only();
+        let proposal = Proposal { payload, term, responder };
         let _pending = self.pending.add();
-        self.queue.send(Proposal { payload, term, responder }).await.map_err(|_| RaftStopped)?;
+        if is_batch {
+            proposal.submit(&self.raft).await?;
+        } else {
+            self.queue.send(proposal).await.map_err(|_| RaftStopped)?;
+        }
         response.await.map_err(|_| RaftStopped)
     }
 }
@@ -100,12 +118,8 @@ impl Proposals {
 async fn forward(raft: openraft::Raft<Types, StateMachine>, mut queue: mpsc::Receiver<Proposal>, pending: Arc<PendingCommands>) {
     let mut batch = Vec::new();
     while collect(&mut queue, &pending, LINGER_MAX, &mut batch).await {
-        for Proposal { payload, term, responder } in batch.drain(..) {
-            let mut write = raft.write(payload).responder(responder);
-            if let Some(term) = term {
-                write = write.with_leader(CommittedLeaderIdOf::<Types>::new(term.0));
-            }
-            if write.await.is_err() {
+        for proposal in batch.drain(..) {
+            if proposal.submit(&raft).await.is_err() {
                 return;
             }
         }
