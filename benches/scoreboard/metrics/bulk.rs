@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
-use super::cliffs::{LARGE, SMALL, enable_mount, factor_row, scaled};
+use super::cliffs::{LARGE, SMALL, enable_mount, factor_row, log_in_first, scaled};
 use super::operator::{concurrently, operator};
 use crate::cluster::vault::VaultCluster;
 use crate::cluster::{Cluster, System, coffer, pair};
@@ -25,6 +25,8 @@ type Measure = fn(&BenchContext, &VaultCluster, usize) -> anyhow::Result<f64>;
 const CASES: &[(&str, usize, Measure)] = &[
     ("disable a mount, for each of its secrets", 100_000, disable_mount),
     ("revoke a token, for each of its children", 50_000, revoke_parent),
+    ("revoke by prefix, for each of the tokens", 200_000, revoke_prefix),
+    ("list all entities, for each of them", 50_000, list_entities),
     ("activate a secondary, for each of the mounts", 5000, activate_secondary),
     ("an idle minute, namespaces with two mounts", 2000, idle_minute),
 ];
@@ -81,6 +83,24 @@ fn revoke_parent(_: &BenchContext, cluster: &VaultCluster, size: usize) -> anyho
     let child = json!({"policies": ["default"], "ttl": "1h"});
     concurrently(cluster, 0..size, |operator, _| operator.0.must("POST", "auth/token/create", parent, &child))?;
     Ok(cost_with_cleanup(cluster, "POST", "auth/token/revoke", json!({"token": parent}))? / size as f64)
+}
+
+fn revoke_prefix(_: &BenchContext, cluster: &VaultCluster, size: usize) -> anyhow::Result<f64> {
+    operator(cluster)?.call("POST", "auth/token/roles/job", json!({"orphan": true}))?;
+    let request = json!({"policies": ["default"], "ttl": "1h"});
+    concurrently(cluster, 0..size, |operator, _| operator.call("POST", "auth/token/create/job", request.clone()).map(|_| Value::Null))?;
+    Ok(cost_with_cleanup(cluster, "POST", "sys/leases/revoke-prefix/auth/token/create/job", json!({}))? / size as f64)
+}
+
+fn list_entities(_: &BenchContext, cluster: &VaultCluster, size: usize) -> anyhow::Result<f64> {
+    const LISTED: usize = 200_000;
+    let operator = operator(cluster)?;
+    operator.call("POST", "auth/token/roles/people", json!({"allowed_entity_aliases": "*"}))?;
+    concurrently(cluster, 0..size, log_in_first)?;
+    let lists = LISTED.div_ceil(size);
+    let before = Counters::of(&cluster.pids(), None);
+    (0..lists).try_for_each(|_| operator.call("LIST", "identity/entity/id", Value::Null).map(drop))?;
+    Ok(Counters::of(&cluster.pids(), None).since(&before).cpu_us / (lists * size) as f64)
 }
 
 fn activate_secondary(stage: &BenchContext, primary: &VaultCluster, size: usize) -> anyhow::Result<f64> {

@@ -53,6 +53,12 @@ pub(super) fn create_token(operator: &Operator, _: usize) -> anyhow::Result<Valu
     operator.call("POST", "auth/token/create", json!({"policies": ["default"], "ttl": "24h"})).map(|_| Value::Null)
 }
 
+/// A token role with an alias creates the entity as an auth method does, and needs no user.
+pub(super) fn log_in_first(operator: &Operator, number: usize) -> anyhow::Result<Value> {
+    let request = json!({"policies": ["default"], "entity_alias": format!("user{number}")});
+    operator.call("POST", "auth/token/create/people", request).map(|_| Value::Null)
+}
+
 fn write_quota(operator: &Operator, number: usize) -> anyhow::Result<Value> {
     operator.call("POST", &format!("sys/quotas/lease-count/q{number}"), json!({"path": format!("m{number}"), "max_leases": 10}))
 }
@@ -109,6 +115,24 @@ const DIMENSIONS: &[Dimension] = &[
         operations: 2000,
         grow: create_entity,
         operate: |operator, _, _| operator.call("LIST", "identity/entity/id?limit=100&after=8", Value::Null),
+    },
+    Dimension {
+        name: "first login, entities",
+        size: 50_000,
+        operations: 1000,
+        grow: log_in_first,
+        operate: |operator, _, number| log_in_first(operator, number),
+    },
+    Dimension {
+        name: "read in a namespace, namespaces",
+        size: 2000,
+        operations: 20_000,
+        grow: |operator, number| {
+            operator.call("POST", &format!("sys/namespaces/n{number}"), json!({}))?;
+            operator.call("POST", &format!("n{number}/sys/mounts/m"), json!({"type": "kv"}))?;
+            operator.call("POST", &format!("n{number}/m/a"), json!({"v": 0}))
+        },
+        operate: |operator, namespaces, number| operator.call("GET", &format!("n{}/m/a", number % namespaces.len()), Value::Null),
     },
     Dimension {
         name: "list a page of 100, token accessors",
