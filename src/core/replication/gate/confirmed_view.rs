@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::SyncGate;
 use crate::base::LogMark;
-use coffer_sites::Durability;
+use coffer_sites::{Confirmation, Durability};
 use coffer_state_machine::{KeyUses, PageId, PageSum, ReplicationRole, StoredRow, WalLog, WalPositions};
 use coffer_storage::{ReadView, StorageError};
 use coffer_types::{KeyPrefix, RowKey, Scope};
@@ -48,6 +48,14 @@ impl SyncGate {
         match LogMark::end_of(&*view, LOG).filter(|_| awaits_confirmations()) {
             Some(end) => self.recent_views.lock().push(end, view),
             None => self.release_views(),
+        }
+    }
+
+    /// Runs periodically. A node that has just become active has applied no write yet, and a waived confirmation may not arrive for days.
+    pub(super) fn maintain_views(&self) {
+        match self.confirmation(LOG, self.policy().config.durability) {
+            Confirmation::NotNeeded | Confirmation::Waived => self.release_views(),
+            Confirmation::Awaited(_) | Confirmation::Required(_) => self.retain_view(),
         }
     }
 

@@ -35,6 +35,7 @@ impl InSyncTracker {
         let mut was_stalled = false;
         loop {
             tokio::time::sleep(INTERVAL).await;
+            self.gate.maintain_views();
             let results =
                 [self.publish_config().await, self.advance_watermark().await, self.clear_absences().await, self.record_catch_up().await];
             if let Some(error) = results.into_iter().find_map(Result::err) {
@@ -68,8 +69,6 @@ impl InSyncTracker {
 
     /// Waits until the present end of the log is confirmed, which also detects an outage without requests. Then stores what follows.
     async fn advance_watermark(&self) -> Result<(), EngineError> {
-        // A node that has just become active has applied no write yet.
-        self.gate.retain_view();
         let mut txn = self.site.begin()?;
         if !self.site.is_writable_primary(&txn) {
             return Ok(());
