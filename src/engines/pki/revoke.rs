@@ -166,7 +166,10 @@ pub(super) fn revoke_now(
         return Err(EngineError::invalid(format!("adding issuer (id: {}) to its own CRL is not allowed", issuer.issuer_id)));
     }
     if let Some(revoked) = find(storage, &serial)? {
-        return Ok(answer(Timestamp(revoked.at_ms)));
+        // After an unknown outcome, the copy for other sites may be unconfirmed, or lost in a failover.
+        let has_copy = storage.portable().exists(&[REVOKED, &serial].concat())?;
+        let at = Timestamp(revoked.at_ms);
+        return if has_copy { Ok(answer(at)) } else { share(storage, &serial, at) };
     }
     let authority = match issuer_of(storage, certificate)? {
         Some((_, issuer)) => authority(&issuer)?,
@@ -185,8 +188,13 @@ pub(super) fn revoke_now(
     let revoked = RevocationEntry { at_ms: now.0, authority };
     put(storage, &serial, &revoked);
     crl::changed(storage, now)?;
-    portable::share(storage, &serial)?;
-    Ok(if storage.placement() == Placement::Fallback { answer(now).warn(UNSHARED) } else { answer(now) })
+    share(storage, &serial, now)
+}
+
+/// Passes a stored revocation on to the other sites, and returns its response.
+fn share(storage: &mut Storage<'_>, serial: &str, at: Timestamp) -> Result<Reply, EngineError> {
+    portable::share(storage, serial)?;
+    Ok(if storage.placement() == Placement::Fallback { answer(at).warn(UNSHARED) } else { answer(at) })
 }
 
 /// Counts a new entry of a list, and enforces `max_crl_entries`.

@@ -47,7 +47,7 @@ fn a_primary_serves_a_token_with_an_unconfirmed_renewal_and_a_first_login() {
 }
 
 #[test]
-fn a_primary_serves_the_last_confirmed_revocation_list() {
+fn an_unconfirmed_revocation_neither_blocks_the_list_nor_succeeds_when_repeated() {
     let folder = tempfile::tempdir().unwrap();
     let sites = start_strict_sites(folder.path());
     let primary = sites.iter().find(|site| is_primary(site)).unwrap();
@@ -67,8 +67,8 @@ fn a_primary_serves_the_last_confirmed_revocation_list() {
     let signal_others = |signal| sites.iter().filter(|site| site.nodes[0].port != node.port).for_each(|site| site.nodes[0].signal(signal));
     signal_others(Signal::SIGSTOP);
     assert!(revoke(&unconfirmed) >= 500);
-    assert!(is_listed(&confirmed) && !is_listed(&unconfirmed));
-    check(node.get(&format!("pki/cert/{unconfirmed}"), ""), 200, r#""revocation_time":0"#);
+    assert!(is_listed(&confirmed));
+    assert_eq!(revoke(&unconfirmed), 503);
 
     signal_others(Signal::SIGCONT);
     wait_until("the revocation is confirmed", TIMEOUT, || revoke(&unconfirmed) == 200);
