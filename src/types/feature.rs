@@ -57,6 +57,8 @@ features! {
     PathsFilters = "paths filters", Cluster;
     /// A secondary checks its own nodes for a feature that its primary names.
     NodeChecks = "node checks", Cluster;
+    /// Nodes ignore clients and other sites during a drill.
+    Drills = "drills", Cluster;
     /// Rows of namespaces other than root.
     Namespaces = "namespaces", KnownNodes;
     /// Mounts and database connections of external plugins.
@@ -75,6 +77,8 @@ features! {
     Portable = "portable tokens", AllNodes;
     /// Former values of rows, and the retention of disabled mounts.
     History = "history", AllNodes;
+    /// Schedules of automated snapshots that follow the primary.
+    SetSnapshots = "snapshots of the set", AllNodes;
 }
 
 impl Feature {

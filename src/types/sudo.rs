@@ -43,6 +43,7 @@ const PATHS: &[&str] = &[
     "sys/replication/dr/primary/secondary-token",
     "sys/replication/dr/secondary/divergence/discard",
     "sys/replication/dr/secondary/divergence/hand-over",
+    "sys/replication/drill",
     "sys/replication/performance/divergence/discard",
     "sys/replication/performance/divergence/export/*",
     "sys/replication/performance/divergence/hand-over",
@@ -60,6 +61,9 @@ const PATHS: &[&str] = &[
     "sys/step-down",
     "sys/storage/raft/snapshot-auto/config",
     "sys/storage/raft/snapshot-auto/config/+",
+    "sys/storage/raft/snapshot-auto/credentials/+",
+    "sys/storage/raft/snapshot-auto/set-config",
+    "sys/storage/raft/snapshot-auto/set-config/+",
 ];
 
 /// Reports whether a call to `path` requires `sudo`.

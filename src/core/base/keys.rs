@@ -122,6 +122,22 @@ pub fn auto_snapshot(name: &str) -> RowKey {
 pub fn auto_snapshots() -> KeyPrefix {
     KeyPrefix::new(Scope::Node, "sys/snapshot-auto/config/")
 }
+/// The settings of the automated snapshots called `name` that follow the primary.
+pub fn set_snapshot(name: &str) -> RowKey {
+    RowKey::shared(format!("{}{name}", set_snapshots().path))
+}
+/// The settings of all automated snapshots that follow the primary.
+pub fn set_snapshots() -> KeyPrefix {
+    KeyPrefix::new(Scope::Shared, "sys/snapshot-auto/set-config/")
+}
+/// This cluster's credentials for the bucket of [`set_snapshot`].
+pub fn auto_snapshot_credentials(name: &str) -> RowKey {
+    RowKey::node(format!("sys/snapshot-auto/credentials/{name}"))
+}
+/// The latest drill of this cluster. Not encrypted, so that sealed nodes take part.
+pub fn drill() -> RowKey {
+    RowKey::node("sys/replication/drill")
+}
 /// Status of the automated snapshots called `name`.
 pub fn auto_snapshot_status(name: &str) -> RowKey {
     RowKey::node(format!("sys/snapshot-auto/status/{name}"))

@@ -1,0 +1,118 @@
+//! Rules for single nodes, and for the quorum of their cluster.
+
+use std::collections::BTreeMap;
+
+use super::{DAY_MS, Findings, SYNCHRONIZE_CLOCKS, Subject, clock_skew, expiry};
+use crate::Severity::{Critical, Notice, Warning};
+use crate::{Kind, Node, NodeState, Process, Set, Site};
+
+const DISK_LOW_BYTES: u64 = 1 << 30;
+/// Twice the free space below which a node rejects writes.
+const DISK_FULL_BYTES: u64 = 256 << 20;
+const CERTIFICATE_MARGIN_MS: u64 = 7 * DAY_MS;
+
+pub(super) fn check(set: &Set, findings: &mut Findings) {
+    for (site, node) in set.nodes() {
+        check_state(site, node, findings);
+        if let Some(process) = &node.process {
+            check_process(site, node, process, findings);
+        }
+    }
+    for site in &set.sites {
+        let voters = site.voters().count();
+        if voters > site.quorum() && site.healthy_voters().count() == site.quorum() {
+            let message = format!("{} loses its quorum if another of its {voters} voters fails.", site.id);
+            findings.add(
+                Kind::NoFailureTolerance,
+                Warning,
+                Subject::Site(site),
+                message,
+                "Repair its other nodes, and restart none until then.",
+            );
+        }
+    }
+    check_releases(set, findings);
+}
+
+fn check_state(site: &Site, node: &Node, findings: &mut Findings) {
+    let subject = Subject::Node(site, node);
+    let name = format!("{} at {}", node.name, site.id);
+    match node.state {
+        NodeState::Unreachable => {
+            let message = format!("{name} does not respond.");
+            let advice = format!("Start it. If it is lost, remove it: `coffer operator raft remove-peer {}` at {}.", node.name, site.id);
+            findings.add(Kind::NodeUnreachable, Warning, subject, message, advice);
+        }
+        NodeState::Sealed => {
+            let advice = format!("Unseal it: `coffer operator unseal -address={}`.", node.api_address);
+            findings.add(Kind::NodeSealed, Warning, subject, format!("{name} is sealed."), advice);
+        }
+        NodeState::Standby if !node.is_caught_up => {
+            let message = format!("{name} does not follow the log of its cluster.");
+            findings.add(
+                Kind::NodeBehind,
+                Warning,
+                subject,
+                message,
+                "Wait if it has just started. Otherwise check its log, disk and network.",
+            );
+        }
+        NodeState::Active | NodeState::Standby => {}
+    }
+    if let Some(skew) = clock_skew(node.clock_skew_ms) {
+        findings.add(Kind::ClockSkew, Warning, subject, format!("The clock of {name} is {skew} its active node's."), SYNCHRONIZE_CLOCKS);
+    }
+}
+
+fn check_process(site: &Site, node: &Node, process: &Process, findings: &mut Findings) {
+    let subject = Subject::Node(site, node);
+    let name = format!("{} at {}", node.name, site.id);
+    if let Some(free) = process.machine.disk_free_bytes.filter(|free| *free < DISK_LOW_BYTES) {
+        let severity = if free < DISK_FULL_BYTES { Critical } else { Warning };
+        let message = format!("{name} has {} MiB of disk space left, and rejects writes below 128 MiB.", free >> 20);
+        findings.add(
+            Kind::DiskFull,
+            severity,
+            subject,
+            message,
+            "Enlarge the disk, or delete other files. Delete nothing in the data folder.",
+        );
+    }
+    for device in &process.failing_audit_devices {
+        let message = format!("The audit device {device} of {name} fails. Without a working device, the node rejects requests.");
+        findings.add(Kind::AuditDeviceFailing, Critical, subject, message, "Repair its file or socket: the node's log has the error.");
+    }
+    for certificate in &process.machine.certificates {
+        if let Some((severity, when)) = expiry(certificate.expires_ms, process.now_ms, CERTIFICATE_MARGIN_MS) {
+            let message = format!("The {} certificate of {name} {when}.", certificate.name);
+            let advice = match certificate.name.as_str() {
+                "cluster" => "Unseal the node, and let it reach its active node, which renews the certificate.",
+                _ => "Replace the file, and send the node SIGHUP.",
+            };
+            findings.add(Kind::CertificateExpires, severity, subject, message, advice);
+        }
+    }
+    if let Some(error) = &process.auto_unseal_error {
+        let message = format!("{name} can't use its auto-unseal service, and would stay sealed after a restart: {error}.");
+        findings.add(
+            Kind::AutoUnsealFailing,
+            Warning,
+            subject,
+            message,
+            "Repair the service or the credentials before you restart the node.",
+        );
+    }
+}
+
+fn check_releases(set: &Set, findings: &mut Findings) {
+    let mut by_release: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (site, node) in set.nodes().filter(|(_, node)| node.state != NodeState::Unreachable) {
+        let release = node.process.as_ref().map_or("an earlier release", |process| &process.release);
+        by_release.entry(release).or_default().push(format!("{} at {}", node.name, site.id));
+    }
+    if by_release.len() > 1 {
+        let groups: Vec<String> = by_release.iter().map(|(release, nodes)| format!("{release} on {}", nodes.join(", "))).collect();
+        let message = format!("Nodes run different releases: {}.", groups.join("; "));
+        findings.add(Kind::MixedReleases, Notice, Subject::Set, message, "Finish the upgrade: `coffer operator restart -all`.");
+    }
+}

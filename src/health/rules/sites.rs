@@ -1,0 +1,187 @@
+//! Rules for replication between sites, and for the work of each site.
+
+use super::{DAY_MS, Findings, MINUTE_MS, SYNCHRONIZE_CLOCKS, Subject, clock_skew, expiry, roughly, wall_time};
+use crate::Severity::{Critical, Notice, Warning};
+use crate::{Kind, NodeState, Set, Site, SiteState, Takeover, TakeoverCause};
+
+const LAG_MAX_MS: u64 = MINUTE_MS;
+/// Time for which a failover is shown after the former primary has returned.
+const FAILOVER_SHOWN_MS: u64 = 7 * DAY_MS;
+const DR_TOKEN_MARGIN_MS: u64 = 14 * DAY_MS;
+const ISSUER_MARGIN_MS: u64 = 30 * DAY_MS;
+
+pub(super) fn check(set: &Set, findings: &mut Findings) {
+    match set.primary() {
+        Some(primary) => check_primary(set, primary, findings),
+        None => {
+            let advice = if set.settings().is_some_and(|settings| settings.auto_failover) {
+                "Start a majority of the sites: they elect a primary."
+            } else {
+                "Start and unseal the primary. If it is lost, promote the secondary that `coffer replication topology` names."
+            };
+            findings.add(Kind::NoPrimary, Critical, Subject::Set, "No site that responds accepts writes.", advice);
+        }
+    }
+    for site in &set.sites {
+        check_link(set, site, findings);
+        check_work(site, set.now_ms, findings);
+    }
+    if let Some(obstacle) = set.sites.iter().find_map(|site| site.failover_obstacle.as_ref()) {
+        let message = format!("The loss of the primary would not be repaired automatically: {obstacle}.");
+        findings.add(Kind::FailoverNotReady, Warning, Subject::Set, message, "Resolve the findings of the other sites.");
+    }
+}
+
+fn check_primary(set: &Set, primary: &Site, findings: &mut Findings) {
+    let subject = Subject::Site(primary);
+    if let Some(takeover) = &primary.takeover {
+        check_takeover(set, primary, takeover, findings);
+    }
+    for other in set.sites.iter().filter(|other| other.state == SiteState::Primary && other.id != primary.id) {
+        let message = format!("{} still accepts writes, although {} has replaced it.", other.id, primary.id);
+        findings.add(Kind::TwoPrimaries, Critical, Subject::Site(other), message, "Stop its clients, and demote it.");
+    }
+    if primary.lacks_in_sync_secondary {
+        let is_strict = set.settings().is_some_and(crate::Settings::is_strict);
+        let effect = if is_strict { "so it refuses them" } else { "so a failover would lose them" };
+        let message = format!("No secondary confirms the writes of {}, {effect}.", primary.id);
+        findings.add(Kind::NoSecondaryInSync, Critical, subject, message, "Start a secondary, or repair its link.");
+    }
+    if primary.unfenced_primaries > 0 {
+        let message = format!("A former primary has not acknowledged that {} has replaced it.", primary.id);
+        findings.add(Kind::UnfencedPrimary, Warning, subject, message, "Start that site, or remove it: `coffer site remove`.");
+    }
+}
+
+fn check_takeover(set: &Set, primary: &Site, takeover: &Takeover, findings: &mut Findings) {
+    let former = takeover.from.as_deref().and_then(|id| set.site(id));
+    let is_former_lost = former.is_some_and(|former| former.state == SiteState::Unreachable);
+    let is_recent = set.now_ms.saturating_sub(takeover.at_ms) < FAILOVER_SHOWN_MS;
+    if takeover.cause == TakeoverCause::Switchover || !is_recent {
+        return;
+    }
+    let from = takeover.from.as_deref().unwrap_or("the former primary");
+    let cause = match takeover.cause {
+        TakeoverCause::Election => format!(", because {from} had stopped responding"),
+        TakeoverCause::Operator => ", promoted by an operator".to_owned(),
+        TakeoverCause::Switchover | TakeoverCause::Unknown => String::new(),
+    };
+    let loss = match takeover.lag_ms {
+        _ if takeover.is_lossless => "No acknowledged write was lost.".to_owned(),
+        Some(lag) => format!("Writes of up to {} before that may be missing.", roughly(lag)),
+        None => "The last writes before that may be missing.".to_owned(),
+    };
+    let message = format!("{} took over from {from} at {}{cause}. {loss}", primary.id, wall_time(takeover.at_ms));
+    let (severity, advice) = match former {
+        Some(_) if is_former_lost => (Critical, format!("Start and unseal {from}, or replace it: `coffer site replace {from}`.")),
+        Some(_) => (Notice, format!("To switch back: `coffer replication switchover -to={from}`.")),
+        None => (Notice, "Nothing needs to be done.".to_owned()),
+    };
+    findings.add(Kind::Failover, severity, Subject::Site(primary), message, advice);
+}
+
+fn check_link(set: &Set, site: &Site, findings: &mut Findings) {
+    let (subject, id) = (Subject::Site(site), &site.id);
+    match site.state {
+        SiteState::Unreachable => {
+            let is_sealed = site.nodes.iter().any(|node| node.state == NodeState::Sealed);
+            let message = if is_sealed { format!("{id} is sealed.") } else { format!("No active node of {id} responds.") };
+            let advice =
+                format!("Start its nodes, and unseal them: `coffer operator unseal -all`. If it is lost: `coffer site replace {id}`.");
+            findings.add(Kind::SiteUnreachable, Critical, subject, message, advice);
+        }
+        SiteState::Fenced => {
+            let message = format!("{id} was replaced as the primary, and does not follow its successor.");
+            findings.add(
+                Kind::SecondaryDisconnected,
+                Warning,
+                subject,
+                message,
+                "`coffer replication status` at that site shows the next step.",
+            );
+        }
+        // Without a primary, this is no finding of its own.
+        SiteState::Disconnected if set.primary().is_some() => {
+            let message = format!("{id} does not stream from the primary.");
+            findings.add(
+                Kind::SecondaryDisconnected,
+                Warning,
+                subject,
+                message,
+                "`coffer replication status` at that site shows the error.",
+            );
+        }
+        _ if site.nodes.is_empty() => {
+            let message = format!("The nodes of {id} are unknown: {}.", site.error.as_deref().unwrap_or("it has not reported them"));
+            findings.add(
+                Kind::NodeUnreachable,
+                Warning,
+                subject,
+                message,
+                "Upgrade the site if it runs an earlier release, or check its log.",
+            );
+        }
+        _ => {}
+    }
+    if let Some(until) = site.drill_until_ms {
+        findings.add(
+            Kind::Drill,
+            Warning,
+            subject,
+            format!("{id} is in a drill until {}.", wall_time(until)),
+            "Wait: the drill ends by itself.",
+        );
+    }
+    if let Some(reason) = &site.closed_reason {
+        findings.add(Kind::SiteClosed, Critical, subject, format!("{id} refuses requests: {reason}."), "Repair its link to the primary.");
+    }
+    if let Some(lag) = site.lag_ms.filter(|lag| *lag > LAG_MAX_MS) {
+        let message = format!("The data of {id} is {} old.", roughly(lag));
+        findings.add(Kind::ReplicationLag, Warning, subject, message, "Check its link and its disks: `coffer replication lag`.");
+    }
+    if site.diverged_writes > 0 {
+        let message = format!("{id} has writes that the primary lacks: {}.", site.diverged_writes);
+        findings.add(Kind::DivergedWrites, Warning, subject, message, "Hand them over or discard them, as the runbook shows.");
+    }
+    if let Some(skew) = clock_skew(site.clock_skew_ms) {
+        findings.add(
+            Kind::ClockSkew,
+            Warning,
+            subject,
+            format!("The clock of {id} is {skew} that of {}.", set.observer),
+            SYNCHRONIZE_CLOCKS,
+        );
+    }
+}
+
+fn check_work(site: &Site, now_ms: u64, findings: &mut Findings) {
+    let (subject, id) = (Subject::Site(site), &site.id);
+    if site.work.failing_jobs > 0 {
+        let message = format!("Jobs fail at {id}: {}.", site.work.failing_jobs);
+        findings.add(Kind::JobFailing, Warning, subject, message, "`coffer jobs` at that site shows their errors.");
+    }
+    if site.work.irrevocable_leases > 0 {
+        let message = format!("Leases at {id} can't be revoked, so their credentials may still work: {}.", site.work.irrevocable_leases);
+        findings.add(
+            Kind::IrrevocableLeases,
+            Warning,
+            subject,
+            message,
+            "Repair the external system, and revoke them: `coffer lease revoke`.",
+        );
+    }
+    if site.work.is_held {
+        let message = format!("{id} rotates and revokes no credentials since a restore or a move.");
+        findings.add(Kind::RotationsHeld, Warning, subject, message, "`coffer status` at that site shows how to resume.");
+    }
+    if let Some((_, when)) = site.dr_token_expires_ms.and_then(|at| expiry(at, now_ms, DR_TOKEN_MARGIN_MS)) {
+        let message = format!("The token that promotes the DR secondary of {id} {when}.");
+        findings.add(Kind::DrTokenExpires, Warning, subject, message, "Create a new one, and store it outside Coffer.");
+    }
+    for issuer in &site.issuers {
+        if let Some((_, when)) = expiry(issuer.expires_ms, now_ms, ISSUER_MARGIN_MS) {
+            let message = format!("The default issuer of {} at {id} {when}.", issuer.name);
+            findings.add(Kind::IssuerExpires, Warning, subject, message, "Create or import a new issuer, and make it the default.");
+        }
+    }
+}
