@@ -184,6 +184,14 @@ pub trait Engine: Send + Sync + 'static {
     fn rotated_path(&self, _task: &ExternalTask) -> Option<String> {
         None
     }
+
+    /// Returns the end of the validity of the mount's default issuer, for the health report.
+    ///
+    /// # Errors
+    /// If storage fails.
+    fn issuer_expiry(&self, _storage: &mut Storage<'_>) -> Result<Option<Timestamp>, EngineError> {
+        Ok(None)
+    }
     /// Returns the credentials that can be rotated on a schedule.
     fn root_credential(&self) -> Option<&dyn root_rotation::RootCredential> {
         None

@@ -147,6 +147,15 @@ pub(super) fn all(storage: &mut Storage<'_>) -> Result<Vec<Issuer>, BarrierError
     Ok(all)
 }
 
+pub(super) fn default_expiry(storage: &mut Storage<'_>) -> Result<Option<coffer_types::Timestamp>, EngineError> {
+    let id = ISSUERS.defaults(storage)?.default;
+    if id.is_empty() {
+        return Ok(None);
+    }
+    let Some(issuer) = load(storage, &id)? else { return Ok(None) };
+    Ok(Some(coffer_types::Timestamp::from_secs(issuer.parsed()?.not_after())))
+}
+
 /// Finds an issuer by its id or name.
 ///
 /// # Errors

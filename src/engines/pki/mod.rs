@@ -113,6 +113,10 @@ impl Engine for Pki {
         Ok(revocation_queue::work(due, storage)? || portable::periodic(due, storage)? || tidy::periodic(due, started, storage)?)
     }
 
+    fn issuer_expiry(&self, storage: &mut Storage<'_>) -> Result<Option<Timestamp>, EngineError> {
+        issuers::default_expiry(storage)
+    }
+
     fn report(&self, cluster: &str, storage: &mut Storage<'_>) -> Result<Option<Map<String, Value>>, EngineError> {
         unified::report(cluster, storage)
     }

@@ -5,6 +5,11 @@ use super::{Metric, counter, gauge, summary};
 pub const CLUSTER: &[Metric] = &[
     gauge("vault.core.active", "0 or 1", "Whether this node is the active one.").by_cluster(),
     gauge("vault.core.unsealed", "0 or 1", "Whether this node is unsealed.").by_cluster(),
+    gauge(
+        "coffer_health_finding",
+        "0 or 1",
+        "Whether `coffer health` shows a warning or worse, by `finding`, `site` and `node`. On the active node of each site.",
+    ),
     gauge("coffer_auto_unseal_failing", "0 or 1", "Whether the last check of auto-unseal failed."),
     summary("vault.core.leadership_lost", "ms", "How long this node was active, each time that it stopped.").starting_at_zero(),
     counter("vault.core.step_down.count", "times", "Times that this node was told to step down.").starting_at_zero(),
