@@ -10,6 +10,7 @@ use ureq::http::uri::Authority;
 
 use super::args::{Flag, Parsed};
 use super::failure::Failure;
+use super::set_folder::SetFolder;
 use super::sites::{SITES_MAX, Site, Sites};
 use coffer_types::control_group::REASON_HEADER;
 use coffer_types::{Secret, Ttl, parse_bool, split_credentials, text, without_credentials};
@@ -21,7 +22,7 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 pub const HTTP_FLAGS: &[Flag] = &[
     Flag::text(
         "address",
-        "Address of the server, or of several sites with commas between them. VAULT_ADDR; default https://127.0.0.1:8200.",
+        "Address of the server, or of several sites with commas between them. VAULT_ADDR; default: the nodes in COFFER_SET, or https://127.0.0.1:8200.",
     ),
     Flag::text("agent-address", "Address of an agent. Has priority over -address. VAULT_AGENT_ADDR."),
     Flag::text("ca-cert", "PEM file with the certificates to trust. VAULT_CACERT."),
@@ -210,12 +211,25 @@ pub struct ServerInFile {
 }
 
 impl Connection {
-    /// Reads the settings from flags and environment variables.
+    /// Reads the settings from flags and environment variables. The folder of the set has the default addresses, and the default
+    /// authority for them.
     ///
     /// # Errors
     /// If a setting is invalid, or a header is reserved.
     pub fn read(parsed: &Parsed) -> Result<Self, Failure> {
-        Self::gather(parsed, &[("agent-address", "AGENT_ADDR"), ("address", "ADDR")], &ServerInFile::default())
+        const ADDRESSES: [(&str, &str); 2] = [("agent-address", "AGENT_ADDR"), ("address", "ADDR")];
+        let Ok(folder) = SetFolder::locate() else { return Self::gather(parsed, &ADDRESSES, &ServerInFile::default()) };
+        let is_given =
+            |(flag, name): &(&str, &str)| parsed.text(flag).is_some_and(|value| !value.is_empty()) || environment(name).is_some();
+        // A damaged list must not block commands that name their server.
+        let nodes = folder.nodes().or_else(|failure| if ADDRESSES.iter().any(is_given) { Ok(Vec::new()) } else { Err(failure) })?;
+        let urls = Vec::from_iter(nodes.iter().take(SITES_MAX).map(|node| node.url.as_str()));
+        let defaults = ServerInFile { address: (!urls.is_empty()).then(|| urls.join(",")), ..ServerInFile::default() };
+        let mut connection = Self::gather(parsed, &ADDRESSES, &defaults)?;
+        if connection.ca_cert.is_none() && connection.ca_path.is_none() && nodes.iter().any(|node| node.url == connection.address) {
+            connection.ca_cert = folder.ca_cert().map(|file| file.display().to_string());
+        }
+        Ok(connection)
     }
 
     /// Reads the settings of an agent. Ignores the agent address, which would be the agent itself.

@@ -34,6 +34,7 @@ mod recover;
 pub mod reference;
 mod resolver;
 mod route;
+mod set_folder;
 mod sites;
 mod start_files;
 mod time_flags;

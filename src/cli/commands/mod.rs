@@ -29,6 +29,7 @@ mod replication;
 mod secrets;
 mod server;
 mod shell;
+mod site;
 mod ssh;
 mod status;
 mod token;
@@ -86,6 +87,7 @@ pub const TABLES: &[&[Command]] = &[
     secrets::COMMANDS,
     server::COMMANDS,
     shell::COMMANDS,
+    site::COMMANDS,
     ssh::COMMANDS,
     status::COMMANDS,
     token::COMMANDS,
