@@ -55,6 +55,7 @@ fn main() -> ExitCode {
             let local = coffer::cli::LocalTools {
                 recover: coffer::server::recover,
                 diagnose: coffer::server::diagnose,
+                verify_snapshot: coffer::server::verify_snapshot,
                 translate_backup: coffer::server::translate_backup,
             };
             coffer::cli::run(args, local)

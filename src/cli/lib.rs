@@ -37,9 +37,11 @@ mod route;
 mod set_folder;
 mod sites;
 mod start_files;
+mod survey;
 mod time_flags;
 mod tls;
 mod token_file;
+mod verify;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -63,6 +65,7 @@ pub use output::{json, value::go_text, yaml};
 pub use recover::{Recover, Recovery};
 pub use route::clean_path;
 pub use sites::Sites;
+pub use verify::{ShareSource, VerifySnapshot};
 
 /// Functions that work on this machine's server without the API. The program passes them in.
 #[derive(Clone, Copy)]
@@ -73,6 +76,8 @@ pub struct LocalTools {
     pub diagnose: Diagnose,
     /// `operator migrate`.
     pub translate_backup: TranslateBackup,
+    /// `operator raft snapshot verify -offline`.
+    pub verify_snapshot: VerifySnapshot,
 }
 
 /// Returns the help of `server`.

@@ -32,6 +32,21 @@ pub fn secret(question: &str, is_allowed: bool) -> Result<Secret<String>, Failur
     Ok(line)
 }
 
+/// Prompts for `count` unseal keys.
+///
+/// # Errors
+/// As [`secret`].
+pub fn unseal_keys(count: u8, is_allowed: bool) -> Result<Vec<Secret<String>>, Failure> {
+    let prompt = |number| {
+        let key = secret(&format!("Unseal Key {number} of {count} (will be hidden): "), is_allowed);
+        if is_allowed && is_terminal() {
+            eprintln!();
+        }
+        key
+    };
+    (1..=count).map(prompt).collect()
+}
+
 /// Returns the first line without surrounding blanks.
 fn line_of(input: &mut dyn BufRead) -> Result<String, Failure> {
     let failed = |error: String| Failure::local(format!("cannot read standard input: {error}"));

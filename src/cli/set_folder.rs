@@ -73,6 +73,11 @@ impl SetFolder {
         }
         Ok(nodes)
     }
+
+    /// Returns the path of the folder.
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
 }
 
 /// Returns `None` for a line without a URL. `place` names the line in errors.

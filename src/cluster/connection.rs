@@ -19,6 +19,7 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::tls;
+use coffer_core::node::drill::Silence;
 use coffer_crypto::cert::{PeerCredentials, PeerId};
 
 /// Time limit for connecting, including the handshake.
@@ -77,7 +78,9 @@ impl Connection {
     /// # Errors
     /// See [`DialError`].
     pub async fn dial(addr: &str, identity: &PeerCredentials, expected: Option<&str>, keep_alive: KeepAlive) -> Result<Self, DialError> {
-        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, Self::open(addr, identity, keep_alive, FRAME_BYTES)).await;
+        // A drill doesn't separate the nodes of one cluster.
+        let never = Silence::default();
+        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, Self::open(addr, identity, keep_alive, FRAME_BYTES, &never)).await;
         let result = match dialled {
             Ok(Ok((connection, name))) if expected.is_none_or(|expected| name == expected) => return Ok(connection),
             Ok(Ok(_)) => DialError::Failed { addr: addr.to_owned(), why: "another node responds at this address".to_owned() },
@@ -94,12 +97,14 @@ impl Connection {
         identity: &PeerCredentials,
         keep_alive: KeepAlive,
         frame_bytes: u32,
+        silence: &Silence,
     ) -> Result<(Self, String), String> {
         // Connect before reading the certificates: a stopped node is dialled again and again.
         let tcp = TcpStream::connect(addr).await.map_err(|error| error.to_string())?;
         let config = tls::client_config(identity).map_err(|error| error.to_string())?;
         tcp.set_nodelay(true).map_err(|error| error.to_string())?;
-        let stream = TlsConnector::from(config).connect(tls::server_name(), tcp).await.map_err(|error| handshake_error(&error))?;
+        let stream =
+            TlsConnector::from(config).connect(tls::server_name(), silence.wrap(tcp)).await.map_err(|error| handshake_error(&error))?;
         let Some(PeerId::Node(name)) = tls::peer_of(stream.get_ref().1).map(|described| described.peer) else {
             return Err("the server at this address is not a node of the cluster".to_owned());
         };

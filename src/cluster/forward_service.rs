@@ -87,6 +87,9 @@ impl Forward for ForwardService {
 
     async fn to_node(&self, request: Request<RawRequest>) -> Result<Response<RawResponse>, Status> {
         let request = request.into_inner();
+        if request.uri == core::health::NODE_REPORT_URI {
+            return Ok(Response::new(RawResponse { status: 200, headers: Vec::new(), body: self.node.report().into() }));
+        }
         if !NODE_ENDPOINTS.contains(&request.uri.as_str()) {
             return Err(Status::permission_denied("only the active node accepts this request"));
         }

@@ -93,6 +93,8 @@ pub struct Options {
     pub life: Ttl,
     /// The clock for certificates' lifetimes.
     pub clock: Arc<dyn Clock>,
+    /// Interrupts the connections of other sites during a drill.
+    pub silence: coffer_core::node::drill::Silence,
 }
 
 /// The services that this node offers.
@@ -156,6 +158,7 @@ pub fn start(options: Options, services: Services) -> std::io::Result<Handle> {
         secondary_routes: Routes::new(link_service::replication_service(&services, options.status, stop.clone(), tasks.clone()))
             .add_service(voter::voter_service(services.voter.clone())),
         pins: services.pins(),
+        silence: options.silence,
         stop: stop.clone(),
         tasks: tasks.clone(),
     };

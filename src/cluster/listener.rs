@@ -30,6 +30,7 @@ use super::handshake_limit::{HandshakeGuard, HandshakeLimiter};
 use super::member_verifier::Pins;
 use super::metered::Metered;
 use super::{link_encoder, metrics, tls};
+use coffer_core::node::drill::Silence;
 use coffer_crypto::cert::{PeerCertificate, PeerCredentials, PeerId};
 use coffer_telemetry::LogRateLimit;
 use coffer_types::Clock;
@@ -51,6 +52,7 @@ pub(super) struct ClusterListener {
     pub node_routes: Routes,
     pub secondary_routes: Routes,
     pub pins: Pins,
+    pub silence: Silence,
     pub stop: CancellationToken,
     pub tasks: TaskTracker,
 }
@@ -65,6 +67,7 @@ struct Shared {
     secondary_routes: Routes,
     clock: Arc<dyn Clock>,
     stop: CancellationToken,
+    silence: Silence,
     open: Arc<Semaphore>,
     refusals: LogRateLimit,
 }
@@ -76,6 +79,7 @@ impl ClusterListener {
             secondary_routes: self.secondary_routes,
             clock: self.clock,
             stop: self.stop.clone(),
+            silence: self.silence,
             open: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             refusals: LogRateLimit::default(),
         });
@@ -160,7 +164,7 @@ async fn serve(shared: Arc<Shared>, tcp: TcpStream, remote: SocketAddr, config: 
     ::metrics::gauge!(metrics::OPEN, "class" => class).increment(1);
     if class == "secondary" {
         let (sent, received) = (::metrics::counter!(metrics::LINK_SENT_BYTES), ::metrics::counter!(metrics::LINK_RECEIVED_BYTES));
-        converse(&shared, Metered::new(stream, sent, received), described, routes).await;
+        converse(&shared, Metered::new(shared.silence.wrap(stream), sent, received), described, routes).await;
     } else {
         converse(&shared, stream, described, routes).await;
     }

@@ -114,6 +114,7 @@ impl ListenerFixture {
         };
         let node_state = watch::Sender::new(NodeState::Sealed);
         let options = Options {
+            silence: Default::default(),
             name: "rig".to_owned(),
             life: NODE_LIFE,
             node_state: node_state.subscribe(),

@@ -55,6 +55,7 @@ pub fn start_witness(
         node_routes: Routes::default(),
         secondary_routes: Routes::new(voter_service(witness.clone())),
         pins: Arc::new(move |certificate| witness.knows_certificate(&certificate.fingerprint)),
+        silence: Default::default(),
         stop: handle.stop.clone(),
         tasks: handle.tasks.clone(),
     };

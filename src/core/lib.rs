@@ -10,6 +10,7 @@ pub mod api;
 mod assembly;
 pub mod audit;
 pub mod base;
+pub mod health;
 mod history;
 pub mod jobs;
 mod maintenance;
@@ -86,6 +87,7 @@ pub struct Core {
     replication: Arc<Replication>,
     dr_replication: Arc<Replication>,
     snapshots: Arc<Snapshots>,
+    health_reporter: Arc<health::HealthReporter>,
     settings: Arc<RuntimeSettings>,
     unauthenticated_access: UnauthenticatedAccessSwitch,
     endpoints: Arc<CoreEndpoints>,
@@ -273,6 +275,10 @@ impl Core {
     /// Returns the snapshots for backups.
     pub fn snapshots(&self) -> &Arc<Snapshots> {
         &self.snapshots
+    }
+    /// Returns the service that reports the health of this node and of the set.
+    pub fn health_reporter(&self) -> &Arc<health::HealthReporter> {
+        &self.health_reporter
     }
     /// Returns the mount table.
     pub fn mounts(&self) -> &Arc<MountTable> {

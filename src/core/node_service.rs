@@ -9,8 +9,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use tokio::sync::watch;
 
+use crate::Core;
 use crate::audit::AuditTrials;
 use crate::base::{NodeContext, NodeState, keys};
+use crate::health::HealthReporter;
 use crate::mounts::MountTable;
 use crate::mounts::managed_keys::KeyTest;
 use crate::node::authority::follow_authority;
@@ -28,6 +30,7 @@ pub struct NodeService {
     node_state: watch::Receiver<NodeState>,
     trials: AuditTrials,
     mounts: Arc<MountTable>,
+    health: Arc<HealthReporter>,
 }
 
 impl fmt::Debug for NodeService {
@@ -37,15 +40,16 @@ impl fmt::Debug for NodeService {
 }
 
 impl NodeService {
-    /// Creates the service. `node_state` comes from the lifecycle.
-    pub fn new(
-        ctx: Arc<NodeContext>,
-        identity: Arc<NodeIdentity>,
-        node_state: watch::Receiver<NodeState>,
-        trials: AuditTrials,
-        mounts: Arc<MountTable>,
-    ) -> Self {
-        Self { ctx, identity, node_state, trials, mounts }
+    /// Creates the service of the node with `core`.
+    pub fn new(core: &Core, identity: Arc<NodeIdentity>) -> Self {
+        Self {
+            ctx: core.context().clone(),
+            identity,
+            node_state: core.lifecycle().follow_node_state(),
+            trials: core.audit_trials().clone(),
+            mounts: core.mounts().clone(),
+            health: core.health_reporter().clone(),
+        }
     }
 }
 
@@ -67,6 +71,10 @@ impl PeerNodeService for NodeService {
         let authority = self.authority()?;
         let peer = PeerId::Node(name.to_owned());
         authority.issue(&peer, self.ctx.now(), self.identity.life()).map_err(|error| error.to_string())
+    }
+
+    fn report(&self) -> Vec<u8> {
+        serde_json::to_vec(&self.health.process()).unwrap_or_default()
     }
 
     async fn learn(&self) {
@@ -118,8 +126,8 @@ mod tests {
         write.await.unwrap();
         let (node_state, identity) = (watch::Sender::new(NodeState::Sealed), Arc::new(NodeIdentity::in_memory()));
         let test = TestCore::new(&[]).await;
-        let (trials, mounts) = (test.core.audit_trials().clone(), test.core.mounts().clone());
-        let service = NodeService::new(node.context.clone(), identity.clone(), node_state.subscribe(), trials, mounts);
+        let service =
+            NodeService { ctx: node.context.clone(), node_state: node_state.subscribe(), ..NodeService::new(&test.core, identity.clone()) };
         assert!(!service.is_active());
         node_state.send_replace(NodeState::Active);
         assert!(service.is_active());

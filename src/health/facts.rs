@@ -228,8 +228,8 @@ pub enum NodeState {
 pub struct Process {
     /// Coffer's release.
     pub release: String,
-    /// The wall time of the start.
-    pub started_ms: u64,
+    /// A random id of the process, which `sys/live` returns too.
+    pub instance: String,
     /// The wall time of this report.
     pub now_ms: u64,
     /// Whether the node is sealed.

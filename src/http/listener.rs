@@ -167,6 +167,7 @@ impl BoundListener {
 
     /// Serves until `stop`, then waits for running requests.
     pub async fn run(self, api: Api, stop: CancellationToken) {
+        let silence = api.core.options().silence.clone();
         let api = api.with_redactions(&self.redactions);
         let connection_limit = ConnectionLimit::new(API_CONNECTIONS_MAX);
         let not_accepted = LogRateLimit::default();
@@ -205,18 +206,22 @@ impl BoundListener {
             };
             let (tls, proxy_protocol) = (self.tls.clone(), self.proxy_protocol.clone());
             let watcher = graceful.watcher();
+            let silence = silence.clone();
             tokio::spawn(async move {
                 let _ = stream.set_nodelay(true);
                 let served = async {
+                    if silence.is_on() {
+                        return silence.ended().await;
+                    }
                     let client = tokio::time::timeout(HANDSHAKE_TIMEOUT, proxy_protocol.client(&mut stream, remote)).await;
                     let Ok(Some(remote)) = client else { return tracing::debug!(%remote, "the PROXY protocol has rejected a connection") };
                     let context = ConnectionContext { remote, ..context };
                     match tls {
-                        None => serve(stream, context, watcher).await,
+                        None => serve(silence.wrap(stream), context, watcher).await,
                         Some(tls) => {
                             if let Some(stream) = handshake(&tls, stream).await {
                                 let certificates = client_certs::peer_certificates(stream.get_ref().1);
-                                serve(stream, ConnectionContext { certificates, ..context }, watcher).await;
+                                serve(silence.wrap(stream), ConnectionContext { certificates, ..context }, watcher).await;
                             }
                         }
                     }

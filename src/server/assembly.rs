@@ -133,7 +133,7 @@ impl Assembly {
         context.redacts_cluster_name = options.redacts_cluster_name;
         let context = Arc::new(context);
         let core = Core::new(core::CoreDeps {
-            context: context.clone(),
+            context,
             kinds: kinds(),
             audit_kinds: audit::ALL,
             upstream: upstream(raft.status(), link),
@@ -152,8 +152,7 @@ impl Assembly {
         });
         observer.attach(&core);
         let api = Api::new(core.clone(), api);
-        let (trials, plugins) = (core.audit_trials().clone(), core.mounts().clone());
-        let node = Arc::new(NodeService::new(context, identity, core.lifecycle().follow_node_state(), trials, plugins));
+        let node = Arc::new(NodeService::new(&core, identity));
         Ok(Self { raft, core, api, streams, dr_streams, node })
     }
 

@@ -1,4 +1,4 @@
-//! Gauges of certificates and disk space, on every node, sealed or not.
+//! Measures certificates and disk space for the gauges and the health report, on every node, sealed or not.
 //!
 //! Not here: resource usage of the process (`telemetry`), requests and records (each folder's `metrics.rs`).
 
@@ -10,7 +10,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use coffer_core::health::HealthReporter;
 use coffer_crypto::cert::PeerCredentials;
+use coffer_health::{Expiry, Machine};
 use coffer_http::TlsIdentity;
 use coffer_pool::run_blocking;
 use coffer_telemetry::FileSystemUsage;
@@ -35,6 +37,10 @@ pub struct Gauges {
     pub listeners: Vec<(SocketAddr, Arc<TlsIdentity>)>,
     /// Clock for the remaining validity.
     pub clock: Arc<dyn Clock>,
+    /// The facts that don't change.
+    pub machine: Machine,
+    /// Receives the measurements.
+    pub health: Arc<HealthReporter>,
 }
 
 impl Gauges {
@@ -46,32 +52,40 @@ impl Gauges {
                 () = stop.cancelled() => return,
                 _ = tick.tick() => {}
             }
-            self.certificates();
+            let mut machine = Machine { certificates: self.certificates(), ..self.machine.clone() };
             let folder = self.folder.clone();
             // This call can block for a long time on a faulty disk.
             let free = run_blocking(move || FileSystemUsage::read(&folder).map(|usage| usage.writable()));
             tokio::select! {
                 () = stop.cancelled() => return,
                 free = free => match free {
-                    Ok(Ok(bytes)) => metrics::gauge!(DISK).set(to_f64(bytes)),
+                    Ok(Ok(bytes)) => {
+                        metrics::gauge!(DISK).set(to_f64(bytes));
+                        machine.disk_free_bytes = Some(bytes);
+                    }
                     Ok(Err(error)) => tracing::debug!(%error, "failed to read the free disk space"),
                     Err(error) => tracing::debug!(%error, "measuring the free disk space was aborted"),
                 },
             }
+            self.health.set_machine(machine);
         }
     }
 
-    fn certificates(&self) {
+    fn certificates(&self) -> Vec<Expiry> {
         let now = self.clock.now();
+        let mut certificates = Vec::new();
         let own = self.identity.borrow().as_ref().and_then(|identity| identity.describe().ok());
         if let Some(own) = own {
             metrics::gauge!(CERTIFICATE, "certificate" => "cluster").set(seconds_left(own.not_after, now));
+            certificates.push(Expiry { name: "cluster".to_owned(), expires_ms: own.not_after.0 });
         }
         for (address, tls) in &self.listeners {
             if let Some(end) = tls.good_until() {
                 metrics::gauge!(CERTIFICATE, "certificate" => "listener", "address" => address.to_string()).set(seconds_left(end, now));
+                certificates.push(Expiry { name: "listener".to_owned(), expires_ms: end.0 });
             }
         }
+        certificates
     }
 }
 

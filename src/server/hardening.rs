@@ -30,6 +30,6 @@ fn raise_open_files() {
     }
 }
 
-fn has_swap() -> bool {
+pub(super) fn has_swap() -> bool {
     std::fs::read_to_string("/proc/swaps").is_ok_and(|text| text.lines().count() > 1)
 }

@@ -35,6 +35,7 @@ mod signals;
 mod systemd;
 mod tasks;
 mod temp_folder;
+mod verify;
 pub mod witness;
 
 use std::os::unix::fs::PermissionsExt;
@@ -56,6 +57,7 @@ use temp_folder::TempFolder;
 pub use diagnose::diagnose;
 pub use migrate::translate_backup;
 pub use recover::recover;
+pub use verify::verify_snapshot;
 
 use coffer_cli as cli;
 use coffer_telemetry::{self as telemetry, Logs};

@@ -100,11 +100,12 @@ impl Node {
         };
         // Dev mode removes the folder, so its data needs no fsync.
         let kept = (dev_kv.is_none() || config.replication.kept_snapshots_path.is_some()).then(|| kept_snapshots(config, folder.path()));
+        let silence = core::node::drill::Silence::default();
         let deps = NodeDeps {
             store: store.clone(),
             raft: options,
             transport: Arc::new(cluster::RaftTransport::new(dialer.clone())),
-            site_dialer: Arc::new(cluster::GrpcDialer),
+            site_dialer: Arc::new(cluster::GrpcDialer { silence: silence.clone() }),
             upstream,
             clock: Arc::new(SystemClock),
             entropy: Arc::new(OsEntropy),
@@ -117,6 +118,7 @@ impl Node {
             keep: RetentionPolicy { bytes: config.replication.keep_bytes, age: config.replication.keep },
             options: core::CoreOptions {
                 kept_snapshots: kept.clone(),
+                silence: silence.clone(),
                 loaded_snapshots: Some(folder.path().join("loaded-snapshot")),
                 ..core_options(config, &addresses, dev_kv)
             },
@@ -135,6 +137,7 @@ impl Node {
                 life: identity.life(),
                 node_state: core.lifecycle().follow_node_state(),
                 listener: cluster_socket,
+                silence: silence.clone(),
                 identity: identity.subscribe(),
                 dialer,
                 status: raft.status(),
@@ -158,11 +161,19 @@ impl Node {
             identity: identity.subscribe(),
             listeners: listeners.iter().zip(&tls).filter_map(|(bound, tls)| Some((bound.address(), tls.clone()?))).collect(),
             clock: Arc::new(SystemClock),
+            machine: coffer_health::Machine {
+                has_plaintext_listener: listeners.iter().zip(&tls).any(|(bound, tls)| tls.is_none() && !bound.address().ip().is_loopback()),
+                can_swap: super::hardening::has_swap(),
+                ..Default::default()
+            },
+            health: core.health_reporter().clone(),
         };
         if let Some(kept) = kept {
             lifecycle.spawn("kept snapshots", kept.tidy(Arc::new(SystemClock), lifecycle.stop_token()));
         }
         lifecycle.spawn("gauges", gauges.run(lifecycle.stop_token()));
+        lifecycle.spawn("health", core.health_reporter().clone().monitor(core.lifecycle().follow_node_state(), lifecycle.stop_token()));
+        lifecycle.spawn("drills", silence.follow(core.context().clone(), lifecycle.stop_token()));
         lifecycle.spawn("downgrade guard", downgrade_guard::run(core.clone(), raft_folder, lifecycle.stop_token()));
         #[cfg(feature = "chaos")]
         lifecycle.spawn("chaos", super::chaos::serve(folder.path().to_owned(), store.clone(), raft.clone(), lifecycle.stop_token()));

@@ -28,6 +28,7 @@ use coffer_types::{Clock, SystemClock, parse_lenient_bool};
 const PART_BYTES: u64 = 16 * 1024 * 1024;
 /// Timeout of one call, and lifetime of its signature.
 const CALL_MAX: Duration = Duration::from_secs(300);
+const DOWNLOAD_MAX: Duration = Duration::from_secs(3600);
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(600);
 const RETRIES: u32 = 4;
@@ -44,6 +45,10 @@ impl ObjectStorage for S3 {
     fn put(&self, bucket: &Bucket, key: &str, source: &mut dyn Read) -> Result<u64, String> {
         Remote::of(bucket)?.put(key, source)
     }
+    fn get(&self, bucket: &Bucket, key: &str) -> Result<Box<dyn Read>, String> {
+        Remote::of(bucket)?.get(key)
+    }
+
     fn list(&self, bucket: &Bucket, prefix: &str) -> Result<Vec<SnapshotFile>, String> {
         Remote::of(bucket)?.list(prefix)
     }
@@ -130,6 +135,16 @@ impl Remote {
             }
         }
         sent
+    }
+
+    fn get(&self, key: &str) -> Result<Box<dyn Read>, String> {
+        let url = self.signer.get_object(Some(&self.credentials), key).sign(SIGNATURE_LIFETIME);
+        let request = self.agent.get(url.as_str()).config().timeout_global(Some(DOWNLOAD_MAX)).build();
+        let response = request.call().map_err(|error| fault(&error))?;
+        if response.status().is_success() {
+            return Ok(Box::new(response.into_body().into_reader()));
+        }
+        Err(read(response).err().map(|(_, text)| text).unwrap_or_default())
     }
 
     /// Returns the URL to start a multipart upload. `uploads` has no value, because some storages accept only that form.

@@ -86,7 +86,7 @@ async fn run(config: WitnessConfig) -> anyhow::Result<()> {
         open(&file).with_context(|| format!("cannot open {}. If it is damaged, clear the folder and pair again", file.display()))?;
     write_whole(&token_file, record.join_token(&addr)?.as_bytes()).context("cannot write the join token")?;
     let identity = record.server.clone();
-    let transport = Arc::new(SiteTransport::new(Arc::new(GrpcDialer)));
+    let transport = Arc::new(SiteTransport::new(Arc::new(GrpcDialer::default())));
     let witness = Arc::new(Witness::new(record, Box::new(move |record| save(&file, record)), transport));
     let port = start_witness(listener, identity, Arc::new(SystemClock), witness.clone())?;
     witness.maintain().await.map_err(anyhow::Error::msg)?;

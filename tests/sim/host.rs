@@ -169,6 +169,9 @@ impl ObjectStorage for NoObjects {
     fn put(&self, _: &Bucket, _: &str, _: &mut dyn std::io::Read) -> Result<u64, String> {
         Err("there is no storage".to_owned())
     }
+    fn get(&self, _: &Bucket, _: &str) -> Result<Box<dyn std::io::Read>, String> {
+        Err("there is no storage".to_owned())
+    }
     fn list(&self, _: &Bucket, _: &str) -> Result<Vec<SnapshotFile>, String> {
         Err("there is no storage".to_owned())
     }

@@ -7,8 +7,10 @@ mod audit;
 mod auth;
 mod data;
 mod debug;
+mod drill;
 mod events;
 mod generate_config;
+mod health;
 mod history;
 mod jobs;
 mod kv;
@@ -49,8 +51,10 @@ pub const TABLES: &[&[Command]] = &[
     auth::COMMANDS,
     data::COMMANDS,
     debug::COMMANDS,
+    drill::COMMANDS,
     events::COMMANDS,
     generate_config::COMMANDS,
+    health::COMMANDS,
     history::COMMANDS,
     history::undo::COMMANDS,
     jobs::COMMANDS,
@@ -75,6 +79,7 @@ pub const TABLES: &[&[Command]] = &[
     operator::migrate::COMMANDS,
     operator::recover::COMMANDS,
     operator::rekey::COMMANDS,
+    operator::restart::COMMANDS,
     operator::snapshot::COMMANDS,
     operator::usage::COMMANDS,
     pki::COMMANDS,

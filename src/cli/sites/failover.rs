@@ -75,7 +75,7 @@ fn is_failover_error(response: &ProxiedResponse) -> bool {
 impl Sites {
     pub(crate) fn send(&self, client: &Client, mut request: SiteRequest) -> Outcome {
         // Probes report the state of a site with error statuses.
-        if request.is_at(&["sys/health", "sys/ready", "sys/seal-status"]) {
+        if request.is_at(&["sys/health", "sys/ready", "sys/seal-status"]) && !request.is_at(&["sys/health/report"]) {
             return client.at_preferred_site().send_to_address(&request);
         }
         if request.is_at(&SITE_PATHS) {

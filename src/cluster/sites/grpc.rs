@@ -24,6 +24,7 @@ use crate::wire::replication::failover_client::FailoverClient;
 use crate::wire::replication::replication_client::ReplicationClient;
 use crate::wire::replication::{BootstrapRequest, HistoryRequest, WhoIsActiveReply, WhoIsActiveRequest};
 use crate::{link_wire, metrics, probe, voter};
+use coffer_core::node::drill::Silence;
 use coffer_core::replication::{HistoryResponse, PortCheckError, PromotionAck, PromotionNotice, SiteState};
 use coffer_core::{BootstrapPackage, PrimaryWriteRequest, PrimaryWriteResponse};
 use coffer_crypto::cert::PeerCredentials;
@@ -42,14 +43,17 @@ const FRAME_BYTES: u32 = 16 * 1024;
 type Service = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, CallError>;
 
 /// Dials cluster ports.
-#[derive(Clone, Copy, Debug)]
-pub struct GrpcDialer;
+#[derive(Clone, Debug, Default)]
+pub struct GrpcDialer {
+    /// Interrupts the connections during a drill.
+    pub silence: Silence,
+}
 
 #[async_trait]
 impl SiteDialer for GrpcDialer {
     async fn dial(&self, addr: &str, identity: &PeerCredentials, lane: Lane) -> Result<Arc<dyn SiteConnection>, String> {
         let keep_alive = if lane == Lane::Stream { STREAM_KEEP_ALIVE } else { PATIENT };
-        let opened = Connection::open(addr, identity, keep_alive, FRAME_BYTES).await;
+        let opened = Connection::open(addr, identity, keep_alive, FRAME_BYTES, &self.silence).await;
         let (connection, node_name) = opened.inspect_err(|_| ::metrics::counter!(metrics::DIALS_FAILED).increment(1))?;
         let received_bytes = Arc::<AtomicU64>::default();
         let service = count_responses(connection.clone(), received_bytes.clone());

@@ -60,6 +60,7 @@ impl Node {
             dr: ReplicationServices { secondaries: fakes.clone(), links: fakes.clone() },
         };
         let options = Options {
+            silence: Default::default(),
             name: name.to_owned(),
             life: coffer_crypto::cert::NODE_LIFE,
             node_state: watch::Sender::new(coffer_core::NodeState::Sealed).subscribe(),

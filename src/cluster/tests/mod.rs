@@ -314,7 +314,7 @@ impl PrimaryApi for NoApi {
 }
 
 fn client() -> SiteClient {
-    SiteClient { transport: SiteTransport::new(Arc::new(GrpcDialer)), api: Arc::new(NoApi) }
+    SiteClient { transport: SiteTransport::new(Arc::new(GrpcDialer::default())), api: Arc::new(NoApi) }
 }
 
 fn primary_link(contact: watch::Receiver<Option<PrimaryContact>>) -> PrimaryLink {

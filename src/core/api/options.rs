@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::access::lockout;
 use crate::base::HostAccess;
+use crate::node::drill::Silence;
 use crate::node::seal::UnsealerSet;
 use crate::node::usage::USAGE_GAUGE_PERIOD_DEFAULT;
 use crate::replication::OutageReturnConfig;
@@ -65,6 +66,8 @@ pub struct CoreOptions {
     pub kept_snapshots: Option<SafetySnapshotConfig>,
     /// Folder for loaded snapshots, from which secrets are recovered; `None` without a disk.
     pub loaded_snapshots: Option<PathBuf>,
+    /// Interrupts the connections of clients during a drill.
+    pub silence: Silence,
     /// `user_lockout`: lockout settings of mounts without their own.
     pub lockout: lockout::LockoutConfigs,
     /// In dev mode, version of the key-value engine that is mounted at `secret/` at the first start.
@@ -105,6 +108,7 @@ impl Default for CoreOptions {
             after_outage: OutageReturnConfig::default(),
             kept_snapshots: None,
             loaded_snapshots: None,
+            silence: Silence::default(),
             lockout: lockout::LockoutConfigs::default(),
             dev_kv: None,
             seals: UnsealerSet::default(),

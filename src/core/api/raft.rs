@@ -151,6 +151,14 @@ static ENDPOINTS: &[Endpoint] = &[
     .writes(WriteScope::Nothing)
     .takes_snapshot(),
     Endpoint::new(
+        "storage/raft/snapshot-verify",
+        &[Update],
+        "Decrypts every row of a snapshot, and changes nothing.",
+        AsyncHandler(|api, call, _| Box::pin(api.verify(call))),
+    )
+    .writes(WriteScope::Nothing)
+    .takes_snapshot(),
+    Endpoint::new(
         "storage/raft/snapshot-load",
         &[List],
         "Lists the ids of the loaded snapshots.",
@@ -263,6 +271,10 @@ impl RaftApi {
 
     async fn load(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
         self.loaded.load(call.request.upload.as_ref()).await.map(Reply::data)
+    }
+
+    async fn verify(&self, call: &Call<'_>) -> Result<Reply, EngineError> {
+        Ok(Reply::json(serde_json::json!(self.loaded.verify(call.request.upload.as_ref()).await?)))
     }
 
     async fn admit(&self, call: &Call<'_>) -> Result<Reply, EngineError> {

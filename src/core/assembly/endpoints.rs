@@ -8,6 +8,7 @@ use crate::api;
 use crate::api::CoreEndpoints;
 use crate::api::identity::oidc::OidcApi;
 use crate::base::SystemBackend;
+use crate::health::HealthReporter;
 use crate::replication::DivergenceApi;
 use coffer_audit::AuditDeviceKind;
 use coffer_sdk::{MountClass, Route};
@@ -17,6 +18,7 @@ impl Services {
         &self,
         audit_kinds: &'static [&'static AuditDeviceKind],
         node_routes: Vec<&'static Route>,
+        health_reporter: Arc<HealthReporter>,
     ) -> Arc<CoreEndpoints> {
         let secret_mounts =
             api::MountsApi::new(MountClass::Secret, self.context.clone(), self.mounts.clone(), self.leases.clone(), self.jobs.clone());
@@ -55,6 +57,7 @@ impl Services {
             Arc::new(api::FirstSharesApi(self.seal.clone())),
             Arc::new(api::KeyringApi(self.context.clone())),
             Arc::new(api::HaApi { context: self.context.clone(), lifecycle: self.lifecycle.clone() }),
+            Arc::new(api::HealthApi { reporter: health_reporter, replication: self.replication.clone() }),
             Arc::new(api::HoldApi { context: self.context.clone(), mounts: self.mounts.clone(), changed: AtomicU64::new(0) }),
             Arc::new(api::RaftApi {
                 context: self.context.clone(),

@@ -21,6 +21,7 @@ use super::access::wrapping::ResponseWrapper;
 use super::api::{CoreOptions, EventsApi, InFlightApi, UnauthenticatedAccessSwitch};
 use super::audit::{AuditTable, AuditTrials};
 use super::base::{ErrorStatus, NodeContext};
+use super::health::{HealthDeps, HealthReporter};
 use super::history::History;
 use super::jobs::JobStore;
 use super::mounts::{MountTable, RuntimeSettings, SystemTtls};
@@ -122,7 +123,8 @@ impl Core {
         let (audit_kinds, error_status, node_routes) = (deps.audit_kinds, deps.error_status, deps.node_routes.clone());
         let applied = watch::Sender::new(deps.context.store.positions().performance.wal);
         let services = Services::new(deps);
-        let endpoints = services.endpoints(audit_kinds, node_routes);
+        let health_reporter = services.health_reporter();
+        let endpoints = services.endpoints(audit_kinds, node_routes, health_reporter.clone());
         let pipeline = services.pipeline(endpoints.clone(), applied.subscribe(), error_status);
         let active_services = services.active_services(&pipeline);
         Arc::new(Self {
@@ -141,6 +143,7 @@ impl Core {
             replication: services.replication,
             dr_replication: services.dr_replication,
             snapshots: services.snapshots,
+            health_reporter,
             settings: services.settings,
             unauthenticated_access: services.unauthenticated_access,
             endpoints,
@@ -152,6 +155,20 @@ impl Core {
 }
 
 impl Services {
+    fn health_reporter(&self) -> Arc<HealthReporter> {
+        HealthReporter::new(HealthDeps {
+            ctx: self.context.clone(),
+            upstream: self.upstream.clone(),
+            seal: self.seal.clone(),
+            audit: self.audit.clone(),
+            mounts: self.mounts.clone(),
+            autopilot: self.autopilot.clone(),
+            auto_snapshots: self.auto_snapshots.clone(),
+            replication: self.replication.clone(),
+            dr_replication: self.dr_replication.clone(),
+        })
+    }
+
     fn new(deps: CoreDeps) -> Self {
         let CoreDeps { context, upstream, streams, dr: (dr_streams, dr_contact), primary_client, options, .. } = deps;
         let system_ttls = SystemTtls { default: options.default_lease_ttl, max: options.max_lease_ttl };

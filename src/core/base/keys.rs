@@ -134,7 +134,7 @@ pub fn set_snapshots() -> KeyPrefix {
 pub fn auto_snapshot_credentials(name: &str) -> RowKey {
     RowKey::node(format!("sys/snapshot-auto/credentials/{name}"))
 }
-/// The latest drill of this cluster. Not encrypted, so that sealed nodes take part.
+/// The latest drill of this cluster.
 pub fn drill() -> RowKey {
     RowKey::node("sys/replication/drill")
 }

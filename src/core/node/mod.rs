@@ -4,6 +4,7 @@
 
 pub mod authority;
 pub mod autopilot;
+pub mod drill;
 pub mod health;
 pub mod identity;
 

@@ -161,6 +161,8 @@ impl ReplicationDeps {
             checked_at: AtomicU64::new(0),
             merkle_root: MerkleRootCache::default(),
             is_corrupted: AtomicBool::new(false),
+            drill_lock: tokio::sync::Mutex::default(),
+            health_source: OnceLock::new(),
         })
     }
 }

@@ -44,13 +44,14 @@ mod site;
 mod tests;
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, OnceLock, Weak};
 
 use tokio::sync::Notify;
 
 pub use activation::claim;
 pub use api::warn_of_missing;
+pub(crate) use api::{HealthSource, clock_skew_ms};
 pub use assembly::ReplicationDeps;
 pub use auto_failover::AutoFailoverService;
 pub use coffer_replication::AuditTrialResult;
@@ -65,6 +66,7 @@ pub use protocol::{
     PortCheckError, PrimaryClient, PrimaryContact, PrimaryWriteRequest, PrimaryWriteResponse, PromotionAck, PromotionNotice, RawRequest,
     RawResponse, RequestServer, SecondaryService, SiteState, Upstream,
 };
+pub(crate) use protocol::{DrillRequest, HealthScope};
 pub use record::{SuccessorCluster, promotions};
 pub use service::ReplicationService;
 
@@ -109,6 +111,8 @@ pub struct Replication {
     checked_at: AtomicU64,
     merkle_root: MerkleRootCache,
     is_corrupted: AtomicBool,
+    drill_lock: tokio::sync::Mutex<()>,
+    health_source: OnceLock<Weak<dyn HealthSource>>,
 }
 
 impl fmt::Debug for Replication {

@@ -15,6 +15,7 @@ use serde_json::{Map, Value, json};
 
 use super::SEALED_CONTEXT;
 use super::upload::{drain, read_parts};
+use super::verify::{Verified, verify};
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError, UnsealedKeys, keys};
 use coffer_barrier::{Keyring, Txn};
 use coffer_crypto::entropy::random_uuid;
@@ -32,6 +33,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(60);
 const OTHER_KEYS: &str = "the snapshot has other keys than this cluster: only those of this cluster, or of its replication set, can be loaded. \
                           To read another, restore it into a new cluster (operator raft snapshot restore -force)";
 const CHANGED: &str = "the snapshot was changed after it was made, or its seal is damaged";
+const BUSY: &str = "another snapshot is being loaded, try again later";
 const NOTHING: &str = "the request has no snapshot as its body";
 
 /// The loaded snapshot.
@@ -92,8 +94,7 @@ impl LoadedSnapshots {
     }
 
     async fn load_parts(&self, parts: &mut ChunkStream) -> Result<Map<String, Value>, EngineError> {
-        let busy = || EngineError::Unavailable("another snapshot is being loaded, try again later".to_owned());
-        let _one = self.loading.try_lock().map_err(|_| busy())?;
+        let _one = self.loading.try_lock().map_err(|_| EngineError::Unavailable(BUSY.to_owned()))?;
         if let Some(there) = &*self.one() {
             return Err(EngineError::Invalid(format!("the snapshot {} is loaded already: unload it first", there.id)));
         }
@@ -112,6 +113,26 @@ impl LoadedSnapshots {
         let status = status_of(&loaded);
         *self.one() = Some(loaded);
         Ok(status)
+    }
+
+    /// Decrypts every row of `upload`, and stores nothing.
+    ///
+    /// # Errors
+    /// With a text for the operator: the upload is damaged, or has other keys.
+    pub async fn verify(&self, upload: Option<&ByteStream>) -> Result<Verified, EngineError> {
+        let mut parts = upload.and_then(ByteStream::take).ok_or_else(|| EngineError::invalid(NOTHING))?;
+        let verified = self.verify_parts(&mut parts).await;
+        if verified.is_err() {
+            drain(&mut parts).await;
+        }
+        verified
+    }
+
+    async fn verify_parts(&self, parts: &mut ChunkStream) -> Result<Verified, EngineError> {
+        let _one = self.loading.try_lock().map_err(|_| EngineError::Unavailable(BUSY.to_owned()))?;
+        let keys = self.ctx.keys().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
+        read_parts(parts, move |source| verify(source, &keys.root, &keys.keyring).map_err(|error| EngineError::Invalid(error.to_string())))
+            .await
     }
 
     /// Ids of the loaded snapshots.

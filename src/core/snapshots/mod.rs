@@ -13,6 +13,7 @@ mod save;
 #[cfg(test)]
 mod tests;
 pub(crate) mod upload;
+mod verify;
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ pub use loaded::{LoadedSnapshots, LoadedSnapshotsPart};
 pub use restore::RestoreOptions;
 pub use safety_snapshot::SafetySnapshotConfig;
 pub use save::REACHED_HEADER;
+pub use verify::{Verified, VerifyError, verify_with_shares};
 
 use crate::base::{ActiveNodeService, BackgroundTask, NodeContext, StartError};
 use crate::mounts::MountTable;

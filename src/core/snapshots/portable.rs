@@ -1,5 +1,5 @@
 //! A restore keeps the present portable rows. Those of the snapshot would revive revoked tokens at all sites, shorten renewed leases, and
-//! lack the leases that were issued since.
+//! lack the leases that were issued since. It also keeps the schedules of the set's snapshots, so that backups continue.
 
 use bytes::Bytes;
 
@@ -15,7 +15,8 @@ use coffer_types::{Feature, KeyPrefix, RowKey, Scope};
 
 /// Reports whether the present state replaces this row of a snapshot.
 pub(super) fn is_outdated(key: &RowKey) -> bool {
-    key.scope == Scope::Shared && (portable::id_of_row(&key.path).is_some() || *key == keys::shared_batch_token_key())
+    let is_portable = key.scope == Scope::Shared && (portable::id_of_row(&key.path).is_some() || *key == keys::shared_batch_token_key());
+    is_portable || keys::set_snapshots().contains(key)
 }
 
 /// Uploads an overlay in chunks.
@@ -94,6 +95,7 @@ impl Snapshots {
     pub(super) async fn upload_overlay(&self, upload: &str, plan: OverlayPlan, credentials: Vec<RowKey>) -> Result<(), EngineError> {
         let mut folders = self.ctx.portable_folders()?;
         folders.extend([PORTABLE_ROWS, &keys::shared_batch_token_key().path].map(|path| KeyPrefix::new(Scope::Shared, path)));
+        folders.push(keys::set_snapshots());
         folders.retain(|folder| !matches!(self.ctx.has_rows(folder), Ok(false)));
         if folders.is_empty() && plan.outdated.is_empty() && credentials.is_empty() {
             return Ok(());

@@ -90,7 +90,7 @@ static ENDPOINTS: &[Endpoint] = &[
         SyncHandler(|request| health::response(&request.core.health(), request.core.has_standby_reads(), request.head)),
     )
     .id("read-health-status"),
-    endpoint("live", &[Read], "Reports that the process runs (liveness probe).", SyncHandler(|_| probes::live())),
+    endpoint("live", &[Read], "Reports that the process runs (liveness probe).", SyncHandler(|call| probes::live(call.core))),
     endpoint(
         "ready",
         &[Read],

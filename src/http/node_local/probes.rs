@@ -8,9 +8,9 @@ use crate::response::HttpResponse;
 use coffer_core::Core;
 use coffer_core::node::health::HealthKind;
 
-/// Liveness probe. Always succeeds: if Raft or storage fail, the process exits.
-pub fn live() -> HttpResponse {
-    HttpResponse::json(200, &json!({ "live": true }))
+/// Liveness probe. Always succeeds: if Raft or storage fail, the process exits. `instance` shows a restart.
+pub fn live(core: &Core) -> HttpResponse {
+    HttpResponse::json(200, &json!({ "live": true, "instance": core.health_reporter().instance() }))
 }
 
 /// The result of a readiness probe.

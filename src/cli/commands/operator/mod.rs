@@ -14,7 +14,9 @@ pub mod pgp_key;
 pub mod raft;
 pub mod recover;
 pub mod rekey;
+pub mod restart;
 pub mod snapshot;
+mod unseal_all;
 pub mod usage;
 
 use serde_json::{Map, Value, json};
@@ -30,15 +32,18 @@ use crate::invocation::{Invocation, members_of};
 use crate::output::json::ordered;
 use crate::output::{table, value::go_text};
 use crate::prompt;
+use crate::survey::NODE_FLAG;
 use coffer_types::Secret;
 
 pub const COMMANDS: &[Command] = &[
     Command {
         name: "operator unseal",
-        summary: "Provide one unseal key to a node",
+        summary: "Provide one unseal key to a node, or all keys to all nodes",
         arguments: "[KEY]",
-        examples: &["operator unseal", "operator unseal -reset", "operator unseal -migrate"],
+        examples: &["operator unseal", "operator unseal -all", "operator unseal -reset", "operator unseal -migrate"],
         flags: &[
+            Flag::switch("all", "Prompt for each key once, and unseal every sealed node of the set."),
+            NODE_FLAG,
             Flag::switch("reset", "Discard the keys provided so far."),
             Flag::switch("migrate", "Migrate the cluster to the seal in the node's configuration. The keys stay the same."),
         ],
@@ -93,6 +98,12 @@ pub const COMMANDS: &[Command] = &[
 ];
 
 fn unseal(run: &mut Invocation) -> Outcome {
+    if run.is("all") {
+        return unseal_all::run(run);
+    }
+    if run.parsed.has("node") {
+        return Err(Failure::local("-node needs -all. For one node, use -address"));
+    }
     run.expect_args(0, 1)?;
     let client = run.client()?;
     let body = if run.is("reset") {

@@ -15,8 +15,11 @@ use crate::args::Flag;
 use crate::call::ApiCall;
 use crate::command::{Command, OutputKind};
 use crate::failure::{Failure, Outcome};
-use crate::invocation::Invocation;
+use crate::fields::text;
+use crate::invocation::{Invocation, members_of};
+use crate::prompt;
 use coffer_snapshot::{SnapshotOrigin, check};
+use serde_json::Value;
 
 pub const COMMANDS: &[Command] = &[
     Command {
@@ -27,6 +30,15 @@ pub const COMMANDS: &[Command] = &[
         flags: &[DR_TOKEN],
         prints: OutputKind::Text,
         run: save,
+    },
+    Command {
+        name: "operator raft snapshot verify",
+        summary: "Decrypt every row of a snapshot, and change nothing",
+        arguments: "FILE",
+        examples: &["operator raft snapshot verify raft.snap", "operator raft snapshot verify -offline raft.snap"],
+        flags: &[Flag::switch("offline", "Use the unseal or recovery keys instead of a server. This also proves the keys.")],
+        prints: OutputKind::Format,
+        run: verify,
     },
     Command {
         name: "operator raft snapshot restore",
@@ -193,6 +205,35 @@ impl<R: Read> Read for ProgressReader<R> {
         self.progress.add(read);
         Ok(read)
     }
+}
+
+fn verify(run: &mut Invocation) -> Outcome {
+    const VERIFY_ERROR: &str = "Error verifying the snapshot";
+    run.expect_one_arg()?;
+    let path = PathBuf::from(run.arg(0).trim());
+    let failed = |error: String| Failure::remote(error).during(VERIFY_ERROR);
+    // Each pass and each redirect reads the file again.
+    if !fs::metadata(&path).map_err(|error| failed(format!("{}: {error}", path.display())))?.is_file() {
+        return Err(failed(format!("{} is not a regular file", path.display())));
+    }
+    let verified = if run.is("offline") {
+        let shares = |count| prompt::unseal_keys(count, run.may_ask()).map_err(|failure| failure.text);
+        (run.local.verify_snapshot)(&path, &shares).map_err(failed)?
+    } else {
+        let source = || -> io::Result<Box<dyn Read>> {
+            Ok(Box::new(ProgressReader { source: File::open(&path)?, progress: Progress::new("sent") }))
+        };
+        let response = run.client()?.upload("sys/storage/raft/snapshot-verify", &source).map_err(|error| error.during(VERIFY_ERROR))?;
+        Value::Object(members_of(&response.json().unwrap_or_default()))
+    };
+    let rows = verified["rows"].as_u64().ok_or_else(|| failed("the server has not confirmed it".to_owned()))?;
+    if run.is_structured() {
+        run.print_structured(&verified);
+    } else {
+        let (cluster, created) = (text(&verified, "cluster_name"), text(&verified, "created_at"));
+        run.print(&format!("Success! Verified all {rows} rows of the cluster {cluster:?} as it was at {created}."));
+    }
+    Ok(0)
 }
 
 fn restore(run: &mut Invocation) -> Outcome {

@@ -153,6 +153,11 @@ impl Autopilot {
         shown(&self.look(settings), &self.ctx.raft.status().borrow())
     }
 
+    /// Returns the nodes, each with whether it is healthy.
+    pub(crate) fn peers(&self, settings: &Map<String, Value>) -> Vec<(Peer, bool)> {
+        self.look(settings).into_iter().map(|(server, _)| (server.peer, server.is_healthy)).collect()
+    }
+
     /// Sets the metrics, and removes a dead node.
     async fn check(&self, detector: &mut DeadServerDetector) {
         let Ok(settings) = self.ctx.begin().map_err(drop).and_then(|mut txn| settings(&mut txn).map_err(drop)) else { return };

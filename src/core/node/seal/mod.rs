@@ -59,6 +59,7 @@ pub use self_init::{PendingAutoSeal, SelfInitStatus};
 pub use status::SealStatus;
 pub use stored::SealConfig;
 pub(super) use stored::UnsealKey;
+pub(crate) use stored::root_key_of_shares;
 pub(super) use unseal::WRONG_SHARES;
 pub use unseal::{ShareRequest, UnsealRequest};
 pub use unsealer::{

@@ -107,6 +107,14 @@ impl UnsealKey {
     }
 }
 
+/// Decrypts the `row` with the root key of a snapshot.
+pub(crate) fn root_key_of_shares(shares: &[Secret<String>], row: &[u8]) -> Result<RootKey, String> {
+    let shares = shares.iter().map(|share| super::collector::parse_share(share.expose())).collect::<Result<Vec<_>, _>>()?;
+    let unseal_key = coffer_crypto::shamir::combine(&shares).ok().and_then(UnsealKey::new);
+    let root = unseal_key.and_then(|key| key.open_root_key(row));
+    root.ok_or_else(|| "these keys don't open the snapshot: it needs those that were valid when it was saved".to_owned())
+}
+
 impl Seal {
     /// Reports whether the row with the seal configuration exists.
     pub(super) fn has_seal_config(&self) -> bool {

@@ -7,9 +7,10 @@ use coffer_state_machine::ReplicationRole;
 use coffer_types::NamespaceId;
 
 /// Endpoints below `sys/` in the root namespace, with which operators examine and relieve an overloaded cluster.
-const OPERATOR_PATHS: [&str; 11] = [
+const OPERATOR_PATHS: [&str; 12] = [
     "audit",
     "ha-status",
+    "health/",
     "in-flight-req",
     "loggers",
     "metrics",

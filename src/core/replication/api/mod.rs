@@ -4,8 +4,10 @@ mod audit;
 mod auto_failover;
 mod check;
 mod config;
+mod drill;
 mod filters;
 mod forget;
+mod health;
 mod lag_probe;
 mod merkle_root;
 mod plugin_files;
@@ -19,5 +21,7 @@ mod status;
 mod switchover;
 mod topology;
 
+pub use health::HealthSource;
+pub(crate) use health::clock_skew_ms;
 pub use merkle_root::MerkleRootCache;
 pub use plugin_files::warn_of_missing;

@@ -79,12 +79,11 @@ impl Replication {
     }
 
     /// Returns the status of `member`, and by how much its clock is at least ahead of this node's. Negative if it is behind.
-    async fn status_and_skew(&self, member: &Member) -> (Result<MemberStatus, String>, Option<i64>) {
-        let sent = self.ctx.now().0;
+    pub(super) async fn status_and_skew(&self, member: &Member) -> (Result<MemberStatus, String>, Option<i64>) {
+        let sent = self.ctx.now();
         let status = self.peers.member_status(member).await;
-        let received = self.ctx.now().0.max(sent);
         let theirs = status.as_ref().ok().and_then(|status| status.now_ms);
-        (status, theirs.and_then(|theirs| theirs.checked_signed_diff(theirs.clamp(sent, received))))
+        (status, theirs.and_then(|theirs| super::clock_skew_ms(theirs, sent, self.ctx.now())))
     }
 
     pub(in crate::replication) fn own_status(&self) -> Result<MemberStatus, EngineError> {

@@ -105,7 +105,7 @@ impl Controller {
     }
 
     /// Addresses of replaced primaries that have not acknowledged the promotion since this node became active.
-    pub(super) fn unacknowledged_primaries(&self) -> Vec<String> {
+    pub fn unacknowledged_primaries(&self) -> Vec<String> {
         if self.site.role().set().is_none() {
             return Vec::new();
         }

@@ -16,6 +16,7 @@ use crate::replication::protocol::Handoff;
 use crate::replication::record::{Promotion, RoleRecord, members};
 use coffer_barrier::Txn;
 use coffer_failover::Group;
+use coffer_health::TakeoverCause;
 use coffer_sdk::EngineError;
 use coffer_sites::{
     Fencing, GroupState, LogTip, Mandate, PromotionError, PromotionPlan, PromotionWarning, Survey, SyncStatus, plan_promotion,
@@ -207,6 +208,12 @@ impl Controller {
             is_filtered: status.is_filtered,
             is_lossless: mandate.is_lossless(),
             revision: None,
+            cause: match mandate {
+                Mandate::Election { .. } => TakeoverCause::Election,
+                Mandate::Handoff { .. } => TakeoverCause::Switchover,
+                Mandate::Operator { .. } | Mandate::Forced => TakeoverCause::Operator,
+            },
+            former_primary: self.primary_id(change.txn)?,
         };
         if let Some(set) = change.role.set() {
             inherit(change.txn, self.log, set, self.ctx.now())?;
@@ -214,6 +221,12 @@ impl Controller {
         let before = std::mem::take(&mut change.record);
         change.record = RoleRecord { primary_cluster_addr: own_addrs.to_owned(), promotion: Some(promotion), ..before.without_primary() };
         if self.site.is_dr() { self.inherit_copied_role(change, mandate) } else { Ok(()) }
+    }
+
+    /// Of a secondary: the id of the member that it follows.
+    fn primary_id(&self, txn: &mut Txn) -> Result<Option<String>, EngineError> {
+        let Some(primary) = RoleRecord::read(txn, self.log)?.primary else { return Ok(None) };
+        Ok(members(txn, self.log)?.into_iter().find(|(_, member)| primary.is_at(self.log, &member.site)).map(|(id, _)| id))
     }
 
     /// Stores whether an operator has promoted this cluster, and the failover group has not recorded it.

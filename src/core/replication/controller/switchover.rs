@@ -24,7 +24,7 @@ use crate::replication::site::cannot;
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
 use coffer_sites::{Action, RoleEvent};
-use coffer_types::{Feature, Generation};
+use coffer_types::{Feature, Generation, Reach};
 
 /// Time limit for the target to acknowledge the primary's last record: once before writes are held, and once while they are.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -83,12 +83,21 @@ impl Controller {
             return Err(unavailable(obstacle));
         }
         self.check_holder_of_name(&member, &status).await.map_err(|reason| unavailable(&reason))?;
-        let supported = self.ctx.require_feature(Feature::Switchover).await;
+        let supported = self.check_own_nodes().await;
         supported.map_err(|reason| EngineError::Unavailable(format!("The primary cannot switch over: {reason}.")))?;
         if !self.wait_until_acknowledged(to).await {
             return Err(unavailable(&format!("it lags by more than {} seconds", CATCH_UP_TIMEOUT.as_secs())));
         }
         Ok(member.site)
+    }
+
+    /// A node that is down needn't be checked while a later feature is in use, because that keeps earlier releases out.
+    async fn check_own_nodes(&self) -> Result<(), EngineError> {
+        let in_use = self.peers.feature_usage.in_use()?;
+        if in_use.iter().any(|feature| feature.reach() == Reach::AllNodes) {
+            return Ok(());
+        }
+        self.ctx.require_feature(Feature::Switchover).await
     }
 
     /// A promoted DR secondary inherits the name of a member, which may not know that yet.

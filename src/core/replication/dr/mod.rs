@@ -24,7 +24,7 @@ pub fn path_disabled(path: &str) -> EngineError {
 /// Reports whether a DR secondary serves `operation` at `path`.
 pub fn is_served(operation: Operation, path: &str) -> bool {
     let below = path.strip_prefix("sys/replication/").unwrap_or_default();
-    let is_status = matches!(below, "status" | "performance/status" | "dr/status" | "topology");
+    let is_status = matches!(below, "status" | "performance/status" | "dr/status" | "topology") || path == "sys/health/report";
     let is_operation = below == "dr/switchover" || below.strip_prefix("dr/secondary/").is_some_and(|operation| operation != "enable");
     is_status || is_operation || path.strip_prefix("sys/storage/raft/").is_some_and(|below| is_raft_operation(operation, below))
 }
@@ -40,13 +40,15 @@ pub fn replaced(by: Generation) -> EngineError {
 /// Reports whether a replaced DR primary serves `path`: operators need it to demote the cluster, or to watch it.
 pub fn is_served_when_replaced(path: &str) -> bool {
     let needed = ["sys/replication/", "sys/storage/raft/", "sys/internal/ui/resultant-acl", "sys/capabilities-self"];
-    needed.iter().any(|prefix| path.starts_with(prefix)) || matches!(path, "sys/seal" | "sys/step-down" | "sys/ha-status" | "sys/metrics")
+    needed.iter().any(|prefix| path.starts_with(prefix))
+        || matches!(path, "sys/seal" | "sys/step-down" | "sys/ha-status" | "sys/health/report" | "sys/metrics")
 }
 
 /// Operations on the nodes of a DR secondary. It saves snapshots, but restores none.
 fn is_raft_operation(operation: Operation, path: &str) -> bool {
     let is_of_nodes = matches!(path, "configuration" | "remove-peer" | "autopilot/state" | "autopilot/configuration");
-    is_of_nodes || path.starts_with("bootstrap/") || (operation, path) == (Operation::Read, "snapshot")
+    let is_setup = path.starts_with("bootstrap/") || path.starts_with("snapshot-auto/credentials/");
+    is_of_nodes || is_setup || (operation, path) == (Operation::Read, "snapshot")
 }
 
 #[cfg(test)]

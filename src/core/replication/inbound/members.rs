@@ -39,6 +39,9 @@ impl Replication {
     async fn handle_request(&self, sender: &str, request: MemberRequest) -> MemberResponse {
         let response = match request {
             MemberRequest::Status => self.own_status().map(MemberResponse::Status),
+            MemberRequest::Health(scope) => self.serve_health(scope).await.map(MemberResponse::Health),
+            MemberRequest::Drill(request) => Box::pin(self.decide_drill(request)).await.map(MemberResponse::Drill),
+            MemberRequest::BeginDrill(request) => self.begin_drill(&request).await.map(MemberResponse::Drill),
             MemberRequest::Switchover(request) => {
                 tracing::info!(member = sender, ?request, "a member requests a switchover");
                 self.controller.switch_to(request).await.map(MemberResponse::Switchover)

@@ -12,7 +12,7 @@ mod upstream;
 pub use client::{Distance, PortCheckError, PrimaryClient};
 pub use notice::{FenceError, HistoryResponse, PromotionAck, PromotionNotice};
 pub use plugin_files::{FileReport, FileReports};
-pub use requests::{MemberRequest, MemberResponse};
+pub use requests::{DrillRequest, HealthScope, MemberRequest, MemberResponse};
 pub use state::{Candidacy, CandidacyResponse, LastRecord, PrimaryClaim, SiteState};
 pub use status::{LocalData, MemberState, MemberStatus};
 pub use switchover::{Handoff, SwitchoverReport, SwitchoverRequest};

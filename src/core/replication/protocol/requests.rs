@@ -42,6 +42,35 @@ pub enum MemberRequest {
     CheckPlugins(Vec<PluginFile>),
     /// Of a cluster that is being activated: checks that the primary reaches it at its addresses.
     CheckAddrs(Site),
+    /// Requests the facts for a health report.
+    Health(HealthScope),
+    /// Passes an operator's call on to the primary.
+    Drill(DrillRequest),
+    /// Of the primary: starts a drill of the member.
+    BeginDrill(DrillRequest),
+}
+
+/// A request for a drill.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillRequest {
+    /// The site that becomes silent.
+    pub site: String,
+    /// The duration.
+    pub seconds: u64,
+    /// Whether the drill is only checked.
+    pub is_dry_run: bool,
+}
+
+/// The sites whose facts a member returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HealthScope {
+    /// The member.
+    Site,
+    /// The member and its DR secondaries.
+    Copies,
+    /// All sites.
+    Set,
 }
 
 impl MemberRequest {
@@ -70,6 +99,10 @@ pub enum MemberResponse {
     Clusters(Vec<(String, Member)>),
     /// The binaries of the member's nodes.
     Plugins(FileReports),
+    /// The facts of the member, and of the other sites of the scope.
+    Health(Vec<coffer_health::Site>),
+    /// The drill that was scheduled; `None` for a dry run.
+    Drill(Option<crate::node::drill::Drill>),
     /// The request has succeeded.
     Accepted,
     /// The request is invalid, with the reason.

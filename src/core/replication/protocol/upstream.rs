@@ -343,6 +343,11 @@ pub trait PeerNodeService: Send + Sync + 'static {
     /// # Errors
     /// With a text for the log; if this node is sealed, or has no authority yet.
     async fn issue(&self, name: &str) -> Result<PeerCredentials, String>;
+    /// Returns this node's part of the health report, as JSON.
+    fn report(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
     /// Reloads the cluster's certificate authorities if they have changed. Does nothing on a sealed node.
     async fn learn(&self) {}
     /// Returns for each file why this node can't run it, or an empty text.

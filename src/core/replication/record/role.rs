@@ -127,6 +127,12 @@ pub struct Promotion {
     /// Whether it had every write that was acknowledged at `sync-strict`.
     #[serde(default)]
     pub is_lossless: bool,
+    /// The cause.
+    #[serde(default)]
+    pub cause: coffer_health::TakeoverCause,
+    /// The id of the site that it has replaced, if that was a member.
+    #[serde(default)]
+    pub former_primary: Option<String>,
 }
 
 impl Promotion {

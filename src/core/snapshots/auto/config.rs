@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use crate::base::keys;
 use coffer_barrier::{BarrierError, Txn};
 use coffer_sdk::{EngineError, Field, FieldData, FieldType};
-use coffer_types::{Secret, Ttl};
+use coffer_types::{KeyPrefix, RowKey, Secret, Ttl};
 
 /// The supported fields, besides those of other storage types.
 pub const FIELDS: &[Field] = &[
@@ -24,10 +24,13 @@ pub const FIELDS: &[Field] = &[
     Field::new("aws_s3_enable_kms", FieldType::Flag, "Whether the storage encrypts with a KMS key.").with_default("false"),
     Field::new("aws_s3_kms_key", FieldType::Text, "Id of the KMS key, if not the default key."),
     Field::new("aws_s3_server_side_encryption", FieldType::Flag, "Whether the storage encrypts with its own keys.").with_default("false"),
+    Field::new("autoload_enabled", FieldType::Flag, "Not supported.").with_default("false"),
+];
+/// The fields that a schedule of the set doesn't share.
+pub const CREDENTIALS: &[Field] = &[
     Field::new("aws_access_key_id", FieldType::Text, "Access key id. Default: the identity of the server."),
     Field::new("aws_secret_access_key", FieldType::Text, "Secret of the access key."),
     Field::new("aws_session_token", FieldType::Text, "Session token of a temporary access key."),
-    Field::new("autoload_enabled", FieldType::Flag, "Not supported.").with_default("false"),
 ];
 /// Fields that are never returned.
 const SECRET: &[&str] = &["aws_secret_access_key", "aws_session_token"];
@@ -160,11 +163,7 @@ impl Bucket {
         if endpoint.as_ref().is_some_and(|url| !is_origin(url)) {
             return Err(invalid("aws_s3_endpoint must be a host, with a port if need be, or its URL: https://s3.example.com:9000"));
         }
-        let access_key = match (filled("aws_access_key_id")?, filled("aws_secret_access_key")?) {
-            (Some(id), Some(secret)) => Some((id, Secret::new(secret))),
-            (None, None) => None,
-            _ => return Err(invalid("aws_access_key_id and aws_secret_access_key belong together")),
-        };
+        let access_key = access_key(fields)?;
         let (uses_kms, uses_aes) = (flag("aws_s3_enable_kms")?, flag("aws_s3_server_side_encryption")?);
         let encryption = match (uses_kms, uses_aes) {
             (true, true) => return Err(invalid("aws_s3_enable_kms and aws_s3_server_side_encryption exclude each other")),
@@ -184,18 +183,51 @@ impl Bucket {
     }
 }
 
+fn access_key(fields: &FieldData) -> Result<Option<(String, Secret<String>)>, EngineError> {
+    let filled = |field: &str| fields.text(field).map(|text| text.filter(|text| !text.is_empty()));
+    match (filled("aws_access_key_id")?, filled("aws_secret_access_key")?) {
+        (Some(id), Some(secret)) => Ok(Some((id, Secret::new(secret)))),
+        (None, None) => Ok(None),
+        _ => Err(invalid("aws_access_key_id and aws_secret_access_key belong together")),
+    }
+}
+
 fn is_origin(url: &str) -> bool {
     let Ok(url) = url.parse::<http::Uri>() else { return false };
     let is_http = matches!(url.scheme_str(), Some("http" | "https"));
     is_http && url.host().is_some_and(|host| !host.is_empty()) && url.path() == "/" && url.query().is_none()
 }
 
-/// The stored fields of the configuration `name`.
+/// The owner of a configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Owner {
+    /// This cluster, in any role.
+    Cluster,
+    /// The replication set: the site that is the primary saves the snapshots, with its own credentials.
+    Set,
+}
+
+impl Owner {
+    pub(super) fn folder(self) -> KeyPrefix {
+        match self {
+            Self::Cluster => keys::auto_snapshots(),
+            Self::Set => keys::set_snapshots(),
+        }
+    }
+
+    pub(super) fn key(self, name: &str) -> RowKey {
+        match self {
+            Self::Cluster => keys::auto_snapshot(name),
+            Self::Set => keys::set_snapshot(name),
+        }
+    }
+}
+
+/// The fields in the row `key`.
 ///
 /// # Errors
 /// If the row can't be read.
-pub fn stored(txn: &mut Txn, name: &str) -> Result<Option<FieldData>, BarrierError> {
-    let key = keys::auto_snapshot(name);
+pub fn stored(txn: &mut Txn, key: RowKey) -> Result<Option<FieldData>, BarrierError> {
     let Some(row) = txn.get(&key)? else { return Ok(None) };
     serde_json::from_slice(row.expose()).map(|fields| Some(FieldData(fields))).map_err(|_| BarrierError::Damaged(key))
 }
@@ -204,15 +236,29 @@ pub fn stored(txn: &mut Txn, name: &str) -> Result<Option<FieldData>, BarrierErr
 ///
 /// # Errors
 /// If the resulting configuration is invalid.
-pub fn change(txn: &mut Txn, name: &str, sent: &FieldData) -> Result<(), EngineError> {
-    let mut fields = stored(txn, name)?.unwrap_or_default();
-    let known = sent.0.iter().filter(|(field, _)| FIELDS.iter().any(|known| known.name == field.as_str()));
+pub fn change(txn: &mut Txn, owner: Owner, name: &str, sent: &FieldData) -> Result<(), EngineError> {
+    if owner == Owner::Set && CREDENTIALS.iter().any(|field| sent.0.contains_key(field.name)) {
+        return Err(invalid(format!("credentials stay with each site: write them to sys/storage/raft/snapshot-auto/credentials/{name}")));
+    }
+    let mut fields = stored(txn, owner.key(name))?.unwrap_or_default();
+    let known = sent.0.iter().filter(|(field, _)| FIELDS.iter().chain(CREDENTIALS).any(|known| known.name == field.as_str()));
     fields.0.extend(known.map(|(field, value)| (field.clone(), value.clone())));
     AutoConfig::of(&fields)?;
     let storage = fields.text("storage_type")?.unwrap_or_default();
     fields.0.retain(|field, _| !TYPES.iter().any(|(other, begin)| *other != storage && field.starts_with(begin)));
-    let row = serde_json::to_vec(&fields.0).expect("what was JSON is JSON");
-    txn.put(keys::auto_snapshot(name), Secret::new(row));
+    txn.put_json(owner.key(name), &fields.0);
+    Ok(())
+}
+
+/// Replaces this cluster's credentials for the set's configuration `name`. Without fields, the identity of the server is used.
+///
+/// # Errors
+/// If they are incomplete.
+pub fn replace_credentials(txn: &mut Txn, name: &str, sent: &FieldData) -> Result<(), EngineError> {
+    access_key(sent)?;
+    let mut fields = sent.0.clone();
+    fields.retain(|field, _| CREDENTIALS.iter().any(|known| known.name == field));
+    txn.put_json(keys::auto_snapshot_credentials(name), &fields);
     Ok(())
 }
 

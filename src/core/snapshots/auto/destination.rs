@@ -22,6 +22,12 @@ pub trait ObjectStorage: Send + Sync + 'static {
     /// # Errors
     /// With a text for the operator.
     fn put(&self, bucket: &Bucket, key: &str, source: &mut dyn Read) -> Result<u64, String>;
+    /// Returns the contents of the object `key`.
+    ///
+    /// # Errors
+    /// With a text for the operator.
+    fn get(&self, bucket: &Bucket, key: &str) -> Result<Box<dyn Read>, String>;
+
     /// The objects with this key prefix, sorted; `name` is the complete key.
     ///
     /// # Errors
@@ -37,15 +43,15 @@ pub trait ObjectStorage: Send + Sync + 'static {
 /// The destination of one configuration.
 pub struct SnapshotDestination {
     config: AutoConfig,
-    /// Identifies this cluster and this configuration.
+    /// Identifies the configuration and its owner.
     mark: String,
     objects: Arc<dyn ObjectStorage>,
 }
 
 impl SnapshotDestination {
-    /// The destination of the configuration `name` in the cluster `cluster_id`.
-    pub fn new(config: AutoConfig, name: &str, cluster_id: &str, objects: Arc<dyn ObjectStorage>) -> Self {
-        let mark = blake3::hash(format!("{cluster_id}/{name}").as_bytes());
+    /// The destination of the configuration `name` of the cluster or the set `owner`.
+    pub fn new(config: AutoConfig, name: &str, owner: &str, objects: Arc<dyn ObjectStorage>) -> Self {
+        let mark = blake3::hash(format!("{owner}/{name}").as_bytes());
         Self { config, mark: hex::encode(&mark.as_bytes()[..4]), objects }
     }
 
@@ -55,7 +61,7 @@ impl SnapshotDestination {
     /// With a text for the operator.
     pub fn save(&self, at: Timestamp, source: &mut dyn Read) -> Result<(String, u64), String> {
         let AutoConfig { path_prefix, file_prefix, storage, .. } = &self.config;
-        let name = format!("{file_prefix}-{:0DIGITS$}-{}{SUFFIX}", u128::from(at.0) * 1_000_000, self.mark);
+        let name = self.file_name(at);
         match storage {
             StorageTarget::Local { max_space } => {
                 let folder = Path::new(path_prefix);
@@ -78,6 +84,25 @@ impl SnapshotDestination {
                 Ok((format!("s3://{}/{key}", bucket.name), bytes))
             }
         }
+    }
+
+    /// Opens the saved snapshot that was started `at`.
+    ///
+    /// # Errors
+    /// With a text for the operator.
+    pub fn open(&self, at: Timestamp) -> Result<Box<dyn Read>, String> {
+        let name = self.file_name(at);
+        match &self.config.storage {
+            StorageTarget::Local { .. } => match std::fs::File::open(Path::new(&self.config.path_prefix).join(&name)) {
+                Ok(file) => Ok(Box::new(file)),
+                Err(error) => Err(format!("{name}: {error}")),
+            },
+            StorageTarget::S3(bucket) => self.objects.get(bucket, &format!("{}{name}", self.folder_of_keys())),
+        }
+    }
+
+    fn file_name(&self, at: Timestamp) -> String {
+        format!("{}-{:0DIGITS$}-{}{SUFFIX}", self.config.file_prefix, u128::from(at.0) * 1_000_000, self.mark)
     }
 
     /// Removes the oldest snapshots of this configuration beyond `retain`. Returns the bytes of the remaining ones.
@@ -141,6 +166,9 @@ mod tests {
             let bytes = std::io::copy(source, &mut std::io::sink()).unwrap();
             self.0.lock().push(SnapshotFile { name: key.to_owned(), bytes });
             Ok(bytes)
+        }
+        fn get(&self, _: &Bucket, _: &str) -> Result<Box<dyn Read>, String> {
+            Err("contents are not stored".to_owned())
         }
         fn list(&self, _: &Bucket, prefix: &str) -> Result<Vec<SnapshotFile>, String> {
             Ok(self.0.lock().iter().filter(|found| found.name.starts_with(prefix)).cloned().collect())

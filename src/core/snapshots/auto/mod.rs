@@ -1,10 +1,11 @@
 //! Automated snapshots: the active node saves the cluster at configured intervals.
 //!
-//! Configurations and their status are the cluster's own rows: a secondary has different ones than its primary, and restoring a snapshot
-//! doesn't change them. Not here: the API (`api::snapshot_auto`), requests to buckets (`server`).
+//! A configuration belongs to the cluster, or to the set, whose primary runs it. The status is the cluster's own row. Restoring a snapshot
+//! changes none of them. Not here: the API (`api::snapshot_auto`), requests to buckets (`server`).
 
 mod config;
 mod destination;
+mod schedules;
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,22 +15,22 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use serde_json::{Map, Value};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-pub use config::{AutoConfig, Bucket, Encryption, FIELDS, StorageTarget};
+pub use config::{AutoConfig, Bucket, CREDENTIALS, Encryption, FIELDS, Owner, StorageTarget};
 pub use destination::ObjectStorage;
 
 pub use coffer_snapshot::SnapshotFile;
 
 use super::Snapshots;
+use super::verify::{VerifyError, verify};
 use crate::base::cluster_identity::ClusterIdentity;
-use crate::base::{ActiveNodeService, NodeContext, StartError, keys};
-use coffer_barrier::Txn;
+use crate::base::{ActiveNodeService, NodeContext, StartError, UnsealedKeys};
 use coffer_pool::run_blocking;
+use coffer_sdk::EngineError;
 use coffer_sdk::external::credentials::fetch_from;
-use coffer_sdk::{EngineError, FieldData};
+use coffer_snapshot::SnapshotError;
 use coffer_types::Timestamp;
 use coffer_types::to_f64;
 use destination::SnapshotDestination;
@@ -39,9 +40,6 @@ use status::{SavedSnapshot, Status};
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// Most configurations of a cluster: each may have a running snapshot, and has its own metrics.
 const CONFIGS_MAX: usize = 32;
-/// Longest name of a configuration, in bytes.
-const NAME_BYTES_MAX: usize = 128;
-
 /// Time of the last successful snapshot, in seconds since 1970. Asks: is the backup recent enough?
 const LAST_SUCCESS: &str = "vault.autosnapshots.last.success.time";
 /// Bytes of the last successful snapshot.
@@ -80,61 +78,15 @@ impl AutoSnapshots {
         Arc::new(Self { ctx, snapshots, objects, running, measured, task })
     }
 
-    /// Names of all configurations.
-    ///
-    /// # Errors
-    /// If they can't be read.
-    pub fn list(&self, txn: &Txn) -> Result<Vec<String>, EngineError> {
-        Ok(txn.children(&keys::auto_snapshots(), None, CONFIGS_MAX)?)
-    }
-
-    /// Creates or changes the configuration `name`.
-    ///
-    /// # Errors
-    /// If the configuration is invalid.
-    pub fn configure(&self, txn: &mut Txn, name: &str, sent: &FieldData) -> Result<(), EngineError> {
-        if name.len() > NAME_BYTES_MAX || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte)) {
-            return Err(EngineError::invalid("the name of a configuration has letters, digits, dots and dashes"));
-        }
-        if config::stored(txn, name)?.is_none() && self.list(txn)?.len() >= CONFIGS_MAX {
-            return Err(EngineError::Invalid(format!("there are already {CONFIGS_MAX} configurations, the maximum")));
-        }
-        config::change(txn, name, sent)
-    }
-
-    /// The configuration `name`, without its secrets.
-    ///
-    /// # Errors
-    /// If it can't be read.
-    pub fn show(&self, txn: &mut Txn, name: &str) -> Result<Option<Map<String, Value>>, EngineError> {
-        config::stored(txn, name)?.map(|fields| config::shown(&fields)).transpose()
-    }
-
-    /// Removes the configuration `name`. Saved snapshots stay.
-    pub fn remove(&self, txn: &mut Txn, name: &str) {
-        txn.delete(keys::auto_snapshot(name));
-        txn.delete(keys::auto_snapshot_status(name));
-    }
-
-    /// Status of the configuration `name`.
-    ///
-    /// # Errors
-    /// If it can't be read.
-    pub fn status(&self, txn: &mut Txn, name: &str) -> Result<Option<Map<String, Value>>, EngineError> {
-        let Some(fields) = config::stored(txn, name)? else { return Ok(None) };
-        let running = self.running.lock().get(name).copied();
-        Ok(Some(Status::read(txn, name)?.to_response_data(AutoConfig::of(&fields)?.interval, running)))
-    }
-
     async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut tick = tokio::time::interval(LOOK_EVERY);
         loop {
             tick.tick().await;
             match self.due() {
                 Ok(due) => {
-                    for (name, config) in due {
+                    for (name, owner, config) in due {
                         self.running.lock().insert(name.clone(), self.ctx.now());
-                        tokio::spawn(self.clone().save(name, config, stop.clone()));
+                        tokio::spawn(self.clone().save(name, owner, config, stop.clone()));
                     }
                 }
                 Err(error) => tracing::warn!(%error, "failed to read the configurations of automated snapshots"),
@@ -143,30 +95,31 @@ impl AutoSnapshots {
     }
 
     /// The configurations that are due and not running. Also updates all gauges, so that a new active node reports them.
-    fn due(&self) -> Result<Vec<(String, AutoConfig)>, EngineError> {
+    fn due(&self) -> Result<Vec<(String, Owner, AutoConfig)>, EngineError> {
         let Ok(mut txn) = self.ctx.begin() else { return Ok(Vec::new()) };
-        let (names, now) = (self.list(&txn)?, self.ctx.now());
-        let gone: Vec<String> = self.measured.lock().iter().filter(|name| !names.contains(name)).cloned().collect();
+        let mut schedules = self.schedules(&mut txn)?;
+        schedules.retain(|schedule| self.is_responsible(schedule.owner));
+        let is_gone = |name: &&String| schedules.iter().all(|schedule| schedule.name != **name);
+        let gone: Vec<String> = self.measured.lock().iter().filter(is_gone).cloned().collect();
         gone.iter().for_each(|name| self.measure(name, None));
         let mut due = Vec::new();
-        for name in names {
-            let Some(fields) = config::stored(&mut txn, &name)? else { continue };
-            // A configuration that this version doesn't support must not block the others.
-            let Ok(config) = AutoConfig::of(&fields) else { continue };
-            let status = Status::read(&mut txn, &name)?;
+        for schedule in schedules {
+            // The health report shows the obstacle.
+            let Ok(config) = schedule.config else { continue };
+            let status = Status::read(&mut txn, &schedule.name)?;
             if let Some(saved) = &status.saved {
-                self.measure(&name, Some(saved));
+                self.measure(&schedule.name, Some(saved));
             }
-            if status.is_due(config.interval, now) && !self.running.lock().contains_key(&name) {
-                due.push((name, config));
+            if status.is_due(config.interval, self.ctx.now()) && !self.running.lock().contains_key(&schedule.name) {
+                due.push((schedule.name, schedule.owner, config));
             }
         }
         Ok(due)
     }
 
-    async fn save(self: Arc<Self>, name: String, config: AutoConfig, stop: CancellationToken) {
+    async fn save(self: Arc<Self>, name: String, owner: Owner, config: AutoConfig, stop: CancellationToken) {
         let (began, start) = (Instant::now(), self.ctx.now());
-        let tried = self.attempt(&name, config, start, &stop).await;
+        let tried = self.attempt(&name, owner, config, start, &stop).await;
         if !stop.is_cancelled() {
             metrics::histogram!(DURATION, NAME => name.clone()).record(coffer_telemetry::millis(began.elapsed()));
             self.note(&name, start, tried).await;
@@ -174,14 +127,15 @@ impl AutoSnapshots {
         self.running.lock().remove(&name);
     }
 
-    /// Saves a snapshot, and then removes old ones. The returned text is the error of the latter.
+    /// Saves a snapshot, verifies it, and then removes old ones.
     async fn attempt(
         &self,
         name: &str,
+        owner: Owner,
         mut config: AutoConfig,
         start: Timestamp,
         stop: &CancellationToken,
-    ) -> Result<(SavedSnapshot, String), String> {
+    ) -> Result<Attempt, String> {
         if let (StorageTarget::S3(bucket), Some(identity)) = (&mut config.storage, &self.ctx.host_access.identity)
             && bucket.access_key.is_none()
         {
@@ -190,48 +144,58 @@ impl AutoSnapshots {
             (bucket.access_key, bucket.session_token) = (Some((key.access_key, key.secret_key)), key.session_token);
         }
         let mut source = self.snapshots.open(stop.clone()).await.map_err(|error| error.to_string())?;
-        let cluster = ClusterIdentity::of(&self.ctx).map(|cluster| cluster.id).unwrap_or_default();
-        let place = SnapshotDestination::new(config, name, &cluster, self.objects.clone());
+        let keys = self.ctx.keys().map_err(|sealed| sealed.to_string())?;
+        let destination = SnapshotDestination::new(config, name, &self.id_of(owner), self.objects.clone());
         let (clock, label) = (self.ctx.clock.clone(), name.to_owned());
         let node = self.ctx.own_name();
         let saved = run_blocking(move || {
-            let (url, bytes) = place.save(start, &mut source)?;
+            let (url, bytes) = destination.save(start, &mut source)?;
+            // Releases the read view, and the slot for another snapshot.
+            drop(source);
             let saved = SavedSnapshot { start_ms: start.0, end_ms: clock.now().0, url, node, bytes };
-            let left_over = match place.rotate() {
-                Ok(total) => {
-                    metrics::gauge!(TOTAL_SIZE, NAME => label).set(to_f64(total));
-                    String::new()
-                }
-                Err(error) => format!("the snapshot was saved, but older ones could not be removed: {error}"),
-            };
-            Ok::<_, String>((saved, left_over))
+            Ok::<_, String>(Attempt::finish(saved, &destination, &keys, label))
         });
         saved.await.map_err(|error| error.to_string())?
     }
 
+    /// Returns the id that marks the files of `owner`. A successor removes those of the former primary.
+    fn id_of(&self, owner: Owner) -> String {
+        match self.ctx.store.role().set() {
+            Some(set) if owner == Owner::Set => set.to_string(),
+            _ => ClusterIdentity::of(&self.ctx).map(|cluster| cluster.id).unwrap_or_default(),
+        }
+    }
+
     /// Stores the result, unless the configuration was removed.
-    async fn note(&self, name: &str, start: Timestamp, tried: Result<(SavedSnapshot, String), String>) {
+    async fn note(&self, name: &str, start: Timestamp, tried: Result<Attempt, String>) {
         match &tried {
-            Ok((saved, error)) if error.is_empty() => {
-                tracing::info!(name, url = saved.url, bytes = saved.bytes, "saved an automated snapshot")
+            Ok(Attempt { saved, verify_error: Some(error), .. }) => {
+                tracing::warn!(name, url = saved.url, error, "saved an automated snapshot, but failed to verify it")
             }
-            Ok((saved, error)) => {
+            Ok(Attempt { saved, rotate_error: Some(error), .. }) => {
                 tracing::warn!(name, url = saved.url, error, "saved an automated snapshot, but failed to remove older ones")
             }
+            Ok(Attempt { saved, .. }) => tracing::info!(name, url = saved.url, bytes = saved.bytes, "saved an automated snapshot"),
             Err(error) => {
                 metrics::counter!(ERRORS, NAME => name.to_owned()).increment(1);
                 tracing::error!(name, error, "an automated snapshot failed, retrying");
             }
         }
         let written = self.ctx.write(|txn| {
-            if !txn.exists(&keys::auto_snapshot(name))? {
+            if self.schedule(txn, name)?.is_none() {
                 return Ok(());
             }
-            let before = Status::read(txn, name)?;
-            let status = Status { start_ms: start.0, end_ms: self.ctx.now().0, ..Status::default() };
+            let before = Status { start_ms: start.0, end_ms: self.ctx.now().0, ..Status::read(txn, name)? };
             let status = match &tried {
-                Ok((saved, error)) => Status { error: error.clone(), saved: Some(saved.clone()), ..status },
-                Err(error) => Status { error: error.clone(), failures: before.failures.saturating_add(1), saved: before.saved, ..status },
+                Ok(attempt) => Status {
+                    error: attempt.rotate_error.clone().unwrap_or_default(),
+                    failures: 0,
+                    saved: Some(attempt.saved.clone()),
+                    verified_ms: if attempt.verify_error.is_none() { Some(start.0) } else { before.verified_ms },
+                    verify_error: attempt.verify_error.clone().unwrap_or_default(),
+                    ..before
+                },
+                Err(error) => Status { error: error.clone(), failures: before.failures.saturating_add(1), ..before },
             };
             status.write(txn, name);
             Ok(())
@@ -252,6 +216,29 @@ impl AutoSnapshots {
             metrics::gauge!(TOTAL_SIZE, NAME => name.to_owned()).set(f64::NAN);
             self.measured.lock().remove(name);
         }
+    }
+}
+
+/// A saved snapshot, and the errors of the steps after that.
+struct Attempt {
+    saved: SavedSnapshot,
+    verify_error: Option<String>,
+    rotate_error: Option<String>,
+}
+
+impl Attempt {
+    /// Verifies `saved`, and removes older snapshots unless it is damaged. A bucket may permit writes only, so a failed read removes them too.
+    fn finish(saved: SavedSnapshot, destination: &SnapshotDestination, keys: &UnsealedKeys, name: String) -> Self {
+        let source = destination.open(Timestamp(saved.start_ms));
+        let verify_error = match source.map(|source| verify(source, &keys.root, &keys.keyring)) {
+            Ok(Ok(_)) => None,
+            Err(error) => Some(format!("the snapshot was saved, but can't be read back: {error}")),
+            Ok(Err(error @ VerifyError::File(SnapshotError::Unreadable(_)))) => Some(error.to_string()),
+            Ok(Err(error)) => return Self { saved, verify_error: Some(format!("{error}. Older snapshots were kept")), rotate_error: None },
+        };
+        let rotated = destination.rotate().map(|total| metrics::gauge!(TOTAL_SIZE, NAME => name).set(to_f64(total)));
+        let rotate_error = rotated.err().map(|error| format!("the snapshot was saved, but older ones could not be removed: {error}"));
+        Self { saved, verify_error, rotate_error }
     }
 }
 

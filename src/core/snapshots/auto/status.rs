@@ -39,6 +39,12 @@ pub struct Status {
     pub failures: u32,
     /// The last successful snapshot.
     pub saved: Option<SavedSnapshot>,
+    /// Start of the newest snapshot that was read back and decrypted.
+    #[serde(default)]
+    pub verified_ms: Option<u64>,
+    /// The reason why the last successful snapshot is not verified.
+    #[serde(default)]
+    pub verify_error: String,
 }
 
 impl Status {
@@ -88,6 +94,8 @@ impl Status {
             "last_success_node": saved.node,
             "last_success_size": saved.bytes,
             "last_success_start": time(saved.start_ms),
+            "last_verified_start": time(self.verified_ms.unwrap_or(0)),
+            "last_verify_error": self.verify_error,
             "next_snapshot_start": next,
             "snapshot_start": time(running.map_or(0, |since| since.0)),
         }))

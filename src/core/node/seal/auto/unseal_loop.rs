@@ -75,6 +75,11 @@ impl Seal {
         }
     }
 
+    /// Returns the error of the last use of the auto-unseal service.
+    pub(crate) fn auto_unseal_error(&self) -> Option<String> {
+        self.auto.trouble.lock().clone()
+    }
+
     fn note_trouble(&self, reason: Option<String>) {
         metrics::gauge!(AUTO_UNSEAL_FAILING).set(f64::from(u8::from(reason.is_some())));
         *self.auto.trouble.lock() = reason;

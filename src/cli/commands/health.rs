@@ -1,0 +1,130 @@
+//! `health`: all nodes of all sites, and the findings about them. Not in Vault's client.
+
+use coffer_health::{Finding, Kind, Node, Report, Severity, Site, SiteState};
+use serde_json::json;
+
+use super::operator::inspect::byte_size;
+use super::operator::{DR_TOKEN, client_with_dr_token};
+use crate::client::Client;
+use crate::command::{Command, OutputKind};
+use crate::failure::{Failure, Outcome};
+use crate::invocation::Invocation;
+use crate::output::{table, value::go_text};
+use crate::set_folder::{ListedNode, SetFolder};
+use crate::survey::{NodeClient, node_of, probe_all, read_report, set_of};
+
+pub const COMMANDS: &[Command] = &[Command {
+    name: "health",
+    summary: "Show all sites and nodes, and what needs attention. Exits with 3 for a warning, and 4 for a critical finding",
+    arguments: "",
+    examples: &["health", "health -format=json"],
+    flags: &[DR_TOKEN],
+    prints: OutputKind::Format,
+    run: health,
+}];
+
+const DAY_MS: u64 = 86_400_000;
+
+fn health(run: &mut Invocation) -> Outcome {
+    run.expect_args(0, 0)?;
+    let client = client_with_dr_token(run)?;
+    let listed = SetFolder::locate().map_or(Ok(Vec::new()), |folder| folder.nodes())?;
+    let report = match read_report(&client) {
+        Ok(Some(report)) => add_silent_sites(report, &client, &listed),
+        Ok(None) => return Err(Failure::remote("The server runs an earlier release, which has no health report.")),
+        Err(error) if error.is_rejection() || client.explains() || listed.is_empty() => {
+            return Err(error.during("Error reading the health report"));
+        }
+        Err(error) => {
+            let report = probe_listed(&client, &listed)?;
+            // Probes don't show enough to call a set healthy.
+            if report.severity < Severity::Critical {
+                return Err(error.during("Error reading the health report"));
+            }
+            run.warn("No site returns a report, so this is only what the listed nodes show without a token.");
+            report
+        }
+    };
+    if run.is_structured() {
+        run.print_structured(&json!(report));
+    } else {
+        run.print(&render(&report));
+    }
+    Ok(match report.severity {
+        Severity::Ok | Severity::Notice => 0,
+        Severity::Warning => 3,
+        Severity::Critical => 4,
+    })
+}
+
+fn probe_listed(client: &Client, listed: &[ListedNode]) -> Result<Report, Failure> {
+    let nodes = listed.iter().map(|node| NodeClient::new(client, &node.url)).collect::<Result<Vec<_>, _>>()?;
+    let site_of =
+        |url: &str| listed.iter().find(|node| node.url == url && !node.site.is_empty()).map_or("a site", |node| &node.site).to_owned();
+    let mut report = Report::of(set_of(&nodes, &probe_all(&nodes), site_of));
+    report.findings.retain(|finding| finding.name != Kind::Checklist.name());
+    Ok(report)
+}
+
+/// Probes the listed nodes of the sites without an active node, which no other site can describe.
+fn add_silent_sites(report: Report, client: &Client, listed: &[ListedNode]) -> Report {
+    let mut set = report.set.clone();
+    for site in set.sites.iter_mut().filter(|site| site.state == SiteState::Unreachable) {
+        let mut urls: Vec<&str> = listed.iter().filter(|node| node.site == site.id).map(|node| node.url.as_str()).collect();
+        if urls.is_empty() {
+            urls.push(&site.api_address);
+        }
+        let nodes: Vec<NodeClient> = urls.into_iter().filter_map(|url| NodeClient::new(client, url).ok()).collect();
+        site.nodes = nodes.iter().zip(probe_all(&nodes)).map(|(node, status)| node_of(node, status.as_ref())).collect();
+    }
+    if set == report.set { report } else { Report::of(set) }
+}
+
+fn render(report: &Report) -> String {
+    let sites = &report.set.sites;
+    let headline = report.problems().next().map_or("Healthy.", |finding| &finding.message);
+    let site_rows = sites.iter().map(|site| site_row(site, report)).collect();
+    let node_rows = report.set.nodes().map(|(site, node)| node_row(site, node)).collect();
+    let mut blocks = vec![
+        format!("{headline}\n{}", report.survives),
+        table::with_heading(&["Site", "State", "Lag", "Round Trip", "Spare Nodes", "Verified Backup"], site_rows),
+        table::with_heading(&["Site", "Node", "State", "Release", "Disk Free", "Clock", "Certificate"], node_rows),
+    ];
+    blocks.extend(report.findings.iter().map(describe));
+    blocks.join("\n\n")
+}
+
+pub(super) fn describe(finding: &Finding) -> String {
+    let Finding { severity, name, message, advice, runbook, .. } = finding;
+    let text = format!("{severity} ({name}): {message}\n  {advice}");
+    if *severity >= Severity::Warning { format!("{text}\n  {runbook}") } else { text }
+}
+
+fn site_row(site: &Site, report: &Report) -> Vec<String> {
+    let state = go_text(&json!(site.state));
+    let verified = site.backups.iter().filter_map(|backup| backup.verified_ms).max();
+    let age = |at: u64| format!("{} ago", coffer_types::Ttl(report.set.now_ms.saturating_sub(at) / 1000).go_string());
+    vec![
+        site.id.clone(),
+        if site.copy_of.is_some() { format!("{state} (DR)") } else { state },
+        site.lag_ms.map(|lag| format!("{lag} ms")).unwrap_or_default(),
+        site.round_trip_ms.map(|time| format!("{time} ms")).unwrap_or_default(),
+        site.failure_tolerance().to_string(),
+        verified.map(age).unwrap_or_default(),
+    ]
+}
+
+fn node_row(site: &Site, node: &Node) -> Vec<String> {
+    let state = go_text(&json!(node.state));
+    let mut row = vec![site.id.clone(), node.name.clone(), if node.is_voter { state } else { format!("{state} (non-voter)") }];
+    let Some(process) = &node.process else { return [row, vec![String::new(); 4]].concat() };
+    let expires = process.machine.certificates.iter().map(|certificate| certificate.expires_ms).min();
+    let skew = site.clock_skew_ms.unwrap_or(0).saturating_add(node.clock_skew_ms.unwrap_or(0));
+    row.extend([
+        process.release.clone(),
+        process.machine.disk_free_bytes.map(byte_size).unwrap_or_default(),
+        format!("{skew:+} ms"),
+        expires.map(|at| format!("{} days", at.saturating_sub(process.now_ms) / DAY_MS)).unwrap_or_default(),
+    ]);
+    row
+}

@@ -1,0 +1,97 @@
+//! The set as the restart sees it: each node has its confirmed URL.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use coffer_health::{Clearance, Finding, Node, NodeState, Refusal, Report, Set, Site};
+
+use crate::client::Client;
+use crate::failure::Failure;
+use crate::survey::{NodeClient, NodeStatus, lacks_nodes, probe_all, read_report, set_of};
+
+/// A node to restart.
+pub(super) struct Target {
+    pub site: String,
+    pub node: String,
+    pub url: String,
+    /// False if only probes describe the set: they don't show the names of nodes.
+    pub is_named: bool,
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at {}", self.node, self.site)
+    }
+}
+
+pub(super) struct View {
+    set: Set,
+    is_reported: bool,
+    pub problems: Vec<Finding>,
+}
+
+impl View {
+    pub fn read(client: &Client, nodes: &[NodeClient]) -> Result<Self, Failure> {
+        let statuses = probe_all(nodes);
+        let report = read_report(&client.clone().without_retries()).map_err(|error| error.during("Error reading the health report"))?;
+        let report = report.filter(|report| !lacks_nodes(report));
+        let is_reported = report.is_some();
+        let report = report.unwrap_or_else(|| Report::of(set_of(nodes, &statuses, |_| "an unknown site".to_owned())));
+        let mut view = Self { problems: report.problems().cloned().collect(), set: report.set, is_reported };
+        view.use_confirmed_urls(nodes, &statuses)?;
+        Ok(view)
+    }
+
+    /// Matches the nodes of the set with the operator's list, which must have exactly these.
+    fn use_confirmed_urls(&mut self, nodes: &[NodeClient], statuses: &[Result<NodeStatus, String>]) -> Result<(), Failure> {
+        let mut unmatched: BTreeSet<&str> = nodes.iter().map(NodeClient::url).collect();
+        for site in &mut self.set.sites {
+            if site.nodes.is_empty() {
+                return Err(Failure::remote(format!("No active node of {} responds.", site.id)));
+            }
+            for node in &mut site.nodes {
+                let instance = node.process.as_ref().map(|process| &process.instance);
+                let is_same = |status: &Result<NodeStatus, String>| status.as_ref().is_ok_and(|status| Some(&status.instance) == instance);
+                let by_instance = nodes.iter().zip(statuses).find(|(_, status)| is_same(status)).map(|(listed, _)| listed.url());
+                let Some(url) = unmatched.take(by_instance.unwrap_or(node.api_address.trim_end_matches('/'))) else {
+                    let Node { name, api_address, .. } = node;
+                    return Err(Failure::remote(format!("{name} at {} ({api_address}) is not in the list of nodes: add it.", site.id)));
+                };
+                url.clone_into(&mut node.api_address);
+            }
+        }
+        match unmatched.first() {
+            Some(url) => Err(Failure::remote(format!("{url} is no node of this set: remove it from the list of nodes."))),
+            None => Ok(()),
+        }
+    }
+
+    pub fn if_all_healthy(self) -> Result<Self, String> {
+        let unhealthy =
+            self.set.nodes().find(|(_, node)| !node.is_healthy()).map(|(site, node)| format!("{} at {} has not", node.name, site.id));
+        unhealthy.map_or(Ok(self), Err)
+    }
+
+    /// Returns the nodes besides `done`, in the order of their restarts: DR secondaries, secondaries, the primary; in each, standbys first.
+    pub fn pending(&self, done: &BTreeSet<String>) -> Vec<Target> {
+        let primary = self.set.primary().map(|primary| &primary.id);
+        let mut nodes: Vec<_> = self.set.nodes().filter(|(_, node)| !done.contains(&node.api_address)).collect();
+        nodes.sort_by_key(|(site, node)| (site.copy_of.is_none(), Some(&site.id) == primary, &site.id, node.state == NodeState::Active));
+        let target = |(site, node): (&Site, &Node)| Target {
+            site: site.id.clone(),
+            node: node.name.clone(),
+            url: node.api_address.clone(),
+            is_named: self.is_reported,
+        };
+        nodes.into_iter().map(target).collect()
+    }
+
+    pub fn node(&self, target: &Target) -> Option<(&Site, &Node)> {
+        self.set.nodes().find(|(_, node)| node.api_address == target.url)
+    }
+
+    pub fn clearance(&self, target: &Target) -> Result<Clearance, Refusal> {
+        let (site, node) = self.node(target).ok_or_else(|| Refusal::UnknownSite(target.site.clone()))?;
+        self.set.may_stop(site, node)
+    }
+}

@@ -1,0 +1,122 @@
+//! Calls to one node that the operator has named.
+
+use std::thread;
+use std::time::Duration;
+
+use coffer_types::Secret;
+use serde_json::{Value, json};
+
+use crate::args::Flag;
+use crate::call::ApiCall;
+use crate::client::Client;
+use crate::config::Connection;
+use crate::failure::Failure;
+use crate::fields::{number, text};
+use crate::invocation::Invocation;
+use crate::set_folder;
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+const UNSEAL_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub const NODE_FLAG: Flag = Flag::list("node", "API URL of a node of the set. Repeatable. Default: the lines of $COFFER_SET/nodes.");
+
+/// A client that calls exactly one address, without a token and without redirects.
+pub struct NodeClient {
+    connection: Connection,
+    client: Client,
+}
+
+/// The responses of a node that need no token.
+pub struct NodeStatus {
+    pub seal: Value,
+    /// `Null` while the node is sealed.
+    pub leader: Value,
+    /// Empty for an earlier release.
+    pub instance: String,
+}
+
+impl NodeStatus {
+    pub fn is_sealed(&self) -> bool {
+        self.seal["sealed"] != false
+    }
+
+    pub fn is_active(&self) -> bool {
+        self.leader["is_self"] == true
+    }
+
+    /// Returns the number of keys that unseal the node; `None` with auto-unseal.
+    pub fn threshold(&self) -> Option<u8> {
+        u8::try_from(number(&self.seal, "t")).ok().filter(|_| self.seal["recovery_seal"] != true)
+    }
+}
+
+/// Returns the nodes that may receive unseal keys. They come from the operator alone: the certificate of a stolen node is still valid.
+pub fn confirmed_nodes(run: &Invocation, client: &Client) -> Result<Vec<NodeClient>, Failure> {
+    if client.explains() {
+        return Err(Failure::local("-output-curl-string and -output-policy can't be used for all nodes"));
+    }
+    if client.connection().skip_verify {
+        return Err(Failure::local("unseal keys go only to verified nodes: use -ca-cert instead of -tls-skip-verify or VAULT_SKIP_VERIFY"));
+    }
+    let urls = if run.parsed.has("node") { run.parsed.list("node").to_vec() } else { set_folder::nodes()? };
+    let mut nodes: Vec<NodeClient> = Vec::new();
+    for url in urls {
+        let node = NodeClient::new(client, &url)?;
+        if nodes.iter().all(|earlier| earlier.url() != node.url()) {
+            nodes.push(node);
+        }
+    }
+    Ok(nodes)
+}
+
+/// Probes all nodes at the same time.
+pub fn probe_all(nodes: &[NodeClient]) -> Vec<Result<NodeStatus, String>> {
+    thread::scope(|threads| {
+        let probes: Vec<_> = nodes.iter().map(|node| threads.spawn(|| node.probe())).collect();
+        probes.into_iter().map(|probe| probe.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    })
+}
+
+impl NodeClient {
+    /// Creates a client for `url` with the TLS settings of `client`.
+    pub fn new(client: &Client, url: &str) -> Result<Self, Failure> {
+        let connection = client.connection().clone().with_address("-node", url)?;
+        let connection =
+            Connection { timeout: PROBE_TIMEOUT, retries: 0, ignores_redirects: true, closes_idle: true, namespace: None, ..connection };
+        Ok(Self { client: Client::at(connection.clone())?, connection })
+    }
+
+    pub fn url(&self) -> &str {
+        &self.connection.address
+    }
+
+    pub fn probe(&self) -> Result<NodeStatus, String> {
+        let seal = self.get("sys/seal-status")?;
+        if !seal["sealed"].is_boolean() {
+            return Err("its response is no seal status".to_owned());
+        }
+        let leader = if seal["sealed"] == true { Value::Null } else { self.get("sys/leader")? };
+        // The first releases lack this probe.
+        let instance = text(&self.get("sys/live").unwrap_or_default(), "instance").to_owned();
+        Ok(NodeStatus { seal, leader, instance })
+    }
+
+    pub fn get(&self, path: &str) -> Result<Value, String> {
+        let envelope = self.client.envelope(&ApiCall::get(path).unwrapped()).map_err(|error| error.to_string())?;
+        Ok(Value::Object(envelope.unwrap_or_default()))
+    }
+
+    /// Discards the keys that the node has received so far, and provides `keys`.
+    pub fn unseal(&self, keys: &[Secret<String>]) -> Result<(), Failure> {
+        let client = Client::at(Connection { timeout: UNSEAL_TIMEOUT, ..self.connection.clone() })?;
+        let operation = format!("Error unsealing {}", self.url());
+        let send = |body| client.envelope(&ApiCall::put("sys/unseal", body).unwrapped()).map_err(|error| error.during(&operation));
+        send(json!({ "reset": true }))?;
+        keys.iter().try_for_each(|key| send(json!({ "key": key.expose() })).map(drop))
+    }
+
+    /// Returns whether the node has accepted the call.
+    pub fn step_down(&self, token: Option<&Secret<String>>) -> bool {
+        self.client.clone().with_token(token.cloned()).send(&ApiCall::put("sys/step-down", json!({})).unwrapped()).is_ok()
+    }
+}

@@ -1,0 +1,69 @@
+//! Exports the findings as a gauge, for alerts.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::HealthReporter;
+use crate::base::NodeState;
+
+const FINDING: &str = "coffer_health_finding";
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The labels `finding`, `site` and `node`.
+type Labels = [String; 3];
+
+/// The findings whose gauge is 1.
+#[derive(Default)]
+struct FindingGauges(BTreeSet<Labels>);
+
+impl FindingGauges {
+    fn replace(&mut self, current: BTreeSet<Labels>) {
+        for labels in self.0.union(&current) {
+            let [finding, site, node] = labels.clone();
+            metrics::gauge!(FINDING, "finding" => finding, "site" => site, "node" => node).set(f64::from(current.contains(labels)));
+        }
+        self.0 = current;
+    }
+}
+
+impl HealthReporter {
+    /// Refreshes the report and the gauges while this node is active, until `stop`.
+    pub async fn monitor(self: Arc<Self>, mut node_state: watch::Receiver<NodeState>, stop: CancellationToken) {
+        let mut gauges = FindingGauges::default();
+        let terms = async {
+            while node_state.wait_for(|state| *state == NodeState::Active).await.is_ok() {
+                tokio::select! {
+                    () = self.refresh(&mut gauges) => {}
+                    () = until_inactive(&mut node_state) => {}
+                }
+                gauges.replace(BTreeSet::new());
+                *self.latest.lock() = None;
+            }
+        };
+        stop.run_until_cancelled(terms).await;
+    }
+
+    async fn refresh(&self, gauges: &mut FindingGauges) {
+        loop {
+            tokio::time::sleep(REPORT_INTERVAL).await;
+            match self.report().await {
+                Ok(report) => {
+                    let labels = report.problems().cloned().map(|it| [it.name, it.site.unwrap_or_default(), it.node.unwrap_or_default()]);
+                    gauges.replace(labels.collect());
+                }
+                Err(error) => {
+                    *self.latest.lock() = None;
+                    tracing::warn!(%error, "failed to collect the health report");
+                }
+            }
+        }
+    }
+}
+
+async fn until_inactive(node_state: &mut watch::Receiver<NodeState>) {
+    let _ = node_state.wait_for(|state| *state != NodeState::Active).await;
+}

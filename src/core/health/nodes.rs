@@ -1,0 +1,70 @@
+//! The nodes of this cluster, as its active node sees them.
+
+use std::time::Duration;
+
+use coffer_health::{Node, NodeState, Process};
+use coffer_raft::{Member, Peer};
+use futures::future::join_all;
+use serde_json::Value;
+
+use super::HealthReporter;
+use crate::replication::{ForwardError, RawRequest, clock_skew_ms};
+
+/// The request for a node's [`Process`], on the cluster port. No listener of the API serves it.
+pub const NODE_REPORT_URI: &str = "/node/report";
+/// Shorter than the time that other sites wait for this one.
+const RESPONSE_TIME: Duration = Duration::from_secs(2);
+
+/// The response of another node.
+enum NodeResponse {
+    Process(Box<Process>),
+    EarlierRelease { is_sealed: bool },
+}
+
+impl HealthReporter {
+    pub(super) async fn nodes(&self, peers: Vec<(Peer, bool)>) -> Vec<Node> {
+        let mut nodes = join_all(peers.into_iter().map(|(peer, is_caught_up)| self.node(peer, is_caught_up))).await;
+        nodes.sort_by(|a, b| a.name.cmp(&b.name));
+        nodes
+    }
+
+    async fn node(&self, Peer { member, is_voter, .. }: Peer, is_caught_up: bool) -> Node {
+        let ctx = &self.deps.ctx;
+        let node = Node { name: member.name.clone(), api_address: member.api_addr.clone(), is_voter, is_caught_up, ..Node::default() };
+        if member.name == ctx.own_name() {
+            return Node { state: NodeState::Active, process: Some(self.process()), ..node };
+        }
+        let state = |is_sealed| if is_sealed { NodeState::Sealed } else { NodeState::Standby };
+        let sent = ctx.now();
+        let response = tokio::time::timeout(RESPONSE_TIME, self.query(&member)).await;
+        match response.unwrap_or_else(|_| Err("no response in time".to_owned())) {
+            Ok(NodeResponse::Process(process)) => {
+                let clock_skew_ms = clock_skew_ms(process.now_ms, sent, ctx.now());
+                Node { state: state(process.is_sealed), clock_skew_ms, process: Some(*process), ..node }
+            }
+            Ok(NodeResponse::EarlierRelease { is_sealed }) => Node { state: state(is_sealed), ..node },
+            Err(error) => Node { state: NodeState::Unreachable, is_caught_up: false, error: Some(error), ..node },
+        }
+    }
+
+    async fn query(&self, member: &Member) -> Result<NodeResponse, String> {
+        let get = |uri: &str| {
+            let request = RawRequest { method: "GET".to_owned(), uri: uri.to_owned(), ..RawRequest::default() };
+            self.deps.upstream.to_node(member, request)
+        };
+        let invalid = || "its response is invalid".to_owned();
+        let reason = |error| match error {
+            ForwardError::Unreachable(reason) | ForwardError::Unknown(reason) => reason,
+            error => error.to_string(),
+        };
+        match get(NODE_REPORT_URI).await {
+            Ok(response) => serde_json::from_slice(&response.body).map(NodeResponse::Process).map_err(|_| invalid()),
+            Err(ForwardError::Refused(_)) => {
+                let response = get("/v1/sys/seal-status").await.map_err(reason)?;
+                let status: Value = serde_json::from_slice(&response.body).map_err(|_| invalid())?;
+                Ok(NodeResponse::EarlierRelease { is_sealed: status["sealed"].as_bool().ok_or_else(invalid)? })
+            }
+            Err(error) => Err(reason(error)),
+        }
+    }
+}
