@@ -1,105 +1,251 @@
-# Alert rules for Prometheus. docs/tasks/monitoring.md explains the metrics and what to do.
-# A node that is sealed or down fails its scrape. The first two rules recognize it by its job, whose name must contain `coffer`.
+# Alert rules for Prometheus. Each `runbook` is a section of the manual, which the packages install in /usr/share/doc/coffer.
 groups:
+  # These work without any server. A node that is sealed or down fails its scrape, so the name of its job must contain `coffer`.
   - name: coffer
     rules:
       - alert: CofferNodeSealed
         expr: vault_core_unsealed == 0 or on (job, instance) up{job=~".*coffer.*"} == 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} is sealed or down, or rejects the token of the scrape" }
+        annotations:
+          summary: "{{ $labels.instance }} is sealed or down, or rejects the token of the scrape"
+          runbook: docs/runbooks/findings.md#node_sealed
       - alert: CofferNoActiveNode
         expr: sum by (job) (vault_core_active or on (job, instance) up{job=~".*coffer.*"} * 0) == 0
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.job }} has no active node, so requests fail: start and unseal a majority of its nodes" }
-      - alert: CofferNoFailureTolerance
-        expr: max by (job) (vault_autopilot_failure_tolerance) == 0 and on (job) max by (job) (vault_raft_peers) > 2
-        for: 10m
-        labels: { severity: warning }
-        annotations: { summary: "{{ $labels.job }} loses its quorum if another node fails" }
-      - alert: CofferDiskFull
-        expr: coffer_disk_free_bytes < 1e9
-        for: 5m
-        labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk space left, and rejects writes below 128 MiB" }
-      - alert: CofferAuditDeviceFailing
-        expr: coffer_audit_device_failing == 1
-        for: 1m
-        labels: { severity: critical }
-        annotations: { summary: "Audit device {{ $labels.device }} of {{ $labels.instance }} fails. Without a working device, requests are rejected" }
+        annotations:
+          summary: "{{ $labels.job }} has no active node, so requests fail: start and unseal a majority of its nodes"
+          runbook: docs/runbooks/findings.md#site_unreachable
+
+  # Trends, which no single report shows.
+  - name: coffer-trends
+    rules:
       - alert: CofferErrors
         expr: sum by (job) (rate(vault_core_response_status_code{type="5xx"}[5m])) / sum by (job) (rate(vault_core_response_status_code[5m])) > 0.05
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} fail with a server error" }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} fail with a server error"
+          runbook: docs/runbooks/findings.md#server-errors
       - alert: CofferSlowDisk
         expr: vault_raft_log_sync{quantile="0.99"} > 500
         for: 10m
         labels: { severity: warning }
-        annotations: { summary: "An fsync on {{ $labels.instance }} takes {{ $value }} ms: each write waits for it" }
-      - alert: CofferIrrevocableLeases
-        expr: vault_expire_num_irrevocable_leases > 0
-        for: 10m
-        labels: { severity: warning }
-        annotations: { summary: "{{ $value }} leases can't be revoked, so their credentials may still be valid" }
-      - alert: CofferRotationsHeld
-        expr: coffer_rotations_held == 1
-        for: 1h
-        labels: { severity: warning }
-        annotations: { summary: "{{ $labels.job }} rotates no credentials since a restore or a move: `coffer status` shows how to resume" }
+        annotations:
+          summary: "An fsync on {{ $labels.instance }} takes {{ $value }} ms: each write waits for it"
+          runbook: docs/runbooks/findings.md#slow-disk
       - alert: CofferRotationFailing
         expr: increase(coffer_root_rotations_total{outcome!="rotated"}[15m]) > 0
         for: 20m
         labels: { severity: warning }
-        annotations: { summary: "A root credential of {{ $labels.job }} is not rotated: the log names its configuration" }
-      - alert: CofferJobFailing
-        expr: coffer_jobs{state=~"retrying|failed"} > 0
-        for: 15m
+        annotations:
+          summary: "A root credential of {{ $labels.job }} is not rotated: the log names its configuration"
+          runbook: docs/runbooks/findings.md#failing-rotation
+
+  # The findings of `coffer health`. The active node of each site exports those of all sites.
+  - name: coffer-findings
+    rules:
+      - alert: CofferFailover
+        expr: max by (set, site, node) (coffer_health_finding{finding="failover"}) == 1
+        for: 0m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.site }} has taken over, and the former primary does not respond"
+          runbook: docs/runbooks/findings.md#failover
+      - alert: CofferNoPrimary
+        expr: max by (set, site, node) (coffer_health_finding{finding="no_primary"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No site of the set accepts writes"
+          runbook: docs/runbooks/findings.md#no_primary
+      - alert: CofferTwoPrimaries
+        expr: max by (set, site, node) (coffer_health_finding{finding="two_primaries"}) == 1
+        for: 0m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.site }} accepts writes, although another site has replaced it"
+          runbook: docs/runbooks/findings.md#two_primaries
+      - alert: CofferDrill
+        expr: max by (set, site, node) (coffer_health_finding{finding="drill"}) == 1
+        for: 20m
         labels: { severity: warning }
-        annotations: { summary: "{{ $value }} jobs keep failing: `coffer jobs` shows their errors" }
-      - alert: CofferDrTokenExpires
-        expr: coffer_replication_dr_token_seconds_left < 14 * 86400
-        for: 1h
+        annotations:
+          summary: "The drill of {{ $labels.site }} has not ended: check its clocks"
+          runbook: docs/runbooks/findings.md#drill
+      - alert: CofferSiteUnreachable
+        expr: max by (set, site, node) (coffer_health_finding{finding="site_unreachable"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No active node of {{ $labels.site }} responds"
+          runbook: docs/runbooks/findings.md#site_unreachable
+      - alert: CofferSecondaryStale
+        expr: max by (set, site, node) (coffer_health_finding{finding="site_closed"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.site }} refuses requests: its data is older than max_staleness"
+          runbook: docs/runbooks/findings.md#site_closed
+      - alert: CofferNoSecondaryInSync
+        expr: max by (set, site, node) (coffer_health_finding{finding="no_secondary_in_sync"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No secondary confirms the writes of {{ $labels.site }}"
+          runbook: docs/runbooks/findings.md#no_secondary_in_sync
+      - alert: CofferNodeUnreachable
+        expr: max by (set, site, node) (coffer_health_finding{finding="node_unreachable"}) == 1
+        for: 5m
         labels: { severity: warning }
-        annotations: { summary: "The batch token that promotes a DR secondary of {{ $labels.job }} expires in {{ $value | humanizeDuration }}" }
-      - alert: CofferCertificateExpires
-        expr: min by (job, instance, certificate) (coffer_certificate_seconds_left) < 7 * 86400
-        for: 1h
+        annotations:
+          summary: "{{ $labels.node }} at {{ $labels.site }} does not respond to its cluster"
+          runbook: docs/runbooks/findings.md#node_unreachable
+      - alert: CofferStandbySealed
+        expr: max by (set, site, node) (coffer_health_finding{finding="node_sealed"}) == 1
+        for: 5m
         labels: { severity: warning }
-        annotations: { summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}" }
-      - alert: CofferAutoUnsealFailing
-        expr: coffer_auto_unseal_failing == 1
+        annotations:
+          summary: "{{ $labels.node }} at {{ $labels.site }} is sealed, and can't take over"
+          runbook: docs/runbooks/findings.md#node_sealed
+      - alert: CofferNodeBehind
+        expr: max by (set, site, node) (coffer_health_finding{finding="node_behind"}) == 1
         for: 10m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} can't reach its auto-unseal service, and would stay sealed after a restart" }
+        annotations:
+          summary: "{{ $labels.node }} at {{ $labels.site }} does not follow the log of its cluster"
+          runbook: docs/runbooks/findings.md#node_behind
+      - alert: CofferNoFailureTolerance
+        expr: max by (set, site, node) (coffer_health_finding{finding="no_failure_tolerance"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.site }} loses its quorum if another node fails"
+          runbook: docs/runbooks/findings.md#no_failure_tolerance
+      - alert: CofferDiskFull
+        expr: max by (set, site, node) (coffer_health_finding{finding="disk_full"}) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.node }} at {{ $labels.site }} has less than 1 GiB of disk space left, and rejects writes below 128 MiB"
+          runbook: docs/runbooks/findings.md#disk_full
+      - alert: CofferAuditDeviceFailing
+        expr: max by (set, site, node) (coffer_health_finding{finding="audit_device_failing"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "An audit device of {{ $labels.node }} at {{ $labels.site }} fails. Without a working device, requests are rejected"
+          runbook: docs/runbooks/findings.md#audit_device_failing
+      - alert: CofferCertificateExpires
+        expr: max by (set, site, node) (coffer_health_finding{finding="certificate_expires"}) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "A certificate of {{ $labels.node }} at {{ $labels.site }} expires within seven days"
+          runbook: docs/runbooks/findings.md#certificate_expires
+      - alert: CofferSecondaryDisconnected
+        expr: max by (set, site, node) (coffer_health_finding{finding="secondary_disconnected"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.site }} does not stream from the primary"
+          runbook: docs/runbooks/findings.md#secondary_disconnected
       - alert: CofferReplicationLag
-        expr: vault_replication_lag_seconds > 60
+        expr: max by (set, site, node) (coffer_health_finding{finding="replication_lag"}) == 1
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "A {{ $labels.type }} secondary is {{ $value }} s behind: a failover now would lose these writes" }
-      - alert: CofferNoSecondaryInSync
-        expr: coffer_replication_in_sync == 0
-        for: 1m
-        labels: { severity: critical }
-        annotations: { summary: "No {{ $labels.type }} secondary of {{ $labels.job }} confirms writes: they are refused, or unprotected" }
-      - alert: CofferAutoFailoverNotReady
-        expr: coffer_replication_auto_failover_ready == 0
-        for: 5m
-        labels: { severity: warning }
-        annotations: { summary: "As seen from {{ $labels.job }}, no site could replace the primary: see coffer replication topology" }
-      - alert: CofferSecondaryStale
-        expr: coffer_replication_stale == 1
-        for: 1m
-        labels: { severity: critical }
-        annotations: { summary: "{{ $labels.job }} refuses requests: its data is older than max_staleness" }
+        annotations:
+          summary: "{{ $labels.site }} is more than a minute behind the primary"
+          runbook: docs/runbooks/findings.md#replication_lag
       - alert: CofferDivergedWrites
-        expr: coffer_replication_diverged_writes > 0 or coffer_replication_fenced == 1
+        expr: max by (set, site, node) (coffer_health_finding{finding="diverged_writes"}) == 1
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.job }} has writes that its primary lacks, or follows no primary after a failover" }
+        annotations:
+          summary: "{{ $labels.site }} has writes that the primary lacks"
+          runbook: docs/runbooks/findings.md#diverged_writes
+      - alert: CofferUnfencedPrimary
+        expr: max by (set, site, node) (coffer_health_finding{finding="unfenced_primary"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The primary that {{ $labels.site }} has replaced has not acknowledged that"
+          runbook: docs/runbooks/findings.md#unfenced_primary
+      - alert: CofferAutoFailoverNotReady
+        expr: max by (set, site, node) (coffer_health_finding{finding="failover_not_ready"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "No site could replace the primary"
+          runbook: docs/runbooks/findings.md#failover_not_ready
+      - alert: CofferAutoUnsealFailing
+        expr: max by (set, site, node) (coffer_health_finding{finding="auto_unseal_failing"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} at {{ $labels.site }} can't reach its auto-unseal service, and would stay sealed after a restart"
+          runbook: docs/runbooks/findings.md#auto_unseal_failing
       - alert: CofferClockSkew
-        expr: coffer_replication_clock_skew_seconds > 10
+        expr: max by (set, site, node) (coffer_health_finding{finding="clock_skew"}) == 1
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "The clocks of {{ $labels.job }} and its secondary {{ $labels.secondary }} differ, so tokens and leases expire at different times" }
+        annotations:
+          summary: "A clock at {{ $labels.site }} differs by more than ten seconds"
+          runbook: docs/runbooks/findings.md#clock_skew
+      - alert: CofferBackupFailing
+        expr: max by (set, site, node) (coffer_health_finding{finding="backup_failing"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "An automated snapshot of {{ $labels.site }} was not saved, or not verified"
+          runbook: docs/runbooks/findings.md#backup_failing
+      - alert: CofferBackupOld
+        expr: max by (set, site, node) (coffer_health_finding{finding="backup_old"}) == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The newest verified snapshot of {{ $labels.site }} is older than two intervals"
+          runbook: docs/runbooks/findings.md#backup_old
+      - alert: CofferBackupNotReady
+        expr: max by (set, site, node) (coffer_health_finding{finding="backup_not_ready"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "As the primary, {{ $labels.site }} could not save the snapshots of the set"
+          runbook: docs/runbooks/findings.md#backup_not_ready
+      - alert: CofferJobFailing
+        expr: max by (set, site, node) (coffer_health_finding{finding="job_failing"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Jobs keep failing at {{ $labels.site }}"
+          runbook: docs/runbooks/findings.md#job_failing
+      - alert: CofferIrrevocableLeases
+        expr: max by (set, site, node) (coffer_health_finding{finding="irrevocable_leases"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Leases at {{ $labels.site }} can't be revoked, so their credentials may still be valid"
+          runbook: docs/runbooks/findings.md#irrevocable_leases
+      - alert: CofferRotationsHeld
+        expr: max by (set, site, node) (coffer_health_finding{finding="rotations_held"}) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.site }} rotates no credentials since a restore or a move"
+          runbook: docs/runbooks/findings.md#rotations_held
+      - alert: CofferDrTokenExpires
+        expr: max by (set, site, node) (coffer_health_finding{finding="dr_token_expires"}) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The token that promotes the DR secondary of {{ $labels.site }} expires within 14 days"
+          runbook: docs/runbooks/findings.md#dr_token_expires
+      - alert: CofferIssuerExpires
+        expr: max by (set, site, node) (coffer_health_finding{finding="issuer_expires"}) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The default issuer of a PKI mount at {{ $labels.site }} expires within 30 days"
+          runbook: docs/runbooks/findings.md#issuer_expires

@@ -288,10 +288,10 @@ impl Client {
         if self.fails_over() { self.connection.sites.send(self, request) } else { self.send_to_address(&request) }
     }
 
-    /// Returns the readiness of the site at this client's address; `None` without a response.
-    pub(crate) fn probe(self, timeout: Duration) -> Option<ProxiedResponse> {
+    /// Reads `path` at this client's address, without a token; `None` without a response.
+    pub(crate) fn probe(self, path: &str, timeout: Duration) -> Option<ProxiedResponse> {
         let headers = vec![("X-Vault-Request".to_owned(), "true".to_owned())];
-        let request = SiteRequest { method: "GET".to_owned(), path: "/v1/sys/ready/portable".to_owned(), headers, body: Bytes::new() };
+        let request = SiteRequest { method: "GET".to_owned(), path: format!("/v1/{path}"), headers, body: Bytes::new() };
         self.with_token(None).send_within(&request, timeout).ok()
     }
 

@@ -1,6 +1,6 @@
 //! The facts that nodes and sites report. Releases exchange them, so each field has a default, and each enum an unknown value.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +50,8 @@ pub struct Site {
     pub unfenced_primaries: usize,
     /// Of a voter: the reason why no site would replace the primary.
     pub failover_obstacle: Option<String>,
+    /// Of a voter: the voters of automatic failover, witnesses too, each with whether this site reaches it.
+    pub failover_voters: BTreeMap<String, bool>,
     /// The reason why it refuses requests.
     pub closed_reason: Option<String>,
     /// The number of its writes that the primary lacks.

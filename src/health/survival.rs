@@ -29,7 +29,7 @@ pub enum Refusal {
     NotStreaming(String),
     #[error("at sync-strict, writes would stop: no other secondary is in sync")]
     LastInSync,
-    #[error("automatic failover needs a majority of the sites, which the others are not")]
+    #[error("automatic failover would lack a majority of its voters")]
     NoMajority,
     #[error("automatic failover is off, so no site would replace the primary")]
     NoAutoFailover,
@@ -85,7 +85,9 @@ impl Set {
             if settings.is_strict() && primary.in_sync.contains(id) && !has_spare {
                 return Err(Refusal::LastInSync);
             }
-            return if settings.auto_failover && self.sites.len() < 3 { Err(Refusal::NoMajority) } else { Ok(()) };
+            let remaining = primary.failover_voters.iter().filter(|(voter, is_reached)| **is_reached && *voter != id).count();
+            let has_majority = remaining * 2 > primary.failover_voters.len();
+            return if settings.auto_failover && !has_majority { Err(Refusal::NoMajority) } else { Ok(()) };
         }
         if !settings.auto_failover {
             return Err(Refusal::NoAutoFailover);

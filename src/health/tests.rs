@@ -31,7 +31,9 @@ fn site(id: &str, state: SiteState, voters: usize) -> Site {
 }
 
 fn protected(voters: usize) -> Set {
-    let primary = Site { in_sync: ["us".into(), "ap".into()].into(), generation: 2, ..site("eu", SiteState::Primary, voters) };
+    let failover_voters = ["eu", "us", "ap"].map(|id| (id.to_owned(), true)).into();
+    let primary =
+        Site { failover_voters, in_sync: ["us".into(), "ap".into()].into(), generation: 2, ..site("eu", SiteState::Primary, voters) };
     let sites = vec![primary, site("us", SiteState::Streaming, voters), site("ap", SiteState::Streaming, voters)];
     Set { observer: "eu".into(), now_ms: NOW_MS, sites }
 }
@@ -137,6 +139,8 @@ fn a_node_may_stop_only_if_the_set_keeps_serving() {
     let mut set = protected(1);
     assert_eq!(may_stop(&set, 0, 0), Ok(Clearance::SwitchOver("us".into())));
     assert_eq!(may_stop(&set, 1, 0), Ok(Clearance::Stop));
+    set.sites[0].failover_voters.insert("witness".into(), false);
+    assert_eq!(may_stop(&set, 1, 0), Err(Refusal::NoMajority));
     set.sites[0].in_sync.remove("ap");
     assert_eq!(may_stop(&set, 1, 0), Err(Refusal::LastInSync));
     set.sites.truncate(1);
@@ -156,4 +160,21 @@ fn the_primary_may_be_lost_only_without_a_loss_of_writes() {
     assert_eq!(refusal(|set| set.sites[2].drill_until_ms = Some(NOW_MS)), Refusal::NotStreaming("ap".into()));
     assert_eq!(refusal(|set| set.sites[2].failover_obstacle = Some("x".into())), Refusal::FailoverNotReady("x".into()));
     assert_eq!(protected(3).may_lose("sa"), Err(Refusal::UnknownSite("sa".into())));
+}
+
+#[test]
+fn each_kind_has_a_runbook_and_each_problem_an_alert() {
+    let runbook = std::fs::read_to_string("../../docs/runbooks/findings.md").unwrap();
+    let alerts = std::fs::read_to_string("../../deploy/monitoring/alerts.yaml").unwrap();
+    let rules: Vec<&str> = alerts.split("- alert: ").skip(1).collect();
+    for kind in Kind::ALL {
+        assert!(runbook.contains(&format!("\n### {}\n", kind.name())), "{kind:?}");
+        let is_its_rule = |rule: &&str| rule.contains(&format!("finding=\"{}\"", kind.name())) && rule.contains(&kind.runbook());
+        assert_eq!(rules.iter().any(is_its_rule), !matches!(kind, Kind::MixedReleases | Kind::Checklist), "{kind:?}");
+    }
+    let anchors: Vec<String> =
+        runbook.lines().filter_map(|line| line.strip_prefix("### ")).map(|it| it.to_lowercase().replace(' ', "-")).collect();
+    for rule in rules {
+        assert!(anchors.iter().any(|anchor| rule.contains(&format!("runbook: docs/runbooks/findings.md#{anchor}\n"))), "{rule}");
+    }
 }

@@ -25,6 +25,13 @@ const REFUSALS_MAX: u32 = 12;
 /// Precedes each `kv` command. Its response doesn't distinguish an unknown token from one without permissions.
 const PREFLIGHT: &str = "sys/internal/ui/mounts/";
 
+/// Paths that manage the members of a set, and that only its primary serves. Those that change the role of a site are not among them.
+const PRIMARY_PATHS: [&str; 3] = [
+    "sys/replication/performance/primary/paths-filter/",
+    "sys/replication/performance/primary/revoke-secondary",
+    "sys/replication/performance/primary/secondary-token",
+];
+
 /// Paths that operate one cluster, which must not depend on its health.
 const SITE_PATHS: [&str; 9] = [
     "sys/generate-root",
@@ -73,10 +80,32 @@ fn is_failover_error(response: &ProxiedResponse) -> bool {
 }
 
 impl Sites {
+    /// Tries the other sites of the set if the client's own is a secondary, which has then done nothing.
+    fn send_to_primary(&self, client: &Client, request: &SiteRequest) -> Outcome {
+        let response = client.send_to_address(request)?;
+        let is_secondary = response.status == 400 && String::from_utf8_lossy(&response.body).contains("call its primary");
+        if !is_secondary {
+            return Ok(response);
+        }
+        let is_primary = |site: &Arc<Site>| {
+            let probe = client.at_site(site).probe("sys/replication/performance/status", PATIENCE);
+            let status = probe.and_then(|probe| serde_json::from_slice::<serde_json::Value>(&probe.body).ok());
+            status.is_some_and(|status| status["data"]["mode"] == "primary" && status["data"]["state"] == "running")
+        };
+        let is_member = |site: &Arc<Site>| site.health(client) >= Health::CutOff && !self.is_foreign(client, site);
+        match self.all().into_iter().filter(is_member).find(is_primary) {
+            Some(primary) => client.at_site(&primary).send_to_address(request),
+            None => Ok(response),
+        }
+    }
+
     pub(crate) fn send(&self, client: &Client, mut request: SiteRequest) -> Outcome {
         // Probes report the state of a site with error statuses.
         if request.is_at(&["sys/health", "sys/ready", "sys/seal-status"]) && !request.is_at(&["sys/health/report"]) {
             return client.at_preferred_site().send_to_address(&request);
+        }
+        if request.is_at(&PRIMARY_PATHS) {
+            return self.send_to_primary(client, &request);
         }
         if request.is_at(&SITE_PATHS) {
             return client.send_to_address(&request);

@@ -72,7 +72,8 @@ impl Site {
         let mut state = self.state.lock();
         if state.is_older_than(PROBE_INTERVAL) && !state.is_probing {
             let (site, client) = (self.clone(), client.at_site(self));
-            state.is_probing = std::thread::Builder::new().spawn(move || site.record(client.probe(PROBE_TIMEOUT))).is_ok();
+            state.is_probing =
+                std::thread::Builder::new().spawn(move || site.record(client.probe("sys/ready/portable", PROBE_TIMEOUT))).is_ok();
         }
         self.probed.wait_while(&mut state, |state| state.is_probing && state.is_older_than(RESULT_AGE_MAX));
         state.health

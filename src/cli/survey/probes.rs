@@ -8,7 +8,7 @@ use coffer_health::{Node, NodeState, Set, Settings, Site, SiteState};
 use serde_json::Value;
 
 use super::{NodeClient, NodeStatus};
-use crate::fields::{number, text, texts};
+use crate::fields::{items, number, text, texts};
 
 /// Autopilot's default for the entries that a healthy node may lack.
 const TRAILING_ENTRIES_MAX: u64 = 1000;
@@ -87,6 +87,10 @@ fn replication_of(status: &Value, cluster_name: &str) -> Site {
         is_filtered: own.get("paths_filter").is_some(),
         in_sync: [performance, dr].into_iter().flat_map(|status| texts(status, "in_sync_secondaries")).map(str::to_owned).collect(),
         failover_obstacle: own["auto_failover"]["reason"].as_str().map(str::to_owned),
+        failover_voters: items(&own["auto_failover"], "voters")
+            .iter()
+            .map(|it| (text(it, "id").to_owned(), it["reachable"] == true))
+            .collect(),
         settings: Some(settings),
         ..Site::default()
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coffer_health::Finding;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -13,8 +14,8 @@ use crate::base::NodeState;
 const FINDING: &str = "coffer_health_finding";
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The labels `finding`, `site` and `node`.
-type Labels = [String; 3];
+/// The labels `set`, `finding`, `site` and `node`. All sites of a set export the same ones.
+type Labels = [String; 4];
 
 /// The findings whose gauge is 1.
 #[derive(Default)]
@@ -23,8 +24,9 @@ struct FindingGauges(BTreeSet<Labels>);
 impl FindingGauges {
     fn replace(&mut self, current: BTreeSet<Labels>) {
         for labels in self.0.union(&current) {
-            let [finding, site, node] = labels.clone();
-            metrics::gauge!(FINDING, "finding" => finding, "site" => site, "node" => node).set(f64::from(current.contains(labels)));
+            let [set, finding, site, node] = labels.clone();
+            let gauge = metrics::gauge!(FINDING, "set" => set, "finding" => finding, "site" => site, "node" => node);
+            gauge.set(f64::from(current.contains(labels)));
         }
         self.0 = current;
     }
@@ -52,8 +54,10 @@ impl HealthReporter {
             tokio::time::sleep(REPORT_INTERVAL).await;
             match self.report().await {
                 Ok(report) => {
-                    let labels = report.problems().cloned().map(|it| [it.name, it.site.unwrap_or_default(), it.node.unwrap_or_default()]);
-                    gauges.replace(labels.collect());
+                    let role = self.deps.ctx.store.role();
+                    let set = role.set().map_or_else(|| report.set.observer.clone(), ToString::to_string);
+                    let labels = |Finding { name, site, node, .. }| [set.clone(), name, site.unwrap_or_default(), node.unwrap_or_default()];
+                    gauges.replace(report.problems().cloned().map(labels).collect());
                 }
                 Err(error) => {
                     *self.latest.lock() = None;

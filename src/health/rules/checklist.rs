@@ -25,7 +25,7 @@ pub(super) fn check(set: &Set, findings: &mut Findings) {
         );
     }
     if !settings.history {
-        open("The history is off, so accidents can't be undone.", "Turn it on: `coffer write sys/history/config retention=72h`.");
+        open("The history is off, so accidents can't be undone.", "Turn it on: `coffer write sys/config/history retention=72h`.");
     }
     if settings.audit_devices < 2 {
         open("Fewer than two audit devices are enabled.", "Enable them: `coffer audit enable`.");

@@ -57,10 +57,7 @@ fn quotas() {
 
 #[test]
 fn production_checklist() {
-    let setup = "coffer audit enable file file_path=$PWD/audit.log
-        coffer write sys/quotas/rate-limit/all rate=500
-        coffer write sys/storage/raft/snapshot-auto/config/daily interval=24h storage_type=local path_prefix=$PWD local_max_space=100000000";
-    run_page("tasks/production", setup);
+    run_page("tasks/production", "coffer write sys/quotas/rate-limit/all rate=500");
 }
 
 #[test]

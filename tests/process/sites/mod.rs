@@ -1,5 +1,8 @@
 //! Longer tests that need only Coffer, mostly with several sites: `make test SUITE=sites`.
 
+mod alone {
+    mod drill;
+}
 mod audited;
 mod auto_failover;
 mod auto_snapshots;
@@ -20,6 +23,8 @@ mod heavy {
     mod fan_out;
     mod far_behind;
     mod gates;
+    mod health;
+    mod restart;
     mod undo;
 }
 mod histories;
@@ -45,6 +50,7 @@ mod plugins {
     mod requests;
     mod sites;
 }
+mod primary_calls;
 mod recovery;
 mod replication_set;
 mod roles;
@@ -52,6 +58,7 @@ mod rollback;
 mod runbooks;
 mod seal;
 mod self_init;
+mod set_snapshots;
 mod site_addr;
 mod snapshots;
 mod staleness;

@@ -27,6 +27,7 @@ pub mod move_out;
 pub mod namespaces;
 pub mod oidc;
 pub mod openbao;
+pub mod operations;
 pub mod page;
 pub mod pair;
 pub mod plaintext_scanner;

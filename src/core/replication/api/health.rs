@@ -65,9 +65,11 @@ impl Replication {
     pub(crate) fn own_health(&self) -> Result<Site, EngineError> {
         let site = site_of(&self.site.own_id(&mut self.site.begin()?)?, self.own_status()?);
         let failover = self.supervisor.failover_status();
+        let voters = failover["voters"].as_array().into_iter().flatten();
         Ok(Site {
             state: if self.site.role().set().is_some() { site.state } else { SiteState::Standalone },
             failover_obstacle: failover["reason"].as_str().map(str::to_owned),
+            failover_voters: voters.filter_map(|voter| Some((voter["id"].as_str()?.to_owned(), voter["reachable"] == true))).collect(),
             closed_reason: self.gate.staleness(),
             ..site
         })

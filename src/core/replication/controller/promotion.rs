@@ -213,7 +213,7 @@ impl Controller {
                 Mandate::Handoff { .. } => TakeoverCause::Switchover,
                 Mandate::Operator { .. } | Mandate::Forced => TakeoverCause::Operator,
             },
-            former_primary: self.primary_id(change.txn)?,
+            former_primary: self.site.primary_member(change.txn)?.map(|(id, _)| id),
         };
         if let Some(set) = change.role.set() {
             inherit(change.txn, self.log, set, self.ctx.now())?;
@@ -221,12 +221,6 @@ impl Controller {
         let before = std::mem::take(&mut change.record);
         change.record = RoleRecord { primary_cluster_addr: own_addrs.to_owned(), promotion: Some(promotion), ..before.without_primary() };
         if self.site.is_dr() { self.inherit_copied_role(change, mandate) } else { Ok(()) }
-    }
-
-    /// Of a secondary: the id of the member that it follows.
-    fn primary_id(&self, txn: &mut Txn) -> Result<Option<String>, EngineError> {
-        let Some(primary) = RoleRecord::read(txn, self.log)?.primary else { return Ok(None) };
-        Ok(members(txn, self.log)?.into_iter().find(|(_, member)| primary.is_at(self.log, &member.site)).map(|(id, _)| id))
     }
 
     /// Stores whether an operator has promoted this cluster, and the failover group has not recorded it.

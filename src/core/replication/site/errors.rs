@@ -19,12 +19,14 @@ impl LocalSite {
     }
 
     pub fn no_primary(&self) -> EngineError {
-        self.wrong_role(match self.role() {
-            ReplicationRole::Secondary { .. } => {
-                "this cluster is a performance secondary: call its primary, or use secondary/promote first"
-            }
-            ReplicationRole::Alone | ReplicationRole::Primary { .. } => "performance replication is disabled: use primary/enable first",
-        })
+        if !self.role().is_secondary() {
+            return self.wrong_role("performance replication is disabled: use primary/enable first");
+        }
+        let text = "this cluster is a performance secondary: call its primary, or use secondary/promote first";
+        match self.begin().and_then(|mut txn| self.primary_member(&mut txn)) {
+            Ok(Some((id, primary))) => self.wrong_role(&format!("{text}. The primary is {id:?}, at {}", primary.site.api_addr)),
+            Ok(None) | Err(_) => self.wrong_role(text),
+        }
     }
 
     /// Describes the data that this secondary lacks because of its paths filter.

@@ -5,7 +5,7 @@ use crate::base::keys;
 use crate::replication::protocol::{LastRecord, PrimaryClaim, SiteState};
 use crate::replication::record::{
     ADDRS_MAX, HighWatermark, KnownPrimary, Member, MemberCredentials, NO_CREDENTIALS, ReplicationConfig, RoleRecord, Site,
-    complete_members, default_id, own_authority, own_identity, promotions,
+    complete_members, default_id, members, own_authority, own_identity, promotions,
 };
 use coffer_barrier::Txn;
 use coffer_sdk::EngineError;
@@ -17,6 +17,12 @@ impl LocalSite {
     /// The id under which the other members know this cluster.
     pub fn own_id(&self, txn: &mut Txn) -> Result<String, EngineError> {
         MemberCredentials::read(txn, self.log)?.map_or_else(|| default_id(&self.ctx, txn, self.log), |credentials| Ok(credentials.id))
+    }
+
+    /// Of a secondary: the member that it follows, with its id.
+    pub fn primary_member(&self, txn: &mut Txn) -> Result<Option<(String, Member)>, EngineError> {
+        let Some(primary) = RoleRecord::read(txn, self.log)?.primary else { return Ok(None) };
+        Ok(members(txn, self.log)?.into_iter().find(|(_, member)| primary.is_at(self.log, &member.site)))
     }
 
     /// The member at `site`, which has succeeded this cluster, as its primary.

@@ -6,6 +6,7 @@ use crate::support::TIMEOUT;
 use crate::support::auto_failover::start_witness;
 use crate::support::follow::{by_role, follow};
 use crate::support::load::{Load, check_all};
+use crate::support::operations::{list_nodes, protect, restart_all, start_sites, wait_for_findings};
 use crate::support::pair::{Pair, start_pair_with};
 use crate::support::switchover::replication;
 use crate::support::sync_replication::{CONFIG, put_eventually};
@@ -54,4 +55,21 @@ fn two_sites_and_a_witness_are_upgraded_without_a_failover() {
     clusters[0].nodes.iter_mut().for_each(Node::kill);
     put_eventually(clusters[1].active(), &operators[1], "shared/after", &json!({"v": "the failover"}));
     check_all(clusters[1].active(), &operators[1], &written);
+}
+
+#[test]
+fn one_command_upgrades_nine_nodes_without_a_failover() {
+    let released = coffer_testkit::require("released-failover", program_of("COFFER_RELEASED_FAILOVER", "73e40c8"));
+    let folder = tempfile::tempdir().unwrap();
+    let mut sites = start_sites(folder.path(), [3, 3, 3], |node| node.program.clone_from(&released));
+    protect(&sites, "10s");
+    list_nodes(folder.path(), &sites);
+    let load = Load::start("upgrade", &sites[0], &sites[0].root);
+    let (code, output, restarted) = restart_all(folder.path(), &mut sites, 9);
+    assert!(code == 0 && restarted.len() == 9, "{output}");
+    load.wait_for_writes();
+    check_all(sites[0].active(), &sites[0].root, &load.stop().written);
+    let report = wait_for_findings(sites[0].active(), &sites[0].root, &[]);
+    assert!(!report.to_string().contains("mixed_releases"), "{report}");
+    assert_eq!(status(sites[0].active())["generation"], 1);
 }
