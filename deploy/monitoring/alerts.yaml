@@ -35,13 +35,12 @@ groups:
         annotations:
           summary: "An fsync on {{ $labels.instance }} takes {{ $value }} ms: each write waits for it"
           runbook: docs/runbooks/findings.md#slow-disk
-      - alert: CofferRotationFailing
-        expr: increase(coffer_root_rotations_total{outcome!="rotated"}[15m]) > 0
-        for: 20m
+      - alert: CofferRotationMissed
+        expr: increase(coffer_root_rotations_total{outcome="missed_window"}[1h]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "A root credential of {{ $labels.job }} is not rotated: the log names its configuration"
-          runbook: docs/runbooks/findings.md#failing-rotation
+          summary: "A root credential of {{ $labels.job }} was not rotated within its window"
+          runbook: docs/runbooks/findings.md#missed-rotation
 
   # The findings of `coffer health`. The active node of each site exports those of all sites.
   - name: coffer-findings
@@ -221,6 +220,13 @@ groups:
         annotations:
           summary: "Jobs keep failing at {{ $labels.site }}"
           runbook: docs/runbooks/findings.md#job_failing
+      - alert: CofferRotationFailing
+        expr: max by (set, site, node) (coffer_health_finding{finding="rotation_failing"}) == 1
+        for: 20m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.site }} fails to rotate a credential"
+          runbook: docs/runbooks/findings.md#rotation_failing
       - alert: CofferIrrevocableLeases
         expr: max by (set, site, node) (coffer_health_finding{finding="irrevocable_leases"}) == 1
         for: 10m

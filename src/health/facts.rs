@@ -152,6 +152,8 @@ pub struct Settings {
 pub struct Work {
     /// The number of jobs that have failed, or keep failing.
     pub failing_jobs: usize,
+    /// The paths of credentials whose rotation has failed, and is retried.
+    pub failing_rotations: Vec<String>,
     /// The number of leases that can't be revoked.
     pub irrevocable_leases: usize,
     /// Whether rotations and revocations are held since a restore or a move.

@@ -122,6 +122,8 @@ kinds! {
     BackupNotReady = "backup_not_ready",
     /// A job fails.
     JobFailing = "job_failing",
+    /// A credential is not rotated.
+    RotationFailing = "rotation_failing",
     /// Leases can't be revoked.
     IrrevocableLeases = "irrevocable_leases",
     /// Rotations and revocations are held.

@@ -18,7 +18,7 @@ const FOLDERS: &[(&str, &[&str])] = &[
     ("migrate", &["base", "jobs", "access", "audit", "mounts", "node", "snapshots"]),
     ("replication", &["base", "jobs", "access", "mounts", "history", "node", "snapshots"]),
     ("audit", &["base", "mounts", "replication"]),
-    ("health", &["base", "jobs", "mounts", "history", "node", "snapshots", "replication", "audit"]),
+    ("health", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "replication", "audit"]),
     ("api", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "migrate", "replication", "audit", "health"]),
     ("pipeline", &["base", "jobs", "access", "mounts", "history", "node", "snapshots", "replication", "audit", "api"]),
 ];

@@ -162,6 +162,7 @@ impl Services {
             seal: self.seal.clone(),
             audit: self.audit.clone(),
             mounts: self.mounts.clone(),
+            leases: self.leases.clone(),
             autopilot: self.autopilot.clone(),
             auto_snapshots: self.auto_snapshots.clone(),
             replication: self.replication.clone(),

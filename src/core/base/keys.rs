@@ -559,7 +559,12 @@ pub fn lease_count_quotas() -> KeyPrefix {
 }
 /// A task for an external system, stored with the writes of its request.
 pub fn external_task(id: &str) -> RowKey {
-    RowKey::new(scope_of(id), format!("sys/intent/{id}"))
+    let scope = scope_of(id);
+    RowKey::new(scope, format!("{}{id}", external_tasks(scope).path))
+}
+/// All external tasks of a scope.
+pub fn external_tasks(scope: Scope) -> KeyPrefix {
+    KeyPrefix::new(scope, "sys/intent/")
 }
 /// Expiration queue: `due_ms` in fixed width, then the item (`lease/<id>` or `token/<hash>`).
 pub fn expiration(due_ms: u64, what: &str) -> RowKey {

@@ -14,6 +14,7 @@ use coffer_health::{Machine, Process, Report, Set, Site};
 use coffer_sdk::EngineError;
 use parking_lot::Mutex;
 
+use crate::access::lease::LeaseManager;
 use crate::audit::AuditTable;
 use crate::base::NodeContext;
 use crate::mounts::MountTable;
@@ -31,6 +32,7 @@ pub(crate) struct HealthDeps {
     pub seal: Arc<Seal>,
     pub audit: Arc<AuditTable>,
     pub mounts: Arc<MountTable>,
+    pub leases: Arc<LeaseManager>,
     pub autopilot: Arc<Autopilot>,
     pub auto_snapshots: Arc<AutoSnapshots>,
     pub replication: Arc<Replication>,

@@ -2,7 +2,8 @@
 
 use coffer_barrier::Txn;
 use coffer_health::{Expiry, Settings, Site, Work};
-use coffer_sdk::EngineError;
+use coffer_sdk::root_rotation::failing_paths;
+use coffer_sdk::{EngineError, Mount};
 
 use super::{HealthDeps, HealthReporter};
 use crate::base::{keys, portable};
@@ -15,8 +16,8 @@ use crate::node::drill::Drill;
 const ROWS_MAX: usize = 1000;
 /// A job that has failed less often may have met a failover or a restart.
 const JOB_FAILURES_MIN: u32 = 3;
-/// The number of issuers in a report: those that expire first.
-const ISSUERS_MAX: usize = 8;
+/// The number of issuers, and of failing rotations, that a site names.
+const NAMES_MAX: usize = 8;
 
 impl HealthReporter {
     pub(super) async fn own_site(&self) -> Result<Site, EngineError> {
@@ -66,7 +67,23 @@ impl HealthReporter {
         for index in portable::SCOPES.map(keys::irrevocable_leases) {
             work.irrevocable_leases += txn.stored_paths(&index, None, ROWS_MAX)?.len();
         }
+        work.failing_rotations = self.failing_rotations(txn)?;
         Ok(work)
+    }
+
+    /// Returns the paths of root credentials and static roles that this site fails to rotate.
+    fn failing_rotations(&self, txn: &mut Txn) -> Result<Vec<String>, EngineError> {
+        let may = self.deps.ctx.store.capabilities();
+        let router = self.deps.mounts.cached_router();
+        let mut rotations = self.deps.leases.failing_rotations(txn, ROWS_MAX)?;
+        for mounted in router.all().filter(|mounted| may.may_write(mounted.mount.scope)) {
+            let Some((kind, _)) = mounted.engine().filter(|(_, engine)| engine.engine().root_credential().is_some()) else { continue };
+            let mount = &mounted.mount;
+            let paths = failing_paths(&mut txn.storage(&mount.id, mount.scope, kind.local), NAMES_MAX)?;
+            rotations.extend(paths.into_iter().map(|path| (mount.id.to_string(), path)));
+        }
+        let complete = |(id, path): (String, String)| router.by_id(&id).map(|mounted| complete_path(&mounted.mount) + &path);
+        Ok(rotations.into_iter().filter_map(complete).take(NAMES_MAX).collect())
     }
 
     /// Returns the issuers that this site can replace: a secondary leaves those of shared mounts to its primary.
@@ -78,10 +95,14 @@ impl HealthReporter {
             let Some((kind, engine)) = mounted.engine() else { continue };
             let mount = &mounted.mount;
             let Ok(Some(expires)) = engine.engine().issuer_expiry(&mut txn.storage(&mount.id, mount.scope, kind.local)) else { continue };
-            issuers.push(Expiry { name: format!("{}{}", mount.namespace.path, mount.path), expires_ms: expires.0 });
+            issuers.push(Expiry { name: complete_path(mount), expires_ms: expires.0 });
         }
         issuers.sort_by_key(|issuer| issuer.expires_ms);
-        issuers.truncate(ISSUERS_MAX);
+        issuers.truncate(NAMES_MAX);
         issuers
     }
+}
+
+fn complete_path(mount: &Mount) -> String {
+    format!("{}{}", mount.namespace.path, mount.path)
 }

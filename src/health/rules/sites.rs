@@ -160,6 +160,16 @@ fn check_work(site: &Site, now_ms: u64, findings: &mut Findings) {
         let message = format!("Jobs fail at {id}: {}.", site.work.failing_jobs);
         findings.add(Kind::JobFailing, Warning, subject, message, "`coffer jobs` at that site shows their errors.");
     }
+    if !site.work.failing_rotations.is_empty() {
+        let message = format!("{id} fails to rotate {}.", site.work.failing_rotations.join(", "));
+        findings.add(
+            Kind::RotationFailing,
+            Warning,
+            subject,
+            message,
+            "Repair the external system: the log of the active node has its error.",
+        );
+    }
     if site.work.irrevocable_leases > 0 {
         let message = format!("Leases at {id} can't be revoked, so their credentials may still work: {}.", site.work.irrevocable_leases);
         findings.add(

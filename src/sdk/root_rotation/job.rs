@@ -158,6 +158,20 @@ pub fn due_paths(storage: &mut Storage<'_>, clock: &AlarmClock, limit: usize) ->
     Ok(entries.take_while(|(due, _)| clock.has_reached(Timestamp::from_secs(*due))).collect())
 }
 
+/// Returns the configurations whose last attempt has failed, among the first `limit` of the queue.
+///
+/// # Errors
+/// If storage fails.
+pub fn failing_paths(storage: &mut Storage<'_>, limit: usize) -> Result<Vec<String>, BarrierError> {
+    let mut paths = Vec::new();
+    for (_, path) in storage.list(QUEUE, &Page { after: None, limit })?.iter().filter_map(|entry| split_queue_entry(entry)) {
+        if RotationJob::load(storage, &path)?.is_some_and(|job| job.failures > 0) {
+            paths.push(path);
+        }
+    }
+    Ok(paths)
+}
+
 /// Runs the next transaction for an entry of the queue.
 ///
 /// # Errors

@@ -17,7 +17,7 @@ use serde_json::Value;
 pub use account::{AccountDirectory, AccountUser, RootAccount, ldap_servers};
 pub use initial::CredentialFields;
 pub use inventory::{StoredCredential, stored_credentials};
-pub use job::{Progress, advance, api_path, due_paths, record_failure};
+pub use job::{Progress, advance, api_path, due_paths, failing_paths, record_failure};
 
 use crate::FieldType::{Duration, Flag, Text};
 use crate::{BarrierError, Body, Call, Engine, EngineError, Field, Fields, HandlerFuture, Mount, Operation, Reply, Request, Storage};

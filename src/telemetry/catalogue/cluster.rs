@@ -8,7 +8,7 @@ pub const CLUSTER: &[Metric] = &[
     gauge(
         "coffer_health_finding",
         "0 or 1",
-        "Whether `coffer health` shows a warning or worse, by `finding`, `site` and `node`. On the active node of each site.",
+        "Whether `coffer health` shows a warning or worse, by `set`, `finding`, `site` and `node`. On the active node of each site.",
     ),
     gauge("coffer_auto_unseal_failing", "0 or 1", "Whether the last check of auto-unseal failed."),
     summary("vault.core.leadership_lost", "ms", "How long this node was active, each time that it stopped.").starting_at_zero(),

@@ -4,11 +4,13 @@ use serde_json::{Map, Value};
 
 use super::text;
 use crate::call::ApiCall;
+use crate::client::Client;
 use crate::commands::operator::client_with_dr_token;
 use crate::failure::Outcome;
 use crate::invocation::{Invocation, members_of};
 use crate::output::json::sorted;
 use crate::output::{table, value::go_text};
+use crate::survey::NodeClient;
 
 const HEADING: [&str; 11] = [
     "Site",
@@ -26,17 +28,36 @@ const HEADING: [&str; 11] = [
 
 pub(super) fn run(run: &mut Invocation) -> Outcome {
     run.expect_args(0, 0)?;
-    let response = client_with_dr_token(run)?.envelope(&ApiCall::get("sys/replication/topology").unwrapped());
-    let sets = members_of(&response.map_err(|error| error.during("Error reading the replication topology"))?.unwrap_or_default());
+    let client = client_with_dr_token(run)?;
+    let response = client.envelope(&ApiCall::get("sys/replication/topology").unwrapped());
+    let mut sets = members_of(&response.map_err(|error| error.during("Error reading the replication topology"))?.unwrap_or_default());
     if run.is_structured() {
         run.print_structured(&sorted(&Value::Object(sets)));
         return Ok(0);
     }
+    let members = sets.values_mut().filter_map(|set| set.get_mut("members")?.as_array_mut()).flatten();
+    members.filter_map(Value::as_object_mut).for_each(|member| mark_if_sealed(&client, member));
     let block = |(name, title)| sets.get(name).and_then(Value::as_object).map(|set| block(title, set));
     let blocks: Vec<String> =
         [("performance", "Performance replication"), ("dr", "DR replication")].into_iter().filter_map(block).collect();
     run.print(&if blocks.is_empty() { "Replication is disabled.".to_owned() } else { blocks.join("\n\n") });
     Ok(0)
+}
+
+/// A sealed site can't respond to the others, but its API does.
+fn mark_if_sealed(client: &Client, member: &mut Map<String, Value>) {
+    let probe = || NodeClient::new(client, &text(member, "api_address")).ok()?.probe().ok();
+    if member.contains_key("error") && probe().is_some_and(|status| status.is_sealed()) {
+        member.insert("state".to_owned(), "sealed".into());
+    }
+}
+
+fn error_line(member: &Map<String, Value>) -> String {
+    let id = text(member, "id");
+    if text(member, "state") == "sealed" {
+        return format!("{id} is sealed: coffer operator unseal -address={}", text(member, "api_address"));
+    }
+    format!("No status of {id}: {}", text(member, "error"))
 }
 
 fn block(title: &str, set: &Map<String, Value>) -> String {
@@ -54,7 +75,7 @@ fn block(title: &str, set: &Map<String, Value>) -> String {
     lines.extend(members.iter().filter_map(|member| loss_line(member)));
     lines.extend(members.iter().filter_map(|member| skew_line(member)));
     let failed = members.iter().filter(|member| member.contains_key("error"));
-    lines.extend(failed.map(|member| format!("No status of {}: {}", text(member, "id"), text(member, "error"))));
+    lines.extend(failed.map(|member| error_line(member)));
     lines.join("\n")
 }
 

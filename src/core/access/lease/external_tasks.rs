@@ -130,6 +130,18 @@ impl LeaseManager {
         Some(stored.mount_id)
     }
 
+    /// Returns the mount id and the path of each rotation that has failed, among the first `limit` tasks of this cluster.
+    pub(crate) fn failing_rotations(&self, txn: &mut Txn, limit: usize) -> Result<Vec<(String, String)>, EngineError> {
+        let mut rotations = Vec::new();
+        for id in txn.children(&keys::external_tasks(Scope::Local), None, limit)? {
+            let Some(task) = txn.get_json::<StoredExternalTask>(&keys::external_task(&id))?.filter(|task| task.failures > 0) else {
+                continue;
+            };
+            rotations.extend(self.mounts.rotated_path(&task.mount_id, &task.intent)?.map(|path| (task.mount_id, path)));
+        }
+        Ok(rotations)
+    }
+
     fn write_intent(txn: &mut Txn, id: &str, stored: &StoredExternalTask) {
         txn.put_json(keys::expiration(stored.due_ms, &format!("intent/{id}")), &true);
         txn.put_json(keys::external_task(id), stored);

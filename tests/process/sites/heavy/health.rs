@@ -6,7 +6,7 @@ use crate::support::TIMEOUT;
 use crate::support::operations::{list_nodes, run_with_keys, start_sites, wait_for_findings};
 use crate::support::sync_replication::{check, put_eventually};
 use coffer_testkit::cluster::{Cluster, Node, dr};
-use coffer_testkit::wait_until;
+use coffer_testkit::{free_ports, wait_until};
 
 #[test]
 fn faults_of_nodes_and_sites_are_findings_at_every_site() {
@@ -34,6 +34,8 @@ fn faults_of_nodes_and_sites_are_findings_at_every_site() {
     let expected = ["no_primary", "site_unreachable eu", &sealed_primary, &format!("node_sealed us {name}"), "no_failure_tolerance us"];
     let report = wait_for_findings(sites[2].active(), &sites[2].token, &expected);
     assert_eq!(report["findings"][1]["message"], "eu is sealed.");
+    let (_, topology) = sites[2].active().coffer(&["replication", "topology"], &[("VAULT_TOKEN", &sites[2].token)]);
+    assert!(topology.contains("eu is sealed: coffer operator unseal -address="), "{topology}");
     let (code, output) = run_with_keys(&sites[0].nodes[0], "", &["operator", "unseal", "-all", "-tls-skip-verify"], &keys);
     assert!(code == 1 && output.contains("only to verified nodes"), "{output}");
     let (code, output) = run_with_keys(&sites[0].nodes[0], "", &["operator", "unseal", "-all"], &keys);
@@ -43,6 +45,12 @@ fn faults_of_nodes_and_sites_are_findings_at_every_site() {
     put_eventually(sites[0].active(), &root, "sys/mounts/pki", &json!({"type": "pki"}));
     sites[0].active().put_ok("pki/root/generate/internal", &root, &json!({"common_name": "soon", "ttl": "48h", "key_type": "ec"}));
     wait_for_findings(sites[1].active(), &sites[1].token, &["issuer_expires eu"]);
+    sites[0].active().put_ok("sys/auth/ldap", &root, &json!({"type": "ldap"}));
+    let closed = format!("ldap://127.0.0.1:{}", free_ports());
+    let config = json!({"url": closed, "binddn": "cn=admin", "bindpass": "secret", "rotation_period": "10s"});
+    sites[0].active().put_ok("auth/ldap/config", &root, &config);
+    let report = wait_for_findings(sites[1].active(), &sites[1].token, &["rotation_failing eu", "issuer_expires eu"]);
+    assert_eq!(report["findings"][0]["message"], "eu fails to rotate auth/ldap/config.");
 
     sites.iter_mut().flat_map(|site| &mut site.nodes).for_each(Node::kill);
     let (code, output) = sites[0].nodes[0].coffer(&["health"], &[("VAULT_TOKEN", &root), ("VAULT_MAX_RETRIES", "0")]);
