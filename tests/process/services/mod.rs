@@ -8,6 +8,11 @@ mod database;
 mod gpg {
     mod pgp;
 }
+mod haproxy {
+    mod netns {
+        mod shipped;
+    }
+}
 mod moto {
     mod agent_clouds {
         mod aws;
