@@ -28,7 +28,7 @@ work=$(mktemp -d); trap 'rm -rf "$work"' EXIT
 
 # Writes configuration below $1 and all other files below $2, with zsh's completions in share/$3.
 install_files() { # configuration folder, prefix, zsh's folder
-  local etc=$1 usr=$2 doc=$2/share/doc/coffer
+  local etc=$1 usr=$2 doc=$2/share/doc/coffer file
   install -D -m 640 deploy/package/coffer.hcl "$etc/coffer/coffer.hcl"
   install -m 644 deploy/package/witness.hcl "$etc/coffer/witness.hcl"
   install -D "$built" "$usr/bin/coffer"
@@ -47,6 +47,7 @@ install_files() { # configuration folder, prefix, zsh's folder
   # Pages keep their folders, so that links between them work.
   find README.md CHANGELOG.md LICENSE benches docs src -type f \( -name '*.md' -o -name '*.png' -o -name LICENSE \) -exec sh -c \
     'for file; do install -D -m 644 "$file" "$0/$file"; done' "$doc" {} +
+  for file in deploy/haproxy.cfg deploy/monitoring/* deploy/kubernetes/*; do install -D -m 644 "$file" "$doc/$file"; done
   install scripts/demo.sh "$doc/demo.sh"
 }
 
