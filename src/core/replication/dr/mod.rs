@@ -26,7 +26,13 @@ pub fn is_served(operation: Operation, path: &str) -> bool {
     let below = path.strip_prefix("sys/replication/").unwrap_or_default();
     let is_status = matches!(below, "status" | "performance/status" | "dr/status" | "topology") || path == "sys/health/report";
     let is_operation = below == "dr/switchover" || below.strip_prefix("dr/secondary/").is_some_and(|operation| operation != "enable");
-    is_status || is_operation || path.strip_prefix("sys/storage/raft/").is_some_and(|below| is_raft_operation(operation, below))
+    let is_raft = path.strip_prefix("sys/storage/raft/").is_some_and(|below| is_raft_operation(operation, below));
+    is_status || is_operation || is_raft || is_scrape(operation, path)
+}
+
+/// Reports whether a request reads the metrics of a node.
+fn is_scrape(operation: Operation, path: &str) -> bool {
+    (operation, path) == (Operation::Read, "sys/metrics")
 }
 
 /// The error of a cluster that its DR secondary has replaced in the generation `by`.
@@ -65,6 +71,7 @@ mod tests {
             (Update, "sys/replication/dr/secondary/generate-operation-token/attempt"),
             (Update, "sys/storage/raft/remove-peer"),
             (Read, "sys/storage/raft/snapshot"),
+            (Read, "sys/metrics"),
         ] {
             assert!(is_served(operation, path), "{path}");
         }

@@ -1,5 +1,5 @@
 //! Authorizes calls on a DR secondary, where clients' tokens are not valid: by a DR operation token, a root token of the primary, or a
-//! batch token of the primary whose policies allow the path.
+//! batch token of the primary whose policies allow the path. Metrics also accept its service tokens, so that one token scrapes all sites.
 
 use std::fmt;
 use std::sync::Arc;
@@ -65,8 +65,11 @@ impl OperationTokens {
     fn is_allowed(&self, request: &Request, token: &Secret<String>, now: Timestamp) -> Result<bool, EngineError> {
         // Dropped uncommitted: a DR secondary writes no rows for tokens.
         let mut txn = self.context.begin().map_err(|sealed| EngineError::Unavailable(sealed.to_string()))?;
+        let is_scrape = super::is_scrape(request.operation, request.path.as_str());
         let identified = match self.tokens.identify(&mut txn, token, &request.connection, now) {
             Ok(identified) if identified.entry.is_root() || is_batch(token.expose()) => identified,
+            // A DR secondary can't count the uses of a token.
+            Ok(identified) if is_scrape && !identified.entry.is_limited => identified,
             Ok(_) | Err(TokenError::Unknown | TokenError::WrongAddress) => return Ok(false),
             Err(error) => return Err(error.into()),
         };
