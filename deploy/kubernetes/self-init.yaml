@@ -22,10 +22,21 @@ server:
   ha:
     raft:
       config: |
+        {{- with .Values.site }}
+        cluster_name = "{{ required "site.name is required" .name }}"
+        api_addr     = "https://{{ required "site.host is required" .host }}:8200"
+        site_addr    = "{{ .host }}:8201"
+        {{- end }}
+
         listener "tcp" {
           address         = "[::]:8200"
           cluster_address = "[::]:8201"
+          {{- if .Values.global.tlsDisable }}
           tls_disable     = true
+          {{- else }}
+          tls_cert_file   = "/vault/userconfig/coffer-tls/tls.crt"
+          tls_key_file    = "/vault/userconfig/coffer-tls/tls.key"
+          {{- end }}
         }
 
         storage "raft" {
@@ -33,7 +44,13 @@ server:
           {{- $name := include "vault.fullname" . }}
           {{- if gt (int .Values.server.ha.replicas) 1 }}
           {{- range until (int .Values.server.ha.replicas) }}
-          retry_join { leader_api_addr = "http://{{ $name }}-{{ . }}.{{ $name }}-internal:8200" }
+          retry_join {
+            leader_api_addr = "{{ include "vault.scheme" $ }}://{{ $name }}-{{ . }}.{{ $name }}-internal:8200"
+            {{- if not $.Values.global.tlsDisable }}
+            leader_ca_cert_file   = "/vault/userconfig/coffer-tls/ca.crt"
+            leader_tls_servername = "{{ $name }}.{{ $.Release.Namespace }}.svc"
+            {{- end }}
+          }
           {{- end }}
           {{- end }}
         }

@@ -16,17 +16,32 @@ server:
       # The pod's name, so that a pod with an empty volume replaces its predecessor.
       setNodeId: true
       config: |
+        {{- with .Values.site }}
+        cluster_name = "{{ required "site.name is required" .name }}"
+        api_addr     = "https://{{ required "site.host is required" .host }}:8200"
+        site_addr    = "{{ .host }}:8201"
+        {{- end }}
+
         listener "tcp" {
           address         = "[::]:8200"
           cluster_address = "[::]:8201"
+          {{- if .Values.global.tlsDisable }}
           tls_disable     = true
+          {{- else }}
+          tls_cert_file   = "/vault/userconfig/coffer-tls/tls.crt"
+          tls_key_file    = "/vault/userconfig/coffer-tls/tls.key"
+          {{- end }}
         }
 
         storage "raft" {
           path = "/vault/data"
           retry_join {
             auto_join        = "provider=k8s namespace={{ .Release.Namespace }} label_selector=\"app.kubernetes.io/instance={{ .Release.Name }},component=server\""
-            auto_join_scheme = "http"
+            auto_join_scheme = "{{ include "vault.scheme" . }}"
+            {{- if not .Values.global.tlsDisable }}
+            leader_ca_cert_file   = "/vault/userconfig/coffer-tls/ca.crt"
+            leader_tls_servername = "{{ include "vault.fullname" . }}.{{ .Release.Namespace }}.svc"
+            {{- end }}
           }
         }
 

@@ -2,8 +2,8 @@
 
     python3 -B tests/try_chart ROOT CHART [SCENARIO...]    called by scripts/try-image.sh, in a network namespace of its own
 
-Needs helm, kubectl, etcd, kube-apiserver and kube-controller-manager. `kubelet.py` does the work of the scheduler and the kubelet. The chart's
-injector and CSI provider don't run: `injector.py` and `csi.py` reproduce their pods and requests from their source code.
+Needs helm, kubectl, etcd, kube-apiserver, kube-controller-manager and haproxy. `kubelet.py` does the work of the scheduler and the kubelet. The
+chart's injector and CSI provider don't run: `injector.py` and `csi.py` reproduce their pods and requests from their source code.
 """
 
 import sys
@@ -12,10 +12,12 @@ import api
 import csi
 import injector
 import servers
+import sites
 
 SCENARIOS = {
     "defaults": (servers.try_defaults, "the chart's default values with Coffer's image run a server that keeps its data over a restart"),
     "join": (servers.try_join, "the chart's own Raft configuration forms a cluster with `raft join`"),
+    "sites": (sites.try_sites, "sites.yaml forms three sites with TLS, which fail over through their outer addresses"),
     "cluster": (servers.try_cluster, "values.yaml forms a cluster of three pods, which restart without SIGKILL"),
     "injector": (injector.try_injector, "the injector's containers write secrets, pass on leases, revoke their token and stop"),
     "csi": (csi.try_csi, "the agent of the CSI provider forwards and caches logins and reads"),

@@ -5,7 +5,9 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 ROOT, CHART = Path(sys.argv[1]).resolve(), sys.argv[2]
@@ -14,7 +16,7 @@ HOST, TOKEN, NAMESPACE = "10.244.0.1", "of-the-admin", "secrets"
 URL, CERTIFICATE, KUBECONFIG = f"https://{HOST}:6443", WORK / "apiserver.crt", WORK / "kubeconfig"
 
 
-def run(*command, **options):
+def run(*command: str, **options: Any) -> str:
     """Runs a command and returns its output. Fails with the output."""
     result = subprocess.run(command, text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE, **options)
     if result.returncode != 0:
@@ -22,12 +24,12 @@ def run(*command, **options):
     return result.stdout
 
 
-def daemon(log, *command):
+def daemon(log: Path | str, *command: str) -> subprocess.Popen[bytes]:
     with open(log, "w") as output:
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
 
 
-def wait(what, ready, seconds=60):
+def wait(what: str, ready: Callable[[], Any], seconds: int = 60) -> Any:
     """Waits until `ready` returns a true value, and returns that value."""
     deadline, last = time.monotonic() + seconds, None
     while time.monotonic() < deadline:
@@ -40,15 +42,15 @@ def wait(what, ready, seconds=60):
     raise RuntimeError(f"timed out: {what}: {last}")
 
 
-def kubectl(*arguments, **options):
+def kubectl(*arguments: str, **options: Any) -> str:
     return run("kubectl", f"--kubeconfig={KUBECONFIG}", f"--cache-dir={WORK}/cache", "-n", NAMESPACE, *arguments, **options)
 
 
-def helm(*arguments):
+def helm(*arguments: str) -> str:
     return run("helm", f"--kubeconfig={KUBECONFIG}", "-n", NAMESPACE, *arguments)
 
 
-def get(kind, *arguments):
+def get(kind: str, *arguments: str) -> Any:
     return json.loads(kubectl("get", kind, *arguments, "-o", "json"))
 
 

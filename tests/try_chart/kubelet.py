@@ -13,6 +13,7 @@ import shutil
 import signal
 import time
 from pathlib import Path
+from typing import Any
 
 from api import CERTIFICATE, DEPLOY, HOST, NAMESPACE, ROOT, WORK, daemon, get, kubectl, run, wait
 
@@ -20,17 +21,18 @@ IMAGE_ENV = dict(re.findall(r"^ENV (\w+)=(.*)$", (DEPLOY / "package/Containerfil
 HOSTS, ADDRESSES, NUMBERS = WORK / "hosts", {}, itertools.count(1)
 
 
-def resolve(name, ip):
-    """Makes `name` resolve to `ip` in all pods, instead of the cluster's DNS and services."""
-    ADDRESSES[name] = ip
-    HOSTS.write_text("".join(f"{ip} {name}\n" for name, ip in {"localhost": "127.0.0.1", **ADDRESSES}.items()))
+def resolve(name: str, ip: str, hosts: Path = HOSTS) -> None:
+    """Makes `name` resolve to `ip` in all pods with the file `hosts`, instead of the cluster's DNS and services."""
+    addresses = ADDRESSES.setdefault(hosts, {"localhost": "127.0.0.1"})
+    addresses[name] = ip
+    hosts.write_text("".join(f"{ip} {name}\n" for name, ip in addresses.items()))
 
 
 class Pod:
     """A pod of the API with its network and volumes. Containers start with `start`."""
 
-    def __init__(self, name):
-        number = next(NUMBERS)
+    def __init__(self, name: str, hosts: Path = HOSTS) -> None:
+        number, self.hosts = next(NUMBERS), hosts
         self.name, self.ip, self.folder, self.containers = name, f"10.244.1.{number}", WORK / "pods" / name, []
         # Without a node, the API would delete the pod without a grace period.
         binding = {"apiVersion": "v1", "kind": "Binding", "metadata": {"name": name}, "target": {"kind": "Node", "name": "here"}}
@@ -47,9 +49,9 @@ class Pod:
         run("ip", "link", "set", f"veth{number}", "master", "br0", "up")
         for change in (["addr", "add", f"{self.ip}/16", "dev", "eth0"], ["link", "set", "eth0", "up"], ["link", "set", "lo", "up"]):
             run("nsenter", "-t", str(self.net.pid), "--net", "ip", *change)
-        resolve(f"{name}.{self.spec['subdomain']}" if "subdomain" in self.spec else name, self.ip)
+        resolve(f"{name}.{self.spec['subdomain']}" if "subdomain" in self.spec else name, self.ip, hosts)
 
-    def report(self, is_ready):
+    def report(self, is_ready: bool) -> None:
         conditions = [{"type": "Ready", "status": str(is_ready)}]
         status = {"phase": "Running", "podIP": self.ip, "podIPs": [{"ip": self.ip}], "hostIP": HOST, "conditions": conditions}
         kubectl("patch", "pod", self.name, "--subresource=status", "--type=merge", "-p", json.dumps({"status": status}))
@@ -64,22 +66,22 @@ class Pod:
         if "configMap" in volume:
             files = get("configmap", volume["configMap"]["name"])["data"]
         elif "secret" in volume:
-            files = {name: base64.b64decode(data).decode() for name, data in get("secret", volume["secret"]["secretName"])["data"].items()}
+            files = {name: base64.b64decode(data) for name, data in get("secret", volume["secret"]["secretName"])["data"].items()}
         elif "projected" in volume:
             files = {"token": self.account_token(), "ca.crt": CERTIFICATE.read_text(), "namespace": NAMESPACE}
-        for name, text in files.items():
-            (folder / name).write_text(text)
+        for name, content in files.items():
+            (folder / name).write_bytes(content if isinstance(content, bytes) else content.encode())
 
     def account_token(self, *options):
         account = self.spec["serviceAccountName"]
         return kubectl("create", "token", account, "--bound-object-kind=Pod", f"--bound-object-name={self.name}", *options).strip()
 
-    def start(self, name):
+    def start(self, name: str) -> "Container":
         spec = next(spec for spec in self.spec.get("initContainers", []) + self.spec["containers"] if spec["name"] == name)
         self.containers.append(Container(self, spec))
         return self.containers[-1]
 
-    def delete(self):
+    def delete(self) -> None:
         """Deletes the pod. Each running container must end with code 0 within the grace period."""
         kubectl("delete", "pod", self.name, "--wait=false")
         deadline = time.monotonic() + self.spec["terminationGracePeriodSeconds"]
@@ -92,7 +94,7 @@ class Pod:
 class Container:
     """A running container."""
 
-    def __init__(self, pod, spec):
+    def __init__(self, pod: Pod, spec: Any) -> None:
         self.pod, self.spec, self.log = pod, spec, pod.folder / f"{spec['name']}.log"
         self.security = {**pod.spec["securityContext"], **spec.get("securityContext", {})}
         steps = [["mount", "--bind", ROOT, ROOT], ["mount", "-t", "proc", "proc", ROOT / "proc"]]
@@ -113,7 +115,7 @@ class Container:
         )
 
     def mounts(self):
-        yield HOSTS, "/etc/hosts", False
+        yield self.pod.hosts, "/etc/hosts", False
         for mount in self.spec["volumeMounts"]:
             yield self.pod.folder / mount["name"] / mount.get("subPath", ""), mount["mountPath"], mount.get("readOnly", False)
 
@@ -137,7 +139,7 @@ class Container:
         """Returns the id of the container's first process, outside of the container."""
         return int(Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().split()[0])
 
-    def execute(self, *command, **options):
+    def execute(self, *command: str, **options: Any) -> str:
         """`kubectl exec`."""
         return run("nsenter", "-t", str(self.pid()), "--mount", "--pid", "--net", *self.inside(list(command)), **options)
 
