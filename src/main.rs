@@ -7,17 +7,6 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Number of mimalloc's option `purge_delay`, which the bindings don't name: milliseconds until freed memory is returned to the system.
-const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
-
-/// Never returns freed memory to the system, unless `MIMALLOC_PURGE_DELAY` is set. Returning it after the default of one second, and
-/// clearing it again for the next batch, took a tenth of all processor time under load.
-#[expect(unsafe_code, reason = "the allocator is set up through a function of C")]
-fn keep_freed_memory() {
-    // SAFETY: sets a number in the allocator's option table, before any thread is started. Unknown options are ignored.
-    unsafe { libmimalloc_sys::mi_option_set_default(PURGE_DELAY, -1) }
-}
-
 /// Disables huge pages, unless `MIMALLOC_ALLOW_THP` is set: the kernel clears a huge page at once, which blocks the thread for
 /// milliseconds.
 #[cfg(target_os = "linux")]
@@ -29,7 +18,7 @@ fn use_small_pages() {
 }
 
 fn main() -> ExitCode {
-    keep_freed_memory();
+    coffer::server::keep_freed_memory();
     coffer_types::set_commit(env!("COFFER_COMMIT"));
     let mut args = Vec::new();
     for (at, arg) in std::env::args_os().enumerate() {
@@ -60,16 +49,5 @@ fn main() -> ExitCode {
             };
             coffer::cli::run(args, local)
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    #[expect(unsafe_code, reason = "the allocator is asked through a function of C")]
-    fn the_option_number_belongs_to_purge_delay() {
-        // SAFETY: reads a number in the allocator's option table.
-        let before = unsafe { libmimalloc_sys::mi_option_get(super::PURGE_DELAY) };
-        assert_eq!(before, 1000, "no other option has this default, so the allocator has renumbered its options");
     }
 }

@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::response::HttpResponse;
 use coffer_sdk::ByteStream;
-use coffer_types::limits::{BODIES_KIB_MAX, BODY_BYTES_DISCARDED, BODY_BYTES_FREE};
+use coffer_types::limits::{BODY_BYTES_DISCARDED, BODY_BYTES_FREE};
 
 /// How long the rest of a rejected body is received.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,9 +26,12 @@ pub trait RequestBody: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Syn
 
 impl<B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + Unpin + 'static> RequestBody for B {}
 
-/// Free memory for large bodies, in KiB, shared by all listeners of a node.
+/// Memory for large bodies, shared by all listeners of a node and the requests that other nodes forward to it.
 #[derive(Clone, Debug)]
-pub struct BodyBudget(Arc<Semaphore>);
+pub struct BodyBudget {
+    free_kib: Arc<Semaphore>,
+    total_kib: usize,
+}
 
 /// A body with its share of the memory budget, which is released on drop.
 pub struct ReadBody {
@@ -38,13 +41,12 @@ pub struct ReadBody {
     pub room: Option<OwnedSemaphorePermit>,
 }
 
-impl Default for BodyBudget {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(BODIES_KIB_MAX)))
-    }
-}
-
 impl BodyBudget {
+    /// Creates a budget of `total_kib` KiB. A body that needs more than that takes all of it.
+    pub fn new(total_kib: usize) -> Self {
+        Self { free_kib: Arc::new(Semaphore::new(total_kib)), total_kib }
+    }
+
     /// Receives `body`, if it has at max `max` bytes and arrives within `time_limit`.
     pub async fn take(
         &self,
@@ -82,20 +84,26 @@ impl BodyBudget {
                 false => HttpResponse::error(400, "the request body could not be read"),
             })?;
             let Ok(part) = frame.into_data() else { continue };
-            // Counted twice: as received, and as parsed.
-            let needed = (2 * (bytes.len() + part.len()).saturating_sub(BODY_BYTES_FREE)).div_ceil(1024).min(BODIES_KIB_MAX);
-            let missing = needed.saturating_sub(room.as_ref().map_or(0, OwnedSemaphorePermit::num_permits));
-            if missing > 0 {
-                let missing = u32::try_from(missing).map_err(|_| too_large(max))?;
-                let more = self.0.clone().try_acquire_many_owned(missing).map_err(|_| too_many())?;
-                match &mut room {
-                    Some(room) => room.merge(more),
-                    None => room = Some(more),
-                }
-            }
+            self.reserve(bytes.len() + part.len(), &mut room)?;
             bytes = if bytes.is_empty() { part } else { joined(bytes, &part) };
         }
         Ok(ReadBody { bytes, room })
+    }
+
+    /// Extends `share` to that of a body of `bytes` bytes.
+    pub fn reserve(&self, bytes: usize, share: &mut Option<OwnedSemaphorePermit>) -> Result<(), HttpResponse> {
+        // Counted twice: as received, and as parsed.
+        let needed = (2 * bytes.saturating_sub(BODY_BYTES_FREE)).div_ceil(1024).min(self.total_kib);
+        let missing = needed.saturating_sub(share.as_ref().map_or(0, OwnedSemaphorePermit::num_permits));
+        if missing > 0 {
+            let missing = u32::try_from(missing).map_err(|_| too_many())?;
+            let more = self.free_kib.clone().try_acquire_many_owned(missing).map_err(|_| too_many())?;
+            match share {
+                Some(share) => share.merge(more),
+                None => *share = Some(more),
+            }
+        }
+        Ok(())
     }
 }
 
@@ -171,7 +179,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_body_is_bounded() {
-        let body_budget = BodyBudget::default();
+        let body_budget = BodyBudget::new(1024);
         assert_eq!(take(&body_budget, 100, 100).await.unwrap().bytes.len(), 100);
         assert_eq!(take(&body_budget, 101, 100).await.err(), Some(413));
         let headers = HeaderMap::from_iter([
@@ -194,7 +202,7 @@ mod tests {
             let body = futures::stream::iter(vec![part; parts]).map(Ok::<_, io::Error>).inspect(move |_| {
                 counted.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             });
-            let taken = BodyBudget::default().take(&HeaderMap::new(), streamed(body), 100, LONG).await;
+            let taken = BodyBudget::new(1024).take(&HeaderMap::new(), streamed(body), 100, LONG).await;
             assert_eq!(taken.err().map(|response| response.status), Some(413));
             read.load(std::sync::atomic::Ordering::Relaxed)
         };
@@ -213,7 +221,7 @@ mod tests {
 
     #[tokio::test]
     async fn large_bodies_together_are_bounded_and_small_ones_pass_all_the_same() {
-        let body_budget = BodyBudget(Arc::new(Semaphore::new(200)));
+        let body_budget = BodyBudget::new(200);
         let max = BODY_BYTES_FREE + 100 * 1024;
         let held = take(&body_budget, max, max).await.unwrap();
         assert_eq!(take(&body_budget, BODY_BYTES_FREE + 1, max).await.err(), Some(503));

@@ -55,6 +55,8 @@ const STREAMS_MAX: u32 = 128;
 /// Limits of a listener.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
+    /// Most connections.
+    pub connections: usize,
     /// Largest body, in bytes.
     pub body_bytes: usize,
     /// Limits for tokens and JSON.
@@ -74,6 +76,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
+            connections: API_CONNECTIONS_MAX,
             body_bytes: BODY_BYTES_MAX,
             shape: ShapeLimits::default(),
             header_timeout: Duration::from_secs(10),
@@ -169,7 +172,7 @@ impl BoundListener {
     pub async fn run(self, api: Api, stop: CancellationToken) {
         let silence = api.core.options().silence.clone();
         let api = api.with_redactions(&self.redactions);
-        let connection_limit = ConnectionLimit::new(API_CONNECTIONS_MAX);
+        let connection_limit = ConnectionLimit::new(self.limits.connections);
         let not_accepted = LogRateLimit::default();
         let graceful = GracefulShutdown::new();
         loop {

@@ -51,11 +51,13 @@ pub struct Options {
     pub ui: bool,
     /// Time limit for a request.
     pub max_request_duration: Duration,
+    /// Memory for large request bodies, in KiB.
+    pub bodies_kib: usize,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { ui: false, max_request_duration: Duration::from_secs(90) }
+        Self { ui: false, max_request_duration: Duration::from_secs(90), bodies_kib: coffer_types::limits::BODIES_KIB_MAX }
     }
 }
 
@@ -97,8 +99,8 @@ impl Api {
     pub fn new(core: Arc<Core>, options: Options) -> Self {
         Self {
             core,
+            body_budget: BodyBudget::new(options.bodies_kib),
             options: Arc::new(options),
-            body_budget: BodyBudget::default(),
             outage: Arc::default(),
             ui: Arc::default(),
             metrics: Arc::default(),
@@ -325,7 +327,11 @@ impl Api {
 #[async_trait]
 impl RequestServer for Api {
     async fn serve(&self, request: RawRequest) -> Option<RawResponse> {
-        Some(Arc::new(self.clone()).respond(request, RequestSource::Node, ()).await).filter(|response| response.status != UNSERVED)
+        let mut share = None;
+        if let Err(response) = self.body_budget.reserve(request.body.len(), &mut share) {
+            return Some(response.into_raw());
+        }
+        Some(Arc::new(self.clone()).respond(request, RequestSource::Node, share).await).filter(|response| response.status != UNSERVED)
     }
 }
 

@@ -3,6 +3,8 @@
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::stat::{Mode, umask};
 
+use super::cgroup::Cgroup;
+
 /// Applies all protections. Failures are logged and not fatal.
 pub fn apply() {
     if let Err(error) = setrlimit(Resource::RLIMIT_CORE, 0, 0) {
@@ -15,7 +17,7 @@ pub fn apply() {
     // RocksDB creates files with default permissions, and the operator may have created the folder.
     umask(Mode::S_IRWXG | Mode::S_IRWXO);
     raise_open_files();
-    if has_swap() {
+    if has_swap() && !Cgroup::current().is_some_and(|cgroup| cgroup.forbids_swap()) {
         tracing::warn!("this machine has swap: secrets may be written to disk in clear, unless swap is encrypted");
     }
 }

@@ -6,6 +6,7 @@ pub mod assembly;
 mod banner;
 #[cfg(test)]
 mod certificate_expiry_tests;
+mod cgroup;
 #[cfg(feature = "chaos")]
 mod chaos;
 pub mod config;
@@ -22,6 +23,7 @@ mod hsm;
 mod http_proxy;
 mod join_client;
 mod kubernetes_api;
+mod memory;
 mod migrate;
 mod node;
 mod recover;
@@ -47,14 +49,17 @@ use anyhow::Context;
 use futures::FutureExt as _;
 
 use args::Args;
+use cgroup::Cgroup;
 use config::{Config, StorageKind};
 use dev::DevMode;
+use memory::MemoryBudget;
 use node::Node;
 use signals::{SignalAction, Signals};
 use systemd::State;
 use temp_folder::TempFolder;
 
 pub use diagnose::diagnose;
+pub use memory::keep_freed_memory;
 pub use migrate::translate_backup;
 pub use recover::recover;
 pub use verify::verify_snapshot;
@@ -142,12 +147,15 @@ fn prepare(args: &Args, env: &dyn Fn(&str) -> Option<String>) -> anyhow::Result<
     for flag in &args.without_effect {
         tracing::warn!(flag, "this flag has no effect here");
     }
+    config.memory = MemoryBudget::new(config.memory_limit, Cgroup::current().and_then(|cgroup| cgroup.memory_limit()));
+    config.listeners.iter_mut().for_each(|listener| config.memory.limit_request_size(listener));
     Ok(ServerSetup { config, logs, dev, memory })
 }
 
 /// The configuration has been checked.
 fn serve(args: &Args, prepared: ServerSetup, env: &dyn Fn(&str) -> Option<String>) -> anyhow::Result<()> {
     hardening::apply();
+    prepared.config.memory.apply();
     coffer_raft::install_panic_abort();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().context("start the runtime")?;
     let ended = runtime.block_on(run(args, &prepared, env));

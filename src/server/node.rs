@@ -2,7 +2,7 @@
 //!
 //! Order: ports, so that an occupied port fails early; data folder, Raft, core, listeners.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use super::data_folder::DataFolder;
 use super::downgrade_guard;
 use super::gauges::Gauges;
 use super::join_client::{HttpJoinClient, api_host};
+use super::memory::MemoryBudget;
 use super::registration::consul::ConsulRegistry;
 use super::registration::{self, Registry};
 use super::replication::HttpPrimaryApi;
@@ -27,7 +28,7 @@ use coffer_crypto::entropy::OsEntropy;
 use coffer_http::{Api, BoundListener, Limits, Redaction, TlsFiles, TlsIdentity};
 use coffer_raft::Consensus;
 use coffer_replication::RetentionPolicy;
-use coffer_storage::{RocksOptions, RocksStore, StateStore};
+use coffer_storage::{RocksStore, StateStore};
 use coffer_types::{Clock, NodeId, SystemClock};
 
 /// File in the data folder for audit records of operators if no audit device works.
@@ -85,8 +86,8 @@ impl Node {
         super::self_init::discard_incomplete(folder.path()).context("discard an incomplete self-initialization")?;
         let name = folder.node_name(storage.node_id.as_deref())?;
         let me = raft::Member { name: name.clone(), cluster_addr: addresses.cluster.clone(), api_addr: addresses.api.clone() };
-        let state: PathBuf = folder.path().join("state");
-        let store = tokio::task::spawn_blocking(move || RocksStore::open(RocksOptions::new(state))).await?.context("open the state")?;
+        let state = config.memory.rocks_options(folder.path().join("state"));
+        let store = tokio::task::spawn_blocking(move || RocksStore::open(state)).await?.context("open the state")?;
         let store = Arc::new(store);
         let identity = Arc::new(aged(NodeIdentity::open(folder.path()).context("read node-identity.json")?));
 
@@ -125,6 +126,7 @@ impl Node {
             api: http::Options {
                 ui: config.ui,
                 max_request_duration: config.listeners.iter().map(|listener| config.request_duration(listener)).max().unwrap_or_default(),
+                bodies_kib: config.memory.bodies_kib(),
             },
         };
         let assembly = Assembly::start(deps).await.context("start raft")?;
@@ -251,7 +253,7 @@ impl Node {
 async fn bind(config: &Config, tls: &[Option<Arc<TlsIdentity>>]) -> anyhow::Result<Vec<BoundListener>> {
     let mut listeners = Vec::new();
     for (listener, tls) in config.listeners.iter().zip(tls) {
-        let bound = BoundListener::bind(&listener.address, tls.clone(), limits(listener)).await?;
+        let bound = BoundListener::bind(&listener.address, tls.clone(), limits(listener, config.memory)).await?;
         let bound = bound.with_forwarded_for(listener.forwarded_for.clone()).with_redactions(listener.redactions.clone());
         listeners.push(bound.with_proxy_protocol(listener.proxy_protocol.clone()).with_chroot_namespace(&listener.chroot_namespace));
     }
@@ -323,8 +325,9 @@ fn tune(options: &mut raft::RaftConfig, storage: &StorageConfig) {
     options.election_timeout.1 *= multiplier;
 }
 
-fn limits(listener: &Listener) -> Limits {
+fn limits(listener: &Listener, memory: MemoryBudget) -> Limits {
     Limits {
+        connections: memory.connections(),
         body_bytes: usize::try_from(listener.max_request_bytes).unwrap_or(usize::MAX),
         shape: listener.shape,
         header_timeout: listener.read_header_timeout,

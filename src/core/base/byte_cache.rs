@@ -2,12 +2,21 @@
 
 use std::fmt;
 use std::hash::Hash;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quick_cache::unsync::Cache;
 use quick_cache::{Equivalent, Weighter};
 
 /// Bytes of a usual key, and of the bookkeeping for an entry.
 const ENTRY_BYTES: usize = 256;
+
+/// Thousandths of its full capacity that a new cache gets. A static, because a memory limit applies to the process.
+static CAPACITY_PERMILLE: AtomicUsize = AtomicUsize::new(1000);
+
+/// Limits each [`ByteCache`] that is created afterwards to `permille` thousandths of its full capacity.
+pub fn scale_byte_caches(permille: usize) {
+    CAPACITY_PERMILLE.store(permille, Ordering::Relaxed);
+}
 
 #[derive(Clone)]
 struct StoredWeight;
@@ -23,8 +32,9 @@ pub struct ByteCache<K, V, const MIB: usize>(Cache<K, (usize, V), StoredWeight>)
 
 impl<K: Eq + Hash, V, const MIB: usize> Default for ByteCache<K, V, MIB> {
     fn default() -> Self {
-        let estimated_entries = MIB * 1024;
-        Self(Cache::with_weighter(estimated_entries, MIB as u64 * 1024 * 1024, StoredWeight))
+        let kib = MIB * 1024 * CAPACITY_PERMILLE.load(Ordering::Relaxed) / 1000;
+        // An entry has about 1 KiB.
+        Self(Cache::with_weighter(kib, kib as u64 * 1024, StoredWeight))
     }
 }
 

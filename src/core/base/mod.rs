@@ -31,7 +31,7 @@ pub mod row_locks;
 mod row_value;
 
 pub use active_node_service::{ActiveNodeService, BackgroundTask, LoopService, StartError};
-pub use byte_cache::{ByteCache, text_bytes};
+pub use byte_cache::{ByteCache, scale_byte_caches, text_bytes};
 pub use change_log::ChangeLog;
 pub use coffer_barrier::Placement;
 pub use coffer_raft::CommitError;

@@ -30,6 +30,7 @@ pub use storage::{StorageConfig, StorageKind};
 pub use coffer_config_file::{ConfigError, is_empty_folder};
 
 use super::kubernetes_api::KubernetesApi;
+use super::memory::MemoryBudget;
 use coffer_config_file::{self as config_file, Log, Shape};
 use coffer_core::UnauthenticatedAccess;
 use coffer_core::node::seal::UnsealerSet;
@@ -138,6 +139,10 @@ pub struct Config {
     pub disable_linearizable_reads: bool,
     /// Setting `max_concurrent_requests`; zero for the default.
     pub max_concurrent_requests: u64,
+    /// Setting `memory_limit`, in bytes.
+    pub memory_limit: Option<u64>,
+    /// `memory_limit` and the limit of the container, combined when a server starts.
+    pub(super) memory: MemoryBudget,
     /// Settings of external plugins.
     pub plugins: coffer_plugin::HostConfig,
     /// Stanzas `kms_library`, and the setting `cloud_identity_namespaces`.
@@ -181,6 +186,8 @@ impl Default for Config {
             disable_performance_standby: false,
             disable_linearizable_reads: false,
             max_concurrent_requests: 0,
+            memory_limit: None,
+            memory: MemoryBudget::default(),
             plugins: coffer_plugin::HostConfig::default(),
             host_access: Default::default(),
             has_metrics: true,

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use super::{Config, ConfigError, StorageKind, initialize, listener, lockout, registration, seal, storage};
 use crate::server::kubernetes_api::KubernetesApi;
+use crate::server::memory;
 use coffer_config_file::{Stanza, StanzaReader, fill_address, unknown};
 use coffer_core::base::KmsLibrary;
 use coffer_types::parse_lenient_bool;
@@ -34,6 +35,7 @@ pub fn merge(config: &mut Config, file: &str, root: &Stanza) -> Result<(), Confi
     put(&mut config.disable_performance_standby, fields.flag("disable_performance_standby")?);
     put(&mut config.disable_linearizable_reads, fields.flag("disable_linearizable_reads")?);
     put(&mut config.max_concurrent_requests, fields.number("max_concurrent_requests")?);
+    set(&mut config.memory_limit, memory_limit(&mut fields, file, root)?);
     for name in fields.texts("enable_unauthenticated_access")? {
         match name.as_str() {
             "generate-root" => config.unauthenticated_access.generate_root = true,
@@ -98,6 +100,16 @@ pub fn set<T>(into: &mut Option<T>, value: Option<T>) {
 pub fn put<T>(into: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *into = value;
+    }
+}
+
+fn memory_limit(fields: &mut StanzaReader<'_>, file: &str, root: &Stanza) -> Result<Option<u64>, ConfigError> {
+    match fields.bytes("memory_limit")? {
+        Some(bytes) if bytes < memory::LIMIT_MIN => {
+            let line = root.fields.iter().find(|field| field.name == "memory_limit").map_or(root.line, |field| field.line);
+            Err(ConfigError::at(file, line, format!("memory_limit is {bytes} bytes, the minimum is \"{}MiB\"", memory::LIMIT_MIN >> 20)))
+        }
+        limit => Ok(limit),
     }
 }
 
@@ -244,6 +256,15 @@ user_lockout "all" { lockout_threshold = 3 }
 service_registration "consul" { address = "https://10.0.0.9:8501/" service_tags = "Eu, west" service_address = "" service_meta { a = "b" } }
 frobnicate = 1
 "#;
+
+    #[test]
+    fn a_memory_limit_below_the_minimum_is_an_error() {
+        assert_eq!(read("memory_limit = \"256MiB\"").unwrap().memory_limit, Some(256 << 20));
+        for (value, bytes) in [("\"256mb\"", 256_000_000), ("512", 512), ("0", 0)] {
+            let error = read(&format!("ui = true\nmemory_limit = {value}")).unwrap_err().to_string();
+            assert_eq!(error, format!("c.hcl:2: memory_limit is {bytes} bytes, the minimum is \"256MiB\""));
+        }
+    }
 
     #[test]
     fn parses_a_complete_file() {

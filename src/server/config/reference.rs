@@ -51,6 +51,11 @@ pub const STANZAS: &[StanzaKeys] = &[
                 "Short requests that run at the same time, while others [queue](../concepts/overload.md). 0: 64 for each core",
             ),
             key(
+                "memory_limit",
+                "",
+                "[Memory](sizing.md#memory) that caches and buffers are sized for, at least `256MiB`. Default and maximum: the limit of the container",
+            ),
+            key(
                 "disable_linearizable_reads",
                 "false",
                 "A standby serves reads without a message to the active node. They may miss the last writes: a revoked token stays valid until this node has applied the revocation",

@@ -25,6 +25,7 @@ mod heavy {
     mod gates;
     mod health;
     mod restart;
+    mod memory;
     mod undo;
 }
 mod histories;
