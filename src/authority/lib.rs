@@ -1,0 +1,286 @@
+//! Certificates of the API for sets that `coffer setup` has created.
+//!
+//! The operator keeps the root. Each invitation has an intermediate authority that is constrained to the invited hosts. All keys are ECDSA
+//! P-256, which browsers accept.
+//! Not here: certificates of the cluster port (`coffer_crypto::cert`), the engine `pki`.
+
+mod address;
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use rcgen::{
+    BasicConstraints, CertificateParams, CidrSubnet, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, NameConstraints, SanType, SerialNumber, SubjectPublicKeyInfo, date_time_ymd,
+};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+
+pub use address::{INVITED_NODES_MAX, NodeAddress, check_site_id};
+use coffer_types::{Secret, Timestamp, Ttl, pem};
+
+const DAY_SECS: u64 = 24 * 3600;
+const ROOT_LIFE: Ttl = Ttl(20 * 365 * DAY_SECS);
+/// Lifetime of a node's certificate.
+pub const NODE_LIFE: Ttl = Ttl(90 * DAY_SECS);
+/// A certificate is renewed once it has less time left. A node can stay sealed for this long.
+const RENEWAL_MARGIN: Duration = Duration::from_secs(60 * DAY_SECS);
+/// Certificates begin this much earlier, for clients with slow clocks.
+const CLOCK_SKEW: Duration = Duration::from_secs(3600);
+
+/// File in the data folder with the certificate that a node renews, and its chain.
+pub const NODE_CERT_FILE: &str = "api.crt";
+
+/// Error of a certificate or key. The text contains no key material.
+#[derive(Debug, thiserror::Error)]
+pub enum AuthorityError {
+    /// A certificate or key can't be created.
+    #[error("cannot create a certificate: {0}")]
+    Create(#[from] rcgen::Error),
+    /// The named input is damaged.
+    #[error("the {0} is invalid")]
+    Invalid(&'static str),
+    /// The key belongs to another certificate.
+    #[error("the authority's key does not belong to its certificate")]
+    KeyMismatch,
+    /// The system has no random numbers.
+    #[error("no randomness: {0}")]
+    Random(getrandom::Error),
+}
+
+/// A certificate authority with its private key.
+#[derive(Clone, Debug)]
+pub struct Authority {
+    certificate: String,
+    key: Secret<String>,
+    not_after: Timestamp,
+    is_root: bool,
+}
+
+impl Authority {
+    /// Generates the root of a set.
+    ///
+    /// # Errors
+    /// See [`AuthorityError`].
+    pub fn generate_root(now: Timestamp) -> Result<Self, AuthorityError> {
+        let key = KeyPair::generate()?;
+        let params = authority_params("Coffer root", 1, now, now.plus(ROOT_LIFE))?;
+        Self::from_pem(params.self_signed(&key)?.pem(), Secret::new(key.serialize_pem()))
+    }
+
+    /// Reads an authority.
+    ///
+    /// # Errors
+    /// If the certificate is no authority's, or the key belongs to another one.
+    pub fn from_pem(certificate: String, key: Secret<String>) -> Result<Self, AuthorityError> {
+        let pair = key_pair(&key)?;
+        let (not_after, is_root) = inspect(&certificate, |parsed| {
+            if !parsed.is_ca() {
+                return Err(AuthorityError::Invalid("authority's certificate"));
+            }
+            if parsed.public_key().subject_public_key.data != pair.public_key_raw() {
+                return Err(AuthorityError::KeyMismatch);
+            }
+            Ok((not_after(parsed), parsed.subject() == parsed.issuer()))
+        })?;
+        Ok(Self { certificate, key, not_after, is_root })
+    }
+
+    /// Returns the certificate in PEM.
+    pub fn certificate(&self) -> &str {
+        &self.certificate
+    }
+
+    /// Returns the private key in PEM.
+    pub fn key(&self) -> &Secret<String> {
+        &self.key
+    }
+
+    /// Generates an intermediate authority whose certificates are valid only for servers at the hosts of `nodes`.
+    ///
+    /// # Errors
+    /// See [`AuthorityError`].
+    pub fn generate_intermediate(&self, site: &str, nodes: &[NodeAddress], now: Timestamp) -> Result<Self, AuthorityError> {
+        let ip_subtree = |ip: IpAddr| GeneralSubtree::IpAddress(CidrSubnet::from_addr_prefix(ip, if ip.is_ipv4() { 32 } else { 128 }));
+        // A type of name without any subtree is unconstrained, so each type gets one that matches no server.
+        let mut permitted_subtrees = vec![GeneralSubtree::DnsName("invalid".to_owned()), ip_subtree([0, 0, 0, 0].into())];
+        for host in nodes.iter().map(NodeAddress::host) {
+            permitted_subtrees.push(host.parse().map_or_else(|_| GeneralSubtree::DnsName(host.to_owned()), ip_subtree));
+        }
+        let mut params = authority_params(&format!("Coffer site {site:.32}"), 0, now, self.not_after)?;
+        params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        params.use_authority_key_identifier_extension = true;
+        let key = KeyPair::generate()?;
+        Self::from_pem(params.signed_by(&key, &self.issuer()?)?.pem(), Secret::new(key.serialize_pem()))
+    }
+
+    /// Issues the certificate of a node for a public key in PEM. Returns it with its chain below the root.
+    ///
+    /// # Errors
+    /// See [`AuthorityError`].
+    pub fn issue(&self, host: &str, public_key: &str, now: Timestamp) -> Result<String, AuthorityError> {
+        let block = pem::first_block(public_key.as_bytes()).ok();
+        let public_key =
+            block.and_then(|block| SubjectPublicKeyInfo::from_der(&block.der).ok()).ok_or(AuthorityError::Invalid("public key"))?;
+        // Some clients apply name constraints to a common name that looks like a host.
+        let mut params = params("Coffer node", now, now.plus(NODE_LIFE).min(self.not_after))?;
+        params.subject_alt_names = vec![match host.parse() {
+            Ok(ip) => SanType::IpAddress(ip),
+            Err(_) => SanType::DnsName(host.try_into()?),
+        }];
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        params.use_authority_key_identifier_extension = true;
+        let certificate = params.signed_by(&public_key, &self.issuer()?)?.pem();
+        Ok(if self.is_root { certificate } else { certificate + &self.certificate })
+    }
+
+    fn issuer(&self) -> Result<Issuer<'static, KeyPair>, AuthorityError> {
+        let chain = pem::certificates(self.certificate.as_bytes()).unwrap_or_default();
+        Ok(Issuer::from_ca_cert_der(chain.first().ok_or(AuthorityError::Invalid("certificate"))?, key_pair(&self.key)?)?)
+    }
+}
+
+/// The parts of a node's certificate that a renewal needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeCertificate {
+    /// The first alternative name.
+    pub host: String,
+    /// The public key in PEM.
+    pub public_key: String,
+    /// Time of the expiration.
+    pub not_after: Timestamp,
+}
+
+impl NodeCertificate {
+    /// Reads the first certificate of a chain in PEM. Verifies nothing.
+    ///
+    /// # Errors
+    /// If the text has no certificate of a server.
+    pub fn parse(chain: &str) -> Result<Self, AuthorityError> {
+        inspect(chain, |parsed| {
+            let names = parsed.subject_alternative_name().ok().flatten();
+            let host = match names.as_ref().and_then(|names| names.value.general_names.first()) {
+                Some(GeneralName::DNSName(name)) => Some((*name).to_owned()),
+                Some(GeneralName::IPAddress(bytes)) => {
+                    let ip = <[u8; 4]>::try_from(*bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+                    ip.ok().map(|ip| ip.to_string())
+                }
+                _ => None,
+            };
+            let host = host.ok_or(AuthorityError::Invalid("certificate's host"))?;
+            Ok(Self { host, public_key: pem::encode("PUBLIC KEY", parsed.public_key().raw), not_after: not_after(parsed) })
+        })
+    }
+
+    /// Reports whether the certificate should be renewed.
+    pub fn needs_renewal(&self, now: Timestamp) -> bool {
+        self.not_after.since(now) < RENEWAL_MARGIN
+    }
+}
+
+/// Generates the private key of a node, in PEM.
+///
+/// # Errors
+/// See [`AuthorityError`].
+pub fn generate_key() -> Result<Secret<String>, AuthorityError> {
+    Ok(Secret::new(KeyPair::generate()?.serialize_pem()))
+}
+
+/// Returns the public key of a private key, both in PEM.
+///
+/// # Errors
+/// If the key is invalid.
+pub fn public_key_of(key: &Secret<String>) -> Result<String, AuthorityError> {
+    Ok(key_pair(key)?.public_key_pem())
+}
+
+fn key_pair(key: &Secret<String>) -> Result<KeyPair, AuthorityError> {
+    let der = pem::private_key(key.expose().as_bytes()).ok();
+    der.and_then(|der| KeyPair::try_from(&der).ok()).ok_or(AuthorityError::Invalid("private key"))
+}
+
+fn inspect<T>(chain: &str, read: impl FnOnce(&X509Certificate<'_>) -> Result<T, AuthorityError>) -> Result<T, AuthorityError> {
+    let chain = pem::certificates(chain.as_bytes()).unwrap_or_default();
+    let (_, parsed) = chain.first().and_then(|der| X509Certificate::from_der(der).ok()).ok_or(AuthorityError::Invalid("certificate"))?;
+    read(&parsed)
+}
+
+fn not_after(certificate: &X509Certificate<'_>) -> Timestamp {
+    Timestamp::from_secs(u64::try_from(certificate.validity().not_after.timestamp()).unwrap_or(0))
+}
+
+fn params(name: &str, now: Timestamp, not_after: Timestamp) -> Result<CertificateParams, AuthorityError> {
+    let mut serial = [0; 16];
+    getrandom::fill(&mut serial).map_err(AuthorityError::Random)?;
+    // A serial number is positive, and has no leading zero.
+    serial[0] = serial[0] & 0x7f | 0x40;
+    let mut params = CertificateParams::default();
+    params.serial_number = Some(SerialNumber::from_slice(&serial));
+    params.distinguished_name.push(DnType::CommonName, name);
+    let epoch = date_time_ymd(1970, 1, 1);
+    params.not_before = epoch + Duration::from_secs(now.secs()).saturating_sub(CLOCK_SKEW);
+    params.not_after = epoch + Duration::from_secs(not_after.secs());
+    Ok(params)
+}
+
+/// Clients find an issuer by its name, so the name ends with a random number.
+fn authority_params(name: &str, path_length: u8, now: Timestamp, not_after: Timestamp) -> Result<CertificateParams, AuthorityError> {
+    let suffix = getrandom::u32().map_err(AuthorityError::Random)?;
+    let mut params = params(&format!("{name} {suffix:08x}"), now, not_after)?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(path_length));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    Ok(params)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use rustls::client::WebPkiServerVerifier;
+    use rustls::client::danger::ServerCertVerifier as _;
+    use rustls::pki_types::UnixTime;
+
+    use super::*;
+
+    const NOW: Timestamp = Timestamp(1_800_000_000_000);
+
+    fn verifies(root: &Authority, chain: &str, host: &str) -> bool {
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add_parsable_certificates(pem::certificates(root.certificate().as_bytes()).unwrap());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
+        let chain = pem::certificates(chain.as_bytes()).unwrap();
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.secs()));
+        verifier.verify_server_cert(&chain[0], &chain[1..], &host.try_into().unwrap(), &[], now).is_ok()
+    }
+
+    #[test]
+    fn an_intermediate_is_valid_only_for_the_hosts_of_its_nodes() {
+        let root = Authority::generate_root(NOW).unwrap();
+        let public_key = public_key_of(&generate_key().unwrap()).unwrap();
+        let hosts = ["us1.example.com", "eu1.example.com", "10.0.2.1", "10.0.1.1", "fd00::1"];
+        for invited in hosts {
+            let site = root.generate_intermediate("us", &[NodeAddress::parse(invited).unwrap()], NOW).unwrap();
+            for host in hosts {
+                assert_eq!(verifies(&root, &site.issue(host, &public_key, NOW).unwrap(), host), host == invited, "{invited} {host}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_certificate_is_renewed_after_a_third_of_its_life() {
+        let public_key = public_key_of(&generate_key().unwrap()).unwrap();
+        let chain = Authority::generate_root(NOW).unwrap().issue("10.0.0.1", &public_key, NOW).unwrap();
+        let certificate = NodeCertificate::parse(&chain).unwrap();
+        assert_eq!((certificate.host.as_str(), certificate.public_key.trim()), ("10.0.0.1", public_key.trim()));
+        assert_eq!([29, 31, 100].map(|days| certificate.needs_renewal(NOW.plus(Ttl(days * DAY_SECS)))), [false, true, true]);
+    }
+
+    #[test]
+    fn the_key_of_another_authority_is_rejected() {
+        let [root, other] = [(); 2].map(|()| Authority::generate_root(NOW).unwrap());
+        assert!(matches!(Authority::from_pem(root.certificate, other.key), Err(AuthorityError::KeyMismatch)));
+    }
+}
