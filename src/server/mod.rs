@@ -6,6 +6,7 @@ pub mod assembly;
 mod banner;
 #[cfg(test)]
 mod certificate_expiry_tests;
+mod certificate_renewal;
 mod cgroup;
 #[cfg(feature = "chaos")]
 mod chaos;

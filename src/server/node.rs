@@ -12,7 +12,6 @@ use super::addresses::{self, AdvertisedAddresses};
 use super::assembly::{Assembly, NodeDeps};
 use super::config::{Config, Listener, Registration, StorageConfig};
 use super::data_folder::DataFolder;
-use super::downgrade_guard;
 use super::gauges::Gauges;
 use super::join_client::{HttpJoinClient, api_host};
 use super::memory::MemoryBudget;
@@ -21,6 +20,7 @@ use super::registration::{self, Registry};
 use super::replication::HttpPrimaryApi;
 use super::s3::S3;
 use super::tasks::Tasks;
+use super::{certificate_renewal, downgrade_guard};
 use crate::{cluster, core, http, raft};
 use coffer_core::node::identity::NodeIdentity;
 use coffer_core::{Core, Upstream};
@@ -176,6 +176,9 @@ impl Node {
         lifecycle.spawn("gauges", gauges.run(lifecycle.stop_token()));
         lifecycle.spawn("health", core.health_reporter().clone().monitor(core.lifecycle().follow_node_state(), lifecycle.stop_token()));
         lifecycle.spawn("drills", silence.follow(core.context().clone(), lifecycle.stop_token()));
+        let identities = tls.iter().flatten().cloned().collect();
+        let renewal = certificate_renewal::run(core.clone(), folder.path().to_owned(), identities, lifecycle.stop_token());
+        lifecycle.spawn("certificate renewal", renewal);
         lifecycle.spawn("downgrade guard", downgrade_guard::run(core.clone(), raft_folder, lifecycle.stop_token()));
         #[cfg(feature = "chaos")]
         lifecycle.spawn("chaos", super::chaos::serve(folder.path().to_owned(), store.clone(), raft.clone(), lifecycle.stop_token()));

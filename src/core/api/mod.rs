@@ -48,6 +48,7 @@ mod route_table_tests;
 mod seal;
 mod server_info;
 mod shares;
+mod sites;
 mod snapshot_auto;
 mod specs;
 #[cfg(test)]
@@ -99,6 +100,7 @@ pub use replication::ReplicationApi;
 pub use seal::SealApi;
 pub use server_info::ServerInfoApi;
 pub use shares::{KeyShareApi, UnauthenticatedAccessSwitch};
+pub use sites::SitesApi;
 pub use snapshot_auto::SnapshotAutoApi;
 pub use specs::{SpecsApi, route_base};
 pub use token::TokenApi;

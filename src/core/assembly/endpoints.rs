@@ -74,6 +74,7 @@ impl Services {
                 dr: self.dr_replication.clone(),
                 audit: self.audit.clone(),
             }),
+            Arc::new(api::SitesApi(self.replication.clone())),
             Arc::new(api::DrReplicationApi {
                 replication: self.dr_replication.clone(),
                 seal: self.seal.clone(),

@@ -154,6 +154,22 @@ pub fn replication_role(log: WalLog) -> RowKey {
 pub fn activation_key(log: WalLog) -> RowKey {
     RowKey::node(format!("{}activation-key", replication(log)))
 }
+/// The invitation for nodes of `site`.
+pub fn invitation(site: &str) -> RowKey {
+    RowKey::node(format!("{}{site}", invitations().path))
+}
+/// All invitations that this cluster has issued.
+pub fn invitations() -> KeyPrefix {
+    KeyPrefix::new(Scope::Node, "sys/sites/invitation/")
+}
+/// The authority that renews the API certificate of this cluster's node at `host`, private key included.
+pub fn api_authority(host: &str) -> RowKey {
+    RowKey::node(format!("{}{host}", api_authorities().path))
+}
+/// The authorities of all hosts.
+pub fn api_authorities() -> KeyPrefix {
+    KeyPrefix::new(Scope::Node, "sys/sites/authority/")
+}
 /// On a primary: details of the secondary called `id`.
 pub fn secondary(log: WalLog, id: &str) -> RowKey {
     RowKey::node(format!("{}{id}", secondaries(log).path))

@@ -8,6 +8,7 @@ mod drill;
 mod filters;
 mod forget;
 mod health;
+mod invitations;
 mod lag_probe;
 mod merkle_root;
 mod plugin_files;

@@ -4,6 +4,7 @@ mod config;
 mod failover_settings;
 mod filter;
 mod filter_rules;
+mod invitation;
 mod members;
 mod portable_settings;
 pub mod promotions;
@@ -21,6 +22,7 @@ pub use config::{ReplicationConfig, is_replicated};
 pub use failover_settings::FailoverSettings;
 pub use filter::{FilterVersion, StoredFilter};
 pub use filter_rules::{FilterMode, PathsFilter};
+pub use invitation::{InvitationRecord, InvitedNode, StoredAuthority};
 pub use members::{
     ADDRS_MAX, Member, MemberCredentials, NO_CREDENTIALS, SecondaryRecord, Site, complete_members, default_id, forget_secondaries,
     is_valid_id, members, own_authority, own_identity,

@@ -1,0 +1,66 @@
+//! Renews the API certificate that `coffer setup` has put into the data folder. The key stays the same.
+//!
+//! The authority is behind the barrier, so a sealed node renews nothing: see `coffer site renew`.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use tokio_util::sync::CancellationToken;
+
+use super::data_folder::write_whole;
+use coffer_authority::{NODE_CERT_FILE, NodeCertificate};
+use coffer_core::{Core, NodeState};
+use coffer_http::TlsIdentity;
+use coffer_pool::run_blocking;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Checks the certificates of `listeners` at an interval, and when the node's state changes. Also deletes expired invitations.
+pub async fn run(core: Arc<Core>, folder: PathBuf, mut listeners: Vec<Arc<TlsIdentity>>, stop: CancellationToken) {
+    let own_file = folder.join(NODE_CERT_FILE);
+    listeners.retain(|tls| tls.cert_file() == own_file);
+    let mut node_state = core.lifecycle().follow_node_state();
+    loop {
+        let state = node_state.borrow_and_update().clone();
+        let check = async {
+            if matches!(state, NodeState::Active | NodeState::Standby { .. })
+                && !listeners.is_empty()
+                && let Err(error) = renew(&core, &own_file, &listeners).await
+            {
+                tracing::error!(file = %own_file.display(), error = format!("{error:#}"), "failed to renew the API certificate, retrying");
+            }
+            if matches!(state, NodeState::Active)
+                && let Err(error) = core.replication().delete_expired_invitations().await
+            {
+                tracing::debug!(%error, "failed to delete expired invitations, retrying");
+            }
+            if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, node_state.changed()).await {
+                stop.cancelled().await;
+            }
+        };
+        if stop.run_until_cancelled(check).await.is_none() {
+            return;
+        }
+    }
+}
+
+async fn renew(core: &Core, file: &Path, listeners: &[Arc<TlsIdentity>]) -> anyhow::Result<()> {
+    let now = core.context().now();
+    let current = NodeCertificate::parse(&tokio::fs::read_to_string(file).await?)?;
+    if !current.needs_renewal(now) {
+        return Ok(());
+    }
+    let authority = core.replication().api_authority(&current.host)?;
+    let authority = authority.with_context(|| format!("this cluster has no authority for {}", current.host))?;
+    let chain = authority.issue(&current.host, &current.public_key, now)?;
+    let (file, listeners) = (file.to_owned(), listeners.to_vec());
+    let install = move || -> anyhow::Result<()> {
+        write_whole(&file, chain.as_bytes())?;
+        Ok(listeners.iter().try_for_each(|tls| tls.reload())?)
+    };
+    run_blocking(install).await??;
+    tracing::info!(host = current.host, "renewed the API certificate");
+    Ok(())
+}
